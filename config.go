@@ -264,7 +264,17 @@ type Admin struct {
 	Socket      string // path of the unix socket; "": off
 	Token       string // path of the file that holds the bearer token; made when it is not there
 	OpenMetrics bool   // /metrics asks for no token
+	ShowKeys    ShowKeys
 }
+
+// ShowKeys says which of the busiest keys operators see as they are. The others appear as a short hash.
+type ShowKeys uint8
+
+const (
+	ShowKeysAuto ShowKeys = iota // all but those from cookies and credentials
+	ShowKeysAll
+	ShowKeysNone
+)
 
 // Log says what is logged and where.
 type Log struct {

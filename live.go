@@ -48,6 +48,9 @@ type Live struct {
 	// When a balancer that ends may send away the next of the node's clients.
 	NextRelease atomic.Int64
 	_           [128 - 112]byte
+
+	Latency Latencies // until the response head
+	_       [256 - 4*LatencyBuckets]byte
 }
 
 // Hear notes that the node was heard at now (Unix nanoseconds). It is cheap enough for every read: the time is written once a second.

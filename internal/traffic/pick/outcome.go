@@ -91,6 +91,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 	switch {
 	case o.Status == 0 && o.Fault == roost.NoFault && o.Stage == roost.StageDone: // a raw connection stands
 		l.Nanos.Add(uint64(max(0, o.Nanos)))
+		l.Latency.Add(o.Nanos)
 	case o.Status == 0 && (late || !isNodeFault(o.Fault) || closedWhileIdle(o)):
 		return
 	case o.Status != 0:
@@ -101,6 +102,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 			addFailingKey(l, a.Key, l.Errors.Add(1))
 		}
 		l.Nanos.Add(uint64(max(0, o.Nanos)))
+		l.Latency.Add(o.Nanos)
 	case o.Stage == roost.StageConnect || o.Fault == roost.FaultConnect:
 		l.ConnectFail.Add(1)
 		hold(p, l, now)
