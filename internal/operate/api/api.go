@@ -68,7 +68,11 @@ type Changed struct {
 	Revision uint64       `json:"revision" doc:"of what was changed through the API"`
 	Pool     roost.PoolID `json:"pool"`
 	Epoch    string       `json:"epoch" doc:"of the pool's table with the change in it"`
+	Preview  *Preview     `json:"preview,omitempty" doc:"of a dry run: nothing was changed, and revision and epoch are the present ones"`
 }
+
+// Preview is what a change would do.
+type Preview = roost.Preview
 
 // Key says where a key lives now.
 type Key struct {

@@ -2,11 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"roost"
@@ -213,7 +215,7 @@ func (c *Client) Config(ctx context.Context) (*api.Config, error) {
 // not an error.
 func (c *Client) Reload(ctx context.Context, dry bool) (*api.Reload, error) {
 	path := "/reload"
-	if dry {
+	if dry || c.dryRun {
 		path += "?dry_run=true"
 	}
 	var r api.Reload
@@ -246,9 +248,26 @@ func get[T any](ctx context.Context, c *Client, path string) (*T, error) {
 }
 
 func (c *Client) change(ctx context.Context, method, path string, body any) (*api.Changed, error) {
+	header := http.Header{}
+	if c.etag != "" {
+		header.Set("If-Match", c.etag)
+	}
+	if c.dryRun { // in the query, where older balancers refuse what they do not know. They would ignore a header field
+		separator := "?"
+		if strings.Contains(path, "?") {
+			separator = "&"
+		}
+		path += separator + "dry_run=true"
+	}
 	var a api.Changed
-	if err := c.call(ctx, callTimeout, method, path, body, &a); err != nil {
+	if err := c.callWith(ctx, callTimeout, method, path, header, body, &a); err != nil {
+		if p, ok := errors.AsType[*Problem](err); ok && c.dryRun && strings.Contains(p.Problem.Detail, "query.dry_run") {
+			p.Problem.Detail = "this balancer is too old for dry runs, and has changed nothing: upgrade it first"
+		}
 		return nil, err
+	}
+	if c.dryRun && a.Preview == nil {
+		return nil, fmt.Errorf("%s answered a dry run without a preview; look whether the change was made", c.where())
 	}
 	return &a, nil
 }

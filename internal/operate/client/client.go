@@ -54,6 +54,24 @@ type Client struct {
 	agent     string
 	addresses []string // that are dialled, as people know them
 	http      *http.Client
+
+	dryRun bool
+	etag   string
+}
+
+// DryRun returns a client whose calls that answer api.Changed only say what they would do, in its Preview. It refuses all other calls
+// that change something.
+func (c *Client) DryRun() *Client {
+	dry := *c
+	dry.dryRun = true
+	return &dry
+}
+
+// IfMatch returns a client whose calls that answer api.Changed fail with status 412 unless etag, that of a preview, still fits.
+func (c *Client) IfMatch(etag string) *Client {
+	guarded := *c
+	guarded.etag = etag
+	return &guarded
 }
 
 // ErrNobody is what errors are when no balancer answers.
@@ -66,9 +84,16 @@ func (p *Problem) Error() string { return p.Problem.Detail }
 
 // call sends body as JSON, unless it is nil, and reads the answer into answer.
 func (c *Client) call(ctx context.Context, limit time.Duration, method, path string, body, answer any) error {
+	if c.dryRun && method != http.MethodGet && path != "/explain" && path != "/reload?dry_run=true" {
+		return fmt.Errorf("%s %s has no dry run", method, path)
+	}
+	return c.callWith(ctx, limit, method, path, nil, body, answer)
+}
+
+func (c *Client) callWith(ctx context.Context, limit time.Duration, method, path string, header http.Header, body, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	resp, err := c.send(ctx, method, path, body, nil)
+	resp, err := c.send(ctx, method, path, body, header)
 	if err != nil {
 		return err
 	}
