@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/traffic/warm"
 )
 
 // Options are what an engine is given.
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot] // set before Serve
 	Record   func(*roost.Record)             // called after each exchange, by several loops at a time. It must not keep the record. Nil: none
+	Warm     *warm.Tracker                   // is told where keys are served; nil: nobody is
 	Log      *slog.Logger                    // nil: discarded
 	Now      func() time.Time                // nil: time.Now
 	Loops    int                             // at least 1

@@ -411,7 +411,11 @@ func (l *loop) abortResponse(ex *exchange) {
 }
 
 // record passes the exchange's record to metrics and the access log.
-func (l *loop) record(ex *exchange) { l.engine.opts.Record(ex.Finish(l.now)) }
+func (l *loop) record(ex *exchange) {
+	r := ex.Finish(l.now)
+	l.engine.opts.Warm.Observe(&ex.Attempt, r, l.random(), l.now)
+	l.engine.opts.Record(r)
+}
 
 // freeExchange keeps the exchange for another request.
 func (l *loop) freeExchange(ex *exchange) {

@@ -110,7 +110,8 @@ type loop struct {
 
 	lastSnapshot *roost.Snapshot // that was searched for nodes out of reach
 	retryUntil   int64           // until then, requests that wait for such nodes are retried
-	tunnelRecord roost.Record    // of the last tunnel that ended
+	keepWarm     keepWarm
+	tunnelRecord roost.Record // of the last tunnel that ended
 	seed         uint64
 
 	mu    sync.Mutex // guards the two below
@@ -225,6 +226,7 @@ func (l *loop) turn() {
 	l.runBacklogs()
 	l.releaseSome()
 	l.searchStrays()
+	l.keepTunnelsWarm()
 	for len(l.dirtySessions)+len(l.wokenStreams)+len(l.outbox) > 0 {
 		l.flushSessions()
 		l.manyEvents = false

@@ -127,6 +127,7 @@ func (l *loop) tcpConnected(t *tunnel) {
 	}
 	tcp.Sent = len(first) > 0
 	tcp.End(roost.StageDone, roost.NoFault, nil, l.now)
+	l.engine.opts.Warm.Observe(&tcp.Attempt, &tcp.Record, l.random(), l.now)
 	tcp.StartTunnel(&t.Tunnel)
 	l.followTCP(t, first)
 	t.bytesIn = int64(len(first))

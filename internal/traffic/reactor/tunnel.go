@@ -66,6 +66,7 @@ func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 	client, node, pool := ex.client, ex.node, ex.Attempt.Pool
 	t := &tunnel{client: client, node: node, sendTimeout: coarsely(int64(ex.limits.send)), halfClosedTimeout: coarsely(int64(ex.Settings().BodyTimeout)),
 		bytesIn: ex.ReqBody.Bytes, bytesOut: int64(len(input))}
+	l.engine.opts.Warm.Observe(&ex.Attempt, &ex.Record, l.random(), l.now)
 	ex.StartTunnel(&t.Tunnel)
 	l.followUpgrade(t, ex, protocol, input)
 	client.tunnel, node.tunnel, node.exchange = t, t, nil

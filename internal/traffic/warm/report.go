@@ -1,6 +1,13 @@
 package warm
 
-import "roost"
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"roost"
+)
 
 // Counts are a pool's requests with a key since the start, by what they met. They only grow. Long connections count when they begin.
 type Counts struct {
@@ -64,4 +71,87 @@ type Move struct {
 type Share struct {
 	Node roost.NodeID
 	Keys float64
+}
+
+// Counts are zero for a pool that had no key yet.
+func (t *Tracker) Counts(id roost.PoolID) Counts {
+	p := t.byID[id]
+	if p == nil {
+		return Counts{}
+	}
+	p.counts.Home += float64(p.cameHome.Swap(0)) / weightOne
+	p.counts.Sampled = p.sample.Load().limit < everything
+	return p.counts
+}
+
+// Keys yields the keys of a pool that are followed, and for how many each stands.
+func (t *Tracker) Keys(id roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
+	return func(yield func(roost.KeyHash, float64) bool) {
+		p := cmp.Or(t.byID[id], t.unknown)
+		for key := range p.keys {
+			if weight := p.sample.Load().standsFor(key); weight > 0 && !yield(key, weight) {
+				return
+			}
+		}
+	}
+}
+
+// Report goes through all followed keys of a pool.
+func (t *Tracker) Report(view *roost.PoolView, now int64) Report {
+	r, p := Report{Nodes: make([]NodeKeys, len(view.Nodes))}, t.byID[view.ID]
+	if p == nil || !continues(p.view.Table, view.Table) {
+		return r
+	}
+	s, at := p.sample.Load(), secondOf(now)
+	unhealthy := func(ref roost.NodeRef) bool {
+		return view.Nodes[ref].Verdict == roost.Dead || view.Liveness.IsDead(ref)
+	}
+	for key, h := range p.keys {
+		weight, home, moved := s.standsFor(key), &r.Nodes[h.home], h.moved.within(time.Hour, at)
+		if r.Keys += weight; moved {
+			r.Nodes[h.from].Left += weight
+		}
+		switch {
+		case !h.seenHome.warm(at):
+		case unhealthy(h.home):
+			home.Left += weight
+		case moved:
+			home.MovedHere += weight
+			fallthrough
+		default:
+			home.Warm += weight
+		}
+	}
+	for other, stay := range p.others {
+		if !stay.left && !unhealthy(other.node) {
+			r.Nodes[other.node].Warm += s.standsFor(other.key)
+		}
+	}
+	r.Busiest = p.busiest.report(time.Duration(t.collectedAt - t.rankedAt).Seconds())
+	for _, m := range slices.Backward(t.moves) {
+		if m.pool == p {
+			r.Moves = append(r.Moves, m.report(view.Table.Roster))
+		}
+	}
+	return r
+}
+
+func (m *move) report(roster []roost.RosterNode) Move {
+	r := Move{First: m.first, Last: m.last, Cause: m.cause, From: shares(m.from, roster), To: shares(m.to, roster)}
+	if m.node != roost.NoNode {
+		r.Node = roster[m.node].ID
+	}
+	for _, to := range r.To {
+		r.Keys += to.Keys
+	}
+	return r
+}
+
+func shares(tallies []tally, roster []roost.RosterNode) []Share {
+	all := make([]Share, len(tallies))
+	for i, t := range tallies {
+		all[i] = Share{roster[t.node].ID, float64(t.keys)}
+	}
+	slices.SortFunc(all, func(a, b Share) int { return cmp.Or(cmp.Compare(b.Keys, a.Keys), cmp.Compare(a.Node, b.Node)) })
+	return all
 }

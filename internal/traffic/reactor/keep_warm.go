@@ -1,0 +1,73 @@
+package reactor
+
+import (
+	"time"
+
+	"roost"
+)
+
+// A key is warm where it has a connection, also one that has been open for days. So a loop goes through its tunnels now and then, a few
+// at a time, and tells the tracker. Four million in a loop take as long as their keys stay warm.
+const (
+	keepWarmEvery = roost.WarmFor / 5
+	keepWarmShare = 512
+	keepWarmPause = 50 * time.Millisecond
+)
+
+type keepWarm struct {
+	dueAt int64
+	nodes []warmNode // that are left
+}
+
+type warmNode struct {
+	view *roost.PoolView
+	pool roost.PoolRef
+	ref  roost.NodeRef
+	list *tunnelList
+	left int // as in nodeSearch
+}
+
+func (l *loop) keepTunnelsWarm() {
+	k := &l.keepWarm
+	if l.mono >= k.dueAt && l.engine.opts.Warm != nil {
+		if len(k.nodes) == 0 {
+			k.nodes = l.nodesWithTunnels()
+		}
+		for share := keepWarmShare; len(k.nodes) > 0 && l.keepNodeWarm(&k.nodes[0], &share); {
+			k.nodes = k.nodes[1:]
+		}
+		if k.dueAt = l.mono + int64(keepWarmPause); len(k.nodes) == 0 {
+			*k = keepWarm{dueAt: l.mono + int64(keepWarmEvery)}
+		}
+	}
+	if len(k.nodes) > 0 {
+		l.wakeBy(k.dueAt)
+	}
+}
+
+func (l *loop) nodesWithTunnels() (nodes []warmNode) {
+	if len(l.tunnels) == 0 {
+		return nil
+	}
+	pools := l.engine.opts.Snapshot.Load().Pools
+	for i := range pools {
+		for ref := range pools[i].Nodes {
+			if list := l.tunnels[pools[i].Nodes[ref].Live]; list != nil {
+				nodes = append(nodes, warmNode{&pools[i], roost.PoolRef(i), roost.NodeRef(ref), list, len(list.conns)})
+			}
+		}
+	}
+	return nodes
+}
+
+// keepNodeWarm reports whether it got through.
+func (l *loop) keepNodeWarm(n *warmNode, share *int) bool {
+	for n.left = min(n.left, len(n.list.conns)); n.left > 0 && *share > 0; n.left-- {
+		*share--
+		key := l.slab.at(n.list.conns[n.left-1]).tunnel.Key()
+		if key != "" && !l.engine.opts.Warm.Keep(n.pool, n.view.Live, n.view.Table.Hash.Sum([]byte(key)), n.ref, l.now) {
+			break
+		}
+	}
+	return n.left == 0
+}

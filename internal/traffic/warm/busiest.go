@@ -1,0 +1,126 @@
+package warm
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"roost"
+)
+
+const (
+	timingsPerSecond = 2000 // of all pools together
+	maxBusy          = 1024 // keys of all pools
+	maxBusyOfPool    = 256
+	fadeSeconds      = 5 // counts fade to 1/e in this time: they are then as old, on average, as those of the last ten seconds
+	// minTimings is how often a key must be in a sample of the requests until that is more than chance.
+	minTimings = 4
+)
+
+// busiest finds the keys that keep a pool's nodes busy, from a sample of its requests. Counts fade, and each second the least are
+// dropped, as in lossy counting (Manku and Motwani, 2002).
+type busiest struct {
+	keys    map[roost.KeyHash]*busyKey
+	all     load
+	fresh   float64 // requests since age was called
+	seconds float64 // in which the others were counted, faded like them
+}
+
+type load struct{ timings, requests, nanos float64 }
+
+func (l *load) add(m *timing) {
+	*l = load{l.timings + 1, l.requests + float64(m.oneIn), l.nanos + float64(m.oneIn)*float64(max(m.nanos, 1))}
+}
+
+func (l *load) fade(by float64) { *l = load{l.timings * by, l.requests * by, l.nanos * by} }
+
+func (l *load) sampled() bool { return l.requests > l.timings*1.01 }
+
+type busyKey struct {
+	load
+	hash        roost.KeyHash
+	name        string
+	cut, secret bool
+}
+
+func (b *busiest) add(m *timing) {
+	k := b.keys[m.key]
+	if k == nil {
+		k = &busyKey{hash: m.key, name: string(m.name[:min(m.length, maxName)]), cut: m.length > maxName}
+		set(&b.keys, m.key, k)
+	}
+	k.secret = k.secret || readsSecrets(m.route)
+	k.add(m)
+	b.all.add(m)
+	b.fresh += float64(m.oneIn)
+}
+
+// age lets time pass, and keeps the keys with the largest shares of time or of requests.
+func (b *busiest) age(seconds float64, keep int) {
+	by := math.Exp(-seconds / fadeSeconds)
+	b.seconds, b.fresh = (b.seconds+seconds)*by, 0
+	keys := slices.Collect(maps.Values(b.keys))
+	if len(keys) > keep {
+		share := func(k *busyKey) float64 { return max(k.nanos/b.all.nanos, k.requests/b.all.requests) }
+		slices.SortFunc(keys, func(x, y *busyKey) int { return cmp.Or(cmp.Compare(share(y), share(x)), cmp.Compare(x.hash, y.hash)) })
+		keys = keys[:keep]
+	}
+	b.all.fade(by)
+	b.keys = make(map[roost.KeyHash]*busyKey, len(keys))
+	for _, k := range keys {
+		if k.fade(by); k.timings > 0.1 { // a single request stays for 11 s
+			b.keys[k.hash] = k
+		}
+	}
+	if len(b.keys) == 0 {
+		*b = busiest{}
+	}
+}
+
+// frequent returns the keys that must not be left to the chance of a sample.
+func (b *busiest) frequent() (keys []roost.KeyHash) {
+	for _, k := range b.keys {
+		if k.timings >= minTimings {
+			keys = append(keys, k.hash)
+		}
+	}
+	return keys
+}
+
+// report is given the seconds since age was called.
+func (b *busiest) report(seconds float64) (keys []BusyKey) {
+	for _, k := range b.keys {
+		if !k.sampled() || k.timings >= minTimings {
+			keys = append(keys, BusyKey{Hash: k.hash, Name: k.name, Cut: k.cut, Secret: k.secret, Sampled: k.sampled(),
+				Rate: k.requests / max(b.seconds+seconds, 1), Busy: k.nanos / b.all.nanos})
+		}
+	}
+	slices.SortFunc(keys, func(x, y BusyKey) int { return cmp.Or(cmp.Compare(y.Busy, x.Busy), cmp.Compare(x.Hash, y.Hash)) })
+	return keys
+}
+
+// readsSecrets reports whether a key of the route may let its reader act as the client: it is from a cookie or a token, or from something
+// that is named like one.
+func readsSecrets(r *roost.Route) bool {
+	for i := range r.Keys {
+		for _, op := range r.Keys[i].Ops {
+			switch op.From {
+			case roost.FromCookie, roost.FromJWT:
+				return true
+			case roost.FromField, roost.FromQuery, roost.FromJSON, roost.FromMQTT, roost.FromCapture:
+				if namesSecret(op.Field) || namesSecret(op.Name) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+func namesSecret(name string) bool {
+	name = strings.ToLower(name)
+	return slices.ContainsFunc([]string{"auth", "cookie", "token", "sess", "secret", "passw", "apikey", "api-key", "api_key"},
+		func(word string) bool { return strings.Contains(name, word) }) || name == "sid"
+}

@@ -1,0 +1,97 @@
+package warm
+
+import (
+	"slices"
+	"time"
+
+	"roost"
+)
+
+// keyMove is one key on its way to a new home.
+type keyMove struct {
+	key      roost.KeyHash
+	cause    Cause
+	node     roost.NodeRef // of the cause, or NoNode
+	from, to roost.NodeRef
+	seen     second // when it was last at the old one
+}
+
+// move is a [Move] that may still grow.
+type move struct {
+	pool        *pool
+	cause       Cause
+	node        roost.NodeRef
+	first, last int64
+	from, to    []tally // by node
+}
+
+type tally struct {
+	node roost.NodeRef
+	keys float32
+}
+
+// move makes the node of a visit the key's home.
+func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
+	m := keyMove{key: v.key, cause: p.whyOut(h.home, since), node: h.home, from: h.home, to: v.node, seen: h.seenHome}
+	back, wasOut := p.returns[v.node]
+	switch ex := p.view.Table.Exception(v.key); {
+	case m.cause != "":
+		set(&p.returns, h.home, 0)
+	case ex != nil && ex.Cause == roost.Pin && !(wasOut && h.moved != 0 && h.from == v.node):
+		m.cause, m.node = Pinned, roost.NoNode
+	case wasOut && (back == 0 || h.seenHome <= back || h.moved != 0 && h.moved <= back && h.from == v.node):
+		if m.cause, m.node = Returned, v.node; back == 0 {
+			p.returns[v.node] = now
+		}
+	default:
+		m.cause, m.node = Placed, roost.NoNode
+	}
+	if m.cause == Returned || h.moved.within(time.Hour, now) && h.from == v.node && m.cause == Placed {
+		h.moved = 0 // it is where it was
+	} else {
+		h.moved, h.from = now, h.home
+	}
+	h.home = v.node
+	return m
+}
+
+func (t *Tracker) addMove(p *pool, k keyMove, now int64) {
+	m := t.moveOf(p, k, now)
+	if m == nil {
+		if m = (&move{pool: p, cause: k.cause, node: k.node, first: now}); len(t.moves) == maxMoves {
+			t.moves = slices.Delete(t.moves, 0, 1)
+		}
+		t.moves = append(t.moves, m)
+	}
+	weight := float32(p.sample.Load().standsFor(k.key))
+	m.last, m.from, m.to = now, addKeys(m.from, k.from, weight), addKeys(m.to, k.to, weight)
+}
+
+// moveOf returns the move that a key belongs to: one that is under way, or that began after the key's last request.
+func (t *Tracker) moveOf(p *pool, k keyMove, now int64) *move {
+	for _, m := range slices.Backward(t.moves) {
+		if m.pool != p || m.node != k.node {
+			continue
+		}
+		if m.cause == k.cause && (now-m.last < int64(time.Minute) || k.seen <= secondOf(m.first)) {
+			return m
+		}
+		if k.node != roost.NoNode {
+			break // something else has happened to the node since
+		}
+	}
+	return nil
+}
+
+func (t *Tracker) dropMoves(p *pool) {
+	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool { return m.pool == p })
+}
+
+func addKeys(to []tally, node roost.NodeRef, keys float32) []tally {
+	i, found := slices.BinarySearchFunc(to, node, func(t tally, node roost.NodeRef) int { return int(t.node) - int(node) })
+	if !found {
+		to = slices.Insert(to, i, tally{node: node})
+	}
+	to[i].keys += keys
+	return to
+}

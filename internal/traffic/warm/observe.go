@@ -1,0 +1,81 @@
+package warm
+
+import "roost"
+
+// visit says that a node has served a key.
+type visit struct {
+	pool *roost.PoolLive
+	key  roost.KeyHash
+	node roost.NodeRef
+	why  roost.Why // WhyNone: it was no request, but a connection that is still open
+}
+
+// maxName is how much of a busy key is kept: more than a line has room for.
+const maxName = 128
+
+// timing is one of the requests from which the busiest keys are found.
+type timing struct {
+	pool   *roost.PoolLive
+	route  *roost.Route
+	key    roost.KeyHash
+	nanos  int64
+	oneIn  uint32
+	length int32 // of the whole key
+	name   [maxName]byte
+}
+
+// Observe counts an exchange that has ended, or a long connection that begins, by its last attempt. A nil Tracker does nothing.
+func (t *Tracker) Observe(a *roost.Attempt, r *roost.Record, rnd uint64, now int64) {
+	if t == nil || a.Key == 0 || r.Moved {
+		return
+	}
+	p := t.find(r.Route.Pool, a.Pool)
+	if oneIn := p.timeOneIn.Load(); uint64(uint32(rnd))*uint64(oneIn) < everything {
+		if c := t.timings.claim(); c != nil {
+			c.value = timing{pool: a.Pool, route: r.Route, key: a.Key, nanos: max(r.NodeNanos, r.Nanos-r.Queued), oneIn: oneIn, length: int32(len(r.Key))}
+			copy(c.value.name[:], r.Key)
+			c.ready.Store(true)
+		} else {
+			p.untimed.Add(uint64(oneIn))
+		}
+	}
+	weight := p.sample.Load().weightOf(a.Key)
+	if weight == 0 || r.Reason != "" { // the node did not respond
+		return
+	}
+	if at, word := t.recent.find(r.Route.Pool, a.Key, a.Node, now); at == nil && p != t.unknown {
+		p.cameHome.Add(weight)
+	} else if t.queueVisit(visit{a.Pool, a.Key, a.Node, max(a.Why, roost.WhyHome)}) && at != nil {
+		at.Store(word)
+	}
+}
+
+// Keep says that a connection of the key is still open at the node. It returns false if that has to be said again later.
+func (t *Tracker) Keep(pool roost.PoolRef, live *roost.PoolLive, key roost.KeyHash, node roost.NodeRef, now int64) bool {
+	if t.find(pool, live).sample.Load().weightOf(key) == 0 {
+		return true
+	}
+	if at, word := t.recent.find(pool, key, node, now); at != nil {
+		if !t.queueVisit(visit{live, key, node, roost.WhyNone}) {
+			return false
+		}
+		at.Store(word)
+	}
+	return true
+}
+
+func (t *Tracker) find(ref roost.PoolRef, live *roost.PoolLive) *pool {
+	if pools := *t.byRef.Load(); int(ref) < len(pools) && pools[ref] != nil && pools[ref].live == live {
+		return pools[ref]
+	}
+	return t.unknown
+}
+
+func (t *Tracker) queueVisit(v visit) bool {
+	c := t.visits.claim()
+	if c != nil {
+		c.value = v
+		c.ready.Store(true)
+	}
+	return c != nil
+}

@@ -1,0 +1,182 @@
+package warm
+
+import (
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"roost"
+)
+
+// second is a Unix time; 0: never.
+type second uint32
+
+func secondOf(nanos int64) second { return second(nanos/1e9) + 1 }
+
+func (s second) within(d time.Duration, now second) bool {
+	return s != 0 && time.Duration(int32(now-s))*time.Second <= d
+}
+
+func (s second) warm(now second) bool { return s.within(roost.WarmFor, now) }
+
+// pool is what is known of one pool's keys.
+type pool struct {
+	// Read by the request path.
+	live      *roost.PoolLive
+	sample    atomic.Pointer[sample]
+	timeOneIn atomic.Uint32
+
+	view      *roost.PoolView
+	keys      map[roost.KeyHash]history
+	others    map[pair]stay
+	returns   map[roost.NodeRef]second // nodes that keys had to leave, and when the first came back
+	counts    Counts
+	busiest   busiest
+	widenedAt second
+
+	// Written by it, and so far from the above.
+	cameHome atomic.Uint64 // in addition to counts, times weightOne
+	untimed  atomic.Uint64 // requests that found no room in the queue of timings
+}
+
+// history is what is known of one key.
+type history struct {
+	seen, seenHome second
+	moved          second
+	home, from     roost.NodeRef
+}
+
+type pair struct {
+	key  roost.KeyHash
+	node roost.NodeRef
+}
+
+// stay is a key at a node that is not its home.
+type stay struct {
+	seen second
+	left bool // it was, and has had no request since the key moved
+}
+
+func newPool(view *roost.PoolView) *pool {
+	p := &pool{live: view.Live, view: view}
+	p.timeOneIn.Store(1)
+	p.setLimit(everything)
+	return p
+}
+
+func (p *pool) setLimit(limit uint64) {
+	p.sample.Store(newSample(min(max(limit, 1), everything), p.busiest.frequent()))
+}
+
+// count takes in a visit that was made after since, and returns the move that it shows.
+func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) {
+	weight := p.sample.Load().standsFor(v.key)
+	if weight == 0 {
+		return m, false
+	}
+	h, here := p.keys[v.key], pair{v.key, v.node}
+	known := h.seen.warm(now)
+	if !known {
+		if h = (history{home: v.node}); v.why != roost.WhyHome {
+			h.home = p.firstTaker(v, since)
+		}
+	}
+	last := h.seenHome
+	if v.node != h.home {
+		last, moved = p.others[here].seen, v.node == p.firstTaker(v, since)
+	}
+	switch {
+	case v.why == roost.WhyNone:
+	case !known:
+		p.counts.First += weight
+	case last.warm(now):
+		p.counts.Home += weight
+	case v.why == roost.WhyRetry || p.whyOut(h.home, since) != "":
+		p.counts.Gone += weight
+	case moved:
+		p.counts.Moved += weight
+	default:
+		p.counts.Busy += weight
+	}
+	if moved {
+		delete(p.others, here)
+		set(&p.others, pair{v.key, h.home}, stay{h.seenHome, true})
+		m = p.move(&h, v, since, now)
+	}
+	if h.seen = now; v.node == h.home {
+		h.seenHome = now
+	} else {
+		set(&p.others, here, stay{seen: now})
+	}
+	set(&p.keys, v.key, h)
+	return m, moved
+}
+
+// firstTaker is where the key of a visit goes while no node is busy.
+func (p *pool) firstTaker(v *visit, since int64) roost.NodeRef {
+	for w := p.view.Table.Walk(v.key); ; {
+		switch ref, _ := w.Next(); {
+		case ref == roost.NoNode:
+			return v.node
+		case p.whyOut(ref, since) == "":
+			return ref
+		case p.view.Table.Policy.Owner != roost.Shared: // an owner keeps its keys until the table says otherwise
+			if owner := p.view.Table.Owner(p.view.Liveness, v.key); owner != roost.NoNode {
+				return owner
+			}
+			return v.node
+		}
+	}
+}
+
+// whyOut is "" for a node that takes requests.
+func (p *pool) whyOut(ref roost.NodeRef, since int64) Cause {
+	n, listed := &p.view.Nodes[ref], &p.view.Table.Roster[ref]
+	switch {
+	case listed.Share == 0:
+		return Removed
+	case listed.Closed || n.Duty >= roost.DutyDraining:
+		return Drained
+	case n.Weight == 0 || p.view.Liveness.IsDead(ref) || n.Via == nil && n.Live.HoldUntil.Load() > since:
+		return Failed
+	}
+	return ""
+}
+
+// expire drops what is cold, or not in the sample any more.
+func (p *pool) expire(now second) {
+	s := p.sample.Load()
+	drop(&p.keys, func(key roost.KeyHash, h history) bool { return !h.seen.warm(now) || s.weightOf(key) == 0 })
+	drop(&p.others, func(at pair, st stay) bool { return !st.seen.warm(now) || s.weightOf(at.key) == 0 })
+}
+
+// dropOthersOfBusiest makes room where a smaller sample would not: when the busiest keys, which are always in, overflow to very many nodes.
+func (p *pool) dropOthersOfBusiest() bool {
+	s, n := newSample(1, p.busiest.frequent()), 0
+	for at := range p.others {
+		if s.weightOf(at.key) != 0 {
+			n++
+		}
+	}
+	if n < len(p.others)*3/4 {
+		return false
+	}
+	drop(&p.others, func(at pair, _ stay) bool { n--; return n%8 == 0 && s.weightOf(at.key) != 0 })
+	return true
+}
+
+func set[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	(*m)[key] = value
+}
+
+// drop deletes from a map, and then makes it anew, because a map never gives memory back.
+func drop[K comparable, V any](m *map[K]V, gone func(K, V) bool) {
+	old, before := *m, len(*m)
+	if maps.DeleteFunc(old, gone); len(old) < before {
+		*m = make(map[K]V, len(old))
+		maps.Copy(*m, old)
+	}
+}

@@ -1,0 +1,207 @@
+package warm
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"roost"
+)
+
+// Limits of all pools together.
+const (
+	maxKeys   = 24 << 10    // the standard error of a share is then a third of a point at most
+	maxOthers = maxKeys / 2 // pairs of a key and a node that is not its home
+	maxMoves  = 32
+)
+
+const (
+	collectEvery = 100 * time.Millisecond
+	collectSoon  = 10 * time.Millisecond // after a queue was filling up
+	expireEvery  = 10 * time.Second
+)
+
+// Tracker follows the keys of all pools of a balancer.
+type Tracker struct {
+	byRef   atomic.Pointer[[]*pool] // nil for a pool that had no key yet
+	unknown *pool                   // stands in for those, so that all their requests are queued
+	recent  *recent
+	visits  queue[visit]
+	timings queue[timing]
+
+	snapshot     *roost.Snapshot
+	byID         map[roost.PoolID]*pool
+	byLive       map[*roost.PoolLive]*pool
+	keys, others int     // of all pools
+	moves        []*move // the oldest first
+	collectedAt  int64
+	rankedAt     int64
+	expiredAt    int64
+}
+
+// New returns a Tracker that knows no key.
+func New() *Tracker {
+	t := &Tracker{unknown: newPool(&roost.PoolView{}), recent: new(recent), byID: map[roost.PoolID]*pool{}, byLive: map[*roost.PoolLive]*pool{}}
+	t.visits.cells, t.timings.cells = make([]cell[visit], 8<<10), make([]cell[timing], 1<<10)
+	t.byRef.Store(new([]*pool))
+	return t
+}
+
+// Collect works off what the request path has queued, and says when to call it again. now is in Unix nanoseconds.
+func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
+	if s == nil {
+		return collectEvery
+	}
+	if t.collectedAt == 0 || now < t.collectedAt { // the clock was set back
+		t.collectedAt = now - int64(collectEvery)
+		t.rankedAt, t.expiredAt = t.collectedAt, t.collectedAt
+	}
+	if s != t.snapshot {
+		t.follow(s)
+	}
+	known := len(t.byID)
+	manyTimings := t.timings.drain(func(m *timing) {
+		if p := t.poolOf(m.pool); p != nil {
+			p.busiest.add(m)
+		}
+	})
+	if manyTimings || now-t.rankedAt >= int64(time.Second) {
+		t.rank(now)
+	}
+	manyVisits := t.visits.drain(func(v *visit) { t.count(v, now) })
+	if now-t.expiredAt >= int64(expireEvery) {
+		t.expire(now)
+	}
+	if len(t.byID) != known {
+		t.follow(s)
+	}
+	if t.collectedAt = now; manyVisits || manyTimings {
+		return collectSoon
+	}
+	return collectEvery
+}
+
+// follow gives each pool its part of a snapshot, and drops those that are gone.
+func (t *Tracker) follow(s *roost.Snapshot) {
+	byRef := make([]*pool, len(s.Pools))
+	clear(t.byID)
+	t.snapshot, t.keys, t.others = s, 0, 0
+	for i := range s.Pools {
+		view := &s.Pools[i]
+		if p := t.byLive[view.Live]; p != nil {
+			if !continues(p.view.Table, view.Table) {
+				p.keys, p.others, p.returns = nil, nil, nil
+				t.dropMoves(p)
+			}
+			p.view, byRef[i], t.byID[view.ID] = view, p, p
+			t.keys, t.others = t.keys+len(p.keys), t.others+len(p.others)
+		}
+	}
+	for live, p := range t.byLive {
+		if t.byID[p.view.ID] != p {
+			delete(t.byLive, live)
+			t.dropMoves(p)
+		}
+	}
+	t.byRef.Store(&byRef)
+}
+
+// continues reports whether hashes and NodeRefs keep their meanings. They do not in a table of another cluster that was joined.
+func continues(was, is *roost.Table) bool {
+	return was == is || was.Hash == is.Hash && len(was.Roster) <= len(is.Roster) &&
+		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b roost.RosterNode) bool { return a.ID == b.ID })
+}
+
+// poolOf returns nil for a pool that is not in the snapshot.
+func (t *Tracker) poolOf(live *roost.PoolLive) *pool {
+	if p := t.byLive[live]; p != nil {
+		return p
+	}
+	for i := range t.snapshot.Pools {
+		if view := &t.snapshot.Pools[i]; view.Live == live {
+			p := newPool(view)
+			t.byLive[live], t.byID[view.ID] = p, p
+			return p
+		}
+	}
+	return nil
+}
+
+func (t *Tracker) count(v *visit, now int64) {
+	p := t.poolOf(v.pool)
+	if p == nil || int(v.node) >= len(p.view.Nodes) {
+		return
+	}
+	t.change(p, func() {
+		if moved, ok := p.count(v, t.collectedAt, secondOf(now)); ok {
+			t.addMove(p, moved, now)
+		}
+	})
+	if t.keys > maxKeys {
+		t.narrow(func(p *pool) int { return len(p.keys) }, now)
+	}
+	if t.others > maxOthers {
+		t.narrow(func(p *pool) int { return len(p.others) }, now)
+	}
+}
+
+// change keeps the totals right while a pool's maps change.
+func (t *Tracker) change(p *pool, change func()) {
+	keys, others := len(p.keys), len(p.others)
+	change()
+	t.keys, t.others = t.keys+len(p.keys)-keys, t.others+len(p.others)-others
+}
+
+// narrow takes an eighth of the keys out of the sample of the largest pool. So small pools stay exact beside large ones.
+func (t *Tracker) narrow(size func(*pool) int, now int64) {
+	var largest *pool
+	for _, p := range t.byID {
+		if largest == nil || size(p) > size(largest) {
+			largest = p
+		}
+	}
+	t.change(largest, func() {
+		if t.others > maxOthers && largest.dropOthersOfBusiest() {
+			return
+		}
+		largest.setLimit(largest.sample.Load().limit * 7 / 8)
+		largest.expire(secondOf(now))
+	})
+}
+
+// expire forgets what is old, and widens samples for which there is room again.
+func (t *Tracker) expire(now int64) {
+	t.expiredAt = now
+	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool { return now-m.last > int64(time.Hour) })
+	for _, p := range t.byID {
+		t.change(p, func() { p.expire(secondOf(now)) })
+	}
+	room := min(maxKeys/(t.keys+1), maxOthers/(t.others+1)) * 3 / 4 // as a factor
+	for _, p := range t.byID {
+		// It takes WarmFor until the keys that come into a sample are all known.
+		if limit := p.sample.Load().limit; limit < everything && room > 1 && (room > 8 || !p.widenedAt.warm(secondOf(now))) {
+			p.setLimit(limit * uint64(room))
+			p.widenedAt = secondOf(now)
+		}
+	}
+}
+
+// rank finds each pool's busiest keys, and how many of its requests are timed from now on.
+func (t *Tracker) rank(now int64) {
+	seconds, active := max(time.Duration(now-t.rankedAt), collectSoon).Seconds(), 0
+	t.rankedAt = now
+	for _, p := range t.byID {
+		active += min(len(p.busiest.keys), 1)
+	}
+	for _, p := range t.byID {
+		if len(p.busiest.keys) == 0 {
+			continue
+		}
+		rate := (p.busiest.fresh + float64(p.untimed.Swap(0))) / seconds
+		p.timeOneIn.Store(1 + uint32(rate*float64(active)/timingsPerSecond))
+		p.busiest.age(seconds, min(max(maxBusy/active, 1), maxBusyOfPool))
+		if limit := p.sample.Load().limit; limit < everything {
+			p.setLimit(limit)
+		}
+	}
+}
