@@ -21,7 +21,7 @@ func humaConfig() huma.Config {
 			"Answers about what the API can change carry the revision of all changes as ETag; a change with If-Match is made only if it is still the same."},
 		Servers: []*huma.Server{{URL: "http://127.0.0.1:7070", Description: "where it listens unless configured otherwise; also on the unix socket roost.sock"}},
 		Components: &huma.Components{SecuritySchemes: map[string]*huma.SecurityScheme{
-			"token": {Type: "http", Scheme: "bearer", Description: "the content of the file admin.token; not needed over the unix socket"},
+			"token": {Type: "http", Scheme: "bearer", Description: "the content of the file admin.token, or for some routes the token of a login; not needed over the unix socket"},
 		}},
 		Security: []map[string][]string{{"token": {}}},
 	}}
@@ -90,15 +90,15 @@ func notNull(s *huma.Schema) {
 func codesOf(status string) []string {
 	codes := map[string][]string{
 		"400": {api.CodeBadRequest, api.CodeBadBody},
-		"401": {api.CodeUnauthorized},
-		"403": {api.CodeHostUnknown, api.CodeOriginForeign, api.CodeSocketOnly},
+		"401": {api.CodeUnauthorized, api.CodeLinkInvalid},
+		"403": {api.CodeHostUnknown, api.CodeOriginForeign, api.CodeSocketOnly, api.CodeAdminOnly, api.CodeReadOnly},
 		"408": {api.CodeBadRequest},
-		"409": {api.CodeUpgradeFailed, api.CodeNobodyJoined, api.CodeKeyring},
+		"409": {api.CodeUpgradeFailed, api.CodeNobodyJoined, api.CodeKeyring, api.CodeNoListener},
 		"413": {api.CodeTooLarge},
 		"415": {api.CodeMediaType},
 		"500": {api.CodeInternal},
 		"501": {api.CodeNotOffered},
-		"503": {api.CodeTooManyStreams, api.CodeNoSupervisor, api.CodeUnfinished},
+		"503": {api.CodeTooManyStreams, api.CodeTooManyLinks, api.CodeNoSupervisor, api.CodeUnfinished},
 	}[status]
 	for code, of := range statuses {
 		if strconv.Itoa(of) == status {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -29,20 +30,27 @@ func (s *Server) handle(out http.ResponseWriter, r *http.Request, in connInfo) {
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("X-Content-Type-Options", "nosniff")
-	if in.token && !s.hasToken(r) {
+	who := s.identify(r, in)
+	if !who.known {
 		h.Set("Connection", "close") // clients without the token must not keep connections open: there are few
 	}
-	if f := s.check(w, r, in); f != nil {
+	if f := s.check(w, r, in, who); f != nil {
 		f.write(w)
 		return
 	}
 	http.NewResponseController(out).SetReadDeadline(time.Time{}) // all is read; from here a read only sees the client go
 	r.Header.Del("Accept")                                       // there is one kind of answer to everything
+	if who.session != nil {
+		r = r.WithContext(context.WithValue(r.Context(), sessionKey{}, who.session))
+	}
+	if s.pattern(r) == viewStream { // it writes every second, and ends when a write fails
+		w.allowed = func() bool { return s.identify(r, in).known }
+	}
 	s.mux.ServeHTTP(w, r)
 }
 
 // check returns why a request is refused, or nil.
-func (s *Server) check(w *response, r *http.Request, in connInfo) *failure {
+func (s *Server) check(w *response, r *http.Request, in connInfo, who caller) *failure {
 	settings := s.settings()
 	pattern := s.pattern(r)
 	op, found := s.operations[pattern]
@@ -52,14 +60,16 @@ func (s *Server) check(w *response, r *http.Request, in connInfo) *failure {
 			"the admin API does not answer to the name %q; use an address, localhost, or list the name in admin.names", r.Host)
 	case !sameOrigin(r, in):
 		return refuse(http.StatusForbidden, api.CodeOriginForeign, "the admin API answers no pages of other origins")
-	case in.token && !op.needsNoToken(r, settings) && !s.authorized(r):
-		w.Header().Set("WWW-Authenticate", `Bearer realm="roost"`)
-		return refuse(http.StatusUnauthorized, api.CodeUnauthorized,
-			"send Authorization: Bearer and the token, which stands in admin.token in the state directory; the unix socket asks for none")
+	case !who.known && !op.needsNoToken(r, settings):
+		return s.refuseUnknown(w, r)
 	case !found:
 		return s.refuseUnrouted(w, r)
 	case op.socketOnly && !in.socket:
 		return refuse(http.StatusForbidden, api.CodeSocketOnly, "%s %s is answered over the unix socket only", r.Method, r.URL.Path)
+	case who.session != nil && !op.needsNoToken(r, settings):
+		if f := who.session.check(r, pattern); f != nil {
+			return f
+		}
 	}
 	if f := checkQuery(r.URL.RawQuery, op); f != nil {
 		return f
@@ -146,18 +156,35 @@ func sameOrigin(r *http.Request, in connInfo) bool {
 	return true
 }
 
-// hasToken reports whether a request carries the token.
-func (s *Server) hasToken(r *http.Request) bool {
-	text := bearer(r)
-	return text != "" && s.options.Token != nil && s.options.Token().fits(text)
+// caller is who sent a request.
+type caller struct {
+	known   bool     // by a valid token, or because the listener demands none
+	session *session // nil unless the token is a session's
 }
 
-func (s *Server) authorized(r *http.Request) bool {
-	if s.hasToken(r) {
-		return true
+func (s *Server) identify(r *http.Request, in connInfo) caller {
+	text := bearer(r)
+	if text == "" || s.options.Token == nil {
+		return caller{known: !in.token}
 	}
+	token := s.options.Token()
+	if login := token.verify(text, time.Now()); login != nil {
+		return caller{known: true, session: login}
+	}
+	return caller{known: !in.token || token.fits(text)}
+}
+
+// challenge is the WWW-Authenticate of every 401.
+const challenge = `Bearer realm="roost"`
+
+func (s *Server) refuseUnknown(w *response, r *http.Request) *failure {
 	s.refusals.log(s.log, time.Now(), r.RemoteAddr, bearer(r) != "")
-	return false
+	w.Header().Set("WWW-Authenticate", challenge)
+	if strings.HasPrefix(bearer(r), sessionPrefix) {
+		return refuse(http.StatusUnauthorized, api.CodeUnauthorized, "this login has expired, or the admin token has changed; 'roost web' makes a new link")
+	}
+	return refuse(http.StatusUnauthorized, api.CodeUnauthorized,
+		"send Authorization: Bearer and the token, which stands in admin.token in the state directory; the unix socket asks for none")
 }
 
 // refusals logs requests without the token, with few lines, so that guessing does not fill the log.
@@ -188,7 +215,8 @@ func (f *refusals) log(log *slog.Logger, now time.Time, client string, shown boo
 // response is a ResponseWriter that knows its status, and gives each answer its time.
 type response struct {
 	http.ResponseWriter
-	status int // 0: not yet answered
+	status  int         // 0: not yet answered
+	allowed func() bool // asked before each write; nil: always
 }
 
 func (w *response) WriteHeader(status int) {
@@ -200,6 +228,9 @@ func (w *response) WriteHeader(status int) {
 func (w *response) Write(b []byte) (int, error) {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
+	}
+	if w.allowed != nil && !w.allowed() {
+		return 0, errors.New("the token is no longer valid")
 	}
 	return w.ResponseWriter.Write(b)
 }

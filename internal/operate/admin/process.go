@@ -11,7 +11,7 @@ import (
 	"roost/internal/operate/api"
 )
 
-// processRoutes are the routes about the process: its configuration, its events, its binary; and what it would do.
+// processRoutes are the routes about the process: its configuration, its events, its binary, its logins; and what it would do.
 func (r *router) processRoutes() {
 	add(r, http.MethodGet, "/config", "config", "The configuration in use", r.options.Config != nil, nil,
 		func(context.Context, *noInput) (*answer[api.Config], error) {
@@ -42,6 +42,7 @@ func (r *router) processRoutes() {
 			op.Description = "Answered over the unix socket only: whoever reaches that may run the binary anyway."
 		})
 	r.eventRoute()
+	r.loginRoutes()
 }
 
 // eventRoute adds the stream of events. huma's own streams have no heartbeat and no end.

@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -42,6 +43,8 @@ type Server struct {
 	document   []byte               // OpenAPI
 	streams    chan struct{}        // holds one for each stream of events
 	refusals   refusals
+	links      links
+	port       atomic.Int32 // of the latest TCP listener, for a configuration that says port 0
 }
 
 // Serve answers on ln until ctx ends, then lets requests under way finish, for five seconds at most. It closes ln, and
@@ -51,6 +54,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
 	if !local(ln.Addr()) && (accepting.tlsConfig() == nil || !d.Token) {
 		ln.Close()
 		return fmt.Errorf("serve the admin API on %s: other machines reach it, so it needs TLS and the token", ln.Addr())
+	}
+	if tcp, ok := ln.Addr().(*net.TCPAddr); ok {
+		s.port.Store(int32(tcp.Port))
 	}
 	// A change goes on when the client that asked for it is gone, until the server ends.
 	finishing, cancel := context.WithCancel(context.WithoutCancel(ctx))
