@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"net"
 	"net/http"
@@ -102,6 +103,14 @@ func (f *fake) options() Options {
 			return api.Explanation{Listener: "public", Route: "functions", Pool: "fn", Key: q.URL, HasKey: true, Slots: 2, Live: true, Homes: 1,
 				Candidates: []api.Candidate{{Node: "n2", Address: "10.0.0.2:80", Home: true, Verdict: "well", Duty: "up", Limit: 4, Chosen: true}},
 				Choice:     "n2", Why: "home"}, f.refuse
+		},
+		View: func(pool roost.PoolID) (*api.View, error) {
+			return &api.View{Pool: pool, Headline: api.Headline{Level: api.LevelInfo}, Nodes: []api.ViewNode{{ID: "n2", State: api.StateHealthy}}}, f.refuse
+		},
+		FollowView: func(_ context.Context, pool roost.PoolID) (iter.Seq2[string, []byte], error) {
+			return func(yield func(string, []byte) bool) {
+				_ = yield(api.EventView, fmt.Appendf(nil, `{"pool":%q}`, pool)) && yield(api.EventChange, []byte(`{"set":{}}`))
+			}, f.refuse
 		},
 		Reload: func(_ context.Context, by string, dry bool) api.Reload { return f.reload },
 		Join: func(_ context.Context, addresses []string) (int, error) {

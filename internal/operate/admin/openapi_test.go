@@ -73,6 +73,8 @@ var good = map[string]struct{ target, body string }{
 	"POST /api/v1/services/{service}/sleep":          {"/api/v1/services/shop/sleep", ""},
 	"POST /api/v1/services/{service}/stop":           {"/api/v1/services/shop/stop", ""},
 	"POST /api/v1/services/{service}/restart":        {"/api/v1/services/shop/restart", ""},
+	"GET /api/v1/view":                               {"/api/v1/view", ""},
+	"GET /api/v1/view/stream":                        {"/api/v1/view/stream?pool=fn", ""},
 	"GET /api/v1/config":                             {"/api/v1/config", ""},
 	"POST /api/v1/reload":                            {"/api/v1/reload?dry_run=true", ""},
 	"POST /api/v1/explain":                           {"/api/v1/explain", `{"url":"/r/app/hello","fields":["X-Org: acme"]}`},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"io"
+	"iter"
 	"log/slog"
 
 	"roost"
@@ -37,6 +38,11 @@ type Options struct {
 	Key     func(pool roost.PoolID, key string) (api.Key, error)
 	Table   func(pool roost.PoolID, rows bool) (api.Table, error)
 	Explain func(api.Request) (api.Explanation, error)
+
+	// View and FollowView show a pool, with "" the busiest; their errors are those of Key. FollowView yields the names and data of
+	// events until ctx ends. Viewers share the data, so it must not be changed.
+	View       func(pool roost.PoolID) (*api.View, error)
+	FollowView func(ctx context.Context, pool roost.PoolID) (iter.Seq2[string, []byte], error)
 
 	// Join looks for members at addresses, now and whenever none is heard, and returns how many had one; the error says why
 	// others had none. Forget strikes a member off that will not return, or returns a *roost.ChangeError. All four are nil when

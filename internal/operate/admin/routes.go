@@ -58,6 +58,7 @@ func New(o Options) *Server {
 	r := &router{s, a}
 	r.pageRoutes()
 	r.showRoutes()
+	r.viewRoutes()
 	r.changeRoutes()
 	r.rebalanceRoutes()
 	r.memberRoutes()

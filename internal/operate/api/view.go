@@ -128,12 +128,12 @@ type Move struct {
 	Node  roost.NodeID `json:"node,omitempty" doc:"that failed, was drained or removed, or returned"`
 	Text  string       `json:"text" example:"node-06 failed: 84 keys moved to 11 other nodes"`
 	Keys  int          `json:"keys"`
-	From  []NodeKeys   `json:"from" doc:"who lost the most first, 16 at most"`
-	To    []NodeKeys   `json:"to" doc:"who took the most first, 16 at most"`
+	From  []MovedKeys  `json:"from" doc:"who lost the most first, 16 at most"`
+	To    []MovedKeys  `json:"to" doc:"who took the most first, 16 at most"`
 }
 
-// NodeKeys is a number of keys at a node.
-type NodeKeys struct {
+// MovedKeys is a number of keys at a node.
+type MovedKeys struct {
 	Node roost.NodeID `json:"node"`
 	Keys int          `json:"keys"`
 }

@@ -52,7 +52,7 @@ func (c *Client) Events(ctx context.Context, after uint64, follow bool, f func(a
 
 // stream reads one stream to its end, and says whether there was one.
 func (c *Client) stream(ctx context.Context, after uint64, follow bool, f func(api.Event) error) (opened bool, err error) {
-	h := http.Header{"Accept": {"text/event-stream"}}
+	h := http.Header{}
 	if after > 0 {
 		h.Set("Last-Event-ID", strconv.FormatUint(after, 10))
 	}
@@ -60,15 +60,12 @@ func (c *Client) stream(ctx context.Context, after uint64, follow bool, f func(a
 	if !follow {
 		path += "?follow=false"
 	}
-	resp, err := c.send(ctx, http.MethodGet, path, nil, h)
+	body, err := c.openStream(ctx, path, h)
 	if err != nil {
 		return false, err
 	}
-	defer resp.Body.Close()
-	if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != "text/event-stream" {
-		return false, fmt.Errorf("%s answered %q in place of a stream of events", c.where(), kind)
-	}
-	for r := newReader(resp.Body); ; {
+	defer body.Close()
+	for r := newReader(body); ; {
 		data, err := r.next()
 		switch {
 		case err == io.EOF:
@@ -88,34 +85,58 @@ func (c *Client) stream(ctx context.Context, after uint64, follow bool, f func(a
 	}
 }
 
+func (c *Client) openStream(ctx context.Context, path string, h http.Header) (io.ReadCloser, error) {
+	h.Set("Accept", "text/event-stream")
+	resp, err := c.send(ctx, http.MethodGet, path, nil, h)
+	if err != nil {
+		return nil, err
+	}
+	if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != "text/event-stream" {
+		resp.Body.Close()
+		return nil, fmt.Errorf("%s answered %q in place of a stream of events", c.where(), kind)
+	}
+	return resp.Body, nil
+}
+
 // maxEvent bounds the data of one event: a log line and what belongs to it.
 const maxEvent = 1 << 20
 
-var errTooLong = errors.New("an event is longer than 1 MiB")
+var errTooLong = errors.New("an event is longer than 1 MiB, or a view longer than 64 MiB")
 
 // reader reads server-sent events (HTML Living Standard, 9.2.6) whose lines end with LF or CRLF. Of their fields only data
-// counts here: an event's id stands in it.
-type reader struct{ lines *bufio.Scanner }
+// and event count here: an event's id stands in it.
+type reader struct {
+	lines *bufio.Scanner
+	limit int
+	event string // the name of the one that next returned
+}
 
-func newReader(r io.Reader) *reader {
+func newReader(r io.Reader) *reader { return newReaderSize(r, maxEvent) }
+
+func newReaderSize(r io.Reader, limit int) *reader {
 	s := bufio.NewScanner(r)
-	s.Buffer(nil, maxEvent)
-	return &reader{s}
+	s.Buffer(nil, limit)
+	return &reader{lines: s, limit: limit}
 }
 
 // next returns the data of the next event that has any, or io.EOF. What the end cuts off is no event.
 func (r *reader) next() ([]byte, error) {
 	var data []byte
 	has := false
+	r.event = ""
 	for r.lines.Scan() {
 		line := r.lines.Text()
 		if line == "" {
 			if has {
 				return data, nil
 			}
+			r.event = ""
 			continue
 		}
 		name, value, _ := strings.Cut(line, ":")
+		if name == "event" {
+			r.event = strings.TrimPrefix(value, " ")
+		}
 		if name != "data" {
 			continue
 		}
@@ -123,7 +144,7 @@ func (r *reader) next() ([]byte, error) {
 			data = append(data, '\n')
 		}
 		data, has = append(data, strings.TrimPrefix(value, " ")...), true
-		if len(data) > maxEvent {
+		if len(data) > r.limit {
 			return nil, errTooLong
 		}
 	}
