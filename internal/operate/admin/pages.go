@@ -9,6 +9,7 @@ import (
 // pageRoutes are the routes outside the API, for people, probes and scrapers.
 func (r *router) pageRoutes() {
 	r.get("index", "/", "What there is", page{kind: textPlain, operation: operation{page: true}}, r.index)
+	r.get("ui", "/ui", "The live view as a web page; it holds no data", page{kind: textHTML, operation: operation{page: true, tokenRule: tokenFree}}, uiHandler())
 	r.get("healthz", "/healthz", "200 while the process lives", page{kind: textPlain, operation: operation{page: true, tokenRule: tokenFree}}, r.healthz)
 	r.get("readyz", "/readyz", "200 when it takes traffic, else 503 and why; ?verbose says more, and needs the token",
 		page{kind: textPlain, others: []int{http.StatusServiceUnavailable}, operation: operation{page: true, tokenRule: freeWithoutQuery}}, r.readyz)
@@ -24,6 +25,7 @@ func (r *router) pageRoutes() {
 func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
 	text(w, http.StatusOK)
 	io.WriteString(w, `roost
+/ui                   the live view, for a browser; 'roost web' prints a link
 /healthz              200 while the process lives
 /readyz               200 when it takes traffic, else 503 and why; ?verbose says more
 /metrics              for Prometheus

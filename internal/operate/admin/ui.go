@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"crypto/sha256"
+	"embed"
+	"encoding/base64"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+//go:embed ui
+var uiFiles embed.FS
+
+const textHTML = "text/html; charset=utf-8"
+
+// uiHandler serves the web page as one file, under a policy that allows its own style and script and no others.
+func uiHandler() http.HandlerFunc {
+	style := joinUI("page.css")
+	script := joinUI("text.js", "session.js", "picture.js", "panels.js", "dialogs.js", "main.js")
+	html := strings.NewReplacer("/* style */", style, "/* script */", script).Replace(joinUI("page.html"))
+	policy := "default-src 'none'; script-src " + hashSource(script) + "; style-src " + hashSource(style) +
+		"; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'" +
+		"; require-trusted-types-for 'script'; trusted-types 'none'"
+	return func(w http.ResponseWriter, _ *http.Request) {
+		h := w.Header()
+		h.Set("Content-Type", textHTML)
+		h.Set("Content-Length", strconv.Itoa(len(html)))
+		h.Set("Content-Security-Policy", policy)
+		io.WriteString(w, html)
+	}
+}
+
+func joinUI(names ...string) string {
+	var b strings.Builder
+	for _, name := range names {
+		data, err := uiFiles.ReadFile("ui/" + name)
+		if err != nil {
+			panic(err) // it is embedded
+		}
+		b.Write(data)
+	}
+	return strings.ReplaceAll(b.String(), "\r\n", "\n") // as browsers do before they hash; a checkout may have either
+}
+
+func hashSource(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
+}

@@ -1,0 +1,161 @@
+// Dialogs: finding, explaining and changing. Every change goes through propose.
+
+const dialog = $("dialog");
+let dialogs = 0; // counts them, so that a late answer does not land in another
+let toastTimer;
+
+function toast(text) {
+  setText($("toast"), text);
+  clearTimeout(toastTimer);
+  toastTimer = setTimeout(() => setText($("toast"), ""), 5000);
+}
+
+const closeDialog = () => dialog.close();
+
+// The button that closes the dialog has the focus, unless there is a field. Returns a test of whether this dialog is still open.
+function openDialog(title, body, actions = [], closeText = "Close") {
+  const id = ++dialogs, close = button(closeText, closeDialog);
+  setText($("dialogTitle"), title);
+  $("dialogBody").replaceChildren(...body.filter(Boolean));
+  $("dialogButtons").replaceChildren(close, ...readOnly ? [] : actions.filter(Boolean));
+  if (!dialog.open) dialog.showModal();
+  (dialog.querySelector("input") ?? close).focus();
+  return () => dialog.open && id === dialogs;
+}
+
+function action(text, letter, onclick, className) {
+  const b = button(text + " ", onclick, className);
+  b.append(element("kbd", { ariaHidden: "true" }, letter));
+  b.setAttribute("aria-keyshortcuts", letter);
+  return Object.assign(b, { letter });
+}
+
+const facts = pairs => element("dl", {}, ...pairs.filter(([, value]) => value).flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)]));
+const failure = text => element("p", { className: "error", role: "alert" }, text);
+const poolPath = () => "/pools/" + encodeURIComponent(view.pool);
+
+// Shows what a change would do, and asks.
+async function propose(change, note) {
+  const { verb, subject, method, path, body } = change, title = `${verb} ${subject}?`;
+  const isOpen = openDialog(title, [paragraph("Working out what this would do…", "soft")], [], "No");
+  try {
+    const { preview } = await call(method, path + (path.includes("?") ? "&" : "?") + "dry_run=true", { body });
+    const yes = action("Yes, " + verb.toLowerCase(), "y", () => commit(change, preview.etag), "primary");
+    const lines = element("div", { role: "alert" }, note && paragraph(note, "warn"), ...preview.lines.map(line => paragraph(line)));
+    if (isOpen()) openDialog(title, [lines], [yes], "No");
+  } catch (error) {
+    if (isOpen()) openDialog(title, [failure(`Nothing was changed: ${error.message}.`)]);
+  }
+}
+
+async function commit(change, etag) {
+  const { verb, subject, method, path, body, done } = change, title = `${verb} ${subject}`;
+  const isOpen = openDialog(title, [paragraph("Waiting for the balancer…", "soft")]);
+  try {
+    await call(method, path, { body, etag });
+    if (isOpen()) closeDialog();
+    toast(`${subject} ${done}.`);
+  } catch (error) {
+    const text = `${error.status < 500 ? "Nothing was changed" : "The change was not confirmed"}: ${error.message}.`;
+    if (!isOpen()) toast(text);
+    else if (error.status === 412) propose(change, "Something else changed meanwhile, so nothing was done. This is what would happen now:");
+    else openDialog(title, [failure(text)]);
+  }
+}
+
+const drainVerb = node => isDrained(node) ? "Undrain" : "Drain";
+
+function drainOrUndrain(node, verb = drainVerb(node)) {
+  const path = `${poolPath()}/nodes/${encodeURIComponent(node.id)}/${verb.toLowerCase()}`;
+  propose({ verb, subject: node.id, method: "POST", path, done: verb === "Drain" ? "is draining" : "is no longer drained" });
+}
+
+function pin(key = "", nodes = []) {
+  const field = value => element("input", { value, required: true, spellcheck: false, autocapitalize: "off" });
+  const keyField = field(key), nodesField = field(nodes.join(", ")), path = poolPath() + "/pins";
+  const form = element("form", { id: "pin" }, element("label", {}, "Key", keyField), element("label", {}, "Its homes: nodes, best first, with commas between", nodesField));
+  form.onsubmit = event => {
+    event.preventDefault();
+    const body = { key: keyField.value, nodes: nodesField.value.split(",").map(id => id.trim()).filter(Boolean) };
+    propose({ verb: "Pin", subject: body.key, method: "PUT", path, body, done: "is pinned" });
+  };
+  const submit = element("button", { className: "primary" }, "Preview");
+  submit.setAttribute("form", "pin");
+  openDialog("Pin a key", [form], [submit], "Cancel");
+  if (key) {
+    nodesField.focus();
+    nodesField.select();
+  }
+}
+
+function unpin(key) {
+  propose({ verb: "Unpin", subject: key, method: "DELETE", path: `${poolPath()}/pins?key=${encodeURIComponent(key)}`, done: "is no longer pinned" });
+}
+
+function explainNode(node) {
+  select({ node: node.id });
+  openDialog(node.id, [facts([
+    ["State", describeState(node)], ["Address", node.address], ["Zone", node.zone], ["Weight", node.weight], ["Keys", describeKeys(node)],
+    ["Requests", `${number(node.rate)} a second, ${whole(node.in_flight)} in flight`], ["Errors", percent(node.errors)],
+    ["Latency", node.p50_ms && `p50 ${latency(node.p50_ms)}, p99 ${latency(node.p99_ms)}`], ["Connections", node.connections && whole(node.connections)],
+    ["Busiest keys", view.keys.filter(key => key.homes?.[0] === node.id).map(key => key.key).join(", ")],
+  ])], [action("Pin a key", "p", () => pin("", [node.id])), action(drainVerb(node), isDrained(node) ? "u" : "d", () => drainOrUndrain(node))]);
+}
+
+const MASKED = "This is only a hash or the beginning of the key. To pin or explain it, press / and type the whole key.";
+
+async function explainKey({ key, masked, homes, rate, busy, about: sampled }) {
+  const withState = id => `${id}, ${nodeById(id)?.state ?? "unknown"}`;
+  const listHomes = ids => (ids ?? []).map((id, i) => [i ? "Next home" : "Home", withState(id)]);
+  const load = ["Load", rate && `${about(sampled)}${number(rate)} requests a second, ${percent(busy)} of the pool's work`];
+  if (masked) return openDialog(key, [facts([...listHomes(homes), load]), paragraph(MASKED, "soft")]);
+  const isOpen = openDialog(key, [paragraph("Looking it up…", "soft")]);
+  try {
+    const where = await call("GET", `${poolPath()}/keys/where?key=${encodeURIComponent(key)}`), pinned = where.exception === "pin";
+    if (!isOpen()) return;
+    const placed = pinned ? "by a pin" : where.exception ? "apart from its slot: " + where.exception : "by its slot, " + where.slot;
+    openDialog(key, [element("div", { role: "alert" }, facts([...listHomes(where.homes), ["Overflow", where.next.slice(0, 5).join(", ")], ["Placed", placed], load]))],
+      [pinned && action("Unpin", "u", () => unpin(key)), action("Pin", "p", () => pin(key, where.homes))]);
+  } catch (error) {
+    if (isOpen()) openDialog(key, [failure(`No answer for this key: ${error.message}.`)]);
+  }
+}
+
+function find() {
+  const input = element("input", { ariaLabel: "Key or node", spellcheck: false, autocapitalize: "off" }), results = element("div");
+  input.oninput = () => {
+    const text = input.value, has = s => s.toLowerCase().includes(text.toLowerCase());
+    const found = [
+      ...view.nodes.filter(n => has(n.id) || has(n.address)).map(n => [n.id, "node, " + n.state, () => explainNode(nodeById(n.id) ?? n)]),
+      ...view.keys.filter(k => has(k.key)).map(k => [k.key, "busy key", () => explainKey(k)]),
+    ].sort(([a], [b]) => (b === text) - (a === text)).slice(0, 8);
+    if (text && !view.keys.some(k => k.key === text)) found.push([text, "look up this key", () => explainKey({ key: text })]);
+    results.replaceChildren(...found.map(([name, kind, onclick]) =>
+      element("button", { className: "link", onclick }, name, element("span", { className: "soft" }, " · " + kind))));
+  };
+  const body = element("div", {}, input, results);
+  body.onkeydown = event => {
+    const stops = [input, ...results.children], step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (step) stops[stops.indexOf(event.target) + step]?.focus();
+    else if (event.key === "Enter" && event.target === input && !event.isComposing) stops[1]?.click();
+    else return;
+    event.preventDefault();
+  };
+  input.oninput();
+  openDialog("Find a key or node", [body]);
+}
+
+function help() {
+  const keys = [
+    ["← →", "choose a node; in the picture and in tables also ↑ ↓"], ["/", "find a key or node"], ["e", "explain the chosen key or node"],
+    ["d", !readOnly && "drain the node"], ["u", !readOnly && "undrain the node, or unpin the key"], ["p", !readOnly && "pin a key"],
+    ["r", "replay the latest move"], ["o", "show only nodes with problems"], ["Esc", "close, or choose nothing"],
+  ];
+  openDialog("Help", [
+    paragraph("A request came home when its node had served its key in the last ten minutes. A key's first request counts for neither side. " +
+      "Shares, rates and latencies are of the last ten seconds. Numbers from a sample say “about” or ~."),
+    facts(keys.map(([key, text]) => [element("kbd", {}, key), text])),
+    paragraph(readOnly ? "This login is read-only." : "Every change first shows what it would do. Enter says no; y says yes.", "soft"),
+  ]);
+}
+

@@ -1,0 +1,199 @@
+// Everything around the picture: the headline, the figures and the lists.
+
+let selected = {}; // node: its id, or key: an api.BusyKey
+let spokenGist;
+let updates = 0;
+
+const TONES = { unhealthy: "error", down: "error", degraded: "warn", draining: "warn", checking: "soft" };
+const toneOf = node => TONES[node.state] ?? "";
+const severity = node => ({ error: 4, warn: 3, soft: 2 })[toneOf(node)] ?? (node.errors > 0 ? 1 : 0);
+const isDrained = node => node.state === "draining" || node.state === "down";
+const nodeById = id => view.nodes.find(node => node.id === id);
+const selectedNode = () => nodeById(selected.node);
+const keyCount = n => about(n && view.totals.about) + whole(n);
+const secondsSince = time => (Date.parse(view.time) - Date.parse(time)) / 1000;
+
+function describeState(node) {
+  const since = Date.parse(node.since) > 0 ? " for " + duration(secondsSince(node.since)) : "";
+  return node.state + since + (node.reason ? ": " + node.reason : "");
+}
+
+function describeKeys(node) {
+  return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} left` : "");
+}
+const describeNode = node => `${node.id} is ${describeState(node)}. Keys: ${describeKeys(node)}.`;
+
+function select(what) {
+  selected = what;
+  for (const row of $("nodes").children) row.classList.toggle("selected", row.item.id === what.node);
+  for (const row of $("keys").children) row.classList.toggle("selected", row.item.key === what.key?.key);
+  draw();
+}
+
+function showView() {
+  updates++;
+  document.body.className = readOnly ? "ready readOnly" : "ready";
+  $("main").hidden = false;
+  $("stale").hidden = true;
+  showHeader();
+  showTotals();
+  showKeys();
+  showEvents();
+  showNodes();
+  showPicture();
+}
+
+function showHeader() {
+  const { level, text, short } = view.headline;
+  document.title = `${level === "info" ? "" : "(!) "}${view.pool || "No pool"} · Roost`;
+  setText($("headline"), text, level);
+  // A screen reader is interrupted for news, not for numbers.
+  const gist = short.replace(/(^| )[\d,.]+(?= )/g, "");
+  if (gist !== spokenGist) setText($("spoken"), short);
+  spokenGist = gist;
+
+  setText($("cluster"), view.cluster);
+  setText($("scope"), view.scope);
+  setText($("connection"), "live " + clock(view.time), "private");
+  $("readOnly").hidden = !readOnly;
+
+  const notes = { warn: " (not all healthy)", error: " (no healthy node)" };
+  setChildren($("pool"), view.pools, pool => pool.id, () => element("option"), (option, pool) => {
+    setText(option, "Pool " + pool.id + (pool.id !== view.pool && notes[pool.level] || ""));
+    if (option.value !== pool.id) option.value = pool.id;
+  });
+  if ($("pool").value !== view.pool) $("pool").value = view.pool;
+  const troubled = view.pools.filter(pool => pool.level !== "info" && pool.id !== view.pool);
+  $("otherPools").hidden = !troubled.length;
+  $("otherPools").onclick = () => choosePool((troubled.find(pool => pool.id > view.pool) ?? troubled[0]).id);
+  setText($("otherPools"), "Problems in " + count(troubled.length, "other pool"));
+}
+
+function choosePool(id) {
+  tab.pool = id;
+  follow();
+}
+
+function showTotals() {
+  const { totals, history } = view, home = totals.came_home;
+  $("hero").className = !home ? "soft" : home.share < .95 ? "warn" : "info";
+  setText($("about"), about(home?.about));
+  setText($("share"), home ? sharePoints(home.share) : "–");
+  setText($("shareUnit"), home ? " %" : "");
+  setText($("why"), home ? describeShare(home) : "Nothing to count in the last ten seconds: a key counts from its second request.");
+
+  setText($("rate"), number(totals.rate));
+  setText($("errors"), percent(totals.errors), totals.errors ? "error" : "");
+  setText($("p50"), latency(totals.p50_ms));
+  setText($("p99"), latency(totals.p99_ms));
+  setText($("inFlight"), whole(totals.in_flight));
+  setText($("queued"), whole(totals.queued), totals.queued ? "warn" : "");
+  setText($("connections"), whole(totals.connections));
+  $("connections").parentNode.hidden = !totals.connections;
+
+  const shares = history.came_home ?? [], rates = history.rate ?? [], counted = shares.filter(share => share >= 0);
+  const seconds = rates.length * history.step_seconds, span = "last " + (seconds >= 3600 ? "hour" : duration(seconds));
+  const lowest = Math.min(1, ...counted), highest = Math.max(0, ...rates);
+  setText($("shareSpan"), counted.length ? `${span}, lowest ${sharePoints(lowest)}\u00a0%` : "");
+  setText($("rateSpan"), highest ? `${span}, highest ${number(highest)}` : "");
+  showLine($("shareLine"), shares, clamp(lowest - .02, 0, .9), 1);
+  showLine($("rateLine"), rates, 0, highest || 1);
+}
+
+function describeShare(home) {
+  const causes = [[home.gone, "home was gone"], [home.busy, "home was busy"], [home.moved, "the key got a new home"]]
+    .filter(([share]) => share > 0).map(([share, cause]) => `${percent(share)} because ${cause}`);
+  return "of requests went to a node that had their key warm." + (causes.length ? ` The others: ${causes.join(", ")}.` : "");
+}
+
+// Negative values are gaps.
+function showLine(svg, values, low, high) {
+  if (values.length === 1) values = [values[0], values[0]];
+  let area = "", line = "";
+  values.forEach((value, i) => {
+    if (value < 0) return;
+    const x = i / (values.length - 1) * 100, point = `${x} ${(high - value) / (high - low) * 100}`, first = !(values[i - 1] >= 0);
+    line += (first ? "M" + point : "") + "L" + point;
+    area += (first ? `M${x} 100` : "") + "L" + point + (values[i + 1] >= 0 ? "" : "V100Z");
+  });
+  svg.firstChild.setAttribute("d", area);
+  svg.lastChild.setAttribute("d", line);
+}
+
+function createRow(cells, open) {
+  const row = element("tr", {}, element("th", { scope: "row" }, button("", () => open(row.item), "link")));
+  while (cells--) row.insertCell();
+  return row;
+}
+
+function showKeys() {
+  $("noKeys").hidden = view.keys.length > 0;
+  setChildren($("keys"), view.keys, key => key.key, () => createRow(2, explainKey), (row, key) => {
+    row.classList.toggle("selected", key.key === selected.key?.key);
+    setText(row.cells[0].firstChild, key.key);
+    setText(row.cells[1], (key.homes?.[0] ?? "none") + (key.pinned ? ", pinned" : ""), "soft");
+    setText(row.cells[2], about(key.about) + number(key.rate));
+  });
+}
+
+function showEvents() {
+  const all = [...view.moves, ...view.events].sort((a, b) => Date.parse(b.time) - Date.parse(a.time));
+  $("noEvents").hidden = all.length > 0;
+  const create = () => element("li", {}, element("time"), element("span"), button("Replay", e => replayMove(e.target.parentNode.item), "small"));
+  setChildren($("events"), all, e => e.time + (e.cause ? e.cause + e.node : e.text), create, ({ children: [time, text, again] }, e) => {
+    const age = secondsSince(e.time);
+    setText(time, age < 86400 ? clock(e.time) : duration(age) + " ago");
+    setText(text, e.text, e.cause || e.level === "info" ? "" : e.level);
+    again.hidden = !e.cause;
+  });
+  $("balancers").parentNode.hidden = !view.balancers.length;
+  setChildren($("balancers"), view.balancers, b => b.id, () => element("li", {}, element("b"), element("span")), (item, b) => {
+    setText(item.firstChild, b.id);
+    setText(item.lastChild, b.text, "soft");
+  });
+}
+
+const rowsOnScreen = new IntersectionObserver(entries => {
+  for (const { target: row, isIntersecting } of entries) {
+    row.onScreen = isIntersecting;
+    if (view && isIntersecting) fillNodeRow(row, row.item);
+  }
+}, { rootMargin: "300px" });
+
+function showNodes() {
+  const states = {};
+  for (const { state } of view.nodes) states[state] = (states[state] ?? 0) + 1;
+  setText($("states"), Object.keys(states).sort().map(state => `${whole(states[state])} ${state}`).join(", "));
+
+  const order = $("order").value, rank = order === "problem" ? severity : node => node[order] ?? 0;
+  const nodes = view.nodes.filter(node => !$("onlyProblems").checked || severity(node)).sort((a, b) => rank(b) - rank(a));
+  setText($("noNodes"), nodes.length ? "" : view.nodes.length ? "All nodes are healthy, and none has errors." : "There are no nodes.");
+  // Every node has a row, for screen readers and the browser's search. Far off the screen its figures follow every ten seconds.
+  setChildren($("nodes"), nodes, node => view.pool + " " + node.id, createNodeRow, (row, node, i) => {
+    if (i < 50 || row.onScreen || row.state !== node.state || (i + updates) % 10 === 0) fillNodeRow(row, node);
+  });
+}
+
+function createNodeRow() {
+  const row = createRow(10, explainNode);
+  row.lastChild.append(button("", () => drainOrUndrain(row.item), "small"));
+  rowsOnScreen.observe(row);
+  return row;
+}
+
+function fillNodeRow(row, node) {
+  const [name, state, ...cells] = row.cells, change = cells.pop().firstChild;
+  row.classList.toggle("selected", node.id === selected.node);
+  setText(name.firstChild, node.id);
+  setText(state, toneOf(node) ? describeState(node) : node.state, toneOf(node));
+  [
+    [keyCount(node.warm)], [keyCount(node.moved_here), node.moved_here ? "warn" : "soft"], [keyCount(node.left), node.left ? "" : "soft"],
+    [number(node.rate)], [whole(node.in_flight)], [percent(node.errors), node.errors ? "error" : "soft"],
+    [latency(node.p50_ms)], [latency(node.p99_ms)],
+  ].forEach((content, i) => setText(cells[i], ...content));
+  if (row.state === node.state) return;
+  row.state = node.state;
+  setText(change, drainVerb(node) + "…");
+  change.setAttribute("aria-label", `${drainVerb(node)} ${node.id}`);
+}
+

@@ -1,0 +1,162 @@
+// The login, and the stream that keeps the view up to date.
+
+const STALE_MS = 4000, SILENCE_MS = 15000;
+
+// Browsers can forbid storage. Then the login lasts until the page is loaded again.
+const tab = (() => { try { return sessionStorage; } catch { return {}; } })();
+
+let view = null; // api.View
+let readOnly = true;
+let following = null; // its abort ends the stream and all retries
+let staleTimer, lastHeard, lastFailure;
+
+async function request(method, path, { body, etag, signal = AbortSignal.timeout(30000), token = tab.token } = {}) {
+  const headers = {};
+  if (token) headers.Authorization = "Bearer " + token;
+  if (body) headers["Content-Type"] = "application/json";
+  if (etag) headers["If-Match"] = etag;
+  const response = await fetch("api/v1" + path, { method, headers, signal, body: JSON.stringify(body), redirect: "error" })
+    .catch(() => { throw new Error("the balancer does not answer"); });
+  if (response.ok) return response;
+  const problem = await response.json().catch(() => ({}));
+  throw Object.assign(new Error(problem.detail ?? "status " + response.status), { status: response.status });
+}
+const call = async (...args) => (await request(...args)).json();
+
+async function logInByLink() {
+  const secret = location.hash.slice(1);
+  if (secret) {
+    history.replaceState(null, "", location.pathname);
+    try {
+      tab.token = (await call("POST", "/session", { body: { secret }, token: "" })).token;
+    } catch (error) {
+      const text = error.status === 401 ? "This link was used already, or has expired." : `The link did not work: ${error.message}.`;
+      if (!tab.token) return logOut(text);
+      toast(text + " Your earlier login goes on.");
+    }
+  }
+  if (tab.token) follow();
+  else logOut();
+}
+
+async function logInByToken(event) {
+  event.preventDefault();
+  const token = $("token").value.trim();
+  $("token").value = "";
+  try {
+    await call("GET", "/session", { token });
+    tab.token = token;
+    follow();
+  } catch (error) {
+    logOut(error.status === 401 ? "That is not this balancer's token." : `The login failed: ${error.message}.`);
+  }
+}
+
+function logOut(reason = "") {
+  delete tab.token;
+  letGo();
+  view = null;
+  closeDialog();
+  document.title = "Roost";
+  document.body.className = "";
+  $("main").hidden = $("stale").hidden = true;
+  $("login").hidden = false;
+  setText($("loginError"), reason);
+  $("token").focus();
+}
+
+function letGo() {
+  following?.abort();
+  clearTimeout(staleTimer);
+}
+
+// A browser has six connections to a host for all its tabs, so a hidden tab keeps none.
+async function follow() {
+  letGo();
+  if (!tab.token) return;
+  $("login").hidden = true;
+  setText($("connection"), document.hidden ? "paused" : "connecting", "private");
+  document.title = "Roost";
+  if (document.hidden) return;
+  const { signal } = following = new AbortController();
+  staleTimer = setTimeout(showStale, STALE_MS);
+  for (let pause = 250; !signal.aborted; pause = Math.min(pause * 2, 4000)) {
+    try {
+      await readStream(signal, (kind, data) => {
+        pause = 250;
+        receive(kind, data);
+      });
+    } catch (error) {
+      if (signal.aborted) return;
+      if (error.status === 401) return logOut("Your login has expired.");
+      if (error.status === 404) delete tab.pool;
+      lastFailure = error.status && error.message;
+    }
+    await new Promise(resolve => setTimeout(resolve, pause));
+  }
+}
+
+// Reads server-sent events by fetch, because EventSource can't send a token.
+async function readStream(stop, onEvent) {
+  const attempt = new AbortController(), { signal } = attempt, abort = () => attempt.abort();
+  stop.addEventListener("abort", abort, { signal });
+  let silence = setTimeout(abort, SILENCE_MS);
+  try {
+    readOnly = Boolean((await call("GET", "/session", { signal })).read_only);
+    const response = await request("GET", "/view/stream" + (tab.pool ? "?pool=" + encodeURIComponent(tab.pool) : ""), { signal });
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let rest = "", kind = ""; ;) {
+      const { value, done } = await reader.read();
+      if (done || signal.aborted) return;
+      clearTimeout(silence);
+      silence = setTimeout(abort, SILENCE_MS);
+      const lines = (rest + value).split("\n");
+      rest = lines.pop();
+      for (const line of lines) {
+        if (line.startsWith("event: ")) kind = line.slice(7);
+        if (line.startsWith("data: ")) onEvent(kind, JSON.parse(line.slice(6)));
+      }
+    }
+  } finally {
+    clearTimeout(silence);
+    abort();
+  }
+}
+
+const FIGURES = ["rate", "warm", "p50_ms", "p99_ms", "in_flight", "moved_here", "connections", "errors", "left"];
+
+function applyChange(old, change) {
+  const nodes = Object.assign([...old.nodes], change.nodes);
+  for (const [place, ...figures] of change.figures ?? []) {
+    nodes[place] = { ...nodes[place] };
+    FIGURES.forEach((name, i) => nodes[place][name] = figures[i] ?? 0);
+  }
+  return { ...old, ...change.set, nodes };
+}
+
+function receive(kind, data) {
+  if (kind !== "view" && kind !== "change") return;
+  const old = view;
+  view = kind === "view" ? data : applyChange(old, data);
+  for (const list of ["pools", "nodes", "keys", "moves", "events", "balancers"]) view[list] ??= [];
+  tab.pool = view.pool;
+  if (old?.pool !== view.pool) {
+    selected = {};
+    resetPicture();
+  } else if (kind === "change") flyNewMoves(old);
+  showView();
+  lastHeard = Date.now();
+  lastFailure = "";
+  clearTimeout(staleTimer);
+  staleTimer = setTimeout(showStale, STALE_MS);
+}
+
+function showStale() {
+  const age = view ? ` These figures are from ${clock(lastHeard)}.` : "";
+  setText($("stale"), `Not live: ${lastFailure || "the balancer does not answer"}.${age} Trying again…`);
+  setText($("connection"), "stale", "private warn");
+  $("stale").hidden = false;
+  document.title = "Not live · Roost";
+  staleTimer = setTimeout(showStale, STALE_MS);
+}
+

@@ -1,0 +1,28 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestThePageIsOneSmallFileUnderItsOwnPolicy(t *testing.T) {
+	w := call(New(Options{}), "GET", "/ui", "")
+	html, policy := w.Body.String(), w.Header().Get("Content-Security-Policy")
+	if w.Code != 200 || len(html) > 60_000 {
+		t.Errorf("status %d, %d bytes", w.Code, len(html))
+	}
+	inside := func(open, end string) string {
+		_, rest, _ := strings.Cut(html, open)
+		text, _, _ := strings.Cut(rest, end)
+		return text
+	}
+	for _, want := range []string{
+		"default-src 'none';", "connect-src 'self';", "frame-ancestors 'none';", "require-trusted-types-for 'script';",
+		"script-src " + hashSource(inside(`<script type="module">`, "</script")) + ";",
+		"style-src " + hashSource(inside("<style>", "</style")) + ";",
+	} {
+		if !strings.Contains(policy, want) {
+			t.Errorf("the policy lacks %s\n%s", want, policy)
+		}
+	}
+}
