@@ -14,7 +14,8 @@ type Preview struct {
 	Moved   KeyCount   `json:"moved" doc:"what gets another first home at once, or loses its last"`
 	Others  KeyCount   `json:"others" doc:"the part of moved that neither leaves nor joins the node that is changed; for a pin, all but its key"`
 	To      []NodeKeys `json:"to" doc:"where they go, most first"`
-	InSteps bool       `json:"in_steps" doc:"the pool has moves: groups with connections may follow later, and are not counted here"`
+	Later   KeyCount   `json:"later" doc:"what leaves a draining node in steps"`
+	InSteps bool       `json:"in_steps" doc:"the pool has moves: groups with connections follow later, and are not part of moved"`
 }
 
 // KeyCount is a part of a pool's keys in use.

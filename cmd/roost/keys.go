@@ -170,7 +170,7 @@ func pin(o *online) *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
 		done, err := c.SetPin(cmd.Context(), pool, p)
 		return o.changed(cmd, done, err, "%q of %s has its homes by hand: %s", p.Key, pool, placed(&p))
 	})
@@ -184,7 +184,7 @@ func unpin(o *online) *cobra.Command {
 		Args:              keyAnd(0, 0),
 		ValidArgsFunction: o.completePins,
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.RemovePin(cmd.Context(), pool, args[0])
 		return o.changed(cmd, done, err, "%q of %s follows the table again", args[0], pool)
 	})

@@ -179,7 +179,7 @@ func addNode(o *online) *cobra.Command {
 		}
 		return w.check(cmd)
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		wire := api.Node{Address: n.Addr, Weight: float64(n.Weight) / roost.WeightOne, Zone: *zone, Ports: n.Ports, Public: *public}
 		if id := string(n.ID); id != n.Addr && "["+id+"]" != n.Addr {
 			wire.Name = string(n.ID)
@@ -209,7 +209,7 @@ func removeNode(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.RemoveNode(cmd.Context(), pool, roost.NodeID(args[0]))
 		return o.changed(cmd, done, err, "%s is no longer listed in %s", args[0], pool)
 	})
@@ -232,7 +232,7 @@ func hold(o *online, verb string) *cobra.Command {
 			"they end, or until --deadline. With --wait it ends when this balancer has nothing open there any more.\n\n" +
 			"In a pool with moves, long connections with a key do not stay: whole groups move to other nodes at the pool's rate.\n" +
 			"Until its turn a group's new clients still join it there. --wait then waits for the long connections of all balancers."
-		cmd.Example = "  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
+		cmd.Example = "  roost nodes drain b --dry-run\n  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
 		cmd.Flags().DurationVar(&deadline, "deadline", 0, "close what is still open there after this time (default: never)")
 	} else {
 		cmd.Short = "Give a node nothing, and end what is open there"
@@ -251,7 +251,7 @@ func hold(o *online, verb string) *cobra.Command {
 		}
 		return w.check(cmd)
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		node, send, word := roost.NodeID(args[0]), c.Drain, "draining"
 		if verb == "down" {
 			send, word = c.Down, "down"
@@ -272,7 +272,7 @@ func undrain(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.Undrain(cmd.Context(), pool, roost.NodeID(args[0]))
 		return o.changed(cmd, done, err, "%s of %s is held no longer", args[0], pool)
 	})
@@ -294,7 +294,7 @@ func weigh(o *online) *cobra.Command {
 		set, err = readWeight(args[1])
 		return err
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.SetWeight(cmd.Context(), pool, roost.NodeID(args[0]), set)
 		if err != nil {
 			return err
@@ -326,6 +326,9 @@ func (o *online) changed(cmd *cobra.Command, done *api.Changed, err error, forma
 	}
 	if o.output == "json" {
 		return asJSON(cmd.OutOrStdout(), done)
+	}
+	if done.Preview != nil {
+		return showPreview(cmd.OutOrStdout(), done.Preview)
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s (revision %d)\n", clean(fmt.Sprintf(format, args...)), done.Revision)
 	return err

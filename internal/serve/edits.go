@@ -98,11 +98,21 @@ const (
 // Change makes one change, and returns once requests are served by it. With ifRev it is made only if nobody changed
 // anything since that revision. The error is a *roost.ChangeError, or the end of ctx while another change was made.
 func (b *Balancer) Change(ctx context.Context, c roost.Change, ifRev *uint64) (api.Changed, error) {
+	return b.changeIf(ctx, c, func() error {
+		if ifRev != nil && *ifRev != b.edits.stored.Rev {
+			return revMoved(b.edits.stored.Rev)
+		}
+		return nil
+	})
+}
+
+// changeIf calls check under changeLock before each try.
+func (b *Balancer) changeIf(ctx context.Context, c roost.Change, check func() error) (api.Changed, error) {
 	if err := b.control.CheckPeers(ctx, c); err != nil {
 		return api.Changed{}, err
 	}
 	c = withTime(c, time.Now())
-	rev, err := b.change(ctx, c, ifRev)
+	rev, err := b.change(ctx, c, check)
 	if err != nil {
 		return api.Changed{}, err
 	}
@@ -111,14 +121,14 @@ func (b *Balancer) Change(ctx context.Context, c roost.Change, ifRev *uint64) (a
 }
 
 // change returns the revision that has the change.
-func (b *Balancer) change(ctx context.Context, c roost.Change, ifRev *uint64) (rev uint64, err error) {
+func (b *Balancer) change(ctx context.Context, c roost.Change, check func() error) (rev uint64, err error) {
 	if err := b.lockChanges(ctx); err != nil {
 		return 0, err
 	}
 	defer b.unlockChanges()
 	for try := 1; ; try++ {
-		if ifRev != nil && *ifRev != b.edits.stored.Rev {
-			return 0, revMoved(b.edits.stored.Rev)
+		if err := check(); err != nil {
+			return 0, err
 		}
 		all, sources, err := b.control.ClusterConfig(b.support.ctx)
 		if err != nil {
@@ -129,7 +139,7 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, ifRev *uint64) (r
 			return b.edits.stored.Rev, err
 		}
 		err = b.saveEdits(next)
-		if made, ok := errors.AsType[*roost.ChangeError](err); ok && made.Code == roost.CodeRevMoved && ifRev == nil && b.sharesStore && try < changeTries {
+		if made, ok := errors.AsType[*roost.ChangeError](err); ok && made.Code == roost.CodeRevMoved && b.sharesStore && try < changeTries {
 			continue // on top of the other one
 		}
 		if err != nil {

@@ -61,8 +61,15 @@ func (w *World) moveGroups(now int64) {
 
 // observeGroups shows the planner the pool as it is under t, which p need not use yet.
 func (w *World) observeGroups(now int64, p *pool, t *roost.Table) roost.Census {
+	in := w.groupsUnder(p, p.mover, t)
+	p.mover.Observe(now, in)
+	return in.Census
+}
+
+// groupsUnder returns what m is to observe.
+func (w *World) groupsUnder(p *pool, m *mover, t *roost.Table) moves.Pool {
 	in := moves.Pool{Table: t, Nodes: make([]moves.Node, len(t.Roster)), Dead: &roost.Liveness{Dead: make([]uint64, (len(t.Roster)+63)/64)},
-		Census: w.sumCensus(p.conf.ID, p.mover), Settings: p.conf.Settings.Moves}
+		Census: w.sumCensus(p.conf.ID, m), Settings: p.conf.Settings.Moves}
 	memory := w.memoryOf(p)
 	for i, r := range t.Roster {
 		n := p.allNodes[r.ID]
@@ -76,8 +83,7 @@ func (w *World) observeGroups(now int64, p *pool, t *roost.Table) roost.Census {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)
 		}
 	}
-	p.mover.Observe(now, in)
-	return in.Census
+	return in
 }
 
 func (w *World) followRebalance(now int64, p *pool) {

@@ -68,8 +68,7 @@ func (w *World) reusePool(old *[]*pool, id roost.PoolID) *pool {
 
 // updatePool brings a pool in line with its configuration and its table.
 func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table, notes []string) {
-	p.conf, p.unprobedHealth = *conf, conf.Health
-	p.unprobedHealth.Kind = roost.HealthNone
+	p.configure(conf)
 	if conf.Settings.Moves.Rate == 0 {
 		p.mover = nil
 	} else if p.mover == nil {
@@ -96,6 +95,24 @@ func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table,
 		}
 	}
 	p.notes = notes
+	w.updateNodes(now, p)
+	for _, n := range p.nodes {
+		if n.listed { // others may have reported it before it was listed here
+			w.suspect(now, nodeKey{p.conf.ID, n.conf.ID}, n.reach(p))
+		}
+		w.agreeOnDeath(now, p, n)
+	}
+	w.updateView(now, p)
+}
+
+func (p *pool) configure(conf *roost.Pool) {
+	p.conf, p.unprobedHealth = *conf, conf.Health
+	p.unprobedHealth.Kind = roost.HealthNone
+}
+
+// updateNodes gives a pool the nodes of its table.
+func (w *World) updateNodes(now int64, p *pool) {
+	conf, t := &p.conf, p.table
 	listed := make(map[roost.NodeID]*roost.Node, len(conf.Intent.Nodes))
 	for i := range conf.Intent.Nodes {
 		listed[conf.Intent.Nodes[i].ID] = &conf.Intent.Nodes[i]
@@ -112,13 +129,6 @@ func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table,
 		w.updateNode(now, p, n, listed[id])
 		p.nodes[i] = n
 	}
-	for _, n := range p.nodes {
-		if n.listed { // others may have reported it before it was listed here
-			w.suspect(now, nodeKey{p.conf.ID, n.conf.ID}, n.reach(p))
-		}
-		w.agreeOnDeath(now, p, n)
-	}
-	w.updateView(now, p)
 }
 
 // updateNode brings a node in line with what is listed of it, or nil if nothing is.

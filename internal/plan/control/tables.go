@@ -25,42 +25,24 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 	plans := make(map[roost.PoolID]*plan, len(pools))
 	var errs []error
 	for i := range pools {
-		id, want := pools[i].ID, pools[i].Intent
+		id := pools[i].ID
 		current := w.cluster.tables[id]
 		if current != nil && (w.awaitsCensus(now, &pools[i], current) || !leads) {
 			plans[id] = &plan{table: current}
 			continue
 		}
-		last := w.plans[id]
-		if last == nil {
-			last = &plan{}
+		base := w.tableBase(id, hash)
+		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
+			base.groups, base.prev = groups, prev
 		}
-		groups, prev := w.groupsOf(now, &pools[i], current)
-		if prev == nil {
-			prev = last.table
-		}
-		if current != nil && !pools[i].Announced {
-			want.Nodes = w.cluster.keepUnconfirmed(current, want.Nodes)
-		}
-		if groups != nil {
-			want.Nodes = groups.keepDraining(want.Nodes)
-		}
-		if prev != nil && last.table != nil && last.table.Digest == cmp.Or(current, prev).Digest && prev.Hash == hash && sameTable(&last.intent, &want) {
-			plans[id] = &plan{intent: want, table: prev} // building a table takes time, and probe results wait meanwhile
-			continue
-		}
-		in := place.Input{Pool: id, Hash: hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins}
-		t, err := place.Build(prev, in)
-		if err == nil && groups != nil {
-			t = groups.keepGroups(t)
-		}
-		if err != nil && prev != nil && w.restored[prev.Digest] {
+		made, err := base.plan(&pools[i])
+		if err != nil && base.prev != nil && w.restored[base.prev.Digest] {
 			w.log(slog.LevelWarn, "the restored table cannot be followed: keys are placed anew", slog.String("pool", string(id)), slog.Any("error", err))
-			t, err = place.Build(nil, in)
+			made.table, err = place.Build(nil, base.input(id, &made.intent))
 		}
 		switch {
 		case err == nil:
-			plans[id] = &plan{intent: want, table: t}
+			plans[id] = made
 		case i < own:
 			errs = append(errs, err) // it names the pool
 		default:
@@ -70,12 +52,51 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 	return plans, errors.Join(errs...)
 }
 
+// tableBase is what a pool's next table depends on, beside what is wanted.
+type tableBase struct {
+	hash        roost.Hash
+	current     *roost.Table // in force; nil: none is
+	prev        *roost.Table // to go on from
+	last        plan
+	groups      *mover // it has observed prev; nil: nothing is to be kept
+	unconfirmed bool   // a voter has not sent its lists
+}
+
+func (w *World) tableBase(id roost.PoolID, hash roost.Hash) tableBase {
+	b := tableBase{hash: hash, current: w.cluster.tables[id], unconfirmed: !w.cluster.allVotersListed()}
+	if last := w.plans[id]; last != nil {
+		b.last = *last
+	}
+	b.prev = cmp.Or(b.current, b.last.table)
+	return b
+}
+
+// plan makes the next table, for real changes and for previews. With an error the plan has its intent alone.
+func (b *tableBase) plan(conf *roost.Pool) (*plan, error) {
+	want := conf.Intent
+	if b.current != nil && b.unconfirmed && !conf.Announced {
+		want.Nodes = keepUnconfirmed(b.current, want.Nodes)
+	}
+	if b.groups != nil {
+		want.Nodes = b.groups.keepDraining(want.Nodes)
+	}
+	if last := &b.last; last.table != nil && last.table.Digest == cmp.Or(b.current, b.prev).Digest && b.prev.Hash == b.hash && sameTable(&last.intent, &want) {
+		return &plan{intent: want, table: b.prev}, nil // building a table takes time, and probe results wait meanwhile
+	}
+	t, err := place.Build(b.prev, b.input(conf.ID, &want))
+	if err == nil && b.groups != nil {
+		t = b.groups.keepGroups(t)
+	}
+	return &plan{intent: want, table: t}, err
+}
+
+func (b *tableBase) input(id roost.PoolID, want *roost.Intent) place.Input {
+	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins}
+}
+
 // keepUnconfirmed adds the nodes of the table in force that a silent balancer may still list. Without them their keys would
 // move, and move back when it is heard.
-func (c *clusterState) keepUnconfirmed(t *roost.Table, nodes []roost.Node) []roost.Node {
-	if c.allVotersListed() {
-		return nodes
-	}
+func keepUnconfirmed(t *roost.Table, nodes []roost.Node) []roost.Node {
 	nodes = slices.Clip(nodes)
 	for _, r := range t.Roster {
 		if r.Share == 0 || slices.ContainsFunc(nodes, func(n roost.Node) bool { return n.ID == r.ID }) {

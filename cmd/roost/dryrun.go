@@ -1,0 +1,39 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/operate/api"
+	"roost/internal/operate/client"
+)
+
+// changing is inPool for a command that makes one change. It adds --dry-run.
+func (o *online) changing(cmd *cobra.Command, f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
+	dry := cmd.Flags().Bool("dry-run", false, "only say which keys would move")
+	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+		if *dry {
+			c = c.DryRun()
+		}
+		return f(cmd, c, pool, args)
+	})
+	return func(cmd *cobra.Command, args []string) error {
+		if wait, _ := cmd.Flags().GetBool("wait"); wait && *dry {
+			return usage("--dry-run changes nothing that --wait could wait for; give one of them")
+		}
+		return run(cmd, args)
+	}
+}
+
+func showPreview(w io.Writer, p *api.Preview) error {
+	var text strings.Builder
+	for _, line := range p.Lines {
+		text.WriteString(clean(line) + "\n")
+	}
+	_, err := fmt.Fprintf(w, "%sThis was a dry run: nothing has changed.\n", &text)
+	return err
+}

@@ -1,0 +1,123 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"roost"
+	"roost/internal/plan/intent"
+	"roost/internal/plan/moves"
+	"roost/internal/plan/place"
+	"roost/internal/plan/preview"
+)
+
+// Try makes a change to a copy of its pool. The loop only copies; the table is built by the caller's goroutine. The error is a
+// *roost.ChangeError, or the end of ctx or of the loop. There must be a configuration.
+func (l *Loop) Try(ctx context.Context, c roost.Change) (*preview.Trial, error) {
+	f, err := read(ctx, l, func(w *World) *fork { return w.fork(l.now(), c) })
+	if err != nil {
+		return nil, err
+	}
+	return f.try()
+}
+
+// fork has what it takes to try one change, and shares nothing with the world that either changes.
+type fork struct {
+	now     int64
+	change  roost.Change
+	refusal error
+	cfg     *roost.Config
+	edits   *roost.Edits
+	sources []roost.Listing
+	base    tableBase
+	pool    pool
+	groups  moves.Pool
+
+	leads, foreign, awaitsCensus bool
+}
+
+func (w *World) fork(now int64, c roost.Change) *fork {
+	id := c.On()
+	f := &fork{now: now, change: c, refusal: w.checkPeers(c), edits: cmp.Or(w.edits, &roost.Edits{}), leads: w.cluster.leads(now)}
+	f.cfg, f.sources = w.cluster.addPeerLists(w.cfg, w.listings)
+	f.base = w.tableBase(id, place.HashFor(w.cfg.Cluster))
+	f.pool.allNodes = map[roost.NodeID]*node{}
+	p := w.poolOf(id)
+	if f.foreign = p == nil; f.foreign {
+		return f
+	}
+	for id, n := range p.allNodes {
+		f.pool.allNodes[id] = new(*n)
+	}
+	if p.mover != nil {
+		m := *p.mover
+		m.Planner = p.mover.Clone()
+		f.pool.mover, f.groups, f.awaitsCensus = &m, w.groupsUnder(p, &m, p.table), now < w.censusBy
+	}
+	return f
+}
+
+func (f *fork) try() (*preview.Trial, error) {
+	if f.refusal != nil {
+		return nil, f.refusal
+	}
+	next, err := intent.Apply(f.cfg, f.edits, f.sources, f.change)
+	if err != nil {
+		return nil, err
+	}
+	if f.base.prev == nil || f.awaitsCensus {
+		return nil, &roost.ChangeError{Code: roost.CodeEnding, Text: fmt.Sprintf("it is not known yet where the keys of pool %q are: ask again in a moment", f.change.On())}
+	}
+	t := &preview.Trial{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign}
+	if m := f.pool.mover; m != nil && f.base.current != nil {
+		m.Observe(f.now, f.groups)
+		f.base.groups, t.Loads, t.Stopped = m, m.Loads(), m.rebalance.State == Stopped
+	}
+	before := f.merge(f.edits)
+	t.Before = f.view(before, f.base.prev)
+	if next == f.edits {
+		t.After = t.Before
+		return t, nil
+	}
+	if !f.leads {
+		own, err := f.base.plan(before)
+		t.Differs = err != nil || own.table.Digest != f.base.prev.Digest
+	}
+	after := f.merge(next)
+	made, err := f.base.plan(after)
+	if err != nil {
+		return nil, &roost.ChangeError{Code: roost.CodeBadChange, Text: err.Error()}
+	}
+	t.After = f.view(after, made.table)
+	return t, nil
+}
+
+// merge returns the pool as it is wanted with e.
+func (f *fork) merge(e *roost.Edits) *roost.Pool {
+	i := slices.IndexFunc(f.cfg.Pools, func(p roost.Pool) bool { return p.ID == f.change.On() })
+	one := *f.cfg
+	one.Pools = one.Pools[i : i+1]
+	merged, _ := intent.Merge(&one, e, f.sources, f.now)
+	return &merged[0]
+}
+
+// view returns what requests would find, without live counters.
+func (f *fork) view(conf *roost.Pool, t *roost.Table) roost.PoolView {
+	p, unused := &f.pool, &roost.Live{}
+	p.configure(conf)
+	p.table = t
+	was := make(map[*node]string, len(p.allNodes))
+	for _, n := range p.allNodes {
+		if n.live = unused; n.listed { // reset writes to the counters
+			was[n] = n.conf.Addr
+		}
+	}
+	new(World).updateNodes(f.now, p) // what it logs is dropped
+	for _, n := range p.nodes {
+		n.dead = n.dead && was[n] == n.conf.Addr // else it is another process
+	}
+	p.buildView(f.now)
+	return p.view
+}

@@ -1,0 +1,247 @@
+// Package preview compares a pool before and after a change, and says which keys move.
+//
+// Guarantee: it names exactly the slots and pinned keys for which Table.Homes differs. That no key moves is never concluded from a sample.
+//
+// Trap: rows say little. A drain changes none of them: keys move because closed nodes are skipped.
+package preview
+
+import (
+	"cmp"
+	"iter"
+	"math"
+	"slices"
+
+	"roost"
+)
+
+// Trial is a change that was made to a copy of its pool. A node has the same NodeRef before and after.
+type Trial struct {
+	Change        roost.Change
+	Edits, Next   *roost.Edits // the same if the change is in force already
+	Before, After roost.PoolView
+
+	Loads   []roost.NodeLoad // long connections, in a pool with moves
+	Stopped bool             // an operator has stopped rebalances
+	Foreign bool             // only other balancers serve the pool
+	Differs bool             // another balancer leads, and this one would make another table even without the change
+}
+
+// tally counts keys or slots by what becomes of their first home.
+type tally struct {
+	all, moved float64
+	others     float64 // of moved: the change is not about them
+	stranded   float64 // of moved: no healthy node takes them
+	later      float64 // they are still at the node that drains
+	to         map[roost.NodeRef]float64
+}
+
+type comparison struct {
+	*Trial
+	roost.Preview
+	node roost.NodeRef // that the change is about, or NoNode
+	key  string        // that it is about, or ""
+
+	keys, slots, exceptions tally
+	before, after           []roost.NodeRef // of the last call of homesDiffer
+}
+
+// Compare says what the change does. inUse yields a sample of the keys in use, each with the number of keys that it stands for.
+func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview {
+	c := comparison{Trial: t}
+	c.findSubject()
+	c.compareSlots()
+	c.compareExceptions()
+	for k, n := range inUse {
+		c.About = c.About || n != 1
+		if c.isException(k) { // the keys that it stands for go by their slots
+			c.count(&c.keys, c.plainKey(c.After.Table.SlotOf(k)), n-1)
+			n = 1
+		}
+		c.count(&c.keys, k, n)
+	}
+	n := c.counted()
+	c.InUse, c.Moved, c.Others, c.Later = c.round(c.keys.all), c.part(n.moved), c.part(n.others), c.part(n.later)
+	for ref, keys := range n.to {
+		c.To = append(c.To, roost.NodeKeys{Node: c.name(ref), KeyCount: c.part(keys)})
+	}
+	slices.SortFunc(c.To, func(a, b roost.NodeKeys) int {
+		return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Node, b.Node))
+	})
+	c.InSteps = c.drainsInSteps() || c.startsRebalance() && !c.Stopped
+	c.Preview.ETag, c.Lines = t.ETag(), c.sentences()
+	return &c.Preview
+}
+
+func (c *comparison) findSubject() {
+	var id roost.NodeID
+	switch change := c.Change.(type) {
+	case roost.AddNode:
+		id = change.Node.ID
+	case roost.RemoveNode:
+		id = change.Node
+	case roost.SetWeight:
+		id = change.Node
+	case roost.SetHold:
+		id = change.Node
+	case roost.LiftHold:
+		id = change.Node
+	case roost.SetPin:
+		c.key = change.Pin.Key
+	case roost.RemovePin:
+		c.key = change.Key
+	}
+	c.node = roost.NoNode
+	if i := slices.IndexFunc(c.After.Table.Roster, func(n roost.RosterNode) bool { return n.ID == id }); i >= 0 {
+		c.node = roost.NodeRef(i)
+	}
+}
+
+func (c *comparison) compareSlots() {
+	for slot := range uint32(c.After.Table.Slots()) {
+		k := c.plainKey(slot)
+		if c.homesDiffer(k) {
+			c.Slots = append(c.Slots, slot)
+		}
+		c.count(&c.slots, k, 1)
+	}
+}
+
+func (c *comparison) compareExceptions() {
+	pins := map[roost.KeyHash]string{} // "": another kind of exception
+	for _, page := range slices.Concat(c.Before.Table.Pages, c.After.Table.Pages) {
+		for _, ex := range page.Exceptions {
+			if ex.Cause != roost.Pin {
+				ex.Name = pins[ex.Key]
+			}
+			pins[ex.Key] = ex.Name
+		}
+	}
+	for k, name := range pins {
+		if name != "" && c.homesDiffer(k) {
+			c.Pins = append(c.Pins, roost.PinMoved{Key: name, Before: c.names(c.before), After: c.names(c.after)})
+		}
+		c.count(&c.exceptions, k, 1)
+	}
+	slices.SortFunc(c.Pins, func(a, b roost.PinMoved) int { return cmp.Compare(a.Key, b.Key) })
+}
+
+// plainKey returns a key that goes by a slot of the next table. Slots only ever split, so it speaks for all such keys in both tables.
+func (c *comparison) plainKey(slot uint32) roost.KeyHash {
+	k := roost.KeyHash(slot) << (64 - c.After.Table.SlotBits)
+	for c.isException(k) {
+		k++
+	}
+	return k
+}
+
+func (c *comparison) isException(k roost.KeyHash) bool {
+	return c.Before.Table.Exception(k) != nil || c.After.Table.Exception(k) != nil
+}
+
+func (c *comparison) homesDiffer(k roost.KeyHash) bool {
+	c.before = c.Before.Table.Homes(c.Before.Liveness, k, c.before[:0])
+	c.after = c.After.Table.Homes(c.After.Liveness, k, c.after[:0])
+	return !slices.Equal(c.before, c.after)
+}
+
+// count adds n keys that fare as k does.
+func (c *comparison) count(t *tally, k roost.KeyHash, n float64) {
+	t.all += n
+	from, to := firstHome(&c.Before, k), firstHome(&c.After, k)
+	if to == c.node && c.drainsInSteps() {
+		t.later += n
+	}
+	if from == to || n == 0 {
+		return
+	}
+	t.moved += n
+	ofNode := c.node != roost.NoNode && (from == c.node || to == c.node)
+	if !ofNode && (c.key == "" || k != c.keyHash()) {
+		t.others += n
+	}
+	if to == roost.NoNode || unhealthy(&c.After, to) {
+		t.stranded += n
+		return
+	}
+	if t.to == nil {
+		t.to = map[roost.NodeRef]float64{}
+	}
+	t.to[to] += n
+}
+
+// firstHome returns where a key's requests go while no node is busy, or NoNode. An owner keeps its keys until all agree on its death.
+func firstHome(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
+	if p.Table.Policy.Owner != roost.Shared {
+		return p.Table.Owner(p.Liveness, k)
+	}
+	if p.Takers == 0 {
+		return roost.NoNode
+	}
+	w := p.Table.Walk(k)
+	for {
+		if ref, _ := w.Next(); ref == roost.NoNode || p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref) {
+			return ref
+		}
+	}
+}
+
+// unhealthy is false for a node that is served through another balancer.
+func unhealthy(p *roost.PoolView, ref roost.NodeRef) bool {
+	n := &p.Nodes[ref]
+	relayed := n.Via != nil && (n.Weight > 0 || p.Table.Policy.Owner != roost.Shared)
+	return p.Liveness.IsDead(ref) || n.Verdict == roost.Dead && !relayed
+}
+
+// drainsInSteps reports whether the change drains a node that stays open in the table for its groups.
+func (c *comparison) drainsInSteps() bool {
+	_, hold := c.Change.(roost.SetHold)
+	return hold && len(c.Loads) > 0 && c.node != roost.NoNode && !c.After.Table.Roster[c.node].Closed
+}
+
+// startsRebalance reports whether a node joins, returns or changes its weight in a pool that has groups.
+func (c *comparison) startsRebalance() bool {
+	if c.node == roost.NoNode || c.After.Nodes[c.node].Duty != roost.Up || c.After.Liveness.IsDead(c.node) || !c.hasGroups() {
+		return false
+	}
+	return int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty != roost.Up ||
+		c.Before.Table.Roster[c.node].Share != c.After.Table.Roster[c.node].Share
+}
+
+func (c *comparison) hasGroups() bool {
+	return slices.ContainsFunc(c.Loads, func(n roost.NodeLoad) bool { return n.Connections > 0 })
+}
+
+// counted returns the tally that numbers are taken from.
+func (c *comparison) counted() *tally {
+	if c.keys.all == 0 {
+		return &c.slots
+	}
+	return &c.keys
+}
+
+func (c *comparison) part(n float64) roost.KeyCount {
+	if c.keys.all == 0 {
+		return roost.KeyCount{Share: n / c.slots.all}
+	}
+	return roost.KeyCount{Keys: c.round(n), Share: n / c.keys.all}
+}
+
+// round keeps two digits of a number from a sample.
+func (c *comparison) round(n float64) int {
+	unit := 1.0
+	for c.About && n >= 100*unit {
+		unit *= 10
+	}
+	return int(math.Round(n/unit) * unit)
+}
+
+func (c *comparison) keyHash() roost.KeyHash { return c.After.Table.Hash.Sum([]byte(c.key)) }
+
+func (c *comparison) name(ref roost.NodeRef) roost.NodeID { return c.After.Table.Roster[ref].ID }
+
+func (c *comparison) names(refs []roost.NodeRef) (ids []roost.NodeID) {
+	for _, ref := range refs {
+		ids = append(ids, c.name(ref))
+	}
+	return ids
+}

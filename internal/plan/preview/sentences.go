@@ -1,0 +1,253 @@
+package preview
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"roost"
+)
+
+// maxNamed is how many nodes or keys a sentence names.
+const maxNamed = 3
+
+func (c *comparison) sentences() []string {
+	var lines []string
+	switch {
+	case c.Next == c.Edits:
+		return []string{"Nothing changes: it is so already."}
+	case c.key != "":
+		lines = []string{c.sayKey()}
+	case c.drainsInSteps():
+		lines = c.saySteps()
+	default:
+		lines = []string{c.sayMoved(), c.sayWhere(), c.sayStranded(), c.sayPins()}
+	}
+	lines = append(lines, c.sayUnhealthy(), strings.TrimSpace(c.sayOthers()+" "+c.sayOpen()), c.sayRebalance(), c.sayDoubt())
+	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
+}
+
+func (c *comparison) sayKey() string {
+	k := c.keyHash()
+	switch from, to := firstHome(&c.Before, k), firstHome(&c.After, k); {
+	case to == roost.NoNode || unhealthy(&c.After, to):
+		return fmt.Sprintf("%q has no healthy home then.", c.key)
+	case from == roost.NoNode:
+		return fmt.Sprintf("%q goes to %s.", c.key, c.name(to))
+	case from != to:
+		return fmt.Sprintf("%q moves from %s to %s. Its next request may be cold.", c.key, c.name(from), c.name(to))
+	case c.homesDiffer(k):
+		return fmt.Sprintf("%q stays on %s. Its homes become %s.", c.key, c.name(to), list(c.names(c.after)))
+	default:
+		return fmt.Sprintf("%q stays on %s.", c.key, c.name(to))
+	}
+}
+
+func (c *comparison) saySteps() []string {
+	node, conns := c.name(c.node), 0
+	for _, n := range c.Loads {
+		if n.ID == node {
+			conns = n.Connections
+		}
+	}
+	return []string{
+		fmt.Sprintf("%s %s in steps, not at once.", c.subject(c.keys.later, c.slots.later, "leaves", "leave"), node),
+		fmt.Sprintf("Its %s group by group to the least loaded nodes, about %s a second to each.",
+			plural(conns, "long connection moves", "long connections move"), thousands(c.After.Settings.Moves.Rate)),
+		"Keys without connections go first, pinned keys last.",
+	}
+}
+
+func (c *comparison) movesAny() bool { return c.slots.moved+c.exceptions.moved > 0 }
+
+func (c *comparison) sayMoved() string {
+	keys, slots := c.keys.moved-c.keys.stranded, c.slots.moved-c.slots.stranded
+	moved := c.subject(keys, slots, "gets", "get") + " a new home."
+	switch {
+	case keys > 0:
+		whose, cold := "Their", "may be" // they may have been there a moment ago
+		if c.round(keys) == 1 {
+			whose = "Its"
+		}
+		if _, hold := c.Change.(roost.SetHold); hold {
+			cold = "is"
+		}
+		return fmt.Sprintf("%s %s next request %s cold.", moved, whose, cold)
+	case slots > 0 && c.About:
+		return moved + " No key of the sample is in them."
+	case slots > 0:
+		return moved + " No key in them is in use here."
+	case c.exceptions.moved > c.exceptions.stranded:
+		return plural(int(c.exceptions.moved-c.exceptions.stranded), "key that is placed apart from its slot gets", "keys that are placed apart from their slots get") + " a new home."
+	case c.movesAny():
+		return ""
+	case c.InSteps:
+		return "No key moves at once."
+	case len(c.Slots) > 0:
+		return fmt.Sprintf("No key moves. The list of homes changes in %s of the slots.", percent(float64(len(c.Slots))/c.slots.all))
+	}
+	return "No key moves."
+}
+
+func (c *comparison) sayWhere() string {
+	var nodes []string
+	named := 0.0
+	for i, to := range c.To {
+		amount := thousands(to.Keys)
+		if c.InUse == 0 {
+			amount = percent(to.Share)
+		} else if c.About {
+			amount = "about " + amount
+		}
+		if nodes = append(nodes, fmt.Sprintf("%s (%s)", to.Node, amount)); i < maxNamed {
+			named += to.Share
+		}
+	}
+	switch {
+	case len(nodes) == 0:
+		return ""
+	case len(nodes) == 1 && c.To[0].Keys == 1:
+		return fmt.Sprintf("It goes to %s.", c.To[0].Node)
+	case c.About && len(c.slots.to) > len(nodes): // the sample is too small to say more
+		return fmt.Sprintf("They spread over up to %s nodes.", thousands(len(c.slots.to)))
+	case len(nodes) == 1:
+		return fmt.Sprintf("They go to %s.", c.To[0].Node)
+	case len(nodes) > maxNamed && named > c.Moved.Share/2:
+		return "Most go to " + list(nodes) + "."
+	}
+	return "They go to " + list(nodes) + "."
+}
+
+func (c *comparison) sayStranded() string {
+	if c.keys.stranded+c.slots.stranded == 0 {
+		return ""
+	}
+	return c.subject(c.keys.stranded, c.slots.stranded, "is", "are") + " left without a healthy home."
+}
+
+func (c *comparison) sayPins() string {
+	if len(c.Pins) == 0 {
+		return ""
+	}
+	var keys []string
+	for _, pin := range c.Pins {
+		keys = append(keys, strconv.Quote(pin.Key))
+	}
+	return fmt.Sprintf("The homes of %s change: %s.", plural(len(keys), "pinned key", "pinned keys"), list(keys))
+}
+
+// sayUnhealthy explains why a node does not get what the change gives it.
+func (c *comparison) sayUnhealthy() string {
+	ref := c.node
+	if ex := c.After.Table.Exception(c.keyHash()); c.key != "" && ex != nil && len(ex.Homes) > 0 {
+		ref = ex.Homes[0]
+	}
+	if ref == roost.NoNode || c.After.Table.Roster[ref].Share == 0 {
+		return ""
+	}
+	if _, hold := c.Change.(roost.SetHold); !hold && c.After.Table.Roster[ref].Closed {
+		return fmt.Sprintf("%s is %s, and takes no keys for now.", c.name(ref), c.After.Nodes[ref].Duty)
+	}
+	if unhealthy(&c.After, ref) {
+		return fmt.Sprintf("%s is unhealthy, and serves no keys for now.", c.name(ref))
+	}
+	return ""
+}
+
+func (c *comparison) sayOthers() string {
+	switch {
+	case c.keys.others+c.slots.others > 0:
+		return c.subject(c.keys.others, c.slots.others, "moves", "move") + " between other nodes."
+	case c.exceptions.others > 0:
+		return plural(int(c.exceptions.others), "pinned key moves", "pinned keys move") + " between other nodes."
+	case c.movesAny() && c.startsRebalance():
+		return "No other key moves at once."
+	case c.movesAny() || c.drainsInSteps() || c.key != "":
+		return "No other key moves."
+	}
+	return ""
+}
+
+// sayOpen says what becomes of requests and connections that are open.
+func (c *comparison) sayOpen() string {
+	hold, held := c.Change.(roost.SetHold)
+	switch {
+	case held && hold.Hold.Kind == roost.Down:
+		return "Open requests end where they are; long connections there are closed."
+	case held && hold.Hold.Deadline > 0:
+		return fmt.Sprintf("Long connections that are still there after %v are closed.", hold.Hold.Deadline)
+	case c.movesAny() && c.hasGroups() && !c.startsRebalance():
+		return "Long connections follow their keys."
+	case held || c.movesAny():
+		return "Open requests end where they are."
+	}
+	return ""
+}
+
+func (c *comparison) sayRebalance() string {
+	switch {
+	case !c.startsRebalance():
+		return ""
+	case c.Stopped:
+		return "Groups with long connections stay until 'roost rebalance start'."
+	}
+	return "Then a rebalance evens out the nodes: groups with long connections move in steps."
+}
+
+func (c *comparison) sayDoubt() string {
+	switch {
+	case c.Foreign:
+		return "This balancer does not serve the pool, and knows neither its health nor its connections: ask one that does."
+	case c.Differs:
+		return "The outcome may differ: the balancer that leads has other settings for the pool, or has not caught up."
+	}
+	return ""
+}
+
+// subject begins a sentence about so many keys, or without any about so many slots. It ends with the verb.
+func (c *comparison) subject(keys, slots float64, one, many string) string {
+	if keys == 0 {
+		return percent(slots/c.slots.all) + " of the slots " + many
+	}
+	share := " (" + percent(keys/c.keys.all) + ") "
+	text := plural(c.round(keys), "key"+share+one, "keys"+share+many)
+	if c.About {
+		return "About " + text
+	}
+	return text
+}
+
+func list[T ~string](all []T) string {
+	var parts []string
+	for _, name := range all[:min(len(all), maxNamed)] {
+		parts = append(parts, string(name))
+	}
+	if more := len(all) - maxNamed; more > 0 {
+		parts = append(parts, plural(more, "other", "others"))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func plural(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return thousands(n) + " " + many
+}
+
+func thousands(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", thousands(n/1000), n%1000)
+}
+
+// percent has one decimal, or as many as it takes not to show zero for something.
+func percent(share float64) string {
+	decimals := 1
+	for x := share; x > 0 && x < 0.0005; x *= 10 {
+		decimals++
+	}
+	return fmt.Sprintf("%.*f %%", decimals, 100*share)
+}

@@ -1,0 +1,36 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"roost"
+	"roost/internal/operate/api"
+)
+
+// Preview says what Change would do, or why it would refuse. It holds up no change.
+func (b *Balancer) Preview(ctx context.Context, c roost.Change) (api.Changed, error) {
+	if err := b.acceptsChanges(); err != nil {
+		return api.Changed{}, err
+	}
+	t, err := b.control.Try(ctx, withTime(c, time.Now()))
+	if err != nil {
+		return api.Changed{}, err
+	}
+	if fault := b.storage.Status().Fault; fault != "" && t.Next != t.Edits {
+		return api.Changed{}, storeAway(errors.New(fault))
+	}
+	return api.Changed{Revision: t.Edits.Rev, Pool: c.On(), Epoch: t.Before.Table.Epoch.String(), Preview: t.Compare(func(func(roost.KeyHash, float64) bool) {})}, nil
+}
+
+// ChangeAsShown is Change, if a preview of it would still have this etag.
+func (b *Balancer) ChangeAsShown(ctx context.Context, c roost.Change, etag string) (api.Changed, error) {
+	return b.changeIf(ctx, c, func() error {
+		t, err := b.control.Try(ctx, withTime(c, time.Now()))
+		if err == nil && t.ETag() != etag {
+			return &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed since the dry run: look again"}
+		}
+		return err
+	})
+}
