@@ -1,0 +1,236 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+	"github.com/coder/websocket/wsjson"
+)
+
+// browserPatience bounds one call to Chromium, and one wait for a page.
+const browserPatience = time.Minute
+
+// chromium is a headless browser, driven by the DevTools protocol.
+type chromium struct {
+	conn *websocket.Conn
+	gone chan struct{} // closed when nothing more is read
+
+	mu      sync.Mutex // guards all below
+	lastID  int
+	waiting map[int]chan cdpMessage
+	events  map[[2]string][]json.RawMessage // by session and method
+}
+
+// cdp is the parameters of a call.
+type cdp = map[string]any
+
+// cdpMessage is an answer, or without ID an event.
+type cdpMessage struct {
+	ID                    int
+	SessionID, Method     string
+	Params, Result, Error json.RawMessage
+}
+
+// startChromium starts a browser that ends with the test.
+func startChromium(t *testing.T) *chromium {
+	t.Helper()
+	var address string
+	browse(t, "about:blank").stderr.await(t, 1, "the address of DevTools", func(line string) (found bool) {
+		_, address, found = strings.Cut(line, "DevTools listening on ")
+		return found
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), browserPatience)
+	defer cancel()
+	conn, _, err := websocket.Dial(ctx, address, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.SetReadLimit(256 << 20) // screenshots and accessibility trees
+	c := &chromium{conn: conn, gone: make(chan struct{}), waiting: map[int]chan cdpMessage{}, events: map[[2]string][]json.RawMessage{}}
+	go c.read()
+	t.Cleanup(func() {
+		conn.CloseNow()
+		<-c.gone
+	})
+	return c
+}
+
+func (c *chromium) read() {
+	defer close(c.gone)
+	for {
+		var m cdpMessage
+		if wsjson.Read(context.Background(), c.conn, &m) != nil {
+			return
+		}
+		c.mu.Lock()
+		if answer := c.waiting[m.ID]; answer != nil {
+			answer <- m
+			delete(c.waiting, m.ID)
+		} else {
+			key := [2]string{m.SessionID, m.Method}
+			c.events[key] = append(c.events[key], m.Params)
+		}
+		c.mu.Unlock()
+	}
+}
+
+// tab is a page of a browser, or without a session the browser itself. Its methods fail the test that opened it.
+type tab struct {
+	t       *testing.T
+	browser *chromium
+	session string
+}
+
+// newTab opens an empty tab in front of the others, until the test ends. It keeps the events of Page, Runtime, Network and Log.
+func (c *chromium) newTab(t *testing.T) *tab {
+	t.Helper()
+	var made struct{ TargetID, SessionID string }
+	whole := &tab{t: t, browser: c}
+	whole.call("Target.createTarget", cdp{"url": "about:blank"}, &made)
+	t.Cleanup(func() { whole.try("Target.closeTarget", cdp{"targetId": made.TargetID}, nil) })
+	whole.call("Target.attachToTarget", cdp{"targetId": made.TargetID, "flatten": true}, &made)
+	p := &tab{t, c, made.SessionID}
+	for _, domain := range []string{"Page", "Runtime", "Network", "Log"} {
+		p.call(domain+".enable", nil, nil)
+	}
+	return p
+}
+
+// call calls a method of the protocol, and reads its answer into result unless that is nil.
+func (p *tab) call(method string, params cdp, result any) {
+	p.t.Helper()
+	if err := p.try(method, params, result); err != nil {
+		p.t.Fatalf("%s: %v", method, err)
+	}
+}
+
+func (p *tab) try(method string, params cdp, result any) error {
+	c, answer := p.browser, make(chan cdpMessage, 1)
+	c.mu.Lock()
+	c.lastID++
+	c.waiting[c.lastID] = answer
+	request := cdp{"id": c.lastID, "method": method, "params": params, "sessionId": p.session}
+	c.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), browserPatience)
+	defer cancel()
+	if err := wsjson.Write(ctx, c.conn, request); err != nil {
+		return err
+	}
+	select {
+	case m := <-answer:
+		if m.Error != nil {
+			return fmt.Errorf("the browser says %s", m.Error)
+		}
+		return unmarshalIfWanted(m.Result, result)
+	case <-c.gone:
+		return fmt.Errorf("the browser has ended during %s", method)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func unmarshalIfWanted(text []byte, into any) error {
+	if into == nil {
+		return nil
+	}
+	return json.Unmarshal(text, into)
+}
+
+// events returns the parameters of all events of one name so far.
+func (p *tab) events(method string) []json.RawMessage {
+	p.browser.mu.Lock()
+	defer p.browser.mu.Unlock()
+	return slices.Clone(p.browser.events[[2]string{p.session, method}])
+}
+
+// open goes to a URL, and waits until its document is loaded.
+func (p *tab) open(url string) *tab {
+	p.t.Helper()
+	var went struct{ ErrorText string }
+	if p.call("Page.navigate", cdp{"url": url}, &went); went.ErrorText != "" {
+		p.t.Fatalf("open %s: %s", url, went.ErrorText)
+	}
+	p.await(`document.readyState == "complete"`)
+	return p
+}
+
+// eval runs JavaScript, waits for it if it is a promise, and reads its value into result unless that is nil.
+func (p *tab) eval(script string, result any) {
+	p.t.Helper()
+	if err := p.tryEval(script, result); err != nil {
+		p.t.Fatalf("%s: %v", script, err)
+	}
+}
+
+func (p *tab) tryEval(script string, result any) error {
+	var ran struct {
+		Result           struct{ Value json.RawMessage }
+		ExceptionDetails json.RawMessage
+	}
+	if err := p.try("Runtime.evaluate", cdp{"expression": script, "awaitPromise": true, "returnByValue": result != nil}, &ran); err != nil {
+		return err
+	}
+	if ran.ExceptionDetails != nil {
+		return fmt.Errorf("it throws %s", ran.ExceptionDetails)
+	}
+	return unmarshalIfWanted(ran.Result.Value, result)
+}
+
+// await waits until an expression is truthy. Until then it may throw.
+func (p *tab) await(condition string) {
+	p.t.Helper()
+	eventually(p.t, browserPatience, func() string {
+		var amiss string
+		if err := p.tryEval(`(`+condition+`) ? "" : "false; the page says:\n" + document.body.innerText.slice(0, 2000)`, &amiss); err != nil {
+			amiss = err.Error()
+		}
+		if amiss == "" {
+			return ""
+		}
+		return condition + ": " + amiss
+	})
+}
+
+// press presses keys, one after the other: characters, or names as in KeyboardEvent.key, perhaps after "Shift+".
+func (p *tab) press(keys ...string) {
+	p.t.Helper()
+	codes := map[string]int{"Backspace": 8, "Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "PageUp": 33, "PageDown": 34, "End": 35, "Home": 36,
+		"ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
+	for _, key := range keys {
+		key, shift := strings.CutPrefix(key, "Shift+")
+		event := cdp{"key": key, "windowsVirtualKeyCode": codes[key]}
+		if shift {
+			event["modifiers"] = 8
+		}
+		if key == "Enter" {
+			event["text"] = "\r"
+		} else if len([]rune(key)) == 1 {
+			event["text"] = key
+		}
+		for _, kind := range []string{"keyDown", "keyUp"} {
+			event["type"] = kind
+			p.call("Input.dispatchKeyEvent", event, nil)
+		}
+	}
+}
+
+// paste puts text where the focus is.
+func (p *tab) paste(text string) {
+	p.t.Helper()
+	p.call("Input.insertText", cdp{"text": text}, nil)
+}
+
+// screenshot returns the whole page as PNG.
+func (p *tab) screenshot() []byte {
+	p.t.Helper()
+	var shot struct{ Data []byte }
+	p.call("Page.captureScreenshot", cdp{"captureBeyondViewport": true}, &shot)
+	return shot.Data
+}
