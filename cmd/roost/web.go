@@ -63,7 +63,7 @@ func explainNoLink(err error) error {
 	switch p.Problem.Code {
 	case api.CodeNoListener:
 		return fmt.Errorf("%w\nwith a file: write 'admin: { listen: 127.0.0.1:7070 }' in it, then run 'roost reload'\n"+
-			"with flags: start 'roost serve' with --admin 127.0.0.1:7070\n'roost top' shows the same and needs no listener", err)
+			"with flags: start 'roost serve' with --admin 127.0.0.1:7070\n'roost top' shows the same and needs no listener, also for 'roost run'", err)
 	case api.CodeSocketOnly, api.CodeUnauthorized:
 		return errors.New("links are made over the unix socket only: run 'roost web' on the balancer's machine, without --admin-url or $ROOST_ADMIN\n" +
 			"or open /ui of the admin listener in a browser, and paste the admin token")

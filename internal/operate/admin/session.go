@@ -59,7 +59,7 @@ func (s *session) check(r *http.Request, pattern string) *failure {
 	case "GET " + root + "/session", "GET " + root + "/view", viewStream, "GET " + pool + "/keys/where":
 		return nil
 	case "POST " + pool + "/nodes/{node}/drain", "POST " + pool + "/nodes/{node}/undrain", "PUT " + pool + "/pins", "DELETE " + pool + "/pins":
-		// This spelling only: huma has a query parser of its own, which must see a dry run too.
+		// This spelling only, so that the route reads the same. checkQuery refuses a second dry_run.
 		if s.readOnly && !slices.Contains(strings.Split(r.URL.RawQuery, "&"), "dry_run=true") {
 			return refuse(http.StatusForbidden, api.CodeReadOnly, "this login is read-only; 'roost web' without --read-only makes one that can change things")
 		}

@@ -176,7 +176,8 @@ func parts(c *roost.Config) []part {
 	}
 	a := &c.Admin
 	return append(ps,
-		part{"admin", append(settings("listen", a.Address, "socket", a.Socket, "token", a.Token, "names", a.Names, "open_metrics", a.OpenMetrics), secured(a.TLS)...)},
+		part{"admin", append(settings("listen", a.Address, "socket", a.Socket, "token", a.Token, "names", a.Names, "open_metrics", a.OpenMetrics,
+			"show_keys", [...]string{"auto", "all", "none"}[a.ShowKeys]), secured(a.TLS)...)},
 		part{"log", settings("level", c.Log.Level, "format", c.Log.Format, "access", c.Log.Access)})
 }
 

@@ -31,7 +31,7 @@ func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 	conf := &cfg.Admin
 	d.section(v,
 		setting{name: "listen", kind: "host:port, :port or [v6]:port, or off", def: "127.0.0.1:7070", read: func(v value) { a.readListen(d, v) },
-			doc: "The TCP address for operators and their programs. Every request needs the bearer token, except for `/healthz` and `/readyz`. The default is loopback, because whoever has the token can change everything. Any other address needs `tls`."},
+			doc: "The TCP address for operators and their programs. Every request needs the bearer token, except for `/healthz`, `/readyz` and the web page, to which `roost web` logs you in. The default is loopback, because whoever has the token can change everything. Any other address needs `tls`."},
 		setting{name: "tls", kind: "a block of settings, as in { cert: FILE, key: FILE }", nested: true, read: func(v value) {
 			if t := (roost.TLS{MinVersion: tls.VersionTLS12}); v.written() || d.collect != nil {
 				if d.readCertificate(v, &t); len(t.Certificates) > 0 {
@@ -47,6 +47,8 @@ func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 		setting{name: "token", kind: "file", nested: true, read: func(v value) { a.readToken(d, v, cfg) },
 			doc: "The file with the bearer token. Roost makes it at the first start if it does not exist. The default is `admin.token` in `state`."},
 		d.toggle("open_metrics", "false", &conf.OpenMetrics, "Serve `/metrics` without a token. Off by default, because names of pools and nodes show what runs where."),
+		choice(d, "show_keys", "auto", []string{"auto", "all", "none"}, []roost.ShowKeys{roost.ShowKeysAuto, roost.ShowKeysAll, roost.ShowKeysNone}, &conf.ShowKeys,
+			"Which of the busiest keys `roost top` and the web page show as they are; the others appear as a short hash. `auto` hides keys from cookies and from `Authorization`, because they can be credentials. Write `none` if your keys are secrets from elsewhere, such as a query."),
 	)
 	if d.collect == nil && a.parsed.text != "" {
 		conf.Address = a.parsed.text
