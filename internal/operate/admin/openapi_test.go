@@ -75,6 +75,9 @@ var good = map[string]struct{ target, body string }{
 	"POST /api/v1/services/{service}/restart":        {"/api/v1/services/shop/restart", ""},
 	"GET /api/v1/view":                               {"/api/v1/view", ""},
 	"GET /api/v1/view/stream":                        {"/api/v1/view/stream?pool=fn", ""},
+	"POST /api/v1/links":                             {"/api/v1/links", `{"read_only":true,"lifetime":"1h"}`},
+	"POST /api/v1/session":                           {"/api/v1/session", `{"secret":"unused"}`},
+	"GET /api/v1/session":                            {"/api/v1/session", ""},
 	"GET /api/v1/config":                             {"/api/v1/config", ""},
 	"POST /api/v1/reload":                            {"/api/v1/reload?dry_run=true", ""},
 	"POST /api/v1/explain":                           {"/api/v1/explain", `{"url":"/r/app/hello","fields":["X-Org: acme"]}`},
@@ -257,6 +260,9 @@ func newStage() stage {
 
 // provoke asks for an answer with a status.
 func (st stage) provoke(method, target, body, status string) *httptest.ResponseRecorder {
+	if w := provokeLogin(method, target, body, status); w != nil {
+		return w
+	}
 	st.fake.refuse = nil
 	with := "?"
 	if strings.Contains(target, "?") {
@@ -312,7 +318,7 @@ func TestAnswersWithoutContentsAreAsTheDocumentSaysToo(t *testing.T) {
 	o.Table = func(roost.PoolID, bool) (api.Table, error) { return api.Table{}, nil }
 	o.Config = func() api.Config { return api.Config{} }
 	o.Explain = func(api.Request) (api.Explanation, error) { return api.Explanation{}, nil }
-	s := New(o)
+	s := withLink(New(o), "unused")
 	for op, x := range good {
 		method, _, _ := strings.Cut(op, " ")
 		if op == "GET /api/v1/pools/{pool}/nodes/{node}" {

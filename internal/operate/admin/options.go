@@ -30,6 +30,9 @@ type Options struct {
 	// Change makes one change; with rev only if nothing was changed since that revision. A *roost.ChangeError says
 	// which status to answer.
 	Change func(ctx context.Context, c roost.Change, rev *uint64) (api.Changed, error)
+	// Preview says what Change would do, and ChangeAsShown does it if the preview's etag still fits. Their errors are those of Change.
+	Preview       func(ctx context.Context, c roost.Change) (api.Changed, error)
+	ChangeAsShown func(ctx context.Context, c roost.Change, etag string) (api.Changed, error)
 	// Rebalance starts or stops to even out a pool. Its errors are those of Change.
 	Rebalance func(ctx context.Context, pool roost.PoolID, stop bool) error
 
