@@ -137,6 +137,13 @@ type LoopStats struct {
 	Shaking     int64 // under way now, or waiting for their turn
 }
 
+// Outcomes count what the clients of a pool got.
+type Outcomes struct {
+	Served  uint64 // exchanges with a node's response; upgraded and raw connections are left out
+	Refused uint64 // exchanges and raw connections that ended without one
+	Failed  uint64 // of both: with a status of 5xx, or a raw connection that the balancer gave up
+}
+
 // GossipStats are what gossip counts for operators.
 type GossipStats struct {
 	Refused map[string]uint64 // messages of strangers, by what was wrong: key, cluster, protocol, replayed
@@ -168,6 +175,8 @@ type PoolStatus struct {
 	Retries  uint64       `json:"retries"`
 	Panics   uint64       `json:"panics"`
 	Nodes    []NodeStatus `json:"nodes"`
+
+	CameHome *CameHome `json:"came_home,omitempty"` // in the last ten seconds; left out if no key came a second time
 
 	Sources []SourceStatus `json:"sources,omitempty"` // that are asked for nodes
 

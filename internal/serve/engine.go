@@ -17,6 +17,7 @@ import (
 	"roost/internal/machine/cgroup"
 	"roost/internal/machine/headroom"
 	"roost/internal/traffic/reactor"
+	"roost/internal/traffic/warm"
 )
 
 // engine is what carries traffic, and what it needs.
@@ -54,14 +55,14 @@ func reserveProcs(loops int) (permits chan struct{}) {
 	return make(chan struct{}, places-loops)
 }
 
-func (b *Balancer) openEngine() (err error) {
+func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	if b.startConfig.Engine == "std" {
 		b.log.Info("engine: std has no effect; event loops carry all traffic")
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.headroom = headroom.Watcher{Snapshot: &b.snapshot, Clients: b.open, Log: b.log}
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
-		Relay: b.dialThroughPeer, DrainTime: b.o.Drain})
+		Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys})
 	return err
 }
 

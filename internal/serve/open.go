@@ -23,6 +23,7 @@ import (
 	"roost/internal/operate/config"
 	"roost/internal/operate/deploy"
 	"roost/internal/operate/logging"
+	"roost/internal/operate/view"
 	"roost/internal/peers"
 	"roost/internal/persist"
 	"roost/internal/plan/control"
@@ -33,6 +34,7 @@ import (
 	"roost/internal/store/sqlstore"
 	"roost/internal/traffic/accesslog"
 	"roost/internal/traffic/proxy"
+	"roost/internal/traffic/warm"
 )
 
 // stateMode keeps the directory of token, socket and database from other users.
@@ -148,19 +150,23 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 
 // join makes the parts of the balancer and connects them.
 func (b *Balancer) join(origin control.Origin, others peers.Options) error {
-	if err := b.openEngine(); err != nil {
+	keys := warm.New()
+	if err := b.openEngine(keys); err != nil {
 		return err
 	}
 	others.Stream = b.relay.Take
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
 	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r roost.ProbeResult) { b.control.Probed(r) }})
+	settings := func() roost.Admin { return b.config().Admin }
+	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
+		Outcomes: func(pool roost.PoolID) roost.Outcomes { return b.metrics.Outcomes(pool) }})
 	sources := admin.Sources{Status: b.Status, Connections: b.connections, LogDropped: b.access.dropped, Events: b.events, Reasons: proxy.Codes(),
-		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Relays: b.relay.Counts}
-	o := admin.Options{Leave: b.Leave, Mend: b.Mend, Settings: func() roost.Admin { return b.config().Admin }, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
+		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Relays: b.relay.Counts, CameHome: b.view.Counts}
+	o := admin.Options{Leave: b.Leave, Mend: b.Mend, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Node: config.NodeWithPorts, Change: b.Change,
-		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Rebalance: b.Rebalance,
-		Services: b.services.List, AskService: b.services.Ask, ServiceLogs: b.services.Logs}
+		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
+		Services: b.services.List, AskService: b.services.Ask, ServiceLogs: b.services.Logs, View: b.view.View, FollowView: b.view.Follow}
 	if !b.peers.Alone() {
 		sources.Gossip = b.peers.Stats
 		o.Join, o.Forget, o.Keyring, o.ChangeKeyring = b.peers.Join, b.peers.Forget, b.peers.Keyring, b.peers.ChangeKeyring

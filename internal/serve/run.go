@@ -41,6 +41,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.support.start("announced services", b.announced.Run)
 		b.support.start("peers", b.peers.SaveFiles)
 	}
+	b.support.start("view", b.view.Run)
 	b.support.start("memory", memory.Release)
 	err := b.start()
 	if err == nil {

@@ -28,6 +28,7 @@ import (
 	"roost/internal/operate/config"
 	"roost/internal/operate/deploy"
 	"roost/internal/operate/logging"
+	"roost/internal/operate/view"
 	"roost/internal/peers"
 	"roost/internal/persist"
 	"roost/internal/plan/control"
@@ -128,6 +129,7 @@ type Balancer struct {
 	older       upgrade.OlderProcesses
 
 	metrics *admin.Metrics
+	view    *view.Monitor
 	admin   *admin.Server
 	token   atomic.Pointer[admin.Token]
 

@@ -28,6 +28,7 @@ func (b *Balancer) Status() roost.Status {
 	b.older.AddNodes(s.Pools)
 	b.older.AddMoves(s.Pools)
 	b.sources.Describe(s.Pools)
+	b.view.Describe(s.Pools)
 	s.Services, s.Announced, s.Render = b.services.Known(), b.announced.Status(), b.rendered.Status()
 	if cluster := b.peers.Cluster(); cluster != nil { // control knows its own name alone
 		s.Members.Members = slices.Clone(s.Members.Members)

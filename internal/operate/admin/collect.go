@@ -119,6 +119,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	collectAnnounced(ch, st.Announced)
 	for i := range st.Pools {
 		collectPool(ch, &st.Pools[i])
+		m.collectCameHome(ch, &st.Pools[i])
 		collectMoves(ch, &st.Pools[i])
 	}
 	if m.sources.Connections != nil {
@@ -172,8 +173,8 @@ func (m *Metrics) collectCounts(ch chan<- prometheus.Metric) {
 	for route, h := range t.routes {
 		h.collect(ch, wholeDesc, route)
 	}
-	for pool, h := range t.pools {
-		h.collect(ch, nodeSecondsDesc, pool)
+	for pool, p := range t.pools {
+		p.node.collect(ch, nodeSecondsDesc, pool)
 	}
 }
 

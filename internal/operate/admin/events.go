@@ -72,6 +72,18 @@ func (e *Events) WithGroup(name string) slog.Handler {
 	return &Events{e.next.WithGroup(name), e.ring, append(slices.Clip(e.scopes), scope{group: name})}
 }
 
+// Latest returns up to n events, the latest first.
+func (e *Events) Latest(n int) []api.Event {
+	r := e.ring
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	events := make([]api.Event, min(uint64(n), maxKept, r.next-r.first))
+	for i := range events {
+		events[i] = r.events[(r.next-1-uint64(i))%maxKept]
+	}
+	return events
+}
+
 // attrs are a line's as one JSON object.
 func (e *Events) attrs(r slog.Record) json.RawMessage {
 	whole := map[string]any{}

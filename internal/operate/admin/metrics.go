@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"roost"
+	"roost/internal/traffic/warm"
 )
 
 // maxScrapes bounds scrapes at once: each holds the text of all series in memory.
@@ -21,12 +22,13 @@ const maxScrapes = 4
 // Sources are what a scrape reads, besides the counts of Metrics itself.
 type Sources struct {
 	Status      func() roost.Status
-	Connections func() map[string]int64  // open client connections by listener name; nil: not shown
-	LogDropped  func() uint64            // lines that the access log lost; nil: not shown
-	Events      *Events                  // nil: not shown
-	Loops       func() []roost.LoopStats // of the engine's event loops, by loop; nil: it has none
-	Gossip      func() roost.GossipStats // nil: the balancer is alone
-	Abuses      func() map[string]uint64 // HTTP/2 connections that were ended for what their clients did, by reason; nil: not known
+	Connections func() map[string]int64        // open client connections by listener name; nil: not shown
+	LogDropped  func() uint64                  // lines that the access log lost; nil: not shown
+	Events      *Events                        // nil: not shown
+	Loops       func() []roost.LoopStats       // of the engine's event loops, by loop; nil: it has none
+	Gossip      func() roost.GossipStats       // nil: the balancer is alone
+	Abuses      func() map[string]uint64       // HTTP/2 connections that were ended for what their clients did, by reason; nil: not known
+	CameHome    func(roost.PoolID) warm.Counts // nil: not shown
 	// Relays are the connections that are carried for other balancers now, those that were since the start, and those refused; nil: not
 	// shown.
 	Relays func() (open int, carried, refused uint64)
@@ -60,7 +62,7 @@ type reload struct {
 type counters struct {
 	listeners []*listener // by ListenerID; the last one is for ids that are not known (any more)
 	routes    map[string]*histogram
-	pools     map[string]*histogram
+	pools     map[string]*poolCounts
 }
 
 // listener is one listener's counters.
@@ -79,7 +81,7 @@ type row struct {
 	requests          [classes][whys]atomic.Uint64
 	bytesIn, bytesOut atomic.Uint64
 	whole             *histogram // of the route, over all listeners
-	node              *histogram // of the pool, over all routes
+	pool              *poolCounts
 }
 
 const (
@@ -113,7 +115,7 @@ func (m *Metrics) Configure(listeners []roost.ListenerView) {
 	for _, l := range old.listeners {
 		known[l.name] = l
 	}
-	t := &counters{routes: map[string]*histogram{}, pools: map[string]*histogram{}}
+	t := &counters{routes: map[string]*histogram{}, pools: map[string]*poolCounts{}}
 	made := map[string]*listener{}
 	for _, view := range append(slices.Clone(listeners), roost.ListenerView{}) {
 		before := known[view.Name]
@@ -127,10 +129,10 @@ func (m *Metrics) Configure(listeners []roost.ListenerView) {
 		}
 		for _, rt := range append(slices.Clone(view.Routes), &roost.Route{}) {
 			whole := takeOver(t.routes, old.routes, rt.Name)
-			node := takeOver(t.pools, old.pools, string(rt.PoolID))
+			pool := takeOver(t.pools, old.pools, string(rt.PoolID))
 			to := routing{rt.Name, string(rt.PoolID)}
 			if l.rows[to] == nil {
-				l.rows[to] = cmp.Or(before.rows[to], &row{whole: whole, node: node})
+				l.rows[to] = cmp.Or(before.rows[to], &row{whole: whole, pool: pool})
 			}
 			l.current[rt] = l.rows[to]
 		}
@@ -139,10 +141,10 @@ func (m *Metrics) Configure(listeners []roost.ListenerView) {
 	m.counters.Store(t)
 }
 
-// takeOver returns the histogram of that name: the one in next, else the one in old, else a new one.
-func takeOver(next, old map[string]*histogram, name string) *histogram {
+// takeOver returns the counts of that name: those in next, else those in old, else new ones.
+func takeOver[T any](next, old map[string]*T, name string) *T {
 	if next[name] == nil {
-		next[name] = cmp.Or(old[name], new(histogram))
+		next[name] = cmp.Or(old[name], new(T))
 	}
 	return next[name]
 }
@@ -166,9 +168,7 @@ func (m *Metrics) Observe(r *roost.Record) {
 	if !r.Upgraded && r.Proto != roost.ProtoTCP { // how long a connection stayed open is no latency
 		w.whole.add(r.Nanos)
 	}
-	if r.NodeNanos > 0 {
-		w.node.add(r.NodeNanos)
-	}
+	w.pool.add(r)
 	if r.Via != "" {
 		m.relayed.Add(1)
 	}

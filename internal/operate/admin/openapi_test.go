@@ -32,6 +32,7 @@ func TestTheDocumentIsAsInTheGoldenFile(t *testing.T) {
 // good are requests that are answered with 200, by operation. Every operation of the document has one.
 var good = map[string]struct{ target, body string }{
 	"GET /":                                   {"/", ""},
+	"GET /ui":                                 {"/ui", ""},
 	"GET /healthz":                            {"/healthz", ""},
 	"GET /readyz":                             {"/readyz", ""},
 	"GET /metrics":                            {"/metrics", ""},

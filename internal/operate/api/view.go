@@ -21,7 +21,7 @@ type View struct {
 
 	Nodes     []ViewNode     `json:"nodes" doc:"by name, so that each keeps its place"`
 	Keys      []BusyKey      `json:"keys" doc:"the busiest first, 20 at most"`
-	Moves     []Move         `json:"moves" doc:"of the last hour, the latest first"`
+	Moves     []Move         `json:"moves" doc:"of the last hour, the latest first, 8 at most"`
 	Events    []Happening    `json:"events" doc:"the latest first, 20 at most"`
 	Balancers []ViewBalancer `json:"balancers" doc:"none when the balancer is alone"`
 }

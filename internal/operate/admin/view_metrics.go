@@ -1,0 +1,70 @@
+package admin
+
+import (
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"roost"
+)
+
+var (
+	cameHomeDesc = newDesc("came_home_total", "Requests whose node had served their key in the last ten minutes. With very many keys it is estimated from a sample.", "pool")
+	coldDesc     = newDesc("cold_requests_total", "Requests whose key only other nodes had served in that time, by reason: its home was busy, or gone, or the key moved.", "pool", "reason")
+	ratioDesc    = newDesc("came_home_ratio", "The share of requests that came home in the last ten seconds. Absent while no key comes a second time.", "pool")
+)
+
+// collectCameHome sends nothing for a pool that never had a key.
+func (m *Metrics) collectCameHome(ch chan<- prometheus.Metric, p *roost.PoolStatus) {
+	pool := string(p.ID)
+	if p.CameHome != nil {
+		gauge(ch, ratioDesc, p.CameHome.Share, pool)
+	}
+	if m.sources.CameHome == nil {
+		return
+	}
+	if c := m.sources.CameHome(p.ID); c.First+c.Home+c.Busy+c.Gone+c.Moved > 0 {
+		counter(ch, cameHomeDesc, uint64(c.Home), pool)
+		counter(ch, coldDesc, uint64(c.Busy), pool, "busy")
+		counter(ch, coldDesc, uint64(c.Gone), pool, "gone")
+		counter(ch, coldDesc, uint64(c.Moved), pool, "moved")
+	}
+}
+
+// poolCounts is what is counted of a pool, over all routes. An ordinary request adds to the histogram alone.
+type poolCounts struct {
+	node            histogram
+	long            atomic.Uint64 // upgraded and raw connections among those in node
+	refused, failed atomic.Uint64
+}
+
+func (p *poolCounts) add(r *roost.Record) {
+	failed := r.Status/100 == 5
+	switch {
+	case r.NodeNanos > 0:
+		if r.Upgraded || r.Proto == roost.ProtoTCP {
+			p.long.Add(1)
+		}
+		p.node.add(r.NodeNanos)
+	case r.Reason != "":
+		p.refused.Add(1)
+		failed = failed || r.Proto == roost.ProtoTCP && r.Reason != "client_gone" && !r.Moved
+	}
+	if failed {
+		p.failed.Add(1)
+	}
+}
+
+// Outcomes are counted for as long as a route leads to the pool.
+func (m *Metrics) Outcomes(pool roost.PoolID) roost.Outcomes {
+	p := m.counters.Load().pools[string(pool)]
+	if p == nil {
+		return roost.Outcomes{}
+	}
+	o := roost.Outcomes{Failed: p.failed.Load(), Refused: p.refused.Load()}
+	for i := range p.node.buckets {
+		o.Served += p.node.buckets[i].Load()
+	}
+	o.Served -= min(o.Served, p.long.Load())
+	return o
+}

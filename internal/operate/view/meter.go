@@ -1,0 +1,176 @@
+package view
+
+import (
+	"slices"
+	"time"
+
+	"roost"
+	"roost/internal/traffic/warm"
+)
+
+// latencyEvery is how many ticks lie between two notes of a node's latencies, which are large. So their window is up to that much longer.
+const latencyEvery = 5
+
+// poolCounts are the counters of a pool, or their growth.
+type poolCounts struct {
+	served, refused, failed float64 // as in [roost.Outcomes]
+	responses, retries      float64 // of all nodes that it ever had
+	home, busy, gone, moved float64 // as in [warm.Counts]
+}
+
+func (c poolCounts) since(o poolCounts) poolCounts {
+	grown := func(now, before float64) float64 { return max(now-before, 0) } // outcomes begin anew after a pool had no route
+	return poolCounts{grown(c.served, o.served), grown(c.refused, o.refused), grown(c.failed, o.failed),
+		grown(c.responses, o.responses), grown(c.retries, o.retries),
+		grown(c.home, o.home), grown(c.busy, o.busy), grown(c.gone, o.gone), grown(c.moved, o.moved)}
+}
+
+// requests are those of clients. served lacks long connections, which nodes count when they begin. Nodes also count responses that were
+// retried. Neither number is too high, so the greater is the better.
+func (c poolCounts) requests() float64 { return c.refused + max(c.served, c.responses-c.retries) }
+
+// poolMeter is the recent past of a pool.
+type poolMeter struct {
+	total   poolCounts
+	sampled bool
+	nodes   []*nodeMeter // by NodeRef; nil for one that was never asked
+
+	noted        uint32 // tick
+	window       window[poolCounts]
+	history      history
+	failingSince time.Time // more than fewErrors of the requests; zero: not now
+}
+
+func wasAsked(n roost.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
+
+// read updates the totals. It may be called at any time.
+func (p *poolMeter) read(pool *roost.PoolView, o roost.Outcomes, keys warm.Counts) {
+	t := &p.total
+	t.served, t.refused, t.failed, t.retries = float64(o.Served), float64(o.Refused), float64(o.Failed), float64(pool.Live.Retries.Load())
+	t.home, t.busy, t.gone, t.moved, p.sampled = keys.Home, keys.Busy, keys.Gone, keys.Moved, keys.Sampled
+	if !slices.EqualFunc(p.nodes, pool.Nodes, func(m *nodeMeter, n roost.NodeView) bool { return m == nil || m.live == n.Live }) {
+		p.rearrange(pool.Nodes)
+	}
+	for i, n := range pool.Nodes {
+		if p.nodes[i] == nil && wasAsked(n) {
+			p.nodes[i] = &nodeMeter{live: n.Live}
+		}
+		if p.nodes[i] != nil {
+			t.responses += p.nodes[i].newResponses()
+		}
+	}
+}
+
+func (p *poolMeter) rearrange(nodes []roost.NodeView) {
+	known := map[*roost.Live]*nodeMeter{}
+	for _, n := range p.nodes {
+		if n != nil {
+			known[n.live] = n
+		}
+	}
+	p.nodes = make([]*nodeMeter, len(nodes))
+	for i := range nodes {
+		p.nodes[i] = known[nodes[i].Live]
+	}
+}
+
+// note moves the windows on by a tick, after read.
+func (p *poolMeter) note(c *clock, now time.Time) {
+	requests := p.total.since(p.window.last()).requests()
+	p.noted = c.tick
+	p.window.note(c.tick, windowTicks, p.total)
+	for _, n := range p.nodes {
+		if n != nil {
+			n.note(c.tick)
+		}
+	}
+	p.history.add(now.Sub(c.started), requests, p.cameHome())
+	if r := p.recent(); r.failed <= fewErrors*r.requests() {
+		p.failingSince = time.Time{}
+	} else if p.failingSince.IsZero() {
+		p.failingSince = now
+	}
+}
+
+func (p *poolMeter) recent() poolCounts { return p.total.since(p.window.start) }
+
+// cameHome is nil if no request in the window counts.
+func (p *poolMeter) cameHome() *roost.CameHome {
+	r := p.recent()
+	all := r.home + r.busy + r.gone + r.moved
+	if all == 0 {
+		return nil
+	}
+	parts := 1e4
+	if p.sampled {
+		parts = 1e3
+	}
+	s := apportion(parts, r.home/all, r.busy/all, r.gone/all, r.moved/all)
+	return &roost.CameHome{Share: s[0], Busy: s[1], Gone: s[2], Moved: s[3], About: p.sampled}
+}
+
+// nodeCounts wrap around, as latencies do.
+type nodeCounts struct{ requests, errors uint32 }
+
+// nodeMeter is the recent past of a node.
+type nodeMeter struct {
+	live      *roost.Live
+	responses uint32 // that its pool has counted
+	counts    window[nodeCounts]
+	latencies window[latencies]
+}
+
+// newResponses may be negative for a moment, because a failure is counted before its request.
+func (n *nodeMeter) newResponses() float64 {
+	before := n.responses
+	n.responses = uint32(n.live.Requests.Load() - n.live.ConnectFail.Load() - n.live.Broken.Load())
+	return float64(int32(n.responses - before))
+}
+
+func (n *nodeMeter) note(tick uint32) {
+	n.counts.note(tick, windowTicks, n.readCounts())
+	if tick%latencyEvery == 0 {
+		n.latencies.note(tick/latencyEvery, windowTicks/latencyEvery, n.readLatencies())
+	}
+}
+
+func (n *nodeMeter) readCounts() nodeCounts {
+	return nodeCounts{uint32(n.live.Requests.Load()), uint32(n.live.Errors.Load() + n.live.Broken.Load() + n.live.ConnectFail.Load())}
+}
+
+func (n *nodeMeter) readLatencies() (l latencies) {
+	for i := range l {
+		l[i] = n.live.Latency[i].Load()
+	}
+	return l
+}
+
+// recent returns what was counted within the windows.
+func (n *nodeMeter) recent() (c nodeCounts, l latencies) {
+	now := n.readCounts()
+	if c = (nodeCounts{now.requests - n.counts.start.requests, now.errors - n.counts.start.errors}); c.requests > 0 {
+		for i, count := range n.readLatencies() {
+			l[i] = count - n.latencies.start[i]
+		}
+	}
+	return c, l
+}
+
+// latencies are the counts of [roost.Latencies].
+type latencies [roost.LatencyBuckets]uint32
+
+// quantile is in milliseconds, and 0 if nothing was counted. It takes durations to be spread evenly within their bucket.
+func (l *latencies) quantile(q float64) float64 {
+	var rank float64
+	for _, n := range l {
+		rank += q * float64(n)
+	}
+	for i, n := range l {
+		if n > 0 && rank <= float64(n) {
+			from, to := float64(roost.LatencyFloor(i)), float64(roost.LatencyFloor(i+1))
+			return significant((from+(to-from)*rank/float64(n))/1e6, 2)
+		}
+		rank -= float64(n)
+	}
+	return 0
+}
