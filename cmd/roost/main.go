@@ -75,7 +75,7 @@ func program() *cobra.Command {
 		commands  []*cobra.Command
 	}{
 		{"run", "Run:", []*cobra.Command{serveCommand(), runCommand(), agentCommand(), fnlbCommand(), scrimplbCommand(), demoCommand(), superviseCommand()}},
-		{"look", "Look:", []*cobra.Command{statusCommand(), explainCommand(), tableCommand(), membersCommand(), configCommand(), eventsCommand()}},
+		{"look", "Look:", []*cobra.Command{statusCommand(), topCommand(), webCommand(), explainCommand(), tableCommand(), membersCommand(), configCommand(), eventsCommand()}},
 		{"change", "Change:", []*cobra.Command{nodesCommand(), servicesCommand(), poolsCommand(), keysCommand(), rebalanceCommand(), joinCommand(), leaveCommand(), keyringCommand(), reloadCommand(), upgradeCommand()}},
 		{"tools", "Tools:", []*cobra.Command{keygenCommand(), checkCommand(), renderCommand(), storeCommand(), versionCommand()}},
 	} {

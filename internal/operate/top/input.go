@@ -1,0 +1,159 @@
+package top
+
+import (
+	"strings"
+
+	"roost"
+)
+
+// Keys that are no characters.
+const (
+	keyEnter rune = -iota - 1
+	keyEscape
+	keyTab
+	keyBackspace
+	keyClear
+	keyUp
+	keyDown
+	keyLeft
+	keyRight
+	keyPageUp
+	keyPageDown
+	keyHome
+	keyEnd
+	keyInterrupt
+)
+
+// distance is by how many rows a key moves.
+func distance(key rune, page int) int {
+	const all = 1 << 30
+	switch key {
+	case keyUp, 'k':
+		return -1
+	case keyDown, 'j':
+		return 1
+	case keyPageUp:
+		return -page
+	case keyPageDown, ' ':
+		return page
+	case keyHome, 'g':
+		return -all
+	case keyEnd, 'G':
+		return all
+	}
+	return 0
+}
+
+// press acts on a key, and returns what to ask the balancer, if anything.
+func (s *state) press(key rune) call {
+	s.notice = nil
+	if key == keyInterrupt || s.tooSmall() {
+		s.quit = key == keyInterrupt || key == 'q'
+		return nil
+	}
+	if s.dialog != nil {
+		return s.dialog.press(s, key)
+	}
+	switch key {
+	case 'q':
+		s.quit = true
+	case '?', 'h':
+		s.dialog = helpPage()
+	case 'r':
+		s.dialog = &page{title: "What moved, and what happened", content: (*state).history}
+	case '/':
+		s.dialog = s.finder()
+	case 'o':
+		s.dialog = s.poolPicker()
+	case keyTab:
+		if s.inKeys = !s.inKeys; s.inKeys {
+			s.key = cursor{}
+			s.arrange()
+		}
+	case 's':
+		s.order = (s.order + 1) % orders
+		s.arrange()
+		s.say(plain.of("Sorted by " + s.order.String() + "." + when(s.node.row > 0, " g goes to the top.")))
+	case 'f', keyEscape:
+		s.onlyProblems, s.inKeys = key == 'f' && !s.onlyProblems, false
+		if s.arrange(); !s.node.listed {
+			s.node.move(s.nodeIDs(), -s.node.row)
+		}
+	case 'x':
+		s.locked = !s.locked
+		s.refuseChange()
+	case 'd', 'u', 'p', 'e', keyEnter:
+		return s.actOnSelection(key)
+	default:
+		nodeRows, keyRows := s.listRows()
+		if by := distance(key, max(keyRows-1, 1)); by != 0 && s.inKeys {
+			s.key.move(s.keyIDs(), by)
+		} else if by != 0 {
+			s.node.move(s.nodeIDs(), distance(key, max(nodeRows-3, 1)))
+		}
+	}
+	return nil
+}
+
+// paste is text for the prompt, or for nobody.
+func (s *state) paste(text string) {
+	if p, ok := s.dialog.(*picker); ok {
+		p.setText(s, p.text+strings.Trim(text, "\r\n"))
+		return
+	}
+	s.say(plain.of("Pasted text was ignored. To find it, press / first."))
+}
+
+func (s *state) actOnSelection(key rune) call {
+	switch {
+	case !s.inKeys && s.node.listed:
+		return s.actOnNode(roost.NodeID(s.node.id), key)
+	case !s.inKeys || !s.key.listed:
+		s.say(plain.of("Nothing is selected. Use ↑ and ↓, or / to find."))
+	case s.view.Keys[s.key.row].Masked:
+		s.say(plain.of("This key is not shown in full. Press / and type or paste it."))
+	default:
+		return s.actOnKey(s.view.Keys[s.key.row].Key, key)
+	}
+	return nil
+}
+
+func (s *state) actOnNode(id roost.NodeID, key rune) call {
+	switch {
+	case key == keyEnter || key == 'e':
+		s.dialog = nodePage(id)
+	case s.refuseChange():
+	case key == 'd':
+		return s.ask(drain(s.view.Pool, id))
+	case key == 'u':
+		return s.ask(undrain(s.view.Pool, id))
+	case key == 'p':
+		s.dialog = s.keyPicker(id)
+	}
+	return nil
+}
+
+func (s *state) actOnKey(name string, key rune) call {
+	switch {
+	case key == keyEnter || key == 'e':
+		return s.explain(name)
+	case s.refuseChange():
+	case key == 'd':
+		s.say(plain.of("Only a node can be drained, and this is a key."))
+	case key == 'u':
+		return s.ask(unpin(s.view.Pool, name))
+	case key == 'p':
+		s.dialog = s.nodePicker(name)
+	}
+	return nil
+}
+
+// refuseChange reports whether changes are off, and tells the user why.
+func (s *state) refuseChange() bool {
+	if s.readOnly {
+		s.say(warn.of("Changes are off: --read-only."))
+	} else if s.locked {
+		s.say(warn.of("Changes are off. x allows them."))
+	}
+	return !s.mayChange()
+}

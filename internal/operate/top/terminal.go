@@ -1,0 +1,135 @@
+package top
+
+import (
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+	"unicode/utf8"
+
+	"github.com/gdamore/tcell/v2"
+)
+
+// terminal draws frames, and turns events into keys and pasted text.
+type terminal struct {
+	tcell.Screen
+	colour    bool
+	pasting   bool
+	pasted    []byte
+	lastEvent time.Time
+}
+
+func openTerminal(colour bool) (*terminal, error) {
+	info, err := tcell.LookupTerminfo(os.Getenv("TERM"))
+	if err != nil { // servers often lack the description of a new terminal, and those all speak xterm
+		info, _ = tcell.LookupTerminfo("xterm")
+	}
+	tcell.SetEncodingFallback(tcell.EncodingFallbackASCII)
+	screen, err := tcell.NewTerminfoScreenFromTtyTerminfo(nil, info)
+	if err == nil {
+		err = screen.Init()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open the terminal: %w; 'roost top | cat' prints one frame without it", err)
+	}
+	for i, r := range []rune("▁▂▃▄▅▆▇█▒·–…") { // for locales without UTF-8
+		screen.RegisterRuneFallback(r, "__--==##+.-~"[i:i+1])
+	}
+	screen.EnablePaste()
+	return &terminal{Screen: screen, colour: colour}, nil
+}
+
+// look takes colours from the terminal's own palette, which suits its background.
+func (t *terminal) look(st style) tcell.Style {
+	look := tcell.StyleDefault.Bold(st == bold || st == bad).Reverse(st == selected)
+	if !t.colour {
+		return look
+	}
+	colours := [selected + 1]tcell.Color{good: tcell.ColorGreen, warn: tcell.ColorOlive, bad: tcell.ColorMaroon, accent: tcell.ColorTeal}
+	return look.Dim(st == dim).Foreground(colours[st])
+}
+
+func (t *terminal) draw(frame []line) {
+	for y, l := range frame {
+		x := 0
+		for i, s := range l {
+			t.PutStrStyled(x, y, s.text, t.look(s.style))
+			x += l[i : i+1].width()
+		}
+	}
+	t.Show()
+}
+
+func (t *terminal) handle(s *state, event tcell.Event) (call, error) {
+	if event == nil { // the events have ended
+		return nil, nil
+	}
+	pause := event.When().Sub(t.lastEvent)
+	t.lastEvent = event.When()
+	switch e := event.(type) {
+	case *tcell.EventError:
+		return nil, fmt.Errorf("read the terminal: %w", e)
+	case *tcell.EventPaste:
+		if t.pasting = e.Start(); e.End() {
+			s.paste(string(t.pasted))
+			t.pasted = nil
+		}
+	case *tcell.EventKey:
+		switch key := keyOf(e); {
+		case t.pasting && (key != keyInterrupt || pause < time.Second): // Ctrl-C gets out of a paste whose end was lost
+			t.collect(e)
+		case e.Key() == tcell.KeyCtrlL:
+			t.Sync()
+		case e.Key() == tcell.KeyCtrlZ:
+			return nil, t.suspend()
+		case key != 0:
+			return s.press(key), nil
+		}
+	}
+	return nil, nil
+}
+
+func (t *terminal) collect(e *tcell.EventKey) {
+	switch {
+	case len(t.pasted) > 2*maxTyped: // enough to be refused
+	case e.Key() == tcell.KeyRune:
+		t.pasted = utf8.AppendRune(t.pasted, e.Rune())
+	case e.Key() == tcell.KeyTab:
+		t.pasted = append(t.pasted, '\t')
+	case keyOf(e) == keyEnter:
+		t.pasted = append(t.pasted, '\n')
+	}
+}
+
+// suspend gives the terminal back to the shell until fg.
+func (t *terminal) suspend() error {
+	continued := make(chan os.Signal, 1)
+	signal.Notify(continued, syscall.SIGCONT)
+	defer signal.Stop(continued)
+	if err := t.Suspend(); err != nil {
+		return err
+	}
+	syscall.Kill(0, syscall.SIGTSTP) // the whole job, as the terminal would
+	select {
+	case <-continued:
+	case <-time.After(time.Second): // without a shell the signal is dropped
+	}
+	return t.Resume()
+}
+
+// keyOf is 0 for keys without a meaning.
+func keyOf(e *tcell.EventKey) rune {
+	if e.Key() == tcell.KeyRune {
+		if e.Modifiers()&^tcell.ModShift == tcell.ModAlt { // so arrives Escape with a letter right after it
+			return keyEscape
+		}
+		return when(e.Modifiers()&^tcell.ModShift == 0, e.Rune())
+	}
+	return map[tcell.Key]rune{
+		tcell.KeyEnter: keyEnter, tcell.KeyCtrlJ: keyEnter, tcell.KeyEscape: keyEscape, tcell.KeyTab: keyTab, tcell.KeyBacktab: keyTab,
+		tcell.KeyBackspace: keyBackspace, tcell.KeyBackspace2: keyBackspace, tcell.KeyCtrlU: keyClear, tcell.KeyCtrlW: keyClear,
+		tcell.KeyUp: keyUp, tcell.KeyDown: keyDown, tcell.KeyCtrlP: keyUp, tcell.KeyCtrlN: keyDown, tcell.KeyLeft: keyLeft, tcell.KeyRight: keyRight,
+		tcell.KeyPgUp: keyPageUp, tcell.KeyPgDn: keyPageDown, tcell.KeyHome: keyHome, tcell.KeyEnd: keyEnd, tcell.KeyCtrlC: keyInterrupt,
+	}[e.Key()]
+}

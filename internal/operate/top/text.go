@@ -1,0 +1,166 @@
+package top
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/rivo/uniseg"
+)
+
+// style adds to what signs and words say. A frame says the same without it.
+type style uint8
+
+const (
+	plain style = iota
+	dim
+	bold
+	good
+	warn
+	bad
+	accent
+	selected
+)
+
+type span struct {
+	text  string
+	style style
+}
+
+// line is a row of the screen, or a part of one. All its text has passed [style.of].
+type line []span
+
+func (st style) of(text string) line { return line{{escape(text), st}} }
+
+func (st style) repeat(text string, n int) line { return st.of(strings.Repeat(text, max(n, 0))) }
+
+func gap(n int) line { return plain.repeat(" ", n) }
+
+func join(parts ...line) line { return slices.Concat(parts...) }
+
+// escape writes in Go's notation what a terminal would obey or hide, and what terminals give different widths.
+func escape(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return text
+	}
+	const maxBytes = 12 // of a letter with its marks: more of them pile up into other rows
+	var b strings.Builder
+	for text != "" {
+		char, rest, width, _ := uniseg.FirstGraphemeClusterInString(text, -1)
+		first, _ := utf8.DecodeRuneInString(char)
+		if width < 1 || width > 2 || len(char) > maxBytes || unicode.IsMark(first) || !utf8.ValidString(char) || strings.ContainsFunc(char, unsafeRune) {
+			char = strconv.QuoteToASCII(char)
+			char = char[1 : len(char)-1]
+		}
+		b.WriteString(char)
+		text = rest
+	}
+	return b.String()
+}
+
+func unsafeRune(r rune) bool {
+	skinTone := r >= 0x1f3fb && r <= 0x1f3ff
+	return !unicode.IsPrint(r) || skinTone || unicode.In(r, unicode.Variation_Selector, unicode.Regional_Indicator, unicode.Other_Default_Ignorable_Code_Point)
+}
+
+func (l line) String() string {
+	var b strings.Builder
+	for _, s := range l {
+		b.WriteString(s.text)
+	}
+	return strings.TrimRight(b.String(), " ")
+}
+
+func (l line) width() (columns int) {
+	for _, s := range l {
+		columns += uniseg.StringWidth(s.text)
+	}
+	return columns
+}
+
+// split cuts l after at most n columns.
+func (l line) split(n int) (head, tail line) {
+	for i, s := range l {
+		for rest := s.text; rest != ""; {
+			_, next, width, _ := uniseg.FirstGraphemeClusterInString(rest, -1)
+			if n -= width; n < 0 {
+				return join(l[:i], line{{s.text[:len(s.text)-len(rest)], s.style}}), join(line{{rest, s.style}}, l[i+1:])
+			}
+			rest = next
+		}
+	}
+	return l, nil
+}
+
+// last is the end of l, at most n columns of it.
+func (l line) last(n int) line {
+	over := l.width() - n
+	_, tail := l.split(over)
+	if tail.width() > n {
+		_, tail = l.split(over + 1)
+	}
+	return tail
+}
+
+// left makes l exactly n columns wide.
+func (l line) left(n int) line {
+	if n <= 0 {
+		return nil
+	}
+	if l.width() > n {
+		head, _ := l.split(n - 1)
+		l = join(head, dim.of("…"))
+	}
+	return join(l, gap(n-l.width()))
+}
+
+func (l line) right(n int) line { return join(gap(n-l.width()), l).left(n) }
+
+// name is left for names. It cuts out the middle, because they often differ only at the end.
+func (l line) name(n int) line {
+	if l.width() > n {
+		head, _ := l.split(n / 3)
+		l = join(head, dim.of("…"), l.last(n-head.width()-1))
+	}
+	return l.left(n)
+}
+
+// spread puts a at the left and b at the right of n columns. a gives way.
+func spread(a, b line, n int) line { return join(a.left(n-b.width()-1), gap(1), b) }
+
+// fitting joins as many of the first parts as fit into n columns.
+func fitting(n int, parts ...line) (l line) {
+	for _, p := range parts {
+		if l.width()+p.width() > n {
+			break
+		}
+		l = join(l, p)
+	}
+	return l
+}
+
+// wrap breaks l into lines of at most n columns, between words where it can.
+func (l line) wrap(n int) (lines []line) {
+	for {
+		head, tail := l.split(max(n, 2))
+		if tail == nil {
+			return append(lines, l)
+		}
+		end := &head[len(head)-1]
+		if rest, ok := strings.CutPrefix(tail[0].text, " "); ok {
+			tail[0].text = rest
+		} else if i := strings.LastIndexByte(end.text, ' '); i > 0 {
+			end.text, tail[0].text = end.text[:i], end.text[i+1:]+tail[0].text
+		}
+		lines, l = append(lines, head), tail
+	}
+}
+
+// exactly cuts or fills lines to n.
+func exactly(lines []line, n int) []line {
+	out := make([]line, max(n, 0))
+	copy(out, lines)
+	return out
+}
