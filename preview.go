@@ -32,7 +32,7 @@ type NodeKeys struct {
 
 // PinMoved has the homes of a key before and after a change, best first.
 type PinMoved struct {
-	Key    string   `json:"key"`
+	Key    string   `json:"key" doc:"empty for a login of the web page, which may not list pins"`
 	Before []NodeID `json:"before"`
 	After  []NodeID `json:"after"`
 }

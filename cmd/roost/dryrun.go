@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -33,6 +34,9 @@ func showPreview(w io.Writer, p *api.Preview) error {
 	var text strings.Builder
 	for _, line := range p.Lines {
 		text.WriteString(clean(line) + "\n")
+	}
+	for _, pin := range p.Pins {
+		text.WriteString(clean(fmt.Sprintf("  homes of %q: %s -> %s", pin.Key, cmp.Or(join(pin.Before), "none"), cmp.Or(join(pin.After), "none"))) + "\n")
 	}
 	_, err := fmt.Fprintf(w, "%sThis was a dry run: nothing has changed.\n", &text)
 	return err

@@ -21,7 +21,7 @@ func (b *Balancer) Preview(ctx context.Context, c roost.Change) (api.Changed, er
 	if fault := b.storage.Status().Fault; fault != "" && t.Next != t.Edits {
 		return api.Changed{}, storeAway(errors.New(fault))
 	}
-	return api.Changed{Revision: t.Edits.Rev, Pool: c.On(), Epoch: t.Before.Table.Epoch.String(), Preview: t.Compare(func(func(roost.KeyHash, float64) bool) {})}, nil
+	return api.Changed{Revision: t.Edits.Rev, Pool: c.On(), Epoch: t.Before.Table.Epoch.String(), Preview: t.Compare(b.view.Keys(c.On()))}, nil
 }
 
 // ChangeAsShown is Change, if a preview of it would still have this etag.

@@ -21,51 +21,51 @@ func (r *router) changeRoutes() {
 	add(r, http.MethodPatch, "/pools/{pool}", "set-homes", "How many homes a key of the pool has", offered, errors,
 		func(ctx context.Context, in *struct {
 			InPool
-			IfMatch
+			Changing
 			Body api.Homes
 		}) (*answerWithETag[api.Changed], error) {
 			c := roost.SetHomes{Pool: in.Pool}
 			if in.Body.Homes != nil {
 				c.Homes = *in.Body.Homes
 			}
-			return r.change(ctx, in.IfMatch, c)
+			return r.change(ctx, in.Changing, c)
 		})
 	add(r, http.MethodPost, "/pools/{pool}/nodes", "add-node", "List a node", offered && r.options.Node != nil, errors,
 		func(ctx context.Context, in *struct {
 			InPool
-			IfMatch
+			Changing
 			Body api.Node
 		}) (*answerWithETag[api.Changed], error) {
 			n, err := r.newNode(in.Body)
 			if err != nil {
 				return nil, err
 			}
-			return r.change(ctx, in.IfMatch, roost.AddNode{Pool: in.Pool, Node: n})
+			return r.change(ctx, in.Changing, roost.AddNode{Pool: in.Pool, Node: n})
 		})
 	add(r, http.MethodPatch, "/pools/{pool}/nodes/{node}", "set-weight", "Weigh a node", offered, errors,
 		func(ctx context.Context, in *struct {
 			InNode
-			IfMatch
+			Changing
 			Body api.Weight
 		}) (*answerWithETag[api.Changed], error) {
 			c := roost.SetWeight{Pool: in.Pool, Node: in.Node}
 			if in.Body.Weight != nil {
 				c.Weight = thousandths(*in.Body.Weight)
 			}
-			return r.change(ctx, in.IfMatch, c)
+			return r.change(ctx, in.Changing, c)
 		})
 	add(r, http.MethodDelete, "/pools/{pool}/nodes/{node}", "remove-node", "Take a listed node back", offered, errors,
 		func(ctx context.Context, in *struct {
 			InNode
-			IfMatch
+			Changing
 		}) (*answerWithETag[api.Changed], error) {
-			return r.change(ctx, in.IfMatch, roost.RemoveNode{Pool: in.Pool, Node: in.Node})
+			return r.change(ctx, in.Changing, roost.RemoveNode{Pool: in.Pool, Node: in.Node})
 		})
 	hold := func(verb, summary string, kind roost.HoldKind) {
 		add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/"+verb, verb, summary, offered, errors,
 			func(ctx context.Context, in *struct {
 				InNode
-				IfMatch
+				Changing
 				Body *api.Hold
 			}) (*answerWithETag[api.Changed], error) {
 				c := roost.SetHold{Pool: in.Pool, Node: in.Node, Hold: roost.Hold{Kind: kind, Cause: causeOperator}}
@@ -76,7 +76,7 @@ func (r *router) changeRoutes() {
 					}
 					c.Force = in.Body.Force
 				}
-				return r.change(ctx, in.IfMatch, c)
+				return r.change(ctx, in.Changing, c)
 			})
 	}
 	hold("drain", "A node gets nothing new; in a pool with moves its groups move away", roost.Draining)
@@ -84,58 +84,87 @@ func (r *router) changeRoutes() {
 	add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/undrain", "undrain", "Take a drain or down back", offered, errors,
 		func(ctx context.Context, in *struct {
 			InNode
-			IfMatch
+			Changing
 		}) (*answerWithETag[api.Changed], error) {
-			return r.change(ctx, in.IfMatch, roost.LiftHold{Pool: in.Pool, Node: in.Node})
+			return r.change(ctx, in.Changing, roost.LiftHold{Pool: in.Pool, Node: in.Node})
 		})
 	add(r, http.MethodPut, "/pools/{pool}/pins", "pin", "Place a key by hand", offered, errors,
 		func(ctx context.Context, in *struct {
 			InPool
-			IfMatch
+			Changing
 			Body api.Pin
 		}) (*answerWithETag[api.Changed], error) {
 			pin := roost.PinIntent{Key: in.Body.Key, Nodes: in.Body.Nodes, Homes: in.Body.Homes}
-			return r.change(ctx, in.IfMatch, roost.SetPin{Pool: in.Pool, Pin: pin})
+			return r.change(ctx, in.Changing, roost.SetPin{Pool: in.Pool, Pin: pin})
 		})
 	add(r, http.MethodDelete, "/pools/{pool}/pins", "unpin", "Let a key go where its table says", offered, errors,
 		func(ctx context.Context, in *struct {
 			InPool
-			IfMatch
+			Changing
 			Key string `query:"key" required:"true" doc:"the key" example:"acme/billing"`
 		}) (*answerWithETag[api.Changed], error) {
-			return r.change(ctx, in.IfMatch, roost.RemovePin{Pool: in.Pool, Key: in.Key})
+			return r.change(ctx, in.Changing, roost.RemovePin{Pool: in.Pool, Key: in.Key})
 		})
 }
 
-// change makes one change.
-func (s *Server) change(ctx context.Context, match IfMatch, c roost.Change) (*answerWithETag[api.Changed], error) {
-	rev, err := match.revision()
-	if err != nil {
+// change makes one change, or says what it would do.
+func (s *Server) change(ctx context.Context, how Changing, c roost.Change) (*answerWithETag[api.Changed], error) {
+	rev, etag, err := how.condition()
+	var done api.Changed
+	switch {
+	case err != nil:
 		return nil, err
+	case !how.DryRun && etag == "":
+		done, err = s.options.Change(ctx, c, rev)
+	case s.options.Preview == nil || s.options.ChangeAsShown == nil:
+		return nil, notOffered()
+	case how.DryRun:
+		done, err = s.preview(ctx, c, rev, etag)
+	default:
+		done, err = s.options.ChangeAsShown(ctx, c, etag)
 	}
-	done, err := s.options.Change(ctx, c, rev)
 	if err != nil {
 		return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
 	}
 	return revision(done.Revision, done), nil
 }
 
-// revision reads If-Match (RFC 9110, 13.1.1): one revision, or none. A weak one never matches.
-func (m IfMatch) revision() (*uint64, error) {
+func (s *Server) preview(ctx context.Context, c roost.Change, rev *uint64, etag string) (api.Changed, error) {
+	shown, err := s.options.Preview(ctx, c)
+	if err != nil {
+		return shown, err
+	}
+	if rev != nil && *rev != shown.Revision || etag != "" && etag != shown.Preview.ETag {
+		return shown, &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed, and If-Match fits no longer: look again"}
+	}
+	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // a key may be somebody's cookie
+		for i := range shown.Preview.Pins {
+			shown.Preview.Pins[i].Key = ""
+		}
+	}
+	return shown, nil
+}
+
+// condition reads If-Match (RFC 9110, 13.1.1): one revision, the etag of a preview, or neither. A weak one never matches.
+func (m Changing) condition() (*uint64, string, error) {
 	text := strings.TrimSpace(m.IfMatch)
 	switch {
 	case text == "" || text == "*": // whatever it is
-		return nil, nil
+		return nil, "", nil
 	case strings.HasPrefix(text, "W/"):
-		return nil, refuse(http.StatusPreconditionFailed, roost.CodeRevMoved, "a weak revision in If-Match fits nothing")
+		return nil, "", refuse(http.StatusPreconditionFailed, roost.CodeRevMoved, "a weak revision in If-Match fits nothing")
 	}
 	inner, opened := strings.CutPrefix(text, `"`)
 	inner, closed := strings.CutSuffix(inner, `"`)
+	inner, digest, shown := strings.Cut(inner, "-")
 	rev, err := strconv.ParseUint(inner, 10, 64)
-	if err != nil || !opened || !closed {
-		return nil, refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match is one revision in quotes, as in "42", not %s`, text)
+	if err != nil || !opened || !closed || shown && (digest == "" || strings.Trim(digest, "0123456789abcdef") != "") {
+		return nil, "", refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match is one revision in quotes, as in "42", or the etag of a preview, not %s`, text)
 	}
-	return &rev, nil
+	if shown {
+		return nil, text, nil
+	}
+	return &rev, "", nil
 }
 
 // newNode is the node that a body describes. Name and address are checked by Options.Node, which knows them as the short

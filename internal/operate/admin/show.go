@@ -10,7 +10,7 @@ import (
 	"roost/internal/operate/api"
 )
 
-// InPool, InNode and IfMatch are what requests have in common; huma finds them by their tags.
+// InPool, InNode and Changing are what requests have in common; huma finds them by their tags.
 type (
 	InPool struct {
 		Pool roost.PoolID `path:"pool" doc:"name of a pool" example:"default"`
@@ -19,8 +19,9 @@ type (
 		InPool
 		Node roost.NodeID `path:"node" doc:"id of a node, percent-encoded: its name, else its address" example:"10.0.0.1:8080"`
 	}
-	IfMatch struct {
-		IfMatch string `header:"If-Match" doc:"a revision in quotes, as an ETag gave it: the change is made only if none was made since" example:"\"42\""`
+	Changing struct {
+		DryRun  bool   `query:"dry_run" doc:"only say what it would do, in preview"`
+		IfMatch string `header:"If-Match" doc:"a revision in quotes, as an ETag gave it: the change is made only if none was made since. Or the etag of a preview: only if it still does what was shown" example:"\"42\""`
 	}
 	noInput struct{}
 )

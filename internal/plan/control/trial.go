@@ -83,7 +83,9 @@ func (f *fork) try() (*preview.Trial, error) {
 	}
 	if !f.leads {
 		own, err := f.base.plan(before)
-		t.Differs = err != nil || own.table.Digest != f.base.prev.Digest
+		if t.Differs = err != nil || !own.explains(f.base.prev); !t.Differs {
+			f.base.last = plan{own.intent, f.base.prev} // as the leader has it, who builds nothing while the intent stays
+		}
 	}
 	after := f.merge(next)
 	made, err := f.base.plan(after)
@@ -92,6 +94,18 @@ func (f *fork) try() (*preview.Trial, error) {
 	}
 	t.After = f.view(after, made.table)
 	return t, nil
+}
+
+// explains reports whether t has the plan's nodes, policy and pins. Digests can't tell: rows have a history, and pins by number follow them.
+func (p *plan) explains(t *roost.Table) bool {
+	_, pins := countSlots(t)
+	differs := func(pin roost.PinIntent) bool {
+		k := t.Hash.Sum([]byte(pin.Key))
+		has, want := t.Exception(k), p.table.Exception(k)
+		return has == nil || len(has.Homes) != len(want.Homes) || pin.Homes == 0 && !slices.Equal(has.Homes, want.Homes)
+	}
+	return t.Hash == p.table.Hash && t.Policy == p.table.Policy && slices.Equal(t.Roster, p.table.Roster) &&
+		pins == len(p.intent.Pins) && !slices.ContainsFunc(p.intent.Pins, differs)
 }
 
 // merge returns the pool as it is wanted with e.

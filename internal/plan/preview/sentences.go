@@ -9,7 +9,7 @@ import (
 	"roost"
 )
 
-// maxNamed is how many nodes or keys a sentence names.
+// maxNamed is how many nodes a sentence names.
 const maxNamed = 3
 
 func (c *comparison) sentences() []string {
@@ -38,7 +38,7 @@ func (c *comparison) sayKey() string {
 	case from != to:
 		return fmt.Sprintf("%q moves from %s to %s. Its next request may be cold.", c.key, c.name(from), c.name(to))
 	case c.homesDiffer(k):
-		return fmt.Sprintf("%q stays on %s. Its homes become %s.", c.key, c.name(to), list(c.names(c.after)))
+		return fmt.Sprintf("%q stays on %s. Its list of homes becomes: %s.", c.key, c.name(to), list(c.names(c.after)))
 	default:
 		return fmt.Sprintf("%q stays on %s.", c.key, c.name(to))
 	}
@@ -126,15 +126,12 @@ func (c *comparison) sayStranded() string {
 	return c.subject(c.keys.stranded, c.slots.stranded, "is", "are") + " left without a healthy home."
 }
 
+// sayPins names no key: sentences stand on screens, and a key may be a session cookie.
 func (c *comparison) sayPins() string {
 	if len(c.Pins) == 0 {
 		return ""
 	}
-	var keys []string
-	for _, pin := range c.Pins {
-		keys = append(keys, strconv.Quote(pin.Key))
-	}
-	return fmt.Sprintf("The homes of %s change: %s.", plural(len(keys), "pinned key", "pinned keys"), list(keys))
+	return fmt.Sprintf("The homes of %s change.", plural(len(c.Pins), "pinned key", "pinned keys"))
 }
 
 // sayUnhealthy explains why a node does not get what the change gives it.

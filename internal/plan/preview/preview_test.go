@@ -1,0 +1,115 @@
+package preview
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/plan/place"
+)
+
+var update = flag.Bool("update", false, "rewrite the sentences in testdata")
+
+// pool has a node for each letter: h is healthy, u unhealthy as seen from here, d draining, and W has twice the weight.
+func pool(t *testing.T, prev *roost.Table, owner roost.Ownership, nodes string, pins []roost.PinIntent) (p roost.PoolView) {
+	in := place.Input{Pool: "fn", Hash: place.HashFor(""), Policy: roost.Policy{Homes: 2, Owner: owner}, Pins: pins}
+	for i, kind := range nodes {
+		n, v := roost.Node{ID: roost.NodeID(rune('a' + i)), Weight: roost.WeightOne}, roost.NodeView{}
+		switch kind {
+		case 'u':
+			v.Verdict = roost.Dead
+		case 'd':
+			n.Holds = []roost.Hold{{Kind: roost.Draining}}
+		case 'W':
+			n.Weight *= 2
+			fallthrough
+		default:
+			v.Weight = n.Weight
+			p.Takers++
+		}
+		v.Duty = roost.DutyOf(n.Holds)
+		in.Nodes, p.Nodes = append(in.Nodes, n), append(p.Nodes, v)
+	}
+	var err error
+	if p.Table, err = place.Build(prev, in); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func TestSentences(t *testing.T) {
+	drain, undrain := roost.SetHold{Node: "a", Hold: roost.Hold{Kind: roost.Draining}}, roost.LiftHold{Node: "a"}
+	pin := roost.SetPin{Pin: roost.PinIntent{Key: "key0", Nodes: []roost.NodeID{"a"}}}
+	var got strings.Builder
+	for _, c := range []struct {
+		name, before, after string
+		change              roost.Change
+		keys, each          int
+	}{
+		{"drain", "hhhhhh", "dhhhhh", drain, 1000, 1},
+		{"drain, sampled", "hhhhhhhhhhhh", "dhhhhhhhhhhh", drain, 1000, 1024},
+		{"drain, thin sample", "hhhhhhhhhhhh", "dhhhhhhhhhhh", drain, 40, 1024},
+		{"drain, no keys", "hhh", "dhh", drain, 0, 0},
+		{"drain, one key that is pinned", "hhh", "dhh", drain, 1, 1},
+		{"drain beside an unhealthy node", "huh", "duh", drain, 100, 1},
+		{"drain beside an unhealthy owner", "huh", "duh", drain, 100, 1},
+		{"drain of the last healthy node", "hu", "du", drain, 100, 1},
+		{"drain in steps", "hhh", "hhh", drain, 100, 1},
+		{"deadline", "hh", "dh", roost.SetHold{Node: "a", Hold: roost.Hold{Kind: roost.Draining, Deadline: time.Second}}, 100, 1},
+		{"down", "hh", "dh", roost.SetHold{Node: "a", Hold: roost.Hold{Kind: roost.Down}}, 100, 1},
+		{"undrain", "dhh", "hhh", undrain, 100, 1},
+		{"undrain of an unhealthy node", "dhh", "uhh", undrain, 100, 1},
+		{"weight", "hhh", "Whh", roost.SetWeight{Node: "a"}, 100, 1},
+		{"others move too", "hhh", "dWh", drain, 100, 1},
+		{"pin, sampled", "hhhhhh", "hhhhhh", pin, 100, 1024},
+		{"pin to an unhealthy node", "uhh", "uhh", pin, 100, 1},
+		{"pin to a draining node", "dhh", "dhh", pin, 100, 1},
+		{"unpin what is pinned", "hhhhhh", "hhhhhh", roost.RemovePin{Key: "key0"}, 100, 1},
+	} {
+		trial, owner := Trial{Change: c.change, Edits: &roost.Edits{}}, roost.Shared
+		var pins []roost.PinIntent
+		if strings.HasSuffix(c.name, "pinned") {
+			pins = append(pins, pin.Pin)
+		} else if strings.HasSuffix(c.name, "owner") {
+			owner = roost.Available
+		}
+		trial.Before = pool(t, nil, owner, c.before, pins)
+		switch c.change.(type) {
+		case roost.SetPin:
+			pins = append(pins, pin.Pin)
+		case roost.RemovePin:
+			pins = nil
+		}
+		trial.After = pool(t, trial.Before.Table, owner, c.after, pins)
+		if strings.HasSuffix(c.name, "steps") {
+			trial.Loads, trial.After.Settings.Moves.Rate = []roost.NodeLoad{{ID: "a", Connections: 12000}}, 500
+		}
+		p := trial.Compare(func(yield func(roost.KeyHash, float64) bool) {
+			for i := range c.keys {
+				yield(trial.After.Table.Hash.Sum(fmt.Append(nil, "key", i)), float64(c.each))
+			}
+		})
+		fmt.Fprintf(&got, "# %s: %d of %d\n%s\n\n", c.name, p.Moved.Keys, p.InUse, strings.Join(p.Lines, "\n"))
+	}
+	const file = "testdata/sentences.txt"
+	if *update {
+		os.WriteFile(file, []byte(got.String()), 0o644)
+	}
+	if want, err := os.ReadFile(file); string(want) != got.String() {
+		t.Errorf("not as in %s (%v):\n%s", file, err, &got)
+	}
+}
+
+func TestTheETagChangesWhenANodeFails(t *testing.T) {
+	etag := func(other string) string {
+		before := pool(t, nil, roost.Shared, "hh"+other, nil)
+		return (&Trial{Edits: &roost.Edits{Rev: 42}, Before: before, After: pool(t, before.Table, roost.Shared, "dh"+other, nil)}).ETag()
+	}
+	if first := etag("h"); !strings.HasPrefix(first, `"42-`) || first != etag("h") || first == etag("u") {
+		t.Errorf("%s, then %s", first, etag("u"))
+	}
+}
