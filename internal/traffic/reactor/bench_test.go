@@ -14,6 +14,7 @@ import (
 
 	"roost"
 	"roost/internal/traffic/enginetest"
+	"roost/internal/traffic/warm"
 )
 
 // cannedKernel is a kernel that costs nothing: a client sends the next request as soon as it has its response, and
@@ -103,7 +104,7 @@ func benchmarkExchange(b *testing.B, clients int32) {
 	var snap atomic.Pointer[roost.Snapshot]
 	snap.Store(enginetest.Snapshot(&set, "192.0.2.11:80", "192.0.2.12:80", "192.0.2.13:80", "192.0.2.14:80"))
 	served := 0
-	e, err := newEngine(Options{Snapshot: &snap, Record: func(*roost.Record) { served++ }}, func() (kernel, error) { return p, nil })
+	e, err := newEngine(Options{Snapshot: &snap, Warm: warm.New(), Record: func(*roost.Record) { served++ }}, func() (kernel, error) { return p, nil })
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -120,8 +121,11 @@ func benchmarkExchange(b *testing.B, clients int32) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	began := threadTime(b)
-	for served = 0; served < b.N; {
-		l.turn()
+	served = 0
+	for due := l.now; served < b.N; {
+		if l.turn(); l.now >= due {
+			due = l.now + int64(e.opts.Warm.Collect(snap.Load(), l.now))
+		}
 	}
 	b.ReportMetric(float64(threadTime(b)-began)/float64(served), "cpu-ns/op")
 }

@@ -2,7 +2,6 @@ package warm
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -11,7 +10,7 @@ import (
 )
 
 const (
-	timingsPerSecond = 2000 // of all pools together
+	timingsPerSecond = 1000 // of all pools together
 	maxBusy          = 1024 // keys of all pools
 	maxBusyOfPool    = 256
 	fadeSeconds      = 5 // counts fade to 1/e in this time: they are then as old, on average, as those of the last ten seconds
@@ -26,6 +25,9 @@ type busiest struct {
 	all     load
 	fresh   float64 // requests since age was called
 	seconds float64 // in which the others were counted, faded like them
+
+	route  *roost.Route // the last one, and whether it reads secrets
+	secret bool
 }
 
 type load struct{ timings, requests, nanos float64 }
@@ -51,7 +53,10 @@ func (b *busiest) add(m *timing) {
 		k = &busyKey{hash: m.key, name: string(m.name[:min(m.length, maxName)]), cut: m.length > maxName}
 		set(&b.keys, m.key, k)
 	}
-	k.secret = k.secret || readsSecrets(m.route)
+	if b.route != m.route {
+		b.route, b.secret = m.route, readsSecrets(m.route)
+	}
+	k.secret = k.secret || b.secret
 	k.add(m)
 	b.all.add(m)
 	b.fresh += float64(m.oneIn)
@@ -61,17 +66,28 @@ func (b *busiest) add(m *timing) {
 func (b *busiest) age(seconds float64, keep int) {
 	by := math.Exp(-seconds / fadeSeconds)
 	b.seconds, b.fresh = (b.seconds+seconds)*by, 0
-	keys := slices.Collect(maps.Values(b.keys))
+	type ranked struct {
+		share float64
+		*busyKey
+	}
+	keys := make([]ranked, 0, len(b.keys))
+	for _, k := range b.keys {
+		keys = append(keys, ranked{max(k.nanos/b.all.nanos, k.requests/b.all.requests), k})
+	}
 	if len(keys) > keep {
-		share := func(k *busyKey) float64 { return max(k.nanos/b.all.nanos, k.requests/b.all.requests) }
-		slices.SortFunc(keys, func(x, y *busyKey) int { return cmp.Or(cmp.Compare(share(y), share(x)), cmp.Compare(x.hash, y.hash)) })
+		slices.SortFunc(keys, func(x, y ranked) int {
+			if x.share == y.share {
+				return cmp.Compare(x.hash, y.hash)
+			}
+			return cmp.Compare(y.share, x.share)
+		})
 		keys = keys[:keep]
 	}
 	b.all.fade(by)
 	b.keys = make(map[roost.KeyHash]*busyKey, len(keys))
 	for _, k := range keys {
 		if k.fade(by); k.timings > 0.1 { // a single request stays for 11 s
-			b.keys[k.hash] = k
+			b.keys[k.hash] = k.busyKey
 		}
 	}
 	if len(b.keys) == 0 {

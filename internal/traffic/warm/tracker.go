@@ -10,8 +10,8 @@ import (
 
 // Limits of all pools together.
 const (
-	maxKeys   = 24 << 10    // the standard error of a share is then a third of a point at most
-	maxOthers = maxKeys / 2 // pairs of a key and a node that is not its home
+	maxKeys   = 20 << 10 // the standard error of a share is then 0.4 points at most
+	maxOthers = 7 << 10  // pairs of a key and a node that is not its home
 	maxMoves  = 32
 )
 

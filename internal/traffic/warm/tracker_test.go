@@ -1,0 +1,349 @@
+package warm_test
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/plan/place"
+	"roost/internal/traffic/warm"
+)
+
+func many() int {
+	if testing.Short() {
+		return 60_000
+	}
+	return 1_000_000
+}
+
+func TestTheShareWhenANodeIsKilled(t *testing.T) {
+	for _, keys := range []int{10, 1000, many()} {
+		for _, load := range []string{"even", "one key a third", "Zipf"} {
+			t.Run(fmt.Sprint(keys, " keys, ", load), func(t *testing.T) {
+				w := newWorld(t, 3, keys)
+				zipf := rand.NewZipf(w.rnd, 1.01, 1, uint64(keys-1))
+				round := func() (tracked, exact float64) {
+					for key := range keys {
+						if w.request(key); load == "Zipf" {
+							w.request(int(zipf.Uint64()))
+						} else if load != "even" && key%2 == 0 {
+							w.request(0)
+						}
+					}
+					return w.shares()
+				}
+				round()
+				w.kill(int(w.request(0)))
+				tracked, exact := round()
+				t.Logf("%.2f %%, exactly %.2f %%", tracked, exact)
+				if !(math.Abs(tracked-exact) <= 1) || exact > 95 {
+					t.Error("they differ by more than a point, or nothing has moved")
+				}
+				if tracked, _ := round(); !(tracked > 99) {
+					t.Errorf("%.2f %% after one more request for each key", tracked)
+				}
+				if got := w.report().Keys; math.Abs(got/float64(keys)-1) > 0.03 {
+					t.Errorf("%.0f keys", got)
+				}
+			})
+		}
+	}
+}
+
+func TestAKeyIsWarmForTenMinutes(t *testing.T) {
+	w := newWorld(t, 3, 0)
+	w.round(50)
+	w.wantCounts(warm.Counts{First: 50})
+	w.pass(roost.WarmFor - 10*time.Second)
+	w.round(20)
+	w.wantCounts(warm.Counts{Home: 20})
+	w.pass(30 * time.Second)
+	if r := w.report(); r.Keys != 20 || len(r.Busiest) > 0 {
+		t.Errorf("%v keys, %d of them busy", r.Keys, len(r.Busiest))
+	}
+	w.round(50)
+	w.wantCounts(warm.Counts{Home: 20, First: 30})
+}
+
+func TestAKeyThatOverflowsIsAtHomeOnBothNodes(t *testing.T) {
+	w := newWorld(t, 3, 0)
+	first := w.request(1)
+	w.pool().Nodes[first].Live.InFlight.Store(100)
+	second := w.request(1)
+	w.pass(time.Minute)
+	w.request(1)
+	w.pool().Nodes[first].Live.InFlight.Store(0)
+	w.request(1)
+	w.wantCounts(warm.Counts{First: 1, Busy: 1, Home: 2})
+	if r, one := w.report(), (warm.NodeKeys{Warm: 1}); r.Keys != 1 || r.Nodes[first] != one || r.Nodes[second] != one || len(r.Moves) > 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestWhatNoNodeServedDoesNotCount(t *testing.T) {
+	w := newWorld(t, 3, 0)
+	a, r := w.attempt(1)
+	r.Reason = "node_unreachable"
+	w.tracker.Observe(&a, &r, 0, w.now)
+	w.tracker.Observe(&roost.Attempt{}, &roost.Record{}, 0, w.now)
+	w.wantCounts(warm.Counts{})
+}
+
+func TestWhoTookWhoseKeys(t *testing.T) {
+	const keys = 400
+	for cause, c := range map[warm.Cause]struct {
+		node roost.NodeID
+		do   func(*world)
+	}{
+		warm.Failed:  {"n003", func(w *world) { w.kill(3) }},
+		warm.Drained: {"n003", func(w *world) { w.input.Nodes[3].Holds = []roost.Hold{{Kind: roost.Draining}}; w.build() }},
+		warm.Removed: {"n003", func(w *world) { w.input.Nodes = w.input.Nodes[:3]; w.build() }},
+		warm.Placed:  {"", func(w *world) { w.listNode(); w.build() }},
+		warm.Pinned: {"", func(w *world) {
+			a, _ := w.attempt(7)
+			w.input.Pins = []roost.PinIntent{{Key: "7", Nodes: []roost.NodeID{w.input.Nodes[(a.Node+1)%4].ID}}}
+			w.build()
+		}},
+	} {
+		t.Run(string(cause), func(t *testing.T) {
+			w := newWorld(t, 4, 0)
+			var was [keys]roost.NodeRef
+			for key := range was {
+				was[key] = w.request(key)
+			}
+			w.counts()
+			c.do(w)
+			want, moved := make([]warm.NodeKeys, len(w.pool().Nodes)), 0.0
+			w.gap = time.Second // keys that come late belong to the same move
+			for key := range was {
+				is := w.request(key)
+				if want[is].Warm++; is != was[key] {
+					want[is].MovedHere++
+					want[was[key]].Left++
+					moved++
+				}
+			}
+			if c.node == "" {
+				w.wantCounts(warm.Counts{Home: keys - moved, Moved: moved})
+			} else {
+				w.wantCounts(warm.Counts{Home: keys - moved, Gone: moved})
+			}
+			r := w.report()
+			if fmt.Sprint(r.Nodes) != fmt.Sprint(want) {
+				t.Errorf("nodes have %v, want %v", r.Nodes, want)
+			}
+			if len(r.Moves) != 1 || r.Moves[0].Cause != cause || r.Moves[0].Node != c.node || r.Moves[0].Keys != moved {
+				t.Errorf("%+v, want one move of %v keys", r.Moves, moved)
+			}
+			for range 10 {
+				w.round(keys)
+			}
+			r = w.report()
+			for i, n := range r.Nodes {
+				if n != (warm.NodeKeys{Warm: want[i].Warm}) || len(r.Moves) > 0 {
+					t.Errorf("after an hour: %+v, %+v", n, r.Moves)
+				}
+			}
+		})
+	}
+}
+
+func TestKeysReturnWithTheirNode(t *testing.T) {
+	for _, away := range []time.Duration{2 * time.Second, time.Minute} {
+		w := newWorld(t, 4, 0)
+		had := w.round(200)
+		w.kill(1)
+		if n := w.report().Nodes[1]; n != (warm.NodeKeys{Left: had[1]}) {
+			t.Errorf("before its keys are asked for, the killed node has %+v", n)
+		}
+		w.round(200)
+		w.pass(away)
+		w.build()
+		for range 10 {
+			w.round(200)
+			w.pass(time.Second)
+		}
+		r := w.report()
+		for i, n := range r.Nodes {
+			if n != (warm.NodeKeys{Warm: had[i]}) {
+				t.Errorf("node %d has %+v, and had %v", i, n, had[i])
+			}
+		}
+		if len(r.Moves) != 2 || r.Moves[0].Cause != warm.Returned || r.Moves[0].Node != "n001" || r.Moves[0].Keys != had[1] {
+			t.Errorf("%+v", r.Moves)
+		}
+	}
+}
+
+func TestASampleLastsAsLongAsThereAreManyKeys(t *testing.T) {
+	w := newWorld(t, 3, 0)
+	w.addPools(1)
+	w.route.Pool = 1
+	w.round(100)
+	w.route.Pool = 0
+	if w.round(60_000); !w.counts().Sampled || w.tracker.Counts("pool-0") != (warm.Counts{First: 100}) {
+		t.Error("the large pool is not sampled, or the small one is")
+	}
+	w.pass(roost.WarmFor + time.Minute)
+	w.round(100)
+	w.wantCounts(warm.Counts{First: 100})
+}
+
+func TestATableOfAnotherClusterBeginsAnew(t *testing.T) {
+	w := newWorld(t, 5, 0)
+	w.round(100)
+	w.kill(4)
+	w.round(100)
+	other := newWorld(t, 2, 0).pool()
+	w.change(func(p *roost.PoolView) { p.Table, p.Nodes = other.Table, other.Nodes })
+	w.input.Hash = place.HashFor("other")
+	w.round(30)
+	if r := w.report(); r.Keys != 30 || len(r.Moves) > 0 {
+		t.Errorf("%v keys, moves %+v", r.Keys, r.Moves)
+	}
+	w.snapshot = &roost.Snapshot{}
+	if w.collect(); w.tracker.Counts("web") != (warm.Counts{}) {
+		t.Error("a pool that is gone is kept")
+	}
+}
+
+func TestTheBusiestKeysAreThoseThatTakeTheMostTime(t *testing.T) {
+	w := newWorld(t, 3, 0)
+	for i := range 200_000 { // 20,000 a second
+		key := 10 + i
+		if w.takes = time.Millisecond; i%4 == 0 {
+			key = 1
+		} else if i%50 == 1 {
+			key, w.takes = 2, 50*time.Millisecond
+		}
+		w.request(key)
+	}
+	got := w.report().Busiest
+	near := func(got, want float64) bool { return math.Abs(got/want-1) < 0.15 }
+	if len(got) != 2 || got[0].Name != "2" || !near(got[0].Rate, 400) || !near(got[0].Busy, 0.5) || got[1].Name != "1" || !near(got[1].Rate, 5000) || !got[1].Sampled {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestKeysThatMayBeSecretsAreMarked(t *testing.T) {
+	for op, secret := range map[roost.KeyOp]bool{
+		{From: roost.FromPath}:                          false,
+		{From: roost.FromField, Field: "x-org"}:         false,
+		{From: roost.FromField, Field: "authorization"}: true,
+		{From: roost.FromField, Field: "x-api-key"}:     true,
+		{From: roost.FromCookie, Name: "s"}:             true,
+		{From: roost.FromJWT, Name: "sub"}:              true,
+		{From: roost.FromQuery, Name: "PHPSESSID"}:      true,
+	} {
+		w := newWorld(t, 1, 0)
+		w.route.Keys, w.name = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromHost}, op}}}, make([]byte, 200)
+		w.request(1)
+		if k := w.report().Busiest[0]; k.Secret != secret || !k.Cut || k.Sampled {
+			t.Errorf("%+v: %+v", op, k)
+		}
+	}
+}
+
+func TestLoopsObserveWhileItCollects(t *testing.T) {
+	const loops, keys, rounds = 4, 100, 20 // fewer than the queue holds
+	w := newWorld(t, 3, 0)
+	var attempts [keys]roost.Attempt
+	for key := range attempts {
+		attempts[key], _ = w.attempt(key)
+	}
+	var all sync.WaitGroup
+	for range loops {
+		all.Go(func() {
+			for i := range keys * rounds {
+				w.tracker.Observe(&attempts[i%keys], &roost.Record{Route: &w.route}, 0, w.now+int64(i)*1e8)
+			}
+		})
+	}
+	for range 1000 {
+		w.collect()
+	}
+	all.Wait()
+	w.wantCounts(warm.Counts{First: keys, Home: loops*keys*rounds - keys})
+}
+
+func TestObserveNeitherAllocatesNorWaitsForRoom(t *testing.T) {
+	w := newWorld(t, 3, 0)
+	w.round(10)
+	w.collect()
+	a, r := w.attempt(1)
+	if n := testing.AllocsPerRun(4, func() {
+		for range 4000 {
+			a.Key = roost.KeyHash(w.rnd.Uint64())
+			w.tracker.Observe(&a, &r, 0, w.now)
+			w.tracker.Observe(&a, &r, 0, w.now)
+		}
+	}); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+	if w.tracker.Keep(0, a.Pool, a.Key, a.Node, w.now) {
+		t.Error("the queue has no end")
+	}
+}
+
+func TestMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("millions of requests")
+	}
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	for _, c := range []struct{ pools, nodes, keys int }{{1, 1000, 1_000_000}, {1, 1000, 100}, {3, 10, 100_000}, {300, 10, 1000}} {
+		w := newWorld(t, c.nodes, 0)
+		w.addPools(c.pools - 1)
+		w.name = []byte(strings.Repeat("k", 100))
+		for i := range 600_000 {
+			w.route.Pool = roost.PoolRef(i % c.pools)
+			a, r := w.attempt(w.rnd.IntN(c.keys))
+			if i%4 == 0 {
+				a.Node, a.Why = roost.NodeRef(w.rnd.IntN(c.nodes)), roost.WhySpill
+			}
+			w.tracker.Observe(&a, &r, w.rnd.Uint64(), w.now)
+			w.pass(w.gap)
+		}
+		used := heap()
+		w.tracker = nil
+		used -= heap()
+		runtime.KeepAlive(w)
+		if t.Logf("%+v: %d KiB", c, used>>10); used > 2560<<10 {
+			t.Error("more than 2.5 MiB")
+		}
+	}
+}
+
+// All that a request costs, with its part of Collect, at 50,000 a second.
+func BenchmarkObserve(b *testing.B) {
+	for _, keys := range []int{100, 10_000, 1_000_000} {
+		b.Run(fmt.Sprint(keys, " keys"), func(b *testing.B) {
+			w := newWorld(b, 10, 0)
+			w.round(keys)
+			hashes, nodes := make([]roost.KeyHash, keys), make([]roost.NodeRef, keys)
+			for key := range keys {
+				a, _ := w.attempt(key)
+				hashes[key], nodes[key] = a.Key, a.Node
+			}
+			a, r := w.attempt(0)
+			for i, rnd := 0, uint64(1); b.Loop(); i++ {
+				if i == keys {
+					i = 0
+				}
+				a.Key, a.Node, rnd = hashes[i], nodes[i], rnd*6364136223846793005+1
+				w.tracker.Observe(&a, &r, rnd>>32, w.now)
+				w.pass(20 * time.Microsecond)
+			}
+		})
+	}
+}

@@ -1,0 +1,164 @@
+package warm_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/plan/place"
+	"roost/internal/traffic/pick"
+	"roost/internal/traffic/warm"
+)
+
+// world is a balancer without sockets, in virtual time. It keeps its own exact count beside the tracker's.
+type world struct {
+	t        testing.TB
+	tracker  *warm.Tracker
+	snapshot *roost.Snapshot
+	input    place.Input
+	route    roost.Route
+	rnd      *rand.Rand
+	now, due int64
+	gap      time.Duration // between two requests
+	takes    time.Duration
+	name     []byte
+
+	servedBy   []uint16 // for each key, a bit for each node. Keys beyond it are not counted
+	home, cold int
+	before     warm.Counts
+}
+
+func newWorld(t testing.TB, nodes, keys int) *world {
+	w := &world{t: t, tracker: warm.New(), rnd: rand.New(rand.NewPCG(1, 2)), now: 1.7e18, gap: 50 * time.Microsecond, takes: time.Millisecond,
+		servedBy: make([]uint16, keys), snapshot: &roost.Snapshot{Pools: []roost.PoolView{{ID: "web", Live: new(roost.PoolLive)}}},
+		input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 3, WalkFloor: 4}}}
+	for range nodes {
+		w.listNode()
+	}
+	w.build()
+	return w
+}
+
+func (w *world) listNode() {
+	id := fmt.Sprintf("n%03d", len(w.input.Nodes))
+	w.input.Nodes = append(w.input.Nodes, roost.Node{ID: roost.NodeID(id), Addr: id + ":80", Weight: roost.WeightOne})
+}
+
+func (w *world) pool() *roost.PoolView { return &w.snapshot.Pools[w.route.Pool] }
+
+func (w *world) change(change func(*roost.PoolView)) {
+	w.collect()
+	w.snapshot = &roost.Snapshot{Pools: slices.Clone(w.snapshot.Pools)}
+	p := w.pool()
+	p.Nodes = slices.Clone(p.Nodes)
+	change(p)
+}
+
+// build makes a table of the input. All nodes are healthy after it.
+func (w *world) build() {
+	w.change(func(p *roost.PoolView) {
+		table, err := place.Build(p.Table, w.input)
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		p.Table, p.Nodes, p.Weight, p.Takers = table, nil, 0, len(table.Roster)
+		for _, n := range table.Roster {
+			if n.Closed {
+				n.Share = 0
+			}
+			p.Nodes = append(p.Nodes, roost.NodeView{ID: n.ID, Weight: n.Share, Live: new(roost.Live)})
+			p.Weight += uint64(n.Share)
+		}
+	})
+}
+
+func (w *world) kill(node int) {
+	w.change(func(p *roost.PoolView) { p.Nodes[node].Weight, p.Nodes[node].Verdict = 0, roost.Dead })
+}
+
+func (w *world) addPools(n int) {
+	w.change(func(p *roost.PoolView) {
+		for i := range n {
+			other := *p
+			other.ID, other.Live = roost.PoolID("pool-"+strconv.Itoa(i)), new(roost.PoolLive)
+			w.snapshot.Pools = append(w.snapshot.Pools, other)
+		}
+	})
+}
+
+func (w *world) collect() { w.due = w.now + int64(w.tracker.Collect(w.snapshot, w.now)) }
+
+func (w *world) pass(d time.Duration) {
+	end := w.now + int64(d)
+	for w.due <= end {
+		w.now = w.due
+		w.collect()
+	}
+	w.now = end
+}
+
+func (w *world) attempt(key int) (roost.Attempt, roost.Record) {
+	name := strconv.AppendInt(slices.Grow(w.name, 8), int64(key), 10)
+	w.name = name[:len(w.name)]
+	a, refused := pick.Begin(w.pool(), &roost.Key{Hash: w.input.Hash.Sum(name)}, new(roost.Tried), 0, w.now)
+	if refused != roost.NotRefused {
+		w.t.Fatal(refused)
+	}
+	pick.Release(&a)
+	return a, roost.Record{Route: &w.route, Key: name, Nanos: int64(w.takes)}
+}
+
+func (w *world) request(key int) roost.NodeRef {
+	a, r := w.attempt(key)
+	w.tracker.Observe(&a, &r, w.rnd.Uint64(), w.now)
+	if key < len(w.servedBy) {
+		if w.servedBy[key]&(1<<a.Node) != 0 {
+			w.home++
+		} else if w.servedBy[key] != 0 {
+			w.cold++
+		}
+		w.servedBy[key] |= 1 << a.Node
+	}
+	w.pass(w.gap)
+	return a.Node
+}
+
+// round sends one request for each key, and returns how many each node got.
+func (w *world) round(keys int) []float64 {
+	got := make([]float64, len(w.pool().Nodes))
+	for key := range keys {
+		got[w.request(key)]++
+	}
+	return got
+}
+
+// counts are the tracker's since the last call.
+func (w *world) counts() warm.Counts {
+	w.collect()
+	c, b := w.tracker.Counts(w.pool().ID), w.before
+	w.before, w.home, w.cold = c, 0, 0
+	return warm.Counts{Home: c.Home - b.Home, Busy: c.Busy - b.Busy, Gone: c.Gone - b.Gone, Moved: c.Moved - b.Moved, First: c.First - b.First, Sampled: c.Sampled}
+}
+
+func (w *world) wantCounts(want warm.Counts) {
+	w.t.Helper()
+	if got := w.counts(); got != want {
+		w.t.Errorf("counted %+v, want %+v", got, want)
+	}
+}
+
+// shares are the percentages that came home since the last call.
+func (w *world) shares() (tracked, exact float64) {
+	exact = 100 * float64(w.home) / float64(w.home+w.cold)
+	c := w.counts()
+	return 100 * c.Home / (c.Home + c.Busy + c.Gone + c.Moved), exact
+}
+
+func (w *world) report() warm.Report {
+	w.collect()
+	return w.tracker.Report(w.pool(), w.now)
+}
