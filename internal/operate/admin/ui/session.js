@@ -30,7 +30,7 @@ async function logInByLink() {
     try {
       tab.token = (await call("POST", "/session", { body: { secret }, token: "" })).token;
     } catch (error) {
-      const text = error.status === 401 ? "This link was used already, or has expired." : `The link did not work: ${error.message}.`;
+      const text = `The login failed: ${error.message}.`;
       if (!tab.token) return logOut(text);
       toast(text + " Your earlier login goes on.");
     }
@@ -88,7 +88,7 @@ async function follow() {
       });
     } catch (error) {
       if (signal.aborted) return;
-      if (error.status === 401) return logOut("Your login has expired.");
+      if (error.status === 401) return logOut("This login has expired, or the admin token has changed.");
       if (error.status === 404) delete tab.pool;
       lastFailure = error.status && error.message;
     }
