@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"context"
 	"encoding/json"
+	"iter"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -220,6 +222,25 @@ func FuzzSessionToken(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if s := token.verify(text, time.UnixMilli(1000)); (s != nil) != (text == signed) {
 			t.Fatalf("%q is %+v", text, s)
+		}
+	})
+}
+
+func TestAStreamEndsWithItsSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := options()
+		o.FollowView = func(context.Context, roost.PoolID) (iter.Seq2[string, []byte], error) {
+			return func(yield func(string, []byte) bool) {
+				for i := 0; i < 100 && yield("view", []byte("{}")); i++ {
+					time.Sleep(time.Second)
+				}
+			}, nil
+		}
+		s := New(o)
+		login := logIn(t, s, `{"lifetime":"5s"}`)
+		body := withToken(s, login.Token, "GET", "/api/v1/view/stream", "").Body.String()
+		if n, late := strings.Count(body, "data:"), time.Since(*login.Expires); n != 5 || late != 0 {
+			t.Errorf("%d events, and the end came %v late", n, late)
 		}
 	})
 }
