@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"text/tabwriter"
 
@@ -58,9 +59,9 @@ func showPools(w io.Writer, ps []roost.PoolStatus) error {
 			}
 		}
 		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", thousands(takers), thousands(len(p.Nodes))), homesOf(p),
-			thousands(p.Pins), thousands(p.InFlight), thousands(p.Waiting), thousands(p.Spills), thousands(p.Retries)})
+			thousands(p.Pins), thousands(p.InFlight), thousands(p.Waiting), thousands(p.Spills), thousands(p.Retries), cameHomeOf(p)})
 	}
-	return table(w, []string{"POOL", "NODES OPEN", "HOMES", "PINS", "IN FLIGHT", "WAITING", "SPILLS", "RETRIES"}, rows)
+	return table(w, []string{"POOL", "NODES OPEN", "HOMES", "PINS", "IN FLIGHT", "WAITING", "SPILLS", "RETRIES", "CAME HOME"}, rows)
 }
 
 func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -82,6 +83,10 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 	fmt.Fprintf(tw, "homes\t%s\n", homesOf(p))
 	fmt.Fprintf(tw, "pins\t%s\n", thousands(p.Pins))
 	fmt.Fprintf(tw, "requests\t%s in flight, %s waiting for room\n", thousands(p.InFlight), thousands(p.Waiting))
+	if c := p.CameHome; c != nil {
+		fmt.Fprintf(tw, "came home\t%s in the last ten seconds; home was busy %.1f %%, home was gone %.1f %%, key moved %.1f %%\n",
+			cameHomeOf(p), 100*c.Busy, 100*c.Gone, 100*c.Moved)
+	}
 	fmt.Fprintf(tw, "so far\t%s spilled, %s made again, %s in panic\n", thousands(p.Spills), thousands(p.Retries), thousands(p.Panics))
 	for _, n := range p.Notes {
 		fmt.Fprintf(tw, "note\t%s\n", clean(n))
@@ -94,6 +99,18 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 	}
 	fmt.Fprintln(w)
 	return showNodes(w, poolNodes([]roost.PoolStatus{*p}))
+}
+
+// cameHomeOf rounds down, so that 100 % means all.
+func cameHomeOf(p *roost.PoolStatus) string {
+	if p.CameHome == nil {
+		return ""
+	}
+	text := fmt.Sprintf("%.1f %%", math.Floor(p.CameHome.Share*1000+1e-6)/10)
+	if p.CameHome.About {
+		return "about " + text
+	}
+	return text
 }
 
 // homesOf is how many homes a pool's keys have, and what the configuration says where a command set another number.

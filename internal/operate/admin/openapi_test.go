@@ -330,7 +330,7 @@ func TestAnswersWithoutContentsAreAsTheDocumentSaysToo(t *testing.T) {
 		if w.Code != http.StatusOK {
 			t.Errorf("%s: %d: %s", op, w.Code, w.Body)
 		}
-		if d.answered(op, w); strings.Contains(w.Body.String(), "null") && op != "GET /api/v1/openapi.json" {
+		if d.answered(op, w); strings.Contains(w.Body.String(), "null") && op != "GET /api/v1/openapi.json" && op != "GET /ui" {
 			t.Errorf("%s: an empty list is null: %s", op, w.Body)
 		}
 	}

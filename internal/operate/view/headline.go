@@ -242,8 +242,8 @@ func (s *scene) calm(v *api.View) api.Headline {
 		return say(api.LevelInfo, "No requests yet", nodes)
 	case t.Rate == 0:
 		return say(api.LevelInfo, "No requests in the last ten seconds", nodes)
-	case t.Keys == 0 && s.meter.window.last().requests() > 0: // the first keys are known a moment after their requests
-		return say(api.LevelInfo, "Requests have no key, so they are spread by load", nodes)
+	case t.Keys == 0 && (s.meter.recent().served > 0 || t.Connections > 0): // a key is known when its response has ended
+		return say(api.LevelInfo, "Requests have no key, so they have no home", "; 'roost explain' tells why"+nodes)
 	}
 	return say(api.LevelInfo, "No key came a second time in the last ten seconds", nodes)
 }

@@ -49,7 +49,7 @@ func (s *scene) busyKeys() []api.BusyKey {
 	return keys
 }
 
-// keyName is what operators see of a key. Its hash is made with the table's secret.
+// keyName is what operators see of a key. The hash is the beginning of the one in [api.Key].
 func keyName(k *warm.BusyKey, show roost.ShowKeys) (name string, masked bool) {
 	name = k.Name
 	for i := 1; k.Cut && i < utf8.UTFMax && !utf8.ValidString(name); i++ { // cut within a character

@@ -129,6 +129,7 @@ func (m *Monitor) View(pool roost.PoolID) (*api.View, error) {
 }
 
 func (m *Monitor) view(id roost.PoolID, f *facts) (*api.View, error) {
+	m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()) // else keys would lag behind their requests
 	pool, err := m.find(id)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,59 @@
+package admin
+
+import (
+	"log/slog"
+	"strconv"
+	"testing"
+
+	"roost"
+	"roost/internal/traffic/warm"
+)
+
+func TestViewsAreServerSentEvents(t *testing.T) {
+	s := New(options())
+	got := call(s, "GET", "/api/v1/view/stream?pool=fn", "").Body.String()
+	if got != "event: view\ndata: {\"pool\":\"fn\"}\n\nevent: change\ndata: {\"set\":{}}\n\n" || len(s.streams) > 0 {
+		t.Errorf("%q, with %d streams left", got, len(s.streams))
+	}
+}
+
+func TestOutcomesAreWhatClientsGot(t *testing.T) {
+	m, route := NewMetrics(sources()), &roost.Route{Name: "r", PoolID: "fn"}
+	for _, r := range []roost.Record{
+		{Status: 200, NodeNanos: 1, Tries: 2}, {Status: 500, NodeNanos: 1},
+		{Status: 101, NodeNanos: 1, Upgraded: true}, {Proto: roost.ProtoTCP, NodeNanos: 1},
+		{Status: 503, Reason: "no_nodes"}, {Proto: roost.ProtoTCP, Reason: "no_nodes"}, {Proto: roost.ProtoTCP, Reason: "client_gone"},
+	} {
+		m.Configure([]roost.ListenerView{{Name: "web", Routes: []*roost.Route{route}}})
+		r.Route = route
+		m.Observe(&r)
+	}
+	if got := m.Outcomes("fn"); got != (roost.Outcomes{Served: 2, Refused: 3, Failed: 3}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestWhatCameHomeIsInTheMetrics(t *testing.T) {
+	s := sources()
+	s.Status = func() roost.Status {
+		return roost.Status{Pools: []roost.PoolStatus{{ID: "fn", CameHome: &roost.CameHome{Share: 0.5}}}}
+	}
+	s.CameHome = func(roost.PoolID) warm.Counts { return warm.Counts{Home: 9, Busy: 1, Gone: 2, Moved: 3} }
+	text := exposition(t, NewMetrics(s))
+	for series, want := range map[string]float64{`came_home_ratio{pool="fn"}`: 0.5, `came_home_total{pool="fn"}`: 9,
+		`cold_requests_total{pool="fn",reason="busy"}`: 1, `cold_requests_total{pool="fn",reason="gone"}`: 2, `cold_requests_total{pool="fn",reason="moved"}`: 3} {
+		if got := value(t, text, "roost_"+series); got != want {
+			t.Errorf("%s is %v, want %v", series, got, want)
+		}
+	}
+}
+
+func TestTheLatestEventsComeFirst(t *testing.T) {
+	e := NewEvents(slog.DiscardHandler)
+	for i := range maxKept + 5 {
+		slog.New(e).Info(strconv.Itoa(i))
+		if got := e.Latest(3); len(got) != min(i+1, 3) || got[0].Message != strconv.Itoa(i) {
+			t.Fatalf("after %d: %+v", i, got)
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/operate/api"
+	apiclient "roost/internal/operate/client"
+)
+
+func shortSocketPath(t *testing.T) string {
+	dir, err := os.MkdirTemp("", "view")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir + "/s"
+}
+
+// startViewed starts a balancer with one pool, whose keys are paths, and returns a client of its admin socket.
+func startViewed(t *testing.T, pool string) (lb *testBalancer, operator *apiclient.Client, socket string) {
+	socket = shortSocketPath(t)
+	lb = start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: %s }\nadmin: { listen: off, socket: %s }\n", pool, socket), testOptions{})
+	operator, err := apiclient.New(apiclient.Options{Sockets: []string{socket}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return lb, operator, socket
+}
+
+func awaitView(lb *testBalancer, operator *apiclient.Client, what string, ok func(*api.View) bool) (v *api.View) {
+	lb.t.Helper()
+	lb.await(what, func(roost.Status) bool {
+		var err error
+		if v, err = operator.View(lb.t.Context(), ""); err != nil {
+			lb.t.Fatal(err)
+		}
+		return ok(v)
+	})
+	return v
+}
+
+func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
+	const keys = 200
+	a, _ := echo(t, "a")
+	b, _ := echo(t, "b")
+	ln, err := net.Listen("unix", shortSocketPath(t)) // a port that is closed could go to another test
+	if err != nil {
+		t.Fatal(err)
+	}
+	victim := &httptest.Server{Listener: ln, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "c ", r.URL.Path) })}}
+	victim.Start()
+	defer victim.Close()
+	lb, operator, _ := startViewed(t, fmt.Sprintf("{ nodes: [ a=%s, b=%s, 'c=unix:%s' ] }", a, b, ln.Addr()))
+
+	var home, cold float64
+	served, began := map[string]bool{}, time.Now() // by node and key
+	round := func() *api.View {
+		c, first := dial(t, lb.addr("web")), len(served) == 0
+		for key := range keys {
+			body, _ := c.get(fmt.Sprint("/", key))
+			if served[body] {
+				home++
+			} else if !first {
+				cold++
+			}
+			served[body] = true
+		}
+		lb.await("the counters equal the client's", func(roost.Status) bool {
+			lb.view.View("fn") // collects at once
+			n := lb.view.Counts("fn")
+			return n.First == keys && n.Home == home && n.Gone == cold && n.Busy+n.Moved == 0
+		})
+		return awaitView(lb, operator, "all keys", func(v *api.View) bool { return v.Totals.Keys == keys })
+	}
+	if v := round(); v.Totals.CameHome != nil || v.Totals.Rate == 0 || v.Totals.P99 == 0 {
+		t.Errorf("after each key's first request: %+v", v.Totals)
+	}
+	had := round().Nodes[2].Warm
+	victim.Close()
+	shares := []*roost.CameHome{round().Totals.CameHome, lb.Status().Pools[0].CameHome}
+	if time.Since(began) < 9*time.Second { // else the window has lost some of the requests, and the counters have to do
+		for _, got := range shares {
+			if want := home / (home + cold); got == nil || got.About || math.Abs(got.Share-want) > 0.01 || math.Abs(got.Gone-(1-want)) > 0.01 {
+				t.Errorf("%+v, want a share of %.4f", got, want)
+			}
+		}
+	}
+	v := awaitView(lb, operator, "c is unhealthy", func(v *api.View) bool { return v.Nodes[2].State == api.StateUnhealthy })
+	if want := fmt.Sprintf("c failed. %d keys moved to 2 other nodes; all others stayed.", had); v.Headline.Short != want ||
+		v.Nodes[2].Left != had || v.Nodes[0].MovedHere+v.Nodes[1].MovedHere != had || v.Totals.Errors != 0 {
+		t.Errorf("%+v\nwant %s", v, want)
+	}
+	for share := 0.0; share <= 0.99; { // at the latest when the cold requests leave the window
+		if share = round().Totals.CameHome.Share; cold != float64(had) || home > 200*cold {
+			t.Fatalf("%v requests came home and %v were cold, of %d keys that moved; the share is %v", home, cold, had, share)
+		}
+	}
+}
+
+func TestRequestsThatFindNoNodeAreInTheView(t *testing.T) {
+	lb, operator, _ := startViewed(t, "{ nodes: [] }")
+	dial(t, lb.addr("web")).get("/")
+	awaitView(lb, operator, "the refusal", func(v *api.View) bool {
+		return v.Totals.Rate > 0 && v.Totals.Errors == 1 && v.Headline.Level == api.LevelError
+	})
+}
+
+func TestAStreamOfViewsEndsWithTheBalancer(t *testing.T) {
+	a, _ := echo(t, "a")
+	lb, operator, _ := startViewed(t, "{ nodes: [ "+a+" ] }")
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if p, ok := errors.AsType[*apiclient.Problem](operator.FollowView(ctx, "no&ne", nil)); !ok || p.Problem.Code != roost.CodeNoPool {
+		t.Errorf("of a pool that is not there: %v", p)
+	}
+	c, ended := dial(t, lb.addr("web")), errors.New("no change came")
+	err := operator.FollowView(ctx, "fn", func(v *api.View) {
+		if v.Nodes[0].Warm == 0 {
+			c.get("/key")
+		} else {
+			c.Close()
+			ended = lb.end()
+		}
+	})
+	if ended != nil || !errors.Is(err, apiclient.ErrNobody) || strings.Contains(lb.log.String(), "cut off") {
+		t.Errorf("the balancer: %v; the stream: %v", ended, err)
+	}
+}
+
+// It only reports, because times depend on the machine.
+func TestWhatAViewerOfAThousandNodesCosts(t *testing.T) {
+	if os.Getenv("ROOST_MEASURE") == "" {
+		t.Skip("takes a minute; set ROOST_MEASURE=1")
+	}
+	var nodes []string
+	for i := range 1000 {
+		addr, _ := echo(t, "n")
+		nodes = append(nodes, fmt.Sprintf("node-%03d=%s", i, addr))
+	}
+	lb, _, socket := startViewed(t, "{ health: { probe: none }, nodes: [ "+strings.Join(nodes, ", ")+" ] }")
+	c := dial(t, lb.addr("web"))
+	c.SetDeadline(time.Time{})
+	for key := range 24_000 { // fills the sample
+		c.get(fmt.Sprint("/", key))
+	}
+	cpu := func() time.Duration {
+		var u syscall.Rusage
+		syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	}
+	const seconds = 20
+	percentOfCore := func() float64 {
+		before, tick := cpu(), time.Tick(time.Second)
+		for s := range seconds {
+			for i, n := range lb.snapshot.Load().Pools[0].Nodes { // the cost of real requests would hide the viewer's
+				n.Live.Requests.Add(uint64(100 + s*(i+20)%500))
+				n.Live.Latency.Add(int64(s*i) * 1e4)
+			}
+			<-tick
+		}
+		return 100 * (cpu() - before).Seconds() / seconds
+	}
+	alone := percentOfCore()
+	viewer, err := net.Dial("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprint(viewer, "GET /api/v1/view/stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	read := make(chan int64)
+	go func() { n, _ := io.Copy(io.Discard, viewer); read <- n }()
+	watched := percentOfCore()
+	viewer.Close()
+	t.Logf("%.2f %% of a core without a viewer, %.2f %% with one; %d bytes a second, the first view included", alone, watched, <-read/seconds)
+}
