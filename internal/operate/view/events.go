@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"roost"
@@ -62,11 +63,12 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 
 // hideKey takes the key out of a line about a pin: the log does not say whether it is a secret.
 func (s *scene) hideKey(text string) string {
-	from, to := strings.IndexByte(text, '"'), strings.LastIndexByte(text, '"')
-	if s.showKeys == roost.ShowKeysAll || from == to || !strings.Contains(" "+text[:from], " pin") && !strings.HasSuffix(text[:from], "key ") {
+	before, _, _ := strings.Cut(text, `"`)
+	key, err := strconv.QuotedPrefix(text[len(before):])
+	if err != nil || s.showKeys == roost.ShowKeysAll || !strings.HasSuffix(before, "key ") && !strings.HasSuffix(before, "pin ") {
 		return text
 	}
-	return strings.TrimSuffix(text[:from], "key ") + "a key" + text[to+1:]
+	return strings.NewReplacer("key "+key, "a key", key, "of a key").Replace(text)
 }
 
 func shorten(text string) string {

@@ -106,6 +106,7 @@ func TestEventsAreOneLineInUsualWords(t *testing.T) {
 			{"node is dead", `{"pool":"p0","node":"probe-1","address":"a:1","was":"well","reason":"refused"}`, "probe-1 is unhealthy: refused"},
 			{"new table", `{"pool":"p1","epoch":"1.1.1","nodes":3}`, "pool p1: new table (nodes 3)"},
 			{"changed by an operator", `{"what":"unpin key \"sid\"","revision":2}`, "changed by an operator: unpin a key"},
+			{"unused", `{"note":"the pin of key \"sid\" lacks \"n9\""}`, `unused: the pin of a key lacks "n9"`},
 			{"refused", `{"error":"open \"a.yaml\""}`, `refused: open "a.yaml"`},
 		} {
 			w.events = []api.Event{{Message: c[0], Attrs: []byte(c[1])}}
