@@ -84,7 +84,7 @@ func (s *state) totals() []line {
 	for _, r := range h.Rate {
 		highest = max(highest, r)
 	}
-	share, reasons := noFigure, []line{dim.of("  no key came twice")}
+	share, reasons := noFigure, []line{dim.of("  no key came again")}
 	if c := t.CameHome; c != nil {
 		share = when(c.About, "about ") + percent(c.Share, 1)
 		was := when(s.width >= wideFrom, "home was ")

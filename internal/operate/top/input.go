@@ -71,13 +71,14 @@ func (s *state) press(key rune) call {
 			s.arrange()
 		}
 	case 's':
-		s.order = (s.order + 1) % orders
+		s.order, s.node = (s.order+1)%orders, when(s.node.chosen, s.node)
 		s.arrange()
 		s.say(plain.of("Sorted by " + s.order.String() + "." + when(s.node.row > 0, " g goes to the top.")))
 	case 'f', keyEscape:
 		s.onlyProblems, s.inKeys = key == 'f' && !s.onlyProblems, false
 		if s.arrange(); !s.node.listed {
-			s.node.move(s.nodeIDs(), -s.node.row)
+			s.node = cursor{}
+			s.arrange()
 		}
 	case 'x':
 		s.locked = !s.locked
@@ -107,6 +108,7 @@ func (s *state) paste(text string) {
 func (s *state) actOnSelection(key rune) call {
 	switch {
 	case !s.inKeys && s.node.listed:
+		s.node.chosen = true
 		return s.actOnNode(roost.NodeID(s.node.id), key)
 	case !s.inKeys || !s.key.listed:
 		s.say(plain.of("Nothing is selected. Use ↑ and ↓, or / to find."))

@@ -110,13 +110,13 @@ func (s *state) keyDetails(k *api.Key) []line {
 		lines = append(lines, bad.of("It has no home: no node takes requests."))
 	}
 	width, _ := s.dialogSize()
-	nameWidth := s.nameWidth(width/2 - 4)
+	nameWidth := s.nameWidth(width/2 - 5)
 	for i, id := range slices.Concat(k.Homes, k.Next) {
 		role := "then"
 		if i < len(k.Homes) {
 			role = "home"
 		}
-		l := join(dim.of(fmt.Sprintf("%d %s ", i+1, role)), plain.of(string(id)).name(nameWidth), gap(1))
+		l := join(dim.of(fmt.Sprintf("%d %s  ", i+1, role)), plain.of(string(id)).name(nameWidth), gap(2))
 		if n := s.findNode(id); n != nil {
 			l = fitting(width, l, stateStyle(n.State).of(n.State).left(9), plain.of("  "+thousands(n.InFlight)+" in flight"))
 		}

@@ -134,7 +134,7 @@ func (s *state) finder() *picker {
 			if c[0].isKey {
 				return s.explain(c[0].name)
 			}
-			s.node.id, s.inKeys = c[0].name, false
+			s.node, s.inKeys = cursor{id: c[0].name, chosen: true}, false
 			s.onlyProblems = s.onlyProblems && slices.Contains(s.nodeIDs(), s.node.id)
 			s.arrange()
 			return nil

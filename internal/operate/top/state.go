@@ -40,6 +40,7 @@ type cursor struct {
 	id     string
 	row    int // where it was last
 	listed bool
+	chosen bool // by the user
 }
 
 func (c *cursor) follow(ids []string) {
@@ -54,7 +55,7 @@ func (c *cursor) follow(ids []string) {
 func (c *cursor) move(ids []string, by int) {
 	if len(ids) > 0 {
 		c.row = min(max(c.row+by, 0), len(ids)-1)
-		c.id, c.listed = ids[c.row], true
+		c.id, c.listed, c.chosen = ids[c.row], true, by != 0
 	}
 }
 
@@ -116,6 +117,10 @@ func (s *state) arrange() {
 	slices.SortStableFunc(s.nodes, s.order.compare)
 	s.node.follow(s.nodeIDs())
 	s.key.follow(s.keyIDs())
+	// The list scrolls away from its top, where the problems are, only after a node that the user chose.
+	if rows, _ := s.listRows(); !s.node.chosen && len(s.nodes) > rows-2 && s.node.row > max(rows-3, 0)*2/3 {
+		s.node.row, s.node.listed = 0, false
+	}
 }
 
 func (s *state) say(l line) { s.notice, s.noticeAt = l, s.view.Time }
