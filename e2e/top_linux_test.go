@@ -35,7 +35,7 @@ func TestTopChangesOnlyAfterYesAndLivesThroughAnUpgrade(t *testing.T) {
 			t.Fatalf("n2 is %s", duty)
 		}
 	}
-	b.top(t, "", "--read-only").press(t, "/n2\rxdyd", "Changes are off")
+	b.top(t, "", "--read-only").press(t, "/n2\rd", "Changes are off")
 
 	term := b.top(t, "", "--retry-for", "1m")
 	term.press(t, "/n2\rd", `(?s)Drain n2\?.*y  drain it`)
@@ -60,7 +60,12 @@ func TestTopChangesOnlyAfterYesAndLivesThroughAnUpgrade(t *testing.T) {
 	}
 
 	b.upgrade(t)
-	b.wait(t, patience)
+	eventually(t, patience, func() string {
+		if b.cmd.Process.Signal(syscall.Signal(0)) == nil {
+			return "the old process still runs"
+		}
+		return ""
+	})
 	term.press(t, "u", "y  undrain it")
 	term.press(t, "y", ">n2 +healthy")
 	drains(false)
@@ -89,7 +94,7 @@ pools: { functions: { nodes: [ %q ] }, rooms: { nodes: [ %q ] } }
 		t.Errorf("an unknown pool: exit code %d, %s", code, stderr)
 	}
 
-	colour := regexp.MustCompile(`\x1b\[[349][0-8][;m]`)
+	colour := regexp.MustCompile(`\x1b\[[349][0-8][;\d]*m`)
 	term := b.top(t, "NO_COLOR=1", "functions")
 	term.press(t, "oroo\r", ">"+nodes[1])
 	term.resize(t, 160, 50)
@@ -100,7 +105,8 @@ pools: { functions: { nodes: [ %q ] }, rooms: { nodes: [ %q ] } }
 	}
 
 	term = b.top(t, "")
-	term.press(t, "q"+strings.Repeat("j", 3000), "")
+	term.press(t, "\xff?", "Help")
+	term.press(t, "qq"+strings.Repeat("j", 3000), "")
 	term.endsRestored(t, 0)
 
 	term = b.top(t, "TERM=unheard-of LANG=C")

@@ -92,6 +92,7 @@ func TestWhatKeysChange(t *testing.T) {
 		"dyy":           "POST nodes/node-02/drain{}",
 		"xx↓d→\n":       "POST nodes/node-01/drain{}",
 		"f/0.0.17\ndy":  "POST nodes/node-07/drain{}",
+		"/12\ndy":       "POST nodes/node-12/drain{}",
 		"ssgdy":         "POST nodes/node-12/drain{}",
 		"G\nuy":         "POST nodes/node-12/undrain",
 		"\tuy":          "DELETE pins?key=acme%2Fbilling",

@@ -31,9 +31,9 @@ type choice struct {
 	isKey      bool
 }
 
-// matches puts what was typed before keys that only contain it.
+// matches puts names before addresses, and what was typed before keys that only contain it.
 func (p *picker) matches() []choice {
-	var exact, others, keys []choice
+	var exact, named, others, keys []choice
 	typed := when(p.anyKey && p.text != "", []choice{{name: p.text, note: "key, as typed", isKey: true}})
 	lower := strings.ToLower(p.text)
 	for _, c := range p.choices {
@@ -43,11 +43,13 @@ func (p *picker) matches() []choice {
 		case !strings.Contains(strings.ToLower(c.name+" "+c.also), lower):
 		case c.isKey:
 			keys = append(keys, c)
+		case strings.Contains(strings.ToLower(c.name), lower):
+			named = append(named, c)
 		default:
 			others = append(others, c)
 		}
 	}
-	return slices.Concat(exact, others, typed, keys)
+	return slices.Concat(exact, named, others, typed, keys)
 }
 
 func (p *picker) setText(s *state, text string) {

@@ -9,11 +9,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/gdamore/tcell/v2"
+	"golang.org/x/text/encoding/unicode"
 )
 
 // terminal draws frames, and turns events into keys and pasted text.
 type terminal struct {
 	tcell.Screen
+	tty       *gatedTty
+	events    chan tcell.Event
 	colour    bool
 	pasting   bool
 	pasted    []byte
@@ -25,19 +28,50 @@ func openTerminal(colour bool) (*terminal, error) {
 	if err != nil { // servers often lack the description of a new terminal, and those all speak xterm
 		info, _ = tcell.LookupTerminfo("xterm")
 	}
+	plainer := *info
+	plainer.AltChars = "" // few terminals have its block and arrows
 	tcell.SetEncodingFallback(tcell.EncodingFallbackASCII)
-	screen, err := tcell.NewTerminfoScreenFromTtyTerminfo(nil, info)
+	for _, name := range []string{"utf-8", "utf8"} {
+		tcell.RegisterEncoding(name, unicode.UTF8) // tcell's own decoder never gets past an invalid byte
+	}
+	tty := &gatedTty{turn: make(chan struct{}, 1)}
+	if tty.Tty, err = tcell.NewDevTty(); err != nil {
+		return nil, err
+	}
+	screen, err := tcell.NewTerminfoScreenFromTtyTerminfo(tty, &plainer)
 	if err == nil {
 		err = screen.Init()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open the terminal: %w; 'roost top | cat' prints one frame without it", err)
+		return nil, err
 	}
 	for i, r := range []rune("▁▂▃▄▅▆▇█▒·–…") { // for locales without UTF-8
 		screen.RegisterRuneFallback(r, "__--==##+.-~"[i:i+1])
 	}
 	screen.EnablePaste()
-	return &terminal{Screen: screen, colour: colour}, nil
+	t := &terminal{Screen: screen, tty: tty, events: make(chan tcell.Event, 64), colour: colour && screen.Colors() > 0}
+	go screen.ChannelEvents(t.events, nil)
+	return t, nil
+}
+
+func (t *terminal) close() {
+	t.restore()
+	t.Fini()
+	for range t.events { // until ChannelEvents has ended
+	}
+}
+
+// restore puts the terminal back as it was, and drops keys that wait.
+func (t *terminal) restore() error {
+	done := make(chan error)
+	go func() { done <- t.tty.muted(t.Suspend) }()
+	for {
+		select {
+		case <-t.events:
+		case err := <-done:
+			return err
+		}
+	}
 }
 
 // look takes colours from the terminal's own palette, which suits its background.
@@ -62,9 +96,6 @@ func (t *terminal) draw(frame []line) {
 }
 
 func (t *terminal) handle(s *state, event tcell.Event) (call, error) {
-	if event == nil { // the events have ended
-		return nil, nil
-	}
 	pause := event.When().Sub(t.lastEvent)
 	t.lastEvent = event.When()
 	switch e := event.(type) {
@@ -107,7 +138,7 @@ func (t *terminal) suspend() error {
 	continued := make(chan os.Signal, 1)
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
-	if err := t.Suspend(); err != nil {
+	if err := t.restore(); err != nil {
 		return err
 	}
 	syscall.Kill(0, syscall.SIGTSTP) // the whole job, as the terminal would

@@ -14,8 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gdamore/tcell/v2"
-
 	"roost"
 	"roost/internal/operate/api"
 	"roost/internal/operate/client"
@@ -50,9 +48,9 @@ func Print(w io.Writer, v *api.View) error {
 func Run(ctx context.Context, c *client.Client, first *api.View, o Options) error {
 	t, err := openTerminal(o.Colour)
 	if err != nil {
-		return err
+		return fmt.Errorf("open the terminal: %w; 'roost top | cat' prints one frame without it", err)
 	}
-	defer t.Fini()
+	defer t.close()
 	s := &state{zone: time.Local, readOnly: o.ReadOnly}
 	s.show(first)
 	l := &loop{client: c, retryFor: o.RetryFor, updates: make(chan update), failed: make(chan error)}
@@ -75,13 +73,11 @@ func (l *loop) run(ctx context.Context, t *terminal, s *state) (err error) {
 	defer l.tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	events := make(chan tcell.Event, 64)
-	l.tasks.Go(func() { t.ChannelEvents(events, ctx.Done()) })
 	unfollow := l.follow(ctx, s.pool)
 	for !s.quit && err == nil {
 		s.width, s.height = t.Size()
 		// Keys that wait come first: they were not typed in answer to a preview that is yet to be drawn.
-		idle := len(events) == 0
+		idle := len(t.events) == 0
 		if idle {
 			t.draw(s.frame())
 		}
@@ -92,7 +88,7 @@ func (l *loop) run(ctx context.Context, t *terminal, s *state) (err error) {
 		case err = <-l.failed:
 		case u := <-when(idle, l.updates):
 			next = u(s)
-		case e := <-events:
+		case e := <-t.events:
 			pool := s.pool
 			if next, err = t.handle(s, e); s.pool != pool {
 				unfollow()
