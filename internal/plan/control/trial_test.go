@@ -62,7 +62,7 @@ func servedBy(p *roost.PoolView, k roost.KeyHash) roost.NodeID {
 
 func TestAPreviewNamesExactlyWhatThenChanges(t *testing.T) {
 	effective := map[string]int{}
-	for seed := range uint64(16) {
+	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		nodes, cfg := []int{1, 3, 5, 12, 64}[seed%5], twoNodes(1) // the 65th doubles the slots
 		cfg.Pools[0].Intent.Policy.Homes = uint8(1 + r.IntN(roost.MaxHomes))

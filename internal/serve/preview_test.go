@@ -1,0 +1,154 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/operate/api"
+	apiclient "roost/internal/operate/client"
+)
+
+// previewRig is a balancer with the nodes a, b and c, and clients of its API.
+type previewRig struct {
+	*testBalancer
+	conf  string
+	store *faultyStore
+	api   *apiclient.Client
+	raw   *operator
+}
+
+func newPreviewRig(t *testing.T) *previewRig {
+	var nodes []string
+	for _, name := range []string{"a", "b", "c"} {
+		addr, _ := echo(t, name)
+		nodes = append(nodes, name+"="+addr)
+	}
+	dir := state(t)
+	r := &previewRig{store: newFaultyStore(), conf: fmt.Sprintf(onePool+"state: %s\nadmin: { listen: off, socket: %[2]s/a.sock }\n", strings.Join(nodes, ", "), dir)}
+	r.testBalancer, r.raw = start(t, r.conf, testOptions{store: r.store}), overSocket(t, dir+"/a.sock")
+	var err error
+	if r.api, err = apiclient.New(apiclient.Options{Sockets: []string{dir + "/a.sock"}}); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func (r *previewRig) previewDrain() *api.Preview {
+	r.t.Helper()
+	shown, err := r.api.DryRun().Drain(r.t.Context(), "fn", "a", api.Hold{})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return shown.Preview
+}
+
+func (r *previewRig) drainGets(status int, c *apiclient.Client) {
+	r.t.Helper()
+	_, err := c.Drain(r.t.Context(), "fn", "a", api.Hold{})
+	if p, ok := errors.AsType[*apiclient.Problem](err); !(ok && p.Problem.Status == status || err == nil && status == 200) {
+		r.t.Fatalf("drain: %v, want status %d", err, status)
+	}
+}
+
+func TestADryRunCountsTheKeysThatThenMove(t *testing.T) {
+	r := newPreviewRig(t)
+	conn := dial(t, r.addr("web"))
+	nodes := func() (all [100]roost.NodeID) {
+		for i := range all {
+			body, _ := conn.get(fmt.Sprint("/key", i))
+			all[i] = roost.NodeID(body[:1])
+		}
+		return all
+	}
+	before := nodes()
+	r.await("all keys are known", func(roost.Status) bool { return r.previewDrain().InUse == len(before) })
+	p := r.previewDrain()
+	r.drainGets(200, r.api.IfMatch(p.ETag))
+	to := map[roost.NodeID]int{}
+	for i, id := range nodes() {
+		if id != before[i] {
+			to[id]++
+		}
+	}
+	if p.About || p.Moved.Keys != to["b"]+to["c"] || len(p.To) != 2 || p.To[0].Keys != to[p.To[0].Node] || p.Others.Keys != 0 {
+		t.Errorf("shown %q; moved to %v", p.Lines, to)
+	}
+}
+
+func TestADryRunChangesNothingAndIsRefusedLikeTheChange(t *testing.T) {
+	r := newPreviewRig(t)
+	spare, _ := echo(t, "d")
+	for _, c := range []struct {
+		method, path, body string
+		status             int
+	}{
+		{"POST", "fn/nodes?", `{"name":"d","address":"` + spare + `"}`, 200},
+		{"DELETE", "fn/nodes/d?", "", 200},
+		{"DELETE", "fn/nodes/a?", "", 409},
+		{"PATCH", "fn/nodes/a?", `{"weight":2}`, 200},
+		{"PATCH", "fn?", `{"homes":1}`, 200},
+		{"PATCH", "fn?", `{"homes":9}`, 422},
+		{"PATCH", "none?", `{"homes":1}`, 404},
+		{"PUT", "fn/pins?", `{"key":"k","nodes":["a"]}`, 200},
+		{"DELETE", "fn/pins?key=k&", "", 200},
+		{"DELETE", "fn/pins?key=k&", "", 404},
+		{"POST", "fn/nodes/a/drain?", "", 200},
+		{"POST", "fn/nodes/a/drain?", "", 200},
+		{"POST", "fn/nodes/b/down?", "", 200},
+		{"POST", "fn/nodes/c/drain?", "", 409},
+		{"POST", "fn/nodes/a/undrain?", "", 200},
+	} {
+		var dry, done struct {
+			api.Changed
+			Detail string
+		}
+		path := "/api/v1/pools/" + c.path
+		traces := func() string {
+			e, _ := r.store.Load(t.Context())
+			log := r.log.String()
+			return fmt.Sprint(e, r.Status().Pools[0].Epoch, strings.Count(log, "operator"), strings.Count(log, "new table"))
+		}
+		before := traces()
+		for _, odd := range []string{"dry_run", "dry_run=yes", "dry_run=1", "dry%5Frun=true", "dry-run=true", "dry_run=false&dry_run=true"} {
+			r.raw.do(c.method, path+odd, c.body, nil)
+		}
+		status := r.raw.do(c.method, path+"dry_run=true", c.body, &dry)
+		if after := traces(); after != before || status != c.status || status == 200 && (dry.Revision != r.Status().Revision || len(dry.Preview.Lines) == 0) {
+			t.Fatalf("%v: %d %+v; before %s, after %s", c, status, dry, before, after)
+		}
+		if status := r.raw.do(c.method, path+"dry_run=false", c.body, &done); status != c.status || done.Detail != dry.Detail || done.Preview != nil {
+			t.Fatalf("%v: %d %+v, after %+v", c, status, done, dry)
+		}
+	}
+	r.store.fail(errors.New("disk full"))
+	r.await("dry runs are refused too", func(roost.Status) bool {
+		r.drainGets(503, r.api)
+		return r.raw.do("POST", "/api/v1/pools/fn/nodes/a/drain?dry_run=true", "", nil) == 503
+	})
+	r.store.fail(nil)
+}
+
+func TestTheETagOfADryRunFailsOnceTheOutcomeDiffers(t *testing.T) {
+	r := newPreviewRig(t)
+	spare, _ := echo(t, "d")
+	for _, meanwhile := range []func(){
+		func() { r.change(roost.SetHomes{Pool: "fn", Homes: 1}) },
+		func() { r.write(strings.Replace(r.conf, "c=", "e=", 1)); r.reloaded() },
+		func() {
+			r.List(t.Context(), roost.Listing{Source: roost.Source{Kind: "dns"}, Pool: "fn", Nodes: []roost.Node{nodeAt("d", spare)}})
+		},
+	} {
+		guarded := r.api.IfMatch(r.previewDrain().ETag)
+		r.reloaded() // the same file
+		r.drainGets(200, guarded.DryRun())
+		meanwhile()
+		r.drainGets(412, guarded.DryRun())
+		r.drainGets(412, guarded)
+	}
+	r.drainGets(400, r.api.IfMatch(`"1-"`))
+	r.drainGets(412, r.api.IfMatch(`"0"`).DryRun())
+	r.drainGets(200, r.api.IfMatch(`"1"`))
+}
