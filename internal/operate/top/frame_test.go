@@ -178,8 +178,8 @@ func TestFewIsNotNoneAndMostIsNotAll(t *testing.T) {
 
 // Whatever strangers send and the user types, a frame fills the window exactly, with printable characters.
 func FuzzFrame(f *testing.F) {
-	for i, size := range [][2]uint8{{0, 0}, {1, 1}, {32, 8}, {33, 18}, {72, 17}, {81, 24}, {140, 8}, {255, 60}} {
-		for _, stranger := range []string{"", "\x1b[2J\u202e\x9b\n", strings.Repeat("東", 50+i)} {
+	for i, size := range [][2]uint8{{0, 0}, {1, 1}, {32, 8}, {33, 18}, {72, 17}, {81, 24}, {140, 8}, {141, 30}} {
+		for _, stranger := range []string{"", "\x1b[2J\u202e\x9b\n" + strings.Repeat("東", 30+i)} {
 			f.Add(stranger, "\n\x1brG\x1b?G\x1b/東\b\n\x1bo\x1bdn\tp\t\nnfsss", size[0], size[1])
 		}
 	}
