@@ -84,7 +84,7 @@ async function follow() {
     try {
       await readStream(signal, (kind, data) => {
         pause = 250;
-        receive(kind, data);
+        queueMicrotask(() => receive(kind, data)); // a bug in drawing must not pass for a lost connection
       });
     } catch (error) {
       if (signal.aborted) return;

@@ -1,0 +1,110 @@
+package e2e
+
+import (
+	_ "embed"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+var screenshots = flag.String("screenshots", "", "a directory for pictures of the web page as its tests see it")
+
+//go:embed testdata/looks.js
+var looksScript string
+
+// awaitText waits until an element is visible, and its text matches a regular expression.
+func (p *tab) awaitText(selector, pattern string) {
+	p.t.Helper()
+	p.await(fmt.Sprintf(`(e => e.checkVisibility() && new RegExp(%q).test(e.innerText))(document.querySelector(%q))`, pattern, selector))
+}
+
+// awaitColour waits until the picture has pixels in a colour of the style sheet, or has none.
+func (p *tab) awaitColour(name string, want bool) {
+	p.t.Helper()
+	p.await(fmt.Sprintf(`(c => {
+		const colour = parseInt(getComputedStyle(c).getPropertyValue("--%s").slice(1) + "ff", 16);
+		const pixels = new DataView(c.getContext("2d").getImageData(0, 0, c.width, c.height).data.buffer);
+		for (let i = 0; i < pixels.byteLength; i += 4) if (pixels.getUint32(i) == colour) return true;
+		return false;
+	})(document.querySelector("canvas")) == %t`, name, want))
+}
+
+func (p *tab) emulate(width int, scheme string) *tab {
+	p.t.Helper()
+	p.call("Emulation.setDeviceMetricsOverride", cdp{"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false}, nil)
+	p.call("Emulation.setEmulatedMedia", cdp{"features": []cdp{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
+	return p
+}
+
+// checkLooks looks for overlaps and weak contrast, narrow and wide, dark and light.
+func (p *tab) checkLooks(name string) {
+	p.t.Helper()
+	for _, look := range []struct {
+		width  int
+		scheme string
+	}{{400, "dark"}, {400, "light"}, {1280, "light"}, {1280, "dark"}} {
+		name := fmt.Sprintf("%s-%d-%s", name, look.width, look.scheme)
+		p.emulate(look.width, look.scheme).await(fmt.Sprintf(`document.documentElement.className == %q`, look.scheme))
+		var faults []string
+		if p.eval(looksScript, &faults); len(faults) > 0 {
+			p.t.Errorf("%s:\n%s", name, strings.Join(faults, "\n"))
+		}
+		if *screenshots != "" {
+			if err := os.WriteFile(filepath.Join(*screenshots, name+".png"), p.capture(look.width, 2000-look.width*3/4), 0o644); err != nil {
+				p.t.Fatal(err)
+			}
+		}
+	}
+}
+
+// capture returns the top of the page as PNG.
+func (p *tab) capture(width, height int) []byte {
+	p.t.Helper()
+	var shot struct{ Data []byte }
+	p.call("Page.captureScreenshot", cdp{"captureBeyondViewport": true, "clip": cdp{"x": 0, "y": 0, "width": width, "height": height, "scale": 1}}, &shot)
+	return shot.Data
+}
+
+// checkSpokenStates wants a row for each node in the accessibility tree, with its name and then its state.
+func (p *tab) checkSpokenStates(want map[string]string) {
+	p.t.Helper()
+	var tree struct {
+		Nodes []struct {
+			NodeID     string
+			Role, Name struct{ Value string }
+			ChildIDs   []string
+		}
+	}
+	p.call("Accessibility.getFullAXTree", nil, &tree)
+	names, states := map[string]string{}, map[string]string{}
+	for _, n := range tree.Nodes {
+		if names[n.NodeID] = n.Name.Value; n.Role.Value == "button" && n.Name.Value == "" {
+			p.t.Error("a button has no name")
+		}
+	}
+	for _, n := range tree.Nodes {
+		if n.Role.Value == "row" && len(n.ChildIDs) > 1 {
+			states[names[n.ChildIDs[0]]] = names[n.ChildIDs[1]]
+		}
+	}
+	for node, state := range want {
+		if !strings.HasPrefix(states[node], state) {
+			p.t.Fatalf("a screen reader hears that %s is %q, want %s", node, states[node], state)
+		}
+	}
+}
+
+// newPage is a wide tab that must end without exceptions, and without a breach of the page's policy.
+func (c *chromium) newPage(t *testing.T) *tab {
+	p := c.newTab(t).emulate(1280, "dark")
+	t.Cleanup(func() {
+		thrown, logged := p.events("Runtime.exceptionThrown"), fmt.Sprintf("%s", p.events("Log.entryAdded"))
+		if len(thrown) > 0 || strings.Contains(logged, `"source":"security"`) {
+			t.Errorf("the page threw %s, and logged %s", thrown, logged)
+		}
+	})
+	return p
+}

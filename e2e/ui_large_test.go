@@ -1,0 +1,136 @@
+package e2e
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/operate/admin"
+	"roost/internal/operate/api"
+	"roost/internal/operate/view"
+	"roost/internal/plan/place"
+	"roost/internal/traffic/pick"
+	"roost/internal/traffic/warm"
+)
+
+// largePool is a balancer whose requests need no sockets. Its table, tracker, view and admin listener are the real ones.
+type largePool struct {
+	snapshot   atomic.Pointer[roost.Snapshot]
+	served     atomic.Uint64
+	tracker    *warm.Tracker
+	input      place.Input
+	url, token string
+}
+
+func startLargePool(t *testing.T, nodes int) *largePool {
+	l := &largePool{tracker: warm.New(), input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 3, WalkFloor: 4}}}
+	for i := range nodes {
+		id := fmt.Sprintf("node-%04d", i)
+		l.input.Nodes = append(l.input.Nodes, roost.Node{ID: roost.NodeID(id), Addr: id + ":80", Weight: roost.WeightOne})
+	}
+	table, err := place.Build(nil, l.input)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pool := roost.PoolView{ID: "web", Live: new(roost.PoolLive), Table: table, Takers: nodes}
+	for _, n := range table.Roster {
+		pool.Nodes = append(pool.Nodes, roost.NodeView{ID: n.ID, Weight: n.Share, Verdict: roost.Well, Live: new(roost.Live)})
+		pool.Weight += uint64(n.Share)
+	}
+	l.snapshot.Store(&roost.Snapshot{Pools: []roost.PoolView{pool}})
+
+	file := filepath.Join(t.TempDir(), "admin.token")
+	token, _, err := admin.OpenToken(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	monitor := view.New(view.Options{Snapshot: &l.snapshot, Warm: l.tracker, Status: l.status,
+		Settings: func() roost.Admin { return roost.Admin{} },
+		Events:   func(int) []api.Event { return nil },
+		Outcomes: func(roost.PoolID) roost.Outcomes { return roost.Outcomes{Served: l.served.Load()} }})
+	server := admin.New(admin.Options{Token: func() admin.Token { return token }, View: monitor.View, FollowView: monitor.Follow})
+	ln := listenOn(t, "127.0.0.1:0")
+	var wg sync.WaitGroup
+	wg.Go(func() { monitor.Run(t.Context()) })
+	wg.Go(func() { server.Serve(t.Context(), ln, admin.Door{Token: true}) })
+	t.Cleanup(wg.Wait)
+	l.url, l.token = "http://"+ln.Addr().String()+"/ui", strings.TrimSpace(string(text))
+	return l
+}
+
+func (l *largePool) status() roost.Status {
+	pool := roost.PoolStatus{ID: "web"}
+	for _, n := range l.snapshot.Load().Pools[0].Nodes {
+		pool.Nodes = append(pool.Nodes, roost.NodeStatus{ID: n.ID, Verdict: n.Verdict.String(), Duty: n.Duty.String(), Weight: 1, Effective: float64(min(n.Weight, 1))})
+	}
+	return roost.Status{Pools: []roost.PoolStatus{pool}}
+}
+
+func (l *largePool) kill(node int) {
+	pool := l.snapshot.Load().Pools[0]
+	pool.Nodes = slices.Clone(pool.Nodes)
+	pool.Nodes[node].Weight, pool.Nodes[node].Verdict = 0, roost.Dead
+	l.snapshot.Store(&roost.Snapshot{Pools: []roost.PoolView{pool}})
+}
+
+// round makes one request for each key.
+func (l *largePool) round(keys int) {
+	pool, record := &l.snapshot.Load().Pools[0], roost.Record{Route: new(roost.Route), Nanos: 1e6}
+	for key := range keys {
+		now := time.Now().UnixNano()
+		record.Key = strconv.AppendInt(record.Key[:0], int64(key), 10)
+		a, _ := pick.Begin(pool, &roost.Key{Hash: l.input.Hash.Sum(record.Key)}, new(roost.Tried), 0, now)
+		pick.Release(&a)
+		l.tracker.Observe(&a, &record, rand.Uint64(), now)
+		pool.Nodes[a.Node].Live.Requests.Add(1)
+		l.served.Add(1)
+	}
+}
+
+func TestThePageShowsAMillionKeysOnAThousandNodes(t *testing.T) {
+	const nodes, keys, doomed = 1000, 1_000_000, 420
+	l := startLargePool(t, nodes)
+	p := startChromium(t).newPage(t).open(l.url)
+	p.paste(l.token)
+	p.press("Enter")
+	p.awaitText("#states", "^1,000 healthy$")
+	// These requests come faster than any network brings them, so the tracker may miss some of a round.
+	roundsUntil := func(id, pattern string) {
+		eventually(t, browserPatience, func() (amiss string) {
+			l.round(keys)
+			p.eval(fmt.Sprintf(`(text => /%s/.test(text) ? "" : "the page says " + text)(document.getElementById(%q).textContent)`, pattern, id), &amiss)
+			return amiss
+		})
+	}
+	roundsUntil("unit", `^about (9\d0|1,[01]\d0),000 keys; a bar is a node`)
+	l.kill(doomed)
+	roundsUntil("headline", `node-0420 failed.*bout [\d,]+ keys moved`)
+	p.awaitText("#hero", `^about (99|100)`)
+	p.awaitText("#nodes tr", `node-0420\s+unhealthy`)
+	p.awaitColour("moved", true)
+	p.awaitColour("error", true)
+	p.checkLooks("large")
+
+	p.find("0999")
+	p.awaitText("dialog", `^node-0999\s+State\s+healthy`)
+	p.press("Escape")
+	states := map[string]string{}
+	for _, n := range l.input.Nodes {
+		states[string(n.ID)] = "healthy"
+	}
+	states["node-0420"] = "unhealthy"
+	p.checkSpokenStates(states)
+}

@@ -1,0 +1,57 @@
+package e2e
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+)
+
+var picture = flag.String("picture", "", "make the README's picture, and write it to this file")
+
+// To make the picture again, best with the font Inter installed:
+//
+//	go test ./e2e -run TestPictureForTheReadme -picture ../docs/top.png
+func TestPictureForTheReadme(t *testing.T) {
+	if *picture == "" {
+		t.Skip("only with -picture")
+	}
+	const rate, width = 1000, 1200
+	var nodes []*process
+	var listed, keys []string
+	for i := range 12 {
+		n := startProcess(t, fmt.Sprintf("node-%02d", i+1), "127.0.0.1:0")
+		nodes, listed = append(nodes, n), append(listed, n.name+"="+n.addr)
+	}
+	keys = strings.Fields("shop/checkout photos/resize docs/search billing/invoice maps/tiles mail/render chat/history")
+	for len(keys) < 1000 {
+		keys = append(keys, fmt.Sprint("tenant-", len(keys)))
+	}
+	b, client := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:key"), newClient(t, false)
+	p := startChromium(t).newPage(t).emulate(width, "dark")
+	p.call("Emulation.setScrollbarsHidden", cdp{"hidden": true}, nil)
+	p.open(b.loginLink(t).URL)
+	l := startLoad(t, rate, func(_ context.Context, c *call) {
+		key := c.n / 2 % len(keys)
+		if c.n%2 == 0 {
+			key = int(math.Pow(float64(len(keys)), rand.Float64())) - 1 // a few keys are popular
+		}
+		do(client, "GET", b.url(fmt.Sprintf("/?key=%s&ms=%d", keys[key], 1+rand.IntN(4))), nil)
+	})
+	for range 12 { // so that the lines have a past
+		l.begun(t, 10*rate)
+	}
+	nodes[5].kill()
+	l.begun(t, 7*rate)
+	p.awaitText("#headline", "node-06 failed")
+	var height int
+	p.eval(`document.getElementById("list").offsetTop`, &height)
+	png := p.capture(width, height-1)
+	if err := os.WriteFile(*picture, png, 0o644); err != nil || len(png) > 150_000 {
+		t.Errorf("%d bytes, error %v", len(png), err)
+	}
+}

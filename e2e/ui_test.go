@@ -1,0 +1,208 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+const dialogClosed = `!document.querySelector("dialog").open`
+
+// awaitQuestion waits for the preview of a change, with No as the default.
+func (p *tab) awaitQuestion(pattern string) {
+	p.t.Helper()
+	p.awaitText("dialog", pattern+`[^]*Yes, `)
+	p.await(`document.activeElement.textContent == "No"`)
+}
+
+func (p *tab) find(text string) {
+	p.t.Helper()
+	p.press("/")
+	p.paste(text)
+	p.press("Enter")
+}
+
+// firstNumbers logs in by a link, and returns the milliseconds from the start of navigation to the first frame with numbers.
+func (p *tab) firstNumbers(link string) (ms float64) {
+	p.t.Helper()
+	p.open("about:blank").open(link).awaitText("#hero", `\d`)
+	p.eval(`new Promise(requestAnimationFrame).then(() => performance.now())`, &ms)
+	return ms
+}
+
+func TestThePageShowsAndChanges(t *testing.T) {
+	c, nodes, doomed := startChromium(t), echoes(t, 3), startProcess(t, "n3", "127.0.0.1:0")
+	b := serveConfig(t, 1, fmt.Sprintf(`
+admin: { address: "ADMIN" }
+listeners: { web: { address: "127.0.0.1:0" } }
+routes:
+  - { name: idle, match: { path: /idle }, pool: idle }
+  - { name: web, key: "query:key", pool: web }
+pools:
+  idle: { nodes: [ %q ] }
+  web: { nodes: [ "n1=%s", "n2=%s", "n3=%s" ] }
+`, nodes[2], nodes[0], nodes[1], doomed.addr))
+	client, keys := newClient(t, false), []string{strings.Repeat("long", 40), "a%E2%80%AEb"}
+	for i := range 8 {
+		keys = append(keys, fmt.Sprint("tenant-", i))
+	}
+	b.must(t, "keys", "pin", "tenant-0", "n3", "--pool", "web")
+	traffic := func(t *testing.T) {
+		for i := range 10 * len(keys) {
+			get(t, client, b.url("/?key="+keys[i%len(keys)]))
+		}
+	}
+	logIn := func(t *testing.T, args ...string) *tab {
+		traffic(t)
+		p := c.newPage(t).open(b.loginLink(t, args...).URL)
+		p.await(showsView)
+		return p
+	}
+
+	t.Run("first numbers", func(t *testing.T) {
+		p := c.newPage(t).open("http://" + b.admin + "/ui")
+		p.paste("wrong")
+		p.press("Enter")
+		p.awaitText("#loginError", "not this balancer's token")
+		p.checkLooks("login")
+		eventually(t, browserPatience, func() string { // a busy machine gets more tries
+			traffic(t)
+			ms := p.firstNumbers(b.loginLink(t).URL)
+			if t.Logf("first numbers after %.0f ms", ms); ms > 2000 {
+				return "the first numbers take more than two seconds"
+			}
+			return ""
+		})
+		p.awaitText("#unit", "^10 keys; a dot is a key")
+		p.awaitText("#keys", `a\\u202eb`)
+		p.awaitColour("home", true)
+		p.awaitColour("moved", false)
+		p.awaitColour("error", false)
+	})
+
+	t.Run("a drain by keyboard", func(t *testing.T) {
+		p, before := logIn(t), b.status(t).Revision
+		p.press("ArrowRight", "ArrowRight")
+		for _, no := range []string{"Enter", "Escape", "n"} {
+			p.press("d")
+			p.awaitQuestion(`Drain n2\?[^]*key`)
+			p.press(no)
+			p.await(dialogClosed)
+		}
+		p.press("y", "d")
+		p.awaitQuestion("Drain n2")
+		p.checkLooks("drain")
+		if b.status(t).Revision != before {
+			t.Fatal("No has changed something")
+		}
+		b.must(t, "keys", "pin", "tenant-1", "n2", "--pool", "web")
+		p.press("y")
+		p.awaitQuestion("changed meanwhile")
+		if b.nodeStatus(t, "n2").Duty == "draining" {
+			t.Fatal("drained by an outdated preview")
+		}
+		p.press("y")
+		p.awaitText("#nodes", `^n2\s+draining`)
+		b.awaitNode(t, "n2", false)
+		p.await(dialogClosed)
+		p.press("u")
+		p.awaitQuestion("Undrain n2")
+		p.press("Tab", "Enter")
+		p.awaitText("#states", "^3 healthy$")
+	})
+
+	t.Run("find, explain, pin and unpin", func(t *testing.T) {
+		p := logIn(t)
+		const key = "a&b=c #d/ü"
+		pinTo := func(nodes string) {
+			p.find(key)
+			p.awaitText("dialog", "by its slot")
+			p.press("p")
+			p.paste(nodes)
+			p.press("Enter")
+		}
+		pinTo("nowhere")
+		p.awaitText("dialog", "Nothing was changed.*nowhere")
+		p.press("Enter")
+		pinTo("n2, n1")
+		p.awaitQuestion("Pin " + key)
+		p.press("y")
+		p.await(dialogClosed)
+		p.find(key)
+		p.awaitText("dialog", `Home\s+n2, healthy\s+Next home\s+n1[^]*by a pin`)
+		p.checkLooks("key")
+		p.press("u")
+		p.awaitQuestion("Unpin " + key)
+		p.press("y")
+		p.await(dialogClosed)
+		p.find(key)
+		p.awaitText("dialog", "by its slot")
+	})
+
+	t.Run("read-only", func(t *testing.T) {
+		p := logIn(t, "--read-only")
+		p.press("ArrowRight", "d")
+		p.awaitText("#toast", "read-only")
+		p.press("Enter")
+		p.awaitText("dialog", nodes[0])
+		p.await(`!/Drain|Pin/.test(document.body.innerText)`)
+		p.press("Escape", "?")
+		p.awaitText("dialog", "came home")
+	})
+
+	t.Run("a node fails", func(t *testing.T) {
+		p := logIn(t)
+		doomed.kill()
+		traffic(t)
+		b.awaitNode(t, "n3", false)
+		traffic(t)
+		p.awaitText("#headline", "n3 failed.*moved")
+		p.awaitColour("moved", true)
+		p.awaitColour("error", true)
+		p.checkSpokenStates(map[string]string{"n1": "healthy", "n2": "healthy", "n3": "unhealthy"})
+		p.checkLooks("failed")
+		p.press("o")
+		p.await(`[...document.querySelectorAll("#nodes th")].map(e => e.innerText).join() == "n3"`)
+
+		p.eval(`{ const next = requestAnimationFrame; window.requestAnimationFrame = f => (window.animated = true, next(f)); }`, nil)
+		p.press("r")
+		p.await(`window.animated`)
+		p.call("Emulation.setEmulatedMedia", cdp{"features": []cdp{{"name": "prefers-reduced-motion", "value": "reduce"}}}, nil)
+		p.press("r")
+		p.eval(`window.animated = false`, nil)
+		p.press("r")
+		p.await(`!window.animated`)
+		p.awaitText("#caption", "Replay.*n3 failed")
+
+		p.eval(`document.getElementById("pool").focus()`, nil)
+		p.press("ArrowUp")
+		p.awaitText("#states", "^1 healthy$")
+		p.awaitText("#otherPools", "1 other pool")
+		p.checkLooks("idle")
+		p.press("Tab", "Enter")
+		p.awaitText("#states", "1 unhealthy")
+	})
+
+	t.Run("seven tabs", func(t *testing.T) {
+		first := logIn(t)
+		for range 6 {
+			logIn(t)
+		}
+		first.awaitText("#connection", "paused")
+		first.call("Page.bringToFront", nil, nil)
+		first.awaitText("#connection", "live")
+		first.eval(`document.getElementById("logout").click()`, nil)
+		first.await(showsLogin + ` && !sessionStorage.token && !document.getElementById("nodes").textContent.trim()`)
+	})
+
+	t.Run("a balancer that hangs", func(t *testing.T) {
+		p := logIn(t)
+		b.signal(t, syscall.SIGSTOP)
+		p.awaitText("#stale", "Not live.*These figures are from")
+		p.checkLooks("stale")
+		b.signal(t, syscall.SIGCONT)
+		p.awaitText("#connection", "live")
+		p.await(`document.getElementById("stale").hidden`)
+	})
+}
