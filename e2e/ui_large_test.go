@@ -76,7 +76,7 @@ func (l *largePool) status() roost.Status {
 	for _, n := range l.snapshot.Load().Pools[0].Nodes {
 		pool.Nodes = append(pool.Nodes, roost.NodeStatus{ID: n.ID, Verdict: n.Verdict.String(), Duty: n.Duty.String(), Weight: 1, Effective: float64(min(n.Weight, 1))})
 	}
-	return roost.Status{Pools: []roost.PoolStatus{pool}}
+	return roost.Status{Pools: []roost.PoolStatus{pool}, Reload: roost.ReloadStatus{OK: true}}
 }
 
 func (l *largePool) kill(node int) {
@@ -101,7 +101,7 @@ func (l *largePool) round(keys int) {
 }
 
 func TestThePageShowsAMillionKeysOnAThousandNodes(t *testing.T) {
-	const nodes, keys, doomed = 1000, 1_000_000, 420
+	const nodes, keys, doomed = 1000, 1_000_000, 450
 	l := startLargePool(t, nodes)
 	p := startChromium(t).newPage(t).open(l.url)
 	p.paste(l.token)
@@ -117,9 +117,9 @@ func TestThePageShowsAMillionKeysOnAThousandNodes(t *testing.T) {
 	}
 	roundsUntil("unit", `^about (9\d0|1,[01]\d0),000 keys; a bar is a node`)
 	l.kill(doomed)
-	roundsUntil("headline", `node-0420 failed.*bout [\d,]+ keys moved`)
-	p.awaitText("#hero", `^about (99|100)`)
-	p.awaitText("#nodes tr", `node-0420\s+unhealthy`)
+	roundsUntil("headline", `node-0450 failed.*bout [\d,]+ keys moved`)
+	roundsUntil("hero", `^about (99|100)`)
+	p.awaitText("#nodes tr", `node-0450\s+unhealthy`)
 	p.awaitColour("moved", true)
 	p.awaitColour("error", true)
 	p.checkLooks("large")
@@ -131,6 +131,6 @@ func TestThePageShowsAMillionKeysOnAThousandNodes(t *testing.T) {
 	for _, n := range l.input.Nodes {
 		states[string(n.ID)] = "healthy"
 	}
-	states["node-0420"] = "unhealthy"
+	states["node-0450"] = "unhealthy"
 	p.checkSpokenStates(states)
 }

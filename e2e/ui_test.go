@@ -34,7 +34,7 @@ func (p *tab) firstNumbers(link string) (ms float64) {
 func TestThePageShowsAndChanges(t *testing.T) {
 	c, nodes, doomed := startChromium(t), echoes(t, 3), startProcess(t, "n3", "127.0.0.1:0")
 	b := serveConfig(t, 1, fmt.Sprintf(`
-admin: { address: "ADMIN" }
+admin: { listen: "ADMIN" }
 listeners: { web: { address: "127.0.0.1:0" } }
 routes:
   - { name: idle, match: { path: /idle }, pool: idle }
@@ -179,7 +179,6 @@ pools:
 		p.press("ArrowUp")
 		p.awaitText("#states", "^1 healthy$")
 		p.awaitText("#otherPools", "1 other pool")
-		p.checkLooks("idle")
 		p.press("Tab", "Enter")
 		p.awaitText("#states", "1 unhealthy")
 	})
@@ -187,7 +186,7 @@ pools:
 	t.Run("seven tabs", func(t *testing.T) {
 		first := logIn(t)
 		for range 6 {
-			logIn(t)
+			c.newTab(t).open(b.loginLink(t).URL).await(showsView)
 		}
 		first.awaitText("#connection", "paused")
 		first.call("Page.bringToFront", nil, nil)

@@ -11,6 +11,7 @@ const isDrained = node => node.state === "draining" || node.state === "down";
 const nodeById = id => view.nodes.find(node => node.id === id);
 const selectedNode = () => nodeById(selected.node);
 const keyCount = n => about(n && view.totals.about) + whole(n);
+const keyFigure = n => tilde(n && view.totals.about) + whole(n);
 const secondsSince = time => (Date.parse(view.time) - Date.parse(time)) / 1000;
 
 function describeState(node) {
@@ -52,7 +53,7 @@ function showHeader() {
   if (gist !== spokenGist) setText($("spoken"), short);
   spokenGist = gist;
 
-  setText($("cluster"), view.cluster);
+  setText($("cluster"), view.cluster === "roost" ? "" : view.cluster);
   setText($("scope"), view.scope);
   setText($("connection"), "live " + clock(view.time), "private");
   $("readOnly").hidden = !readOnly;
@@ -96,14 +97,14 @@ function showTotals() {
   const lowest = Math.min(1, ...counted), highest = Math.max(0, ...rates);
   setText($("shareSpan"), counted.length ? `${span}, lowest ${sharePoints(lowest)}\u00a0%` : "");
   setText($("rateSpan"), highest ? `${span}, highest ${number(highest)}` : "");
-  showLine($("shareLine"), shares, clamp(lowest - .02, 0, .9), 1);
+  showLine($("shareLine"), shares, clamp(lowest - .02, 0, .95), 1);
   showLine($("rateLine"), rates, 0, highest || 1);
 }
 
 function describeShare(home) {
   const causes = [[home.gone, "home was gone"], [home.busy, "home was busy"], [home.moved, "the key got a new home"]]
-    .filter(([share]) => share > 0).map(([share, cause]) => `${percent(share)} because ${cause}`);
-  return "of requests went to a node that had their key warm." + (causes.length ? ` The others: ${causes.join(", ")}.` : "");
+    .filter(([share]) => share > 0).map(([share, cause], i) => `${percent(share)} ${i ? "" : "did not, "}because ${cause}`);
+  return "of requests went to a node that had their key warm." + (causes.length ? ` ${causes.join("; ")}.` : "");
 }
 
 // Negative values are gaps.
@@ -128,11 +129,13 @@ function createRow(cells, open) {
 
 function showKeys() {
   $("noKeys").hidden = view.keys.length > 0;
-  setChildren($("keys"), view.keys, key => key.key, () => createRow(2, explainKey), (row, key) => {
+  setText($("noKeys"), view.totals.rate && view.totals.keys ? "No key stands out." : "No request with a key lately.");
+  setChildren($("keys"), view.keys, key => key.key, () => createRow(3, explainKey), (row, key) => {
     row.classList.toggle("selected", key.key === selected.key?.key);
     setText(row.cells[0].firstChild, key.key);
     setText(row.cells[1], (key.homes?.[0] ?? "none") + (key.pinned ? ", pinned" : ""), "soft");
-    setText(row.cells[2], about(key.about) + number(key.rate));
+    setText(row.cells[2], tilde(key.about) + number(key.busy * 100) + " %", "soft");
+    setText(row.cells[3], tilde(key.about) + number(key.rate));
   });
 }
 
@@ -187,7 +190,7 @@ function fillNodeRow(row, node) {
   setText(name.firstChild, node.id);
   setText(state, toneOf(node) ? describeState(node) : node.state, toneOf(node));
   [
-    [keyCount(node.warm)], [keyCount(node.moved_here), node.moved_here ? "warn" : "soft"], [keyCount(node.left), node.left ? "" : "soft"],
+    [keyFigure(node.warm)], [keyFigure(node.moved_here), node.moved_here ? "warn" : "soft"], [keyFigure(node.left), node.left ? "" : "soft"],
     [number(node.rate)], [whole(node.in_flight)], [percent(node.errors), node.errors ? "error" : "soft"],
     [latency(node.p50_ms)], [latency(node.p99_ms)],
   ].forEach((content, i) => setText(cells[i], ...content));

@@ -65,7 +65,7 @@ function showPicture() {
   if (!view) return;
   const style = getComputedStyle(canvas);
   colours = { font: style.fontFamily };
-  for (const name of ["home", "moved", "warn", "error", "soft", "ink", "line", "faint", "focus"]) colours[name] = style.getPropertyValue("--" + name);
+  for (const name of ["home", "moved", "warn", "error", "soft", "ink", "line", "faint", "card", "focus"]) colours[name] = style.getPropertyValue("--" + name);
   layOut();
   const unit = !grid.pitch ? "a bar is a node" : "a dot is " + (grid.unit > 1 ? count(grid.unit, "key") : "a key");
   setText($("unit"), `${about(view.totals.about)}${count(view.totals.keys, "key")}; ${unit}`);
@@ -99,6 +99,7 @@ function draw() {
     else drawBar(node, x, y);
   });
   if (replay) drawRoutes(replay.move);
+  else if (!grid.labels && hovered < 0 && !selected.node) drawTags();
   for (const f of flights) drawFlight(f, clamp((now - f.start) / FLIGHT_MS, 0, 1));
   showCaption();
   if (flights.length) nextFrame = requestAnimationFrame(draw);
@@ -121,9 +122,9 @@ function box(colour, ...rect) {
   pen.fillRect(...rect);
 }
 
-function label(colour, text, x, y) {
+function label(colour, text, x, y, width = grid.w - 2) {
   pen.fillStyle = colours[colour];
-  pen.fillText(text, x, y, grid.w - 2);
+  pen.fillText(text, x, y, width);
 }
 
 function drawDiamond(x, y) {
@@ -155,7 +156,7 @@ function drawColumn(node, place, awaited, name) {
   } else box("line", x - perch / 2, y + 1, perch, 2);
   if (!name) return;
   label(tone || "soft", name, x, y + 18);
-  label(tone || "ink", tone ? node.state : (view.totals.about && node.warm ? "~" : "") + whole(node.warm), x, y - height - 5);
+  label(tone || "ink", tone ? node.state : keyFigure(node.warm), x, y - height - 5);
 }
 
 function drawBar(node, middle, y) {
@@ -172,7 +173,22 @@ function drawBar(node, middle, y) {
   pen.beginPath();
   pen.rect(x, y - room, width, room);
   if (tone === "error") for (const [dx, dy] of [[width, 0], [0, 0], [width, room]]) pen.lineTo(x + dx, y - dy);
-  stroke(tone, 2);
+  stroke(tone, 1.25);
+}
+
+// Where nodes have no room for names, the few that are not healthy get a tag.
+function drawTags() {
+  const troubled = view.nodes.filter(toneOf), taken = [];
+  for (const node of troubled.length <= 5 ? troubled : []) {
+    const [x, foot] = footOf(grid.places.get(node.id)), text = printable(`${node.id} ${node.state}`), width = pen.measureText(text).width + 12;
+    const middle = x + (x < grid.width / 2 ? 1 : -1) * (grid.w / 2 + 2 + width / 2), y = Math.max(foot - grid.room / 2, 10);
+    if (taken.some(other => Math.abs(other - y) < 20)) continue;
+    taken.push(y);
+    pen.beginPath();
+    pen.roundRect(middle - width / 2, y - 9, width, 18, 4);
+    fill(toneOf(node));
+    label("card", text, middle, y + 4, width);
+  }
 }
 
 // Names that are too wide lose the words that all have in common, and then their beginning.
@@ -246,7 +262,8 @@ function replayMove(move) {
 
 function showCaption() {
   const node = view.nodes[hovered] ?? selectedNode();
+  const hint = view.totals.about ? "Heights are from a sample, so they also differ by chance." : "Keys that moved stay marked for an hour.";
   setText($("caption"), replay ? `Replay of ${clock(replay.move.time)}: ${replay.move.text}`
-    : node ? describeNode(node) : "Keys that moved stay marked for an hour. Click a node, or choose one with ← and →.");
+    : node ? describeNode(node) : hint + " Click a node, or choose one with ← and →.");
 }
 

@@ -89,7 +89,10 @@ async function follow() {
     } catch (error) {
       if (signal.aborted) return;
       if (error.status === 401) return logOut("This login has expired, or the admin token has changed.");
-      if (error.status === 404) delete tab.pool;
+      if (error.status === 404 && tab.pool) {
+        toast(`Pool ${tab.pool} is gone.`);
+        delete tab.pool;
+      }
       lastFailure = error.status && error.message;
     }
     await new Promise(resolve => setTimeout(resolve, pause));
@@ -142,6 +145,7 @@ function receive(kind, data) {
   tab.pool = view.pool;
   if (old?.pool !== view.pool) {
     selected = {};
+    closeDialog();
     resetPicture();
   } else if (kind === "change") flyNewMoves(old);
   showView();

@@ -45,6 +45,7 @@ const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 }).forma
 const number = n => n > 0 && n < 9.95 ? n.toFixed(1) : whole(n);
 const count = (n, noun) => `${whole(n)} ${noun}${n === 1 ? "" : "s"}`;
 const about = sampled => sampled ? "about " : "";
+const tilde = sampled => sampled ? "~" : ""; // "about", where there is no room for it
 const percent = share => (share > 0 && share < .001 ? "< 0.1" : share ? (share * 100).toFixed(1) : "0") + "\u00a0%";
 // Rounds down: 100 means all.
 const sharePoints = share => share >= 1 ? "100" : (Math.floor(share * 1000 + 1e-6) / 10).toFixed(1);
