@@ -20,7 +20,7 @@ func TestPictureForTheReadme(t *testing.T) {
 	if *picture == "" {
 		t.Skip("only with -picture")
 	}
-	const rate, width = 1000, 1200
+	const rate, width = 400, 1200
 	var nodes []*process
 	var listed, keys []string
 	for i := range 12 {
@@ -35,18 +35,21 @@ func TestPictureForTheReadme(t *testing.T) {
 	p := startChromium(t).newPage(t).emulate(width, "dark")
 	p.call("Emulation.setScrollbarsHidden", cdp{"hidden": true}, nil)
 	p.open(b.loginLink(t).URL)
+	clients := make(chan struct{}, 4) // a machine that stalls must not send a burst, which would overflow
 	l := startLoad(t, rate, func(_ context.Context, c *call) {
+		clients <- struct{}{}
+		defer func() { <-clients }()
 		key := c.n / 2 % len(keys)
 		if c.n%2 == 0 {
 			key = int(math.Pow(float64(len(keys)), rand.Float64())) - 1 // a few keys are popular
 		}
-		do(client, "GET", b.url(fmt.Sprintf("/?key=%s&ms=%d", keys[key], 1+rand.IntN(4))), nil)
+		do(client, "GET", b.url(fmt.Sprintf("/?key=%s&ms=%d", keys[key], 1+rand.IntN(2))), nil)
 	})
 	for range 12 { // so that the lines have a past
 		l.begun(t, 10*rate)
 	}
 	nodes[5].kill()
-	l.begun(t, 7*rate)
+	l.begun(t, 8*rate)
 	p.awaitText("#headline", "node-06 failed")
 	var height int
 	p.eval(`document.getElementById("list").offsetTop`, &height)

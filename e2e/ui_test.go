@@ -93,6 +93,8 @@ pools:
 		p.press("y", "d")
 		p.awaitQuestion("Drain n2")
 		p.checkLooks("drain")
+		p.eval(`document.activeElement.nextSibling.dispatchEvent(new MouseEvent("click", {detail: 2}))`, nil) // half a double click
+		p.awaitQuestion("Drain n2")
 		if b.status(t).Revision != before {
 			t.Fatal("No has changed something")
 		}

@@ -14,7 +14,7 @@ const closeDialog = () => dialog.close();
 
 // The button that closes the dialog has the focus, unless there is a field. Returns a test of whether this dialog is still open.
 function openDialog(title, body, actions = [], closeText = "Close") {
-  const id = ++dialogs, close = button(closeText, closeDialog);
+  const id = ++dialogs, close = button(closeText, closeDialog, closeText === "No" ? "primary" : "");
   setText($("dialogTitle"), title);
   $("dialogBody").replaceChildren(...body.filter(Boolean));
   $("dialogButtons").replaceChildren(close, ...readOnly ? [] : actions.filter(Boolean));
@@ -23,11 +23,12 @@ function openDialog(title, body, actions = [], closeText = "Close") {
   return () => dialog.open && id === dialogs;
 }
 
-function action(text, letter, onclick, className) {
-  const b = button(text + " ", onclick, className);
+// The second half of a double click was aimed at the dialog before.
+function action(text, letter, act) {
+  const b = button(text + " ", event => { if (event.detail < 2) act(); });
   b.append(element("kbd", { ariaHidden: "true" }, letter));
   b.setAttribute("aria-keyshortcuts", letter);
-  return Object.assign(b, { letter });
+  return Object.assign(b, { letter, act });
 }
 
 const facts = pairs => element("dl", {}, ...pairs.filter(([, value]) => value).flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)]));
@@ -40,7 +41,7 @@ async function propose(change, note) {
   const isOpen = openDialog(title, [paragraph("Working out what this would do…", "soft")], [], "No");
   try {
     const { preview } = await call(method, path + (path.includes("?") ? "&" : "?") + "dry_run=true", { body });
-    const yes = action("Yes, " + verb.toLowerCase(), "y", () => commit(change, preview.etag), "primary");
+    const yes = action("Yes, " + verb.toLowerCase(), "y", () => commit(change, preview.etag));
     const lines = element("div", { role: "alert" }, note && paragraph(note, "warn"), ...preview.lines.map(line => paragraph(line)));
     if (isOpen()) openDialog(title, [lines], [yes], "No");
   } catch (error) {

@@ -27,7 +27,7 @@ function changeSelected(letter) {
 
 // What a key does, given the element that has the focus.
 function shortcut(key, target) {
-  if (dialog.open) return key === "n" ? closeDialog : [...$("dialogButtons").children].find(b => b.letter === key)?.onclick;
+  if (dialog.open) return key === "n" ? closeDialog : [...$("dialogButtons").children].find(b => b.letter === key)?.act;
   const row = target.closest("tbody tr"), down = { ArrowDown: 1, ArrowUp: -1 }[key];
   if (down && row) return () => row.parentNode.children[row.sectionRowIndex + down]?.querySelector("button").focus();
   if (down && target === canvas) return () => stepNode(down * (grid.columns < view.nodes.length ? grid.columns : 1));

@@ -22,7 +22,7 @@ function describeState(node) {
 function describeKeys(node) {
   return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} left` : "");
 }
-const describeNode = node => `${node.id} is ${describeState(node)}. Keys: ${describeKeys(node)}.`;
+const describeNode = node => `${node.id}, ${describeState(node)}. Keys: ${describeKeys(node)}.`;
 
 function select(what) {
   selected = what;

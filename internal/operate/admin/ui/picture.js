@@ -176,14 +176,13 @@ function drawBar(node, middle, y) {
   stroke(tone, 1.25);
 }
 
-// Where nodes have no room for names, the few that are not healthy get a tag.
+// Where nodes have no room for names, the few that are not healthy get a tag, unless it might cover another of them.
 function drawTags() {
-  const troubled = view.nodes.filter(toneOf), taken = [];
+  const troubled = view.nodes.filter(toneOf);
   for (const node of troubled.length <= 5 ? troubled : []) {
     const [x, foot] = footOf(grid.places.get(node.id)), text = printable(`${node.id} ${node.state}`), width = pen.measureText(text).width + 12;
     const middle = x + (x < grid.width / 2 ? 1 : -1) * (grid.w / 2 + 2 + width / 2), y = Math.max(foot - grid.room / 2, 10);
-    if (taken.some(other => Math.abs(other - y) < 20)) continue;
-    taken.push(y);
+    if (troubled.some(other => other !== node && Math.abs(footOf(grid.places.get(other.id))[1] - foot) < 20)) continue;
     pen.beginPath();
     pen.roundRect(middle - width / 2, y - 9, width, 18, 4);
     fill(toneOf(node));

@@ -47,8 +47,8 @@ const count = (n, noun) => `${whole(n)} ${noun}${n === 1 ? "" : "s"}`;
 const about = sampled => sampled ? "about " : "";
 const tilde = sampled => sampled ? "~" : ""; // "about", where there is no room for it
 const percent = share => (share > 0 && share < .001 ? "< 0.1" : share ? (share * 100).toFixed(1) : "0") + "\u00a0%";
-// Rounds down: 100 means all.
-const sharePoints = share => share >= 1 ? "100" : (Math.floor(share * 1000 + 1e-6) / 10).toFixed(1);
+// 100 means all.
+const sharePoints = share => share >= 1 ? "100" : Math.min(share * 100, 99.9).toFixed(1);
 const latency = ms => !ms ? "–" : ms < .1 ? "< 0.1 ms" : ms < 1000 ? number(ms) + " ms" : number(ms / 1000) + " s";
 const clock = time => new Date(time).toTimeString().slice(0, 8);
 const clamp = (n, low, high) => Math.max(low, Math.min(n, high));
