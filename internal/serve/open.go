@@ -51,8 +51,8 @@ type openStore func(*roost.Config, *slog.Logger) (store.Store, *sqlstore.Claim, 
 
 func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	broken := make(chan error, 1)
-	b := &Balancer{o: o, started: time.Now(), startConfig: cfg, logs: logging.New(o.LogTo, cfg.Log), changeLock: make(changeLock, 1),
-		lifecycle: lifecycle{failed: broken, watchesFiles: o.Load != nil, support: newGroup(broken), traffic: newGroup(broken), replaced: make(chan struct{})}}
+	b := &Balancer{o: o, startConfig: cfg, logs: logging.New(o.LogTo, cfg.Log), changeLock: make(changeLock, 1),
+		lifecycle: lifecycle{started: time.Now(), failed: broken, watchesFiles: o.Load != nil, support: newGroup(broken), traffic: newGroup(broken), replaced: make(chan struct{})}}
 	b.o.Drain, b.o.UpgradeDrain = cmp.Or(o.Drain, DefaultDrain), cmp.Or(o.UpgradeDrain, DefaultUpgradeDrain)
 	b.left, b.leave = context.WithCancel(context.Background())
 	b.ending, b.end = context.WithCancel(context.Background())

@@ -101,7 +101,6 @@ func Run(ctx context.Context, cfg *roost.Config, o Options) error {
 // Balancer is one balancer; all it owns is opened by Open and ended by Run.
 type Balancer struct {
 	o           Options
-	started     time.Time
 	startConfig *roost.Config  // what this process started with: some of it cannot change later
 	pending     *pendingConfig // what Open opened and Run installs
 	lifecycle
@@ -142,6 +141,7 @@ type Balancer struct {
 
 // lifecycle is how a balancer starts and ends.
 type lifecycle struct {
+	started time.Time
 	support *group       // what traffic needs: control, probes, the store, the admin API
 	traffic *group       // listeners
 	failed  <-chan error // the first failure of a part

@@ -103,10 +103,10 @@ func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
 		v.Nodes[2].Left != had || v.Nodes[0].MovedHere+v.Nodes[1].MovedHere != had || v.Totals.Errors != 0 {
 		t.Errorf("%+v\nwant %s", v, want)
 	}
-	for share := 0.0; share <= 0.99; { // at the latest when the cold requests leave the window
-		if share = round().Totals.CameHome.Share; cold != float64(had) || home > 200*cold {
-			t.Fatalf("%v requests came home and %v were cold, of %d keys that moved; the share is %v", home, cold, had, share)
-		}
+	before := lb.view.Counts("fn")
+	round()
+	if share := (lb.view.Counts("fn").Home - before.Home) / keys; share <= 0.99 {
+		t.Errorf("of one more request per key, %v came home", share)
 	}
 }
 

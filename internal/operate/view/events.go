@@ -46,12 +46,12 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 	}
 	for _, name := range []string{"what", "reason", "error", "note"} {
 		if value := take(name); value != "" {
-			text += ": " + s.hideKey(value)
+			text += ": " + s.hideKey(plainReason(value))
 		}
 	}
 	var details []string
 	for _, name := range slices.Sorted(maps.Keys(attrs)) {
-		if !slices.Contains([]string{"epoch", "digest", "revision", "slots", "was", "key"}, name) {
+		if !slices.Contains([]string{"epoch", "digest", "revision", "slots", "was", "key", "expires", "read_only"}, name) {
 			details = append(details, name+" "+take(name))
 		}
 	}

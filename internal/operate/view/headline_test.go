@@ -103,7 +103,7 @@ func TestHomesAreNodesThatTakeRequests(t *testing.T) {
 func TestEventsAreOneLineInUsualWords(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		for _, c := range [][3]string{
-			{"node is dead", `{"pool":"p0","node":"probe-1","address":"a:1","was":"well","reason":"refused"}`, "probe-1 is unhealthy: refused"},
+			{"node is dead", `{"pool":"p0","node":"probe-1","address":"a:1","was":"well","reason":"connect: connection refused"}`, "probe-1 is unhealthy: connection refused"},
 			{"new table", `{"pool":"p1","epoch":"1.1.1","nodes":3}`, "pool p1: new table (nodes 3)"},
 			{"changed by an operator", `{"what":"unpin key \"sid\"","revision":2}`, "changed by an operator: unpin a key"},
 			{"unused", `{"note":"the pin of key \"sid\" lacks \"n9\""}`, `unused: the pin of a key lacks "n9"`},

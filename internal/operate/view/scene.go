@@ -74,15 +74,19 @@ func (s *scene) figures(p *roost.PoolStatus) ([]api.ViewNode, api.Totals) {
 }
 
 func viewNode(n *roost.NodeStatus) api.ViewNode {
-	v := api.ViewNode{ID: n.ID, Address: n.Address, Zone: n.Zone, Weight: n.Weight, State: stateOf(n), Since: n.Since, Reason: n.Reason,
+	v := api.ViewNode{ID: n.ID, Address: n.Address, Zone: n.Zone, Weight: n.Weight, State: stateOf(n), Since: n.Since, Reason: plainReason(n.Reason),
 		Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
 	if n.Held != nil {
 		v.Since = n.Held.Since.UTC()
 	}
 	if n.Via != "" {
-		v.Reason = strings.TrimPrefix(n.Reason+"; reached through "+string(n.Via), "; ")
+		v.Reason = strings.TrimPrefix(v.Reason+"; reached through "+string(n.Via), "; ")
 	}
 	return v
+}
+
+func plainReason(text string) string {
+	return strings.Replace(text, "connect: connection", "connection", 1)
 }
 
 // stateOf puts what operators said before health: it is no news when a drained node is stopped.
