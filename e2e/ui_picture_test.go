@@ -1,12 +1,19 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"flag"
 	"fmt"
+	"image"
+	"image/color"
+	"image/draw"
+	"image/png"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -32,7 +39,8 @@ func TestPictureForTheReadme(t *testing.T) {
 		keys = append(keys, fmt.Sprint("tenant-", len(keys)))
 	}
 	b, client := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:key"), newClient(t, false)
-	p := startChromium(t).newPage(t).emulate(width, "dark")
+	p := startChromium(t).newPage(t)
+	p.call("Emulation.setDeviceMetricsOverride", cdp{"width": width, "height": 900, "deviceScaleFactor": 2, "mobile": false}, nil)
 	p.call("Emulation.setScrollbarsHidden", cdp{"hidden": true}, nil)
 	p.open(b.loginLink(t).URL)
 	clients := make(chan struct{}, 4) // a machine that stalls must not send a burst, which would overflow
@@ -53,8 +61,37 @@ func TestPictureForTheReadme(t *testing.T) {
 	p.awaitText("#headline", "node-06 failed")
 	var height int
 	p.eval(`document.getElementById("list").offsetTop`, &height)
-	png := p.capture(width, height-1)
-	if err := os.WriteFile(*picture, png, 0o644); err != nil || len(png) > 150_000 {
-		t.Errorf("%d bytes, error %v", len(png), err)
+	small := withPalette(t, p.capture(width, height-1))
+	if err := os.WriteFile(*picture, small, 0o644); err != nil || len(small) > 150_000 {
+		t.Errorf("%d bytes, error %v", len(small), err)
 	}
+}
+
+// withPalette makes a PNG smaller. It keeps the most frequent colours, and of the others those that differ enough.
+func withPalette(t *testing.T, data []byte) []byte {
+	whole, err := png.Decode(bytes.NewReader(data))
+	if err != nil {
+		t.Fatal(err)
+	}
+	bounds, pixels := whole.Bounds(), map[color.Color]int{}
+	for y := range bounds.Dy() {
+		for x := range bounds.Dx() {
+			pixels[whole.At(x, y)]++
+		}
+	}
+	var palette color.Palette
+	taken := map[[3]uint32]bool{}
+	for i, c := range slices.SortedFunc(maps.Keys(pixels), func(a, b color.Color) int { return pixels[b] - pixels[a] }) {
+		r, g, b, _ := c.RGBA()
+		if rough := [3]uint32{r >> 12, g >> 12, b >> 12}; len(palette) < 256 && (i < 32 || !taken[rough]) {
+			palette, taken[rough] = append(palette, c), true
+		}
+	}
+	small := image.NewPaletted(bounds, palette)
+	draw.Draw(small, bounds, whole, image.Point{}, draw.Src)
+	var out bytes.Buffer
+	if err := (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, small); err != nil {
+		t.Fatal(err)
+	}
+	return out.Bytes()
 }

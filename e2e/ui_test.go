@@ -206,4 +206,15 @@ pools:
 		p.awaitText("#connection", "live")
 		p.await(`document.getElementById("stale").hidden`)
 	})
+
+	t.Run("the pool is removed, and the next has no node yet", func(t *testing.T) {
+		p := logIn(t)
+		replaceFile(t, b.cmd.Args[len(b.cmd.Args)-1],
+			fmt.Sprintf(`{ admin: { listen: %q }, listeners: { web: { address: "127.0.0.1:0" } }, pools: { new: { nodes: [] } } }`, b.admin))
+		b.must(t, "reload")
+		p.awaitText("#noNodes", "There are no nodes")
+		p.press("ArrowRight", "d", "r")
+		b.must(t, "nodes", "add", nodes[0])
+		p.awaitText("#nodes", nodes[0])
+	})
 }

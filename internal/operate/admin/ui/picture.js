@@ -41,17 +41,18 @@ function fitDots(width, height) {
     const unit = [1, 2, 5][step % 3] * 10 ** Math.floor(step / 3), dots = Math.ceil(fullHeight / unit);
     let best = { pitch: 0 };
     for (let across = 1; across <= 20; across++) {
-      const pitch = Math.min(width / across, height / Math.ceil(dots / across), 40);
+      const pitch = wholePixels(Math.min(width / across, height / Math.ceil(dots / across), 40));
       if (pitch > best.pitch) best = { unit, pitch, across };
     }
     if (best.pitch >= 6.5) return best;
   }
 }
 
+const wholePixels = length => Math.floor(length * devicePixelRatio) / devicePixelRatio; // so that all dots look alike
 const dotsFor = keys => keys > 0 ? Math.max(1, Math.round(keys / grid.unit)) : 0;
 const warmDots = node => dotsFor(node.warm - node.moved_here) + dotsFor(node.moved_here);
 const barFor = keys => keys / fullHeight * grid.room;
-const footOf = place => [(place % grid.columns + .5) * grid.w, (Math.floor(place / grid.columns) + 1) * grid.h - grid.foot];
+const footOf = place => [(place % grid.columns + .5) * grid.w, (Math.floor(place / grid.columns) + 1) * grid.h - grid.foot].map(wholePixels);
 const placeAt = event => Math.floor(event.offsetY / grid.h) * grid.columns + Math.floor(event.offsetX / grid.w);
 
 // Where a dot sits. It counts from the first seat above the node's warm keys; all seats of a bar are at its top.
