@@ -76,7 +76,11 @@ func (l *largePool) status() roost.Status {
 	for _, n := range l.snapshot.Load().Pools[0].Nodes {
 		pool.Nodes = append(pool.Nodes, roost.NodeStatus{ID: n.ID, Verdict: n.Verdict.String(), Duty: n.Duty.String(), Weight: 1, Effective: float64(min(n.Weight, 1))})
 	}
-	return roost.Status{Pools: []roost.PoolStatus{pool}, Reload: roost.ReloadStatus{OK: true}}
+	members := roost.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true}
+	for _, id := range []roost.MemberID{"lb1", "lb2", "lb3"} {
+		members.Members = append(members.Members, roost.MemberStatus{ID: id, Roles: "balancer", Heard: true, Voter: true})
+	}
+	return roost.Status{Members: members, Pools: []roost.PoolStatus{pool}, Reload: roost.ReloadStatus{OK: true}}
 }
 
 func (l *largePool) kill(node int) {
@@ -107,6 +111,8 @@ func TestThePageShowsAMillionKeysOnAThousandNodes(t *testing.T) {
 	p.paste(l.token)
 	p.press("Enter")
 	p.awaitText("#states", "^1,000 healthy$")
+	p.awaitText("#scope", "lb1 only")
+	p.awaitText("#balancers", "lb3")
 	// These requests come faster than any network brings them, so the tracker may miss some of a round.
 	roundsUntil := func(id, pattern string) {
 		eventually(t, browserPatience, func() (amiss string) {

@@ -43,6 +43,8 @@ func TestPictureForTheReadme(t *testing.T) {
 	p.call("Emulation.setDeviceMetricsOverride", cdp{"width": width, "height": 900, "deviceScaleFactor": 2, "mobile": false}, nil)
 	p.call("Emulation.setScrollbarsHidden", cdp{"hidden": true}, nil)
 	p.open(b.loginLink(t).URL)
+	p.await(showsView)
+	b.must(t, "keys", "pin", keys[0], "node-10")
 	clients := make(chan struct{}, 4) // a machine that stalls must not send a burst, which would overflow
 	l := startLoad(t, rate, func(_ context.Context, c *call) {
 		clients <- struct{}{}
