@@ -53,7 +53,7 @@ func (p *tab) checkLooks(name string) {
 			p.t.Errorf("%s:\n%s", name, strings.Join(faults, "\n"))
 		}
 		if *screenshots != "" {
-			if err := os.WriteFile(filepath.Join(*screenshots, name+".png"), p.capture(look.width, 2000-look.width*3/4), 0o644); err != nil {
+			if err := os.WriteFile(filepath.Join(*screenshots, name+".png"), p.screenshot(), 0o644); err != nil {
 				p.t.Fatal(err)
 			}
 		}

@@ -79,6 +79,13 @@ pools:
 		p.awaitColour("home", true)
 		p.awaitColour("moved", false)
 		p.awaitColour("error", false)
+
+		var faults []string
+		p.eval(`Object.assign(document.getElementById("why").style, {color: "#555", marginTop: "-50px"})`, nil)
+		p.eval(looksScript, &faults)
+		if all := fmt.Sprint(faults); !strings.Contains(all, "contrast") || !strings.Contains(all, "overlaps") {
+			t.Errorf("on a spoiled page the check of looks finds only %s", all)
+		}
 	})
 
 	t.Run("a drain by keyboard", func(t *testing.T) {
@@ -149,6 +156,13 @@ pools:
 		p.press("Enter")
 		p.awaitText("dialog", nodes[0])
 		p.await(`!/Drain|Pin/.test(document.body.innerText)`)
+		p.press("Escape")
+		var middle cdp
+		p.eval(`(r => ({x: r.x + r.width/2, y: r.y + r.height/2, button: "left", clickCount: 1}))(document.querySelector("canvas").getBoundingClientRect())`, &middle)
+		for _, middle["type"] = range []string{"mousePressed", "mouseReleased"} {
+			p.call("Input.dispatchMouseEvent", middle, nil)
+		}
+		p.awaitText("dialog", nodes[1])
 		p.press("Escape", "?")
 		p.awaitText("dialog", "came home")
 	})
