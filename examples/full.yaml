@@ -175,6 +175,7 @@ admin: # or: off
   socket: /run/roost/roost.sock # or: off
   token: /var/lib/roost/admin.token
   open_metrics: false
+  show_keys: auto
 
 log: { level: info, format: text, access: "off" }
 

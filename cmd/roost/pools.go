@@ -147,7 +147,7 @@ func homes(o *online) *cobra.Command {
 		}
 		return err
 	}
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
 		done, err := c.SetHomes(cmd.Context(), pool, set)
 		if err != nil {
 			return err
