@@ -3,7 +3,7 @@
 listeners:
   web:
     address: ":8080"
-    trust: [ 10.0.0.0/8 ] # the load balancer in front, which sends the clients' addresses
+    trusted_proxies: [ 10.0.0.0/8 ] # the load balancer in front, which sends the clients' addresses
     limits: { idle_timeout: 5m }
 
 routes:

@@ -149,6 +149,7 @@ func (d *decoder) add(g Diagnostic) {
 // setting is one name of a section.
 type setting struct {
 	name     string
+	oldName  string // an earlier name that still works; "": none
 	kind     string // what may be written, in words
 	def      string // the default as it would be written; "": none
 	doc      string // what it means, and why the default is what it is
@@ -168,6 +169,12 @@ func (s setting) storeIn(at *value) setting {
 	return s
 }
 
+// formerly makes an earlier name of the setting work, too.
+func (s setting) formerly(name string) setting {
+	s.oldName = name
+	return s
+}
+
 // section reads settings under their names. What is not written gets its default. Settings are read in the order of
 // their declaration, not of the file.
 func (d *decoder) section(v value, settings ...setting) {
@@ -178,6 +185,9 @@ func (d *decoder) section(v value, settings ...setting) {
 	names := make([]string, len(settings))
 	for i := range settings {
 		names[i] = settings[i].name
+		if old := settings[i].oldName; old != "" {
+			names = append(names, old)
+		}
 	}
 	taken := map[string]bool{}
 	written := d.members(v, func(key value) bool {
@@ -200,11 +210,11 @@ func (d *decoder) section(v value, settings ...setting) {
 	})
 	for i := range settings {
 		s := &settings[i]
-		m, ok := find(written, s.name)
+		name, m, ok := d.findSetting(written, s)
 		if !ok {
 			m.value = value{parent: v.position(), path: join(v.path, s.name), preset: true}
 		}
-		m.value.kind, m.value.words, m.value.effective = s.kind, s.words, v.effectiveMember(s.name)
+		m.value.kind, m.value.words, m.value.effective = s.kind, s.words, v.effectiveMember(name)
 		if s.words == nil && (strings.HasSuffix(s.kind, "or "+off) || strings.HasPrefix(s.kind, off+",")) {
 			m.value.words = []string{off}
 		}
@@ -220,6 +230,23 @@ func (d *decoder) section(v value, settings ...setting) {
 			d.fail(value{parent: v.position(), path: v.path}, CodeMissing, "", "%q is missing; wanted: %s", s.name, s.kind)
 		}
 	}
+}
+
+// findSetting finds a setting under its name or its old one. It returns the name that was written: the effective configuration
+// keeps it, so that a release which knows only the old name can still read that.
+func (d *decoder) findSetting(written []member, s *setting) (name string, m member, ok bool) {
+	m, ok = find(written, s.name)
+	if s.oldName == "" {
+		return s.name, m, ok
+	}
+	old, hasOld := find(written, s.oldName)
+	switch {
+	case hasOld && ok:
+		d.fail(old.key, CodeConflict, "keep only "+s.name, "%s is the old name of %s, which is set in line %d", quoted(s.oldName), quoted(s.name), m.key.n.Line)
+	case hasOld:
+		return s.oldName, old, true
+	}
+	return s.name, m, ok
 }
 
 // collectSettings collects the settings of a section, and of those inside it, instead of reading them.
@@ -247,6 +274,8 @@ func rightPlace(name string) string {
 	for _, s := range settings() {
 		if place, ok := strings.CutSuffix(s.name, "."+name); ok {
 			places = append(places, place)
+		} else if i := strings.LastIndexByte(s.name, '.'); i > 0 && name != "" && name == s.oldName {
+			places = append(places, s.name[:i])
 		}
 	}
 	if len(places) == 0 {

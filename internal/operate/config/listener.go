@@ -70,11 +70,11 @@ func (l *listenerDraft) read(d *decoder, v value) {
 		{name: "tls", kind: "true, false, or a block of settings", nested: true, read: func(v value) { l.readTLS(d, v) },
 			doc: "`true` uses the certificates of the top-level `tls`. A block gives this listener its own. By default the listener speaks clear text."},
 		http(setting{name: "redirect", kind: "https, https:PORT, or off", read: func(v value) { l.readRedirect(d, v) },
-			doc: "`https` answers requests with a 308 to the same host and path under `https://`. `https:8443` names a port other than 443. Requests are served if a proxy in `trust` says that they came by HTTPS, in `X-Forwarded-Proto` or `Forwarded`."}),
-		d.toggle("proxy_protocol", "false", &s.ProxyProtocol, "Each connection must begin with a PROXY header (HAProxy's, version 1 or 2), which names the client. Roost accepts it from networks in `trust`, and refuses connections from elsewhere. Off by default, because most clients send no such header, and Roost would wait for it.").storeIn(&proxy),
+			doc: "`https` answers requests with a 308 to the same host and path under `https://`. `https:8443` names a port other than 443. Requests are served if a proxy in `trusted_proxies` says that they came by HTTPS, in `X-Forwarded-Proto` or `Forwarded`."}),
+		d.toggle("proxy_protocol", "false", &s.ProxyProtocol, "Each connection must begin with a PROXY header (HAProxy's, version 1 or 2), which names the client. Roost accepts it from networks in `trusted_proxies`, and refuses connections from elsewhere. Off by default, because most clients send no such header, and Roost would wait for it.").storeIn(&proxy),
 		{name: "limits", kind: "a block of settings", nested: true, read: func(v value) { d.readLimits(v, s, &maxBody, http) },
 			doc: "Limits on what clients may use, so that no client can use up everything."},
-		d.networks("trust", &s.Trust, "Networks whose forwarding headers and PROXY headers are believed. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because only you know what is in front of Roost."),
+		d.networks("trusted_proxies", &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because only you know what is in front of Roost. The old name `trust` still works; setting both is an error.").formerly("trust"),
 		http(choice(d, "forwarded", "x", []string{"x", "rfc7239", "both", "off"}, []roost.Forwarding{roost.ForwardX, roost.ForwardRFC, roost.ForwardBoth, roost.ForwardOff}, &s.Forwarded,
 			"Which headers tell nodes about the client. `x` writes `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`, which most servers read. `rfc7239` writes `Forwarded`. `both` writes all of them. `off` writes none, and passes on those from trusted networks.")),
 		http(setting{name: "via", kind: "a pseudonym, or off", def: "off", read: func(v value) { l.readVia(d, v) },
@@ -92,7 +92,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 	d.section(v, all...)
 	s.MaxBody = maxBody
 	if s.ProxyProtocol && len(s.Trust) == 0 && !l.parsed.unix && d.collect == nil && !d.failedIn(v) {
-		d.fail(proxy, CodeMissing, "write trust: NETWORK", "nothing says whose PROXY headers are believed")
+		d.fail(proxy, CodeMissing, "write trusted_proxies: NETWORK", "no proxy is trusted to send PROXY headers")
 	}
 }
 

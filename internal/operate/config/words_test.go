@@ -126,7 +126,7 @@ func TestASpellingMeansWhatTheCleanOneMeans(t *testing.T) {
 		{"listeners.NAME.address", `"*:8081"`, `":8081"`},
 		{"listeners.NAME.address", `" :8081\r\n"`, `":8081"`},
 		{"listeners.NAME.address", "unix:~/a.sock", "unix:/home/ann/a.sock"},
-		{"listeners.NAME.trust", "'10.0.0.0/8, 192.0.2.7,'", "[ 10.0.0.0/8, 192.0.2.7 ]"},
+		{"listeners.NAME.trusted_proxies", "'10.0.0.0/8, 192.0.2.7,'", "[ 10.0.0.0/8, 192.0.2.7 ]"},
 		{"listeners.NAME.limits.head", "64kib", "64KiB"},
 		{"listeners.NAME.limits.head", "64 KiB", "64KiB"},
 		{"listeners.NAME.limits.head", "64Ki", "64KiB"},
@@ -403,6 +403,18 @@ func TestAFlagMeansWhatItDoesToPackageFlag(t *testing.T) {
 		}
 		if want := map[string]string{"bool": fmt.Sprint(*b), "int": fmt.Sprint(*n), "duration": d.String()}[kind]; got != want {
 			t.Errorf("%s: %s, want %s", text, got, want)
+		}
+	}
+}
+
+func TestTrustIsTheOldNameOfTrustedProxies(t *testing.T) {
+	for _, name := range []string{"trusted_proxies", "trust"} {
+		cfg := read(t, "listeners: { web: { proxy_protocol: true, "+name+": 10.0.0.0/8 } }"+onePool)
+		if got := fmt.Sprint(cfg.Listeners[0].Settings.Trust); got != "[10.0.0.0/8]" {
+			t.Errorf("%s: %s", name, got)
+		}
+		if !strings.Contains(string(cfg.Effective), " "+name+": 10.0.0.0/8\n") {
+			t.Errorf("%s is not in\n%s", name, cfg.Effective)
 		}
 	}
 }
