@@ -17,7 +17,7 @@ func (s *MembersStatus) Differences() []string {
 		lines = append(lines, "nobody leads now, so tables stay as they are")
 	}
 	if !s.Majority && s.Decides == "gossip" {
-		lines = append(lines, "this side has no majority, so no voter is admitted or struck off")
+		lines = append(lines, "this side has no majority, so it cannot add or remove voters")
 	}
 	for i := range s.Members {
 		m := &s.Members[i]
@@ -46,7 +46,7 @@ func (s *MembersStatus) Differences() []string {
 	}
 	say(strange, "has another store", "have other stores")
 	say(silent, "is silent", "are silent")
-	say(behind, "serves by other tables", "serve by other tables")
+	say(behind, "has another table version", "have other table versions")
 	say(other, "has other routes or pools", "have other routes or pools")
 	return lines
 }

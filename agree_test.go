@@ -20,10 +20,10 @@ func TestTheClusterIsOneSentenceWithWhatIsWorstFirst(t *testing.T) {
 		"nobody leads now, so tables stay as they are; 3 members": {Self: "a", Majority: true, Epoch: "1.1.1-a", Members: whole},
 		"b is silent, and 2 more differences; 2 of 3 members heard, a leads": {
 			Self: "a", Leader: "a", Majority: true, Epoch: "1.1.1-a", Members: apart},
-		"this side has no majority, so no voter is admitted or struck off, and 1 more difference; 1 of 8 members heard, a leads": {
+		"this side has no majority, so it cannot add or remove voters, and 1 more difference; 1 of 8 members heard, a leads": {
 			Self: "a", Decides: "gossip", Leader: "a", Epoch: "1.1.1-a", Members: append(whole[:1:1], member("b", false, "", ""), member("c", false, "", ""), member("d", false, "", ""),
 				member("e", false, "", ""), member("f", false, "", ""), member("g", false, "", ""), member("h", false, "", ""))},
-		"a and b serve by other tables; 3 members, c leads": {Self: "a", Leader: "c", Majority: true, Epoch: "1.1.2-a", Members: whole},
+		"a and b have other table versions; 3 members, c leads": {Self: "a", Leader: "c", Majority: true, Epoch: "1.1.2-a", Members: whole},
 	} {
 		if got := s.Sentence(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
@@ -34,7 +34,7 @@ func TestTheClusterIsOneSentenceWithWhatIsWorstFirst(t *testing.T) {
 func TestDifferencesNameWhoIsApart(t *testing.T) {
 	s := roost.MembersStatus{Self: "a", Leader: "a", Majority: true, Epoch: "1", Members: []roost.MemberStatus{{ID: "a", Heard: true, Epoch: "1", Config: "x"},
 		{ID: "b", Heard: true, Epoch: "2", Config: "y", OtherStore: true}, {ID: "c"}, {ID: "d"}, {ID: "e"}, {ID: "f"}, {ID: "g"}, {ID: "h"}}}
-	want := []string{"b has another store", "c, d, e, f, g and 1 more are silent", "b serves by other tables", "b has other routes or pools"}
+	want := []string{"b has another store", "c, d, e, f, g and 1 more are silent", "b has another table version", "b has other routes or pools"}
 	if got := s.Differences(); !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -131,6 +131,30 @@ func (v Verdict) String() string {
 	return "unproven"
 }
 
+// Health is the word that operators read: checking, healthy, degraded or unhealthy. String is the older word, which JSON keeps as
+// "verdict".
+func (v Verdict) Health() string {
+	switch v {
+	case Well:
+		return "healthy"
+	case Ailing:
+		return "degraded"
+	case Dead:
+		return "unhealthy"
+	}
+	return "checking"
+}
+
+// HealthOf translates what Verdict.String returns to what Verdict.Health does. It leaves other words as they are.
+func HealthOf(verdict string) string {
+	for v := Unproven; v <= Dead; v++ {
+		if v.String() == verdict {
+			return v.Health()
+		}
+	}
+	return verdict
+}
+
 // Duty is what operators and the leader say of a node. It is derived from holds and the roster, never stored.
 type Duty uint8
 

@@ -199,10 +199,12 @@ type NodeStatus struct {
 	ID          NodeID    `json:"id"`
 	Address     string    `json:"address"`
 	Zone        string    `json:"zone,omitempty"`
-	Sources     []string  `json:"sources"` // who lists it: file, flag, api, lb_nodes, agent, or a source such as dns:api.internal:80
-	Duty        string    `json:"duty"`
-	Held        *Held     `json:"held,omitempty"` // why its duty is draining or down
-	Verdict     string    `json:"verdict"`
+	Sources     []string  `json:"sources"`          // who lists it: file, flag, api, lb_nodes, agent, or a source such as dns:api.internal:80
+	AdminState  string    `json:"admin_state"`      // up, joining, draining, down
+	Duty        string    `json:"duty"`             // the older name of AdminState
+	Held        *Held     `json:"held,omitempty"`   // why its duty is draining or down
+	Health      string    `json:"health"`           // checking, healthy, degraded, unhealthy
+	Verdict     string    `json:"verdict"`          // Health in older words: unproven, well, ailing, dead
 	Reason      string    `json:"reason,omitempty"` // why it is out, or what was last seen
 	Via         MemberID  `json:"via,omitempty"`    // the balancer through which it is reached from here, if it must be
 	Since       time.Time `json:"since"`            // of the verdict

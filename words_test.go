@@ -33,6 +33,15 @@ func TestEveryValueHasAName(t *testing.T) {
 	names(int(roost.Quarantined), func(i int) fmt.Stringer { return roost.Cause(i) })
 }
 
+func TestEveryVerdictKeepsItsNameAndHasAWordOfHealth(t *testing.T) {
+	for v, want := range map[roost.Verdict][2]string{roost.Unproven: {"unproven", "checking"}, roost.Well: {"well", "healthy"},
+		roost.Ailing: {"ailing", "degraded"}, roost.Dead: {"dead", "unhealthy"}} {
+		if v.String() != want[0] || v.Health() != want[1] || roost.HealthOf(want[0]) != want[1] || roost.HealthOf(want[1]) != want[1] {
+			t.Errorf("%s is %s, and by its name %s; want %v", v, v.Health(), roost.HealthOf(v.String()), want)
+		}
+	}
+}
+
 func TestStrongestHoldDecidesTheDuty(t *testing.T) {
 	hold := func(kinds ...roost.HoldKind) (holds []roost.Hold) {
 		for _, k := range kinds {

@@ -189,7 +189,7 @@ func TestOperatorsSeeWhatIsLeftOut(t *testing.T) {
 	good := startLocalAgent(t, "app3", m)
 	good.put(t, "shop", "domains: shop.example.com, port: %s, health: { probe: /healthz }", portIn(nodes[0]))
 	good.put(t, "pay", "domains: pay.example.com, port: %s, token: %q", portIn(nodes[0]), token)
-	m.awaitOutput(t, "status", "All well: 1 balancer, 2 nodes in 2 pools")
+	m.awaitOutput(t, "status", "All healthy: 1 balancer, 2 nodes in 2 pools")
 	m.awaitOutput(t, "config show", "name: shop # announced")
 
 	bad := startLocalAgent(t, "app7", m, "--nodes", nodes[1], "--pool", "pay")
@@ -221,5 +221,5 @@ func TestOperatorsSeeWhatIsLeftOut(t *testing.T) {
 	awaitAnswer(t, client, "admin.example.net", http.StatusOK)
 	bad.signal(t, syscall.SIGTERM)
 	bad.wait(t, time.Minute)
-	m.awaitOutput(t, "status", "All well: 1 balancer, 2 nodes in 2 pools")
+	m.awaitOutput(t, "status", "All healthy: 1 balancer, 2 nodes in 2 pools")
 }

@@ -44,7 +44,7 @@ func TestABucketIsAllThatMembersNeedAndItMayBeAway(t *testing.T) {
 		return ""
 	})
 	agreeBeside(t, ms[:2], 1)
-	says(ms[0], "All well", 1)
+	says(ms[0], "All healthy", 1)
 	if runtime.GOOS == "linux" {
 		eventually(t, patience, func() string { // it has more while it reads the bucket
 			if size := agent.memory(t, "VmRSS:"); size > 20<<20 {
@@ -71,5 +71,5 @@ func TestABucketIsAllThatMembersNeedAndItMayBeAway(t *testing.T) {
 
 	s3.Set(buckettest.Faults{})
 	agreeBeside(t, ms, 1)
-	says(ms[0], "All well", 1)
+	says(ms[0], "All healthy", 1)
 }

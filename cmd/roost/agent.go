@@ -31,10 +31,11 @@ func agentCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Announce services and nodes to the balancers of a cluster",
-		Long: "Agent runs beside what is to get traffic, and has all balancers of a cluster know it: nothing is configured there when a\n" +
-			"machine comes or goes. A service is served under its own domains, if \"announced\" in the balancers' file allows them; the\n" +
-			"agent probes it, and starts it if it has a command. Nodes are added to a pool that the balancers have already.\n" +
-			"When the agent is told to end it has all of them drained first.",
+		Long: "Agent runs next to your servers and registers them with all balancers of a cluster, so the balancers need no\n" +
+			"configuration change when a machine comes or goes. A service is served under its own domains, if \"announced\" in the\n" +
+			"balancers' configuration allows them; the agent checks its health, and starts it if it has a command. Nodes are added\n" +
+			"to an existing pool.\n" +
+			"When the agent is stopped, it drains all of them first.",
 		Example: "  roost agent --domains shop.example.com --port 3000 --join lb1.internal --gossip-key gossip.key\n" +
 			"  roost agent --services /etc/roost/services --join lb1.internal --gossip-key gossip.key\n" +
 			"  roost agent --nodes 10.0.0.14:8080 --join lb1.internal --gossip-key gossip.key\n" +
@@ -46,18 +47,18 @@ func agentCommand() *cobra.Command {
 	fs.Var((*several)(&service.Domains), "domains", "names of one service to announce, separated by commas; repeatable")
 	fs.StringVar(&service.Port, "port", "", "with --domains: the port that the service listens on")
 	fs.StringVar(&service.Name, "name", "", "with --domains: the name of the service (default its first domain)")
-	fs.StringVar(&service.Health, "health", "", "with --domains: how it is probed: a path, tcp or none (default tcp)")
-	fs.StringVar(&service.Protocol, "protocol", "", "with --domains: what it speaks: http, h2c or tcp (default http)")
+	fs.StringVar(&service.Health, "health", "", "with --domains: its health check: a path, tcp or none (default tcp)")
+	fs.StringVar(&service.Protocol, "protocol", "", "with --domains: its protocol: http, h2c or tcp (default http)")
 	fs.StringVar(&service.Key, "key", "", "with --domains: what must stay together, such as cookie:session (default path)")
 	fs.StringVar(&service.Token, "token", "", "with --domains: file with the token that the balancers' rule asks for")
-	fs.StringVar(&o.State, "state", "", "directory for what the programs of services write, and for a copy of the bucket (default that of a balancer, with -agent behind it)")
+	fs.StringVar(&o.State, "state", "", "directory for the output of services, and for a copy of the bucket (default a balancer's state directory with the suffix -agent)")
 	fs.Var((*several)(&f.Nodes), "nodes", "nodes to announce, separated by commas: host:port or [v6]:port, each optionally NAME=ADDRESS*WEIGHT; repeatable")
 	fs.StringVar(&pool, "pool", "default", "pool to announce the nodes in")
 	fs.Var((*several)(&portFlags), "ports", "with --nodes: their ports by name, such as mqtt=1883,web=8080; an address then needs none; repeatable")
 	fs.StringVar(&public, "public", "", "with --nodes: the host to which their clients are redirected (default that of the address)")
-	fs.StringVar(&memory, "memory", "auto", "with --nodes: what tells their memory in use: auto (this machine or container), a cgroup's directory, a file with a number from 0 to 1, or off")
+	fs.StringVar(&memory, "memory", "auto", "with --nodes: where to read their memory usage: auto (this machine or container), a cgroup's directory, a file with a number from 0 to 1, or off")
 	fs.StringVar(&cluster, "cluster", "roost", "name of the cluster")
-	fs.Var((*several)(&f.Join), "join", "a balancer, host[:port], or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists some; repeatable, and one suffices")
+	fs.Var((*several)(&f.Join), "join", "a balancer, host[:port], or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists some; repeatable; one is enough")
 	fs.StringVar(&f.Gossip, "gossip", "", "address at which balancers reach the agent (default :7946)")
 	fs.StringVar(&f.Member, "member", "", "the agent's name in the cluster (default the machine's)")
 	fs.StringVar(&f.GossipKey, "gossip-key", "", "file with the key of the cluster, made by 'roost keygen' (default $ROOST_GOSSIP_KEY)")

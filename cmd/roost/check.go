@@ -15,8 +15,8 @@ func checkCommand() *cobra.Command {
 		Use:   "check FILE",
 		Short: "Check a configuration file, and show all errors",
 		Long: "Check reads a configuration as serve would, certificates included, and shows every error and warning with file, line\n" +
-			"and column. Exit code 0: it can be served; 1: it has errors; 2: it cannot be read, or the command was called wrongly.\n" +
-			"With --effective it prints what the file is taken for: every setting, with defaults filled in.",
+			"and column. Exit code 0: it is valid; 1: it has errors; 2: it cannot be read, or wrong usage.\n" +
+			"With --effective it prints every setting, with defaults filled in.",
 		Args: cobra.ExactArgs(1),
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "text or json")

@@ -19,14 +19,15 @@ func demoCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Watch functions come home: Roost beside round robin, one node killed midway",
-		Long: "Demo runs a balancer and five function nodes in this process, sends real HTTP to them, and the same load by round robin\n" +
-			"to five more. The first call of a function on a node is slow: a cold start. It ends with --for or Ctrl-C.",
+		Long: "Demo runs a balancer and five function nodes in this process, and sends them real HTTP requests. Five more nodes get\n" +
+			"the same load by round robin. The first call of a function on a node is a slow cold start. It runs until Ctrl-C, or\n" +
+			"for the time given with --for.",
 		Args: cobra.NoArgs,
 	}
-	cmd.Flags().DurationVar(&o.For, "for", 0, "how long; without it until Ctrl-C")
+	cmd.Flags().DurationVar(&o.For, "for", 0, "how long to run (default: until Ctrl-C)")
 	cmd.Flags().Float64Var(&o.Rate, "rate", 400, fmt.Sprintf("calls per second on each side, at most %d", demo.MaxRate))
-	cmd.Flags().Uint64Var(&o.Seed, "seed", 1, "of the load; the same seed gives the same calls")
-	cmd.Flags().BoolVar(&o.Plain, "plain", false, "a line each second, also on a terminal")
+	cmd.Flags().Uint64Var(&o.Seed, "seed", 1, "random seed of the load; the same seed gives the same calls")
+	cmd.Flags().BoolVar(&o.Plain, "plain", false, "print one line per second, even on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.For < 0 {
 			return usage("--for: %v is not a time; write for example 20s", o.For)

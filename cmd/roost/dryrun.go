@@ -15,7 +15,7 @@ import (
 
 // changing is inPool for a command that makes one change. It adds --dry-run.
 func (o *online) changing(cmd *cobra.Command, f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
-	dry := cmd.Flags().Bool("dry-run", false, "only say which keys would move")
+	dry := cmd.Flags().Bool("dry-run", false, "only show which keys would move")
 	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		if *dry {
 			c = c.DryRun()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"roost"
 	"roost/internal/operate/api"
 	"roost/internal/operate/client"
 )
@@ -21,8 +22,8 @@ func eventsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show the latest events, or follow them",
-		Long: "Events shows the latest changes of state that the balancer keeps: a line each, as its log has them. With -f it goes on\n" +
-			"with those that come, also over restarts, until Ctrl-C. As JSON each is a line of its own.",
+		Long: "Events shows the latest state changes, one per line, as in the log. With -f it follows new ones until Ctrl-C, even\n" +
+			"across restarts. With -o json each line is a JSON object.",
 		Example: "  roost events -f\n  roost events -o json | jq 'select(.level == \"error\")'",
 		Args:    arguments(0, 0),
 	}
@@ -45,7 +46,11 @@ func eventsCommand() *cobra.Command {
 
 // showEvent writes an event as the log does.
 func showEvent(w io.Writer, e *api.Event) error {
-	_, err := fmt.Fprintf(w, "%s %-5s %s%s\n", e.Time.UTC().Format("2006-01-02T15:04:05.000Z"), strings.ToUpper(clean(e.Level)), clean(e.Message), attrs(e.Attrs))
+	message := e.Message
+	if verdict, ok := strings.CutPrefix(message, "node is "); ok { // older balancers say it in older words
+		message = "node is " + roost.HealthOf(verdict)
+	}
+	_, err := fmt.Fprintf(w, "%s %-5s %s%s\n", e.Time.UTC().Format("2006-01-02T15:04:05.000Z"), strings.ToUpper(clean(e.Level)), clean(message), attrs(e.Attrs))
 	if err != nil {
 		return fmt.Errorf("write: %w", err)
 	}

@@ -23,9 +23,9 @@ func explainCommand() *cobra.Command {
 	var q api.Request
 	cmd := &cobra.Command{
 		Use:   "explain [flags] URL",
-		Short: "Say where a request would go, and why",
-		Long: "Explain prints route, key, homes with their loads, choice and why for one request, as the running balancer would treat\n" +
-			"it now. With a configuration, by -c or --nodes, it asks none: it says what a balancer would do that starts with that.",
+		Short: "Show where a request would go, and why",
+		Long: "Explain shows how the running balancer would handle a request now: its route, key, homes with their load, the chosen\n" +
+			"node, and why. With -c or --nodes it needs no balancer, and shows what one started with that configuration would do.",
 		Example: "  roost explain -H 'X-Org: acme' http://localhost/rooms/7\n" +
 			"  roost explain -c roost.yaml http://localhost/rooms/7\n" +
 			"  roost explain --nodes a:9001,b:9002,c:9003 /r/app/hello",
@@ -38,7 +38,7 @@ func explainCommand() *cobra.Command {
 		cmd.Flags().MarkHidden(name) // they are taken, as part of a command line of serve, and explain nothing
 	}
 	cmd.Flags().StringArrayVarP(&q.Fields, "header", "H", nil, "header field of the request, 'Name: value'; repeatable")
-	cmd.Flags().StringArrayVar(&q.Given, "given", nil, "part of the key that a URL cannot say, e.g. mqtt:username=acme/7 or cert:o=Acme; repeatable")
+	cmd.Flags().StringArrayVar(&q.Given, "given", nil, "part of the key that is not in the URL, e.g. mqtt:username=acme/7 or cert:o=Acme; repeatable")
 	cmd.Flags().StringVarP(&q.Method, "method", "X", "GET", "method of the request")
 	cmd.Flags().StringVar(&q.Listener, "on", "", "name of the listener that takes the request (default the first that does not redirect)")
 	cmd.Flags().StringVar(&q.Client, "client", explain.DefaultClient, "address of the client")

@@ -37,8 +37,8 @@ func fnlbCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "fnlb [flags]",
 		Short: "Balance fn servers, with fnlb's flags and API",
-		Long: "Fnlb takes the place of fnproject's load balancer: the same flags, /1/lb/nodes, /1/lb/stats and /1/lb/dash, the same\n" +
-			"table of nodes. A program of the name fnlb that is this one does the same.",
+		Long: "Fnlb replaces fnproject's load balancer, with the same flags, /1/lb/nodes, /1/lb/stats, /1/lb/dash and table of nodes.\n" +
+			"The binary does the same when it is named fnlb.",
 		DisableFlagParsing: true, // they are Go's, with one dash
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := fnlb.Parse(args, os.Getenv, cmd.OutOrStdout())

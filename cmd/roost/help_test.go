@@ -83,12 +83,12 @@ func TestCompletionAsksTheBalancerAndIsSilentWithout(t *testing.T) {
 	rec["GET /status"] = s
 	socket := rec.serve(t)
 	for args, want := range map[string]string{
-		"nodes drain":              "a\twell\nb\twell\nc\twell\n:4\n",
-		"nodes rm --pool fn":       "a\twell\nb\twell\nc\twell\n:4\n",
+		"nodes drain":              "a\thealthy\nb\thealthy\nc\thealthy\n:4\n",
+		"nodes rm --pool fn":       "a\thealthy\nb\thealthy\nc\thealthy\n:4\n",
 		"nodes rm --pool other":    ":4\n",
 		"nodes drain a":            ":4\n",
 		"nodes weight a":           ":4\n",
-		"keys pin k":               "a\twell\nb\twell\nc\twell\n:4\n",
+		"keys pin k":               "a\thealthy\nb\thealthy\nc\thealthy\n:4\n",
 		"keys pin":                 ":4\n",
 		"keys unpin":               "billing/report\n:4\n",
 		"pools show":               "fn\n:4\n",
@@ -96,7 +96,7 @@ func TestCompletionAsksTheBalancerAndIsSilentWithout(t *testing.T) {
 		"table --pool":             "fn\n:4\n",
 		"nodes add":                ":4\n",
 		"keys where":               ":4\n",
-		"nodes drain --output bad": "a\twell\nb\twell\nc\twell\n:4\n",
+		"nodes drain --output bad": "a\thealthy\nb\thealthy\nc\thealthy\n:4\n",
 	} {
 		words := slices.Concat([]string{"__complete"}, strings.Fields(args)[:1], []string{"--socket", socket}, strings.Fields(args)[1:], []string{""})
 		if got := call(t.Context(), words...); got.out != want {

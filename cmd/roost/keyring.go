@@ -18,9 +18,8 @@ func keygenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keygen",
 		Short: "Generate the key that the balancers of a cluster share",
-		Long: "Keygen prints a new key, 32 random bytes in base64. Members encrypt by it what they say to each other, and whoever has\n" +
-			"it can be a member. Copy its file to every balancer, readable by nobody else, and name it with --gossip-key or\n" +
-			"gossip.key.",
+		Long: "Keygen prints a new key: 32 random bytes in base64. It encrypts the traffic between members, and anyone who has it can\n" +
+			"join the cluster. Copy the file to every balancer, keep it private, and set --gossip-key or gossip.key.",
 		Example: "  (umask 077; roost keygen > gossip.key)",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -39,9 +38,9 @@ func keyringCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keyring",
 		Short: "Show, add, use and remove the keys that encrypt gossip",
-		Long: "Keyring shows the keys of the cluster by their fingerprints, never the keys themselves, and how many members have\n" +
-			"each. To change the key while all serve: add the new one, use it, remove the old one. Put it into the files of all\n" +
-			"balancers, too, or one that restarts has the old one.",
+		Long: "Keyring shows the fingerprints of the cluster's keys, never the keys themselves, and how many members have each. To\n" +
+			"rotate the key without downtime: add the new one, use it, remove the old one. Also update the key file of every\n" +
+			"balancer, or it goes back to the old key when it restarts.",
 		Example: "  roost keygen > new.key\n" +
 			"  roost keyring add new.key && roost keyring\n" +
 			"  roost keyring use 0f3a5c7e9b1d && roost keyring remove 1b2c3d4e5f60",
@@ -54,9 +53,9 @@ func keyringCommand() *cobra.Command {
 	}
 	cmd.RunE = o.run(list)
 	cmd.AddCommand(&cobra.Command{Use: "ls", Short: "Show keys", Args: arguments(0, 0), RunE: o.run(list)}, addKey(&o),
-		changeKey(&o, "use", "Encrypt with a key from now on, on all members", "Use makes sure that every member that is heard has the key before one encrypts with it.",
+		changeKey(&o, "use", "Encrypt with a key from now on, on all members", "Use switches encryption to a key, after checking that every reachable member has it.",
 			func(fingerprint string) api.KeyChange { return api.KeyChange{Use: fingerprint} }),
-		changeKey(&o, "remove", "Take a key from all members", "Remove takes back a key that is not in use. Who has no other one is understood by nobody any more.",
+		changeKey(&o, "remove", "Remove a key from all members", "Remove deletes a key that is not in use. A member that has no other key is cut off from the cluster.",
 			func(fingerprint string) api.KeyChange { return api.KeyChange{Remove: fingerprint} }))
 	return cmd
 }
@@ -66,7 +65,7 @@ func addKey(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "add FILE|-",
 		Short:   "Add a key to all members, to decrypt with",
-		Long:    "Add gives a key to all members, who decrypt with it from now on, and encrypt with it when you say so by 'use'.",
+		Long:    "Add sends a key to all members. They accept it at once, and encrypt with it after 'roost keyring use'.",
 		Example: "  roost keyring add new.key\n  roost keygen | tee new.key | roost keyring add -",
 		Args:    arguments(1, 1),
 	}
@@ -119,7 +118,7 @@ func (o *online) showKeyring(cmd *cobra.Command, k *api.Keyring, err error) erro
 		return asJSON(cmd.OutOrStdout(), k)
 	}
 	for _, id := range k.Missed {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s did not answer, or did not take it\n", clean(string(id)))
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s did not answer, or refused the change\n", clean(string(id)))
 	}
 	var rows [][]string
 	for i := range k.Keys {

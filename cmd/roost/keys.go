@@ -18,8 +18,8 @@ func keysCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keys",
 		Short: "Show the nodes of a key, or pin it to others",
-		Long: "Keys shows the pinned keys. All others follow the table; see where.\n" +
-			"A pin beats the table, and lasts over restarts.",
+		Long: "Keys shows the pinned keys. All other keys follow the table; 'roost keys where' shows their nodes.\n" +
+			"A pin overrides the table, and survives restarts.",
 		Example: "  roost keys where billing/report\n" +
 			"  roost keys pin billing/report b c\n" +
 			"  roost keys pin billing/report --homes 10\n" +
@@ -43,7 +43,7 @@ func (o *online) listPins(cmd *cobra.Command, c *client.Client, pool roost.PoolI
 		return asJSON(cmd.OutOrStdout(), pins)
 	}
 	if len(pins) == 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "no key of %s was placed by hand\n", pool)
+		fmt.Fprintf(cmd.OutOrStdout(), "pool %s has no pinned keys\n", pool)
 		return nil
 	}
 	var rows [][]string
@@ -60,7 +60,7 @@ func (o *online) listPins(cmd *cobra.Command, c *client.Client, pool roost.PoolI
 // placed says where a pin places its key.
 func placed(p *api.Pin) string {
 	if len(p.Nodes) == 0 {
-		return count(int(p.Homes), "home") + " along its own order"
+		return count(int(p.Homes), "home")
 	}
 	return join(p.Nodes)
 }
@@ -80,8 +80,8 @@ func where(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "where KEY",
 		Short: "Show the nodes of a key",
-		Long: "Where prints a key's homes, best first, and who follows when they are full or dead. The key is what a route finds in a\n" +
-			"request, such as /r/app/hello: 'roost explain URL' prints it.",
+		Long: "Where prints a key's homes, best first, and the nodes that take over when they are full or unhealthy. The key is what\n" +
+			"a route extracts from a request, such as /r/app/hello; 'roost explain URL' prints it.",
 		Args:              keyAnd(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -94,20 +94,20 @@ func where(o *online) *cobra.Command {
 			return asJSON(cmd.OutOrStdout(), k)
 		}
 		tw := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		fmt.Fprintf(tw, "key\t%q of pool %s\n", k.Key, k.Pool)
+		fmt.Fprintf(tw, "key\t%q in pool %s\n", k.Key, k.Pool)
 		fmt.Fprintf(tw, "slot\t%d", k.Slot)
 		if k.Exception != "" {
 			fmt.Fprintf(tw, ", but the key has an exception: %s", k.Exception)
 		}
 		homes := join(k.Homes)
 		if homes == "" {
-			homes = "none: no node is open"
+			homes = "none: no node is available"
 		}
 		fmt.Fprintf(tw, "\nhomes\t%s\n", clean(homes))
 		if len(k.Next) > 0 {
 			fmt.Fprintf(tw, "then\t%s\n", clean(join(k.Next)))
 		}
-		fmt.Fprintf(tw, "epoch\t%s\n", k.Epoch)
+		fmt.Fprintf(tw, "table\tversion %s\n", k.Epoch)
 		if err := tw.Flush(); err != nil {
 			return fmt.Errorf("write: %w", err)
 		}
@@ -142,14 +142,14 @@ func pin(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pin KEY NODE... | KEY --homes N",
 		Short: "Pin a key to nodes",
-		Long: "Pin gives a key the homes that are named, best first, or with --homes that many along its own order. Pinning it again\n" +
-			"replaces the pin.",
+		Long: "Pin makes the given nodes the homes of a key, best first. With --homes it sets only their number, and Roost chooses\n" +
+			"the nodes. Pinning a key again replaces its pin.",
 		Example:               "  roost keys pin billing/report b c\n  roost keys pin billing/report --homes 10",
 		Args:                  keyAnd(0, -1),
 		ValidArgsFunction:     o.completeNodes(1, maxPinHomes),
 		DisableFlagsInUseLine: true,
 	}
-	cmd.Flags().StringVar(&homes, "homes", "", "in place of nodes: how many homes along the key's own order")
+	cmd.Flags().StringVar(&homes, "homes", "", "number of homes, instead of naming nodes")
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
 		p.Key = args[0]
 		for _, a := range args[1:] {
@@ -172,7 +172,7 @@ func pin(o *online) *cobra.Command {
 	}
 	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
 		done, err := c.SetPin(cmd.Context(), pool, p)
-		return o.changed(cmd, done, err, "%q of %s has its homes by hand: %s", p.Key, pool, placed(&p))
+		return o.changed(cmd, done, err, "%q in pool %s is pinned to %s", p.Key, pool, placed(&p))
 	})
 	return cmd
 }
@@ -186,7 +186,7 @@ func unpin(o *online) *cobra.Command {
 	}
 	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.RemovePin(cmd.Context(), pool, args[0])
-		return o.changed(cmd, done, err, "%q of %s follows the table again", args[0], pool)
+		return o.changed(cmd, done, err, "%q in pool %s is no longer pinned", args[0], pool)
 	})
 	return cmd
 }

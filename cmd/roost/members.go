@@ -21,9 +21,9 @@ func membersCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "Show the members of the cluster, and how they differ",
-		Long: "Members shows the cluster as one balancer sees it: in a sentence, differences first, then who is heard, which epoch of\n" +
-			"the tables each serves by, and a digest of each one's routes and pools. All should be the same everywhere; after a\n" +
-			"change they are within a second. Another balancer may see it otherwise: ask it with --admin-url.",
+		Long: "Members shows the cluster as one balancer sees it: a summary with differences first, then each member with its table\n" +
+			"version, and whether its routes and pools match this balancer's. After a change, all should agree within a second.\n" +
+			"Another balancer may see it differently: ask it with --admin-url.",
 		Example: "  roost members\n" +
 			"  roost members join 10.0.0.2\n" +
 			"  roost members forget lb3",
@@ -60,12 +60,25 @@ func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
 	if _, err := fmt.Fprintln(w, text); err != nil {
 		return fmt.Errorf("write: %w", err)
 	}
+	own := ""
+	for i := range s.Members {
+		if s.Members[i].ID == s.Self {
+			own = s.Members[i].Config
+		}
+	}
 	var rows [][]string
 	for i := range s.Members {
 		m := &s.Members[i]
-		rows = append(rows, []string{string(m.ID), m.Address, memberState(s, m), span(now.Sub(m.Since)), m.Epoch, m.Config, m.Version})
+		config := ""
+		if m.Config != "" {
+			config = "differs"
+			if m.Config == own {
+				config = "same"
+			}
+		}
+		rows = append(rows, []string{string(m.ID), m.Address, memberState(s, m), span(now.Sub(m.Since)), m.Epoch, config, m.Version})
 	}
-	return table(w, []string{"MEMBER", "ADDRESS", "STATE", "FOR", "EPOCH", "CONFIG", "VERSION"}, rows)
+	return table(w, []string{"MEMBER", "ADDRESS", "STATE", "FOR", "TABLE VERSION", "CONFIG", "ROOST"}, rows)
 }
 
 // memberState is what a member is, in a few words.
@@ -99,10 +112,9 @@ func joinMembers(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join ADDRESS...",
 		Short: "Join other balancers to one cluster",
-		Long: "Join looks for other balancers at addresses, host or host:port; one of a cluster suffices to find all. They need the\n" +
-			"same cluster's name and a common key. Of two clusters that find each other the one with the later tables wins, and\n" +
-			"keys of the other move. It lasts while one of them runs; --join, or gossip.join in the configuration, lasts over\n" +
-			"restarts of all.",
+		Long: "Join connects to other balancers, given as host or host:port; one member is enough to find the whole cluster. They\n" +
+			"need the same cluster name and a shared key. When two clusters merge, the one with the newer tables wins, and keys of\n" +
+			"the other move. The join lasts as long as any member runs; to survive a restart of all, use --join or gossip.join.",
 		Example:           "  roost join 10.0.0.2\n  roost join lb2.internal lb3.internal:7000",
 		Args:              arguments(1, -1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -138,9 +150,9 @@ func forgetMember(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget MEMBER",
 		Short: "Remove a member that will not return",
-		Long: "Forget removes a silent member. Until then it counts for the majority by which the others decide, for ten minutes:\n" +
-			"with more than half of them silent nothing can be decided. Forget only what is gone for good: a balancer that is\n" +
-			"merely cut off would decide beside the others.",
+		Long: "Forget removes a silent member at once. Otherwise it counts towards the majority for ten minutes, and while more than\n" +
+			"half of the members are silent the cluster can decide nothing. Only forget a member that is gone for good: one that is\n" +
+			"merely cut off would go on making its own decisions.",
 		Example:           "  roost members forget lb3",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeSilent,
@@ -164,10 +176,9 @@ func leaveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Drain and stop this balancer, and remove it from the cluster",
-		Long: "Leave ends the balancer as SIGTERM does: it drains, and requests in flight finish. The others are\n" +
-			"told not to wait for its return, which they do for ten minutes otherwise. A balancer that left the cluster and went on\n" +
-			"serving would send keys where they were once: that is why it ends. To restart it, use SIGTERM or your service manager\n" +
-			"instead.",
+		Long: "Leave stops the balancer as SIGTERM does: it drains, and requests in flight finish. It also tells the others not to\n" +
+			"wait the usual ten minutes for its return. It has to stop, because outside the cluster it would route by outdated\n" +
+			"tables. To restart a balancer, use SIGTERM or your service manager instead.",
 		Example: "  roost leave",
 		Args:    arguments(0, 0),
 	}
@@ -180,7 +191,7 @@ func leaveCommand() *cobra.Command {
 		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), s)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s drains, and ends with its last request\n", cmp.Or(clean(string(s.Self)), "the balancer"))
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is draining, and exits after its last request\n", cmp.Or(clean(string(s.Self)), "the balancer"))
 		return err
 	})
 	return cmd

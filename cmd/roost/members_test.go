@@ -103,7 +103,7 @@ func TestAStatusTellsWhatMembersDifferIn(t *testing.T) {
 	s := healthy()
 	s.Members = split()
 	lines := strings.Join(problems(s, time.Now()), "\n")
-	for _, want := range []string{"lb3 is silent", "lb2 serves by other tables", "lb2 has other routes or pools"} {
+	for _, want := range []string{"lb3 is silent", "lb2 has another table version", "lb2 has other routes or pools"} {
 		if !strings.Contains(lines, want) {
 			t.Errorf("nothing says that %s:\n%s", want, lines)
 		}

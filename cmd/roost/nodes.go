@@ -23,8 +23,8 @@ func nodesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "nodes",
 		Short: "Show nodes; add, remove and drain them, or set weights",
-		Long: "Nodes shows all nodes, or those of --pool. Its verbs change them while the balancer runs; what they change lasts over\n" +
-			"restarts, beside what the configuration says, and answers when it is in force.",
+		Long: "Nodes shows all nodes, or those of --pool. Its subcommands change them while the balancer runs, and return once the\n" +
+			"change is applied. Changes are stored apart from the configuration, and survive restarts.",
 		Example: "  roost nodes\n" +
 			"  roost nodes add d=10.0.0.14:8080*2 --wait\n" +
 			"  roost nodes drain d --wait && roost nodes rm d",
@@ -58,7 +58,7 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 		return asJSON(cmd.OutOrStdout(), nodes)
 	}
 	if len(nodes) == 0 {
-		fmt.Fprintln(cmd.OutOrStdout(), "there are no nodes; 'roost nodes add' lists one")
+		fmt.Fprintln(cmd.OutOrStdout(), "there are no nodes; add one with 'roost nodes add'")
 	} else if err := showNodes(cmd.OutOrStdout(), nodes); err != nil {
 		return err
 	}
@@ -141,12 +141,12 @@ func lister(n *roost.NodeStatus) string {
 	return "api"
 }
 
-// state is verdict and duty in a word or two.
+// state is health and admin state in a word or two.
 func state(n *roost.NodeStatus) string {
 	if n.Duty == roost.Up.String() {
-		return n.Verdict
+		return roost.HealthOf(n.Verdict)
 	}
-	return n.Verdict + ", " + n.Duty
+	return roost.HealthOf(n.Verdict) + ", " + n.Duty
 }
 
 func addNode(o *online) *cobra.Command {
@@ -155,9 +155,9 @@ func addNode(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add [NAME=]ADDRESS[*WEIGHT]",
 		Short: "Add a node to a pool",
-		Long: "Add adds a node to a pool: it gets its share of keys at once. Its name, else its address, decides which keys those are.\n" +
-			"In a pool with moves, groups come over at its rate. The address needs no port if the node or its pool has named ports.\n" +
-			"With --wait it ends when health has found the node well; a pool without probes finds that by its traffic.",
+		Long: "Add adds a node to a pool. It gets its share of keys at once; its name, or else its address, decides which ones. In a\n" +
+			"pool with moves, groups move to it at the pool's rate. The port is optional if the node or its pool has named ports.\n" +
+			"With --wait it returns when the node is healthy; in a pool without health checks, that takes traffic.",
 		Example: "  roost nodes add 10.0.0.14:8080\n  roost nodes add d=10.0.0.14:8080*2 --zone eu-1 --wait\n" +
 			"  roost nodes add b4=10.0.1.4 --ports mqtt=1883,web=8080 --public b4.example.com",
 		Args:              arguments(1, 1),
@@ -166,8 +166,8 @@ func addNode(o *online) *cobra.Command {
 	zone := cmd.Flags().String("zone", "", "zone of the node")
 	public := cmd.Flags().String("public", "", "host to which clients are redirected (default: that of its address)")
 	var ports several
-	cmd.Flags().Var(&ports, "ports", "its ports by the names that routes and probes use, e.g. mqtt=1883,web=8080")
-	w.register(cmd.Flags(), "the node is well")
+	cmd.Flags().Var(&ports, "ports", "its named ports, for routes and health checks, e.g. mqtt=1883,web=8080")
+	w.register(cmd.Flags(), "the node is healthy")
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) (err error) {
 		if n, err = config.NodeWithPorts(args[0]); err != nil {
 			return usage("%w", err)
@@ -190,7 +190,7 @@ func addNode(o *online) *cobra.Command {
 				return usage("%w", err)
 			}
 		}
-		if err := o.changed(cmd, done, err, "%s is listed in %s", n.ID, pool); err != nil {
+		if err := o.changed(cmd, done, err, "%s is added to pool %s", n.ID, pool); err != nil {
 			return err
 		}
 		return w.wait(cmd, c, pool, n.ID, untilWell{})
@@ -201,17 +201,17 @@ func addNode(o *online) *cobra.Command {
 func removeNode(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rm NODE",
-		Short: "Remove a node that was added",
-		Long: "Rm removes a node that the API added: its keys move to their next homes at once, and what is in flight there\n" +
-			"finishes. Nodes that the configuration lists go by editing that; drain keeps them out meanwhile.\n" +
-			"In a pool with moves its long connections follow their keys.",
+		Short: "Remove a node added with 'nodes add'",
+		Long: "Rm removes a node that was added with 'nodes add' or the API. Its keys move to their next homes at once, and requests\n" +
+			"in flight finish. In a pool with moves, long-lived connections follow their keys.\n" +
+			"To remove a node that is in the configuration, edit the file; until then you can drain it.",
 		Example:           "  roost nodes drain d --wait && roost nodes rm d",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
 	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.RemoveNode(cmd.Context(), pool, roost.NodeID(args[0]))
-		return o.changed(cmd, done, err, "%s is no longer listed in %s", args[0], pool)
+		return o.changed(cmd, done, err, "%s is removed from pool %s", args[0], pool)
 	})
 	return cmd
 }
@@ -227,21 +227,22 @@ func hold(o *online, verb string) *cobra.Command {
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
 	if verb == "drain" {
-		cmd.Short = "Give a node nothing new, and let what it has finish or move away"
-		cmd.Long = "Drain gives a node nothing new: its keys move to their next homes, requests in flight and open connections stay until\n" +
-			"they end, or until --deadline. With --wait it ends when this balancer has nothing open there any more.\n\n" +
-			"In a pool with moves, long connections with a key do not stay: whole groups move to other nodes at the pool's rate.\n" +
-			"Until its turn a group's new clients still join it there. --wait then waits for the long connections of all balancers."
+		cmd.Short = "Stop new traffic to a node, and let its connections finish or move"
+		cmd.Long = "Drain stops new traffic to a node: its keys move to their next homes. Requests in flight and open connections stay\n" +
+			"until they end, or until --deadline. With --wait it returns when this balancer has none left at the node.\n\n" +
+			"In a pool with moves, long-lived connections with a key move to other nodes, group by group, at the pool's rate. Until\n" +
+			"a group has moved, its new clients still go to this node. --wait then covers the long-lived connections of all\n" +
+			"balancers."
 		cmd.Example = "  roost nodes drain b --dry-run\n  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
-		cmd.Flags().DurationVar(&deadline, "deadline", 0, "close what is still open there after this time (default: never)")
+		cmd.Flags().DurationVar(&deadline, "deadline", 0, "close the remaining connections after this time (default: never)")
 	} else {
-		cmd.Short = "Give a node nothing, and end what is open there"
-		cmd.Long = "Down gives a node nothing new and ends its upgraded connections, such as WebSockets, within a second; requests in flight\n" +
-			"finish. With --wait it ends when nothing is open there any more."
+		cmd.Short = "Stop all traffic to a node, and close its connections"
+		cmd.Long = "Down stops new traffic to a node, and closes its upgraded connections, such as WebSockets, within a second. Requests\n" +
+			"in flight finish. With --wait it returns when the node is drained."
 		cmd.Example = "  roost nodes down b"
 	}
-	cmd.Flags().BoolVar(&h.Force, "force", false, "also the last open node of its pool")
-	w.register(cmd.Flags(), "nothing is open there any more")
+	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last available node of the pool")
+	w.register(cmd.Flags(), "the node is drained")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("deadline") {
 			if deadline <= 0 {
@@ -257,7 +258,7 @@ func hold(o *online, verb string) *cobra.Command {
 			send, word = c.Down, "down"
 		}
 		done, err := send(cmd.Context(), pool, node, h)
-		if err := o.changed(cmd, done, err, "%s of %s is %s", node, pool, word); err != nil {
+		if err := o.changed(cmd, done, err, "%s in pool %s is %s", node, pool, word); err != nil {
 			return err
 		}
 		return w.wait(cmd, c, pool, node, untilIdle{duty: word})
@@ -274,7 +275,7 @@ func undrain(o *online) *cobra.Command {
 	}
 	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.Undrain(cmd.Context(), pool, roost.NodeID(args[0]))
-		return o.changed(cmd, done, err, "%s of %s is held no longer", args[0], pool)
+		return o.changed(cmd, done, err, "%s in pool %s takes traffic again", args[0], pool)
 	})
 	return cmd
 }
@@ -284,8 +285,8 @@ func weigh(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "weight NODE WEIGHT|default",
 		Short: "Set the weight of a node",
-		Long: "Weight sets a node's share beside the others, in place of what its source says; 1 is an ordinary node. Only the keys\n" +
-			"that must move do. default takes it back.",
+		Long: "Weight sets a node's share of traffic relative to the others; the usual weight is 1. It overrides the configured\n" +
+			"weight, and 'default' restores that. As few keys as possible move.",
 		Example:           "  roost nodes weight b 0.5\n  roost nodes weight b default",
 		Args:              arguments(2, 2),
 		ValidArgsFunction: o.completeNodes(0, 1),
@@ -300,9 +301,9 @@ func weigh(o *online) *cobra.Command {
 			return err
 		}
 		if set == nil {
-			return o.changed(cmd, done, err, "%s of %s has the weight that its source says", args[0], pool)
+			return o.changed(cmd, done, err, "%s in pool %s has its configured weight again", args[0], pool)
 		}
-		return o.changed(cmd, done, err, "%s of %s has weight %s", args[0], pool, weight(*set))
+		return o.changed(cmd, done, err, "%s in pool %s has weight %s", args[0], pool, weight(*set))
 	})
 	return cmd
 }
@@ -330,6 +331,6 @@ func (o *online) changed(cmd *cobra.Command, done *api.Changed, err error, forma
 	if done.Preview != nil {
 		return showPreview(cmd.OutOrStdout(), done.Preview)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s (revision %d)\n", clean(fmt.Sprintf(format, args...)), done.Revision)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s%s\n", clean(fmt.Sprintf(format, args...)), clean(tableVersion(" (%s)", done.Epoch)))
 	return err
 }

@@ -26,8 +26,8 @@ type online struct {
 }
 
 func (o *online) register(fs *pflag.FlagSet) {
-	fs.StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: found by itself)")
-	fs.StringVar(&o.url, "admin-url", "", "admin listener of a balancer, in place of --socket, e.g. https://lb.example.com:7070, or $ROOST_ADMIN")
+	fs.StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: auto-detected)")
+	fs.StringVar(&o.url, "admin-url", "", "admin listener of a balancer, instead of --socket, e.g. https://lb.example.com:7070, or $ROOST_ADMIN")
 	fs.StringVar(&o.token, "token-file", "", "file with the token for --admin-url, or $ROOST_TOKEN_FILE")
 	fs.StringVar(&o.ca, "ca", "", "CA certificate (PEM) for --admin-url, or $ROOST_CA (default: the system's)")
 	fs.StringVarP(&o.output, "output", "o", "table", "table or json")

@@ -26,9 +26,10 @@ func poolsCommand() *cobra.Command {
 	cmd.RunE = o.run(o.listPools)
 	ls := &cobra.Command{Use: "ls", Short: "Show pools", Args: arguments(0, 0), RunE: o.run(o.listPools)}
 	show := &cobra.Command{
-		Use:               "show [POOL]",
-		Short:             "Show one pool and its nodes",
-		Long:              "Show shows one pool with its table, its nodes, and what of the changes made to it could not be used. Its name is needed\nonly when there are several.",
+		Use:   "show [POOL]",
+		Short: "Show one pool and its nodes",
+		Long: "Show prints one pool with its table, its nodes, and any changes that could not be applied. POOL is needed only when\n" +
+			"there are several.",
 		Args:              arguments(0, 1),
 		ValidArgsFunction: o.completePool,
 		RunE:              o.run(o.showPool),
@@ -61,7 +62,7 @@ func showPools(w io.Writer, ps []roost.PoolStatus) error {
 		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", thousands(takers), thousands(len(p.Nodes))), homesOf(p),
 			thousands(p.Pins), thousands(p.InFlight), thousands(p.Waiting), thousands(p.Spills), thousands(p.Retries), cameHomeOf(p)})
 	}
-	return table(w, []string{"POOL", "NODES OPEN", "HOMES", "PINS", "IN FLIGHT", "WAITING", "SPILLS", "RETRIES", "CAME HOME"}, rows)
+	return table(w, []string{"POOL", "NODES UP", "HOMES", "PINS", "IN FLIGHT", "WAITING", "OVERFLOW", "RETRIES", "CAME HOME"}, rows)
 }
 
 func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -79,15 +80,15 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "pool\t%s\n", p.ID)
-	fmt.Fprintf(tw, "table\t%s (epoch %s, %s)\n", p.Digest, p.Epoch, count(p.Slots, "slot"))
+	fmt.Fprintf(tw, "table\tversion %s, %s\n", p.Epoch, count(p.Slots, "slot"))
 	fmt.Fprintf(tw, "homes\t%s\n", homesOf(p))
 	fmt.Fprintf(tw, "pins\t%s\n", thousands(p.Pins))
-	fmt.Fprintf(tw, "requests\t%s in flight, %s waiting for room\n", thousands(p.InFlight), thousands(p.Waiting))
+	fmt.Fprintf(tw, "requests\t%s in flight, %s queued\n", thousands(p.InFlight), thousands(p.Waiting))
 	if c := p.CameHome; c != nil {
 		fmt.Fprintf(tw, "came home\t%s in the last ten seconds; home was busy %.1f %%, home was gone %.1f %%, key moved %.1f %%\n",
 			cameHomeOf(p), 100*c.Busy, 100*c.Gone, 100*c.Moved)
 	}
-	fmt.Fprintf(tw, "so far\t%s spilled, %s made again, %s in panic\n", thousands(p.Spills), thousands(p.Retries), thousands(p.Panics))
+	fmt.Fprintf(tw, "so far\t%s overflowed, %s retried, %s sent with no healthy node\n", thousands(p.Spills), thousands(p.Retries), thousands(p.Panics))
 	for _, n := range p.Notes {
 		fmt.Fprintf(tw, "note\t%s\n", clean(n))
 	}
@@ -134,7 +135,8 @@ func homes(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "homes HOMES|default",
 		Short: "Set how many homes a key of a pool has",
-		Long: fmt.Sprintf("Homes sets how many ordered homes a key has, from 1 to %d, in place of what the configuration says. They are used first\n"+
+		Long: fmt.Sprintf("Homes sets how many homes a key has, from 1 to %d. They are used in order as the key's load grows. It overrides the\n"+
+			"configured number, and 'default' restores that."+
 			"to last as the key's load grows. default takes it back.", roost.MaxHomes),
 		Example:           "  roost pools homes 2\n  roost pools homes default",
 		Args:              arguments(1, 1),
@@ -153,9 +155,9 @@ func homes(o *online) *cobra.Command {
 			return err
 		}
 		if set == nil {
-			return o.changed(cmd, done, err, "a key of %s has as many homes as the configuration says", pool)
+			return o.changed(cmd, done, err, "keys in pool %s have the configured number of homes again", pool)
 		}
-		return o.changed(cmd, done, err, "a key of %s has %s", pool, count(int(*set), "home"))
+		return o.changed(cmd, done, err, "keys in pool %s have %s", pool, count(int(*set), "home"))
 	})
 	return cmd
 }

@@ -13,6 +13,8 @@ import (
 	"unicode"
 
 	"golang.org/x/sys/unix"
+
+	"roost"
 )
 
 const maxCell = 48 // of a column before the last: an IPv6 address with its port
@@ -118,3 +120,11 @@ func span(d time.Duration) string {
 
 // weight is a weight without needless digits.
 func weight(w float64) string { return strconv.FormatFloat(w, 'f', -1, 64) }
+
+// tableVersion puts the one version that texts show into format; JSON calls it epoch. Before the first table there is none.
+func tableVersion(format, epoch string) string {
+	if epoch == "" || epoch == (roost.Epoch{}).String() {
+		return ""
+	}
+	return fmt.Sprintf(format, "table version "+epoch)
+}

@@ -138,7 +138,7 @@ func golden(t *testing.T, name, got string) {
 
 func hours(n int) time.Time { return time.Now().Add(-time.Duration(n) * time.Hour) }
 
-// healthy is a balancer that is well.
+// healthy is a balancer without problems. Like an older one it sends verdict and duty, and neither health nor admin_state.
 func healthy() *roost.Status {
 	node := func(id roost.NodeID, addr string, in int64) roost.NodeStatus {
 		return roost.NodeStatus{ID: id, Address: addr, Sources: []string{"file"}, Duty: "up", Verdict: "well", Since: hours(30), Weight: 1,
@@ -302,8 +302,8 @@ func waits(looks ...int64) (rec recorded, looked *atomic.Int64) {
 	return recorded{
 		"GET /status":                  s,
 		"GET /pools/fn":                &s.Pools[0],
-		"POST /pools/fn/nodes/a/drain": api.Changed{Revision: 5},
-		"POST /pools/fn/nodes":         api.Changed{Revision: 5},
+		"POST /pools/fn/nodes/a/drain": api.Changed{Revision: 5, Epoch: "1.1.5-abcdef01"},
+		"POST /pools/fn/nodes":         api.Changed{Revision: 5, Epoch: "1.1.5-abcdef01"},
 		"GET /pools/fn/nodes/a": func() any {
 			n := s.Pools[0].Nodes[0]
 			i := min(int(looked.Add(1)), len(looks)) - 1
@@ -320,8 +320,8 @@ func TestAWaitSaysWhatItWaitsForAndEndsWithTheLast(t *testing.T) {
 	rec, _ := waits(4, 4, -1, 2, 1, 0)
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...)
 	want := "waiting for 4 requests and 2 connections\nwaiting for the balancer, which does not answer now\n" +
-		"waiting for 2 requests and 1 connection\nwaiting for 1 request\nnothing is open at a any more, after "
-	if got.code != exitOK || !strings.HasPrefix(got.err, want) || got.out != "a of fn is draining (revision 5)\n" {
+		"waiting for 2 requests and 1 connection\nwaiting for 1 request\na is drained, after "
+	if got.code != exitOK || !strings.HasPrefix(got.err, want) || got.out != "a in pool fn is draining (table version 1.1.5-abcdef01)\n" {
 		t.Error(got)
 	}
 }
@@ -329,7 +329,7 @@ func TestAWaitSaysWhatItWaitsForAndEndsWithTheLast(t *testing.T) {
 func TestAWaitThatIsNotOverInTimeSaysWhatIsLeft(t *testing.T) {
 	rec, _ := waits(1204)
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait", "--timeout", "250ms")...)
-	want := "roost: not done after 250ms; still waiting for 1,204 requests and 602 connections; a stays draining: 'roost nodes undrain a' takes that back\n"
+	want := "roost: not done after 250ms; still waiting for 1,204 requests and 602 connections; a stays draining: undo with 'roost nodes undrain a'\n"
 	if got.code != exitWait || !strings.HasSuffix(got.err, want) {
 		t.Error(got)
 	}
@@ -347,7 +347,7 @@ func TestAWaitThatIsInterruptedSaysThatTheDrainGoesOn(t *testing.T) {
 		return look()
 	}
 	got := call(ctx, asking(rec.serve(t), "nodes", "drain", "a", "--wait")...)
-	want := "roost: interrupted; still waiting for 3 requests and 1 connection; a stays draining: 'roost nodes undrain a' takes that back\n"
+	want := "roost: interrupted; still waiting for 3 requests and 1 connection; a stays draining: undo with 'roost nodes undrain a'\n"
 	if got.code != exitWait || !strings.HasSuffix(got.err, want) {
 		t.Error(got)
 	}
@@ -358,7 +358,7 @@ func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
 	n := healthy().Pools[0].Nodes[0]
 	rec["GET /pools/fn/nodes/a"] = n // up
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...)
-	if got.code != exitFail || got.err != "roost: a takes requests again: somebody took the hold back\n" {
+	if got.code != exitFail || got.err != "roost: a takes traffic again: somebody undrained it\n" {
 		t.Error(got)
 	}
 	gone := api.Problem{Status: 404, Code: roost.CodeNoNode, Detail: "there is no node a"}
@@ -370,13 +370,13 @@ func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
 		t.Error(got)
 	}
 	rec["GET /pools/fn/nodes/a"] = n
-	if got := call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait")...); got.code != exitOK || !strings.HasPrefix(got.err, "a is well, after ") {
+	if got := call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait")...); got.code != exitOK || !strings.HasPrefix(got.err, "a is healthy, after ") {
 		t.Error(got)
 	}
 	n.Verdict, n.Reason = "dead", "connection refused"
 	rec["GET /pools/fn/nodes/a"] = n
 	got = call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait", "--timeout", "50ms")...)
-	if got.code != exitWait || !strings.Contains(got.err, "still waiting for a to be well; it is dead: connection refused; a stays listed") {
+	if got.code != exitWait || !strings.Contains(got.err, "still waiting for a to be healthy (now unhealthy: connection refused); a stays in the pool") {
 		t.Error(got)
 	}
 }
@@ -390,7 +390,7 @@ func TestEventsAreFollowedUntilCtrlC(t *testing.T) {
 		cancel()
 		return out.Write(b)
 	}), &stderr)
-	if want := "1970-01-01T00:00:00.000Z INFO  node is well\n"; code != exitOK || out.String() != want || stderr.Len() > 0 {
+	if want := "1970-01-01T00:00:00.000Z INFO  node is healthy\n"; code != exitOK || out.String() != want || stderr.Len() > 0 {
 		t.Errorf("exit %d, %q, %q", code, out.String(), stderr.String())
 	}
 }

@@ -18,10 +18,10 @@ func rebalanceCommand() *cobra.Command {
 	var w waiting
 	cmd := &cobra.Command{
 		Use:   "rebalance",
-		Short: "Show how groups are spread over nodes; start or stop evening them out",
-		Long: "Rebalance shows the pools whose connections follow their owners, or that of --pool, over all balancers. For each node\n" +
-			"it counts the long connections that are OPEN there, those of the groups that it OWNS, and its even SHARE by weight.\n" +
-			"Nodes are also evened out without a command: after one joins or returns, and as often as moves.every says.",
+		Short: "Show how groups are spread over nodes; start or stop rebalancing",
+		Long: "Rebalance shows how long-lived connections are spread in pools with moves, or in --pool, across all balancers. For\n" +
+			"each node it shows the connections that are OPEN there, those of the groups it OWNS, and its fair SHARE by weight.\n" +
+			"Pools also rebalance automatically: after a node joins or returns, and at the interval moves.every.",
 		Example:           "  roost rebalance\n  roost rebalance start --pool fleet --wait\n  roost rebalance stop",
 		Args:              verbs,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return w.check(cmd) },
@@ -44,18 +44,18 @@ func rebalanceCommand() *cobra.Command {
 	})
 	cmd.AddCommand(&cobra.Command{
 		Use:   "start",
-		Short: "Even out the nodes of a pool now",
-		Long: "Start evens out the nodes of a pool now, and ends a stop. Whole groups move, as fast as the pool's moves allow.\n" +
-			"Any balancer takes it.",
+		Short: "Rebalance a pool now",
+		Long: "Start rebalances a pool now, and undoes 'roost rebalance stop'. Whole groups move, at the pool's rate. You can run it\n" +
+			"on any balancer.",
 		Args: arguments(0, 0),
 		RunE: askRebalance(&o, &w, "is started"),
 	}, &cobra.Command{
 		Use:   "stop",
-		Short: "Stop evening out the nodes of a pool",
-		Long: "Stop ends the evening out of a pool until 'roost rebalance start', or until all balancers have restarted. Groups that\n" +
-			"have begun to move finish, and groups still leave nodes that drain, die or run out of memory. Any balancer takes it.",
+		Short: "Stop rebalancing a pool",
+		Long: "Stop pauses rebalancing until 'roost rebalance start', or until all balancers have restarted. Moves under way finish,\n" +
+			"and groups still leave nodes that drain, fail or run out of memory. You can run it on any balancer.",
 		Args: arguments(0, 0),
-		RunE: askRebalance(&o, &w, "is stopped; drains and the relief of full nodes go on"),
+		RunE: askRebalance(&o, &w, "is stopped; groups still leave draining and full nodes"),
 	})
 	return cmd
 }
@@ -116,7 +116,7 @@ func awaitMoves(cmd *cobra.Command, c *client.Client, w *waiting, pool roost.Poo
 
 func showMoves(w io.Writer, pools []api.PoolMoves) error {
 	if len(pools) == 0 {
-		fmt.Fprintln(w, "no pool moves connections: that takes owner: available or strict, and moves that are not off")
+		fmt.Fprintln(w, "no pool moves connections: that needs owner: available or strict, and moves enabled")
 	}
 	for i, m := range pools {
 		if i > 0 {

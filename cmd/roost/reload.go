@@ -19,8 +19,8 @@ func configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "Show the configuration in use",
-		Long: "Config shows the whole configuration that is in use, as a file with all defaults filled in and secrets left out, below a\n" +
-			"comment that says where it came from, and what of it commands beat. 'roost reload' reads it again.",
+		Long: "Config prints the configuration in use, with defaults filled in and secrets left out. A comment at the top says where\n" +
+			"it came from, and which settings commands have overridden. 'roost reload' reads it again.",
 		Example: "  roost config show\n  roost config show > effective.yaml",
 		Args:    verbs,
 	}
@@ -51,17 +51,17 @@ func showConfig(w io.Writer, conf *api.Config, beat []beaten) error {
 	if len(conf.Files) > 0 {
 		from = "from " + strings.Join(conf.Files, ", ")
 	}
-	fmt.Fprintf(&b, "# configuration %s, %s\n", conf.Digest, clean(from))
+	fmt.Fprintf(&b, "# configuration %s\n", clean(from))
 	if conf.Reload.OK {
 		fmt.Fprintf(&b, "# read at %s, by %s\n", conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"), conf.Reload.By)
 	} else {
-		fmt.Fprintf(&b, "# the reload by %s at %s failed, and this is what was in use before:\n", conf.Reload.By, conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"))
+		fmt.Fprintf(&b, "# the reload by %s at %s failed; this is the previous configuration:\n", conf.Reload.By, conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"))
 		for i := range conf.Reload.Errors {
 			fmt.Fprintf(&b, "#   %s\n", clean(mistake(&conf.Reload.Errors[i])))
 		}
 	}
 	if len(beat) > 0 {
-		b.WriteString("# commands have set otherwise, and win ('roost status' says how to take that back):\n")
+		b.WriteString("# overridden by commands ('roost status' shows how to undo that):\n")
 	}
 	for i := range beat {
 		fmt.Fprintf(&b, "#   %s\n", beat[i].what)
@@ -79,8 +79,8 @@ func reloadCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reload",
 		Short: "Read the configuration again, without dropping a connection",
-		Long: "Reload makes the balancer read its configuration again and says what changed. With an error in it nothing changes: all\n" +
-			"errors are shown as 'roost check' shows them, and the exit code is 1. It answers when the change is in force.",
+		Long: "Reload makes the balancer read its configuration again, and shows what changed. It returns once the change is applied.\n" +
+			"If the configuration has errors, nothing changes: they are shown as by 'roost check', and the exit code is 1.",
 		Example: "  roost reload --dry-run\n  roost reload",
 		Args:    arguments(0, 0),
 	}
@@ -116,11 +116,11 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 	var b strings.Builder
 	switch {
 	case len(r.Changes) == 0:
-		fmt.Fprintf(&b, "nothing changes: the configuration is %s already\n", r.Digest)
+		b.WriteString("nothing changes: this configuration is already in use\n")
 	case dry:
 		fmt.Fprintf(&b, "%s would be made:\n", count(len(r.Changes), "change"))
 	default:
-		fmt.Fprintf(&b, "reloaded, configuration %s: %s\n", r.Digest, count(len(r.Changes), "change"))
+		fmt.Fprintf(&b, "reloaded: %s\n", count(len(r.Changes), "change"))
 	}
 	for _, c := range r.Changes {
 		fmt.Fprintf(&b, "  %s\n", clean(c))

@@ -40,21 +40,21 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 			if n.Held == nil || now.Sub(n.Held.Since) < heldFor {
 				continue
 			}
-			state, lift := "drained, and nothing is open there any more", ""
+			state, lift := "drained", ""
 			switch open := n.InFlight + max(n.Connections, clusterConnections(&s.Pools[i], n.ID)); {
 			case n.Duty == roost.DutyDown.String() && n.Held.Deadline != nil:
-				state = "down, since the deadline of its drain has passed"
+				state = "down, because its drain deadline has passed"
 			case n.Duty == roost.DutyDown.String():
 				state = "down"
 			case open > 0 && (n.Held.Deadline != nil || now.Sub(n.Held.Since) < drainsFor):
 				continue
 			case open > 0:
-				state = "draining without a deadline, and " + count(open, "connection") + " stay open"
+				state = "draining without a deadline, with " + count(open, "connection") + " still open"
 			}
 			if n.Held.Cause == "operator" {
-				lift = fmt.Sprintf("; 'roost nodes undrain%s %s' takes it back", inPool(s, s.Pools[i].ID), n.ID)
+				lift = fmt.Sprintf("; undo with 'roost nodes undrain%s %s'", inPool(s, s.Pools[i].ID), n.ID)
 			}
-			lines = append(lines, line("node %s of %s is %s: held by the %s %s ago%s", n.ID, s.Pools[i].ID, state, n.Held.Cause, span(now.Sub(n.Held.Since)), lift))
+			lines = append(lines, line("node %s in pool %s is %s: set by the %s %s ago%s", n.ID, s.Pools[i].ID, state, n.Held.Cause, span(now.Sub(n.Held.Since)), lift))
 		}
 	}
 	return lines
@@ -71,7 +71,7 @@ func oneNodeLeft(s *roost.Status, _ time.Time) (lines []string) {
 			}
 		}
 		if len(takes) == 1 && len(p.Nodes) > 1 {
-			lines = append(lines, line("pool %s has one node left that takes requests, %s, of %d", p.ID, takes[0], len(p.Nodes)))
+			lines = append(lines, line("pool %s: only 1 of %d nodes takes traffic: %s", p.ID, len(p.Nodes), takes[0]))
 		}
 	}
 	return lines
@@ -85,8 +85,8 @@ func findBeaten(s *roost.Status) (found []beaten) {
 		p := &s.Pools[i]
 		flag := inPool(s, p.ID)
 		if p.ListedHomes > 0 {
-			found = append(found, beaten{line("pool %s: a key has %s by command, and %d as configured", p.ID, count(p.Homes, "home"), p.ListedHomes),
-				line("'roost pools homes%s default' takes that back", flag)})
+			found = append(found, beaten{line("pool %s: a command set %s per key, overriding %d from the configuration", p.ID, count(p.Homes, "home"), p.ListedHomes),
+				line("undo with 'roost pools homes%s default'", flag)})
 		}
 		for j := range p.Nodes {
 			if n := &p.Nodes[j]; n.ListedWeight > 0 {
@@ -94,12 +94,12 @@ func findBeaten(s *roost.Status) (found []beaten) {
 				if slices.Contains(n.Sources, "api") && lister(n) != "api" { // the default is that of the command by which it was added
 					back = weight(n.ListedWeight)
 				}
-				found = append(found, beaten{line("node %s of %s weighs %s by command, and %s as listed (%s)", n.ID, p.ID, weight(n.Weight), weight(n.ListedWeight),
-					lister(n)), line("'roost nodes weight%s %s %s' takes that back", flag, n.ID, back)})
+				found = append(found, beaten{line("node %s in pool %s: a command set weight %s, overriding %s (%s)", n.ID, p.ID, weight(n.Weight), weight(n.ListedWeight),
+					lister(n)), line("undo with 'roost nodes weight%s %s %s'", flag, n.ID, back)})
 			}
 		}
 		if p.BeatenPins > 0 {
-			found = append(found, beaten{line("pool %s: commands beat %s of the configuration", p.ID, count(p.BeatenPins, "pin")), line("'roost keys%s' shows both", flag)})
+			found = append(found, beaten{line("pool %s: commands override %s of the configuration", p.ID, count(p.BeatenPins, "pin")), line("'roost keys%s' shows both", flag)})
 		}
 	}
 	return found
@@ -130,7 +130,7 @@ func fleetingChanges(s *roost.Status, _ time.Time) []string {
 	if s.Store.Kind != "memory" || s.Revision == 0 || len(s.Members.Members) > 1 {
 		return nil
 	}
-	return []string{"what was changed by commands is kept in memory, and ends with this process: the configuration has no store"}
+	return []string{"changes made by commands will be lost at a restart: no store is configured"}
 }
 
 // versions are told while they differ: an upgrade that somebody did not finish.

@@ -20,19 +20,19 @@ import (
 func renderCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "render",
-		Short: "Print a configuration for nginx or HAProxy that does the same",
-		Long: "Render prints what nginx or HAProxy need to do what the balancer on this machine does, with the nodes that it has now.\n" +
-			"With -c it reads a file instead, and asks nobody. What they cannot do is said in comments and on standard error.\n" +
+		Short: "Print an equivalent configuration for nginx or HAProxy",
+		Long: "Render prints an nginx or HAProxy configuration equivalent to that of the running balancer, with its current nodes.\n" +
+			"With -c it reads a file instead. Features they lack are reported in comments and on standard error.\n" +
 			"With the setting 'render' the balancer keeps such a file up to date by itself.",
 		Example: "  roost render nginx > roost.new && mv roost.new /etc/nginx/conf.d/roost.conf && nginx -t && nginx -s reload\n" +
 			"  roost render haproxy -c roost.yaml > roost.cfg && haproxy -c -f roost.cfg",
 		Args: verbs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	template := renderFor("template NAME", "another program, by its template", "what the template of render.NAME makes")
+	template := renderFor("template NAME", "another program, by its template", "the output of the template of render.NAME")
 	template.Args = arguments(1, 1)
 	cmd.AddCommand(renderFor(roost.Nginx, "nginx", "a file for the http context of nginx, such as one in conf.d"),
-		renderFor(roost.HAProxy, "HAProxy", "a file for HAProxy 2.6 and later, which may stand beside others (-f)"), template)
+		renderFor(roost.HAProxy, "HAProxy", "a file for HAProxy 2.6 and later, which can be loaded along with others (-f)"), template)
 	return cmd
 }
 
@@ -56,11 +56,11 @@ func renderFor(name, program, what string) *cobra.Command {
 		Use:   name,
 		Short: "Print a configuration for " + program,
 		Long: "Prints " + what + ".\n" +
-			"A file of Roost is checked as 'roost check' does, with the same exit codes; nothing is printed when it has errors.",
+			"A file given with -c is checked as by 'roost check', with the same exit codes; nothing is printed if it has errors.",
 		Args: arguments(0, 0),
 	}
-	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, in place of what the balancer has")
-	cmd.Flags().StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: found by itself)")
+	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, instead of asking the running balancer")
+	cmd.Flags().StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: auto-detected)")
 	print := func(cmd *cobra.Command, cfg *roost.Config) error {
 		out, err := renderText(cmp.Or(cmd.Flags().Arg(0), name), cfg)
 		if err != nil {

@@ -55,7 +55,7 @@ func runCommand() *cobra.Command {
 	fs.StringVar(&f.Dir, "dir", "", "working directory (default: the current one)")
 	fs.Var((*several)(&f.Env), "env", "environment variable NAME=value, added to yours; repeatable")
 	fs.StringVar(&f.Name, "name", "", "name for 'roost services' (default: the program's)")
-	fs.StringVar(&f.Socket, "admin-socket", "", "unix socket for 'roost services', or off (default: where it looks)")
+	fs.StringVar(&f.Socket, "admin-socket", "", "unix socket for 'roost services', or off (default: where that command looks for it)")
 	fs.StringVar(&f.LogLevel, "log-level", "warn", "log level of Roost itself: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.Command = args

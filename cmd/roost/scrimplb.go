@@ -35,8 +35,8 @@ func scrimplbCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "scrimplb [flags]",
 		Short: "Keep nginx up to date, with scrimplb's files and gossip",
-		Long: "Scrimplb takes the place of scrimplb, on balancers and backends, one machine after the other. This program does the\n" +
-			"same if it is called scrimplb. Gossip is in clear text until $ROOST_GOSSIP_KEY is set.",
+		Long: "Scrimplb replaces scrimplb on balancers and backends, one machine at a time. The binary does the same when it is named\n" +
+			"scrimplb. Gossip is unencrypted until $ROOST_GOSSIP_KEY is set.",
 		DisableFlagParsing: true, // they are Go's, with one dash
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := scrimplbRun{stderr: cmd.ErrOrStderr(), log: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))}

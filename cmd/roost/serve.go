@@ -25,11 +25,11 @@ func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Balance traffic",
-		Long: "Serve balances until SIGTERM or Ctrl-C; then it lets requests in flight end, and a second signal cuts them off.\n" +
-			"After SIGTERM it still takes new connections for some seconds, while /readyz says already that it should get none:\n" +
-			"in Kubernetes for all of --drain-delay, elsewhere only while clients come.\n" +
-			"SIGHUP reads the configuration file again, as a change of it does by itself. SIGUSR1 opens the access log by its name\n" +
-			"again, after it was rotated.",
+		Long: "Serve runs the balancer until SIGTERM or Ctrl-C. It then lets requests in flight finish; a second signal aborts them.\n" +
+			"After SIGTERM, /readyz fails at once, but new connections are accepted for a few more seconds: in Kubernetes for all\n" +
+			"of --drain-delay, elsewhere only while clients keep coming.\n" +
+			"SIGHUP reloads the configuration file; it is also reloaded when it changes. SIGUSR1 reopens the access log after\n" +
+			"rotation.",
 		Example: "  roost serve --listen :8080 --nodes a:9001,b:9002,c:9003\n" +
 			"  roost serve --nodes a:9001,b:9002 --key header:X-Org --health /healthz\n" +
 			"  roost serve --nodes a:9001,b:9002 --gossip-key gossip.key --join lb2.internal\n" +
@@ -38,7 +38,7 @@ func serveCommand() *cobra.Command {
 	}
 	s.register(cmd.Flags())
 	cmd.Flags().DurationVar(&o.Drain, "drain", serve.DefaultDrain, "how long requests in flight may take to end after SIGTERM")
-	cmd.Flags().DurationVar(&o.DrainDelay, "drain-delay", serve.DefaultDrainDelay, "how much of --drain goes by before new connections are refused")
+	cmd.Flags().DurationVar(&o.DrainDelay, "drain-delay", serve.DefaultDrainDelay, "the first part of --drain, in which new connections are still accepted")
 	cmd.Flags().DurationVar(&o.UpgradeDrain, "upgrade-drain", serve.DefaultUpgradeDrain, "how long connections may stay with this process after an upgrade")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		for name, d := range map[string]time.Duration{"drain": o.Drain, "upgrade-drain": o.UpgradeDrain} {

@@ -21,9 +21,9 @@ func servicesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "services",
 		Short: "Show services; wake, freeze, stop and restart those on this host",
-		Long: "Services shows the programs that the balancer starts by itself, problems first: state, connections, memory, last wake.\n" +
-			"Then it shows those that agents announce, with their domains and nodes, and what of it was left out.\n" +
-			"Its commands return when they are done. Only the configuration says what is started.",
+		Long: "Services shows the programs that the balancer starts, problems first: state, connections, memory, last wake. Then it\n" +
+			"shows the services that agents announce, with their domains and nodes, and anything that was rejected.\n" +
+			"Its subcommands return when they are done. They can only start programs that are in the configuration.",
 		Example: "  roost services\n  roost services wake shop\n  roost services logs shop -f",
 		Args:    verbs,
 	}
@@ -184,8 +184,8 @@ var serviceWishes = []serviceWish{
 		}
 		return "runs; that took " + brief(s.WakeSeconds), nil
 	}},
-	{"sleep", "Freeze an idle service", "Sleep freezes a service before its idle time is over. It keeps its memory and connections, and uses no CPU until the\n" +
-		"next byte arrives. A service that was not idle for a second goes on.", func(before, s *roost.ServiceStatus) (string, error) {
+	{"sleep", "Freeze an idle service", "Sleep freezes a service without waiting for its idle time. It keeps its memory and connections, and uses no CPU until\n" +
+		"the next byte arrives. A service that was busy in the last second keeps running.", func(before, s *roost.ServiceStatus) (string, error) {
 		switch s.State {
 		case "frozen":
 			return "is frozen; the next byte wakes it", nil

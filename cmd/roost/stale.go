@@ -10,14 +10,14 @@ import (
 // fileProblems tells the files that listeners cannot use since they changed.
 func fileProblems(s *roost.Status, now time.Time) (lines []string) {
 	for _, f := range s.StaleFiles {
-		what, effect := "the certificate", "it serves the old one"
+		what, effect := "the certificate", "the old one is still served"
 		switch f.Setting {
 		case "client_ca":
-			what, effect = "the authorities of clients", "those from before count"
+			what, effect = "the client CAs", "the old ones are still used"
 		case "ticket_keys":
-			what, effect = "the ticket keys", "those from before are used"
+			what, effect = "the ticket keys", "the old ones are still used"
 		case "ocsp":
-			what, effect = "the OCSP response", "handshakes do without"
+			what, effect = "the OCSP response", "none is stapled"
 		}
 		lines = append(lines, clean(fmt.Sprintf("listener %s: %s in %s cannot be used for %s; %s: %s", f.Listener, what, f.File, span(now.Sub(f.Since)), effect, f.Reason)))
 	}

@@ -18,12 +18,12 @@ func statusCommand() *cobra.Command {
 	var quiet bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the balancer's health, problems first",
-		Long: "Status says in a sentence whether all is well, else what is not, worst things first; then it remarks on what somebody\n" +
-			"may have forgotten, such as a drained node or a weight that beats the file's, and shows listeners, services, pools and\n" +
-			"nodes. With --quiet it shows nothing: exit code 0 means ready, 1 not ready, 4 that no balancer answers.",
+		Short: "Show health and load, problems first",
+		Long: "Status shows a one-line summary and any problems, worst first. Remarks follow on things that are easy to forget, such\n" +
+			"as a drained node or an overridden weight, and then listeners, services, pools and nodes.\n" +
+			"With --quiet it prints nothing: exit code 0 means ready, 1 not ready, 4 that no balancer answers.",
 		Example: "  roost status\n" +
-			"  roost status -o json | jq '.pools[].nodes[] | select(.verdict == \"dead\")'",
+			"  roost status -o json | jq '.pools[].nodes[] | select(.health == \"unhealthy\")'",
 		Args: arguments(0, 0),
 	}
 	o.register(cmd.Flags())
@@ -69,7 +69,7 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 	worstFirst(s.Services)
 	wrong, said := problems(s, now), remarks(s, now)
 	if len(wrong) == 0 {
-		fmt.Fprintf(&b, "All well: %s\n", sum)
+		fmt.Fprintf(&b, "All healthy: %s\n", sum)
 	} else {
 		fmt.Fprintf(&b, "%s: %s\n", count(len(wrong), "problem"), sum)
 	}
@@ -78,8 +78,8 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 		fmt.Fprintf(&b, "%s:\n", count(len(said), "remark"))
 	}
 	some(&b, said)
-	fmt.Fprintf(&b, "\nversion %s, up %s, configuration %s, revision %d\nstore %s\n", clean(s.Version), span(now.Sub(s.Started)),
-		s.Config, s.Revision, strings.TrimSpace(s.Store.Kind+" "+clean(s.Store.Path)))
+	fmt.Fprintf(&b, "\nroost %s, up %s%s\nstore %s\n", clean(s.Version), span(now.Sub(s.Started)),
+		clean(tableVersion(", %s", s.Members.Epoch)), strings.TrimSpace(s.Store.Kind+" "+clean(s.Store.Path)))
 	if len(s.Members.Members) > 0 {
 		fmt.Fprintf(&b, "cluster %s: %s\n", clean(s.Cluster), clean(s.Members.Summary))
 	}
@@ -148,9 +148,9 @@ func line(format string, args ...any) string { return clean(fmt.Sprintf(format, 
 func notReady(s *roost.Status, _ time.Time) []string {
 	switch {
 	case s.Draining:
-		return []string{"it is ending, and clients are to go elsewhere"}
+		return []string{"the balancer is shutting down; clients should use another"}
 	case !s.Ready:
-		return []string{"it is not ready"}
+		return []string{"the balancer is not ready"}
 	}
 	return nil
 }
@@ -158,9 +158,9 @@ func notReady(s *roost.Status, _ time.Time) []string {
 func emptyPools(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		if p := &s.Pools[i]; p.Panic {
-			lines = append(lines, line("pool %s: every node is dead; requests are tried anyway", p.ID))
+			lines = append(lines, line("pool %s has no healthy node; requests are tried anyway", p.ID))
 		} else if len(p.Nodes) == 0 && !isAnnounced(s, p.ID) {
-			lines = append(lines, line("pool %s has no nodes: requests are answered 503; 'roost nodes add' lists one", p.ID))
+			lines = append(lines, line("pool %s has no nodes: requests get a 503; add one with 'roost nodes add'", p.ID))
 		}
 	}
 	return lines
@@ -188,7 +188,7 @@ func failedReload(s *roost.Status, now time.Time) []string {
 	if s.Reload.OK {
 		return nil
 	}
-	text := line("the reload by %s %s ago failed; the configuration before it is in use", s.Reload.By, span(now.Sub(s.Reload.At)))
+	text := line("the reload by %s %s ago failed; the previous configuration is in use", s.Reload.By, span(now.Sub(s.Reload.At)))
 	for i := range s.Reload.Errors {
 		text += "\n    " + clean(mistake(&s.Reload.Errors[i]))
 	}
@@ -230,12 +230,12 @@ func nodeProblems(s *roost.Status, now time.Time) (lines []string) {
 				if n.Verdict != verdict.String() {
 					continue
 				}
-				line := fmt.Sprintf("node %s of %s is %s for %s", n.ID, s.Pools[i].ID, n.Verdict, span(now.Sub(n.Since)))
+				line := fmt.Sprintf("node %s in pool %s has been %s for %s", n.ID, s.Pools[i].ID, verdict.Health(), span(now.Sub(n.Since)))
 				if n.Reason != "" {
 					line += ": " + n.Reason
 				}
 				if n.Via != "" {
-					line += fmt.Sprintf("; %s reaches it, and relays", n.Via)
+					line += fmt.Sprintf("; traffic is relayed through %s", n.Via)
 				}
 				lines = append(lines, clean(line))
 			}
@@ -279,7 +279,7 @@ func showListeners(w io.Writer, s *roost.Status) error {
 			state = "served by " + l.ServedBy
 		}
 		if l.Retired {
-			state = "retired: it ends with its last connection"
+			state = "removed: closes with its last connection"
 		}
 		rows = append(rows, []string{l.Name, l.Address, tls, thousands(l.Connections), state})
 	}

@@ -9,7 +9,7 @@ import (
 func minorities(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		if p := &s.Pools[i]; p.Minority {
-			lines = append(lines, line("pool %s: clients with a key are refused here: owners are strict, and this side has neither majority nor lease", p.ID))
+			lines = append(lines, line("pool %s: this balancer refuses clients with a key: owner is strict, and it has neither a majority nor the lease", p.ID))
 		}
 	}
 	return lines
@@ -26,11 +26,11 @@ func moveProblems(s *roost.Status, _ time.Time) (lines []string) {
 		}
 		for _, n := range m.Nodes {
 			if n.Full {
-				lines = append(lines, line("node %s of %s is full: it uses %s of its memory, and gets no new groups", n.ID, pool, memoryOf(n)))
+				lines = append(lines, line("node %s in pool %s is full: it uses %s of its memory, and gets no new groups", n.ID, pool, memoryOf(n)))
 			}
 		}
 		if m.Rebalance == "stopped" {
-			lines = append(lines, line("pool %s: the rebalance is stopped; 'roost rebalance start%s' takes that back", pool, inPool(s, pool)))
+			lines = append(lines, line("pool %s: the rebalance is stopped; resume it with 'roost rebalance start%s'", pool, inPool(s, pool)))
 		}
 	}
 	return lines
@@ -43,7 +43,7 @@ func movesUnderWay(s *roost.Status, _ time.Time) (lines []string) {
 			lines = append(lines, line("pool %s: a rebalance is running; 'roost rebalance' shows it", pool))
 		}
 		if m != nil && m.Waiting > 0 {
-			lines = append(lines, line("pool %s: the rate of moves holds back %s", pool, count(m.Waiting, "new connection")))
+			lines = append(lines, line("pool %s: moves.rate is delaying %s", pool, count(m.Waiting, "new connection")))
 		}
 	}
 	return lines
@@ -55,7 +55,7 @@ func splitGroups(m *roost.MovesStatus) string {
 		text = "at least " + text
 	}
 	if m.Paused {
-		text += "; moves are paused until the balancers agree and the network is calm"
+		text += "; moves are paused until the balancers agree and the network is stable"
 	}
 	return text
 }

@@ -27,9 +27,9 @@ func storeCommand() *cobra.Command {
 	cmd.AddCommand(mendStore(), &cobra.Command{
 		Use:   "copy FROM TO",
 		Short: "Copy a store into a new one",
-		Long: "Copy puts what operators changed and the tables in force into a new store, so that no key moves when balancers go on\n" +
-			"with it. FROM and TO are as the setting 'store': the path of a SQLite database, or the URL of PostgreSQL, MySQL or etcd.\n" +
-			"Balancers may run meanwhile; what is changed after the copy is not in it.",
+		Long: "Copy copies the changes made by operators and the current tables into a new store, so that no key moves when balancers\n" +
+			"switch to it. FROM and TO are written like the setting 'store': the path of a SQLite database, or a PostgreSQL, MySQL\n" +
+			"or etcd URL. Balancers may keep running, but later changes are not copied.",
 		Example: "  roost store copy /var/lib/roost/roost.db postgres://roost:secret@db/roost",
 		Args:    arguments(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -39,11 +39,11 @@ func storeCommand() *cobra.Command {
 					return usage("FROM and TO are each the path of a SQLite database, or a URL such as postgres://user:password@host/database")
 				}
 			}
-			rev, tables, err := copyStore(cmd.Context(), args[0], args[1])
+			tables, err := copyStore(cmd.Context(), args[0], args[1])
 			if err != nil {
 				return &failure{code: exitFail, err: fmt.Errorf("store copy: %w", err)}
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "copied revision %d and %s\n", rev, count(tables, "table"))
+			fmt.Fprintf(cmd.OutOrStdout(), "copied the changes made by operators, and %s\n", count(tables, "table"))
 			return nil
 		},
 	})
@@ -54,10 +54,10 @@ func mendStore() *cobra.Command {
 	var o online
 	cmd := &cobra.Command{
 		Use:   "mend",
-		Short: "Have other balancers take changes that were made while a clock was ahead",
-		Long: "Balancers without a common store merge what operators change. They refuse all changes of one whose clock was more than\n" +
-			"5 minutes ahead when some were made, and say so in their logs. Set that clock right, and then ask the balancer that they\n" +
-			"refuse to mend: it marks those changes as made now. They win over what was changed elsewhere until then.",
+		Short: "Repair changes that other balancers reject because a clock was ahead",
+		Long: "Balancers without a shared store merge the changes that operators make. If a balancer's clock was more than 5 minutes\n" +
+			"ahead during a change, the others reject all its changes, and log that. Fix the clock, then run mend on the rejected\n" +
+			"balancer. It gives those changes the current time, so they override earlier changes made elsewhere.",
 		Example: "  roost store mend",
 		Args:    arguments(0, 0),
 	}
@@ -83,7 +83,7 @@ func showMended(w io.Writer, m *api.Mended) error {
 	case len(m.Changes) == 0:
 		fmt.Fprintf(&b, "nothing to mend: no change is far ahead of this balancer's clock, which says %s\n", m.Clock.UTC().Format("2006-01-02 15:04:05 UTC"))
 	default:
-		fmt.Fprintf(&b, "mended, and newer than all changes made elsewhere (revision %d):\n", m.Revision)
+		b.WriteString("mended; these now override earlier changes made elsewhere:\n")
 	}
 	for _, c := range m.Changes {
 		fmt.Fprintf(&b, "  %s\n", clean(c))
@@ -94,21 +94,22 @@ func showMended(w io.Writer, m *api.Mended) error {
 	return nil
 }
 
-func copyStore(ctx context.Context, from, to string) (rev uint64, tables int, err error) {
+func copyStore(ctx context.Context, from, to string) (tables int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, copyLimit)
 	defer cancel()
 	if _, err := os.Stat(from); err != nil && !strings.Contains(from, "://") { // it would be made
-		return 0, 0, err
+		return 0, err
 	}
 	source, err := stores.Open(ctx, from)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	defer source.Close()
 	target, err := stores.Open(ctx, to)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	defer target.Close()
-	return stores.Copy(ctx, source, target)
+	_, tables, err = stores.Copy(ctx, source, target)
+	return tables, err
 }

@@ -14,9 +14,10 @@ func tableCommand() *cobra.Command {
 	var o online
 	var rows bool
 	cmd := &cobra.Command{
-		Use:     "table",
-		Short:   "Show each node's share of a pool's keys",
-		Long:    "Table shows what share of a pool's keys each node is the first home of. With --rows it prints the homes of every slot, a\nline each: the slot's number, then its homes, best first.",
+		Use:   "table",
+		Short: "Show each node's share of a pool's keys",
+		Long: "Table shows each node's share of a pool's keys, counting first homes. With --rows it prints one line per slot: its\n" +
+			"number, then its homes, best first.",
 		Example: "  roost table\n  roost table --rows --pool fn | awk '$2 == \"b\"'",
 		Args:    arguments(0, 0),
 	}
@@ -46,13 +47,13 @@ func tableCommand() *cobra.Command {
 			}
 			return nil
 		}
-		fmt.Fprintf(w, "table %s of %s: %s, %s each, %s; epoch %s\n\n", t.Digest, t.Pool, count(t.Slots, "slot"), count(t.Homes, "home"),
-			count(len(t.Pins), "pin"), t.Epoch)
+		fmt.Fprintf(w, "pool %s, table version %s: %s, %s each, %s\n\n", t.Pool, t.Epoch, count(t.Slots, "slot"), count(t.Homes, "home"),
+			count(len(t.Pins), "pin"))
 		var lines [][]string
 		for _, s := range t.Shares {
 			state := "open"
 			if s.Closed {
-				state = "closed: gets nothing new"
+				state = "closed: no new traffic"
 			}
 			lines = append(lines, []string{string(s.Node), weight(s.Weight), thousands(s.Slots), fmt.Sprintf("%.1f %%", 100*float64(s.Slots)/float64(t.Slots)), state})
 		}

@@ -28,7 +28,7 @@ func topCommand() *cobra.Command {
 		ValidArgsFunction: o.completePool,
 	}
 	o.register(cmd.Flags())
-	cmd.Flags().BoolVar(&opts.ReadOnly, "read-only", false, "switch changes off")
+	cmd.Flags().BoolVar(&opts.ReadOnly, "read-only", false, "disable changes")
 	cmd.Flags().DurationVar(&opts.RetryFor, "retry-for", 10*time.Second, "how long to wait for a balancer that stopped answering")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if opts.RetryFor < 0 {

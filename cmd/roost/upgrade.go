@@ -13,9 +13,9 @@ func upgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade",
 		Short: "Replace the running binary without dropping a connection",
-		Long: "Upgrade makes the balancer start its binary, as it is on disk now, and hand all listeners over to it.\n" +
-			"The new process takes all new connections; the old one serves what it has until that ends. When the new one does not get\n" +
-			"ready, the old one goes on as if nothing was. It is asked for over the unix socket only.\n" +
+		Long: "Upgrade makes the balancer start the binary that is on disk now, and hand all listeners over to it. The new process\n" +
+			"takes all new connections; the old one serves its own until they end. If the new process does not become ready, the\n" +
+			"old one keeps running. Upgrade works over the unix socket only.\n" +
 			"Connections of the old process are still counted, drained, and moved with their groups.",
 		Example: "  install -m 755 roost-v2 /usr/bin/roost && roost upgrade",
 		Args:    arguments(0, 0),

@@ -26,7 +26,7 @@ const (
 
 func (w *waiting) register(fs *pflag.FlagSet, until string) {
 	fs.BoolVar(&w.on, "wait", false, "wait until "+until)
-	fs.DurationVar(&w.timeout, "timeout", defaultWait, "how long --wait waits; then the exit code is 3")
+	fs.DurationVar(&w.timeout, "timeout", defaultWait, "time limit for --wait; exit code 3 when it is reached")
 }
 
 func (w *waiting) check(cmd *cobra.Command) error {
@@ -142,7 +142,7 @@ func (u untilIdle) missing(n *roost.NodeStatus) (string, error) {
 	case n == nil:
 		return "", nil
 	case n.Duty == roost.Up.String():
-		return "", fmt.Errorf("%s takes requests again: somebody took the hold back", n.ID)
+		return "", fmt.Errorf("%s takes traffic again: somebody undrained it", n.ID)
 	case n.InFlight == 0 && n.Connections == 0:
 		return "", nil
 	case n.Connections == 0:
@@ -154,11 +154,11 @@ func (u untilIdle) missing(n *roost.NodeStatus) (string, error) {
 }
 
 func (u untilIdle) done(node roost.NodeID) string {
-	return fmt.Sprintf("nothing is open at %s any more", node)
+	return fmt.Sprintf("%s is drained", node)
 }
 
 func (u untilIdle) stays(node roost.NodeID) string {
-	return fmt.Sprintf("%s stays %s: 'roost nodes undrain %s' takes that back", node, u.duty, node)
+	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.duty, node)
 }
 
 // untilWell waits until health has found a node well.
@@ -167,17 +167,17 @@ type untilWell struct{}
 func (untilWell) missing(n *roost.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
-		return "", errors.New("it is not listed any more: somebody removed it")
+		return "", errors.New("it is no longer in the pool: somebody removed it")
 	case n.Verdict == roost.Well.String():
 		return "", nil
 	case n.Reason == "":
-		return fmt.Sprintf("%s to be well; it is %s", n.ID, n.Verdict), nil
+		return fmt.Sprintf("%s to be healthy (now %s)", n.ID, roost.HealthOf(n.Verdict)), nil
 	}
-	return fmt.Sprintf("%s to be well; it is %s: %s", n.ID, n.Verdict, n.Reason), nil
+	return fmt.Sprintf("%s to be healthy (now %s: %s)", n.ID, roost.HealthOf(n.Verdict), n.Reason), nil
 }
 
-func (untilWell) done(node roost.NodeID) string { return fmt.Sprintf("%s is well", node) }
+func (untilWell) done(node roost.NodeID) string { return fmt.Sprintf("%s is healthy", node) }
 
 func (untilWell) stays(node roost.NodeID) string {
-	return fmt.Sprintf("%s stays listed: 'roost nodes rm %s' takes that back", node, node)
+	return fmt.Sprintf("%s stays in the pool: undo with 'roost nodes rm %s'", node, node)
 }

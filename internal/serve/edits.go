@@ -373,7 +373,7 @@ func remarked(before, after *roost.Edits) (lines []string) {
 }
 
 func revMoved(rev uint64) error {
-	return &roost.ChangeError{Code: roost.CodeRevMoved, Text: fmt.Sprintf("somebody else made a change; now it is revision %d: look again", rev)}
+	return &roost.ChangeError{Code: roost.CodeRevMoved, Text: fmt.Sprintf("somebody else made a change; the ETag is now \"%d\": look again", rev)}
 }
 
 // List takes what a source lists in a pool now, in place of what it listed there before.

@@ -117,7 +117,7 @@ func (m *Machine) verdict(e Ended) Then {
 		return ThenStop
 	case well:
 		m.Failures = 0
-		m.log(true, "%s%s; it starts again at once, as it had run well", how, words)
+		m.log(true, "%s%s; it starts again at once, as it had been stable", how, words)
 		return ThenStart
 	}
 	m.problem("%s%s", how, words)

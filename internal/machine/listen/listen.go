@@ -143,7 +143,7 @@ func removeStale(path string) error {
 		return fmt.Errorf("%w by another process that is starting", syscall.EADDRINUSE)
 	}
 	if err := os.Remove(path); err != nil {
-		return fmt.Errorf("remove the socket of a dead process: %w", systemError(err))
+		return fmt.Errorf("remove the socket of a process that has exited: %w", systemError(err))
 	}
 	return nil
 }

@@ -229,7 +229,8 @@ func (o *OlderProcesses) AddNodes(pools []roost.PoolStatus) {
 			if j < 0 {
 				j = len(p.Nodes)
 				p.Nodes = append(p.Nodes, roost.NodeStatus{ID: n.Node, Address: n.Address, Sources: []string{}, Duty: roost.DutyDown.String(),
-					Verdict: roost.Unproven.String(), Reason: "removed, with requests or connections still there"})
+					AdminState: roost.DutyDown.String(), Verdict: roost.Unproven.String(), Health: roost.Unproven.Health(),
+					Reason: "removed, with requests or connections still there"})
 			}
 			p.InFlight += n.InFlight
 			p.Nodes[j].InFlight += n.InFlight

@@ -30,7 +30,7 @@ func (r *router) changeRoutes() {
 			}
 			return r.change(ctx, in.Changing, c)
 		})
-	add(r, http.MethodPost, "/pools/{pool}/nodes", "add-node", "List a node", offered && r.options.Node != nil, errors,
+	add(r, http.MethodPost, "/pools/{pool}/nodes", "add-node", "Add a node", offered && r.options.Node != nil, errors,
 		func(ctx context.Context, in *struct {
 			InPool
 			Changing
@@ -42,7 +42,7 @@ func (r *router) changeRoutes() {
 			}
 			return r.change(ctx, in.Changing, roost.AddNode{Pool: in.Pool, Node: n})
 		})
-	add(r, http.MethodPatch, "/pools/{pool}/nodes/{node}", "set-weight", "Weigh a node", offered, errors,
+	add(r, http.MethodPatch, "/pools/{pool}/nodes/{node}", "set-weight", "Set the weight of a node", offered, errors,
 		func(ctx context.Context, in *struct {
 			InNode
 			Changing
@@ -54,7 +54,7 @@ func (r *router) changeRoutes() {
 			}
 			return r.change(ctx, in.Changing, c)
 		})
-	add(r, http.MethodDelete, "/pools/{pool}/nodes/{node}", "remove-node", "Take a listed node back", offered, errors,
+	add(r, http.MethodDelete, "/pools/{pool}/nodes/{node}", "remove-node", "Remove a node added through the API", offered, errors,
 		func(ctx context.Context, in *struct {
 			InNode
 			Changing
@@ -79,16 +79,16 @@ func (r *router) changeRoutes() {
 				return r.change(ctx, in.Changing, c)
 			})
 	}
-	hold("drain", "A node gets nothing new; in a pool with moves its groups move away", roost.Draining)
-	hold("down", "A node gets nothing, and what is open there is ended", roost.Down)
-	add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/undrain", "undrain", "Take a drain or down back", offered, errors,
+	hold("drain", "Drain a node; in a pool with moves its groups move away", roost.Draining)
+	hold("down", "Take a node down, and close its connections", roost.Down)
+	add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/undrain", "undrain", "Undo a drain or down", offered, errors,
 		func(ctx context.Context, in *struct {
 			InNode
 			Changing
 		}) (*answerWithETag[api.Changed], error) {
 			return r.change(ctx, in.Changing, roost.LiftHold{Pool: in.Pool, Node: in.Node})
 		})
-	add(r, http.MethodPut, "/pools/{pool}/pins", "pin", "Place a key by hand", offered, errors,
+	add(r, http.MethodPut, "/pools/{pool}/pins", "pin", "Pin a key", offered, errors,
 		func(ctx context.Context, in *struct {
 			InPool
 			Changing
@@ -97,7 +97,7 @@ func (r *router) changeRoutes() {
 			pin := roost.PinIntent{Key: in.Body.Key, Nodes: in.Body.Nodes, Homes: in.Body.Homes}
 			return r.change(ctx, in.Changing, roost.SetPin{Pool: in.Pool, Pin: pin})
 		})
-	add(r, http.MethodDelete, "/pools/{pool}/pins", "unpin", "Let a key go where its table says", offered, errors,
+	add(r, http.MethodDelete, "/pools/{pool}/pins", "unpin", "Remove a pin", offered, errors,
 		func(ctx context.Context, in *struct {
 			InPool
 			Changing
@@ -152,14 +152,14 @@ func (m Changing) condition() (*uint64, string, error) {
 	case text == "" || text == "*": // whatever it is
 		return nil, "", nil
 	case strings.HasPrefix(text, "W/"):
-		return nil, "", refuse(http.StatusPreconditionFailed, roost.CodeRevMoved, "a weak revision in If-Match fits nothing")
+		return nil, "", refuse(http.StatusPreconditionFailed, roost.CodeRevMoved, "a weak ETag in If-Match never matches")
 	}
 	inner, opened := strings.CutPrefix(text, `"`)
 	inner, closed := strings.CutSuffix(inner, `"`)
 	inner, digest, shown := strings.Cut(inner, "-")
 	rev, err := strconv.ParseUint(inner, 10, 64)
 	if err != nil || !opened || !closed || shown && (digest == "" || strings.Trim(digest, "0123456789abcdef") != "") {
-		return nil, "", refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match is one revision in quotes, as in "42", or the etag of a preview, not %s`, text)
+		return nil, "", refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match is one ETag in quotes, as in "42", or the etag of a preview, not %s`, text)
 	}
 	if shown {
 		return nil, text, nil

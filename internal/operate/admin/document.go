@@ -18,7 +18,7 @@ func humaConfig() huma.Config {
 		Info: &huma.Info{Title: "Roost admin API", Version: "1", Description: "Shows and changes a running balancer. " +
 			"Over TCP every request needs the token of the file admin.token in the state directory; over the unix socket none does. " +
 			"Every error is problem details (RFC 9457) with a code for scripts. " +
-			"Answers about what the API can change carry the revision of all changes as ETag; a change with If-Match is made only if it is still the same."},
+			"Responses about what the API can change carry an ETag that counts all changes; a change with If-Match is made only if that ETag is still current."},
 		Servers: []*huma.Server{{URL: "http://127.0.0.1:7070", Description: "where it listens unless configured otherwise; also on the unix socket roost.sock"}},
 		Components: &huma.Components{SecuritySchemes: map[string]*huma.SecurityScheme{
 			"token": {Type: "http", Scheme: "bearer", Description: "the content of the file admin.token, or for some routes the token of a login; not needed over the unix socket"},

@@ -101,7 +101,7 @@ func (f *fake) options() Options {
 		},
 		Explain: func(q api.Request) (api.Explanation, error) {
 			return api.Explanation{Listener: "public", Route: "functions", Pool: "fn", Key: q.URL, HasKey: true, Slots: 2, Live: true, Homes: 1,
-				Candidates: []api.Candidate{{Node: "n2", Address: "10.0.0.2:80", Home: true, Verdict: "well", Duty: "up", Limit: 4, Chosen: true}},
+				Candidates: []api.Candidate{{Node: "n2", Address: "10.0.0.2:80", Home: true, Health: "healthy", Verdict: "well", AdminState: "up", Duty: "up", Limit: 4, Chosen: true}},
 				Choice:     "n2", Why: "home"}, f.refuse
 		},
 		View: func(pool roost.PoolID) (*api.View, error) {

@@ -33,7 +33,7 @@ func (r *router) memberRoutes() {
 			}
 			return &answer[api.Joined]{done}, nil
 		})
-	add(r, http.MethodDelete, "/members/{member}", "forget", "Strike off a member that will not return", o.Forget != nil,
+	add(r, http.MethodDelete, "/members/{member}", "forget", "Remove a member that will not return", o.Forget != nil,
 		[]int{http.StatusNotFound, http.StatusConflict, http.StatusServiceUnavailable},
 		func(ctx context.Context, in *struct {
 			Member roost.MemberID `path:"member" doc:"its name" example:"lb2"`
@@ -43,14 +43,14 @@ func (r *router) memberRoutes() {
 			}
 			return &answer[roost.MembersStatus]{o.Status().Members}, nil
 		})
-	add(r, http.MethodPost, "/leave", "leave", "End this balancer, and have the others forget it", o.Leave != nil, []int{http.StatusServiceUnavailable},
+	add(r, http.MethodPost, "/leave", "leave", "Stop this balancer, and remove it from the cluster", o.Leave != nil, []int{http.StatusServiceUnavailable},
 		func(ctx context.Context, _ *noInput) (*answer[roost.MembersStatus], error) {
 			if err := o.Leave(ctx); err != nil {
 				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
 			}
 			return &answer[roost.MembersStatus]{o.Status().Members}, nil
 		})
-	add(r, http.MethodPost, "/store/mend", "mend", "Have others take changes that were made while a clock was ahead", o.Mend != nil,
+	add(r, http.MethodPost, "/store/mend", "mend", "Repair changes that were made while a clock was ahead", o.Mend != nil,
 		[]int{http.StatusServiceUnavailable},
 		func(ctx context.Context, _ *noInput) (*answer[api.Mended], error) {
 			m, err := o.Mend(ctx)

@@ -25,9 +25,9 @@ func (r *router) rebalanceRoutes() {
 				return r.moves(in.Pool)
 			}, func(op *huma.Operation, _ *operation) { op.Description = description })
 	}
-	ask("start", "Even out the nodes of a pool now", "Any balancer takes it, and answers before groups have moved. It ends a stop.")
-	ask("stop", "Stop evening out the nodes of a pool", "Any balancer takes it. It lasts until a start, or until all balancers have restarted. "+
-		"Groups still leave nodes that drain, die or run out of memory.")
+	ask("start", "Rebalance a pool now", "Works on any balancer, and returns before groups have moved. It undoes a stop.")
+	ask("stop", "Stop rebalancing a pool", "Works on any balancer. It lasts until a start, or until all balancers have restarted. "+
+		"Groups still leave nodes that drain, fail or run out of memory.")
 }
 
 func (s *Server) moves(pool roost.PoolID) (*answer[api.PoolMoves], error) {

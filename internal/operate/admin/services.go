@@ -35,10 +35,10 @@ func (r *router) serviceRoutes() {
 			return &answer[roost.ServiceStatus]{s}, err
 		})
 	for _, a := range []struct{ what, summary, more string }{
-		{"wake", "Let a service run now", ""},
-		{"sleep", "Freeze a service that is silent", "The next byte wakes it. One that is not silent goes on."},
-		{"stop", "End a service", "What is open may finish first, for 10 s. The next connection starts it."},
-		{"restart", "End a service and start it", "What is open may finish first, for 10 s. New connections wait."},
+		{"wake", "Start or thaw a service", ""},
+		{"sleep", "Freeze an idle service", "The next byte wakes it. A busy service keeps running."},
+		{"stop", "Stop a service", "Open connections get 10 s to finish. The next connection starts it."},
+		{"restart", "Restart a service", "Open connections get 10 s to finish. New connections wait."},
 	} {
 		add(r, http.MethodPost, "/services/{service}/"+a.what, a.what+"-service", a.summary, o.Services != nil && o.AskService != nil, away,
 			func(ctx context.Context, in *InService) (*answer[roost.ServiceStatus], error) {

@@ -21,7 +21,7 @@ type (
 	}
 	Changing struct {
 		DryRun  bool   `query:"dry_run" doc:"only say what it would do, in preview"`
-		IfMatch string `header:"If-Match" doc:"a revision in quotes, as an ETag gave it: the change is made only if none was made since. Or the etag of a preview: only if it still does what was shown" example:"\"42\""`
+		IfMatch string `header:"If-Match" doc:"an ETag in quotes: the change is made only if nothing has changed since. With the etag of a preview: only if it still does what was shown" example:"\"42\""`
 	}
 	noInput struct{}
 )
@@ -31,7 +31,7 @@ type answer[T any] struct{ Body T }
 
 // answerWithETag is an answer about what the API can change.
 type answerWithETag[T any] struct {
-	ETag string `header:"ETag" doc:"the revision of all changes, for If-Match"`
+	ETag string `header:"ETag" doc:"counts all changes, for If-Match"`
 	Body T
 }
 
@@ -87,7 +87,7 @@ func (r *router) showRoutes() {
 			k, err := r.options.Key(in.Pool, in.Key)
 			return answerOrRefuse(k, err)
 		})
-	add(r, http.MethodGet, "/pools/{pool}/pins", "pins", "The keys placed by hand", known && r.options.Table != nil, noPool,
+	add(r, http.MethodGet, "/pools/{pool}/pins", "pins", "The pinned keys", known && r.options.Table != nil, noPool,
 		func(_ context.Context, in *InPool) (*answerWithETag[[]api.Pin], error) {
 			rev := r.options.Status().Revision // read before the table, so that a newer pin never comes with this revision
 			t, err := r.options.Table(in.Pool, false)

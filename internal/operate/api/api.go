@@ -20,7 +20,7 @@ type Node struct {
 	Weight  float64 `json:"weight,omitempty" minimum:"0.001" maximum:"1000" doc:"its share beside the others; 1 when left out"`
 	Zone    string  `json:"zone,omitempty" doc:"where it stands"`
 
-	Ports  map[string]uint16 `json:"ports,omitempty" doc:"more ports on its host, 1 to 65535, by the names that routes and probes use; at most 16"`
+	Ports  map[string]uint16 `json:"ports,omitempty" doc:"more ports on its host, 1 to 65535, by the names that routes and health checks use; at most 16"`
 	Public string            `json:"public,omitempty" example:"b1.example.com" doc:"host to which clients are redirected; that of its address when left out"`
 }
 
@@ -38,20 +38,20 @@ type PoolMoves struct {
 
 // Weight sets a node's weight.
 type Weight struct {
-	Weight *float64 `json:"weight" minimum:"0.001" maximum:"1000" example:"0.5" doc:"null: as its source says"`
+	Weight *float64 `json:"weight" minimum:"0.001" maximum:"1000" example:"0.5" doc:"null: back to the configured weight"`
 }
 
 // Hold drains a node or takes it down.
 type Hold struct {
-	Deadline string `json:"deadline,omitempty" example:"10m" doc:"how long what is open there may stay, as in 10m; without one, for ever"`
-	Force    bool   `json:"force,omitempty" doc:"also the last open node of its pool"`
+	Deadline string `json:"deadline,omitempty" example:"10m" doc:"how long open connections may stay, as in 10m; no limit when left out"`
+	Force    bool   `json:"force,omitempty" doc:"allow it for the last available node of the pool"`
 }
 
 // Pin places a key by hand: by nodes, or by how many homes it has.
 type Pin struct {
 	Key   string         `json:"key" minLength:"1" example:"acme/billing"`
 	Nodes []roost.NodeID `json:"nodes,omitempty" doc:"its homes, best first"`
-	Homes uint8          `json:"homes,omitempty" minimum:"1" maximum:"255" doc:"in place of nodes: how many homes along the key's own order"`
+	Homes uint8          `json:"homes,omitempty" minimum:"1" maximum:"255" doc:"instead of nodes: the number of homes, which Roost chooses"`
 	By    string         `json:"by,omitempty" doc:"who made it: file or api"`
 
 	ListedNodes []roost.NodeID `json:"listed_nodes,omitempty" doc:"the homes that the configuration gives the key, where this pin stands in their place"`
@@ -60,15 +60,15 @@ type Pin struct {
 
 // Homes sets how many homes a key of a pool has.
 type Homes struct {
-	Homes *uint8 `json:"homes" minimum:"1" maximum:"255" example:"3" doc:"null: as the configuration says"`
+	Homes *uint8 `json:"homes" minimum:"1" maximum:"255" example:"3" doc:"null: back to the configured number"`
 }
 
 // Changed answers a change.
 type Changed struct {
-	Revision uint64       `json:"revision" doc:"of what was changed through the API"`
+	Revision uint64       `json:"revision" doc:"counts the changes made through the API"`
 	Pool     roost.PoolID `json:"pool"`
-	Epoch    string       `json:"epoch" doc:"of the pool's table with the change in it"`
-	Preview  *Preview     `json:"preview,omitempty" doc:"of a dry run: nothing was changed, and revision and epoch are the present ones"`
+	Epoch    string       `json:"epoch" doc:"version of the pool's table that contains the change"`
+	Preview  *Preview     `json:"preview,omitempty" doc:"result of a dry run: nothing was changed, and the other fields show the current state"`
 }
 
 // Preview is what a change would do.
@@ -81,8 +81,8 @@ type Key struct {
 	Hash      string         `json:"hash"`
 	Slot      uint32         `json:"slot"`
 	Exception string         `json:"exception,omitempty" doc:"why it stands apart from its slot: pin, hot, moved, quarantined"`
-	Homes     []roost.NodeID `json:"homes" doc:"best first, with agreed deaths left out"`
-	Next      []roost.NodeID `json:"next" doc:"who follows when the homes are full or dead"`
+	Homes     []roost.NodeID `json:"homes" doc:"best first, without nodes that the balancers agree are unhealthy"`
+	Next      []roost.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
 	Epoch     string         `json:"epoch"`
 }
 
@@ -117,7 +117,7 @@ type Config struct {
 // Reload answers a reload, tried or done.
 type Reload struct {
 	OK       bool            `json:"ok"`
-	Digest   string          `json:"digest" doc:"of the configuration in use after it"`
+	Digest   string          `json:"digest" doc:"checksum of the configuration in use afterwards"`
 	Changes  []string        `json:"changes" doc:"what it changed, or would change, a line each"`
 	Errors   []roost.Mistake `json:"errors,omitempty" doc:"why nothing changed"`
 	Warnings []roost.Mistake `json:"warnings,omitempty"`
@@ -160,14 +160,14 @@ type GossipKey struct {
 type KeyChange struct {
 	Add    string `json:"add,omitempty" doc:"a key, as 'roost keygen' prints it: 32 bytes in base64"`
 	Use    string `json:"use,omitempty" doc:"fingerprint of the key to encrypt with from now on; all members have it before"`
-	Remove string `json:"remove,omitempty" doc:"fingerprint of a key that nobody is to be understood by any more"`
+	Remove string `json:"remove,omitempty" doc:"fingerprint of the key to remove"`
 }
 
 // Mended answers a mend of changes that other balancers refuse, because a clock was far ahead when they were made.
 type Mended struct {
 	Merges   bool      `json:"merges" doc:"whether this balancer merges changes with others; one that is alone, or shares a store with them, has nothing to mend"`
 	Changes  []string  `json:"changes" doc:"what was mended, a line each; it wins over what was changed elsewhere until now"`
-	Revision uint64    `json:"revision" doc:"of what was changed through the API"`
+	Revision uint64    `json:"revision" doc:"counts the changes made through the API"`
 	Clock    time.Time `json:"clock" doc:"of the balancer's machine, by which it judges what is ahead"`
 }
 
@@ -195,7 +195,7 @@ type Explanation struct {
 	Exception  string         `json:"exception,omitempty"`
 	Epoch      string         `json:"epoch"`
 	Digest     string         `json:"digest"`
-	Live       bool           `json:"live" doc:"loads and verdicts are a running balancer's"`
+	Live       bool           `json:"live" doc:"load and health come from a running balancer"`
 	Homes      int            `json:"homes"`
 	Candidates []Candidate    `json:"candidates"`
 	Choice     roost.NodeID   `json:"choice,omitempty"`
@@ -206,14 +206,16 @@ type Explanation struct {
 
 // Candidate is one node of an Explanation, in the order in which nodes would be asked.
 type Candidate struct {
-	Node     roost.NodeID `json:"node"`
-	Address  string       `json:"address"`
-	Home     bool         `json:"home"`
-	Verdict  string       `json:"verdict"`
-	Duty     string       `json:"duty"`
-	InFlight int64        `json:"in_flight"`
-	Limit    int64        `json:"limit" doc:"in flight beyond which the next is asked"`
-	Chosen   bool         `json:"chosen"`
+	Node       roost.NodeID `json:"node"`
+	Address    string       `json:"address"`
+	Home       bool         `json:"home"`
+	Health     string       `json:"health" doc:"checking, healthy, degraded or unhealthy"`
+	Verdict    string       `json:"verdict" doc:"the older form of health"`
+	AdminState string       `json:"admin_state" doc:"up, joining, draining or down"`
+	Duty       string       `json:"duty" doc:"the older name of admin_state"`
+	InFlight   int64        `json:"in_flight"`
+	Limit      int64        `json:"limit" doc:"requests in flight above which the next node is tried"`
+	Chosen     bool         `json:"chosen"`
 }
 
 // Event is a change of state, as operators' log lines tell it.

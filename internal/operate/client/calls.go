@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,14 @@ import (
 
 // Status is what the balancer says of itself.
 func (c *Client) Status(ctx context.Context) (*roost.Status, error) {
-	return get[roost.Status](ctx, c, "/status")
+	s, err := get[roost.Status](ctx, c, "/status")
+	if err != nil {
+		return nil, err
+	}
+	for i := range s.Pools {
+		completeNodes(s.Pools[i].Nodes)
+	}
+	return s, nil
 }
 
 // Pools are all pools with their nodes.
@@ -31,12 +39,33 @@ func (c *Client) Pools(ctx context.Context) ([]roost.PoolStatus, error) {
 
 // Pool is one pool with its nodes.
 func (c *Client) Pool(ctx context.Context, pool roost.PoolID) (*roost.PoolStatus, error) {
-	return get[roost.PoolStatus](ctx, c, poolPath(pool))
+	p, err := get[roost.PoolStatus](ctx, c, poolPath(pool))
+	if err != nil {
+		return nil, err
+	}
+	completeNodes(p.Nodes)
+	return p, nil
 }
 
 // Node is one node of a pool.
 func (c *Client) Node(ctx context.Context, pool roost.PoolID, node roost.NodeID) (*roost.NodeStatus, error) {
-	return get[roost.NodeStatus](ctx, c, nodePath(pool, node))
+	n, err := get[roost.NodeStatus](ctx, c, nodePath(pool, node))
+	if err != nil {
+		return nil, err
+	}
+	completeNode(n)
+	return n, nil
+}
+
+func completeNodes(nodes []roost.NodeStatus) {
+	for i := range nodes {
+		completeNode(&nodes[i])
+	}
+}
+
+// completeNode adds health and admin state, for which older balancers send only verdict and duty.
+func completeNode(n *roost.NodeStatus) {
+	n.Health, n.AdminState = cmp.Or(n.Health, roost.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
 }
 
 // AddNode lists a node in a pool.
@@ -230,7 +259,12 @@ func (c *Client) Explain(ctx context.Context, q api.Request) (*api.Explanation, 
 		}
 	}
 	var e api.Explanation
-	return &e, c.call(ctx, callTimeout, http.MethodPost, "/explain", q, &e)
+	err := c.call(ctx, callTimeout, http.MethodPost, "/explain", q, &e)
+	for i := range e.Candidates { // as completeNode
+		n := &e.Candidates[i]
+		n.Health, n.AdminState = cmp.Or(n.Health, roost.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
+	}
+	return &e, err
 }
 
 // Upgrade starts the program's new binary and gives it the listeners.

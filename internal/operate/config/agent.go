@@ -164,7 +164,7 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	}
 	if s.Sleeps() {
 		if probe.byUser() && s.Health.Kind != roost.HealthNone {
-			d.warn(probe, CodeConflict, "write instances: 1 for a program that always runs", "the service is not probed, as that would keep it awake")
+			d.warn(probe, CodeConflict, "write instances: 1 for a program that always runs", "the service gets no health checks, because they would keep it awake")
 		}
 		s.Health.Kind = roost.HealthNone
 	}

@@ -40,7 +40,7 @@ func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
 				}
 				seen[domain], r.conf.Domains = v, append(r.conf.Domains, domain)
 			})
-		}, doc: "The names that agents may announce. `*.example.com` is every name below `example.com`, and `*` any name. For each name the narrowest rule counts, wherever it stands."},
+		}, doc: "The names that agents may announce. `*.example.com` is every name below `example.com`, and `*` any name. For each name the most specific rule applies, regardless of order."},
 		setting{name: "listener", kind: "name of a listener, or a list", read: func(v value) { r.listeners = d.listenerNames(v) },
 			doc: "The listeners that serve these names. The default is all, except plain `tcp` listeners whose routes read no TLS name. A service gets those of them that have its protocol."},
 		setting{name: "token", kind: "file, or a list", read: func(v value) {

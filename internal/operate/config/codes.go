@@ -23,7 +23,7 @@ const (
 	CodePool         Code = "pool"          // a route names a pool that does not exist
 	CodeService      Code = "service"       // a listener names a service that does not exist
 	CodeNode         Code = "node"          // a pin names a node that its pool does not have
-	CodeNodePort     Code = "node_port"     // a route or a probe names a port that a node does not have, or none where there are several
+	CodeNodePort     Code = "node_port"     // a route or a health check names a port that a node does not have, or none where there are several
 	CodePort         Code = "port_used"     // two listeners use the same address; those for admin and gossip count, too
 	CodeForbidden    Code = "forbidden"     // an address, method or protocol that Roost does not allow there
 	CodeFile         Code = "file"          // a file, such as a certificate or key, cannot be read or used

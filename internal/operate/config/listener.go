@@ -56,7 +56,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 			if text, ok := d.text(v); ok && d.isName(v, text) {
 				l.service, l.conf.Service = v, roost.ServiceID(text)
 			}
-		}, doc: "The program in `services` that accepts connections here by itself, so that no proxy is in the way. Only `address` can be set beside it: routes, TLS and the like are for pools."},
+		}, doc: "The program in `services` that accepts connections here by itself, so that no proxy is in the way. It can only be combined with `address`; routes, TLS and the like need a pool."},
 		choice(d, "protocol", "http", []string{"http", "tcp"}, []roost.ListenProtocol{roost.ServesHTTP, roost.ServesTCP}, &s.Protocol,
 			"What clients speak. `tcp` forwards bytes in both directions without interpreting them. The key comes from what is known before the first byte goes to a node; see [TCP](#tcp)."),
 		{name: "address", kind: "host:port, :port, [v6]:port or unix:/path", def: ":8080", read: func(v value) {

@@ -34,7 +34,7 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 	d.section(v,
 		setting{name: "rate", kind: "connections a second, 1/s to 1000000/s", def: "500/s", read: func(v value) { m.Rate = d.rate(v) },
 			doc: "How many connections a second move to one node, from all balancers together. If you write it, it also limits all new long connections to a node; those above it wait. The default paces moves only, and is a fraction of the TLS handshakes that one core can do."}.storeIn(&rate),
-		d.orOff(d.duration("every", "5m", time.Second, 24*time.Hour, &m.Every, "How often the nodes are evened out without a cause. Joins, returns, drains and lack of memory do not wait for it.")),
+		d.orOff(d.duration("every", "5m", time.Second, 24*time.Hour, &m.Every, "How often the nodes are rebalanced routinely. Joins, returns, drains and lack of memory do not wait for it.")),
 		setting{name: "per_minute", kind: "1% to 100%", def: "25%", read: func(v value) { m.PerMinute = d.percent(v) },
 			doc: "The share of all connections that may move in a minute, except in drains and emergencies. With the default, a fourth node gets its share within a minute."}.storeIn(&perMinute),
 	)

@@ -70,8 +70,8 @@ func (p *poolDraft) read(d *decoder, v value) {
 			if text, ok := d.text(v); ok && d.isName(v, text) {
 				p.service, p.conf.Service = v, roost.ServiceID(text)
 			}
-		}, doc: "The program in `services` whose instances are the nodes, in place of `nodes`. Each starts with the first request for one of its keys, and sleeps when they do; see [requests by key](SERVICES.md#requests-by-key). The nodes are named after the service: `shop-1`, `shop-2` and so on."},
-		d.namedPorts(&p.conf.Ports, "Ports that every node has, discovered ones included, at most 16. Routes and probes choose one by its name. All ports of a node share its keys, its health and its drain.").storeIn(&p.ports),
+		}, doc: "The program in `services` whose instances are the nodes, instead of `nodes`. Each starts with the first request for one of its keys, and sleeps while its keys are idle; see [requests by key](SERVICES.md#requests-by-key). The nodes are named after the service: `shop-1`, `shop-2` and so on."},
+		d.namedPorts(&p.conf.Ports, "Ports that every node has, discovered ones included, at most 16. Routes and health checks choose one by its name. All ports of a node share its keys, its health and its drain.").storeIn(&p.ports),
 		setting{name: "nodes", kind: "list of nodes", nested: true, read: func(v value) {
 			if p.conf.Service != "" {
 				if v.byUser() {
@@ -93,13 +93,13 @@ func (p *poolDraft) read(d *decoder, v value) {
 		ownerSetting(d, &in.Policy.Owner).storeIn(&p.owner),
 		setting{name: "moves", kind: "off, or a block of settings", nested: true, read: func(v value) { p.readMoves(d, v) },
 			doc: "With an `owner`: how raw and upgraded connections follow their key to another node. With `off` they stay where they are, so a group may be on two nodes. That is the default in a pool with `service`."},
-		d.duration("hold_for", "3s", 0, 3*time.Second, &in.Policy.HoldFor, "With an `owner`: how long a request may wait when the owner of its key cannot be reached. Meanwhile the balancers agree whether the owner is dead, or find one of them that reaches it. They need at most 2 s; a client that has waited longer should get an error. `0s` makes the request fail at once.").storeIn(&hold),
+		d.duration("hold_for", "3s", 0, 3*time.Second, &in.Policy.HoldFor, "With an `owner`: how long a request may wait when the owner of its key cannot be reached. Meanwhile the balancers agree whether the owner is unhealthy, or find one of them that reaches it. They need at most 2 s; a client that has waited longer should get an error. `0s` makes the request fail at once.").storeIn(&hold),
 		choice(d, "relay", "auto", []string{"auto", "always", "off"}, []roost.RelayUse{roost.RelayAuto, roost.RelayAlways, roost.RelayOff}, &s.Relay,
-			"When to reach a node through another balancer, if this one cannot reach it. `auto`: only if the request would fail otherwise, because its key has an owner or this balancer reaches no node of the pool. `always`: also before a key leaves its home, at the cost of an extra hop. `off`: never. This needs probes, which tell the balancers who reaches which node."),
+			"When to reach a node through another balancer, if this one cannot reach it. `auto`: only if the request would fail otherwise, because its key has an owner or this balancer reaches no node of the pool. `always`: also before a key leaves its home, at the cost of an extra hop. `off`: never. This needs health checks, which tell the balancers who reaches which node."),
 		choice(d, "protocol", "auto", []string{"auto", "http1", "h2c", "h2"}, []string{"auto", "http1", "h2c", "h2"}, &spoken,
 			"What nodes speak. `auto` is HTTP/1.1, except for gRPC, which needs HTTP/2. `http1` is always HTTP/1.1. `h2c` is HTTP/2 in clear text, with prior knowledge. `h2` is HTTP/2 under TLS, by ALPN.").storeIn(&protocol),
 		setting{name: "tls", kind: "true, false, or a block of settings", nested: true, read: func(v value) { s.TLS = d.readNodeTLS(v) },
-			doc: "Use TLS for requests and probes to nodes. With `true`, a node's certificate must be for the host in its address, and signed by an authority that this machine trusts; a block can change that. By default nodes get clear text."},
+			doc: "Use TLS for requests and health checks to nodes. With `true`, a node's certificate must be for the host in its address, and signed by an authority that this machine trusts; a block can change that. By default nodes get clear text."},
 		choice(d, "send_proxy", "off", []string{"off", "v1", "v2"}, []uint8{0, 1, 2}, &s.SendProxy,
 			"Begin connections to nodes with a PROXY header, which names the client. `v2` also has the host that the client asked for, ALPN, the name in its certificate, and what an inbound PROXY header said besides the addresses. Each HTTP connection then belongs to one client and is not reused. Off by default, because servers that do not expect the header refuse the connection.").storeIn(&proxy),
 		setting{name: "source", kind: "IP addresses", read: func(v value) { p.readLocalAddresses(d, v) },
@@ -117,7 +117,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 		setting{name: "retry", kind: "a block of settings", nested: true, read: func(v value) { readRetry(d, v, s) },
 			doc: "Which requests are retried on another node. A request is retried only if the node has certainly not started it, or if it may be repeated. Retries are limited to a tenth of all requests, plus ten after a start; those after a failed connection or a stale idle one do not count. If two nodes break the connection on the same request, no third one gets it. Nothing is retried for a client that has left."},
 		setting{name: "pins", kind: "pins by key", nested: true, read: func(v value) { p.readPins(d, v) },
-			doc: "Keys that you place by hand. Each entry is the text of a key with its own homes, or with their number. A pin takes precedence over the table."},
+			doc: "Keys that you pin. Each entry names a key, and gives either its homes or their number. A pin takes precedence over the table."},
 	)
 	s.Protocol = map[string]roost.NodeProtocol{"http1": roost.ProtocolHTTP1, "h2c": roost.ProtocolH2C, "h2": roost.ProtocolH2C}[spoken]
 	switch {
@@ -166,7 +166,7 @@ func (d *decoder) checkSchemes(p *poolDraft) {
 // ownerSetting declares whether keys have an owner.
 func ownerSetting(d *decoder, into *roost.Ownership) setting {
 	return choice(d, "owner", "none", []string{"none", "available", "strict"}, []roost.Ownership{roost.Shared, roost.Available, roost.Strict}, into,
-		"Whether each key lives on a single node. With `none`, a key's requests go to its next home when the first is busy or unreachable, which suits functions and caches. With `available`, they stay on the first home, which suits rooms, games and documents in memory. The key gets another home only when the balancers agree that the first is dead. While the network is split, each side may give the key an owner. With `strict`, the side without a majority of the balancers, or without the lease of a shared store, takes no new clients.")
+		"Whether each key lives on a single node. With `none`, a key's requests go to its next home when the first is busy or unreachable, which suits functions and caches. With `available`, they stay on the first home, which suits rooms, games and documents in memory. The key gets another home only when the balancers agree that the first is unhealthy. While the network is split, each side may give the key an owner. With `strict`, the side without a majority of the balancers, or without the lease of a shared store, takes no new clients.")
 }
 
 // awakeIdle is how long idle connections to services are kept: they have to be closed before a program can freeze, which takes a second of
@@ -206,7 +206,7 @@ func (p *poolDraft) readLimits(d *decoder, v value) {
 func readRetry(d *decoder, v value, s *roost.PoolSettings) {
 	body := int64(s.ReplayBody)
 	d.section(v,
-		d.count("tries", "3", 1, roost.MaxTries, &s.MaxTries, "The number of nodes that one request may try, including the first. If three in a row are dead, the problem is the pool, not the node."),
+		d.count("tries", "3", 1, roost.MaxTries, &s.MaxTries, "The number of nodes that one request may try, including the first. If three in a row fail, the problem is the pool, not the node."),
 		d.size("body", "64KiB", 0, 1<<20, false, &body, "How much of a request body is held until the response begins, so that the request can be sent again. API calls fit; uploads are not held."),
 		choice(d, "on_503", "idempotent", []string{"idempotent", "true", "false"}, []roost.BusyRetry{roost.RetryIdempotent, roost.RetryAll, roost.RetryNone}, &s.RetryOn503,
 			"Which requests are retried after a 503 with `Retry-After`. `idempotent`: those that may be repeated, such as GET and PUT, because the application may have done half of the work. `true`: POSTs too. Use it for servers that send this response only if they have not started, such as function servers (fn's \"too busy\"). `false`: none."),

@@ -125,11 +125,11 @@ func (p *poolDraft) ambiguousNode() int {
 func (p *poolDraft) checkProbedPort(d *decoder, probe, port value) {
 	switch h, i := &p.conf.Health, p.ambiguousNode(); {
 	case h.Port != "" && h.Kind == roost.HealthNone:
-		d.fail(port, CodeConflict, "leave it out", "the nodes of this pool are not probed")
+		d.fail(port, CodeConflict, "leave it out", "this pool has no health checks")
 	case h.Port != "":
 		p.usePort(d, port, h.Port)
 	case i >= 0 && !port.written() && (h.Kind == roost.HealthHTTP || h.Kind == roost.HealthMQTT):
-		d.warn(probe, CodeNodePort, "write port: NAME beside it", "node %s has several ports, and is probed at %s, the first by name", quoted(string(p.conf.Intent.Nodes[i].ID)), p.portNames(i)[0])
+		d.warn(probe, CodeNodePort, "write port: NAME beside it", "node %s has several ports, and its health check uses %s, the first by name", quoted(string(p.conf.Intent.Nodes[i].ID)), p.portNames(i)[0])
 	}
 }
 

@@ -50,7 +50,7 @@ func (r *routeDraft) readRedirect(d *decoder, v value) {
 		choice(d, "when", "move", []string{"move", "start"}, []bool{false, true}, &c.AtStart,
 			"`move` tells a client when its group moves. `start` tells every new client at once, so that the balancer carries none of its traffic; a client that does not follow is then never served."),
 		setting{name: "balancer", kind: "host:port", read: func(v value) { c.Balancer = d.balancerAddress(v) },
-			doc: "Where clients reach the balancers, for the day their node dies. The default is the address that the client connected to."},
+			doc: "Where clients reach the balancers, in case their node fails. The default is the address that the client connected to."},
 	)
 	if text.written() && ask.written() {
 		d.fail(ask, CodeConflict, "leave one of them out", "clients get either the text or the callback's response")

@@ -53,12 +53,12 @@ func (r *renderDraft) read(d *decoder, v value) {
 		setting{name: "file", kind: "file", required: true, read: func(v value) { r.readFile(d, v) },
 			doc: "The file to write. The program's own configuration must include it. Changes by hand are overwritten."},
 		setting{name: "listeners", kind: "names of listeners", read: func(v value) { r.readListeners(d, v) },
-			doc: "The listeners that this program serves, and Roost does not bind. By default all of HTTP, and with a `template` those of TCP too. `[]` leaves all to Roost."},
+			doc: "The listeners that this program serves, and Roost does not bind. The default is all HTTP listeners, and with a `template` the TCP listeners too. `[]` leaves all to Roost."},
 		setting{name: "template", kind: "file", read: func(v value) { r.readTemplate(d, v) },
-			doc: "A Go template that makes the text, in place of Roost's own. It is read again when it changes."},
-		d.command("test", &c.Test, "Tests the new file, which is in place by then. The default is `nginx -t` or `haproxy -c`, and for other programs none. Commands run without a shell."),
-		d.command("reload", &c.Reload, "Has the program read the file. The default is `nginx -s reload` or `systemctl reload haproxy`. Defaults run behind `sudo -n` unless Roost is root."),
-		d.command("check", &c.Check, "Succeeds when the program serves after a reload. It is repeated until `timeout`. By default Roost asks a listener which file is in force; with a `template` it cannot."),
+			doc: "A Go template that generates the file, instead of the built-in one. It is read again when it changes."},
+		d.command("test", &c.Test, "The command that tests the new file after it is written. The default is `nginx -t` or `haproxy -c`, and for other programs none. Commands run without a shell."),
+		d.command("reload", &c.Reload, "The command that makes the program read the file. The default is `nginx -s reload` or `systemctl reload haproxy`. The default commands run with `sudo -n` unless Roost is root."),
+		d.command("check", &c.Check, "A command that succeeds once the program is serving after a reload. It is repeated until `timeout`. By default Roost asks a listener which file is loaded; with a `template` it cannot."),
 		setting{name: "working_dir", kind: "directory", nested: true, read: func(v value) {
 			if v.written() {
 				c.Dir = d.fileName(v)
@@ -68,7 +68,7 @@ func (r *renderDraft) read(d *decoder, v value) {
 		}, doc: "Where the commands run. By default the directory of the configuration file."},
 		setting{name: "socket", kind: "file", read: func(v value) { socket, c.Socket = v, d.fileName(v) },
 			doc: "HAProxy's `stats socket`, with `level admin`. Nodes then change without a reload."},
-		d.duration("interval", "2s", 10*time.Millisecond, time.Hour, &c.Interval, "The least time between two reloads, each of which closes idle connections. Changes in between are put together."),
+		d.duration("interval", "2s", 10*time.Millisecond, time.Hour, &c.Interval, "The minimum time between two reloads, because each closes idle connections. Changes in between are batched."),
 		d.duration("timeout", "10s", 100*time.Millisecond, 10*time.Minute, &c.Timeout, "How long each command may take, and how long the program may take to answer after a reload."),
 	)
 	known := []string{roost.Nginx, roost.HAProxy}

@@ -244,7 +244,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 			}
 		}, doc: "A regular expression that takes a part of the value: its first group, or the whole match if it has no group. If it does not match, the key is missing."},
 		setting{name: "look_up", kind: "a file, a URL, or a block of settings", nested: true, read: func(v value) { lookup = d.readLookup(v) },
-			doc: "Turns what the client says, such as a serial number, into its group, which is then the key. It applies after `regex`. See [Files of groups](#files-of-groups)."},
+			doc: "Maps a value from the client, such as a serial number, to its group, which is then the key. It applies after `regex`. See [Files of groups](#files-of-groups)."},
 		setting{name: "token", kind: "header:NAME, cookie:NAME or query:NAME", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				op, err := route.ParseToken(text)

@@ -55,11 +55,11 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 			} else if d.collect == nil {
 				v.setEffective(d.dir)
 			}
-		}, doc: "Where the program starts. Without it the directory of the configuration file."},
+		}, doc: "The working directory of the program. The default is the directory of the configuration file."},
 		setting{name: "user", kind: "user, or user:group, by name or number", read: func(v value) { s.readUser(d, v) },
-			doc: "Who the program runs as. Without it the user that runs Roost. Only root can start programs as somebody else."},
+			doc: "The user that the program runs as. The default is the user that runs Roost. Only root can set another."},
 		setting{name: "environment", kind: "texts by name, or list of NAME=text", read: func(v value) { s.readEnvironment(d, v) },
-			doc: "Variables of the program, beside `PATH`, `HOME`, `USER`, `LANG` and `TZ`. A name without a value gets that of Roost's own environment. Write secrets as `${NAME}`: `roost check --effective` and the API show them like that."},
+			doc: "Environment variables of the program, in addition to `PATH`, `HOME`, `USER`, `LANG` and `TZ`. A name without a value is copied from Roost's own environment. Write secrets as `${NAME}`: `roost check --effective` and the API show them like that."},
 		func() setting {
 			var port int
 			c := d.count("port", "", 1, 65535, &port, "The port that the program binds. Roost puts the listener's socket in its place, so nobody listens on this port itself.")
@@ -68,9 +68,9 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 			return c
 		}(),
 		setting{name: "instances", kind: "number, or range as in 0-4", def: "0-1", read: func(v value) { s.readInstances(d, v) },
-			doc: "How many processes of it run, at least and at most. `0-1` starts it with its first connection. `1` is the same as `1-1`: it always runs. With `0-4` up to four run while connections wait or the CPU is full."},
+			doc: "The minimum and maximum number of instances. `0-1` starts it with its first connection. `1` is the same as `1-1`: it always runs. With `0-4` up to four run while connections wait or the CPU is full."},
 		setting{name: "idle", kind: "off, or a block of settings", nested: true, read: func(v value) { s.readIdle(d, v) },
-			doc: "What happens when nobody needs the program: no byte comes or goes on its connections, and it takes next to no CPU time. `off` leaves it alone."},
+			doc: "What happens when the program is idle: its connections carry no traffic, and it uses almost no CPU time. `off` keeps it running."},
 	}
 }
 
@@ -292,8 +292,8 @@ func (s *serviceDraft) readIdle(d *decoder, v value) {
 	}
 	const day = 24 * time.Hour
 	d.section(v,
-		d.durationOrOff("freeze", "30s", time.Second, 30*day, &s.conf.Freeze, "After as much silence the program is frozen: it takes no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds."),
-		d.durationOrOff("stop", "10m", time.Second, 30*day, &s.conf.Stop, "After as much silence the program ends, if no connection is open. The next one starts it."),
+		d.durationOrOff("freeze", "30s", time.Second, 30*day, &s.conf.Freeze, "The idle time after which the program is frozen: it uses no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds."),
+		d.durationOrOff("stop", "10m", time.Second, 30*day, &s.conf.Stop, "The idle time after which the program is stopped, if no connection is open. The next connection starts it again."),
 	)
 }
 

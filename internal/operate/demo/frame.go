@@ -76,7 +76,7 @@ func frame(s state, p paint) []string {
 	for i := range s.warm[sideRoost] {
 		label := "warm functions, " + nodeName(i)
 		if s.warm[sideRoost][i] < 0 {
-			lines = append(lines, left(label, labelWidth)+p.as(red, right("dead", columnWidth)+right("dead", columnWidth)))
+			lines = append(lines, left(label, labelWidth)+p.as(red, right("killed", columnWidth)+right("killed", columnWidth)))
 			continue
 		}
 		coloured(label, bar(s.warm[sideRoost][i], s.opts.Capacity), bar(s.warm[sideRobin][i], s.opts.Capacity))

@@ -235,6 +235,6 @@ func addCandidates(a *api.Explanation, p *roost.PoolView, k roost.KeyHash, now i
 		seen[ref] = true
 		n := &p.Nodes[ref]
 		a.Candidates = append(a.Candidates, api.Candidate{Node: n.ID, Address: n.Addr, Home: home, Verdict: n.Verdict.String(),
-			Duty: n.Duty.String(), InFlight: n.Live.InFlight.Load(), Limit: pick.Limit(p, n, now)})
+			Health: n.Verdict.Health(), Duty: n.Duty.String(), AdminState: n.Duty.String(), InFlight: n.Live.InFlight.Load(), Limit: pick.Limit(p, n, now)})
 	}
 }

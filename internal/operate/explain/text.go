@@ -5,6 +5,7 @@ import (
 	"io"
 	"text/tabwriter"
 
+	"roost"
 	"roost/internal/operate/api"
 )
 
@@ -17,7 +18,7 @@ func Text(w io.Writer, a *api.Explanation) {
 	} else {
 		fmt.Fprintf(tw, "route\t%s\n", a.Route)
 		fmt.Fprintf(tw, "pool\t%s\n", a.Pool)
-		fmt.Fprintf(tw, "table\t%s (epoch %s, %d slots)\n", a.Digest, a.Epoch, a.Slots)
+		fmt.Fprintf(tw, "table\tversion %s, %d slots\n", a.Epoch, a.Slots)
 	}
 	switch {
 	case a.HasKey && a.Unverified:
@@ -50,12 +51,16 @@ func Text(w io.Writer, a *api.Explanation) {
 			if c.Home {
 				kind = "home"
 			}
-			fmt.Fprintf(tw, "%s %d\t%s\t%s\t%s\t%s\t%d in flight of %d\n", mark, i+1, kind, c.Node, c.Verdict, c.Duty, c.InFlight, c.Limit)
+			fmt.Fprintf(tw, "%s %d\t%s\t%s\t%s\t%s\t%d in flight of %d\n", mark, i+1, kind, c.Node, c.Health, c.AdminState, c.InFlight, c.Limit)
 		}
 		tw.Flush()
 	}
 	if a.Choice != "" {
-		fmt.Fprintf(w, "\nchoice: %s, because: %s\n", a.Choice, a.Why)
+		why := a.Why
+		if why == roost.WhySpill.String() {
+			why = "overflow"
+		}
+		fmt.Fprintf(w, "\nchoice: %s, because: %s\n", a.Choice, why)
 	} else {
 		fmt.Fprintf(w, "\nno choice: %s\n", a.Why)
 	}

@@ -105,7 +105,7 @@ func TakeDownDead(pools []roost.PoolStatus) {
 				continue
 			}
 			if e, _ := parseEndpoint(n.Address); !pools[i].Panic || e.path == "" && !e.addrPort().IsValid() {
-				n.Duty = roost.DutyDown.String()
+				n.Duty, n.AdminState = roost.DutyDown.String(), roost.DutyDown.String()
 			}
 		}
 	}

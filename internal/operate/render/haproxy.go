@@ -365,11 +365,11 @@ func (h *haproxy) health(p *roost.Pool) string {
 		return ""
 	}
 	if s.Kind == roost.HealthMQTT {
-		h.note("\t", "pool %s: HAProxy sends no MQTT probe. Nodes are well while they accept connections", p.ID)
+		h.note("\t", "pool %s: HAProxy has no MQTT health check. Nodes are healthy while they accept connections", p.ID)
 	}
 	if s.Kind == roost.HealthHTTP {
 		if !strings.HasPrefix(s.Path, "/") || !isPlain(s.Path, "/._~=&?-") {
-			h.note("\t", "pool %s: its health path %s cannot be written here. Nodes are well while they accept connections", p.ID, s.Path)
+			h.note("\t", "pool %s: its health path %s cannot be written here. Nodes are healthy while they accept connections", p.ID, s.Path)
 		} else {
 			host := s.Host
 			if !isHost(host) {

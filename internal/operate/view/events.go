@@ -18,11 +18,9 @@ const (
 )
 
 func (s *scene) happenings() []api.Happening {
-	usualWords := strings.NewReplacer("is well", "is healthy", "is ailing", "is degraded", "is dead", "is unhealthy", "a dead", "an unhealthy",
-		"is unproven", "is being checked", "probe", "health check", "epoch", "version")
 	all := make([]api.Happening, len(s.events))
 	for i, e := range s.events {
-		all[i] = api.Happening{Time: e.Time, Level: e.Level, Text: shorten(s.eventText(usualWords.Replace(e.Message), e.Attrs))}
+		all[i] = api.Happening{Time: e.Time, Level: e.Level, Text: shorten(s.eventText(e.Message, e.Attrs))}
 	}
 	return all
 }
@@ -51,7 +49,7 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 	}
 	var details []string
 	for _, name := range slices.Sorted(maps.Keys(attrs)) {
-		if !slices.Contains([]string{"epoch", "digest", "revision", "slots", "was", "key", "expires", "read_only"}, name) {
+		if !slices.Contains([]string{"epoch", "digest", "revision", "slots", "health", "was", "was_health", "admin_state", "key", "expires", "read_only"}, name) {
 			details = append(details, name+" "+take(name))
 		}
 	}

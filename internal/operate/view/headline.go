@@ -78,7 +78,7 @@ func (s *scene) outage(v *api.View, own *roost.PoolStatus) api.Headline {
 	case own.Minority:
 		return say(api.LevelError, "Keys are refused", ": this balancer is cut off from the majority of its cluster")
 	case len(v.Nodes) == 0:
-		return say(api.LevelError, fmt.Sprintf("Pool %s has no nodes", v.Pool), "; 'roost nodes add' lists one")
+		return say(api.LevelError, fmt.Sprintf("Pool %s has no nodes", v.Pool), "; add one with 'roost nodes add'")
 	}
 	last := lastChanged(v.Nodes)
 	return say(api.LevelError, "No node is healthy",

@@ -55,7 +55,7 @@ func TestHeadlines(t *testing.T) {
 			}},
 		{"error: 60 % of the requests fail, most of them at n2; it began 6 s ago. n1 failed.", func(w *world) { kill(w, 0, 1); w.serve(0, 2, 10, 6, 1) }},
 		{"error: No node is healthy. The last, n1, failed 7 s ago: refused.", func(w *world) { kill(w, 0, 0, 2, 1) }},
-		{"error: Pool p0 has no nodes; 'roost nodes add' lists one.", func(w *world) { w.status.Pools[0].Nodes = nil }},
+		{"error: Pool p0 has no nodes; add one with 'roost nodes add'.", func(w *world) { w.status.Pools[0].Nodes = nil }},
 	} {
 		inWorld(t, 2, 3, func(t *testing.T, w *world) {
 			c.do(w)
@@ -103,7 +103,7 @@ func TestHomesAreNodesThatTakeRequests(t *testing.T) {
 func TestEventsAreOneLineInUsualWords(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		for _, c := range [][3]string{
-			{"node is dead", `{"pool":"p0","node":"probe-1","address":"a:1","was":"well","reason":"connect: connection refused"}`, "probe-1 is unhealthy: connection refused"},
+			{"node is unhealthy", `{"pool":"p0","node":"probe-1","address":"a:1","health":"unhealthy","was":"well","was_health":"healthy","reason":"connect: connection refused"}`, "probe-1 is unhealthy: connection refused"},
 			{"new table", `{"pool":"p1","epoch":"1.1.1","nodes":3}`, "pool p1: new table (nodes 3)"},
 			{"changed by an operator", `{"what":"unpin key \"sid\"","revision":2}`, "changed by an operator: unpin a key"},
 			{"unused", `{"note":"the pin of key \"sid\" lacks \"n9\""}`, `unused: the pin of a key lacks "n9"`},

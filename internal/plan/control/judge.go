@@ -91,7 +91,8 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 		n.live.Back.Store(now)
 		n.live.HoldUntil.Store(0) // requests may wait for the node
 	}
-	attrs := append(n.logAttrs(p), slog.String("was", before.Verdict.String()))
+	attrs := append(n.logAttrs(p), slog.String("health", n.health.Verdict.Health()), slog.String("was", before.Verdict.String()),
+		slog.String("was_health", before.Verdict.Health()))
 	if n.health.Reason != "" {
 		attrs = append(attrs, slog.String("reason", n.health.Reason))
 	}
@@ -102,7 +103,11 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 	case before.Verdict == roost.Unproven:
 		level = slog.LevelDebug // at a start every node becomes well
 	}
-	w.log(level, "node is "+n.health.Verdict.String(), attrs...)
+	message := "node is " + n.health.Verdict.Health()
+	if n.health.Verdict == roost.Unproven {
+		message = "node is being checked"
+	}
+	w.log(level, message, attrs...)
 }
 
 // healthSettings returns how n is judged. A node that sleeps is not probed: that would wake it, or find it dead.
@@ -229,7 +234,7 @@ func (w *World) endLostConns(now int64, p *pool, n *node) {
 	case lost && !was:
 		n.live.Lost.Store(now)
 		if open := n.live.Conns.Load(); open > 0 {
-			w.log(slog.LevelWarn, "connections to a dead node end", append(n.logAttrs(p), slog.Int64("connections", open))...)
+			w.log(slog.LevelWarn, "closing connections to an unhealthy node", append(n.logAttrs(p), slog.Int64("connections", open))...)
 		}
 	case was && !lost:
 		n.live.Lost.Store(0)

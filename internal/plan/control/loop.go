@@ -115,7 +115,7 @@ func (l *Loop) Run(ctx context.Context) error {
 			}
 			l.perform(w.Step(l.now(), t))
 			if d := l.dropped.Load(); d != dropped {
-				l.opts.Log.Warn("control was too busy for some probe results", "dropped", d-dropped)
+				l.opts.Log.Warn("control was too busy for some health check results", "dropped", d-dropped)
 				dropped = d
 			}
 		}

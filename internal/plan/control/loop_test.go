@@ -232,7 +232,7 @@ func TestWhatRequestsMetIsAVerdictWithinATick(t *testing.T) {
 			t.Errorf("urged: %v", r.urged)
 		}
 		r.end(t)
-		if !strings.Contains(r.log.String(), `level=WARN msg="node is dead" pool=fn node=a`) {
+		if !strings.Contains(r.log.String(), `level=WARN msg="node is unhealthy" pool=fn node=a`) {
 			t.Errorf("log:\n%s", r.log.String())
 		}
 	})

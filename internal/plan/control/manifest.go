@@ -192,7 +192,7 @@ func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
 	}
 	if c.manifest != nil && m.Epoch.Compare(c.manifest.Epoch) <= 0 {
 		if m.Epoch == c.manifest.Epoch && !maps.Equal(m.Tables, c.manifest.Tables) {
-			w.log(slog.LevelError, "two manifests have one epoch: a machine was copied while roost ran, or this is a bug", slog.String("epoch", m.Epoch.String()))
+			w.log(slog.LevelError, "two sets of tables have the same version: a machine was copied while roost ran, or this is a bug", slog.String("epoch", m.Epoch.String()))
 		}
 		return
 	}

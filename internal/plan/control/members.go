@@ -219,7 +219,7 @@ func (w *World) forgetMember(now int64, id roost.MemberID) {
 		c.peers[id] = p
 	}
 	p.forgotten = true
-	w.log(slog.LevelInfo, "balancer is struck off", slog.String("member", string(id)))
+	w.log(slog.LevelInfo, "balancer is removed from the cluster", slog.String("member", string(id)))
 	w.rebuildSame(now)
 }
 

@@ -125,7 +125,7 @@ func (w *World) askRebalance(now int64, e RebalanceAsked) {
 		w.do(Refuse{&roost.ChangeError{Code: roost.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", e.Pool)}})
 		return
 	case p.mover == nil:
-		w.do(Refuse{&roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("connections of pool %q do not move: that takes an owner, and moves that are not off", e.Pool)}})
+		w.do(Refuse{&roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("connections of pool %q do not move: that needs an owner, and moves enabled", e.Pool)}})
 		return
 	}
 	census, state := w.observeGroups(now, p, p.table), Running

@@ -91,7 +91,7 @@ func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table,
 	}
 	for _, note := range notes {
 		if !slices.Contains(p.notes, note) {
-			w.log(slog.LevelWarn, "what is wished for a pool cannot be used", slog.String("pool", string(conf.ID)), slog.String("note", note))
+			w.log(slog.LevelWarn, "a setting of a pool cannot be applied", slog.String("pool", string(conf.ID)), slog.String("note", note))
 		}
 	}
 	p.notes = notes
@@ -153,7 +153,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *roost.Node) {
 	if duty == was {
 		return
 	}
-	attrs := n.logAttrs(p)
+	attrs := append(n.logAttrs(p), slog.String("admin_state", duty.String()))
 	if n.hold != nil {
 		if attrs = append(attrs, slog.String("cause", n.hold.Cause)); n.hold.Deadline != nil {
 			attrs = append(attrs, slog.Time("deadline", *n.hold.Deadline))

@@ -92,21 +92,21 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 		return &snapshot.Load().Pools[0]
 	}
 	publish()
-	log.await(t, "node is well", "node=b")
+	log.await(t, "node is healthy", "node=b")
 	b.Close()
-	log.await(t, "node is dead", "node=b", "connect: connection refused")
+	log.await(t, "node is unhealthy", "node=b", "connect: connection refused")
 	if p := publish(); p.Nodes[1].Weight != 0 || !p.Liveness.IsDead(1) || p.Takers != 1 {
 		t.Errorf("b is dead, and the view is %+v", p)
 	}
 	b = serveOn(t, address)
 	defer b.Close()
-	log.await(t, "node is well", "node=b", "was=dead")
+	log.await(t, "node is healthy", "node=b", "health=healthy was=dead was_health=unhealthy")
 	p := publish()
 	if p.Nodes[1].Weight != roost.WeightOne || p.Liveness.IsDead(1) || p.Takers != 2 {
 		t.Errorf("b is back, and the view is %+v", p)
 	}
 	p.Nodes[0].Live.Requests.Add(1)
 	p.Nodes[0].Live.ConnectFail.Add(1)
-	log.await(t, "node is dead", "node=a", "a connection failed")
-	log.await(t, "node is well", "node=a", "was=dead")
+	log.await(t, "node is unhealthy", "node=a", "a connection failed")
+	log.await(t, "node is healthy", "node=a", "health=healthy was=dead was_health=unhealthy")
 }

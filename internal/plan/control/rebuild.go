@@ -78,7 +78,7 @@ func (w *World) applyEdits(now int64, e *roost.Edits) {
 	}
 	if err := w.rebuild(now, w.cfg, e, w.listings); err != nil {
 		w.cluster.editsDigest = before
-		w.do(Refuse{fmt.Errorf("apply the changes of revision %d: %w", e.Rev, err)})
+		w.do(Refuse{fmt.Errorf("apply the changes made by operators: %w", err)})
 		return
 	}
 	// Whoever took the change logs what it was, and by whom.

@@ -70,7 +70,8 @@ func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 	for i, n := range p.nodes {
 		v := &p.view.Nodes[i]
 		s := roost.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Zone: n.conf.Zone, Sources: n.sources, Duty: v.Duty.String(), Held: n.hold,
-			Verdict: n.health.Verdict.String(), Reason: n.health.Reason, Since: time.Unix(0, n.health.Since).UTC(),
+			Verdict: n.health.Verdict.String(), Health: n.health.Verdict.Health(), AdminState: v.Duty.String(),
+			Reason: n.health.Reason, Since: time.Unix(0, n.health.Since).UTC(),
 			Weight: float64(n.conf.Weight) / roost.WeightOne, Effective: float64(v.Weight) / roost.WeightOne, Slots: p.homeSlots[i],
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / roost.WeightOne}
 		if v.Ports != nil {

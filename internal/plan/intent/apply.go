@@ -46,7 +46,7 @@ func Apply(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, c roost.Ch
 	case !changed:
 		return e, nil
 	case countEdits(a.edits) > countEdits(before) && countAllEdits(e) >= MaxEdits:
-		return nil, refuse(roost.CodeBadChange, "there are %d changes already, which is the limit; take some back, or write them into the configuration", MaxEdits)
+		return nil, refuse(roost.CodeBadChange, "there are %d changes already, which is the limit; undo some, or write them into the configuration", MaxEdits)
 	}
 	next := &roost.Edits{}
 	if e != nil {
@@ -170,14 +170,14 @@ func findNode(nodes []roost.Node, id roost.NodeID) (int, bool) {
 func (a *applier) removeNode(id roost.NodeID) (bool, error) {
 	mine, found := findNode(a.edits.Nodes, id)
 	if other := a.listedElsewhere(id); other != nil {
-		return false, refuse(roost.CodeListedByFile, "node %s of pool %s is listed by %s; take it out there, or hold it: roost nodes down%s %s", quoted(string(id)),
+		return false, refuse(roost.CodeListedByFile, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
 			quoted(string(a.pool.ID)), sourceName(other), a.flag, id)
 	}
 	if !found {
 		return false, a.noNode(id)
 	}
 	if a.lastOpen(id) {
-		return false, refuse(roost.CodeLastNode, "node %s is the last open one of pool %s: without it every request there fails; drain it first, which takes --force",
+		return false, refuse(roost.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; drain it first, with --force",
 			quoted(string(id)), quoted(string(a.pool.ID)))
 	}
 	a.edits.Nodes = slices.Delete(slices.Clone(a.edits.Nodes), mine, mine+1)
@@ -227,7 +227,7 @@ func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, erro
 	case held && was.Kind == h.Kind && was.Deadline == h.Deadline:
 		return false, nil // since then, or a deadline asked for twice would move
 	case !force && a.lastOpen(id):
-		return false, refuse(roost.CodeLastNode, "node %s is the last open one of pool %s: without it every request there fails; --force does it all the same",
+		return false, refuse(roost.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; use --force to do it anyway",
 			quoted(string(id)), quoted(string(a.pool.ID)))
 	}
 	a.edits.Holds = with(a.edits.Holds, id, h)
@@ -292,7 +292,7 @@ func (a *applier) removePin(key string) (bool, error) {
 	i, found := a.findPin(key)
 	if !found {
 		if slices.ContainsFunc(a.conf.Intent.Pins, func(p roost.PinIntent) bool { return p.Key == key }) {
-			return false, refuse(roost.CodeListedByFile, "the configuration pins key %s of pool %s; take the pin out there, or beat it with another: roost keys pin%s KEY NODE...",
+			return false, refuse(roost.CodeListedByFile, "the configuration pins key %s of pool %s; take the pin out there, or override it with another: roost keys pin%s KEY NODE...",
 				quoted(key), quoted(string(a.pool.ID)), a.flag)
 		}
 		return false, refuse(roost.CodeNoPin, "pool %s has no pin of key %s; to see them: roost keys ls%s", quoted(string(a.pool.ID)), quoted(key), a.flag)

@@ -341,11 +341,11 @@ func TestARefusalSaysWhatToDo(t *testing.T) {
 		code, text string
 	}{
 		{cfg, nil, roost.SetHomes{Pool: "x"}, roost.CodeNoPool, `there is no pool "x"; to see them: roost pools ls`},
-		{cfg, nil, roost.RemoveNode{Pool: "fn", Node: "a"}, roost.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; take it out there, or hold it: roost nodes down a`},
-		{&several, nil, roost.RemoveNode{Pool: "fn", Node: "a"}, roost.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; take it out there, or hold it: roost nodes down --pool fn a`},
+		{cfg, nil, roost.RemoveNode{Pool: "fn", Node: "a"}, roost.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down a`},
+		{&several, nil, roost.RemoveNode{Pool: "fn", Node: "a"}, roost.CodeListedByFile, `node "a" of pool "fn" is listed by the configuration; remove it there, or disable it: roost nodes down --pool fn a`},
 		{cfg, nil, roost.RemoveNode{Pool: "fn", Node: "x"}, roost.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
-		{one(), alone, roost.RemoveNode{Pool: "fn", Node: "c"}, roost.CodeLastNode, `node "c" is the last open one of pool "fn": without it every request there fails; drain it first, which takes --force`},
-		{cfg, drained, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down}}, roost.CodeLastNode, `node "a" is the last open one of pool "fn": without it every request there fails; --force does it all the same`},
+		{one(), alone, roost.RemoveNode{Pool: "fn", Node: "c"}, roost.CodeLastNode, `node "c" is the last available node of pool "fn": without it every request there fails; drain it first, with --force`},
+		{cfg, drained, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down}}, roost.CodeLastNode, `node "a" is the last available node of pool "fn": without it every request there fails; use --force to do it anyway`},
 		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a"}, roost.CodeBadChange, `a hold drains a node or takes it down, this does neither`},
 		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down, Deadline: 1}}, roost.CodeBadChange, `a node that is taken down has no deadline: what is open there is ended at once; to let it finish until then: roost nodes drain a`},
 		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Draining, Deadline: MaxDeadline + 1}}, roost.CodeBadChange, `a drain's deadline is above zero and at most a year; without one, what is open may stay for ever`},
@@ -363,7 +363,7 @@ func TestARefusalSaysWhatToDo(t *testing.T) {
 		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k"}}, roost.CodeBadChange, `key "k" cannot be pinned: it has neither nodes nor a number of homes; give one`},
 		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "\xff", Homes: 1}}, roost.CodeBadChange, `key "\xff" cannot be pinned: its key is not text in UTF-8, so it could neither be stored nor shown`},
 		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "k"}, roost.CodeNoPin, `pool "fn" has no pin of key "k"; to see them: roost keys ls`},
-		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "theirs"}, roost.CodeListedByFile, `the configuration pins key "theirs" of pool "fn"; take the pin out there, or beat it with another: roost keys pin KEY NODE...`},
+		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "theirs"}, roost.CodeListedByFile, `the configuration pins key "theirs" of pool "fn"; take the pin out there, or override it with another: roost keys pin KEY NODE...`},
 		{cfg, nil, roost.SetHomes{Pool: "fn", Homes: 5}, roost.CodeBadChange, `a key has 1 to 4 homes; one that needs more can be pinned: roost keys pin`},
 	} {
 		next, err := Apply(c.cfg, c.e, nil, c.change)

@@ -301,7 +301,7 @@ func (m *merger) applyWeights(weights map[roost.NodeID]uint32) {
 		w, n := weights[id], m.node(id)
 		switch {
 		case n == nil:
-			m.notes.add("a weight for node %s waits: nobody lists that node now", quoted(string(id)))
+			m.notes.add("a weight for node %s is not applied: the node is not in the pool now", quoted(string(id)))
 		case w < 1 || w > roost.MaxWeight:
 			m.notes.add("a weight for node %s is left out: %d thousandths; it can be 1 to %d", quoted(string(id)), w, roost.MaxWeight)
 		default:
@@ -315,7 +315,7 @@ func (m *merger) applyHolds(holds map[roost.NodeID]roost.Hold, now int64) {
 		h, n := holds[id], m.node(id)
 		switch {
 		case n == nil:
-			m.notes.add("a hold on node %s waits: nobody lists that node now", quoted(string(id)))
+			m.notes.add("a hold on node %s is not applied: the node is not in the pool now", quoted(string(id)))
 		case h.Kind != roost.Draining && h.Kind != roost.Down:
 			m.notes.add("a hold on node %s is left out: it neither drains it nor takes it down", quoted(string(id)))
 		default:
@@ -374,11 +374,11 @@ func (m *merger) usablePin(p roost.PinIntent) (roost.PinIntent, bool) {
 	switch gone := len(p.Nodes) - len(known); {
 	case gone == 0:
 	case len(known) == 0:
-		m.notes.add("the pin of key %s waits: nobody lists any of its nodes now", quoted(p.Key))
+		m.notes.add("the pin of key %s is not applied: none of its nodes is in the pool now", quoted(p.Key))
 		return p, false
 	default:
 		i := slices.IndexFunc(p.Nodes, func(id roost.NodeID) bool { return m.node(id) == nil })
-		m.notes.add("the pin of key %s does without %d of its nodes, which nobody lists now, such as %s", quoted(p.Key), gone, quoted(string(p.Nodes[i])))
+		m.notes.add("the pin of key %s does without %d of its nodes, which are not in the pool now, such as %s", quoted(p.Key), gone, quoted(string(p.Nodes[i])))
 	}
 	p.Nodes = known
 	return p, true

@@ -54,7 +54,7 @@ func portsProblem(n *roost.Node) string {
 func missingPort(n *roost.Node, pool *roost.Pool) string {
 	for _, name := range pool.UsedPorts {
 		if n.Ports[name] == 0 && pool.Ports[name] == 0 || strings.HasPrefix(n.Addr, "unix:") {
-			return fmt.Sprintf("it has no port %s, which a route or the probe of its pool uses", quoted(name))
+			return fmt.Sprintf("it has no port %s, which a route or the health check of its pool uses", quoted(name))
 		}
 	}
 	return ""

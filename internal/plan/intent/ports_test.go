@@ -68,7 +68,7 @@ func TestSourcesShareThePortsOfANode(t *testing.T) {
 		l.Nodes[0].Ports, l.Nodes[0].Public = p, public
 		return l
 	}
-	const lacks = `node "a" is left out, which the configuration lists: it has no port "web", which a route or the probe of its pool uses`
+	const lacks = `node "a" is left out, which the configuration lists: it has no port "web", which a route or the health check of its pool uses`
 	old := offer("file", "a=h:1", "", nil)
 	cfg := one()
 	cfg.Pools[0].UsedPorts = []string{"web"}

@@ -131,7 +131,7 @@ func Decode(b []byte) (*roost.Table, error) {
 		return nil, fmt.Errorf("decode table: %w", err)
 	}
 	if sum := digest(t); sum != t.Digest {
-		return nil, fmt.Errorf("decode table: it has digest %s and says %s: who wrote it places keys by other rules", sum, t.Digest)
+		return nil, fmt.Errorf("decode table: it has checksum %s and says %s: who wrote it places keys by other rules", sum, t.Digest)
 	}
 	return t, nil
 }

@@ -262,7 +262,7 @@ func TestTablesThatCannotBeAreErrors(t *testing.T) {
 	}
 	tb := follow(t, nil, names(0, 3))
 	tb.Digest[0]++
-	if _, err := Decode(Encode(tb)); err == nil || !strings.Contains(err.Error(), "digest") {
+	if _, err := Decode(Encode(tb)); err == nil || !strings.Contains(err.Error(), "checksum") {
 		t.Errorf("with another digest: %v", err)
 	}
 	if _, err := decode(append(body(tb), 0)); err == nil || !strings.Contains(err.Error(), "more than") {

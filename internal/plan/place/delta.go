@@ -142,7 +142,7 @@ func Patch(old *roost.Table, delta []byte) (*roost.Table, error) {
 		return nil, fmt.Errorf("patch table: %w", err)
 	}
 	if sum := digest(t); sum != t.Digest {
-		return nil, fmt.Errorf("patch table: it has digest %s and should have %s: who wrote the changes places keys by other rules", sum, t.Digest)
+		return nil, fmt.Errorf("patch table: it has checksum %s and should have %s: who wrote the changes places keys by other rules", sum, t.Digest)
 	}
 	return t, nil
 }

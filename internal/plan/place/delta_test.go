@@ -148,7 +148,7 @@ func TestChangesThatCannotBeAreErrors(t *testing.T) {
 		t.Errorf("to another table: %v", err)
 	}
 	next.Digest[0]++
-	if _, err := Patch(old, Delta(old, next)); err == nil || !strings.Contains(err.Error(), "digest") {
+	if _, err := Patch(old, Delta(old, next)); err == nil || !strings.Contains(err.Error(), "checksum") {
 		t.Errorf("with another digest: %v", err)
 	}
 }

@@ -68,5 +68,5 @@ func hint(req *http.Request, res *http.Response) string {
 	if req.URL.Path == healthPath || res.Header.Get("Grpc-Status") == "" && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/grpc") {
 		return ""
 	}
-	return "; a gRPC server is probed by " + healthPath
+	return "; check a gRPC server with " + healthPath
 }

@@ -43,9 +43,9 @@ func TestGRPCServersAreAskedByTheirOwnHealthService(t *testing.T) {
 		{grpc, path + "?service=sick", "POST " + path + "?service=sick: the server says that it is not serving"},
 		{grpc, path + "?service=%3f", "POST " + path + "?service=%3f: the server says that it is not serving"},
 		{grpc, path + "?service=other", "POST " + path + "?service=other: the server does not know this service (grpc-status 5)"},
-		{grpc, "/healthz", "GET /healthz: status 415, expected 200-299; a gRPC server is probed by " + path},
+		{grpc, "/healthz", "GET /healthz: status 415, expected 200-299; check a gRPC server with " + path},
 		{older, path, "POST " + path + ": the server does not have gRPC's health service (grpc-status 12)"},
-		{older, "/healthz", "GET /healthz: grpc-status 12; a gRPC server is probed by " + path},
+		{older, "/healthz", "GET /healthz: grpc-status 12; check a gRPC server with " + path},
 		{web, path, "POST " + path + ": the answer is not gRPC's"},
 	} {
 		for _, protocol := range []roost.NodeProtocol{roost.ProtocolAuto, roost.ProtocolH2C} {

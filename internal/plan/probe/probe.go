@@ -223,12 +223,12 @@ func (p *Prober) probe(ctx context.Context, t *roost.Target) {
 	}
 	if isLocal(err) {
 		if !p.cannotProbe.Swap(true) {
-			p.log.Error("cannot probe: this machine is short of what a connection needs", "error", err)
+			p.log.Error("cannot run health checks: this machine lacks the resources to connect", "error", err)
 		}
 		return
 	}
 	if p.cannotProbe.Swap(false) {
-		p.log.Info("probing again")
+		p.log.Info("health checks run again")
 	}
 	r := roost.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: err == nil, At: time.Now().UnixNano(), Memory: memory}
 	if err != nil {

@@ -347,8 +347,8 @@ func TestEditsThatCannotBeAreRefusedAsAWhole(t *testing.T) {
 	}
 	fine := "\x05" + text("weight", "p", "a", `{"weight":1}`)
 	for _, c := range []struct{ plain, want string }{
-		{"", "revision"},
-		{"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "revision"},
+		{"", "version is invalid"},
+		{"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "version is invalid"},
 		{fine + "\x09", "record 1 is cut off"},
 		{fine + text("ban", "p", "a", `{}`), "a newer version of roost"},
 		{fine + text("weight", "p", "b", `{"weight":1,"until":2}`), "a newer version of roost"},

@@ -95,7 +95,7 @@ func Decode(b []byte) (*roost.Edits, error) {
 func decodePlain(b []byte) (*roost.Edits, error) {
 	rev, n := binary.Uvarint(b)
 	if n <= 0 || rev > maxRev {
-		return nil, errors.New("their revision cannot be")
+		return nil, errors.New("their version is invalid")
 	}
 	var records []store.Record
 	for b = b[n:]; len(b) > 0; {
