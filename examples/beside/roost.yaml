@@ -1,5 +1,5 @@
 # Three servers, and no machine that is only a balancer: each runs Roost beside its broker. A device may connect to any of them, and
-# reaches the broker of its organisation. Any server may die: its devices connect to another, and its groups get new brokers.
+# reaches the broker of its organisation. Any server may fail: its devices connect to another, and its groups get new brokers.
 # Devices need a way to find a server that lives: a list, a name with three addresses, or addresses that move (keepalived).
 #
 #   roost keygen > gossip.key                          # once; copy it to all three
