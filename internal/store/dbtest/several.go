@@ -52,3 +52,7 @@ func Galera(t testing.TB) [2]*Server {
 	}
 	return both
 }
+
+// CatchUp returns when a server of Galera has applied all that the other one has confirmed. Changes of schemas run in one order on all
+// servers, so this one waits for everything before it.
+func (s *Server) CatchUp() { s.Exec("", "DROP DATABASE IF EXISTS nothing") }

@@ -73,10 +73,15 @@ func TestAClusterOfGaleraKeepsTheContract(t *testing.T) {
 		t.Skip("it starts two servers")
 	}
 	both := dbtest.Galera(t)
-	storetest.Run(t, func(t *testing.T) store.Store { return openAt(t, either(both[0], both[1], both[0].Database())) })
+	database := func() string {
+		url := both[0].Database()
+		both[1].CatchUp()
+		return url
+	}
+	storetest.Run(t, func(t *testing.T) store.Store { return openAt(t, either(both[0], both[1], database())) })
 
 	t.Run("all that open a new store find one", func(t *testing.T) {
-		url := both[0].Database()
+		url := database()
 		beside := strings.Replace(url, fmt.Sprint(":", both[0].Port), fmt.Sprint(":", both[1].Port), 1)
 		ids := make(chan roost.StoreID, 2)
 		for _, url := range []string{url, beside} {
@@ -87,8 +92,9 @@ func TestAClusterOfGaleraKeepsTheContract(t *testing.T) {
 		}
 	})
 	t.Run("a server that takes no writes any more is left", func(t *testing.T) {
-		url := both[0].Database()
+		url := database()
 		both[0].Exec("", "CREATE USER plain IDENTIFIED BY 'p@ss'", "GRANT ALL ON "+dbtest.Name(url)+".* TO plain") // others may write to it all the same
+		both[1].CatchUp()
 		_, at, _ := strings.Cut(either(both[0], both[1], url), "@127")
 		s := openAt(t, "mysql://plain:p@ss@127"+at)
 		save(t, s, 1)
