@@ -20,6 +20,7 @@ type Config struct {
 	Render    []Render // files for other programs
 	Admin     Admin
 	Log       Log
+	Tracing   Tracing
 	Gossip    Gossip
 	State     string   // directory of what lasts: database, token, socket; "": none, then Store is "memory"
 	Store     string   // "memory", the path of a SQLite database, or the URL of a database that balancers share; it may hold a password
@@ -88,7 +89,9 @@ type ListenerSettings struct {
 	HTTP2Only bool   // and nothing else
 	Upgrades  []string
 	// Upgrades lists the protocols a client may switch to, lower case.
-	DebugHeader bool // answers carry Roost-Why and Roost-Node
+	DebugHeader bool    // answers carry Roost-Why and Roost-Node
+	Trace       bool    // Config.Tracing is on
+	TraceSample float64 // its Sample
 }
 
 // Forwarding says which forwarding headers are written.
@@ -265,6 +268,8 @@ type Admin struct {
 	Token       string // path of the file that holds the bearer token; made when it is not there
 	OpenMetrics bool   // /metrics asks for no token
 	ShowKeys    ShowKeys
+
+	MetricsAddress string // serves /metrics, /healthz and /readyz alone, in clear text and to everybody; "": off
 }
 
 // ShowKeys says which of the busiest keys operators see as they are. The others appear as a short hash.

@@ -38,4 +38,5 @@ type Record struct {
 	NodeNanos int64  // the last attempt, until its response head
 	Queued    int64  // nanoseconds spent waiting for room
 	Wait      int64  // nanoseconds that the call waited inside the node, as it reported (XXX-FXLB-WAIT); 0: it did not
+	TraceID   TraceID
 }

@@ -25,7 +25,7 @@ listeners:
       body_timeout: 30s
       send_timeout: 30s
       min_body_rate: 240 # bytes per second; 0: any rate
-    trust: [ 10.0.0.0/8, 192.0.2.7 ]
+    trusted_proxies: [ 10.0.0.0/8, 192.0.2.7 ]
     forwarded: x # x, rfc7239, both, off
     via: off # or a pseudonym, such as roost
     http2: true
@@ -102,7 +102,7 @@ pools:
       - "unix:/run/app.sock"
     homes: 3
     owner: available # each key lives on a single node; none: requests may go to its next homes
-    hold_for: 3s # how long requests wait while the balancers agree whether that node is dead
+    hold_for: 3s # how long requests wait while the balancers agree whether that node is unhealthy
     relay: auto # reach a node through another balancer if necessary; always, off
     protocol: auto # auto, http1, h2c, h2
     send_proxy: off # v1, v2
@@ -175,9 +175,16 @@ admin: # or: off
   socket: /run/roost/roost.sock # or: off
   token: /var/lib/roost/admin.token
   open_metrics: false
+  metrics_listen: ":9070" # or: off, which is the default
   show_keys: auto
 
 log: { level: info, format: text, access: "off" }
+
+tracing: # or: off, which is the default
+  endpoint: http://collector.internal:4318
+  sample: 0.5%
+  service_name: edge
+  headers: { Authorization: "Bearer ${OTLP_TOKEN:-none}" }
 
 tls:
   certificates:

@@ -17,13 +17,14 @@ type adminListener struct {
 	socket  *listen.TrackedListener
 	tls     *listen.TLSState
 	token   bool
+	public  bool
 	stop    func() // ends serving; requests under way finish
 }
 
 // adminSetting is what a configuration says of one.
 type adminSetting struct {
 	path, address string // the setting, and what it says
-	token         bool
+	token, public bool
 	tls           *roost.TLS
 }
 
@@ -32,7 +33,10 @@ func adminSettings(a *roost.Admin) (all []adminSetting) {
 		all = append(all, adminSetting{path: "admin.socket", address: "unix:" + a.Socket})
 	}
 	if a.Address != "" {
-		all = append(all, adminSetting{"admin.listen", a.Address, true, a.TLS})
+		all = append(all, adminSetting{path: "admin.listen", address: a.Address, token: true, tls: a.TLS})
+	}
+	if a.MetricsAddress != "" {
+		all = append(all, adminSetting{path: "admin.metrics_listen", address: a.MetricsAddress, public: true})
 	}
 	return all
 }
@@ -44,13 +48,16 @@ func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.List
 	for _, s := range adminSettings(&next.cfg.Admin) {
 		i := slices.IndexFunc(b.inUse.admin, func(l *adminListener) bool { return l.matches(s) })
 		var l *adminListener
-		if i >= 0 {
+		if i >= 0 && b.inUse.admin[i].public != s.public {
+			fail(s.path, fmt.Errorf("admin: %s cannot change between admin.listen and admin.metrics_listen in one reload: free it first, or run 'roost upgrade'", s.address))
+			continue
+		} else if i >= 0 {
 			l = b.inUse.admin[i]
 		} else if ln, err := open(s.address); err != nil {
 			fail(s.path, fmt.Errorf("admin: %w", err))
 			continue
 		} else {
-			l = &adminListener{address: s.address, socket: listen.Track(ln), tls: listen.NewTLSState(), token: s.token}
+			l = &adminListener{address: s.address, socket: listen.Track(ln), tls: listen.NewTLSState(), token: s.token, public: s.public}
 		}
 		conf, err := l.tls.Prepare(s.tls, []string{"http/1.1"}, listen.CertOptions{Log: b.log, Permits: b.engine.permits})
 		if err != nil {
@@ -80,9 +87,13 @@ func (b *Balancer) installAdmin(next *pendingConfig) {
 		if l.stop != nil {
 			continue
 		}
-		b.log.Info("admin listening", "address", l.socket.Addr().String())
+		if l.public {
+			b.log.Info("metrics listening", "address", l.socket.Addr().String())
+		} else {
+			b.log.Info("admin listening", "address", l.socket.Addr().String())
+		}
 		l.stop = b.support.start("admin", func(ctx context.Context) error {
-			err := b.admin.Serve(ctx, l.socket, admin.Door{Token: l.token, TLS: l.tls.Config})
+			err := b.admin.Serve(ctx, l.socket, admin.Door{Public: l.public, Token: l.token, TLS: l.tls.Config})
 			if err != nil && ctx.Err() != nil { // a request did not end in time, which is no failure of the balancer
 				b.log.Warn("an admin listener was cut off", "error", err)
 				return nil

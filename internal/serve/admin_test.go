@@ -26,6 +26,7 @@ import (
 	"roost"
 	"roost/internal/machine/porttest"
 	"roost/internal/operate/api"
+	"roost/internal/traffic/enginetest"
 )
 
 // certificate makes files of a certificate of that name, and trust in it.
@@ -313,7 +314,7 @@ func TestNothingRunsOnAfterTheEnd(t *testing.T) {
 	left := func() (which []string) {
 		stacks := make([]byte, 1<<20)
 		for _, g := range strings.Split(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
-			if strings.Contains(g, "roost/internal/") && !strings.Contains(g, "testing.tRunner") {
+			if enginetest.IsOurs(g) && !strings.Contains(g, "testing.tRunner") {
 				which = append(which, g)
 			}
 		}

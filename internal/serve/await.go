@@ -86,7 +86,7 @@ func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger) 
 		}
 		state.Use(conf, func(*listen.Certs) func() { return func() {} })
 		g.start("admin", func(ctx context.Context) error {
-			return server.Serve(ctx, ln, admin.Door{Token: s.token, TLS: state.Config})
+			return server.Serve(ctx, ln, admin.Door{Public: s.public, Token: s.token, TLS: state.Config})
 		})
 	}
 }

@@ -25,7 +25,7 @@ func (a *accessLog) use(l *accesslog.Log, g *group, log *slog.Logger) {
 	old, stop := a.current.Swap(l), a.stop
 	a.stop = g.start("access log", func(ctx context.Context) error {
 		if err := l.Run(ctx); err != nil { // lines are lost; that ends no balancer, and makes no end a failure
-			log.Warn("the access log did not end well", "error", err)
+			log.Warn("the access log was not closed cleanly", "error", err)
 		}
 		return nil
 	})

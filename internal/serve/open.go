@@ -162,7 +162,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
 		Outcomes: func(pool roost.PoolID) roost.Outcomes { return b.metrics.Outcomes(pool) }})
 	sources := admin.Sources{Status: b.Status, Connections: b.connections, LogDropped: b.access.dropped, Events: b.events, Reasons: proxy.Codes(),
-		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Relays: b.relay.Counts, CameHome: b.view.Counts}
+		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Relays: b.relay.Counts, CameHome: b.view.Counts, Spans: b.spanCounts}
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Node: config.NodeWithPorts, Change: b.Change,
 		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,

@@ -173,6 +173,7 @@ func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
 
 // configure has control serve cfg, with what its services and sources list.
 func (b *Balancer) configure(was, cfg *roost.Config) error {
+	b.startTracing(cfg) // before any snapshot samples requests
 	listed, settle := b.sources.Follow(b.support.ctx, cfg.Pools)
 	err := b.announced.Configure(b.support.ctx, cfg, append(b.services.Nodes(was, cfg), listed...)...)
 	settle(err == nil)
@@ -192,7 +193,7 @@ func (b *Balancer) logReload(by string, r api.Reload) {
 		b.log.Error(e.Message, mistakeAttrs(e)...)
 	}
 	if !r.OK {
-		b.log.Error("reload failed; the configuration before stays in use", "by", by, "mistakes", len(r.Errors), "digest", r.Digest)
+		b.log.Error("reload failed; the previous configuration stays in use", "by", by, "mistakes", len(r.Errors), "digest", r.Digest)
 		return
 	}
 	for _, c := range r.Changes {

@@ -160,7 +160,7 @@ func TestABadFileChangesNothingAndIsToldEverywhereWithItsPlaces(t *testing.T) {
 		}
 		lb.log.await(at, fmt.Sprintf("at=%s:%d:%d", lb.file, e.Line, e.Column))
 	}
-	lb.log.await(at, `reload failed; the configuration before stays in use`)
+	lb.log.await(at, `reload failed; the previous configuration stays in use`)
 	s := lb.Status()
 	if s.Config != before.Config || s.Snapshot < before.Snapshot || s.Reload.OK || s.Reload.By != "api" || !slices.Equal(s.Reload.Errors, r.Errors) {
 		t.Errorf("status: %+v", s.Reload)

@@ -35,6 +35,7 @@ import (
 	"roost/internal/plan/probe"
 	"roost/internal/plan/tablecache"
 	"roost/internal/services"
+	"roost/internal/traffic/tracing"
 )
 
 // Options are what a balancer is given beside its configuration.
@@ -109,6 +110,7 @@ type Balancer struct {
 	logs   *logging.Handler
 	events *admin.Events
 	access accessLog
+	spans  atomic.Pointer[tracing.Exporter] // nil until a configuration has tracing
 
 	snapshot atomic.Pointer[roost.Snapshot]
 	control  *control.Loop

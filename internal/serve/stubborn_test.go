@@ -38,7 +38,7 @@ func TestAnAccessLogThatNobodyReadsEndsNoBalancer(t *testing.T) {
 	}
 	lb.write(conf("off"))
 	lb.reloaded()
-	lb.log.await(0, "the access log did not end well")
+	lb.log.await(0, "the access log was not closed cleanly")
 	if body, _ := conn.get("/y"); body != "n /y" || lb.Status().Draining {
 		t.Errorf("then: %q, draining %v", body, lb.Status().Draining)
 	}

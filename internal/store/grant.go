@@ -52,18 +52,18 @@ func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables m
 		return p, fmt.Errorf("%s: %w", store, err)
 	}
 	if l != last || l.Holder == (roost.Incarnation{}) && l.Term > 0 { // the latter: it was given back
-		return p, &Error{Fenced, store, fmt.Errorf("publish epoch %s by the lease of %s in term %d: the last one is that of %s in term %d",
+		return p, &Error{Fenced, store, fmt.Errorf("publish table version %s by the lease of %s in term %d: the last one is that of %s in term %d",
 			m.Epoch, l.Holder, l.Term, last.Holder, last.Term)}
 	}
 	had := map[roost.Digest]bool{}
 	if before != nil {
 		if order := m.Epoch.Compare(before.Epoch); order == 0 {
 			if now, err := EncodeManifest(before); err != nil || string(now) != string(encoded) {
-				return p, &Error{Conflict, store, errors.Join(fmt.Errorf("publish epoch %s: another manifest of that epoch is in force", m.Epoch), err)}
+				return p, &Error{Conflict, store, errors.Join(fmt.Errorf("publish table version %s: another manifest of that version is in force", m.Epoch), err)}
 			}
 			return p, nil
 		} else if order < 0 {
-			return p, &Error{Conflict, store, fmt.Errorf("publish epoch %s: %s is in force", m.Epoch, before.Epoch)}
+			return p, &Error{Conflict, store, fmt.Errorf("publish table version %s: %s is in force", m.Epoch, before.Epoch)}
 		}
 		for _, d := range before.Tables {
 			had[d] = true
@@ -74,7 +74,7 @@ func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables m
 		if _, given := tables[d]; given && !had[d] && !want[d] {
 			p.New = append(p.New, d)
 		} else if !given && !had[d] {
-			return Publication{}, &Error{Conflict, store, fmt.Errorf("publish epoch %s: the table %s of pool %q is neither there nor given", m.Epoch, d, pool)}
+			return Publication{}, &Error{Conflict, store, fmt.Errorf("publish table version %s: the table %s of pool %q is neither there nor given", m.Epoch, d, pool)}
 		}
 		want[d] = true
 	}

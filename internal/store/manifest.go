@@ -29,11 +29,11 @@ type epochValue struct {
 func EncodeManifest(m *roost.Manifest) ([]byte, error) {
 	v := manifestValue{epochValue(m.Epoch), m.Voters, m.Silent, m.Tables}
 	if err := v.check(); err != nil {
-		return nil, fmt.Errorf("encode the manifest of epoch %s: %w", m.Epoch, err)
+		return nil, fmt.Errorf("encode the manifest of version %s: %w", m.Epoch, err)
 	}
 	encoded, err := json.Marshal(v)
 	if err == nil && len(encoded) > MaxValue {
-		err = fmt.Errorf("encode the manifest of epoch %s: it has %d bytes, at most %d can be stored", m.Epoch, len(encoded), MaxValue)
+		err = fmt.Errorf("encode the manifest of version %s: it has %d bytes, at most %d can be stored", m.Epoch, len(encoded), MaxValue)
 	}
 	return encoded, err
 }
@@ -85,7 +85,7 @@ func DecodeEpoch(store, text string) (roost.Epoch, error) {
 	}
 	var v epochValue
 	if kind, err := decodeStrict(text, &v); err != nil {
-		return roost.Epoch{}, &Error{kind, store, fmt.Errorf("read the epoch: %w", err)}
+		return roost.Epoch{}, &Error{kind, store, fmt.Errorf("read the table version: %w", err)}
 	}
 	return roost.Epoch(v), nil
 }

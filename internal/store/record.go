@@ -344,7 +344,7 @@ type Delta struct {
 
 // Moved is the error of a save to a store that is at another revision than prev was.
 func (d *Delta) Moved(store string, at uint64) error {
-	return &Error{Conflict, store, fmt.Errorf("save revision %d after %d: it is at %d", d.To, d.From, at)}
+	return &Error{Conflict, store, fmt.Errorf("save change %d after %d: it is at %d", d.To, d.From, at)}
 }
 
 // Between returns the revisions of a save from prev, nil being empty edits, to next, for stores that do not need the rest.
@@ -354,7 +354,7 @@ func Between(prev, next *roost.Edits) (Delta, error) {
 		d.From = prev.Rev
 	}
 	if d.To <= d.From || d.To > 1<<63-1 { // databases count with a sign
-		return d, fmt.Errorf("save revision %d after %d: it must be higher, and below 2^63", d.To, d.From)
+		return d, fmt.Errorf("save change %d after %d: it must be higher, and below 2^63", d.To, d.From)
 	}
 	return d, nil
 }

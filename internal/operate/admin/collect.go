@@ -29,36 +29,37 @@ var (
 
 	poolInFlightDesc = newDesc("pool_in_flight", "Requests sent to nodes of the pool and not ended.", "pool")
 	poolWaitingDesc  = newDesc("pool_waiting", "Requests that wait because every node is at its hard limit.", "pool")
-	spillsDesc       = newDesc("spills_total", "Requests that went past their homes because of load.", "pool")
+	spillsDesc       = newDesc("spills_total", "Requests that overflowed: they went past their homes because of load.", "pool")
 	retriesDesc      = newDesc("retries_total", "Attempts after the first.", "pool")
-	noHealthyDesc    = newDesc("no_healthy_node_requests_total", "Requests sent although no node was fit: all dead, or not connectable a moment ago.", "pool")
+	noHealthyDesc    = newDesc("no_healthy_node_requests_total", "Requests sent although all nodes were unhealthy, or had just failed to connect.", "pool")
 	panicsDesc       = newDesc("panics_total", "The former name of roost_no_healthy_node_requests_total. It counts requests, and no panics of the program.", "pool")
 	epochDesc        = newDesc("table_epoch", "Sequence number of the pool's table within its term.", "pool")
 	slotsDesc        = newDesc("table_slots", "Slots of the pool's table.", "pool")
 
-	nodeUpDesc          = newDesc("node_up", "0 when health holds the node for dead, else 1.", "pool", "node")
+	nodeUpDesc          = newDesc("node_up", "0 when the node is unhealthy, else 1.", "pool", "node")
 	nodeWeightDesc      = newDesc("node_weight", "Weight of the node now: 1 is ordinary, 0 takes nothing new.", "pool", "node")
 	nodePressureDesc    = newDesc("node_pressure_ratio", "Load that the node last reported, decayed.", "pool", "node")
 	nodeInFlightDesc    = newDesc("node_in_flight", "Requests sent to the node and not ended.", "pool", "node")
 	nodeConnectionsDesc = newDesc("node_connections", "Upgraded and raw connections to the node.", "pool", "node")
 	nodeRequestsDesc    = newDesc("node_requests_total", "Attempts at the node that ended.", "pool", "node")
 	connectFailuresDesc = newDesc("node_connect_failures_total", "Connections to the node that failed.", "pool", "node")
-	brokenDesc          = newDesc("node_broken_total", "Connections that broke before a whole response head.", "pool", "node")
+	resetsDesc          = newDesc("node_connection_resets_total", "Connections to the node that were reset or closed before a whole response head.", "pool", "node")
+	brokenDesc          = newDesc("node_broken_total", "The former name of roost_node_connection_resets_total.", "pool", "node")
 	errorsDesc          = newDesc("node_errors_total", "Responses of the node with a status of 500 or more.", "pool", "node")
 
-	nodeDutyDesc = newDesc("node_duty", "1 for what operators say of the node: up, joining, draining or down.", "pool", "node", "duty")
+	nodeDutyDesc = newDesc("node_duty", "1 for the node's admin state: up, joining, draining or down.", "pool", "node", "duty")
 
 	reloadOKDesc   = newDesc("config_last_reload_success", "Whether the last reload was done; 0: the configuration in use is the one before.")
 	reloadAtDesc   = newDesc("config_last_reload_timestamp_seconds", "When the last reload was tried, in seconds since 1970.")
 	reloadsDesc    = newDesc("config_reloads_total", "Reloads, by who asked (signal, api, file) and by result (done, refused).", "by", "result")
 	mistakesDesc   = newDesc("config_error_info", "The mistakes for which the last reload was refused, the first twenty.", "file", "line", "column", "code")
 	storeUpDesc    = newDesc("store_up", "0 when the store takes no changes now. Traffic goes on.")
-	revisionDesc   = newDesc("revision", "Revision of what was changed through the API.")
+	revisionDesc   = newDesc("revision", "Counts the changes made through the API.")
 	eventsDesc     = newDesc("events_total", "Operators' log lines of level info and above.", "level")
 	adminCallsDesc = newDesc("admin_requests_total", "Answers of the admin listeners, by class of status.", "code_class")
 
 	membersDesc   = newDesc("members", "Members of the cluster, by whether they are heard here (heard, silent).", "state")
-	apartDesc     = newDesc("members_apart", "Members that are heard and serve by another epoch than this balancer, or have other routes or pools (epoch, config).", "in")
+	apartDesc     = newDesc("members_apart", "Members that are heard and have another table version than this balancer, or other routes or pools (epoch, config).", "in")
 	leaderDesc    = newDesc("leader_info", "1 for who leads the cluster. Without it nobody does, and tables stay as they are.", "member")
 	majorityDesc  = newDesc("majority", "0 when this balancer does not hear most of the voters, else 1.")
 	manifestDesc  = newDesc("manifest_epoch", "Sequence number, within its term, of what is in force for the whole cluster.")
@@ -81,8 +82,11 @@ var (
 	shakenDesc      = newDesc("loop_handshakes_total", "TLS handshakes of the event loop, by result: done, or failed, too slow or too many.", "loop", "result")
 	shakingDesc     = newDesc("loop_handshakes_active", "TLS handshakes under way, or waiting for their turn.", "loop")
 
+	spansSentDesc    = newDesc("trace_spans_sent_total", "Spans that the collector took.")
+	spansDroppedDesc = newDesc("trace_spans_dropped_total", "Spans that were lost, by reason: the queue was full, or the collector did not take them (queue_full, export_failed).", "reason")
+
 	droppedDesc = newDesc("access_log_dropped_total", "Lines that the access log lost.")
-	configDesc  = newDesc("config_info", "Digest of the configuration in use.", "digest")
+	configDesc  = newDesc("config_info", "Checksum of the configuration in use.", "digest")
 	buildDesc   = newDesc("build_info", "Version of this balancer.", "version")
 )
 
@@ -141,6 +145,12 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(ch, relaysDesc, float64(open))
 		counter(ch, relaysDone, carried, "carried")
 		counter(ch, relaysDone, refused, "refused")
+	}
+	if m.sources.Spans != nil {
+		sent, queueFull, failed := m.sources.Spans()
+		counter(ch, spansSentDesc, sent)
+		counter(ch, spansDroppedDesc, queueFull, "queue_full")
+		counter(ch, spansDroppedDesc, failed, "export_failed")
 	}
 	if m.sources.LogDropped != nil {
 		counter(ch, droppedDesc, m.sources.LogDropped())
@@ -321,6 +331,7 @@ func collectPool(ch chan<- prometheus.Metric, p *roost.PoolStatus) {
 		gauge(ch, nodeConnectionsDesc, float64(n.Connections), pool, node)
 		counter(ch, nodeRequestsDesc, n.Requests, pool, node)
 		counter(ch, connectFailuresDesc, n.ConnectFail, pool, node)
+		counter(ch, resetsDesc, n.Broken, pool, node)
 		counter(ch, brokenDesc, n.Broken, pool, node)
 		counter(ch, errorsDesc, n.Errors, pool, node)
 	}

@@ -32,6 +32,8 @@ type Sources struct {
 	// Relays are the connections that are carried for other balancers now, those that were since the start, and those refused; nil: not
 	// shown.
 	Relays func() (open int, carried, refused uint64)
+	// Spans are those that were sent to the collector since the start, and those dropped; nil: not shown.
+	Spans func() (sent, queueFull, failed uint64)
 	// Reasons are the codes that Record.Reason can have. Others count as "other", so that series stay bounded.
 	Reasons []string
 }

@@ -73,6 +73,7 @@ type Options struct {
 
 // Door is what a listener demands of its clients.
 type Door struct {
-	Token bool               // the bearer token; only a unix socket, which has its file mode, can do without
-	TLS   func() *tls.Config // asked for each connection; nil, or its result nil: clear text
+	Public bool               // nothing: it serves metrics, health and readiness alone, in clear text
+	Token  bool               // the bearer token; only a unix socket, which has its file mode, can do without
+	TLS    func() *tls.Config // asked for each connection; nil, or its result nil: clear text
 }

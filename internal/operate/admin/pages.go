@@ -13,13 +13,16 @@ func (r *router) pageRoutes() {
 	r.get("healthz", "/healthz", "200 while the process lives", page{kind: textPlain, operation: operation{page: true, tokenRule: tokenFree}}, r.healthz)
 	r.get("readyz", "/readyz", "200 when it takes traffic, else 503 and why; ?verbose says more, and needs the token",
 		page{kind: textPlain, others: []int{http.StatusServiceUnavailable}, operation: operation{page: true, tokenRule: freeWithoutQuery}}, r.readyz)
-	metrics := func(w http.ResponseWriter, _ *http.Request) { notOffered().write(w) }
-	if r.options.Metrics != nil {
-		metrics = r.options.Metrics.handler(r.log).ServeHTTP
-	}
 	r.get("metrics", "/metrics", "For Prometheus; admin.open_metrics lifts the token", page{kind: textPlain,
 		others: []int{http.StatusServiceUnavailable}, problems: []int{http.StatusNotImplemented},
-		operation: operation{page: true, tokenRule: freeIfConfigured}}, metrics)
+		operation: operation{page: true, tokenRule: freeIfConfigured}}, r.metricsHandler())
+}
+
+func (s *Server) metricsHandler() http.HandlerFunc {
+	if s.options.Metrics == nil {
+		return func(w http.ResponseWriter, _ *http.Request) { notOffered().write(w) }
+	}
+	return s.options.Metrics.handler(s.log).ServeHTTP
 }
 
 func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
@@ -39,7 +42,7 @@ func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
 	io.WriteString(w, "ok\n")
 }
 
-func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
+func (s *Server) writeReady(w http.ResponseWriter) {
 	var err error
 	if s.options.Ready != nil {
 		err = s.options.Ready()
@@ -51,6 +54,10 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 		text(w, http.StatusOK)
 		io.WriteString(w, "ready\n")
 	}
+}
+
+func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
+	s.writeReady(w)
 	if !r.URL.Query().Has("verbose") || s.options.Status == nil {
 		return
 	}

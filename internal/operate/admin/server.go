@@ -48,9 +48,13 @@ type Server struct {
 }
 
 // Serve answers on ln until ctx ends, then lets requests under way finish, for five seconds at most. It closes ln, and
-// refuses one that other machines reach unless it demands the token and TLS.
+// refuses one that other machines reach unless it demands the token and TLS, or is public.
 func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
-	accepting := &problemListener{netutil.LimitListener(ln, maxConns), d.TLS}
+	limited := netutil.LimitListener(ln, maxConns)
+	if d.Public {
+		return s.serve(ctx, limited, s.publicHandler(), func() {})
+	}
+	accepting := &problemListener{limited, d.TLS}
 	if !local(ln.Addr()) && (accepting.tlsConfig() == nil || !d.Token) {
 		ln.Close()
 		return fmt.Errorf("serve the admin API on %s: other machines reach it, so it needs TLS and the token", ln.Addr())
@@ -61,19 +65,24 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
 	// A change goes on when the client that asked for it is gone, until the server ends.
 	finishing, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	var conns connTracker
 	socket := ln.Addr().Network() == "unix"
+	return s.serve(ctx, accepting, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		in := connInfo{token: d.Token, socket: socket, secure: r.Context().Value(tlsKey{}) != nil}
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			r = r.WithContext(finishing)
+		}
+		s.handle(w, r, in)
+	}), cancel)
+}
+
+// serve runs a server on ln. cancel ends the handlers that outlast its shutdown.
+func (s *Server) serve(ctx context.Context, ln net.Listener, h http.Handler, cancel func()) error {
+	var conns connTracker
 	server := &http.Server{
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			in := connInfo{token: d.Token, socket: socket, secure: r.Context().Value(tlsKey{}) != nil}
-			if r.Method != http.MethodGet && r.Method != http.MethodHead {
-				r = r.WithContext(finishing)
-			}
-			s.handle(w, r, in)
-		}),
+		Handler:     h,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			if c.(*problemConn).secure {
+			if c, ok := c.(*problemConn); ok && c.secure {
 				return context.WithValue(ctx, tlsKey{}, true)
 			}
 			return ctx
@@ -88,7 +97,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
 	}
 	server.RegisterOnShutdown(conns.closeUnused)
 	done := make(chan error, 1)
-	go func() { done <- server.Serve(accepting) }()
+	go func() { done <- server.Serve(ln) }()
 	var err error
 	select {
 	case broken := <-done:

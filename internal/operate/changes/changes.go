@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -177,8 +179,21 @@ func parts(c *roost.Config) []part {
 	a := &c.Admin
 	return append(ps,
 		part{"admin", append(settings("listen", a.Address, "socket", a.Socket, "token", a.Token, "names", a.Names, "open_metrics", a.OpenMetrics,
-			"show_keys", [...]string{"auto", "all", "none"}[a.ShowKeys]), secured(a.TLS)...)},
-		part{"log", settings("level", c.Log.Level, "format", c.Log.Format, "access", c.Log.Access)})
+			"metrics_listen", a.MetricsAddress, "show_keys", [...]string{"auto", "all", "none"}[a.ShowKeys]), secured(a.TLS)...)},
+		part{"log", settings("level", c.Log.Level, "format", c.Log.Format, "access", c.Log.Access)},
+		part{"tracing", tracing(&c.Tracing)})
+}
+
+// tracing tells what may be secret by a digest.
+func tracing(t *roost.Tracing) []setting {
+	endpoint, headers := "off", ""
+	if u, err := url.Parse(t.Endpoint); err == nil && t.Endpoint != "" {
+		endpoint = fmt.Sprintf("%s://%s%s (%s)", u.Scheme, u.Host, u.Path, roost.Secret(t.Endpoint).Fingerprint())
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Headers)) {
+		headers += fmt.Sprintf(", %s (%s)", name, t.Headers[name].Fingerprint())
+	}
+	return settings("endpoint", endpoint, "sample", fmt.Sprintf("%.6g%%", 100*t.Sample), "service_name", t.ServiceName, "headers", strings.TrimPrefix(headers, ", "))
 }
 
 func secured(t *roost.TLS) []setting {

@@ -91,6 +91,7 @@ func TestNoSettingChangesUnsaid(t *testing.T) {
 		"pool":     func(c *roost.Config) any { return &c.Pools[0].Settings },
 		"admin":    func(c *roost.Config) any { return &c.Admin },
 		"log":      func(c *roost.Config) any { return &c.Log },
+		"tracing":  func(c *roost.Config) any { return &c.Tracing },
 		"gossip":   func(c *roost.Config) any { return &c.Gossip },
 	} {
 		for i := range reflect.TypeOf(of(base())).Elem().NumField() {
@@ -98,6 +99,9 @@ func TestNoSettingChangesUnsaid(t *testing.T) {
 			into := reflect.ValueOf(of(now)).Elem()
 			field := into.Type().Field(i).Name
 			if field == "Path" && name == "match" { // shown as its Text
+				continue
+			}
+			if strings.HasPrefix(field, "Trace") && name == "listener" { // copies of what tracing says
 				continue
 			}
 			alter(t, into.Field(i))
@@ -124,6 +128,10 @@ func alter(t *testing.T, v reflect.Value) {
 		*x = []string{"x"}
 	case *[]roost.SeedSource:
 		*x = []roost.SeedSource{{Text: "srv:x"}}
+	case *float64:
+		*x = 0.5
+	case *map[string]roost.Secret:
+		*x = map[string]roost.Secret{"X": {1}}
 	case *[]roost.Secret:
 		*x = []roost.Secret{{1}}
 	case **roost.TLS:

@@ -18,6 +18,9 @@ type adminDraft struct {
 	parsed address
 	socket value
 	token  value
+
+	metrics       value
+	metricsParsed address
 }
 
 // read declares the settings of the admin listener and socket. State is read before.
@@ -47,6 +50,8 @@ func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 		setting{name: "token", kind: "file", nested: true, read: func(v value) { a.readToken(d, v, cfg) },
 			doc: "The file with the bearer token. Roost makes it at the first start if it does not exist. The default is `admin.token` in `state`."},
 		d.toggle("open_metrics", "false", &conf.OpenMetrics, "Serve `/metrics` without a token. Off by default, because names of pools and nodes show what runs where."),
+		setting{name: "metrics_listen", kind: "host:port, :port or [v6]:port, or off", def: off, read: func(v value) { a.readMetricsListen(d, v, conf) },
+			doc: "A second TCP address, for Prometheus and the kubelet. It serves only `/metrics`, `/healthz` and `/readyz`, in clear text and without a token, so whoever reaches it can read the names of pools and nodes."},
 		choice(d, "show_keys", "auto", []string{"auto", "all", "none"}, []roost.ShowKeys{roost.ShowKeysAuto, roost.ShowKeysAll, roost.ShowKeysNone}, &conf.ShowKeys,
 			"Which of the busiest keys `roost top` and the web page show as they are; the others appear as a short hash. `auto` hides keys from cookies and from `Authorization`, because they can be credentials. Write `none` if your keys are secrets from elsewhere, such as a query."),
 	)
@@ -67,6 +72,19 @@ func (a *adminDraft) readListen(d *decoder, v value) {
 	}
 	if parsed, ok := d.address(v, text, forListening); ok {
 		a.listen, a.parsed = v, parsed
+	}
+}
+
+func (a *adminDraft) readMetricsListen(d *decoder, v value, conf *roost.Admin) {
+	text, ok := d.text(v)
+	if !ok || text == off {
+		return
+	}
+	switch parsed, ok := d.address(v, text, forListening); {
+	case ok && parsed.unix:
+		d.fail(v, CodeValue, "write for example :9070", "the metrics listener is TCP; admin.socket serves metrics, too")
+	case ok:
+		a.metrics, a.metricsParsed, conf.MetricsAddress = v, parsed, parsed.text
 	}
 }
 

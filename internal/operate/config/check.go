@@ -36,6 +36,10 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	}
 	cfg := f.config(roost.Digest(d.digest.Sum(nil)))
 	cfg.Files = d.files
+	for i := range cfg.Listeners {
+		s := &cfg.Listeners[i].Settings
+		s.Trace, s.TraceSample = cfg.Tracing.Endpoint != "", cfg.Tracing.Sample
+	}
 	return cfg, d.found.sorted()
 }
 
@@ -53,6 +57,9 @@ func (d *decoder) checkPorts(f *configDraft) {
 	}
 	if f.admin.parsed.text != "" {
 		all = append(all, taken{f.admin.listen, f.admin.parsed})
+	}
+	if f.admin.metricsParsed.text != "" {
+		all = append(all, taken{f.admin.metrics, f.admin.metricsParsed})
 	}
 	if f.gossip.parsed.text != "" {
 		all = append(all, taken{f.gossip.listen, f.gossip.parsed})

@@ -20,14 +20,18 @@ func roundTrip(cfg *roost.Config, w system) string {
 	if bytes.Contains(cfg.Effective, []byte("${URL_SECRET}")) {
 		return "" // it lacks secrets on purpose
 	}
-	if env := w.env; shared(cfg.Store) { // its password is left out, and told by whoever uses the outcome
-		w.env = func(name string) (string, bool) {
-			if name == "STORE_PASSWORD" {
-				u, _ := dburl.Parse(cfg.Store)
-				return cfg.Store[u.Begin:u.End], true
-			}
-			return env(name)
+	env := w.env
+	w.env = func(name string) (string, bool) { // secrets are left out, and told by whoever uses the outcome
+		if name == "STORE_PASSWORD" && shared(cfg.Store) {
+			u, _ := dburl.Parse(cfg.Store)
+			return cfg.Store[u.Begin:u.End], true
 		}
+		for header, value := range cfg.Tracing.Headers {
+			if name == headerVariable(header) {
+				return string(value), true
+			}
+		}
+		return env(name)
 	}
 	again, ds := parse("roost.yaml", cfg.Effective, w)
 	if again == nil {

@@ -1,6 +1,7 @@
 package accesslog
 
 import (
+	"encoding/hex"
 	"strconv"
 	"time"
 
@@ -76,6 +77,9 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 	dst = appendTrue(dst, `,"aborted":true`, r.Aborted)
 	dst = appendTrue(dst, `,"moved":true`, r.Moved)
 	dst = appendText(dst, `,"moved_to":`, string(r.MovedTo), maxNode)
+	if r.TraceID != (roost.TraceID{}) {
+		dst = append(hex.AppendEncode(append(dst, `,"trace_id":"`...), r.TraceID[:]), '"')
+	}
 	return append(dst, '}', '\n')
 }
 

@@ -110,6 +110,7 @@ func TestTheLongestLineKeepsToItsBound(t *testing.T) {
 		Reason: bad, Cause: bad, Fault: roost.FaultClientFrames, Client: netip.MustParseAddr(strings.Repeat("ffff:", 7) + "ffff"),
 		BytesIn: math.MinInt64, BytesOut: math.MinInt64, Nanos: math.MaxInt64, NodeNanos: math.MaxInt64, Queued: math.MaxInt64, Wait: math.MaxInt64,
 		Spilled: true, Panic: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: roost.NodeID(bad), Via: roost.MemberID(bad),
+		TraceID: roost.TraceID{1},
 	}
 	line := appendLine(nil, r, bad)
 	if !json.Valid(line) {

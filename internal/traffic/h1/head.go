@@ -79,13 +79,16 @@ const (
 	LoadMetricsJSON
 )
 
+// Dropped is no field's ID when it is parsed. A proxy gives it to fields that it does not forward.
+const Dropped FieldID = 63
+
 // FieldSet is a set of FieldIDs, as bits: bit i stands for the ID i. A set with [Other] says nothing.
 type FieldSet uint64
 
 // Has reports whether the set holds an ID.
 func (s FieldSet) Has(id FieldID) bool { return s>>id&1 != 0 }
 
-const _ = uint(63 - LoadMetricsJSON) // the last ID still has a bit
+const _ = uint(Dropped - 1 - LoadMetricsJSON) // the last ID still has a bit
 
 // Field is one field line. Value has no white space around it.
 type Field struct {

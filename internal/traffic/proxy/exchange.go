@@ -32,6 +32,9 @@ type Exchange struct {
 	Switched     bool   // the client's upgrade to WebSocket was answered here. Replies are close frames, and the node's 101 is dropped
 	Subprotocol  string // of that answer
 
+	Trace      *roost.Trace // nil: the exchange is not sampled; see BeginTrace
+	spareTrace *roost.Trace // kept for later requests
+
 	head     *h1.Head
 	text     string
 	report   report
@@ -165,8 +168,9 @@ func overLimitReply() LocalReply {
 }
 
 func (x *Exchange) reset(s *roost.Snapshot, p *Peer, start int64) {
-	scratch := x.scratch
+	scratch, trace := x.scratch, x.spareTrace
 	*x = Exchange{Replayable: true} // so that nothing of the last exchange stays in memory
+	x.spareTrace = trace
 	x.begin(scratch, s, p, start)
 }
 
@@ -245,6 +249,9 @@ func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
 	if refused == roost.NotRefused {
 		x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, 0, false, false
 		x.headAt, x.status, x.report = 0, 0, report{}
+		if x.Trace != nil {
+			x.beginAttemptSpan(now)
+		}
 	}
 	return refused
 }

@@ -44,6 +44,9 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 	if via := x.listener.Settings.Via; via != "" {
 		dst = x.appendVia(dst, via, x.proto()[len("HTTP/"):])
 	}
+	if x.Trace != nil {
+		dst = x.appendTraceparent(dst)
+	}
 	dst = x.appendForwarding(dst)
 	return x.appendControl(dst)
 }
@@ -73,7 +76,7 @@ func hostOf(asked, addr string) string {
 
 // hopByHop are the fields that are about one connection, and those that are written anew. None is copied.
 const hopByHop h1.FieldSet = 1<<h1.Connection | 1<<h1.KeepAlive | 1<<h1.ProxyConnection | 1<<h1.TE | 1<<h1.TransferEncoding |
-	1<<h1.ContentLength | 1<<h1.Upgrade | 1<<h1.HTTP2Settings | 1<<h1.RoostRelay
+	1<<h1.ContentLength | 1<<h1.Upgrade | 1<<h1.HTTP2Settings | 1<<h1.RoostRelay | 1<<h1.Dropped
 
 // notForwarded returns the fields of this request that the node doesn't get.
 func (x *Exchange) notForwarded() h1.FieldSet {

@@ -248,6 +248,9 @@ func (x *Exchange) end(stage roost.Stage, fault roost.Fault, now int64) roost.St
 		}
 	}
 	x.Record.NodeNanos, x.Record.Wait = o.Nanos, int64(x.report.wait)
+	if x.Trace != nil {
+		x.endAttemptSpan(fault, now)
+	}
 	x.step = pick.Finish(x.Pool, &x.Attempt, &o, x.replay(), &x.tried, now)
 	return x.step
 }

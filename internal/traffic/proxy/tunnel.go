@@ -31,10 +31,26 @@ type Tunnel struct {
 	status    uint16
 	why       roost.Why
 	tries     uint8
-	spilled   bool
-	panic     bool
 	viaLen    uint8 // of the words
-	addressed bool  // client is one
+	flags     tunnelFlags
+}
+
+type tunnelFlags uint8
+
+const (
+	tunnelSpilled tunnelFlags = 1 << iota
+	tunnelPanic
+	tunnelAddressed // client is one
+	tunnelTraced    // the words end with the trace's ID
+)
+
+func (f tunnelFlags) has(flag tunnelFlags) bool { return f&flag != 0 }
+
+func (f tunnelFlags) when(on bool) tunnelFlags {
+	if on {
+		return f
+	}
+	return 0
 }
 
 // micros is a time in microseconds, at most 71 minutes.
@@ -57,14 +73,19 @@ func (x *Exchange) StartTunnel(to *Tunnel) {
 
 func (x *attempts) startTunnel(to *Tunnel) {
 	r := &x.Record
-	*to = Tunnel{Live: x.Attempt.Live, route: r.Route, node: r.Node, addressed: r.Client.IsValid(),
+	*to = Tunnel{Live: x.Attempt.Live, route: r.Route, node: r.Node,
 		start: r.Start, nodeTime: microsOf(r.NodeNanos), queued: microsOf(r.Queued), wait: microsOf(r.Wait),
-		listener: r.Listener, status: r.Status, why: r.Why, tries: r.Tries, spilled: r.Spilled, panic: r.Panic}
-	if to.addressed {
-		to.client = r.Client.As16()
+		listener: r.Listener, status: r.Status, why: r.Why, tries: r.Tries,
+		flags: tunnelSpilled.when(r.Spilled) | tunnelPanic.when(r.Panic)}
+	if r.Client.IsValid() {
+		to.client, to.flags = r.Client.As16(), to.flags|tunnelAddressed
+	}
+	var trace []byte
+	if r.TraceID != (roost.TraceID{}) {
+		trace, to.flags = r.TraceID[:], to.flags|tunnelTraced
 	}
 	via := r.Via[:min(len(r.Via), math.MaxUint8)]
-	to.words = string(r.Key) + r.Host + r.Method + r.Target + string(via)
+	to.words = string(r.Key) + r.Host + r.Method + r.Target + string(via) + string(trace)
 	to.viaLen = uint8(len(via))
 	to.keyEnd = uint16(len(r.Key))
 	to.hostEnd = uint32(len(r.Key) + len(r.Host))
@@ -96,9 +117,16 @@ func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
 // Finish counts the connection out and makes its record. in and out are the bytes from the client and to it. The engine
 // adds how it ended: Aborted, and Cause.
 func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
+	var trace roost.TraceID
+	if r.flags.has(tunnelTraced) {
+		end := len(r.words) - len(trace)
+		copy(trace[:], r.words[end:])
+		r.words = r.words[:end]
+	}
 	target, upgraded := len(r.words)-int(r.viaLen), r.methodEnd > r.hostEnd // a raw connection has no method
 	*rec = roost.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
-		Node: r.node, Via: roost.MemberID(r.words[target:]), Why: r.why, Tries: r.tries, Spilled: r.spilled, Panic: r.panic, Upgraded: upgraded,
+		Node: r.node, Via: roost.MemberID(r.words[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
+		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
 		Host: r.words[r.keyEnd:r.hostEnd], Method: r.words[r.hostEnd:r.methodEnd], Target: r.words[r.methodEnd:target],
 		Status: r.status, BytesIn: in, BytesOut: out, Nanos: now - r.start, NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
 	rec.Proto = roost.ProtoTCP
@@ -107,7 +135,7 @@ func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 	} else if upgraded {
 		rec.Proto = "HTTP/1.1"
 	}
-	if r.addressed {
+	if r.flags.has(tunnelAddressed) {
 		rec.Client = netip.AddrFrom16(r.client).Unmap()
 	}
 	if r.keyEnd > 0 {

@@ -18,13 +18,14 @@ import (
 
 // Options are what an engine is given.
 type Options struct {
-	Snapshot *atomic.Pointer[roost.Snapshot] // set before Serve
-	Record   func(*roost.Record)             // called after each exchange, by several loops at a time. It must not keep the record. Nil: none
-	Warm     *warm.Tracker                   // is told where keys are served; nil: nobody is
-	Log      *slog.Logger                    // nil: discarded
-	Now      func() time.Time                // nil: time.Now
-	Loops    int                             // at least 1
-	Permits  chan struct{}                   // its capacity is how many TLS handshakes may compute at a time; nil: one
+	Snapshot *atomic.Pointer[roost.Snapshot]   // set before Serve
+	Record   func(*roost.Record)               // called after each exchange, by several loops at a time. It must not keep the record. Nil: none
+	Trace    func(*roost.Record, *roost.Trace) // likewise for sampled exchanges, and for upgrades when they are done
+	Warm     *warm.Tracker                     // is told where keys are served; nil: nobody is
+	Log      *slog.Logger                      // nil: discarded
+	Now      func() time.Time                  // nil: time.Now
+	Loops    int                               // at least 1
+	Permits  chan struct{}                     // its capacity is how many TLS handshakes may compute at a time; nil: one
 	// Relay connects to a node through another balancer. An error that wraps syscall.EAGAIN says that it has no room now. Nil: there is none.
 	Relay func(context.Context, *roost.Way) (net.Conn, error)
 	// DrainTime is all of --drain, for advice in the log. A part may have passed when Drain is called.
@@ -73,6 +74,9 @@ func newEngine(opts Options, open func() (kernel, error)) (*Engine, error) {
 	}
 	if opts.Log == nil {
 		opts.Log = slog.New(slog.DiscardHandler)
+	}
+	if opts.Trace == nil {
+		opts.Trace = func(*roost.Record, *roost.Trace) {}
 	}
 	if opts.Record == nil {
 		opts.Record = func(*roost.Record) {}

@@ -1,6 +1,7 @@
 package reactor
 
 import (
+	"math/rand/v2"
 	"syscall"
 	"time"
 	"unsafe"
@@ -112,6 +113,9 @@ func (l *loop) startExchange(ex *exchange, input []byte) {
 	l.arm(client, 0) // ends the timeout for the head
 
 	reply, ok := ex.Accept(ex.snapshot, &ex.peer, &ex.req, unsafeString(ex.head), ex.start, l.now)
+	if ex.Traces() {
+		ex.BeginTrace(rand.Uint64) // IDs must not repeat among balancers, nor tell how nodes are chosen
+	}
 	if client.listener.draining() {
 		ex.Close = true
 	}
@@ -410,11 +414,14 @@ func (l *loop) abortResponse(ex *exchange) {
 	}
 }
 
-// record passes the exchange's record to metrics and the access log.
+// record passes the exchange's record to metrics, the access log and tracing.
 func (l *loop) record(ex *exchange) {
 	r := ex.Finish(l.now)
 	l.engine.opts.Warm.Observe(&ex.Attempt, r, l.random(), l.now)
 	l.engine.opts.Record(r)
+	if ex.Trace != nil {
+		l.engine.opts.Trace(r, ex.Trace)
+	}
 }
 
 // freeExchange keeps the exchange for another request.

@@ -10,7 +10,7 @@ import (
 // A long connection may be on its way to an owner that is silent, or hangs and answers no handshake or upgrade. When that is agreed
 // to be dead, it goes to the successor without waiting for its timeout.
 
-var errDead = errors.New("the node is agreed to be dead")
+var errDead = errors.New("the balancers agree that the node is unhealthy")
 
 func (l *loop) leaveDeadOwners(snapshot *roost.Snapshot) {
 	l.ownerDials = slices.DeleteFunc(l.ownerDials, pendingDial.isOver)

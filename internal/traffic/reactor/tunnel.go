@@ -68,6 +68,9 @@ func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 		bytesIn: ex.ReqBody.Bytes, bytesOut: int64(len(input))}
 	l.engine.opts.Warm.Observe(&ex.Attempt, &ex.Record, l.random(), l.now)
 	ex.StartTunnel(&t.Tunnel)
+	if ex.Trace != nil {
+		l.engine.opts.Trace(ex.Finish(l.now), ex.Trace)
+	}
 	l.followUpgrade(t, ex, protocol, input)
 	client.tunnel, node.tunnel, node.exchange = t, t, nil
 	client.state, node.state = tunneling, tunneling

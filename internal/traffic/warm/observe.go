@@ -31,10 +31,10 @@ func (t *Tracker) Observe(a *roost.Attempt, r *roost.Record, rnd uint64, now int
 	}
 	p := t.find(r.Route.Pool, a.Pool)
 	if oneIn := p.timeOneIn.Load(); uint64(uint32(rnd))*uint64(oneIn) < everything {
-		if c := t.timings.claim(); c != nil {
-			c.value = timing{pool: a.Pool, route: r.Route, key: a.Key, nanos: max(r.NodeNanos, r.Nanos-r.Queued), oneIn: oneIn, length: int32(len(r.Key))}
-			copy(c.value.name[:], r.Key)
-			c.ready.Store(true)
+		if c := t.timings.Claim(); c != nil {
+			c.Value = timing{pool: a.Pool, route: r.Route, key: a.Key, nanos: max(r.NodeNanos, r.Nanos-r.Queued), oneIn: oneIn, length: int32(len(r.Key))}
+			copy(c.Value.name[:], r.Key)
+			c.Publish()
 		} else {
 			p.untimed.Add(uint64(oneIn))
 		}
@@ -72,10 +72,10 @@ func (t *Tracker) find(ref roost.PoolRef, live *roost.PoolLive) *pool {
 }
 
 func (t *Tracker) queueVisit(v visit) bool {
-	c := t.visits.claim()
+	c := t.visits.Claim()
 	if c != nil {
-		c.value = v
-		c.ready.Store(true)
+		c.Value = v
+		c.Publish()
 	}
 	return c != nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/traffic/queue"
 )
 
 // Limits of all pools together.
@@ -26,8 +27,8 @@ type Tracker struct {
 	byRef   atomic.Pointer[[]*pool] // nil for a pool that had no key yet
 	unknown *pool                   // stands in for those, so that all their requests are queued
 	recent  *recent
-	visits  queue[visit]
-	timings queue[timing]
+	visits  queue.Queue[visit]
+	timings queue.Queue[timing]
 
 	snapshot     *roost.Snapshot
 	byID         map[roost.PoolID]*pool
@@ -42,7 +43,8 @@ type Tracker struct {
 // New returns a Tracker that knows no key.
 func New() *Tracker {
 	t := &Tracker{unknown: newPool(&roost.PoolView{}), recent: new(recent), byID: map[roost.PoolID]*pool{}, byLive: map[*roost.PoolLive]*pool{}}
-	t.visits.cells, t.timings.cells = make([]cell[visit], 8<<10), make([]cell[timing], 1<<10)
+	t.visits.Init(8 << 10)
+	t.timings.Init(1 << 10)
 	t.byRef.Store(new([]*pool))
 	return t
 }
@@ -60,7 +62,7 @@ func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 		t.follow(s)
 	}
 	known := len(t.byID)
-	manyTimings := t.timings.drain(func(m *timing) {
+	manyTimings := t.timings.Drain(func(m *timing) {
 		if p := t.poolOf(m.pool); p != nil {
 			p.busiest.add(m)
 		}
@@ -68,7 +70,7 @@ func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 	if manyTimings || now-t.rankedAt >= int64(time.Second) {
 		t.rank(now)
 	}
-	manyVisits := t.visits.drain(func(v *visit) { t.count(v, now) })
+	manyVisits := t.visits.Drain(func(v *visit) { t.count(v, now) })
 	if now-t.expiredAt >= int64(expireEvery) {
 		t.expire(now)
 	}

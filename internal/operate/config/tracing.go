@@ -1,0 +1,116 @@
+package config
+
+import (
+	"net/textproto"
+	"net/url"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"go.yaml.in/yaml/v4"
+
+	"roost"
+)
+
+const (
+	// tracesPath is where collectors take OTLP over HTTP, and grpcPort where they take it over gRPC.
+	tracesPath = "/v1/traces"
+	grpcPort   = "4317"
+	maxHeaders = 32
+)
+
+// readTracing declares the settings of tracing. A URL alone stands for the endpoint.
+func (d *decoder) readTracing(v value, t *roost.Tracing) {
+	if d.collect == nil {
+		if !v.written() || isNull(v.n) {
+			v.setEffective(off)
+			return
+		}
+		if v.n.Kind == yaml.ScalarNode {
+			if text, ok := d.text(v); !ok || text == off {
+				return
+			}
+			v.clearEffective()
+			v.n = blockNode("endpoint", v.n)
+		}
+	}
+	d.section(v,
+		setting{name: "endpoint", kind: "URL", required: true, read: func(v value) { t.Endpoint = d.collectorURL(v) },
+			doc: "The collector that takes OTLP over HTTP, such as `http://localhost:4318`. Without a path, `/v1/traces` is added. Its credentials and query are never shown."},
+		setting{name: "sample", kind: "0% to 100%", def: "1%", read: func(v value) { t.Sample = d.share(v) },
+			doc: "The share of requests without a `traceparent` for which a trace begins, such as `0.1%`. The others follow the decision in their `traceparent`."},
+		setting{name: "service_name", kind: "text", def: "roost", read: func(v value) { t.ServiceName, _ = d.text(v) },
+			doc: "The `service.name` of the spans."},
+		setting{name: "headers", kind: "values by name", read: func(v value) { t.Headers = d.secretHeaders(v) },
+			doc: "Header fields for the collector, such as `{ Authorization: \"Bearer ${TOKEN}\" }`. Their values are never shown."},
+	)
+}
+
+func (d *decoder) collectorURL(v value) string {
+	text := d.callback(v)
+	u, err := url.Parse(text)
+	if text == "" || err != nil {
+		return ""
+	}
+	if u.Port() == grpcPort {
+		d.warn(v, CodeValue, "write 4318", "collectors take gRPC on port %s, and Roost sends OTLP over HTTP", grpcPort)
+	}
+	if u.Path == "" || u.Path == "/" {
+		u.Path = tracesPath
+	}
+	return u.String()
+}
+
+// share reads a percentage that may have decimals, as a number from 0 to 1.
+func (d *decoder) share(v value) float64 {
+	text, ok := d.text(v)
+	if !ok {
+		return 0
+	}
+	number, isPercent := strings.CutSuffix(strings.Trim(text, spaces), "%")
+	n, err := strconv.ParseFloat(strings.Replace(strings.Trim(number, spaces), ",", ".", 1), 64)
+	switch {
+	case err != nil || !isPercent && n != 0: // 1 could be one in a hundred, or all
+		d.fail(v, CodeValue, "write for example 1%, or 100% for all", "%s is not a percentage", quoted(text))
+	case !(n >= 0 && n <= 100):
+		d.fail(v, CodeRange, "", "%s is not between 0%% and 100%%", quoted(text))
+	default:
+		v.setEffective(strconv.FormatFloat(n, 'f', -1, 64) + "%")
+		return n / 100
+	}
+	return 0
+}
+
+func (d *decoder) secretHeaders(v value) map[string]roost.Secret {
+	headers := map[string]roost.Secret{}
+	d.eachEntry(v, "NAME", maxHeaders, func(key, val value) {
+		text, ok := d.text(val)
+		name := textproto.CanonicalMIMEHeaderKey(key.n.Value)
+		switch text = strings.TrimSpace(text); {
+		case !ok:
+		case !isToken(name):
+			d.fail(key, CodeValue, "", "%s is not the name of a header field", quoted(key.n.Value))
+		case headers[name] != nil:
+			d.fail(key, CodeDuplicate, "", "%s is there twice, in two spellings", quoted(name))
+		case strings.ContainsFunc(text, unicode.IsControl):
+			d.fail(val, CodeValue, "", "the value of %s has a line break or another control character", quoted(name))
+		default:
+			headers[name] = roost.Secret(text)
+		}
+		if val.effective != nil {
+			val.effective.Value, val.effective.Tag = "${"+headerVariable(name)+"}", "!!str"
+			val.addComment("the value is not shown")
+		}
+	})
+	return headers
+}
+
+// headerVariable stands for a header's value in the effective configuration: HEADER_X_API_KEY.
+func headerVariable(name string) string {
+	return "HEADER_" + strings.Map(func(c rune) rune {
+		if c = unicode.ToUpper(c); c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' {
+			return c
+		}
+		return '_'
+	}, name)
+}

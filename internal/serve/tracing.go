@@ -1,0 +1,34 @@
+package serve
+
+import (
+	"cmp"
+	"os"
+
+	"roost"
+	"roost/internal/traffic/tracing"
+)
+
+// startTracing makes the exporter when a configuration first asks for it. It then lasts as long as the process.
+func (b *Balancer) startTracing(cfg *roost.Config) {
+	if cfg.Tracing.Endpoint == "" || b.spans.Load() != nil {
+		return
+	}
+	host, _ := os.Hostname() // without it spans name no instance
+	e := tracing.New(tracing.Options{Settings: func() roost.Tracing { return b.config().Tracing }, Version: b.o.Version,
+		Instance: cmp.Or(string(b.startConfig.Gossip.Member), host), Log: b.log})
+	b.spans.Store(e)
+	b.support.start("tracing", e.Run)
+}
+
+// trace takes a sampled exchange, on the request path.
+func (b *Balancer) trace(r *roost.Record, t *roost.Trace) {
+	b.spans.Load().Add(r, t, b.snapshot.Load().Listener(r.Listener).Name)
+}
+
+func (b *Balancer) spanCounts() (sent, queueFull, failed uint64) {
+	if e := b.spans.Load(); e != nil {
+		c := e.Counts()
+		return c.Sent, c.QueueFull, c.Failed
+	}
+	return 0, 0, 0
+}

@@ -1,0 +1,128 @@
+package proxy
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+
+	"roost"
+	"roost/internal/traffic/h1"
+)
+
+// The trace flags of W3C Trace Context, level 2. Others are not passed on.
+const (
+	flagSampled  = 1
+	flagRandomID = 2
+)
+
+// Traces reports whether the engine is to call BeginTrace after Accept.
+func (x *Exchange) Traces() bool { return x.listener.Settings.Trace }
+
+// BeginTrace continues the client's trace, or begins one for the listener's share of requests. If the exchange is sampled it sets Trace,
+// and nodes get a traceparent that names their attempt. Else they get what the client sent.
+func (x *Exchange) BeginTrace(random func() uint64) {
+	parent, ok := x.incomingTrace()
+	if !ok {
+		if float64(random()>>11) >= x.listener.Settings.TraceSample*(1<<53) {
+			return
+		}
+		parent = traceparent{flags: flagSampled}
+		binary.BigEndian.PutUint64(parent.trace[:8], random())
+		binary.BigEndian.PutUint64(parent.trace[8:], max(random(), 1))
+		x.dropFields("tracestate") // it is about another trace
+	}
+	if x.Record.TraceID = parent.trace; parent.flags&flagSampled == 0 {
+		return
+	}
+	x.dropFields("traceparent")
+	if x.spareTrace == nil {
+		x.spareTrace = new(roost.Trace)
+	}
+	x.Trace = x.spareTrace
+	*x.Trace = roost.Trace{Parent: parent.span, Span: newSpanID(random), Flags: parent.flags & (flagSampled | flagRandomID)}
+	for i := range x.Trace.Attempts {
+		x.Trace.Attempts[i].Span = newSpanID(random)
+	}
+}
+
+func newSpanID(random func() uint64) (id roost.SpanID) {
+	binary.BigEndian.PutUint64(id[:], max(random(), 1))
+	return id
+}
+
+// incomingTrace reads the request's traceparent. Two of them are as good as none.
+func (x *Exchange) incomingTrace() (p traceparent, ok bool) {
+	seen := false
+	for i := range x.head.Fields {
+		if f := &x.head.Fields[i]; equalFold(f.Name.In(x.text), "traceparent") {
+			if seen {
+				return traceparent{}, false
+			}
+			p, ok = parseTraceparent(f.Value.In(x.text))
+			seen = true
+		}
+	}
+	return p, ok
+}
+
+func (x *Exchange) dropFields(name string) {
+	for i := range x.head.Fields {
+		if f := &x.head.Fields[i]; equalFold(f.Name.In(x.text), name) {
+			f.ID = h1.Dropped
+		}
+	}
+}
+
+// attemptSpan is that of the current attempt.
+func (x *Exchange) attemptSpan() *roost.AttemptSpan {
+	return &x.Trace.Attempts[min(x.Attempt.Try, roost.MaxTries-1)]
+}
+
+func (x *Exchange) beginAttemptSpan(now int64) {
+	a, span := &x.Attempt, x.attemptSpan()
+	*span = roost.AttemptSpan{Span: span.Span, Node: a.ID, Addr: a.Addr, Why: a.Why, Start: now}
+	x.Trace.Key = a.Key
+}
+
+func (x *Exchange) endAttemptSpan(fault roost.Fault, now int64) {
+	span := x.attemptSpan()
+	span.End, span.Status, span.Fault = now, x.status, fault
+}
+
+func (x *Exchange) appendTraceparent(dst []byte) []byte {
+	dst = hex.AppendEncode(append(dst, "traceparent: 00-"...), x.Record.TraceID[:])
+	dst = hex.AppendEncode(append(dst, '-'), x.attemptSpan().Span[:])
+	return append(dst, '-', '0', '0'+x.Trace.Flags, '\r', '\n')
+}
+
+type traceparent struct {
+	trace roost.TraceID
+	span  roost.SpanID
+	flags byte
+}
+
+// parseTraceparent reads VERSION-TRACE-SPAN-FLAGS (W3C Trace Context, 3.2). Later versions may have more behind a further dash.
+func parseTraceparent(s string) (p traceparent, ok bool) {
+	const length = 55
+	var version, flags [1]byte
+	ok = len(s) >= length && s[2] == '-' && s[35] == '-' && s[52] == '-' &&
+		lowerHex(version[:], s) && lowerHex(p.trace[:], s[3:]) && lowerHex(p.span[:], s[36:]) && lowerHex(flags[:], s[53:]) &&
+		version[0] != 0xff && (len(s) == length || version[0] > 0 && s[length] == '-') &&
+		p.trace != roost.TraceID{} && p.span != roost.SpanID{}
+	p.flags = flags[0]
+	return p, ok
+}
+
+// lowerHex fills dst from the beginning of s. Capital letters are not allowed.
+func lowerHex(dst []byte, s string) bool {
+	for i := range 2 * len(dst) {
+		digit := s[i] - '0'
+		if digit > 9 {
+			if digit = s[i] - 'a'; digit > 5 {
+				return false
+			}
+			digit += 10
+		}
+		dst[i/2] = dst[i/2]<<4 | digit
+	}
+	return true
+}

@@ -1,0 +1,134 @@
+package tracing
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"roost"
+)
+
+type collector func(*http.Request) (*http.Response, error)
+
+func (c collector) RoundTrip(r *http.Request) (*http.Response, error) { return c(r) }
+
+func respond(status int, body string) (*http.Response, error) {
+	return &http.Response{StatusCode: status, Header: http.Header{"Retry-After": {"7"}}, Body: io.NopCloser(strings.NewReader(body))}, nil
+}
+
+func exporter(c collector, log io.Writer) *Exporter {
+	e := New(Options{Log: slog.New(slog.NewTextHandler(log, nil)), Settings: func() roost.Tracing {
+		return roost.Tracing{Endpoint: "http://collector.test/v1/traces?key=secret", ServiceName: "roost"}
+	}})
+	e.client.Transport = c
+	return e
+}
+
+// add queues n exchanges of two spans each.
+func add(e *Exporter, n int) {
+	for range n {
+		e.Add(&roost.Record{TraceID: roost.TraceID{1}, Method: "GET", Tries: 1, Status: 200}, &roost.Trace{}, "web")
+	}
+}
+
+// runFor runs the exporter for some time, and returns how long it then takes to end.
+func runFor(e *Exporter, d time.Duration) time.Duration {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	defer cancel()
+	began := time.Now()
+	e.Run(ctx)
+	return time.Since(began) - d
+}
+
+func TestEachSpanIsSentOrCounted(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		statuses []int // 0: no connection
+		body     string
+		want     Counts
+	}{
+		{"taken", []int{200}, "", Counts{Sent: 10}},
+		{"taken in part", []int{200}, "\x0a\x05\x12\x01x\x08\x03", Counts{Sent: 7, Failed: 3}},
+		{"more rejected than sent", []int{200}, "\x0a\x02\x08\x7f", Counts{Failed: 10}},
+		{"an answer that is no protobuf", []int{200}, "{}", Counts{Sent: 10}},
+		{"a collector that restarts", []int{0, 503, 200}, "", Counts{Sent: 10}},
+		{"a refusal", []int{400}, "", Counts{Failed: 10}},
+		{"no collector", []int{0, 0, 0}, "", Counts{Failed: 10}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var log bytes.Buffer
+			var posts []time.Time
+			e := exporter(func(*http.Request) (*http.Response, error) {
+				posts = append(posts, time.Now())
+				if status := c.statuses[min(len(posts), len(c.statuses))-1]; status != 0 {
+					return respond(status, c.body)
+				}
+				return nil, errors.New("connection refused")
+			}, &log)
+			add(e, 5)
+			runFor(e, time.Minute)
+			if got := e.Counts(); got != c.want || len(posts) != len(c.statuses) {
+				t.Fatalf("%s: %+v after %d posts", c.name, got, len(posts))
+			}
+			if len(posts) == 3 && c.statuses[1] == 503 && posts[2].Sub(posts[1]) < 7*time.Second {
+				t.Errorf("%s: Retry-After is ignored", c.name)
+			}
+			if failed := c.statuses[len(c.statuses)-1] != 200; strings.Contains(log.String(), "WARN") != failed || strings.Contains(log.String(), "secret") {
+				t.Errorf("%s: the log has %q", c.name, &log)
+			}
+		})
+	}
+}
+
+func TestASilentCollectorHoldsUpNeitherRequestsNorTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e *Exporter
+		e = exporter(func(r *http.Request) (*http.Response, error) {
+			if e.Counts() == (Counts{}) {
+				add(e, queueSize+100)
+			}
+			<-r.Context().Done()
+			return nil, r.Context().Err()
+		}, io.Discard)
+		add(e, 1)
+		if took := runFor(e, 5*time.Second); took > flushLimit {
+			t.Errorf("the end took %v", took)
+		}
+		if got := e.Counts(); got != (Counts{QueueFull: 200, Failed: 2 + 2*queueSize}) {
+			t.Errorf("%+v", got)
+		}
+	})
+}
+
+func TestWhatIsQueuedAtTheEndIsSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := exporter(func(*http.Request) (*http.Response, error) { return respond(200, "") }, io.Discard)
+		add(e, 3)
+		if runFor(e, time.Millisecond); e.Counts().Sent != 6 {
+			t.Errorf("%+v", e.Counts())
+		}
+	})
+}
+
+func TestAddAllocatesNothing(t *testing.T) {
+	e := exporter(nil, io.Discard)
+	if n := testing.AllocsPerRun(2*queueSize, func() { add(e, 1) }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+func FuzzRejectedSpans(f *testing.F) {
+	f.Add([]byte("\x0a\x05\x12\x01x\x08\x03"))
+	f.Fuzz(func(t *testing.T, response []byte) {
+		if n := rejectedSpans(response); n > 0 && len(response) < 4 {
+			t.Errorf("%d spans in %q", n, response)
+		}
+	})
+}

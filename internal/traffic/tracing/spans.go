@@ -1,0 +1,143 @@
+package tracing
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
+	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/proto"
+
+	"roost"
+)
+
+// exchange is what waits in the queue. Its strings are constants, or belong to a configuration or a table.
+type exchange struct {
+	roost.Trace
+	id                    roost.TraceID
+	start, end, queued    int64
+	listener, route, pool string
+	method, proto, reason string
+	status                uint16
+	tries                 uint8
+	aborted               bool
+}
+
+func (x *exchange) fill(r *roost.Record, t *roost.Trace, listener string) {
+	*x = exchange{Trace: *t, id: r.TraceID, start: r.Start, end: r.Start + r.Nanos, queued: r.Queued, listener: listener, pool: string(r.Pool),
+		method: knownMethod(r.Method), proto: r.Proto, reason: r.Reason, status: r.Status, tries: r.Tries, aborted: r.Aborted}
+	if r.Route != nil {
+		x.route = r.Route.Name
+	}
+}
+
+// knownMethod returns a copy of the method, or "" if OpenTelemetry's conventions don't list it.
+func knownMethod(method string) string {
+	for _, known := range [...]string{"GET", "POST", "PUT", "DELETE", "HEAD", "OPTIONS", "PATCH", "CONNECT", "TRACE"} {
+		if method == known {
+			return known
+		}
+	}
+	return ""
+}
+
+// batch is the spans of one request to the collector. Names and status follow OpenTelemetry's conventions for HTTP spans.
+type batch struct{ spans []*tracepb.Span }
+
+func (b *batch) add(queued *exchange) {
+	x := *queued // spans point to its IDs, and the queue's cell is used again
+	b.spans = append(b.spans, x.serverSpan())
+	for try := range x.Attempts[:x.tries] {
+		b.spans = append(b.spans, x.clientSpan(try))
+	}
+}
+
+func (x *exchange) serverSpan() *tracepb.Span {
+	var a attributes
+	a.text("http.request.method", cmp.Or(x.method, "_OTHER"))
+	a.number("http.response.status_code", int64(x.status))
+	a.text("network.protocol.version", strings.Replace(strings.TrimPrefix(x.proto, "HTTP/"), "2.0", "2", 1))
+	a.text("roost.listener", x.listener)
+	a.text("roost.route", x.route)
+	a.text("roost.pool", x.pool)
+	a.text("roost.reason", x.reason)
+	a.number("roost.queued_ns", x.queued)
+	if x.Key != 0 {
+		a.text("roost.key_hash", fmt.Sprintf("%016x", uint64(x.Key)))
+	}
+	span := &tracepb.Span{TraceId: x.id[:], SpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_SERVER,
+		Name: strings.TrimSpace(cmp.Or(x.method, "HTTP") + " " + x.route), StartTimeUnixNano: uint64(x.start), EndTimeUnixNano: uint64(x.end), Attributes: a}
+	if x.Parent != (roost.SpanID{}) {
+		span.ParentSpanId = x.Parent[:]
+	}
+	switch {
+	case x.status >= 500:
+		setError(span, cmp.Or(x.reason, strconv.Itoa(int(x.status))))
+	case x.aborted:
+		setError(span, "aborted")
+	}
+	return span
+}
+
+func (x *exchange) clientSpan(try int) *tracepb.Span {
+	at := &x.Attempts[try]
+	var a attributes
+	a.text("http.request.method", cmp.Or(x.method, "_OTHER"))
+	a.number("http.request.resend_count", int64(try))
+	a.number("http.response.status_code", int64(at.Status))
+	if path, ok := strings.CutPrefix(at.Addr, "unix:"); ok {
+		a.text("server.address", path)
+	} else if host, port, err := net.SplitHostPort(at.Addr); err == nil {
+		n, _ := strconv.ParseInt(port, 10, 32) // 0 is left out
+		a.text("server.address", host)
+		a.number("server.port", n)
+	}
+	a.text("roost.node", string(at.Node))
+	a.text("roost.why", at.Why.String())
+	span := &tracepb.Span{TraceId: x.id[:], SpanId: at.Span[:], ParentSpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_CLIENT,
+		Name: cmp.Or(x.method, "HTTP"), StartTimeUnixNano: uint64(at.Start), EndTimeUnixNano: uint64(cmp.Or(at.End, x.end)), Attributes: a}
+	switch {
+	case at.Fault != roost.NoFault:
+		setError(span, at.Fault.String())
+	case at.Status >= 400:
+		setError(span, strconv.Itoa(int(at.Status)))
+	}
+	return span
+}
+
+func setError(span *tracepb.Span, kind string) {
+	span.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR}
+	(*attributes)(&span.Attributes).text("error.type", kind)
+}
+
+// encode returns the body of the request. TracesData has the same bytes as the collector's ExportTraceServiceRequest.
+func (b *batch) encode(service, version, instance string) ([]byte, error) {
+	var a attributes
+	a.text("service.name", service)
+	a.text("service.version", version)
+	a.text("service.instance.id", instance)
+	return proto.Marshal(&tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{{
+		Resource:   &resourcepb.Resource{Attributes: a},
+		ScopeSpans: []*tracepb.ScopeSpans{{Scope: &commonpb.InstrumentationScope{Name: "roost", Version: version}, Spans: b.spans}},
+	}}})
+}
+
+// attributes leave out what is empty or zero.
+type attributes []*commonpb.KeyValue
+
+func (a *attributes) text(key, value string) {
+	if value != "" {
+		value = strings.ToValidUTF8(value, "\ufffd") // else the whole batch can't be encoded
+		*a = append(*a, &commonpb.KeyValue{Key: key, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: value}}})
+	}
+}
+
+func (a *attributes) number(key string, value int64) {
+	if value != 0 {
+		*a = append(*a, &commonpb.KeyValue{Key: key, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_IntValue{IntValue: value}}})
+	}
+}
