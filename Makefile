@@ -8,6 +8,12 @@ SEEDS ?= 10000
 BIN ?= bin
 IMAGE_ARCH ?= amd64,arm64
 DOCKER ?= docker
+# Not taken from the environment, where these names are common.
+OUT = $(BIN)/release
+IMAGE = roost
+VERSION =
+ONLY =
+NAME =
 
 .PHONY: help
 help: ## list the targets
@@ -23,6 +29,14 @@ image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_A
 	  CGO_ENABLED=0 GOOS=linux GOARCH=$$a $(GO) build -trimpath -ldflags '-s -w' -o $(BIN)/roost-linux-$$a ./cmd/roost; done
 	$(GO) run ./packaging/image -arch $(IMAGE_ARCH) -binary $(BIN)/roost-linux-ARCH -o $(BIN)/roost-image.tar
 
+.PHONY: release
+release: ## archives, deb, rpm, image, manifests, SBOM and checksums of a tagged commit, in OUT; see packaging/README.md
+	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)'
+
+.PHONY: module
+module: ## rename the Go module, once: make module NAME=host/owner/roost
+	$(GO) run ./packaging/module '$(NAME)'
+
 .PHONY: docker-build
 docker-build: ## build the images roost and fnlb with a Docker daemon; the latter also under the name of fnlb's own
 	$(DOCKER) build --build-arg HTTPS_PROXY --build-arg HTTP_PROXY -f packaging/Dockerfile -t roost .
@@ -36,12 +50,16 @@ check: lint ## what one runs before a commit: lint, unit tests, the house
 lint: ## format, vet, staticcheck, and the build for macOS
 	@out=$$(gofmt -l .); test -z "$$out" || { echo "not gofmt-ed: $$out"; exit 1; }
 	$(GO) vet ./...
+	$(GO) vet -tags manual ./cmd/roost
+	$(GO) vet -C packaging/release .
 	$(TOOL) staticcheck ./...
-	GOOS=darwin $(GO) build ./...
+	staticcheck=$$($(TOOL) -n staticcheck); cd packaging/release; "$$staticcheck" .
+	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -trimpath ./... # as a release does, which then finds it in the cache
 
 .PHONY: test
 test: ## every test; what needs a missing program or right is skipped by name
 	$(GO) test $$($(GO) list ./... | grep -v '/e2e$$')
+	$(GO) test -C packaging/release .
 	$(GO) test -count=1 -timeout 30m -v ./e2e
 
 .PHONY: race

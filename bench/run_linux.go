@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	root "roost"
 )
 
 // Report is what -json prints.
@@ -229,7 +232,7 @@ func (h *harness) build(ctx context.Context) (string, error) {
 		return h.built, nil
 	}
 	path := filepath.Join(h.dir, "roost")
-	if said, err := say(ctx, "go", "build", "-o", path, "roost/cmd/roost"); err != nil {
+	if said, err := say(ctx, "go", "build", "-o", path, reflect.TypeFor[root.Table]().PkgPath()+"/cmd/roost"); err != nil {
 		return "", fmt.Errorf("build roost: %w:\n%s", err, strings.TrimSpace(said))
 	}
 	h.built = path

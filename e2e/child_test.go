@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -245,4 +246,23 @@ func (f *few) close() {
 	if f.n > 5 {
 		f.t.Errorf("and %d more", f.n-5)
 	}
+}
+
+// mustRun runs a program that succeeds, and returns its output.
+func mustRun(t testing.TB, dir, path string, args ...string) string {
+	t.Helper()
+	out, errs, code := command(t, 2*buildTime, dir, path, args...)
+	if code != 0 {
+		t.Fatalf("%s %s: exit code %d\n%s%s", path, strings.Join(args, " "), code, out, errs)
+	}
+	return out
+}
+
+func readText(t testing.TB, path ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }

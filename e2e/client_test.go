@@ -36,6 +36,16 @@ func do(c *http.Client, method, url string, body []byte) (*http.Response, string
 	return resp, string(text), nil
 }
 
+// statusOf returns the status of the answer to a GET.
+func statusOf(t testing.TB, c *http.Client, url string) int {
+	t.Helper()
+	resp, _, err := do(c, http.MethodGet, url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode
+}
+
 // get returns the whole answer to a GET, which must be a 200.
 func get(t testing.TB, c *http.Client, url string) (*http.Response, string) {
 	t.Helper()

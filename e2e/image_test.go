@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -47,6 +48,8 @@ func TestTheImageRunsAsItsUsersCallIt(t *testing.T) {
 			}
 		}
 	})
+	t.Run("whom it trusts", func(t *testing.T) { testTrustOfTheImage(t, im) })
+	t.Run("as a pod", func(t *testing.T) { testTheImageAsAPod(t, im) })
 	t.Run("its version", func(t *testing.T) {
 		c := im.start(t, "roost", "version")
 		if code := c.wait(t, patience); code != 0 || !strings.HasPrefix(c.stdout.tail(1), "roost ") {
@@ -79,6 +82,9 @@ func TestTheImageRunsAsItsUsersCallIt(t *testing.T) {
 type madeImage struct {
 	file    string
 	version string
+
+	mounts   map[string]string // files of containers by path, and their text
+	readOnly bool              // but for the state directory
 }
 
 // makeImage makes the image for this machine.
@@ -146,6 +152,20 @@ func (im madeImage) start(t *testing.T, name string, args ...string) *container 
 		}
 	}
 	linux["namespaces"] = spaces
+	bind := func(from, to, mode string) {
+		spec["mounts"] = append(spec["mounts"].([]any), map[string]any{"source": from, "destination": to, "type": "bind", "options": []string{"bind", mode}})
+	}
+	for path, text := range im.mounts {
+		from := filepath.Join(dir, filepath.Base(path))
+		if err := errors.Join(os.WriteFile(from, []byte(text), 0o644), os.Chmod(from, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		bind(from, path, "ro")
+	}
+	if im.readOnly {
+		spec["root"].(map[string]any)["readonly"] = true
+		bind(filepath.Join(bundle, "rootfs/var/lib/roost"), "/var/lib/roost", "rw")
+	}
 	if text, err = json.Marshal(spec); err != nil {
 		t.Fatal(err)
 	}

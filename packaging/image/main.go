@@ -8,6 +8,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"debug/buildinfo"
 	"debug/elf"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -33,6 +35,7 @@ func run(args []string) error {
 	out := fs.String("o", "bin/roost-image.tar", "`file` to write")
 	archs := fs.String("arch", "amd64,arm64", "`architectures`; who cannot choose gets the first")
 	binary := fs.String("binary", "bin/roost-linux-ARCH", "`file` of each; ARCH stands for the architecture")
+	version := fs.String("version", "", "the `version` of binaries that don't say it in their build information")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -50,6 +53,14 @@ func run(args []string) error {
 	r, err := releaseOf(programs)
 	if err != nil {
 		return err
+	}
+	r.version = cmp.Or(*version, r.version)
+	if epoch := os.Getenv("SOURCE_DATE_EPOCH"); epoch != "" {
+		seconds, err := strconv.ParseInt(epoch, 10, 64)
+		if err != nil {
+			return fmt.Errorf("read SOURCE_DATE_EPOCH: %w", err)
+		}
+		r.time = time.Unix(seconds, 0).UTC()
 	}
 	text, err := pack(programs, r)
 	if err != nil {

@@ -1,0 +1,64 @@
+//go:build manual
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/cobra/doc"
+	"github.com/spf13/pflag"
+)
+
+// With the tag "manual" the program writes its man pages and completions into a folder, for a release. Cobra takes their date from
+// SOURCE_DATE_EPOCH.
+func main() {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: go run -tags manual ./cmd/roost FOLDER")
+		os.Exit(exitUsage)
+	}
+	if err := writeManual(os.Args[1]); err != nil {
+		fmt.Fprintln(os.Stderr, "manual:", err)
+		os.Exit(exitFail)
+	}
+}
+
+func writeManual(dir string) error {
+	man, completions := filepath.Join(dir, "man"), filepath.Join(dir, "completions")
+	if err := errors.Join(os.MkdirAll(man, 0o755), os.MkdirAll(completions, 0o755)); err != nil {
+		return err
+	}
+	root := program()
+	root.DisableAutoGenTag = true
+	escapeHelp(root)
+	return errors.Join(
+		doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Roost " + version(), Manual: "Roost Manual"}, man),
+		root.GenBashCompletionFileV2(filepath.Join(completions, "roost.bash"), true),
+		root.GenZshCompletionFile(filepath.Join(completions, "_roost")),
+		root.GenFishCompletionFile(filepath.Join(completions, "roost.fish"), true))
+}
+
+// escapeHelp makes Markdown of plain help texts, because Cobra reads them as that: *.example.com would lose its star.
+func escapeHelp(cmd *cobra.Command) {
+	escape := strings.NewReplacer(`\`, `\\`, "*", `\*`, "_", `\_`, "[", `\[`, "<", `\<`, "`", "\\`").Replace
+	indented := regexp.MustCompile(`(?m)(^  .*\n?)+`) // tables and examples keep their lines
+	var long strings.Builder
+	done := 0
+	for _, block := range indented.FindAllStringIndex(cmd.Long, -1) {
+		fmt.Fprintf(&long, "%s\n```\n%s\n```\n\n", escape(cmd.Long[done:block[0]]), strings.TrimSuffix(cmd.Long[block[0]:block[1]], "\n"))
+		done = block[1]
+	}
+	cmd.Long, cmd.Short = long.String()+escape(cmd.Long[done:]), escape(cmd.Short)
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		_, usage := pflag.UnquoteUsage(f)
+		f.Usage = escape(usage)
+	})
+	for _, sub := range cmd.Commands() {
+		escapeHelp(sub)
+	}
+}

@@ -1,0 +1,12 @@
+//go:build !linux
+
+package e2e
+
+import "testing"
+
+func newDebian(t *testing.T) string {
+	t.Skip("SKIP: it needs Linux")
+	return ""
+}
+
+func testTheLifeOfAPackage(*testing.T, string, string, string) {}

@@ -1,0 +1,124 @@
+package e2e
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+
+	"go.yaml.in/yaml/v4"
+	"golang.org/x/crypto/x509roots/fallback/bundle"
+
+	"roost/internal/machine/porttest"
+	"roost/internal/pki/pkitest"
+)
+
+func newTLSNode(t *testing.T, cert tls.Certificate) string {
+	ln := listenOn(t, "127.0.0.1:0")
+	serveNode(t, tls.NewListener(ln, &tls.Config{Certificates: []tls.Certificate{cert}}), echo("secure"))
+	return ln.Addr().String()
+}
+
+func testTrustOfTheImage(t *testing.T, im madeImage) {
+	ca := pkitest.New(t, "private")
+	leaf := ca.Issue(t, nil, "127.0.0.1")
+	node := newTLSNode(t, leaf.Pair)
+	ask := func(more, authorities string) (*container, int) {
+		addr := porttest.Free(t)
+		im.mounts = map[string]string{"/roost.yaml": fmt.Sprintf("listeners: { web: { address: %q } }\nadmin: off\npools: { p: { nodes: [ %q ], tls: true } }\n%s", addr, node, more)}
+		if authorities != "" {
+			im.mounts["/etc/ssl/certs/ca-certificates.crt"] = authorities
+		}
+		c := im.start(t, "roost", "serve", "-c", "/roost.yaml")
+		c.listens(t, addr)
+		return c, statusOf(t, newClient(t, false), "http://"+addr)
+	}
+	if _, status := ask("", string(ca.PEM)); status != http.StatusOK {
+		t.Errorf("with a bundle: %d", status)
+	}
+
+	// No public authority signs for a test. But a collector may claim that one did, and the error names the authority only if it is known.
+	var public *x509.Certificate
+	for root := range bundle.Roots() {
+		if c, err := x509.ParseCertificate(root.Certificate); err == nil && c.Subject.CommonName == "ISRG Root X1" {
+			public = c
+		}
+	}
+	claim := *leaf.Cert
+	claim.AuthorityKeyId = nil
+	der, err := x509.CreateCertificate(rand.Reader, &claim, &x509.Certificate{RawSubject: public.RawSubject}, claim.PublicKey, leaf.Pair.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	collector := newTLSNode(t, tls.Certificate{Certificate: [][]byte{der}, PrivateKey: leaf.Pair.PrivateKey})
+	c, status := ask(`tracing: { endpoint: "https://`+collector+`", sample: 100% }`, "")
+	if status != http.StatusBadGateway {
+		t.Errorf("without a bundle: %d", status)
+	}
+	c.stderr.await(t, 1, "the public authority", func(line string) bool {
+		return strings.Contains(line, `candidate authority certificate \"ISRG Root X1\"`)
+	})
+}
+
+// podOfTheManifests returns the configuration and the arguments that the manifests for Kubernetes give to a balancer.
+func podOfTheManifests(t *testing.T) (config string, args []string) {
+	for document := range strings.SplitSeq(readText(t, "../packaging/kubernetes/roost.yaml"), "\n---\n") {
+		var object struct {
+			Data map[string]string
+			Spec struct {
+				Template struct {
+					Spec struct{ Containers []struct{ Args []string } }
+				}
+			}
+		}
+		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
+			t.Fatal(err)
+		}
+		config += object.Data["roost.yaml"]
+		for _, c := range object.Spec.Template.Spec.Containers {
+			args = c.Args
+		}
+	}
+	return config, args
+}
+
+func testTheImageAsAPod(t *testing.T, im madeImage) {
+	config, args := podOfTheManifests(t)
+	im.readOnly = true
+	im.mounts = map[string]string{"/etc/roost/roost.yaml": config, "/etc/roost-secret/gossip.key": mustRun(t, "", roostBinary(t), "keygen")}
+	check := im.start(t, "roost", "check", "/etc/roost/roost.yaml")
+	if code := check.wait(t, patience); code != 0 || strings.Contains(check.stdout.tail(20)+check.stderr.tail(20), "warning") {
+		t.Fatalf("roost check: exit code %d", code)
+	}
+
+	// The container shares this machine's network, so it gets ports of its own.
+	web, metrics, gossip := porttest.Free(t), porttest.Free(t), porttest.Free(t)
+	im.mounts["/etc/roost/roost.yaml"] = strings.NewReplacer(":8080", web, `":9070"`, metrics+"\n  listen: "+porttest.Free(t), "join: [ roost-gossip ]", "listen: "+gossip).Replace(config)
+	c := im.start(t, "roost", args...)
+	c.listens(t, metrics)
+	client := newClient(t, false)
+	status := func(path string) int { return statusOf(t, client, "http://"+metrics+path) }
+	if live, ready := status("/healthz"), status("/readyz"); live != http.StatusOK || ready != http.StatusOK {
+		t.Errorf("liveness %d, readiness %d", live, ready)
+	}
+	if out, errs, code := c.exec(t, "roost", "status", "-q"); code != 0 {
+		t.Errorf("roost status -q: exit code %d\n%s%s", code, out, errs)
+	}
+	c.signal(t, syscall.SIGTERM)
+	eventually(t, patience, func() string {
+		if status("/readyz") == http.StatusOK {
+			return "it is ready while it ends"
+		}
+		return ""
+	})
+	if live := status("/healthz"); live != http.StatusOK {
+		t.Errorf("liveness while it ends: %d", live)
+	}
+	if code := c.wait(t, patience); code != 0 {
+		t.Errorf("exit code %d", code)
+	}
+}

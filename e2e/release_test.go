@@ -1,0 +1,185 @@
+package e2e
+
+import (
+	"debug/buildinfo"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// checkout copies the source as it is now into a repository of its own.
+func checkout(t *testing.T) string {
+	t.Helper()
+	if _, err := os.Stat("../.git"); err != nil {
+		t.Skip("SKIP: this source is no checkout")
+	}
+	program(t, "make")
+	dir := t.TempDir()
+	for name := range strings.SplitSeq(mustRun(t, "..", program(t, "git"), "ls-files", "-z", "--cached", "--others", "--exclude-standard"), "\x00") {
+		text, err := os.ReadFile(filepath.Join("..", name))
+		if name == "" || errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		to := filepath.Join(dir, name)
+		if err := errors.Join(err, os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, text, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mustRun(t, dir, "git", "init", "-q")
+	return dir
+}
+
+// tag commits all of a checkout as a version, on 14 November 2023.
+func tag(t *testing.T, dir, version string) {
+	t.Helper()
+	for _, args := range [][]string{{"add", "-A"}, {"commit", "-qm", version}, {"tag", version}} {
+		mustRun(t, dir, "env", append([]string{"GIT_CONFIG_GLOBAL=" + os.DevNull, "GIT_COMMITTER_DATE=1700000000 +0000",
+			"git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "gc.auto=0"}, args...)...)
+	}
+}
+
+func TestARelease(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("SKIP: it is checked by tools of Linux")
+	}
+	source := checkout(t)
+	tag(t, source, "v1.2.3")
+	mustRun(t, source, "make", "release")
+	release := filepath.Join(source, "bin/release")
+	unpacked := t.TempDir()
+	archives, _ := filepath.Glob(release + "/*.tar.gz")
+	for _, archive := range archives {
+		mustRun(t, unpacked, "tar", "xzf", archive)
+	}
+
+	t.Run("is the same from another folder", func(t *testing.T) {
+		other := t.TempDir()
+		mustRun(t, other, "sh", "-c", `umask 077 && git clone -q "$0" elsewhere && TZ=Asia/Tokyo GOAMD64=v2 make -C elsewhere release OUT="$PWD/out"`, source)
+		mustRun(t, "", "diff", "-r", release, other+"/out")
+	})
+	t.Run("has checksums of all its files", func(t *testing.T) {
+		want := []string{"roost-1.2.3-1.aarch64.rpm", "roost-1.2.3-1.x86_64.rpm", "roost_1.2.3_amd64.deb", "roost_1.2.3_arm64.deb",
+			"roost_1.2.3_darwin_amd64.tar.gz", "roost_1.2.3_darwin_arm64.tar.gz", "roost_1.2.3_image.tar", "roost_1.2.3_kubernetes.yaml",
+			"roost_1.2.3_linux_amd64.tar.gz", "roost_1.2.3_linux_arm64.tar.gz", "roost_1.2.3_sbom.cdx.json"}
+		got := strings.Fields(strings.ReplaceAll(mustRun(t, release, "env", "LC_ALL=C", "sha256sum", "--check", "--strict", "SHA256SUMS"), ": OK", ""))
+		if got = slices.DeleteFunc(got, func(name string) bool { return strings.HasPrefix(name, "goproxy/") }); !slices.Equal(got, want) {
+			t.Errorf("%q", got)
+		}
+	})
+	t.Run("names each module", func(t *testing.T) {
+		var sbom struct {
+			Components []struct{ Name, Version string }
+		}
+		if err := json.Unmarshal([]byte(readText(t, release, "roost_1.2.3_sbom.cdx.json")), &sbom); err != nil {
+			t.Fatal(err)
+		}
+		for _, archive := range archives {
+			dir := filepath.Join(unpacked, strings.TrimSuffix(filepath.Base(archive), ".tar.gz"))
+			info, err := buildinfo.ReadFile(dir + "/roost")
+			if err != nil || len(info.Deps) == 0 {
+				t.Fatal(err)
+			}
+			notices := readText(t, dir, "THIRD-PARTY-LICENSES")
+			for _, m := range info.Deps {
+				if !slices.Contains(sbom.Components, struct{ Name, Version string }{m.Path, m.Version}) || !strings.Contains(notices, m.Path+" "+m.Version) {
+					t.Errorf("%s has %s %s, which the SBOM or the list of licences lacks", archive, m.Path, m.Version)
+				}
+			}
+		}
+	})
+	t.Run("knows its version", func(t *testing.T) {
+		dir := filepath.Join(unpacked, "roost_1.2.3_linux_"+runtime.GOARCH)
+		if got := mustRun(t, dir, "./roost", "--version"); got != "roost version v1.2.3\n" {
+			t.Errorf("%q", got)
+		}
+		page := readText(t, dir, "man/roost-agent.1")
+		for _, want := range []string{`"Nov 2023" "Roost v1.2.3"`, "--domains", "NAME=ADDRESS*WEIGHT"} {
+			if !strings.Contains(page, want) {
+				t.Errorf("no %s in the man page:\n%s", want, page)
+			}
+		}
+		mustRun(t, dir, "bash", "-c", "source completions/roost.bash && complete -p roost")
+		if !strings.Contains(readText(t, release, "roost_1.2.3_kubernetes.yaml"), "image: roost:v1.2.3\n") {
+			t.Error("the manifests name another image")
+		}
+		if got := mustRun(t, release, program(t, "skopeo"), "inspect", "oci-archive:roost_1.2.3_image.tar:roost:v1.2.3"); !strings.Contains(got, "2023-11-14T22:13:20Z") {
+			t.Error(got)
+		}
+	})
+	t.Run("has an rpm that rpm reads", func(t *testing.T) {
+		rpm := func(args ...string) string {
+			return mustRun(t, release, program(t, "rpm"), append(args, "--dbpath", t.TempDir(), "roost-1.2.3-1.x86_64.rpm")...)
+		}
+		rpm("--checksig") // its digests
+		got := rpm("-qp", "--queryformat", "%{NAME} %{VERSION} %{ARCH}\n[%{FILENAMES} %{FILEMODES:perms} %{FILEGROUPNAME} %{FILEFLAGS:fflags}\n]%{POSTIN}")
+		for _, want := range []string{"roost 1.2.3 x86_64", "/usr/bin/roost -rwxr-xr-x root", "/etc/roost/roost.yaml -rw-r----- roost cn", "/usr/lib/systemd/system/roost.service", "roost upgrade"} {
+			if !strings.Contains(got, want) {
+				t.Errorf("no %q in\n%s", want, got)
+			}
+		}
+	})
+	t.Run("has a deb for a lifetime", func(t *testing.T) {
+		root := newDebian(t)
+		files(source).write(t, "packaging/linux/roost.yaml", []byte(readText(t, source, "packaging/linux/roost.yaml")+"# a later default\n"))
+		tag(t, source, "v1.2.4")
+		mustRun(t, source, "make", "release", "ONLY=packages", "OUT=bin/next")
+		testTheLifeOfAPackage(t, root, fmt.Sprintf("%s/roost_1.2.3_%s.deb", release, runtime.GOARCH), fmt.Sprintf("%s/bin/next/roost_1.2.4_%s.deb", source, runtime.GOARCH))
+	})
+}
+
+func TestTheModuleCanBeRenamed(t *testing.T) {
+	const name = "code.example/Owner/balancer"
+	source := checkout(t)
+	goCommand := func(dir string, env []string, args ...string) (output string, code int) {
+		t.Helper()
+		out, errs, code := command(t, buildTime, dir, "env", slices.Concat([]string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}, env, []string{"go"}, args)...)
+		return out + errs, code
+	}
+	must := func(dir string, env []string, args ...string) string {
+		t.Helper()
+		out, code := goCommand(dir, env, args...)
+		if code != 0 {
+			t.Fatalf("go %s:\n%s", strings.Join(args, " "), out)
+		}
+		return out
+	}
+	if _, errs, code := command(t, buildTime, source, "make", "module", "NAME=https://"+name); code == 0 || !strings.Contains(errs, "without https://") {
+		t.Errorf("a URL as the name: exit code %d\n%s", code, errs)
+	}
+	mustRun(t, source, "make", "module", "NAME="+name)
+	must(source, nil, "build", "./...")
+	must(source, nil, "list", "-test", "-deps", "./...") // the imports of tests resolve
+	if got := mustRun(t, source, "gofmt", "-l", "."); got != "" {
+		t.Errorf("not formatted:\n%s", got)
+	}
+
+	must(source, nil, "test", "-run", "^TestArchitecture$", ".")
+	breach := files(source).write(t, "internal/traffic/pick/breach.go", []byte(`package pick; import _ "`+name+`/internal/plan/place"`))
+	if out, code := goCommand(source, nil, "test", "-run", "^TestArchitecture$", "."); code == 0 || !strings.Contains(out, "traffic/pick may not import plan/place") {
+		t.Errorf("a breach is not found:\n%s", out)
+	}
+	os.Remove(breach)
+
+	user := files(t.TempDir())
+	user.write(t, "go.mod", []byte("module user\ngo 1.26.0\nrequire roost v0.0.0\nreplace roost => "+source+"\n"))
+	user.write(t, "main.go", []byte(`package main; import "roost"; func main() { print(roost.WhyHome.String()) }`))
+	if got := must(string(user), nil, "run", "."); got != "home" {
+		t.Errorf("a program with the old name says %q", got)
+	}
+
+	// Dependencies come from this machine's cache, which has the layout of a proxy, too. The new module must not get into it.
+	tag(t, source, "v1.2.3")
+	mustRun(t, source, "make", "release", "ONLY=goproxy")
+	cache, home := strings.TrimSpace(must(source, nil, "env", "GOMODCACHE")), t.TempDir()
+	must(home, []string{"GOPROXY=file://" + source + "/bin/release/goproxy,file://" + cache + "/cache/download", "GOSUMDB=off", "GOBIN=" + home, "GOMODCACHE=" + home + "/cache"},
+		"install", "-modcacherw", name+"/cmd/roost@latest")
+	if got := mustRun(t, home, "./roost", "--version"); got != "roost version v1.2.3\n" {
+		t.Errorf("%q", got)
+	}
+}

@@ -1,0 +1,65 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"roost"
+)
+
+// restrictFamilies does to this thread, and to the programs that it starts, what RestrictAddressFamilies does.
+func restrictFamilies(t *testing.T, allowed []string) {
+	const (
+		load, ifEqual, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_RET | unix.BPF_K
+		call, firstArg     = 0, 16 // in struct seccomp_data, little-endian
+	)
+	families := map[string]uint32{"AF_UNIX": unix.AF_UNIX, "AF_INET": unix.AF_INET, "AF_INET6": unix.AF_INET6, "AF_NETLINK": unix.AF_NETLINK}
+	n := uint8(len(allowed))
+	filter := []unix.SockFilter{{Code: load, K: call}, {Code: ifEqual, K: unix.SYS_SOCKET, Jf: n + 2}, {Code: load, K: firstArg}}
+	for i, name := range allowed {
+		filter = append(filter, unix.SockFilter{Code: ifEqual, K: families[name], Jt: n - uint8(i)})
+	}
+	filter = append(filter, unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EAFNOSUPPORT)}, unix.SockFilter{Code: ret, K: unix.SECCOMP_RET_ALLOW})
+	runtime.LockOSThread() // for good: the thread ends with the test
+	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+	if _, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, uintptr(unsafe.Pointer(&program))); errno != 0 {
+		t.Fatal(errno)
+	}
+}
+
+func TestUnderItsUnitABalancerFindsItsAddressWithoutADefaultRoute(t *testing.T) {
+	t.Parallel()
+	allowed := strings.Fields(regexp.MustCompile(`(?m)^RestrictAddressFamilies=(.*)`).FindStringSubmatch(readText(t, "../packaging/systemd/roost.service"))[1])
+	h, bin := newSite(t, "lb").hosts["lb"], roostBinary(t)
+	key := files(t.TempDir()).write(t, "gossip.key", []byte(mustRun(t, "", bin, "keygen")))
+	launch := func(t *testing.T, families []string) (b *balancer) {
+		restrictFamilies(t, families)
+		h.on(func() { // there is no route to the other balancer
+			b = launchCommand(t, exec.Command(bin, "serve", "--nodes", "127.0.0.1:9001", "--gossip-key", key, "--join", "10.88.0.2"), shortDir(t), "")
+		})
+		return b
+	}
+	t.Run("as the unit is", func(t *testing.T) {
+		b := launch(t, allowed)
+		b.serving(t, 1)
+		var status roost.Status
+		if err := json.Unmarshal([]byte(b.must(t, "status", "-o", "json")), &status); err != nil {
+			t.Fatal(err)
+		}
+		if m := status.Members.Members; len(m) != 1 || m[0].Address != h.ip+":7946" {
+			t.Errorf("it announces %+v", m)
+		}
+	})
+	t.Run("without AF_NETLINK", func(t *testing.T) {
+		b := launch(t, slices.DeleteFunc(allowed, func(name string) bool { return name == "AF_NETLINK" }))
+		b.stderr.await(t, 1, "why it has no address", func(line string) bool { return strings.Contains(line, "needs AF_NETLINK") })
+	})
+}

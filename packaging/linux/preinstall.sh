@@ -1,0 +1,6 @@
+#!/bin/sh
+# The configuration belongs to the group, so that must exist before it is unpacked.
+set -e
+getent group roost >/dev/null || groupadd --system roost
+getent passwd roost >/dev/null ||
+	useradd --system --gid roost --home-dir /var/lib/roost --no-create-home --shell /usr/sbin/nologin --comment "Roost load balancer" roost

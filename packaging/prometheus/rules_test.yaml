@@ -1,0 +1,138 @@
+# promtool test rules rules_test.yaml. A test without exp_alerts says that the alert is silent.
+rule_files: [ rules.yaml ]
+evaluation_interval: 1m
+tests:
+  - name: the last node fails; one of two does not count
+    interval: 1m
+    input_series:
+      - { series: 'roost_table_slots{instance="lb1",pool="a"}', values: 4096x30 }
+      - { series: 'roost_node_up{instance="lb1",pool="a",node="n1"}', values: 0x30 }
+      - { series: 'roost_node_up{instance="lb1",pool="a",node="n2"}', values: 1x9 0x9 1x10 }
+      - { series: 'roost_table_slots{instance="lb2",pool="a"}', values: 4096x30 }
+      - { series: 'roost_node_up{instance="lb2",pool="a",node="n2"}', values: 1x30 }
+    alert_rule_test:
+      - { alertname: RoostNoHealthyNode, eval_time: 9m }
+      - { alertname: RoostNoHealthyNode, eval_time: 10m }
+      - { alertname: RoostNoHealthyNode, eval_time: 25m }
+      - alertname: RoostNoHealthyNode
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: lb1, pool: a }
+            exp_annotations:
+              summary: "lb1 has no healthy node in pool a"
+              description: "Run 'roost nodes' there to see why health checks fail. If other balancers are fine, check this one's network."
+
+  - name: a pool has no node
+    interval: 1m
+    input_series:
+      - { series: 'roost_table_slots{instance="lb1",pool="a"}', values: 4096x5 }
+    alert_rule_test:
+      - alertname: RoostNoHealthyNode
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: lb1, pool: a }
+            exp_annotations:
+              summary: "lb1 has no healthy node in pool a"
+              description: "Run 'roost nodes' there to see why health checks fail. If other balancers are fine, check this one's network."
+
+  - name: a share falls to a half; one that was always low, or is of few requests, does not count
+    interval: 1m
+    input_series:
+      - { series: 'roost_came_home_total{pool="a"}', values: 0+6000x300 1803000+3000x40 }
+      - { series: 'roost_cold_requests_total{pool="a",reason="busy"}', values: 0x300 3000+3000x40 }
+      - { series: 'roost_came_home_total{pool="low"}', values: 0+3000x340 }
+      - { series: 'roost_cold_requests_total{pool="low",reason="busy"}', values: 0+3000x340 }
+      - { series: 'roost_came_home_total{pool="few"}', values: 0+10x300 3000x40 }
+      - { series: 'roost_cold_requests_total{pool="few",reason="gone"}', values: 0x300 10+10x40 }
+    alert_rule_test:
+      - { alertname: RoostFewerRequestsComeHome, eval_time: 300m }
+      - { alertname: RoostFewerRequestsComeHome, eval_time: 310m }
+      - alertname: RoostFewerRequestsComeHome
+        eval_time: 325m
+        exp_alerts:
+          - exp_labels: { severity: warning, pool: a }
+            exp_annotations:
+              summary: "Fewer requests of pool a come home than usual"
+              description: "Run 'roost top' for the reason. If homes are busy, add nodes. If they are gone, look for nodes that keep failing."
+
+  - name: a tenth fails; a hundredth, or a burst, does not count
+    interval: 1m
+    input_series:
+      - { series: 'roost_requests_total{pool="a",code_class="2xx"}', values: 0+900x60 }
+      - { series: 'roost_requests_total{pool="a",code_class="5xx"}', values: 0x30 100+100x30 }
+      - { series: 'roost_requests_total{pool="b",code_class="2xx"}', values: 0+990x60 }
+      - { series: 'roost_requests_total{pool="b",code_class="5xx"}', values: 0+10x10 1100+10x50 }
+    alert_rule_test:
+      - { alertname: RoostErrors, eval_time: 15m }
+      - { alertname: RoostErrors, eval_time: 22m }
+      - { alertname: RoostErrors, eval_time: 30m }
+      - alertname: RoostErrors
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: { severity: critical, pool: a }
+            exp_annotations:
+              summary: "Over 5% of the requests of pool a fail"
+              description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total has the reasons of Roost's own errors."
+
+  - name: a certificate has 14 days and 2 hours at first
+    interval: 1m
+    input_series:
+      - { series: 'roost_cert_expiry_seconds{instance="lb1",file="a.pem"}', values: 1216800x240 }
+      - { series: 'roost_cert_expiry_seconds{instance="lb1",file="b.pem"}', values: 5184000x240 }
+    alert_rule_test:
+      - { alertname: RoostCertificateExpires, eval_time: 2h }
+      - alertname: RoostCertificateExpires
+        eval_time: 4h
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: lb1, file: a.pem }
+            exp_annotations:
+              summary: "a.pem on lb1 expires within 14 days"
+              description: "Renew the file; Roost reads it by itself. If it is renewed already, 'roost status' says why it is not used."
+
+  - name: a mistake stays; one that is corrected at once does not count
+    interval: 1m
+    input_series:
+      - { series: 'roost_config_last_reload_success{instance="lb1"}', values: 1 0 0 1x6 0x10 }
+    alert_rule_test:
+      - { alertname: RoostReloadRefused, eval_time: 2m }
+      - { alertname: RoostReloadRefused, eval_time: 9m }
+      - alertname: RoostReloadRefused
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: lb1 }
+            exp_annotations:
+              summary: "lb1 refused its new configuration"
+              description: "It serves with the one before, but may not start again. Run 'roost reload' there to see the mistakes, and correct them."
+
+  - name: files differ for good; a rollout does not count
+    interval: 1m
+    input_series:
+      - { series: 'roost_members_apart{job="roost",instance="lb1",in="config"}', values: 1x4 0x4 1x20 }
+      - { series: 'roost_members_apart{job="roost",instance="lb2",in="config"}', values: 1x4 0x4 2x20 }
+      - { series: 'roost_members_apart{job="roost",instance="lb1",in="epoch"}', values: 0x30 }
+    alert_rule_test:
+      - { alertname: RoostBalancersDisagree, eval_time: 4m }
+      - { alertname: RoostBalancersDisagree, eval_time: 15m }
+      - alertname: RoostBalancersDisagree
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: roost, in: config }
+            exp_annotations:
+              summary: "Balancers of roost have different routes or pools"
+              description: "A key may go to different nodes. Run 'roost members' to see who differs; then check its file and its network."
+
+  - name: a drain lasts a day
+    interval: 1m
+    input_series:
+      - { series: 'roost_node_duty{instance="lb1",pool="a",node="n1",duty="draining"}', values: 1x1500 }
+      - { series: 'roost_node_duty{instance="lb1",pool="a",node="n2",duty="up"}', values: 1x1500 }
+      - { series: 'roost_node_duty{instance="lb1",pool="a",node="n3",duty="draining"}', values: 1x600 }
+    alert_rule_test:
+      - { alertname: RoostDrainForgotten, eval_time: 23h }
+      - alertname: RoostDrainForgotten
+        eval_time: 25h
+        exp_alerts:
+          - exp_labels: { severity: info, pool: a, node: n1 }
+            exp_annotations:
+              summary: "n1 in pool a has been draining for a day"
+              description: "Run 'roost nodes undrain' to give it traffic again, or remove the node."

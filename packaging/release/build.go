@@ -1,0 +1,58 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+)
+
+type platform struct{ os, arch string }
+
+// platforms are those that a release has binaries for. Nothing writes to it.
+var platforms = []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
+
+func (r *release) binary(p platform) string { return filepath.Join(r.work, "roost-"+p.os+"-"+p.arch) }
+
+// goFor runs the go command without those settings of the machine that would change a binary.
+func (r *release) goFor(p platform, args ...string) (string, error) {
+	return r.run([]string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOFLAGS=-trimpath -buildvcs=false", "GOWORK=off",
+		"GOEXPERIMENT=", "GOFIPS140=off", "TZ=UTC", "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.time.Unix(), 10)}, "go", args...)
+}
+
+func (r *release) goHere(args ...string) (string, error) {
+	return r.goFor(platform{runtime.GOOS, runtime.GOARCH}, args...)
+}
+
+// build makes binaries, man pages, completions and the list of licences in the work folder.
+func (r *release) build() error {
+	link := "-ldflags=-s -w -X main.releaseVersion=" + r.version
+	for _, p := range platforms {
+		fmt.Printf("building %s/%s\n", p.os, p.arch)
+		if _, err := r.goFor(p, "build", link, "-o", r.binary(p), "./cmd/roost"); err != nil {
+			return err
+		}
+	}
+	if _, err := r.goHere("run", link, "-tags=manual", "./cmd/roost", r.work); err != nil {
+		return err
+	}
+	return r.collectLicences()
+}
+
+func (r *release) writeImage() error {
+	name := filepath.Join(r.out, "roost_"+r.number()+"_image.tar")
+	_, err := r.goHere("run", "./packaging/image", "-binary", r.binary(platform{"linux", "ARCH"}), "-version", r.version, "-o", name)
+	return err
+}
+
+func (r *release) writeManifests() error {
+	text, err := os.ReadFile(filepath.Join(r.source, "packaging/kubernetes/roost.yaml"))
+	if err != nil {
+		return err
+	}
+	name := "roost_" + r.number() + "_kubernetes.yaml"
+	text = bytes.ReplaceAll(text, []byte("roost:VERSION"), []byte(r.image+":"+r.version))
+	return r.write(name, bytes.ReplaceAll(text, []byte("THIS_FILE"), []byte(name)))
+}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// file is one of those in archives and packages.
+type file struct {
+	from      string
+	archived  string // its name in an archive
+	installed string // and in a package
+	mode      fs.FileMode
+}
+
+const (
+	configFile = "/etc/roost/roost.yaml"
+	manFolder  = "/usr/share/man/man1/"
+	docFolder  = "/usr/share/doc/roost/"
+)
+
+// contents lists what a platform gets, always in the same order.
+func (r *release) contents(p platform) []file {
+	all := []file{{r.binary(p), "roost", "/usr/bin/roost", 0o755}}
+	add := func(root, pattern, archived, installed string) { // a name that ends in / is a folder
+		found, _ := fs.Glob(os.DirFS(root), pattern) // the patterns below are valid
+		for _, name := range found {
+			in := func(to string) string {
+				if strings.HasSuffix(to, "/") {
+					return to + filepath.Base(name)
+				}
+				return to
+			}
+			all = append(all, file{filepath.Join(root, name), in(archived), in(installed), 0o644})
+		}
+	}
+	add(r.source, "LICENSE", "LICENSE", docFolder+"copyright")
+	add(r.work, licences, licences, docFolder)
+	add(r.source, "CHANGELOG.md", "docs/", docFolder)
+	add(r.source, "docs/*.md", "docs/", docFolder)
+	add(r.work, "man/*.1", "man/", manFolder)
+	add(r.work, "completions/roost.bash", "completions/", "/usr/share/bash-completion/completions/roost")
+	add(r.work, "completions/_roost", "completions/", "/usr/share/zsh/site-functions/")
+	add(r.work, "completions/roost.fish", "completions/", "/usr/share/fish/vendor_completions.d/")
+	add(r.source, "packaging/linux/roost.yaml", "roost.yaml", configFile)
+	add(r.source, "packaging/prometheus/rules.yaml", "prometheus/", "/usr/share/roost/prometheus/")
+	add(r.source, "packaging/grafana/roost.json", "grafana/", "/usr/share/roost/grafana/")
+	if p.os == "linux" {
+		add(r.source, "packaging/systemd/*.service", "systemd/", "/usr/lib/systemd/system/")
+		add(r.source, "packaging/systemd/sysusers.conf", "systemd/", "/usr/lib/sysusers.d/roost.conf")
+		add(r.source, "packaging/systemd/restart-backoff.conf", "systemd/", "/usr/share/roost/")
+		add(r.source, "packaging/systemd/roost.socket", "systemd/", "/usr/share/roost/") // an example
+	}
+	return all
+}

@@ -1,0 +1,131 @@
+// Command release makes all files of a release in one folder. It is a module of its own, so that its libraries stay out of the product's.
+//
+// Guarantee: the same source and the same version of Go give the same bytes, in any folder and at any time.
+//
+// Trap: whatever reads the clock, the umask, the host's name or a path breaks that. Times come from the commit, and modes are written down.
+package main
+
+import (
+	"crypto/sha256"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+func main() {
+	var r release
+	flag.StringVar(&r.source, "source", ".", "the `folder` of the source")
+	flag.StringVar(&r.version, "version", "", "the `version`, such as v1.2.3; default: the tag of the commit")
+	flag.StringVar(&r.image, "image", "roost", "the `name` under which Kubernetes finds the image, without a tag")
+	out := flag.String("o", "bin/release", "the `folder` to make, relative to the source")
+	only := flag.String("only", "", "make one `part` alone: archives, packages, image, kubernetes, sbom or goproxy")
+	flag.Parse()
+	if err := r.make(*out, *only); err != nil {
+		fmt.Fprintln(os.Stderr, "release:", err)
+		os.Exit(1)
+	}
+}
+
+// release is one that is being made.
+type release struct {
+	origin
+	image string
+	work  string // a folder for what is needed on the way
+	out   string // the files so far
+}
+
+const checksums = "SHA256SUMS"
+
+func (r *release) make(out, only string) (err error) {
+	if err := r.identify(); err != nil {
+		return err
+	}
+	if !filepath.IsAbs(out) {
+		out = filepath.Join(r.source, out)
+	}
+	if entries, _ := os.ReadDir(out); len(entries) > 0 {
+		return fmt.Errorf("%s is not empty: remove it, or name another folder by OUT=", out)
+	}
+	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
+		return err
+	}
+	if r.work, err = os.MkdirTemp(filepath.Dir(out), ".release-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(r.work)
+	r.out = filepath.Join(r.work, "out")
+	if err := os.Mkdir(r.out, 0o755); err != nil {
+		return err
+	}
+	if err := r.makeParts(only); err != nil {
+		return err
+	}
+	if err := r.writeChecksums(); err != nil {
+		return err
+	}
+	os.Remove(out)                                // it is empty, or not there
+	if err := os.Rename(r.out, out); err != nil { // so a release is there whole, or not at all
+		return err
+	}
+	fmt.Printf("%s: roost %s\n", out, r.version)
+	return nil
+}
+
+func (r *release) makeParts(only string) error {
+	built, found := false, false
+	for _, part := range []struct {
+		name        string
+		needsBuilds bool
+		write       func() error
+	}{
+		{"goproxy", false, r.writeModuleProxy},
+		{"kubernetes", false, r.writeManifests},
+		{"archives", true, r.writeArchives},
+		{"packages", true, r.writePackages},
+		{"image", true, r.writeImage},
+		{"sbom", true, r.writeSBOM},
+	} {
+		if only != "" && only != part.name {
+			continue
+		}
+		if found = true; part.needsBuilds && !built {
+			if err := r.build(); err != nil {
+				return err
+			}
+			built = true
+		}
+		if err := part.write(); err != nil {
+			return fmt.Errorf("%s: %w", part.name, err)
+		}
+	}
+	if !found {
+		return fmt.Errorf("a release has no part %q", only)
+	}
+	return nil
+}
+
+// write adds a file to the release.
+func (r *release) write(name string, text []byte) error {
+	path := filepath.Join(r.out, name)
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, text, 0o644))
+}
+
+func (r *release) writeChecksums() error {
+	var sums []byte
+	all := os.DirFS(r.out)
+	err := fs.WalkDir(all, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		text, err := fs.ReadFile(all, name)
+		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(text), name)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return r.write(checksums, sums)
+}

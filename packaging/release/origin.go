@@ -1,0 +1,110 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/mod/modfile"
+	"golang.org/x/mod/semver"
+)
+
+// origin is what a release is made from.
+type origin struct {
+	source  string // the folder
+	module  string
+	version string
+	time    time.Time
+	files   []string // of the source
+}
+
+// identify completes what the flags have said, by git if the source is a checkout.
+func (o *origin) identify() (err error) {
+	if o.source, err = filepath.Abs(o.source); err != nil {
+		return err
+	}
+	goMod, err := os.ReadFile(filepath.Join(o.source, "go.mod"))
+	if err != nil {
+		return err
+	}
+	o.module = modfile.ModulePath(goMod)
+	epoch := os.Getenv("SOURCE_DATE_EPOCH")
+	if _, err = os.Stat(filepath.Join(o.source, ".git")); err == nil {
+		err = o.askGit(&epoch)
+	} else if o.version == "" || epoch == "" {
+		err = errors.New("this is no checkout, so set VERSION=v1.2.3 and SOURCE_DATE_EPOCH to the tag and the time of its commit")
+	} else {
+		err = o.listFiles()
+	}
+	if err != nil {
+		return err
+	}
+	if semver.Canonical(o.version) != o.version {
+		return fmt.Errorf("%q is not a version like v1.2.3 or v1.2.3-rc.1", o.version)
+	}
+	seconds, err := strconv.ParseUint(epoch, 10, 32)
+	if err != nil {
+		return fmt.Errorf("SOURCE_DATE_EPOCH is %q, not seconds since 1970", epoch)
+	}
+	o.time = time.Unix(int64(seconds), 0).UTC()
+	return nil
+}
+
+func (o *origin) askGit(epoch *string) error {
+	changed, err := o.run(nil, "git", "status", "--porcelain")
+	if err != nil {
+		return err
+	}
+	if changed != "" {
+		return fmt.Errorf("the checkout has changes; commit or remove them:\n%s", changed)
+	}
+	if o.version == "" {
+		tags, err := o.run(nil, "git", "-c", "versionsort.suffix=-", "tag", "--points-at=HEAD", "--sort=-version:refname", "--list", "v*")
+		if o.version, _, _ = strings.Cut(tags, "\n"); o.version == "" {
+			return errors.Join(errors.New("this commit has no tag like v1.2.3: tag it, or set VERSION"), err)
+		}
+	}
+	if *epoch == "" {
+		if *epoch, err = o.run(nil, "git", "log", "-1", "--no-show-signature", "--format=%ct"); err != nil {
+			return err
+		}
+	}
+	files, err := o.run(nil, "git", "ls-files", "-z")
+	o.files = strings.FieldsFunc(files, func(c rune) bool { return c == 0 })
+	return err
+}
+
+// listFiles takes all of a source archive but what make has built there.
+func (o *origin) listFiles() error {
+	return fs.WalkDir(os.DirFS(o.source), ".", func(name string, d fs.DirEntry, err error) error {
+		if name == "bin" {
+			return fs.SkipDir
+		}
+		if err == nil && !d.IsDir() && name != "roost" {
+			o.files = append(o.files, name)
+		}
+		return err
+	})
+}
+
+// number is the version as names of files have it.
+func (o *origin) number() string { return strings.TrimPrefix(o.version, "v") }
+
+// run runs a program in the source's folder, and returns its output.
+func (o *origin) run(env []string, program string, args ...string) (string, error) {
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Env = o.source, append(os.Environ(), env...)
+	var errs strings.Builder
+	cmd.Stderr = &errs
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w\n%s", program, strings.Join(args, " "), err, &errs)
+	}
+	return strings.TrimRight(string(out), "\n"), nil
+}
