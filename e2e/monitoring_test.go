@@ -1,0 +1,142 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"roost/internal/machine/porttest"
+	"roost/internal/pki/pkitest"
+)
+
+const (
+	rulesFile = "../packaging/prometheus/rules.yaml"
+	boardFile = "../packaging/grafana/roost.json"
+)
+
+func TestEachAlertFiresAndStaysSilent(t *testing.T) {
+	promtool := program(t, "promtool")
+	mustRun(t, "", promtool, "check", "rules", rulesFile)
+	tests := strings.Replace(rulesFile, ".yaml", "_test.yaml", 1)
+	mustRun(t, "", promtool, "test", "rules", tests)
+	for _, alert := range regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(readText(t, rulesFile), -1) {
+		if text := readText(t, tests); !strings.Contains(text, "- alertname: "+alert[1]+"\n") || !strings.Contains(text, "{ alertname: "+alert[1]+",") {
+			t.Errorf("%s lacks a test in which it fires, or one in which it is silent", alert[1])
+		}
+	}
+}
+
+func TestBoardAndRulesWorkWithALiveBalancer(t *testing.T) {
+	prometheus, dir := program(t, "prometheus"), files(t.TempDir())
+	cert, key := dir.pair(t, "web", pkitest.New(t, "ca").Issue(t, nil, "localhost"))
+	node := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/reset" {
+			panic(http.ErrAbortHandler)
+		}
+	})
+	metrics := porttest.Free(t)
+	b := serveConfig(t, 2, fmt.Sprintf(`
+listeners: { web: { address: "127.0.0.1:0" }, secure: { address: "127.0.0.1:0", tls: { certificates: [ { cert: %q, key: %q } ] } } }
+admin: { listen: ADMIN, metrics_listen: %q }
+gossip: { listen: %q, key: %q }
+routes: [ { match: { path: /lost }, pool: down }, { pool: app } ]
+pools: { app: { nodes: [ "a=%s", "b=%s" ] }, down: { nodes: [ %q ] } }
+`, cert, key, metrics, porttest.Free(t), dir.write(t, "gossip.key", []byte(mustRun(t, "", roostBinary(t), "keygen"))), newNode(t, node), newNode(t, node), porttest.Free(t)))
+	b.must(t, "nodes", "drain", "b", "--pool", "app")
+	client := newClient(t, false)
+	traffic := func() {
+		for _, path := range []string{"/a", "/a", "/a", "/lost", "/reset", "/a"} {
+			statusOf(t, client, "http://"+b.addrs["web"]+path)
+		}
+	}
+
+	api := porttest.Free(t)
+	config := dir.write(t, "prometheus.yaml", fmt.Appendf(nil, `
+global: { scrape_interval: 250ms, evaluation_interval: 250ms }
+rule_files: [ %q ]
+scrape_configs: [ { job_name: roost, static_configs: [ { targets: [ %q ] } ] } ]
+`, dir.write(t, "rules.yaml", []byte(readText(t, rulesFile))), metrics))
+	start(t, exec.Command(prometheus, "--config.file", config, "--storage.tsdb.path", t.TempDir(), "--web.listen-address", api)).listens(t, api)
+	finds := func(query string) {
+		t.Helper()
+		eventually(t, patience, func() string {
+			traffic()
+			var answer struct{ Data struct{ Result []any } }
+			_, text, _ := do(client, http.MethodGet, "http://"+api+"/api/v1/query?query="+url.QueryEscape(query), nil) // 503 while it starts
+			if json.Unmarshal([]byte(text), &answer); len(answer.Data.Result) == 0 {
+				return query + ": " + text
+			}
+			return ""
+		})
+	}
+
+	var board struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	if err := json.Unmarshal([]byte(readText(t, boardFile)), &board); err != nil || !strings.Contains(board.Panels[0].Targets[0].Expr, "roost_came_home_total") {
+		t.Fatalf("the board does not begin with what came home: %v", err)
+	}
+	for _, panel := range board.Panels {
+		for _, target := range panel.Targets {
+			finds(strings.NewReplacer("$job", "roost", "$pool", ".*", "$__rate_interval", "1m").Replace(target.Expr))
+		}
+	}
+	for _, alert := range []string{`"RoostNoHealthyNode",pool="down"`, `"RoostErrors"`, `"RoostCertificateExpires"`, `"RoostDrainForgotten",node="b"`} {
+		finds("ALERTS{alertname=" + alert + "}")
+	}
+	finds("roost_node_connection_resets_total > 0")
+	finds("roost_no_healthy_node_requests_total > 0")
+
+	_, live := get(t, client, "http://"+metrics+"/metrics")
+	for _, name := range regexp.MustCompile(`[^:\w]((roost|process)_\w+)`).FindAllStringSubmatch(readText(t, rulesFile)+readText(t, boardFile), -1) {
+		if !regexp.MustCompile(`(?m)^` + name[1] + `[ {]`).MatchString(live) {
+			t.Errorf("there is no metric %s", name[1])
+		}
+	}
+	for old, now := range map[string]string{"roost_panics_total": "roost_no_healthy_node_requests_total", "roost_node_broken_total": "roost_node_connection_resets_total"} {
+		series := func(name string) string {
+			return strings.ReplaceAll(strings.Join(regexp.MustCompile(`(?m)^`+name+`\{.*`).FindAllString(live, -1), "\n"), name, "")
+		}
+		if series(old) == "" || series(old) != series(now) || !regexp.MustCompile("# HELP "+old+" .*"+now).MatchString(live) {
+			t.Errorf("%s:\n%s\n%s:\n%s", old, series(old), now, series(now))
+		}
+	}
+	mustRun(t, "", "sh", "-c", `"$0" check metrics <"$1"`, program(t, "promtool"), dir.write(t, "metrics", []byte(live)))
+}
+
+func TestTheMetricsListenerServesNothingElse(t *testing.T) {
+	t.Parallel()
+	public := porttest.Free(t)
+	config := func(admin, metrics string) []byte {
+		return fmt.Appendf(nil, "listeners: { web: { address: \"127.0.0.1:0\" } }\nadmin: { listen: %q, metrics_listen: %q }\npools: { app: { nodes: [] } }", admin, metrics)
+	}
+	dir, admin := files(t.TempDir()), porttest.Free(t)
+	b := launch(t, 1, admin, "-c", dir.write(t, "roost.yaml", config(admin, public)))
+	client := newClient(t, false)
+	check := func() {
+		t.Helper()
+		for request, want := range map[string]int{"GET /metrics": 200, "GET /healthz": 200, "GET /readyz": 200, "GET /": 404, "GET /ui": 404,
+			"GET /api/v1/status": 404, "POST /api/v1/reload": 404, "POST /metrics": 405} {
+			method, path, _ := strings.Cut(request, " ")
+			if res, _, err := do(client, method, "http://"+public+path, nil); err != nil || res.StatusCode != want {
+				t.Errorf("%s: %v, %v", request, res, err)
+			}
+		}
+		if _, text := get(t, client, "http://"+public+"/readyz?verbose"); text != "ready\n" {
+			t.Errorf("%q", text)
+		}
+	}
+	check()
+	b.must(t, "upgrade")
+	check()
+	dir.write(t, "roost.yaml", config(public, admin))
+	if out, errs, code := b.roost(t, "reload"); code == 0 || !strings.Contains(out+errs, "cannot change between") {
+		t.Errorf("when the listeners swap their addresses: exit code %d\n%s%s", code, out, errs)
+	}
+	check()
+}
