@@ -202,17 +202,23 @@ func (engine subject) TestALongAnswerOfALostNodeEnds(t *testing.T) {
 func (engine subject) TestASlowClientStillGetsWhatANodeSaid(t *testing.T) {
 	t.Parallel()
 	const size = 32 << 20 // more than all buffers on the way
+	stalled := make(chan struct{})
 	n := RawNode(t, func(c net.Conn, _ int) {
-		io.WriteString(c, strings.Repeat("x", size))
+		rest := make([]byte, size)
+		for wrote := 1; wrote > 0; rest = rest[wrote:] { // until nothing moves any more
+			c.SetWriteDeadline(time.Now().Add(500 * time.Millisecond))
+			wrote, _ = c.Write(rest)
+		}
+		close(stalled)
+		c.SetWriteDeadline(time.Time{})
+		c.Write(rest)
 		io.Copy(io.Discard, c)
 	})
 	p := engine.startRaw(t, "client_ip", "", nil, n)
 	c, br := p.Send("x")
 	br.ReadByte()
+	<-stalled
 	live := p.First.Pools[0].Nodes[0].Live
-	for was := int64(-1); was != live.Heard.Load(); time.Sleep(100 * time.Millisecond) { // until nothing moves any more
-		was = live.Heard.Load()
-	}
 	live.Heard.Store(time.Now().Add(-time.Minute).UnixNano())
 	p.Lose(0, time.Now())
 	for range 3 {
