@@ -18,7 +18,7 @@ const (
 	maxEvictions = 1000
 )
 
-var errLost = errors.New("the node is unhealthy and sends nothing")
+var errLost = errors.New("the node is unhealthy, and nothing is heard of it")
 
 // evict ends tunnels to nodes that were cut, in order, and to lost ones at once. Requests at a cut node end by
 // themselves. It runs again and again, because one may still become a tunnel.
