@@ -33,6 +33,13 @@ image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_A
 release: ## archives, deb, rpm, image, manifests, SBOM and checksums of a tagged commit, in OUT; see packaging/README.md
 	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)'
 
+.PHONY: prebuild
+prebuild: ## compile what a release needs into Go's cache
+	$(GO) build -C packaging/release -o /dev/null .
+	$(GO) test -C packaging/release -c -o /dev/null .
+	for p in linux/amd64 linux/arm64 darwin/amd64 darwin/arm64; do \
+	  CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -trimpath -o /dev/null ./cmd/roost; done
+
 .PHONY: module
 module: ## rename the Go module, once: make module NAME=host/owner/roost
 	$(GO) run ./packaging/module '$(NAME)'
