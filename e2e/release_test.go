@@ -60,7 +60,7 @@ func TestARelease(t *testing.T) {
 
 	t.Run("is the same from another folder", func(t *testing.T) {
 		other := t.TempDir()
-		mustRun(t, other, "sh", "-c", `umask 077 && git clone -q "$0" elsewhere && TZ=Asia/Tokyo GOAMD64=v2 make -C elsewhere release OUT="$PWD/out"`, source)
+		mustRun(t, other, "sh", "-c", `umask 077 && git clone -q "$0" elsewhere && TZ=Asia/Tokyo GOARM64=v9.0 make -C elsewhere release OUT="$PWD/out"`, source)
 		mustRun(t, "", "diff", "-r", release, other+"/out")
 	})
 	t.Run("has checksums of all its files", func(t *testing.T) {
