@@ -143,6 +143,8 @@ func (d delegate) NotifyMsg(b []byte) {
 		if a, err = readAnswer(b[1:]); err == nil {
 			c.receiveAnswer(a)
 		}
+	case kindDatagram:
+		err = c.receiveDatagram(b[1:])
 	case kindBye:
 		c.receiveGoodbye(b[1:])
 	} // else a newer minor version says more

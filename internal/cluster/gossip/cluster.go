@@ -57,6 +57,8 @@ type Options struct {
 	// Told gets the latest version of another member's topic; a nil body withdraws it. Topics stay in force when their member is heard no
 	// more, and after its restart until it sends new ones. They are told again when a member is back.
 	Told func(from roost.Member, topic string, body []byte)
+	// Datagram gets a message that another balancer sent by Broadcast. nil: they are dropped.
+	Datagram func(from roost.Incarnation, topic string, body []byte)
 	// Answer answers Ask, for several members at once. The asking member gets an error's text. nil: nothing is answered.
 	Answer func(ctx context.Context, from roost.MemberID, question []byte) ([]byte, error)
 	// Stream gets a stream that another member opened by Open, and closes it. It is called by a goroutine that the end of
@@ -86,6 +88,10 @@ type Cluster struct {
 	wakeJoiner   chan struct{} // for joinLoop
 	wakeSeeker   chan struct{} // for seedLoop
 
+	created  time.Time
+	outgoing chan datagram // for sendLoop
+	incoming chan datagram // for notifyLoop
+
 	tasks      sync.WaitGroup // what spawn started
 	rekeying   sync.Mutex     // one change of the keys at a time
 	keyChanges uint64         // how many AddKey, UseKey and RemoveKey have made; guarded by rekeying
@@ -100,8 +106,9 @@ type Cluster struct {
 	unreported     map[key]struct{}    // to be passed to Told
 	unsent         map[string]struct{} // own topics that are new
 	contacts       contacts
-	lastVersion    uint64 // of this member's topics
-	lastQuestion   uint64 // number of the last question
+	lastVersion    uint64        // of this member's topics
+	lastQuestion   uint64        // number of the last question
+	lastDatagram   time.Duration // when it was sent, since created
 	pendingAsks    map[uint64]pendingAsk
 	earlyQuestions []earlyQuestion // questions, at most maxQuestions
 	compareAt      time.Time       // when to compare states with a member because members changed; zero: no need
@@ -119,6 +126,7 @@ func New(o Options) (*Cluster, error) {
 		wakeJoiner: make(chan struct{}, 1), wakeSeeker: make(chan struct{}, 1),
 		peers: map[roost.Incarnation]*peer{}, unreported: map[key]struct{}{}, unsent: map[string]struct{}{}, contacts: contacts{},
 		pendingAsks: map[uint64]pendingAsk{},
+		created:     time.Now(), outgoing: make(chan datagram, maxDatagrams), incoming: make(chan datagram, maxDatagrams),
 	}
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)

@@ -15,6 +15,7 @@ const (
 	kindQuestion = 3
 	kindAnswer   = 4
 	kindBye      = 5 // a member that leaves
+	kindDatagram = 6 // for one balancer, sent once and not stored
 )
 
 var errShort = errors.New("the message is cut short")

@@ -52,6 +52,7 @@ type peer struct {
 	answered      time.Time
 	rtt           time.Duration
 	seenQuestions window
+	lastDatagram  datagramClock
 }
 
 // delegate is what memberlist calls. It calls with locks of its own held, or in the loop that reads packets: nothing here

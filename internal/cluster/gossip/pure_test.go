@@ -273,13 +273,15 @@ func FuzzMember(f *testing.F) {
 	f.Add(append([]byte{kindRumor}, entry{key{life(2), "topic"}, 1, []byte("body")}.append(nil)...))
 	f.Add(question{life(2), life(1), 1, toAddKey, []byte("body")}.encode())
 	f.Add(answer{life(2), 1, false, []byte("body")}.encode())
+	f.Add((&datagram{from: life(2), to: life(1), sent: 5, echo: 3, topic: "topic", body: []byte("body")}).encode())
 	f.Add(append([]byte{kindBye}, me.member.Incarnation[:]...))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		c, err := New(Options{Self: me.member, Cluster: "c", Bind: "127.0.0.1:0", Keys: [][]byte{make([]byte, 16)}, Network: nowhere})
+		c, err := New(Options{Self: me.member, Cluster: "c", Bind: "127.0.0.1:0", Keys: [][]byte{make([]byte, 16)}, Network: nowhere,
+			Datagram: func(roost.Incarnation, string, []byte) {}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.peers[life(2)] = &peer{nodeMeta: nodeMeta{member: roost.Member{ID: "other", Incarnation: life(2)}}, heard: true, verified: true}
+		c.peers[life(2)] = &peer{nodeMeta: nodeMeta{member: roost.Member{ID: "other", Incarnation: life(2), Roles: roost.Balancer}}, heard: true, verified: true}
 		c.Tell("mine", []byte("x"))
 		d := delegate{c}
 		d.NotifyMsg(b)

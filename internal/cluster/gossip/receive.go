@@ -75,7 +75,7 @@ func (d delegate) MergeRemoteState(state []byte, _ bool) {
 	}
 }
 
-// notifyLoop calls Members, Told and Rekeyed when something is new.
+// notifyLoop calls Members, Told, Datagram and Rekeyed when something is new.
 func (c *Cluster) notifyLoop(ctx context.Context) {
 	type news struct {
 		from roost.Member
@@ -98,6 +98,9 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case d := <-c.incoming:
+			c.opts.Datagram(d.from, d.topic, d.body)
+			continue
 		case <-c.wakeNotifier:
 		}
 		var all, last []news // last: of members that are gone by now

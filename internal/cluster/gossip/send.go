@@ -77,6 +77,9 @@ func (c *Cluster) sendLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case d := <-c.outgoing:
+			c.sendDatagram(d)
+			continue
 		case <-c.wakeSender:
 		}
 		c.sendSmall()
