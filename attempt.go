@@ -1,5 +1,7 @@
 package roost
 
+import "sync/atomic"
+
 // Why says why an attempt goes to its node. The same words appear in logs, metrics and explain.
 type Why uint8
 
@@ -9,7 +11,7 @@ const (
 	WhyNextHome      // a later home: those before it are at their limit or out
 	WhyPin           // a home given by a pin
 	WhyHot           // one of a hot key's homes
-	WhyMoved         // a home given by a moved group or quarantine
+	WhyMoved         // the home of a moved group
 	WhySuccessor     // no home lives: the first live successor
 	WhySpill         // every home is at its limit: the walk found room
 	WhyLeast         // everything is at its limit: the least loaded
@@ -38,6 +40,8 @@ type Attempt struct {
 	Epoch Epoch
 	Ended bool
 	Port  string // whose address Addr is; "": the node's own
+
+	KeyCounter *atomic.Uint64 // in Pool, that counts the attempt for Key; nil: none does
 }
 
 // Tried are the nodes an exchange tried already. The zero value is empty.

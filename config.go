@@ -225,6 +225,7 @@ type PoolSettings struct {
 	Relay          RelayUse
 	Moves          MoveSettings
 	Source         *[]netip.Addr // local addresses from which nodes are dialled; nil: the system chooses
+	NoSpread       bool          // hot keys get no more homes, and limits go by this balancer's requests of the moment alone
 }
 
 // HealthKind is how nodes are probed.

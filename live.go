@@ -17,15 +17,20 @@ type Live struct {
 	Load      atomic.Uint64
 	// Load packs what the node last reported: pressure in 1/65535 (upper 16 bits) and when, in Unix milliseconds (lower
 	// 48 bits). Zero: never. Report writes it, Pressure reads it.
-	_ [128 - 32]byte
+
+	// Control writes these from the loads of the last seconds. They stay zero in a pool that does not spread load.
+	Elsewhere  atomic.Int64 // requests in flight from other balancers, in thousandths
+	Overloaded atomic.Bool  // the node has been far above the mean of its pool
 
 	// Cumulative tallies, read by control ten times a second; they only grow. What a client broke off before the node
 	// answered, and a pooled connection that had gone stale, say nothing of the node and are in none of them.
-	Requests    atomic.Uint64 // attempts that ended by the node's answer or its failure
-	ConnectFail atomic.Uint64 // of these: connections refused, unreachable or timed out
+	Nanos    atomic.Uint64 // sum of durations until the response head
+	Requests atomic.Uint64 // attempts that ended by the node's answer or its failure
+	_        [128 - 64]byte
+
+	ConnectFail atomic.Uint64 // of Requests: connections refused, unreachable or timed out
 	Broken      atomic.Uint64 // of these: broken, timed out or unintelligible before a whole response head
 	Errors      atomic.Uint64 // of these: responses with a status of 500 or more, except busy ones (Outcome.Busy)
-	Nanos       atomic.Uint64 // sum of durations until the response head
 	DoubleEnds  atomic.Uint64 // attempts ended twice: a bug, counted and alarmed
 
 	// Since control last looked, the keys (a KeySet) whose requests ended in Broken or Errors, and those that were answered well: an
@@ -47,7 +52,7 @@ type Live struct {
 	NextMove atomic.Int64
 	// When a balancer that ends may send away the next of the node's clients.
 	NextRelease atomic.Int64
-	_           [128 - 112]byte
+	_           [128 - 96]byte
 
 	Latency Latencies // until the response head
 	_       [256 - 4*LatencyBuckets]byte
@@ -100,7 +105,14 @@ func (l *Live) Pressure(now int64) float64 {
 type PoolLive struct {
 	InFlight atomic.Int64 // over all its nodes
 	Waiting  atomic.Int64 // requests queued because every node is at its hard limit
-	_        [128 - 16]byte
+
+	Elsewhere atomic.Int64 // sum of Live.Elsewhere over the nodes that take requests
+
+	// Keys count requests in flight by key, in the cache line that each request writes anyway. Control adds MoreKeys while several
+	// keys are active. The bits of a counter are internal, and may change between releases.
+	Keys     [4]atomic.Uint64
+	MoreKeys atomic.Pointer[[]atomic.Uint64]
+	_        [128 - 64]byte
 
 	Panics    atomic.Uint64 // attempts made although every node was dead or on hold
 	Spills    atomic.Uint64 // attempts that went past their homes because of load

@@ -58,6 +58,11 @@ type PoolView struct {
 	Minority bool // owners are Strict, and this balancer is on the side of a split that must not route keys
 }
 
+// Spreads reports whether hot keys get more homes, and balancers share the loads of the nodes.
+func (p *PoolView) Spreads() bool {
+	return !p.Settings.NoSpread && p.Table.Policy.Owner == Shared && len(p.Nodes) > 1
+}
+
 // NodeView is a node as requests see it.
 type NodeView struct {
 	ID      NodeID

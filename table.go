@@ -3,6 +3,7 @@ package roost
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"time"
 )
 
@@ -57,8 +58,10 @@ type Cause uint8
 
 const (
 	Pin Cause = iota + 1
+	// Deprecated: Tables have no hot keys. Each balancer finds them by itself; see [WhyHot].
 	HotKey
 	MovedGroup
+	// Deprecated: Keys are never quarantined.
 	Quarantined
 )
 
@@ -76,8 +79,7 @@ func (c Cause) String() string {
 	return "none"
 }
 
-// Exception places one key apart from its slot. Pins, hot keys, moved groups and quarantined keys are one type.
-// Homes are in order; a key of a HotKey exception is spread over them by power of two choices.
+// Exception places one key apart from its slot. It is a pin or a moved group. Homes are in order.
 type Exception struct {
 	Key   KeyHash
 	Cause Cause
@@ -142,9 +144,10 @@ func (t *Table) Exception(k KeyHash) *Exception {
 	return p.find(k)
 }
 
+// find searches by index, since slices.BinarySearchFunc would copy each exception that it compares.
 func (p *Page) find(k KeyHash) *Exception {
-	i, ok := slices.BinarySearchFunc(p.Exceptions, k, func(e Exception, k KeyHash) int { return cmp.Compare(e.Key, k) })
-	if !ok {
+	i := sort.Search(len(p.Exceptions), func(i int) bool { return p.Exceptions[i].Key >= k })
+	if i == len(p.Exceptions) || p.Exceptions[i].Key != k {
 		return nil
 	}
 	return &p.Exceptions[i]

@@ -101,6 +101,7 @@ pools:
       - "n3=app.internal:8080*0.5"
       - "unix:/run/app.sock"
     homes: 3
+    spread: true # hot keys get more homes; no effect with an owner
     owner: available # each key lives on a single node; none: requests may go to its next homes
     hold_for: 3s # how long requests wait while the balancers agree whether that node is unhealthy
     relay: auto # reach a node through another balancer if necessary; always, off

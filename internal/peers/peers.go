@@ -97,10 +97,11 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 	file := keyFile{p.o.Config.State, keysID(configured)}
 	p.gossip = gossip.Options{Self: p.o.Self, Cluster: p.o.Config.Cluster, Bind: g.Listen, Advertise: g.Advertise, Others: others(p.o.Config),
 		Keys: file.read(configured), Log: p.o.Log, Seeds: p.seeds, Known: p.savedAddresses(),
-		Members: func(all []roost.Member) { p.membersChanged(ctx, all) },
-		Told:    func(from roost.Member, topic string, body []byte) { p.told(ctx, from, topic, body) },
-		Answer:  p.answer,
-		Stream:  p.o.Stream,
+		Members:  func(all []roost.Member) { p.membersChanged(ctx, all) },
+		Told:     func(from roost.Member, topic string, body []byte) { p.told(ctx, from, topic, body) },
+		Datagram: func(from roost.Incarnation, topic string, body []byte) { p.receiveLoad(ctx, from, topic, body) },
+		Answer:   p.answer,
+		Stream:   p.o.Stream,
 		Rekeyed: func(keys [][]byte) {
 			if err := file.write(keys); err != nil {
 				p.o.Log.Warn("the keys of gossip cannot be kept: put the new ones into the configuration", "error", err)

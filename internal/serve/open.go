@@ -175,7 +175,8 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	o.Metrics = b.metrics
 	b.admin = admin.New(o)
 	b.control = control.New(control.Options{Snapshot: &b.snapshot, Log: b.log, Now: time.Now, Origin: origin, Version: b.o.Version,
-		Targets: b.prober.Set, Urge: b.prober.Urge, Keep: b.storage.Keep, Tell: b.peers.Tell, Fetch: b.peers.Fetch, Propose: b.storage.Propose,
+		Targets: b.prober.Set, Urge: b.prober.Urge, Keep: b.storage.Keep, Propose: b.storage.Propose,
+		Tell: b.peers.Tell, ReportLoad: b.peers.ReportLoad, Fetch: b.peers.Fetch,
 		Listeners: b.metrics.Configure, Condition: b.condition, Census: b.census,
 		Announced: func(all []roost.Announcer) { b.announced.Take(all) }})
 	b.announced = announced.New(announced.Options{Log: b.log, Configure: b.control.Configure, Save: func(ctx context.Context) {

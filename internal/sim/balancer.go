@@ -217,6 +217,9 @@ func (b *balancer) step(e control.Event) {
 		case control.Tell:
 			b.sim.check.notAtRest(b, "tells", a.Body)
 			b.broadcast(a.Body)
+		case control.ReportLoad:
+			b.sim.check.notAtRest(b, "reports its load", a.Report)
+			b.sendLoad(a)
 		case control.Fetch:
 			b.sim.check.notAtRest(b, "fetches", a.From)
 			b.fetch(a.From)

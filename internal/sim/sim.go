@@ -34,6 +34,8 @@ type Result struct {
 const (
 	// settleTimeout is how long after the last trouble all must agree; see checker.
 	settleTimeout = 60 * time.Second
+	// idleBefore is how long before that the clients stop: their requests end, and the load reports become stale.
+	idleBefore = 20 * time.Second
 	// quietFor is how long nothing may happen after that.
 	quietFor = 10 * time.Second
 )
@@ -63,7 +65,7 @@ func playHistory(seed uint64, transcript bool, run func(*simulation)) (r Result)
 }
 
 func newSimulation(seed uint64) *simulation {
-	sim := &simulation{rnd: rand.New(rand.NewPCG(seed, 0))}
+	sim := &simulation{rnd: rand.New(rand.NewPCG(seed, 0)), loadRnd: rand.New(rand.NewPCG(seed, 1))}
 	sim.check = newChecker(sim)
 	return sim
 }
@@ -98,7 +100,7 @@ func (sim *simulation) setUp(balancers, nodes int, shared, differ bool) {
 		sim.check.addBalancer(b.id)
 	}
 	for i := range 4 {
-		sim.clients = append(sim.clients, &client{pool: i % 2, key: roost.Key{Bytes: fmt.Append(nil, "key", i)}})
+		sim.clients = append(sim.clients, &client{pool: i % 2, key: roost.Key{Bytes: fmt.Append(nil, "key", i)}, duration: time.Duration(i*i) * time.Second})
 	}
 }
 
@@ -154,6 +156,7 @@ func (sim *simulation) runTrouble(begin time.Duration) {
 func (sim *simulation) runQuiet() {
 	sim.check.quiet = true
 	sim.runUntil(time.Duration(sim.now) + quietFor)
+	sim.checkIdle()
 }
 
 // watch checks everything once a second.

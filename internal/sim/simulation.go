@@ -12,7 +12,8 @@ import (
 // simulation is everything that exists in one history: balancers, nodes, stores, clients, the network between them, and the time.
 type simulation struct {
 	rnd          *rand.Rand
-	now          int64 // virtual nanoseconds since the beginning
+	loadRnd      *rand.Rand // for load reports, so that they do not change the troubles of a seed
+	now          int64      // virtual nanoseconds since the beginning
 	queue        queue
 	seq          uint64
 	balancers    []*balancer

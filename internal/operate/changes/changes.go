@@ -274,7 +274,7 @@ func pooled(p *roost.Pool) []part {
 	name := "pool " + string(p.ID)
 	in, h, s := &p.Intent, &p.Health, &p.Settings
 	ps := []part{{name, settings(
-		"service", p.Service, "homes", in.Policy.Homes, "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
+		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
 		"allow_link_local", s.AllowLinkLocal || h.AllowLinkLocal, "protocol", [...]string{"auto", "http1", "h2c"}[max(s.Protocol, h.Protocol)],
 		"tls", nodeSecrecy(cmp.Or(s.TLS, h.TLS)), "health.probe", [...]string{"tcp", h.Path, "none", "mqtt"}[h.Kind], "health.host", h.Host, "health.expect", h.Expect,
 		"health.min_version", h.MinVersion, "health.interval", h.Interval, "health.timeout", h.Timeout, "health.rise", h.Rise,
@@ -309,7 +309,7 @@ func newer(s setting) string {
 	case setting{"owner", "available"}:
 		return "1"
 	case setting{"retry.on_timeout", "false"}, setting{"service", "none"}, setting{"port", "none"}, setting{"key.look_up", "none"},
-		setting{"redirect_to_node", "none"}, setting{"ports", "none"}, setting{"health.port", "none"}, setting{"moves", "default"}:
+		setting{"redirect_to_node", "none"}, setting{"ports", "none"}, setting{"health.port", "none"}, setting{"moves", "default"}, setting{"spread", "true"}:
 		return ""
 	}
 	return s.value

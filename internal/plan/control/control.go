@@ -18,6 +18,7 @@ import (
 	"slices"
 
 	"roost"
+	"roost/internal/plan/loads"
 )
 
 // Event is something that happened: one of the types below.
@@ -49,6 +50,12 @@ type MembersChanged struct{ Members []roost.Member }
 type PeerMessage struct {
 	From roost.Member
 	Body any
+}
+
+// LoadReported brings a load report from another balancer.
+type LoadReported struct {
+	From   roost.Incarnation
+	Report loads.Report
 }
 
 // ManifestReceived brings a manifest that is in force at another balancer or in the store, and those of its tables that are not in force
@@ -98,6 +105,7 @@ func (Probed) event()           {}
 func (Tick) event()             {}
 func (MembersChanged) event()   {}
 func (PeerMessage) event()      {}
+func (LoadReported) event()     {}
 func (ManifestReceived) event() {}
 func (LeaseChanged) event()     {}
 func (ProposalFailed) event()   {}
@@ -128,6 +136,9 @@ type Keep struct {
 // Tell sends something of this balancer to all peers, in place of what it sent before: its [State], its [Lists], its [Groups], or all
 // its findings as a slice of [NodeReport].
 type Tell struct{ Body any }
+
+// ReportLoad sends a load report to the other balancers, once. It may be lost.
+type ReportLoad struct{ Report loads.Report }
 
 // Fetch asks a balancer for the manifest that it has in force, and its tables. They come as an event.
 type Fetch struct{ From roost.MemberID }
@@ -161,18 +172,19 @@ type Log struct {
 	Attrs   []slog.Attr
 }
 
-func (Listeners) action() {}
-func (Publish) action()   {}
-func (Show) action()      {}
-func (Keep) action()      {}
-func (Tell) action()      {}
-func (Fetch) action()     {}
-func (Propose) action()   {}
-func (Announced) action() {}
-func (Targets) action()   {}
-func (Urge) action()      {}
-func (Refuse) action()    {}
-func (Log) action()       {}
+func (Listeners) action()  {}
+func (Publish) action()    {}
+func (Show) action()       {}
+func (Keep) action()       {}
+func (Tell) action()       {}
+func (ReportLoad) action() {}
+func (Fetch) action()      {}
+func (Propose) action()    {}
+func (Announced) action()  {}
+func (Targets) action()    {}
+func (Urge) action()       {}
+func (Refuse) action()     {}
+func (Log) action()        {}
 
 // Assemble returns the snapshot that a balancer publishes when it starts alone with cfg, and nothing else but what is listed. The code is
 // the same.

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/plan/loads"
 )
 
 const (
 	// tickEvery is how often live counters are read. What requests meet becomes a verdict within 100 ms, for 30 to 70 µs of CPU
 	// per tick and 1,000 nodes.
-	tickEvery      = 100 * time.Millisecond
+	tickEvery      = loads.TickEvery
 	ticksPerCensus = 5
 
 	// inboxLen is how many events may wait. Most steps take less than a microsecond, and those that publish 1,000 nodes 0.2 ms,
@@ -42,10 +43,11 @@ type Options struct {
 	// Keep stores a manifest that is in force now, and its new tables. The next process begins with them, so that a restart moves
 	// no key. Edits and listings must then come before the first configuration.
 	Keep func(*roost.Manifest, []*roost.Table)
-	// Tell, Fetch and Propose reach other balancers and the store, as the actions of these names say.
-	Tell    func(say any)
-	Fetch   func(from roost.MemberID)
-	Propose func(*roost.Manifest, []*roost.Table)
+	// Tell, ReportLoad, Fetch and Propose reach other balancers and the store, as the actions of these names say.
+	Tell       func(say any)
+	ReportLoad func(loads.Report)
+	Fetch      func(from roost.MemberID)
+	Propose    func(*roost.Manifest, []*roost.Table)
 	// Listeners gets the listeners of the next snapshot before it is published, if they changed.
 	Listeners func([]roost.ListenerView)
 	// Announced gets all that members announce, when it changes. What was saved comes with the first event.
@@ -254,6 +256,10 @@ func (l *Loop) perform(actions []Action) (err error) {
 		case Tell:
 			if l.opts.Tell != nil {
 				l.opts.Tell(a.Body)
+			}
+		case ReportLoad:
+			if l.opts.ReportLoad != nil {
+				l.opts.ReportLoad(a.Report)
 			}
 		case Fetch:
 			if l.opts.Fetch != nil {

@@ -8,6 +8,7 @@ import (
 
 	"roost"
 	"roost/internal/plan/intent"
+	"roost/internal/plan/loads"
 )
 
 const (
@@ -46,8 +47,9 @@ type World struct {
 	censusBy       int64          // when this process knows where connections are
 	nextStep       int64          // of groups
 	nextGroups     int64          // when peers may be told of them again
-	actions        []Action       // of this step
-	logs           []Action       // of this step; they come last, when they are true
+	loads          loads.Tracker
+	actions        []Action // of this step
+	logs           []Action // of this step; they come last, when they are true
 }
 
 // never is a time that does not come.
@@ -95,6 +97,8 @@ func (w *World) Step(now int64, e Event) []Action {
 	case PeerMessage:
 		w.updatePeer(now, e)
 		w.publishDue(now)
+	case LoadReported:
+		w.loads.Receive(e.From, e.Report, now)
 	case ManifestReceived:
 		w.receive(now, e.Manifest, e.Tables)
 	case LeaseChanged:
@@ -116,6 +120,7 @@ func (w *World) Step(now int64, e Event) []Action {
 			w.rebuildSame(now)
 		}
 		w.judgeNodes(now)
+		w.measureLoads(now)
 		w.endDrains(now)
 		w.runTimers(now)
 		w.moveGroups(now)
@@ -132,6 +137,13 @@ func (w *World) do(a Action) { w.actions = append(w.actions, a) }
 
 func (w *World) log(level slog.Level, message string, attrs ...slog.Attr) {
 	w.logs = append(w.logs, Log{level, message, attrs})
+}
+
+// measureLoads updates the recent loads of keys and nodes, and sends them to other balancers.
+func (w *World) measureLoads(now int64) {
+	for _, report := range w.loads.Tick(now, len(w.cluster.balancers) > 1) {
+		w.do(ReportLoad{report})
+	}
 }
 
 // publishDue publishes the pools whose change is due.
@@ -185,6 +197,7 @@ func (w *World) publish(now int64) {
 		s.Pools[i] = p.view
 	}
 	w.lastSnapshot = s
+	w.loads.Follow(s.Pools)
 	w.do(Publish{s})
 	w.updateFacts()
 }

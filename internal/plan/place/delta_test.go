@@ -167,7 +167,7 @@ func changesBefore(old, next *roost.Table) []byte {
 func fuzzed(t testing.TB) *roost.Table {
 	old := follow(t, nil, names(0, 9))
 	p := *old.Pages[2]
-	p.SetExceptions([]roost.Exception{{Key: 2<<60 | 1, Cause: roost.HotKey, Homes: []roost.NodeRef{8, 1}}})
+	p.SetExceptions([]roost.Exception{{Key: 2<<60 | 1, Cause: roost.MovedGroup, Homes: []roost.NodeRef{8, 1}}})
 	old.Pages[2] = &p
 	old.Digest = roost.Digest{}
 	return old

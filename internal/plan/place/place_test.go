@@ -414,13 +414,13 @@ func TestOtherExceptionsOutliveABuildButNotAPin(t *testing.T) {
 	prev := build(t, nil, input(many(4)))
 	hash := prev.Hash.Sum([]byte("hot"))
 	page := *prev.Pages[prev.SlotOf(hash)>>roost.PageBits]
-	page.SetExceptions([]roost.Exception{{Key: hash, Cause: roost.HotKey, Homes: []roost.NodeRef{1, 2, 3}}})
+	page.SetExceptions([]roost.Exception{{Key: hash, Cause: roost.MovedGroup, Homes: []roost.NodeRef{1, 2, 3}}})
 	with := *prev
 	with.Pages = slices.Clone(prev.Pages)
 	with.Pages[prev.SlotOf(hash)>>roost.PageBits] = &page
 
 	next := build(t, &with, input(many(5)))
-	if ex := next.Exception(hash); ex == nil || ex.Cause != roost.HotKey || !slices.Equal(ex.Homes, []roost.NodeRef{1, 2, 3}) {
+	if ex := next.Exception(hash); ex == nil || ex.Cause != roost.MovedGroup || !slices.Equal(ex.Homes, []roost.NodeRef{1, 2, 3}) {
 		t.Errorf("after a build: %+v", ex)
 	}
 	in := input(many(5))

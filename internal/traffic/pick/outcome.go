@@ -90,8 +90,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 	late := now-o.Nanos < l.Back.Load()
 	switch {
 	case o.Status == 0 && o.Fault == roost.NoFault && o.Stage == roost.StageDone: // a raw connection stands
-		l.Nanos.Add(uint64(max(0, o.Nanos)))
-		l.Latency.Add(o.Nanos)
+		addLatency(l, o.Nanos)
 	case o.Status == 0 && (late || !isNodeFault(o.Fault) || closedWhileIdle(o)):
 		return
 	case o.Status != 0:
@@ -101,8 +100,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 		case !o.Busy && !late:
 			addFailingKey(l, a.Key, l.Errors.Add(1))
 		}
-		l.Nanos.Add(uint64(max(0, o.Nanos)))
-		l.Latency.Add(o.Nanos)
+		addLatency(l, o.Nanos)
 	case o.Stage == roost.StageConnect || o.Fault == roost.FaultConnect:
 		l.ConnectFail.Add(1)
 		hold(p, l, now)
@@ -110,6 +108,12 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 		addFailingKey(l, a.Key, l.Broken.Add(1))
 	}
 	l.Requests.Add(1)
+}
+
+// addLatency writes Nanos last. It shares a cache line with Requests and InFlight, which are written next.
+func addLatency(l *roost.Live, nanos int64) {
+	l.Latency.Add(nanos)
+	l.Nanos.Add(uint64(max(0, nanos)))
 }
 
 // addFailingKey notes whose request failed. A request without a key counts as one with a key of its own.
@@ -149,10 +153,8 @@ func HasAlternative(p *roost.PoolView, a *roost.Attempt, k *roost.Key, sent bool
 	}
 	// Its own place is free then.
 	a.Live.InFlight.Add(-1)
-	a.Pool.InFlight.Add(-1)
 	defer a.Live.InFlight.Add(1)
-	defer a.Pool.InFlight.Add(1)
-	s := search{pool: p, tried: t, now: now, onHold: roost.NoNode}
+	s := search{pool: p, tried: t, now: now, onHold: roost.NoNode, total: nextLoad(p)}
 	c := s.choose(k, rnd)
 	return c.refusal == roost.NotRefused && c.why != roost.WhyPanic
 }

@@ -446,8 +446,8 @@ func bench(t testing.TB, nodes int) *roost.PoolView {
 		hash := p.Table.Hash.Sum([]byte{byte(i), byte(i >> 8)})
 		at := p.Table.SlotOf(hash) >> roost.PageBits
 		page := *pages[at]
-		hot := roost.Exception{Key: hash, Cause: roost.HotKey, Homes: []roost.NodeRef{1, 2, 3}}
-		page.SetExceptions(append(slices.Clone(page.Exceptions), hot))
+		pin := roost.Exception{Key: hash, Cause: roost.Pin, Homes: []roost.NodeRef{1, 2, 3}}
+		page.SetExceptions(append(slices.Clone(page.Exceptions), pin))
 		pages[at] = &page
 	}
 	table := *p.Table
@@ -466,9 +466,13 @@ func requests(p *roost.PoolView, k *roost.Key) map[string]func() {
 			panic("no attempt")
 		}
 	}
-	hot := &roost.Key{Bytes: []byte{7, 0}}
+	pinned, hot := &roost.Key{Bytes: []byte{7, 0}}, key("hot")
+	for range 64 {
+		pick.Begin(p, hot, &roost.Tried{}, 1, now)
+	}
 	return map[string]func(){
 		"keyed":    func() { k.Hash = 0; one(k) },
+		"pinned":   func() { pinned.Hash = 0; one(pinned) },
 		"hot":      func() { hot.Hash = 0; one(hot) },
 		"balanced": func() { one(nil) },
 	}
@@ -477,8 +481,9 @@ func requests(p *roost.PoolView, k *roost.Key) map[string]func() {
 func BenchmarkRequest(b *testing.B) {
 	p := bench(b, 1000)
 	k := &roost.Key{Bytes: []byte("/r/shop/checkout/confirm/order")}
-	for _, name := range []string{"keyed", "hot", "balanced"} {
-		request := requests(p, k)[name]
+	all := requests(p, k)
+	for _, name := range []string{"keyed", "pinned", "hot", "balanced"} {
+		request := all[name]
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

@@ -147,8 +147,9 @@ func TestAttemptSaysWhereItGoes(t *testing.T) {
 	}
 }
 
-func TestHomesAreUsedFirstToLastAsLoadGrows(t *testing.T) {
+func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("busy")
+	p.Settings.NoSpread = true
 	o := order(p, k)
 	var whys []roost.Why
 	deepest := 0
@@ -457,10 +458,8 @@ func with(p *roost.PoolView, k *roost.Key, cause roost.Cause, homes ...roost.Nod
 
 func TestExceptionsBeatTheSlot(t *testing.T) {
 	for cause, why := range map[roost.Cause]roost.Why{
-		roost.Pin:         roost.WhyPin,
-		roost.HotKey:      roost.WhyHot,
-		roost.MovedGroup:  roost.WhyMoved,
-		roost.Quarantined: roost.WhyMoved,
+		roost.Pin:        roost.WhyPin,
+		roost.MovedGroup: roost.WhyMoved,
 	} {
 		p, k := pool(t, shared, equal(10)...), key("k")
 		o := order(p, k)
@@ -473,44 +472,6 @@ func TestExceptionsBeatTheSlot(t *testing.T) {
 	o := order(p, k)
 	with(p, k, roost.MovedGroup, o[7])
 	begin(t, p, k, &roost.Tried{}, o[7], roost.WhyMoved)
-}
-
-func TestHotKeyIsSpreadOverItsHomes(t *testing.T) {
-	p, k := pool(t, shared, equal(40)...), key("hot")
-	homes := order(p, k)[5:17]
-	with(p, k, roost.HotKey, homes...)
-	rnd := rand.New(rand.NewPCG(1, 1))
-	for i := range 12 * 10 {
-		a, _ := pick.Begin(p, k, &roost.Tried{}, rnd.Uint64(), now)
-		if !slices.Contains(homes, a.Node) && a.Why != roost.WhySpill {
-			t.Fatalf("request %d: node %d because of %v", i, a.Node, a.Why)
-		}
-	}
-	most, least := int64(0), int64(1000)
-	for _, ref := range homes {
-		n := p.Nodes[ref].Live.InFlight.Load()
-		most, least = max(most, n), min(least, n)
-	}
-	if most > least+4 {
-		t.Errorf("the homes have from %d to %d in flight", least, most)
-	}
-}
-
-func TestHotKeyPrefersAHomeBelowItsLimit(t *testing.T) {
-	p, k := pool(t, shared, equal(40)...), key("hot")
-	homes := order(p, k)[5:9]
-	with(p, k, roost.HotKey, homes...)
-	for _, ref := range homes[1:] {
-		load(p, ref, 200)
-	}
-	rnd := rand.New(rand.NewPCG(1, 2))
-	for range 100 {
-		a, _ := pick.Begin(p, k, &roost.Tried{}, rnd.Uint64(), now)
-		if a.Node != homes[0] || a.Why != roost.WhyHot {
-			t.Fatalf("node %d because of %v, want %d", a.Node, a.Why, homes[0])
-		}
-		pick.Release(&a)
-	}
 }
 
 func TestRequestsWithoutAKeyFollowTheWeights(t *testing.T) {
@@ -609,6 +570,11 @@ func TestCountersComeBackToZero(t *testing.T) {
 	wg.Wait()
 	if got := p.Live.InFlight.Load(); got != 0 {
 		t.Errorf("pool: %d in flight", got)
+	}
+	for i := range 50 {
+		if pick.SpreadOf(p, p.Table.Hash.Sum(key(fmt.Sprint(i)).Bytes)).Concurrent {
+			t.Errorf("key %d has requests in flight", i)
+		}
 	}
 	for i := range p.Nodes {
 		if l := p.Nodes[i].Live; l.InFlight.Load() != 0 || l.DoubleEnds.Load() != 0 || l.Requests.Load() == 0 {

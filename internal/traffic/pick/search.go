@@ -4,6 +4,7 @@ import (
 	"math/bits"
 
 	"roost"
+	"roost/internal/keyload"
 )
 
 // search chooses the node of one attempt. It remembers what it met on the way.
@@ -12,7 +13,10 @@ type search struct {
 	tried *roost.Tried
 	now   int64
 
-	base float64 // of limits, once one was needed; 0: not yet
+	total  poolLoad
+	bySlot bool         // the key is known to have no exception
+	key    keyload.Load // zero if the key is not counted
+	limits limits       // zero until one is needed
 
 	sawTaker bool          // a node takes new requests
 	sawFull  bool          // one of them is at its hard limit
@@ -31,13 +35,17 @@ func (s *search) choose(k *roost.Key, rnd uint64) choice {
 	if k == nil {
 		return s.chooseWithoutKey(rnd)
 	}
-	if k.Hash == 0 {
-		k.Hash = s.pool.Table.Hash.Sum(k.Bytes)
-	}
 	if s.pool.Table.Policy.Owner == roost.Shared {
-		return s.chooseHome(k.Hash, rnd)
+		return s.chooseHome(hashOf(s.pool, k), rnd)
 	}
-	return s.chooseOwner(k.Hash)
+	return s.chooseOwner(hashOf(s.pool, k))
+}
+
+func hashOf(p *roost.PoolView, k *roost.Key) roost.KeyHash {
+	if k.Hash == 0 {
+		k.Hash = p.Table.Hash.Sum(k.Bytes)
+	}
+	return k.Hash
 }
 
 // wasTried reports whether a node was tried. One that was tried last may be tried again when there is another way to it.
@@ -48,7 +56,7 @@ func (s *search) wasTried(ref roost.NodeRef) bool {
 // available reports whether a node can be chosen: it takes requests, was not tried, is not on hold and not at its hard limit.
 func (s *search) available(ref roost.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
-	if n.Weight == 0 || s.pool.Liveness.IsDead(ref) {
+	if !takesRequests(s.pool, ref) {
 		return false
 	}
 	s.sawTaker = true
@@ -68,20 +76,21 @@ func (s *search) available(ref roost.NodeRef) bool {
 	return true
 }
 
-// chooseHome finds the first of a key's candidates below its limit, else the least busy.
+// chooseHome finds a home of a hot key, or the first of a key's candidates below its limit, or else the least busy.
 func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 	p := s.pool
-	w := p.Table.Walk(k)
-	if w.Cause == roost.HotKey {
-		a, b := twoHomes(p.Table.Exception(k).Homes, rnd)
-		okA, okB := s.available(a) && s.belowLimit(a), s.available(b) && s.belowLimit(b)
-		if okB && (!okA || load(p, b, s.now) < load(p, a, s.now)) {
-			a, okA = b, true
+	if s.bySlot {
+		o := orderOf(p.Table, k)
+		if homes := hotHomes(p, s.total, s.key); homes > 1 {
+			if ref := s.chooseHot(&o, homes, rnd); ref != roost.NoNode {
+				return choice{node: ref, why: roost.WhyHot}
+			}
 		}
-		if okA {
-			return choice{node: a, why: roost.WhyHot}
+		if ref := o.row[0]; ref != roost.NoNode && s.available(ref) && s.belowLimit(ref) {
+			return choice{node: ref, why: roost.WhyHome} // the usual case, without the cost of a walk
 		}
 	}
+	w := p.Table.Walk(k)
 	homeFull := false // a home is at a limit
 	leastBusy, leastLoad, leastHome := roost.NoNode, 0.0, false
 	for i := 0; ; i++ {
@@ -97,7 +106,7 @@ func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 			return choice{node: ref, why: why(&w, i, home, homeFull), spilled: homeFull && !home}
 		}
 		homeFull = homeFull || home
-		if load := load(p, ref, s.now); leastBusy == roost.NoNode || load < leastLoad {
+		if load := load(p, ref, 0, s.now); leastBusy == roost.NoNode || load < leastLoad {
 			leastBusy, leastLoad, leastHome = ref, load, home
 		}
 	}
@@ -105,29 +114,6 @@ func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 		return choice{node: leastBusy, why: roost.WhyLeast, spilled: !leastHome}
 	}
 	return s.lastResort(k)
-}
-
-// belowLimit reports whether a node is below its limit. Most are below the floor of all limits, which is quick to see.
-func (s *search) belowLimit(ref roost.NodeRef) bool {
-	n := &s.pool.Nodes[ref]
-	in := n.Live.InFlight.Load()
-	if n.Live.Pressure(s.now) == 0 && in*roost.WeightOne < int64(s.pool.Table.Policy.WalkFloor)*int64(n.Weight) {
-		return true
-	}
-	if s.base == 0 {
-		s.base = base(s.pool)
-	}
-	return in < limit(s.base, n, s.now)
-}
-
-// twoHomes are two of a hot key's homes, different where there are two.
-func twoHomes(homes []roost.NodeRef, rnd uint64) (a, b roost.NodeRef) {
-	n := uint64(len(homes))
-	i, j := rnd>>32*n>>32, rnd&(1<<32-1)*(n-1)>>32
-	if j >= i && n > 1 {
-		j++
-	}
-	return homes[i], homes[j]
 }
 
 // why names the choice of a walk's i-th candidate.
@@ -139,8 +125,6 @@ func why(w *roost.Walk, i int, home, homeFull bool) roost.Why {
 		return roost.WhySuccessor
 	case w.Cause == roost.Pin:
 		return roost.WhyPin
-	case w.Cause == roost.HotKey:
-		return roost.WhyHot
 	case w.Cause != 0:
 		return roost.WhyMoved
 	case i > 0:
@@ -157,7 +141,7 @@ func (s *search) chooseWithoutKey(rnd uint64) choice {
 		return s.lastResort(roost.KeyHash(rnd))
 	}
 	b := s.randomNode(bits.RotateLeft64(rnd, 32), a)
-	if b != roost.NoNode && load(s.pool, b, s.now) < load(s.pool, a, s.now) {
+	if b != roost.NoNode && load(s.pool, b, 0, s.now) < load(s.pool, a, 0, s.now) {
 		a = b
 	}
 	return choice{node: a, why: roost.WhyBalance}

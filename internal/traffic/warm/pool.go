@@ -89,7 +89,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 	case v.why == roost.WhyNone:
 	case !known:
 		p.counts.First += weight
-	case last.warm(now):
+	case last.warm(now), v.why == roost.WhyHot:
 		p.counts.Home += weight
 	case v.why == roost.WhyRetry || p.whyOut(h.home, since) != "":
 		p.counts.Gone += weight

@@ -12,6 +12,7 @@ import (
 
 	"roost"
 	"roost/internal/plan/place"
+	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
 )
 
@@ -84,6 +85,18 @@ func TestAKeyThatOverflowsIsAtHomeOnBothNodes(t *testing.T) {
 	if r, one := w.report(), (warm.NodeKeys{Warm: 1}); r.Keys != 1 || r.Nodes[first] != one || r.Nodes[second] != one || len(r.Moves) > 0 {
 		t.Errorf("%+v", r)
 	}
+}
+
+func TestRequestsToTheHomesOfAHotKeyComeHome(t *testing.T) {
+	w := newWorld(t, 3, 0)
+	first := w.request(1)
+	for range roost.DefaultWalkFloor {
+		pick.Begin(w.pool(), &roost.Key{Hash: w.input.Hash.Sum([]byte("1"))}, new(roost.Tried), 0, w.now)
+	}
+	if w.request(1) == first {
+		t.Fatal("the key is not hot")
+	}
+	w.wantCounts(warm.Counts{First: 1, Home: 1})
 }
 
 func TestWhatNoNodeServedDoesNotCount(t *testing.T) {

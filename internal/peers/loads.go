@@ -1,0 +1,33 @@
+package peers
+
+import (
+	"context"
+
+	"roost"
+	"roost/internal/plan/control"
+	"roost/internal/plan/loads"
+	"roost/internal/plan/wire"
+)
+
+// ReportLoad sends a load report to the other balancers. It does not wait.
+func (p *Peers) ReportLoad(r loads.Report) {
+	cluster := p.Cluster()
+	if cluster == nil {
+		return
+	}
+	if err := cluster.Broadcast(wire.LoadsTopic, wire.EncodeLoads(r)); err != nil {
+		p.o.Log.Error("failed to send a load report", "error", err)
+	}
+}
+
+func (p *Peers) receiveLoad(ctx context.Context, from roost.Incarnation, topic string, body []byte) {
+	if topic != wire.LoadsTopic {
+		return // of a later version
+	}
+	r, err := wire.DecodeLoads(body)
+	if err != nil {
+		p.o.Log.Warn("failed to read a load report", "incarnation", from.String(), "error", err)
+		return
+	}
+	p.handle(ctx, control.LoadReported{From: from, Report: r})
+}

@@ -1,0 +1,248 @@
+package loads_test
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/keyload"
+	"roost/internal/plan/loads"
+	"roost/internal/plan/wire"
+)
+
+// balancer is a Tracker with its pools.
+type balancer struct {
+	id roost.Incarnation
+	loads.Tracker
+	pools []roost.PoolView
+	cut   bool // its reports are lost
+}
+
+type cluster struct {
+	t       *testing.T
+	now     int64
+	all     []*balancer
+	packets []int // sizes
+}
+
+func newCluster(t *testing.T, balancers, pools, nodes int) *cluster {
+	c := &cluster{t: t}
+	for i := range balancers {
+		b := &balancer{id: roost.Incarnation{byte(i)}}
+		for p := range pools {
+			b.pools = append(b.pools, roost.PoolView{ID: roost.PoolID(fmt.Sprint("p", p)), Live: &roost.PoolLive{}})
+		}
+		b.change(func(p *roost.PoolView) {
+			for range nodes {
+				addNode(p)
+			}
+		})
+		c.all = append(c.all, b)
+	}
+	return c
+}
+
+func addNode(p *roost.PoolView) {
+	p.Nodes = append(p.Nodes, roost.NodeView{ID: roost.NodeID(fmt.Sprint("n", len(p.Nodes))), Weight: roost.WeightOne, Live: &roost.Live{}})
+}
+
+// change publishes new views and tables of all pools.
+func (b *balancer) change(change func(*roost.PoolView)) {
+	b.pools = slices.Clone(b.pools)
+	for i := range b.pools {
+		p := &b.pools[i]
+		p.Nodes, p.Table, p.Weight, p.Takers = slices.Clone(p.Nodes), &roost.Table{}, 0, 0
+		change(p)
+		for _, n := range p.Nodes {
+			p.Table.Roster = append(p.Table.Roster, roost.RosterNode{ID: n.ID, Share: roost.WeightOne})
+			p.Weight += uint64(n.Weight)
+			p.Takers += min(int(n.Weight), 1)
+		}
+	}
+	b.Follow(b.pools)
+}
+
+// set gives the first nodes of each pool so many requests in flight.
+func (b *balancer) set(inFlight ...int64) {
+	for _, p := range b.pools {
+		for i, n := range inFlight {
+			p.Live.InFlight.Add(n - p.Nodes[i].Live.InFlight.Swap(n))
+		}
+	}
+}
+
+func (c *cluster) pass(d time.Duration) {
+	for range d / loads.TickEvery {
+		c.now += int64(loads.TickEvery)
+		for _, from := range c.all {
+			for _, r := range from.Tick(c.now, true) {
+				c.send(from, wire.EncodeLoads(r))
+			}
+		}
+	}
+}
+
+func (c *cluster) send(from *balancer, packet []byte) {
+	c.packets = append(c.packets, len(packet))
+	r, err := wire.DecodeLoads(packet)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for _, to := range c.all {
+		if to != from && !from.cut {
+			to.Receive(from.id, r, c.now)
+		}
+	}
+}
+
+// wantElsewhere checks the first nodes of each pool of the first balancer.
+func (c *cluster) wantElsewhere(when string, want ...float64) {
+	c.t.Helper()
+	for _, p := range c.all[0].pools {
+		for i, w := range want {
+			if got := float64(p.Nodes[i].Live.Elsewhere.Load()) / 1000; math.Abs(got-w) > 0.05*w {
+				c.t.Fatalf("%s: node %d of pool %s has %v requests of other balancers, want %v", when, i, p.ID, got, w)
+			}
+		}
+	}
+}
+
+func TestBalancersAddUpTheLoadsOfTheOthers(t *testing.T) {
+	c := newCluster(t, 3, 1, 3)
+	c.all[0].set(100, 100, 100)
+	c.all[1].set(10, 1, 0)
+	c.all[2].set(20, 0, 0)
+	c.pass(20 * time.Second)
+	c.wantElsewhere("steady", 30, 1, 0)
+	if got := c.all[0].pools[0].Live.Elsewhere.Load(); got < 30_500 || got > 31_500 {
+		t.Errorf("the pool has %d thousandths of a request from others", got)
+	}
+}
+
+func TestStaleReportsAreDropped(t *testing.T) {
+	c := newCluster(t, 3, 1, 2)
+	c.all[1].set(10, 1)
+	c.all[2].set(20, 2)
+	c.pass(20 * time.Second)
+	c.all[2].cut = true
+	c.pass(3 * time.Second)
+	c.wantElsewhere("two reports are lost", 30, 3)
+	c.pass(time.Second)
+	c.wantElsewhere("one balancer is cut off", 10, 1)
+	c.all[1].cut = true
+	c.pass(4 * time.Second)
+	c.wantElsewhere("both are cut off", 0, 0)
+}
+
+func TestIdleClusterSendsNothingAndAllocatesNothing(t *testing.T) {
+	c := newCluster(t, 2, 3, 10)
+	c.all[0].set(1000, 1)
+	c.pass(10 * time.Second)
+	c.all[0].set(0, 0)
+	c.pass(4 * time.Second)
+	c.packets = nil
+	if c.pass(time.Minute); len(c.packets) > 0 {
+		t.Errorf("%d reports", len(c.packets))
+	}
+	for _, b := range c.all {
+		if p := b.pools[0]; p.Live.Elsewhere.Load() != 0 || p.Nodes[0].Live.Elsewhere.Load() != 0 || p.Nodes[0].Live.Overloaded.Load() {
+			t.Error("a load remains")
+		}
+	}
+	if n := testing.AllocsPerRun(10, func() { c.pass(time.Second) }); n != 0 {
+		t.Errorf("%v allocations a second", n)
+	}
+}
+
+func TestOverloadMustLast(t *testing.T) {
+	c := newCluster(t, 2, 1, 4)
+	overloaded := c.all[0].pools[0].Nodes[0].Live.Overloaded.Load
+	c.all[0].set(5, 5, 5, 5)
+	c.all[1].set(5, 5, 5, 5)
+	c.pass(20 * time.Second)
+	c.all[0].set(30)
+	if c.pass(500 * time.Millisecond); overloaded() {
+		t.Error("a short peak is an overload")
+	}
+	c.all[0].set(5)
+	c.all[1].set(30)
+	if c.pass(3 * time.Second); !overloaded() {
+		t.Error("a lasting load from another balancer is no overload")
+	}
+	c.all[0].change(func(p *roost.PoolView) { p.Nodes[0].Weight *= 3 })
+	if c.pass(10 * time.Second); overloaded() {
+		t.Error("a node of weight three is overloaded by its share")
+	}
+}
+
+func TestNewAndReturningNodesDoNotLookIdle(t *testing.T) {
+	for name, steps := range map[string][2]func(*roost.PoolView){
+		"joins":   {func(*roost.PoolView) {}, addNode},
+		"returns": {func(p *roost.PoolView) { addNode(p); p.Nodes[2].Weight = 0 }, func(p *roost.PoolView) { p.Nodes[2].Weight = roost.WeightOne }},
+	} {
+		c := newCluster(t, 2, 1, 2)
+		c.all[1].set(10, 10)
+		for _, step := range steps {
+			c.pass(20 * time.Second)
+			c.all[0].change(step)
+			c.all[1].change(step)
+		}
+		c.wantElsewhere("a node "+name, 10, 10, 10)
+		c.pass(time.Minute)
+		c.wantElsewhere("a node "+name+", and gets no requests", 10, 10, 0)
+	}
+}
+
+func TestReportsForAnotherRosterAreIgnored(t *testing.T) {
+	c := newCluster(t, 2, 1, 2)
+	swap := func(p *roost.PoolView) { slices.Reverse(p.Nodes) }
+	c.all[1].set(10, 1)
+	c.pass(20 * time.Second)
+	c.all[0].change(swap)
+	c.wantElsewhere("the roster has changed", 1, 10)
+	c.pass(5 * time.Second)
+	c.wantElsewhere("the rosters differ", 0, 0)
+	c.all[1].change(swap)
+	c.pass(2 * time.Second)
+	c.wantElsewhere("the rosters agree again", 1, 10)
+}
+
+func TestSwitchingSpreadOffClearsTheLoads(t *testing.T) {
+	c := newCluster(t, 2, 1, 2)
+	live := c.all[0].pools[0].Live
+	c.all[0].set(2)
+	keyload.Add(live, 1)
+	keyload.Add(live, 1)
+	c.all[1].set(10, 1)
+	c.pass(20 * time.Second)
+	if keyload.Get(live, 1).Homes < 2 || keyload.Get(c.all[1].pools[0].Live, 1).Homes != 1 {
+		t.Fatal("the key is not hot here, or not known as concurrent at the other balancer")
+	}
+	c.all[0].change(func(p *roost.PoolView) { p.Settings.NoSpread = true })
+	c.pass(2 * time.Second)
+	c.wantElsewhere("spread is off", 0, 0)
+	if live.Elsewhere.Load() != 0 || c.all[0].pools[0].Nodes[0].Live.Overloaded.Load() || keyload.Get(live, 1) != (keyload.Load{InFlight: 2}) {
+		t.Error("a load remains")
+	}
+}
+
+func TestReportsFitPackets(t *testing.T) {
+	for _, size := range []struct{ pools, nodes, packets int }{{1, 1000, 1}, {1, 10_000, 10}, {300, 2, 6}} {
+		c := newCluster(t, 2, size.pools, size.nodes)
+		want := make([]float64, size.nodes)
+		inFlight := make([]int64, size.nodes)
+		for i := range want {
+			want[i], inFlight[i] = float64(1+i%50), int64(1+i%50)
+		}
+		c.all[1].set(inFlight...)
+		c.pass(20 * time.Second)
+		c.wantElsewhere(fmt.Sprint(size), want...)
+		c.packets = nil
+		if c.pass(time.Second); len(c.packets) != size.packets || slices.Max(c.packets) > 1100 {
+			t.Errorf("%+v: packets of %v bytes", size, c.packets)
+		}
+	}
+}

@@ -1,0 +1,181 @@
+package loads
+
+import (
+	"hash/fnv"
+	"math"
+	"slices"
+
+	"roost"
+	"roost/internal/keyload"
+)
+
+const (
+	// smoothTicks is the time constant of a node's load.
+	smoothTicks = 3 * ticksPerSecond
+	// idleTicks without a request in flight make a pool idle: its loads are zero from then on.
+	idleTicks = 3 * ticksPerSecond
+	// overload is how many times its share of the pool's load makes a node overloaded.
+	overload = 1.5
+)
+
+// pool is the load of one pool.
+type pool struct {
+	view   *roost.PoolView
+	roster uint64 // identifies the pool and the order of its nodes in reports
+	nodes  []node // by NodeRef
+	peers  []peerLoads
+	keys   keyload.Meter
+
+	activeTicks int  // left until the pool is idle
+	published   bool // the live counters may have other values than zero
+}
+
+// node is the load of one node.
+type node struct {
+	recent    float64 // requests in flight from this balancer, smoothed
+	elsewhere float64 // the sum of the peers' reports
+	weight    float64 // its effective weight, smoothed like the loads: the weight that they reflect
+}
+
+// follow takes a new view. Nodes keep their loads if their places in the roster change.
+func (p *pool) follow(view *roost.PoolView) {
+	old := p.view
+	p.view = view
+	if old == nil || old.Table != view.Table {
+		if roster := rosterID(view); old == nil || roster != p.roster {
+			p.roster = roster
+			p.reorder(old)
+		}
+	}
+	p.publish()
+}
+
+func rosterID(view *roost.PoolView) uint64 {
+	h := fnv.New64a()
+	h.Write([]byte(view.ID))
+	for i := range view.Nodes {
+		h.Write([]byte("\x00" + view.Nodes[i].ID))
+	}
+	return h.Sum64()
+}
+
+// reorder moves all values that are indexed by NodeRef from their places in old to those in p.view.
+func (p *pool) reorder(old *roost.PoolView) {
+	if old == nil {
+		p.nodes = make([]node, len(p.view.Nodes))
+		for i := range p.nodes {
+			p.nodes[i].weight = float64(p.view.Nodes[i].Weight)
+		}
+		return
+	}
+	places := make(map[roost.NodeID]int, len(old.Nodes))
+	for i := range old.Nodes {
+		places[old.Nodes[i].ID] = i
+	}
+	p.nodes = reordered(p.nodes, places, p.view.Nodes)
+	for i := range p.peers {
+		p.peers[i].nodes = reordered(p.peers[i].nodes, places, p.view.Nodes)
+	}
+}
+
+func reordered[T any](values []T, places map[roost.NodeID]int, nodes []roost.NodeView) []T {
+	out := make([]T, len(nodes))
+	for i := range nodes {
+		if at, ok := places[nodes[i].ID]; ok {
+			out[i] = values[at]
+		}
+	}
+	return out
+}
+
+// sample moves the smoothed loads one tick towards the present ones.
+func (p *pool) sample(now int64) {
+	live := p.view.Live
+	if live.InFlight.Load() > 0 {
+		p.activeTicks = idleTicks
+	} else if p.activeTicks > 0 {
+		p.activeTicks--
+	}
+	for i := range p.nodes {
+		n, v := &p.nodes[i], &p.view.Nodes[i]
+		n.weight = smooth(n.weight, float64(v.Weight))
+		if p.activeTicks > 0 {
+			n.recent = smooth(n.recent, float64(v.Live.InFlight.Load()))
+		} else {
+			n.recent = 0
+		}
+	}
+	p.sumPeers(now)
+	p.keys.Sample(p.view, p.publish())
+}
+
+func smooth(mean, sample float64) float64 {
+	if math.Abs(sample-mean) < 1e-3 {
+		return sample
+	}
+	return mean + (sample-mean)/float64(smoothTicks)
+}
+
+// sumPeers adds up the reports that are fresh, and drops the others.
+func (p *pool) sumPeers(now int64) {
+	if len(p.peers) == 0 {
+		return
+	}
+	p.peers = slices.DeleteFunc(p.peers, func(peer peerLoads) bool { return peer.staleAt <= now })
+	for i := range p.nodes {
+		sum := 0.0
+		for j := range p.peers {
+			if n := &p.peers[j].nodes[i]; n.staleAt > now {
+				sum += n.load
+			}
+		}
+		p.nodes[i].elsewhere = sum
+	}
+}
+
+// publish writes the loads of the nodes into their live counters, and returns the load of the pool.
+func (p *pool) publish() keyload.Pool {
+	active := p.activeTicks > 0 || len(p.peers) > 0
+	if !active && !p.published {
+		return keyload.Pool{Balancers: 1}
+	}
+	p.published = active
+
+	var own, others, settledWeight float64 // of the nodes that take requests
+	for i, n := range p.nodes {
+		if p.view.Nodes[i].Weight > 0 {
+			own += n.recent
+			others += n.elsewhere
+			settledWeight += n.weight
+		}
+	}
+	weight := float64(max(p.view.Weight, 1))
+	settledWeight = max(settledWeight, weight/2) // it is near zero when all nodes are new
+	var sum int64
+	for i, n := range p.nodes {
+		v := &p.view.Nodes[i]
+		// The reports lag behind a node that joins, returns or gains weight. All balancers would find it idle and flood it, so the
+		// new part of its weight counts as loaded like the other nodes.
+		assumed := max(float64(v.Weight)-n.weight, 0) * others / settledWeight
+		elsewhere := int64((n.elsewhere + assumed) * 1000)
+		if v.Weight > 0 {
+			sum += elsewhere
+		}
+		overloaded := n.recent+n.elsewhere > overload*(own+others)*float64(v.Weight)/weight
+		// Requests read this cache line, so it is only written for a change.
+		if v.Live.Elsewhere.Load() != elsewhere || v.Live.Overloaded.Load() != overloaded {
+			v.Live.Elsewhere.Store(elsewhere)
+			v.Live.Overloaded.Store(overloaded)
+		}
+	}
+	p.view.Live.Elsewhere.Store(sum)
+	return keyload.Pool{Own: own * roost.WeightOne / weight, All: (own + others) * roost.WeightOne / weight, Balancers: 1 + len(p.peers)}
+}
+
+// reset clears the live counters of a pool that is no longer followed.
+func (p *pool) reset() {
+	clear(p.nodes)
+	p.activeTicks, p.peers = 0, nil
+	p.publish()
+	p.keys.Reset(p.view.Live)
+}

@@ -1,0 +1,101 @@
+package loads
+
+import (
+	"slices"
+	"time"
+
+	"roost"
+	"roost/internal/keyload"
+)
+
+const (
+	// staleAfter is how long a report counts: one or two may be lost.
+	staleAfter = 3500 * time.Millisecond
+
+	// The parts of a Report take at most maxReport bytes in the encoding of package wire, so that it fits a packet. A node takes one.
+	maxReport = 1100
+	partBytes = 17
+	tagBytes  = 4
+)
+
+// Report is the recent load that one balancer puts on some nodes. Each Report can be used without the others.
+type Report struct {
+	Parts []Part
+}
+
+// Part holds the loads of consecutive nodes in the roster of one pool.
+type Part struct {
+	Roster   uint64 // hash of the names of the pool and its nodes
+	First    roost.NodeRef
+	Loads    []float32     // requests in flight
+	Overlaps []keyload.Tag // keys whose requests overlapped in the last second
+}
+
+func (r *Report) size() (size int) {
+	for _, part := range r.Parts {
+		size += partBytes + len(part.Loads) + tagBytes*len(part.Overlaps)
+	}
+	return size
+}
+
+// appendReports adds the loads of the pool, unless it is idle.
+func (p *pool) appendReports(reports []Report, overlaps []keyload.Tag) []Report {
+	if p.activeTicks == 0 {
+		return reports
+	}
+	for first := 0; first < len(p.nodes); {
+		if p.nodes[first].recent == 0 && p.view.Table.Roster[first].Share == 0 { // rosters keep the nodes that were removed
+			first++
+			continue
+		}
+		header := partBytes + tagBytes*len(overlaps)
+		if len(reports) == 0 || reports[len(reports)-1].size()+header >= maxReport {
+			reports = append(reports, Report{})
+		}
+		r := &reports[len(reports)-1]
+		loads := make([]float32, min(len(p.nodes)-first, maxReport-r.size()-header))
+		for i := range loads {
+			loads[i] = float32(p.nodes[first+i].recent)
+		}
+		r.Parts = append(r.Parts, Part{p.roster, roost.NodeRef(first), loads, overlaps})
+		overlaps = nil
+		first += len(loads)
+	}
+	return reports
+}
+
+// peerLoads are the loads that another balancer reported for a pool.
+type peerLoads struct {
+	from    roost.Incarnation
+	staleAt int64        // of the latest
+	nodes   []peerReport // by NodeRef
+}
+
+type peerReport struct {
+	load    float64
+	staleAt int64
+}
+
+// Receive takes a report from another balancer; it counts from the next Tick on. Parts for pools that have other nodes here are dropped.
+func (t *Tracker) Receive(from roost.Incarnation, r Report, now int64) {
+	for _, part := range r.Parts {
+		if p := t.byRoster[part.Roster]; p != nil && int(part.First)+len(part.Loads) <= len(p.nodes) {
+			p.receive(from, part, now+int64(staleAfter))
+		}
+	}
+}
+
+func (p *pool) receive(from roost.Incarnation, part Part, staleAt int64) {
+	at := slices.IndexFunc(p.peers, func(peer peerLoads) bool { return peer.from == from })
+	if at < 0 {
+		at, p.peers = len(p.peers), append(p.peers, peerLoads{from: from, nodes: make([]peerReport, len(p.nodes))})
+	}
+	peer := &p.peers[at]
+	peer.staleAt = staleAt
+	for _, tag := range part.Overlaps {
+		p.keys.AddOverlap(p.view.Live, tag)
+	}
+	for i, load := range part.Loads {
+		peer.nodes[int(part.First)+i] = peerReport{float64(load), staleAt}
+	}
+}

@@ -1,0 +1,54 @@
+package wire
+
+import (
+	"bytes"
+	"encoding/hex"
+	"reflect"
+	"testing"
+
+	"roost/internal/keyload"
+	"roost/internal/plan/loads"
+)
+
+func sampleLoads() loads.Report {
+	return loads.Report{Parts: []loads.Part{
+		{Roster: 0x0102030405060708, First: 9, Loads: []float32{0, 25, 1}, Overlaps: []keyload.Tag{0xa1a2a3a4}},
+		{Roster: 1, Loads: []float32{0}},
+	}}
+}
+
+func TestLoadReportKeepsItsBytes(t *testing.T) {
+	const want = "0102030405060708" + "0009" + "0003" + "01" + "41c80000" + "00ff33" + "a1a2a3a4" +
+		"0000000000000001" + "0000" + "0001" + "00" + "00000000" + "00"
+	b := EncodeLoads(sampleLoads())
+	if got := hex.EncodeToString(b); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	if back, err := DecodeLoads(b); err != nil || !reflect.DeepEqual(back, sampleLoads()) {
+		t.Errorf("decoded as %+v, %v", back, err)
+	}
+	if _, err := DecodeLoads(b[:len(b)-1]); err == nil {
+		t.Error("a truncated report is accepted")
+	}
+}
+
+func FuzzLoads(f *testing.F) {
+	f.Add(EncodeLoads(sampleLoads()))
+	f.Add(bytes.Repeat([]byte{0xff}, 40))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		r, err := DecodeLoads(b)
+		if err != nil {
+			return
+		}
+		for _, part := range r.Parts {
+			for _, load := range part.Loads {
+				if !(load >= 0 && load <= maxLoad) {
+					t.Fatalf("a load of %v is accepted", load)
+				}
+			}
+		}
+		if again := EncodeLoads(r); len(again) != len(b) {
+			t.Fatalf("%d bytes are encoded again as %d", len(b), len(again))
+		}
+	})
+}

@@ -1,0 +1,214 @@
+package pick_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"roost"
+	"roost/internal/plan/loads"
+	"roost/internal/traffic/pick"
+)
+
+// open begins n requests of a key, and returns them.
+func open(t testing.TB, p *roost.PoolView, k *roost.Key, n int) []roost.Attempt {
+	t.Helper()
+	rnd, attempts := rand.New(rand.NewPCG(1, 1)), make([]roost.Attempt, n)
+	for i := range attempts {
+		var refusal roost.Refusal
+		if attempts[i], refusal = pick.Begin(p, k, &roost.Tried{}, rnd.Uint64(), now); refusal != roost.NotRefused {
+			t.Fatalf("request %d: %v", i, refusal)
+		}
+	}
+	return attempts
+}
+
+func nodesOf(attempts []roost.Attempt) map[roost.NodeRef]int {
+	counts := map[roost.NodeRef]int{}
+	for _, a := range attempts {
+		counts[a.Node]++
+	}
+	return counts
+}
+
+// control returns a function that samples the pool for some seconds, as control does.
+func control(p *roost.PoolView) func(seconds int) {
+	var tracker loads.Tracker
+	tracker.Follow([]roost.PoolView{*p})
+	return func(seconds int) {
+		for range 10 * seconds {
+			tracker.Tick(now, false)
+		}
+	}
+}
+
+func TestOneKeyUsesBothNodesOfASmallPool(t *testing.T) {
+	if got := nodesOf(open(t, pool(t, shared, 1, 1), key("/graphql"), 24)); got[0] != 12 || got[1] != 12 {
+		t.Errorf("requests by node: %v", got)
+	}
+	if got := nodesOf(open(t, pool(t, shared, 1, 3), key("/graphql"), 80)); got[0] < 19 || got[0] > 21 {
+		t.Errorf("requests by node, with the weights 1 and 3: %v", got)
+	}
+}
+
+func TestHotKeyGetsAHomeForEachFourRequests(t *testing.T) {
+	p, k := pool(t, shared, equal(40)...), key("hot")
+	o := order(p, k)
+	for i := range 28 {
+		homes := 1 + i/4
+		if s := pick.SpreadOf(p, p.Table.Hash.Sum(k.Bytes)); homes > 1 && (!slices.Equal(s.Homes, o[:homes]) || !s.Burst) {
+			t.Fatalf("with %d in flight: %+v, want the homes %v", i, s, o[:homes])
+		}
+		if a := open(t, p, k, 1)[0]; !slices.Contains(o[:homes], a.Node) || (a.Why == roost.WhyHot) != (homes > 1) {
+			t.Fatalf("with %d in flight: node %d because of %v; the homes are %v", i, a.Node, a.Why, o[:homes])
+		}
+	}
+}
+
+func TestKeyIsNotHotBelowAnEighthOfAMeanNode(t *testing.T) {
+	p, k := pool(t, shared, equal(10)...), key("k")
+	for ref := range roost.NodeRef(10) {
+		load(p, ref, 160)
+	}
+	if got := nodesOf(open(t, p, k, 21)); len(got) != 1 {
+		t.Errorf("21 requests beside 160 at each node: %v", got)
+	}
+	begin(t, p, k, &roost.Tried{}, order(p, k)[1], roost.WhyHot)
+}
+
+// Beyond the row of its slot, a key's order is computed.
+func TestHomesOfAHotKeyAreDistinctAndGrowAtTheEnd(t *testing.T) {
+	for _, nodes := range []int{2, 7, 8, 9, 16, 30, 101} {
+		for _, dead := range []int{0, 1, nodes / 2} {
+			p, k := pool(t, shared, equal(nodes)...), key(fmt.Sprint(nodes, dead))
+			for _, ref := range rand.New(rand.NewPCG(uint64(nodes), 2)).Perm(nodes)[:dead] {
+				kill(p, roost.NodeRef(ref))
+			}
+			var before []roost.NodeRef
+			for range 4 * p.Takers {
+				if a := open(t, p, k, 1)[0]; a.Why == roost.WhyHot && !slices.Contains(before, a.Node) {
+					t.Fatalf("%d nodes, %d dead: node %d is not among the homes %v", nodes, dead, a.Node, before)
+				}
+				homes := pick.SpreadOf(p, k.Hash).Homes
+				distinct := slices.Compact(slices.Sorted(slices.Values(homes)))
+				if len(distinct) != len(homes) || !slices.Equal(homes[:len(before)], before) || slices.ContainsFunc(homes, p.Liveness.IsDead) {
+					t.Fatalf("%d nodes, %d dead: the homes %v became %v", nodes, dead, before, homes)
+				}
+				before = homes
+			}
+			if p.Takers > 1 && len(before) != p.Takers {
+				t.Errorf("%d nodes, %d dead: %d homes in the end", nodes, dead, len(before))
+			}
+		}
+	}
+}
+
+func TestHotKeyLoadsALargePoolEvenly(t *testing.T) {
+	p := pool(t, shared, equal(200)...)
+	counts := nodesOf(open(t, p, key("hot"), 200*50))
+	for ref := range roost.NodeRef(200) {
+		if n := counts[ref]; n < 45 || n > 53 {
+			t.Errorf("node %d has %d requests, and the mean is 50", ref, n)
+		}
+	}
+}
+
+func TestPinsOwnersAndTheSettingKeepAKeyFromSpreading(t *testing.T) {
+	k := key("k")
+	pinned, off := pool(t, shared, 1, 1), pool(t, shared, 1, 1)
+	with(pinned, k, roost.Pin, 1)
+	off.Settings.NoSpread = true
+	for name, p := range map[string]*roost.PoolView{"pin": pinned, "owner": pool(t, owned, 1, 1), "off": off} {
+		attempts := open(t, p, k, 12)
+		control(p)(60)
+		if got := nodesOf(append(attempts, open(t, p, k, 12)...)); len(got) != 1 || pick.SpreadOf(p, k.Hash).Homes != nil {
+			t.Errorf("%s: requests by node: %v", name, got)
+		}
+	}
+}
+
+func TestRecentLoadKeepsHomesBetweenBursts(t *testing.T) {
+	p, k := pool(t, shared, equal(10)...), key("k")
+	o, pass := order(p, k), control(p)
+	attempts := open(t, p, k, 3)
+	pass(60)
+	for i := range attempts {
+		pick.Release(&attempts[i])
+	}
+	if s := pick.SpreadOf(p, k.Hash); len(s.Homes) < 2 || s.Burst {
+		t.Errorf("after a minute with three requests: %+v", s)
+	}
+	if got := nodesOf(open(t, p, k, 3)); len(got) != 3 || got[o[0]]+got[o[1]] == 0 {
+		t.Errorf("the next three requests: %v", got)
+	}
+}
+
+func TestBusyConversationStaysOnItsFirstHome(t *testing.T) {
+	p, k := pool(t, shared, equal(10)...), key("conversation")
+	home, pass := order(p, k)[0], control(p)
+	for ref := range roost.NodeRef(10) {
+		load(p, ref, 8)
+	}
+	load(p, home, 10) // between the tight and the loose limit
+	for range 30 {
+		a := begin(t, p, k, &roost.Tried{}, home, roost.WhyHome)
+		pass(10)
+		pick.Release(&a)
+	}
+	if !p.Nodes[home].Live.Overloaded.Load() {
+		t.Error("the home is not overloaded")
+	}
+}
+
+func TestConcurrentKeyLeavesAnOverloadedNode(t *testing.T) {
+	p, k := pool(t, shared, equal(10)...), key("k")
+	o := order(p, k)
+	for _, ref := range o[1:] {
+		load(p, ref, 8)
+	}
+	load(p, o[0], 15)
+	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyHome)
+	second := begin(t, p, k, &roost.Tried{}, o[0], roost.WhyHome) // the load has not lasted yet
+	pick.Release(&second)
+	control(p)(3)
+	n := &p.Nodes[o[0]]
+	if loose, tight := pick.Limit(p, n, now), pick.ConcurrentLimit(p, n, now); loose != 24 || tight != 12 { // a is 8.9
+		t.Errorf("the limits are %d and %d", loose, tight)
+	}
+	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyNextHome)
+}
+
+func setElsewhere(p *roost.PoolView, ref roost.NodeRef, requests int64) {
+	p.Live.Elsewhere.Add(1000*requests - p.Nodes[ref].Live.Elsewhere.Swap(1000*requests))
+}
+
+func TestRequestsOfOtherBalancersCountTowardsTheLimit(t *testing.T) {
+	p, k := pool(t, shared, equal(10)...), key("k")
+	o := order(p, k)
+	p.Settings.MaxInFlight = 1 // hard limits count only this balancer's requests
+	setElsewhere(p, o[0], 30)
+	setElsewhere(p, o[1], 3)
+	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyNextHome)
+}
+
+func TestBalancerCorrectsOnlyItsShareOfAnImbalance(t *testing.T) {
+	p := pool(t, shared, 1, 1)
+	setElsewhere(p, 0, 400) // seven other balancers, with 100 requests each
+	setElsewhere(p, 1, 300)
+	if got := nodesOf(open(t, p, key("hot"), 100)); got[0] < 42 || got[0] > 44 {
+		t.Errorf("requests by node: %v, want 43 and 57", got)
+	}
+}
+
+func TestRefusalIsNotCountedForItsKey(t *testing.T) {
+	p, k := pool(t, shared, 1, 1), key("k")
+	p.Settings.MaxInFlight = 1
+	attempts := open(t, p, k, 2)
+	refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
+	pick.Release(&attempts[0])
+	pick.Release(&attempts[1])
+	if pick.SpreadOf(p, k.Hash).Concurrent {
+		t.Error("the key still has requests in flight")
+	}
+}
