@@ -80,8 +80,8 @@ func where(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "where KEY",
 		Short: "Show the nodes of a key",
-		Long: "Where prints a key's homes, best first, and the nodes that take over when they are full or unhealthy. The key is what\n" +
-			"a route extracts from a request, such as /r/app/hello; 'roost explain URL' prints it.",
+		Long: "Where prints a key's homes, best first, the nodes that take over when they are full or unhealthy, and how many homes\n" +
+			"it uses now. The key is what a route extracts from a request, such as /r/app/hello; 'roost explain URL' prints it.",
 		Args:              keyAnd(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -106,6 +106,9 @@ func where(o *online) *cobra.Command {
 		fmt.Fprintf(tw, "\nhomes\t%s\n", clean(homes))
 		if len(k.Next) > 0 {
 			fmt.Fprintf(tw, "then\t%s\n", clean(join(k.Next)))
+		}
+		if k.Spread.Homes > 0 { // an older balancer does not report it
+			fmt.Fprintf(tw, "uses\t%s\n", k.Spread)
 		}
 		fmt.Fprintf(tw, "table\tversion %s\n", k.Epoch)
 		if err := tw.Flush(); err != nil {

@@ -8,6 +8,7 @@ package api
 
 import (
 	"encoding/json"
+	"strconv"
 	"time"
 
 	"roost"
@@ -80,10 +81,27 @@ type Key struct {
 	Key       string         `json:"key"`
 	Hash      string         `json:"hash"`
 	Slot      uint32         `json:"slot"`
-	Exception string         `json:"exception,omitempty" doc:"why it stands apart from its slot: pin, hot, moved, quarantined"`
+	Exception string         `json:"exception,omitempty" doc:"why it stands apart from its slot: pin or moved"`
 	Homes     []roost.NodeID `json:"homes" doc:"best first, without nodes that the balancers agree are unhealthy"`
 	Next      []roost.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
 	Epoch     string         `json:"epoch"`
+	Spread    Spread         `json:"spread,omitzero"`
+}
+
+// Spread is the number of homes that a key uses at this balancer now.
+type Spread struct {
+	Homes  int    `json:"homes"`
+	Hot    bool   `json:"hot,omitempty" doc:"requests go to the least loaded of these homes, instead of the first one with room"`
+	Reason string `json:"reason" enum:"light,in_flight,recent_load,pin,owner,off"`
+	Text   string `json:"text" doc:"the reason in words" example:"the key has many requests in flight"`
+}
+
+// String returns the number of homes and the reason, for people.
+func (s Spread) String() string {
+	if s.Homes == 1 {
+		return "1 home, because " + s.Text
+	}
+	return strconv.Itoa(s.Homes) + " homes, because " + s.Text
 }
 
 // Table is a pool's table in short, or whole.
@@ -197,6 +215,7 @@ type Explanation struct {
 	Digest     string         `json:"digest"`
 	Live       bool           `json:"live" doc:"load and health come from a running balancer"`
 	Homes      int            `json:"homes"`
+	Spread     *Spread        `json:"spread,omitempty" doc:"left out for a request without a key"`
 	Candidates []Candidate    `json:"candidates"`
 	Choice     roost.NodeID   `json:"choice,omitempty"`
 	Via        roost.MemberID `json:"via,omitempty" doc:"the balancer through which the choice is reached; left out when it is directly"`
@@ -214,6 +233,7 @@ type Candidate struct {
 	AdminState string       `json:"admin_state" doc:"up, joining, draining or down"`
 	Duty       string       `json:"duty" doc:"the older name of admin_state"`
 	InFlight   int64        `json:"in_flight"`
+	Elsewhere  float64      `json:"elsewhere,omitempty" doc:"requests in flight from other balancers, over the last seconds; they count towards the limit"`
 	Limit      int64        `json:"limit" doc:"requests in flight above which the next node is tried"`
 	Chosen     bool         `json:"chosen"`
 }

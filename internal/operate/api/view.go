@@ -115,6 +115,7 @@ type BusyKey struct {
 	Key    string         `json:"key"`
 	Masked bool           `json:"masked,omitempty" doc:"key is not the key itself, but its hash or its beginning: it cannot be pinned or looked up by that"`
 	Homes  []roost.NodeID `json:"homes" doc:"that take requests now, best first; three at most"`
+	Spread Spread         `json:"spread,omitzero"`
 	Pinned bool           `json:"pinned,omitempty"`
 	Rate   float64        `json:"rate" doc:"requests a second"`
 	Busy   float64        `json:"busy" doc:"its share of the time that the pool's nodes worked, 0 to 1"`

@@ -11,10 +11,12 @@ package explain
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"roost"
@@ -27,7 +29,7 @@ import (
 // DefaultClient is the client of a request that names none: an address of the network for documentation (RFC 5737).
 const DefaultClient = "192.0.2.1"
 
-// maxCandidates bounds the list: homes, and enough successors to see which would take over.
+// maxCandidates bounds the list: homes, and enough successors to see which would take over. A hot key may have more homes.
 const maxCandidates = roost.RowLen
 
 // Explain runs the request through snap. live tells that snap is a running balancer's, so that its loads and verdicts mean
@@ -178,6 +180,13 @@ func copyPool(p *roost.PoolView) *roost.PoolView {
 	s := *p
 	s.Live, s.Nodes = &roost.PoolLive{}, make([]roost.NodeView, len(p.Nodes))
 	s.Live.InFlight.Store(p.Live.InFlight.Load())
+	s.Live.Elsewhere.Store(p.Live.Elsewhere.Load())
+	copyCounters(s.Live.Keys[:], p.Live.Keys[:])
+	if more := p.Live.MoreKeys.Load(); more != nil {
+		counters := make([]atomic.Uint64, len(*more))
+		copyCounters(counters, *more)
+		s.Live.MoreKeys.Store(&counters)
+	}
 	live := make([]roost.Live, len(p.Nodes))
 	for i := range p.Nodes {
 		s.Nodes[i] = p.Nodes[i]
@@ -185,8 +194,16 @@ func copyPool(p *roost.PoolView) *roost.PoolView {
 		live[i].InFlight.Store(p.Nodes[i].Live.InFlight.Load())
 		live[i].HoldUntil.Store(p.Nodes[i].Live.HoldUntil.Load())
 		live[i].Load.Store(p.Nodes[i].Live.Load.Load())
+		live[i].Elsewhere.Store(p.Nodes[i].Live.Elsewhere.Load())
+		live[i].Overloaded.Store(p.Nodes[i].Live.Overloaded.Load())
 	}
 	return &s
+}
+
+func copyCounters(to, from []atomic.Uint64) {
+	for i := range from {
+		to[i].Store(from[i].Load())
+	}
 }
 
 // choose lists the candidates and asks pick.
@@ -215,26 +232,45 @@ func choose(a *api.Explanation, p *roost.PoolView, key []byte, now int64) {
 	if !a.HasKey {
 		a.Notes = append(a.Notes, "without a key each request goes to the less busy of two nodes drawn at random; this is one such draw")
 	}
+	if at.Why == roost.WhyHot {
+		a.Notes = append(a.Notes, "each request of a hot key goes to the least loaded of up to four of its homes; this is one such draw")
+	}
 	for i := range a.Candidates {
 		a.Candidates[i].Chosen = a.Candidates[i].Node == a.Choice
 	}
 }
 
+// addCandidates lists the homes of a key, and some successors.
 func addCandidates(a *api.Explanation, p *roost.PoolView, k roost.KeyHash, now int64) {
+	spread, hot := Spread(p, k)
 	w := p.Table.Walk(k)
-	a.Homes = w.Homes
-	seen := map[roost.NodeRef]bool{}
-	for len(a.Candidates) < maxCandidates {
-		ref, home := w.Next()
-		if ref == roost.NoNode {
-			return
-		}
+	a.Homes, a.Spread = w.Homes, &spread
+	limit := pick.Limit
+	if pick.SpreadOf(p, k).Concurrent {
+		limit = pick.ConcurrentLimit
+	}
+	isHot, seen := map[roost.NodeRef]bool{}, map[roost.NodeRef]bool{}
+	add := func(ref roost.NodeRef, home bool) {
 		if seen[ref] || p.Table.Roster[ref].Share == 0 {
-			continue
+			return
 		}
 		seen[ref] = true
 		n := &p.Nodes[ref]
 		a.Candidates = append(a.Candidates, api.Candidate{Node: n.ID, Address: n.Addr, Home: home, Verdict: n.Verdict.String(),
-			Health: n.Verdict.Health(), Duty: n.Duty.String(), AdminState: n.Duty.String(), InFlight: n.Live.InFlight.Load(), Limit: pick.Limit(p, n, now)})
+			Health: n.Verdict.Health(), Duty: n.Duty.String(), AdminState: n.Duty.String(), InFlight: n.Live.InFlight.Load(),
+			Elsewhere: math.Round(float64(n.Live.Elsewhere.Load())/100) / 10, Limit: limit(p, n, now)})
+	}
+	for _, ref := range hot {
+		isHot[ref] = true
+	}
+	for len(a.Candidates) < maxCandidates {
+		ref, home := w.Next()
+		if ref == roost.NoNode {
+			break
+		}
+		add(ref, home || isHot[ref])
+	}
+	for _, ref := range hot {
+		add(ref, true)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"roost/internal/operate/config"
 	"roost/internal/operate/explain"
 	"roost/internal/plan/control"
+	"roost/internal/traffic/pick"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")
@@ -175,6 +176,31 @@ func TestWhereAKeyLivesIsWhatTheTableSays(t *testing.T) {
 			e.Encode(a)
 		}
 		golden(t, name, got.Bytes())
+	}
+}
+
+func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
+	snap := snapshot(t)
+	p := &snap.Pools[0]
+	for range 5 {
+		pick.Begin(p, &roost.Key{Bytes: []byte("app/hello")}, &roost.Tried{}, 0, 0)
+	}
+	p.Live.Elsewhere.Store(2500)
+	p.Nodes[0].Live.Elsewhere.Store(2500)
+	p.Nodes[0].Live.Overloaded.Store(true)
+	var got bytes.Buffer
+	for range 2 { // explaining counts nothing
+		a, err := explain.Explain(snap, api.Request{URL: "/r/app/hello"}, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got.Reset()
+		explain.Text(&got, a)
+		golden(t, "hot", got.Bytes())
+	}
+	want := api.Spread{Homes: 2, Hot: true, Reason: "in_flight", Text: "the key has many requests in flight"}
+	if k, err := explain.Key(snap, "fn", "app/hello"); err != nil || k.Spread != want {
+		t.Errorf("%+v, %v", k.Spread, err)
 	}
 }
 

@@ -23,6 +23,10 @@ func Key(snap *roost.Snapshot, pool roost.PoolID, key string) (api.Key, error) {
 		a.Exception = ex.Cause.String()
 	}
 	refs := t.Homes(p.Liveness, hash, nil)
+	var hot []roost.NodeRef
+	if a.Spread, hot = Spread(p, hash); len(hot) > len(refs) {
+		refs = hot
+	}
 	a.Homes, a.Next = nodeIDs(t, refs), []roost.NodeID{}
 	w := t.Walk(hash)
 	for len(a.Homes)+len(a.Next) < maxCandidates {

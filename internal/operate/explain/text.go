@@ -35,6 +35,9 @@ func Text(w io.Writer, a *api.Explanation) {
 		}
 		fmt.Fprintln(tw)
 	}
+	if a.Spread != nil && a.Live {
+		fmt.Fprintf(tw, "uses\t%s\n", a.Spread)
+	}
 	tw.Flush()
 	if len(a.Candidates) > 0 {
 		load := "idle pool; no running balancer was asked"
@@ -51,7 +54,11 @@ func Text(w io.Writer, a *api.Explanation) {
 			if c.Home {
 				kind = "home"
 			}
-			fmt.Fprintf(tw, "%s %d\t%s\t%s\t%s\t%s\t%d in flight of %d\n", mark, i+1, kind, c.Node, c.Health, c.AdminState, c.InFlight, c.Limit)
+			fmt.Fprintf(tw, "%s %d\t%s\t%s\t%s\t%s\t%d in flight of %d", mark, i+1, kind, c.Node, c.Health, c.AdminState, c.InFlight, c.Limit)
+			if c.Elsewhere > 0 {
+				fmt.Fprintf(tw, ", and %g from other balancers", c.Elsewhere)
+			}
+			fmt.Fprintln(tw)
 		}
 		tw.Flush()
 	}

@@ -49,6 +49,7 @@ func sample(nodes int) *api.View {
 	for i, key := range []string{"acme/billing", "acme/report", "東京/検索", "\x1b[2J\u202eevil", "#3fa9c1", "hooli/search"} {
 		v.Keys = append(v.Keys, api.BusyKey{Key: key, Masked: i == 4, Pinned: i == 0, Homes: []roost.NodeID{id(i + 2), id(i + 3)}, Rate: 310 / float64(i+1), Busy: 0.04 / float64(i+1)})
 	}
+	v.Keys[1].Spread = api.Spread{Homes: 5, Hot: true, Reason: "in_flight", Text: "the key has many requests in flight"}
 	return v
 }
 

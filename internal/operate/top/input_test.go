@@ -50,7 +50,8 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case key == "refused":
 		refuse(http.StatusNotFound, "no such thing")
 	case r.Method == http.MethodGet:
-		answer = api.Key{Pool: "functions", Key: key, Slot: 2117, Exception: "pin", Homes: []roost.NodeID{"node-03"}, Next: []roost.NodeID{"node-02", "node-01"}}
+		answer = api.Key{Pool: "functions", Key: key, Slot: 2117, Exception: "pin", Homes: []roost.NodeID{"node-03"}, Next: []roost.NodeID{"node-02", "node-01"},
+			Spread: api.Spread{Homes: 1, Reason: "pin", Text: "the key is pinned"}}
 	case r.URL.Query().Has("dry_run"):
 		answer = api.Changed{Preview: &api.Preview{ETag: etag, Lines: []string{"115 keys (11.5 %) get a new home. Their next request is cold.",
 			"Most go to node-09 (21), node-04 (17), node-12 (14), 7 others.", "No other key moves. Open requests end where they are."}}}

@@ -153,6 +153,10 @@ func homes(k api.BusyKey, n int) line {
 		return bad.of("no node")
 	case k.Pinned:
 		return join(plain.of(names(k.Homes[:min(n, len(k.Homes))], ", ")), accent.of(" pinned"))
+	case k.Spread.Hot && n == 1:
+		return accent.of(thousands(k.Spread.Homes) + " homes")
+	case k.Spread.Hot:
+		return join(plain.of(string(k.Homes[0])), accent.of(" hot, "+thousands(k.Spread.Homes)+" homes"))
 	}
 	next := k.Homes[1:min(n, len(k.Homes))]
 	return join(plain.of(string(k.Homes[0])), when(len(next) > 0, dim.of(" then "+names(next, ", "))))

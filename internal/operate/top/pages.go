@@ -108,6 +108,8 @@ func (s *state) keyDetails(k *api.Key) []line {
 	}
 	if len(k.Homes) == 0 {
 		lines = append(lines, bad.of("It has no home: no node takes requests."))
+	} else if k.Spread.Homes > 0 {
+		lines = append(lines, plain.of("uses "+k.Spread.String()))
 	}
 	width, _ := s.dialogSize()
 	nameWidth := s.nameWidth(width/2 - 5)

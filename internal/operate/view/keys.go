@@ -9,6 +9,7 @@ import (
 
 	"roost"
 	"roost/internal/operate/api"
+	"roost/internal/operate/explain"
 	"roost/internal/traffic/warm"
 )
 
@@ -40,7 +41,8 @@ func (s *scene) busyKeys() []api.BusyKey {
 	for i := range keys {
 		k := &s.report.Busiest[i]
 		ex := s.pool.Table.Exception(k.Hash)
-		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Pinned: ex != nil && ex.Cause == roost.Pin,
+		spread, _ := explain.Spread(s.pool, k.Hash)
+		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == roost.Pin,
 			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
 		if keys[i].Key, keys[i].Masked = keyName(k, s.showKeys); k.Sampled {
 			keys[i].Rate = significant(k.Rate, 2)

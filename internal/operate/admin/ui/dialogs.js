@@ -105,17 +105,18 @@ function explainNode(node) {
 
 const MASKED = "This is only a hash or the beginning of the key. To pin or explain it, press / and type the whole key.";
 
-async function explainKey({ key, masked, homes, rate, busy, about: sampled }) {
+async function explainKey({ key, masked, homes, spread, rate, busy, about: sampled }) {
   const withState = id => `${id}, ${nodeById(id)?.state ?? "unknown"}`;
-  const listHomes = ids => (ids ?? []).map((id, i) => [i ? "Next home" : "Home", withState(id)]);
+  const listHomes = ids => (ids ?? []).slice(0, 8).map((id, i) => [i ? "Next home" : "Home", withState(id)]);
+  const uses = s => ["Uses", s && `${number(s.homes)} ${s.homes === 1 ? "home" : "homes"}, because ${s.text}`];
   const load = ["Load", rate && `${about(sampled)}${number(rate)} requests a second, ${percent(busy)} of the pool's work`];
-  if (masked) return openDialog(key, [facts([...listHomes(homes), load]), paragraph(MASKED, "soft")]);
+  if (masked) return openDialog(key, [facts([...listHomes(homes), uses(spread), load]), paragraph(MASKED, "soft")]);
   const isOpen = openDialog(key, [paragraph("Looking it up…", "soft")]);
   try {
     const where = await call("GET", `${poolPath()}/keys/where?key=${encodeURIComponent(key)}`), pinned = where.exception === "pin";
     if (!isOpen()) return;
     const placed = pinned ? "by a pin" : where.exception ? "apart from its slot: " + where.exception : "by its slot, " + where.slot;
-    openDialog(key, [element("div", { role: "alert" }, facts([...listHomes(where.homes), ["Overflow", where.next.slice(0, 5).join(", ")], ["Placed", placed], load]))],
+    openDialog(key, [element("div", { role: "alert" }, facts([...listHomes(where.homes), ["Overflow", where.next.slice(0, 5).join(", ")], ["Placed", placed], uses(where.spread), load]))],
       [pinned && action("Unpin", "u", () => unpin(key)), action("Pin", "p", () => pin(key, where.homes))]);
   } catch (error) {
     if (isOpen()) openDialog(key, [failure(`No answer for this key: ${error.message}.`)]);
