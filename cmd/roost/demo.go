@@ -20,8 +20,8 @@ func demoCommand() *cobra.Command {
 		Use:   "demo",
 		Short: "Watch functions come home: Roost beside round robin, one node killed midway",
 		Long: "Demo runs a balancer and five function nodes in this process, and sends them real HTTP requests. Five more nodes get\n" +
-			"the same load by round robin. The first call of a function on a node is a slow cold start. It runs until Ctrl-C, or\n" +
-			"for the time given with --for.",
+			"the same load by round robin. The first call of a function on a node is a slow cold start. Midway one node is killed,\n" +
+			"and later one function suddenly becomes hot. It runs until Ctrl-C, or for the time given with --for.",
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().DurationVar(&o.For, "for", 0, "how long to run (default: until Ctrl-C)")

@@ -1,6 +1,6 @@
 // Package demo shows in half a minute what Roost is for: the same load of functions goes through Roost and through
 // round robin, each over five nodes of its own, and the cold starts of both are counted side by side, before and after
-// one node dies.
+// one node dies. In the last quarter of the time, one more function suddenly becomes hot.
 //
 // Guarantee: nothing is staged. Nodes, balancers and load are real and talk HTTP over loopback; cold starts are counted
 // by the nodes, latencies and failures by the clients. Round robin is no straw man: it keeps connections, and passes
@@ -235,6 +235,7 @@ func (s *demoRun) play(ctx context.Context, broke <-chan struct{}) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.load(ctx) })
 	kill := time.After(s.killTime())
+	hot := time.After(s.hotTime())
 	v := newView(s.opts)
 	tick := time.NewTicker(v.every())
 	defer tick.Stop()
@@ -245,6 +246,8 @@ func (s *demoRun) play(ctx context.Context, broke <-chan struct{}) error {
 		case <-kill:
 			s.kill()
 			v.kill(s.state())
+		case <-hot:
+			v.hot(s.state())
 		case <-tick.C:
 			v.show(s.state())
 		case <-broke:
@@ -264,6 +267,9 @@ func (s *demoRun) killTime() time.Duration {
 	}
 	return killAfter
 }
+
+// hotTime is when the hot function gets its first call.
+func (s *demoRun) hotTime() time.Duration { return s.killTime() * 3 / 2 }
 
 // kill takes the same node from both sides: its listener and all its connections close at once.
 func (s *demoRun) kill() {

@@ -54,6 +54,9 @@ func TestFunctionsComeHomeAndOnlyTheDeadNodesStartAgain(t *testing.T) {
 	if k.Again != 0 || k.Moved != 0 {
 		t.Errorf("of the living nodes' functions %d started again and %d moved", k.Again, k.Moved)
 	}
+	if hot := r.Roost.Hot; hot == nil || len(hot.Calls) < 3 || hot.Busiest() > 0.6 {
+		t.Errorf("calls of the hot function by node: %+v", hot)
+	}
 	if r.Roost.Failed != 0 || r.Roost.Calls < 400 || r.Roost.Calls != r.RoundRobin.Calls {
 		t.Errorf("%d of %d calls failed through Roost; round robin had %d", r.Roost.Failed, r.Roost.Calls, r.RoundRobin.Calls)
 	}

@@ -54,7 +54,7 @@ func title(s state, p paint) []string {
 
 // frame draws a state.
 func frame(s state, p paint) []string {
-	lines := append(title(s, p), "")
+	lines := title(s, p)
 	text := func(label, a, b string) {
 		lines = append(lines, strings.TrimRight(left(label, labelWidth)+right(a, columnWidth)+right(b, columnWidth), " "))
 	}
@@ -72,6 +72,7 @@ func frame(s state, p paint) []string {
 	coloured("  each second", spark(a.PerSecond, top), spark(b.PerSecond, top))
 	text("half of all calls within", latency(a.P50), latency(b.P50))
 	coloured("99 % of all calls within", latency(a.P99), latency(b.P99))
+	text("one hot function", hotSpread(a.Hot), hotSpread(b.Hot))
 	lines = append(lines, "")
 	for i := range s.warm[sideRoost] {
 		label := "warm functions, " + nodeName(i)
@@ -87,10 +88,25 @@ func frame(s state, p paint) []string {
 	}
 	k := a.Kill
 	lines = append(lines, p.as(red, fmt.Sprintf("%s was killed at %s, on both sides. Since then:", nodeName(s.victim), clock(k.At))))
-	text("cold starts", count(a.Cold-k.Cold), count(b.Cold-b.Kill.Cold))
+	text("cold starts", count(a.coldAfterKill()), count(b.coldAfterKill()))
 	text(fmt.Sprintf("  of the %d at home there", k.Homes), count(k.Restarts), "no homes here")
 	text("other functions moved", count(k.Moved), "no homes here")
 	return lines
+}
+
+func hotNews() string {
+	return fmt.Sprintf("one function is suddenly hot, with %d calls a second of %s each", hotRate, latency(hotDuration))
+}
+
+// hotSpread describes where the calls of the hot function went.
+func hotSpread(h *Hot) string {
+	switch {
+	case h == nil:
+		return "not yet"
+	case len(h.Calls) == 1:
+		return "1 node"
+	}
+	return fmt.Sprintf("%d nodes, busiest %.0f %%", len(h.Calls), 100*h.Busiest())
 }
 
 func progress(s state) string {
@@ -129,11 +145,16 @@ func summary(s state) string {
 	fmt.Fprintf(&b, "%s:\n  Roost        %s\n  round robin  %s\n", when, per(ak), per(rk))
 	if s.killed {
 		fmt.Fprintf(&b, "After it:\n")
-		fmt.Fprintf(&b, "  Roost        %s cold starts: %s of functions that lost their home (%s of %s were called),\n", count(a.Cold-ak.Cold),
+		fmt.Fprintf(&b, "  Roost        %s cold starts: %s of functions that lost their home (%s of %s were called),\n", count(a.coldAfterKill()),
 			count(ak.Restarts), count(ak.Back), count(ak.Homes))
 		fmt.Fprintf(&b, "               %s of functions never called before, %s of all others;\n", count(ak.First), count(ak.Again))
 		fmt.Fprintf(&b, "               %s functions of living nodes moved\n", count(ak.Moved))
-		fmt.Fprintf(&b, "  round robin  %s cold starts\n", count(r.Cold-rk.Cold))
+		fmt.Fprintf(&b, "  round robin  %s cold starts\n", count(r.coldAfterKill()))
+	}
+	if a.Hot != nil && r.Hot != nil {
+		fmt.Fprintf(&b, "Then %s:\n", hotNews())
+		fmt.Fprintf(&b, "  Roost        %s; cold starts of other functions: %s\n", hotSpread(a.Hot), count(a.Hot.Others))
+		fmt.Fprintf(&b, "  round robin  %s; cold starts of other functions: %s\n", hotSpread(r.Hot), count(r.Hot.Others))
 	}
 	fmt.Fprintf(&b, "Failed calls: %s of %s through Roost, %s of %s through round robin.\n", count(a.Failed), count(a.Calls), count(r.Failed),
 		count(r.Calls))

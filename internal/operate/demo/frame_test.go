@@ -48,6 +48,8 @@ func after() state {
 	s.Roost.Calls, s.Roost.Cold, s.Roost.Called = 7954, 247, 200
 	s.RoundRobin.Kill = &Kill{At: 10 * time.Second, Cold: 1186, Called: 198, P50: 1400 * time.Microsecond, P99: 271 * time.Millisecond}
 	s.RoundRobin.Calls, s.RoundRobin.Cold, s.RoundRobin.Called, s.RoundRobin.Late = 7954, 2286, 200, 120
+	s.Roost.Hot = &Hot{Calls: map[int]int{0: 104, 2: 101, 3: 97, 4: 95}}
+	s.RoundRobin.Hot = &Hot{Calls: map[int]int{0: 99, 2: 108, 3: 90, 4: 100}, Others: 540}
 	return s
 }
 

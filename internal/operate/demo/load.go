@@ -23,6 +23,11 @@ const (
 	callTimeout = 10 * time.Second
 	// skew is the Zipf exponent of the functions' popularity: the first of 200 gets 13 % of the calls, the last 0.1 %.
 	skew = 0.9
+
+	// hotFunction is not one of the numbered functions. From its start it has 16 calls in flight, far more than all others together.
+	hotFunction = -1
+	hotRate     = 80 // calls per second
+	hotDuration = 200 * time.Millisecond
 )
 
 // popularity is the cumulated share of calls of each function, the most popular first.
@@ -66,10 +71,16 @@ func (s *demoRun) load(ctx context.Context) {
 	}
 	wait := time.NewTimer(0)
 	defer wait.Stop()
-	for due := time.Duration(0); ; {
-		due += time.Duration(rnd.ExpFloat64() / s.opts.Rate * float64(time.Second))
-		next := call{choose(shares, rnd), due}
-		wait.Reset(due - time.Since(s.start))
+	gap := func(rate float64) time.Duration { return time.Duration(rnd.ExpFloat64() / rate * float64(time.Second)) }
+	for usual, hot := gap(s.opts.Rate), s.hotTime(); ; {
+		next := call{hotFunction, hot}
+		if usual < hot {
+			next = call{choose(shares, rnd), usual}
+			usual += gap(s.opts.Rate)
+		} else {
+			hot += gap(hotRate)
+		}
+		wait.Reset(next.due - time.Since(s.start))
 		select {
 		case <-ctx.Done():
 			return
@@ -79,7 +90,7 @@ func (s *demoRun) load(ctx context.Context) {
 			select {
 			case queues[i] <- next:
 			default:
-				s.sides[i].stats.countAnswer(due, 0, false)
+				s.sides[i].stats.countAnswer(next.fn, next.due, 0, false)
 			}
 		}
 	}
@@ -87,7 +98,7 @@ func (s *demoRun) load(ctx context.Context) {
 
 // clients is how many calls can be under way on one side: if all of them wait for a cold start, as many again.
 func (s *demoRun) clients() int {
-	return 32 + int(2*s.opts.Rate*s.opts.Cold.Seconds())
+	return 32 + int(2*(s.opts.Rate*s.opts.Cold.Seconds()+hotRate*(s.opts.Cold+hotDuration).Seconds()))
 }
 
 // call is a call of a function that is due at a time from the start.
@@ -111,7 +122,7 @@ func (c *caller) work(ctx context.Context, queue <-chan call) {
 		}
 		err := c.get(ctx, next.fn)
 		now := time.Since(c.start)
-		c.side.stats.countAnswer(now, now-next.due, err == nil)
+		c.side.stats.countAnswer(next.fn, now, now-next.due, err == nil)
 	}
 }
 

@@ -74,7 +74,11 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	took := time.NewTimer(time.Until(n.call(fn)) + serviceTime)
+	work := serviceTime
+	if fn == hotFunction {
+		work = hotDuration
+	}
+	took := time.NewTimer(max(time.Until(n.call(fn)), 0) + work)
 	defer took.Stop()
 	select {
 	case <-took.C:

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,12 +17,36 @@ type Side struct {
 	P50, P99  time.Duration // latency over the last two seconds, from when a call was due
 	PerSecond []int         // cold starts in each of the last seconds, oldest first
 	Kill      *Kill         // nil: not yet
+	Hot       *Hot          // nil: not yet
+}
+
+// Hot is what was counted since one function became hot. That function is in no other count but Calls and Failed.
+type Hot struct {
+	Calls  map[int]int // by node
+	Others int         // cold starts of the other functions
+}
+
+// Busiest is the share of the hot function's calls that the node with the most got.
+func (h *Hot) Busiest() float64 {
+	most, all := 0, 0
+	for _, n := range h.Calls {
+		most, all = max(most, n), all+n
+	}
+	return share(most, all)
+}
+
+// coldAfterKill returns the cold starts from the kill until a function became hot.
+func (s *Side) coldAfterKill() int {
+	if s.Hot != nil {
+		return s.Cold - s.Kill.Cold - s.Hot.Others
+	}
+	return s.Cold - s.Kill.Cold
 }
 
 // PerFunction is cold starts per function called: 1 is the least there can be.
 func (s *Side) PerFunction() float64 { return share(s.Cold, s.Called) }
 
-// Kill is what was counted before and after a node died.
+// Kill is what was counted before a node died, and afterwards until a function became hot.
 type Kill struct {
 	At       time.Duration
 	Cold     int // cold starts until then
@@ -95,6 +120,13 @@ func (l *stats) begin(start time.Time) {
 func (l *stats) countCall(fn, node int, cold bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if fn == hotFunction {
+		if l.side.Hot == nil {
+			l.side.Hot = &Hot{Calls: map[int]int{}}
+		}
+		l.side.Hot.Calls[node]++
+		return
+	}
 	if fn < 0 || fn >= len(l.fns) {
 		return // not of this load: nodes take calls from anyone on this host
 	}
@@ -108,7 +140,10 @@ func (l *stats) countCall(fn, node int, cold bool) {
 		l.advance(time.Since(l.start))
 		l.colds[l.second%lastSeconds]++
 	}
-	if l.dead >= 0 {
+	switch {
+	case l.side.Hot != nil && cold:
+		l.side.Hot.Others++
+	case l.side.Hot == nil && l.dead >= 0:
 		l.side.Kill.count(f, l.dead, cold)
 	}
 }
@@ -147,7 +182,7 @@ func (k *Kill) count(f *function, dead int, cold bool) {
 }
 
 // countAnswer counts a call where it came from.
-func (l *stats) countAnswer(at, took time.Duration, ok bool) {
+func (l *stats) countAnswer(fn int, at, took time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.side.Calls++
@@ -155,8 +190,10 @@ func (l *stats) countAnswer(at, took time.Duration, ok bool) {
 		l.side.Failed++
 		return
 	}
-	l.recent = append(l.recent, answer{at, took})
-	l.dropOld(at)
+	if fn != hotFunction {
+		l.recent = append(l.recent, answer{at, took})
+		l.dropOld(at)
+	}
 }
 
 // countLate counts a call that went out late.
@@ -207,6 +244,9 @@ func (l *stats) snapshot(now time.Duration) Side {
 	if s.Kill != nil {
 		k := *s.Kill
 		s.Kill = &k
+	}
+	if s.Hot != nil {
+		s.Hot = &Hot{maps.Clone(s.Hot.Calls), s.Hot.Others}
 	}
 	return s
 }

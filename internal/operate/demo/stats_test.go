@@ -33,12 +33,12 @@ func TestTheBooksTellApartWhyAFunctionStartsAgain(t *testing.T) {
 func TestLatenciesAreThoseOfTheLastSeconds(t *testing.T) {
 	l := newStats(1)
 	for i := range 100 {
-		l.countAnswer(time.Second, time.Duration(i+1)*time.Hour, true)
+		l.countAnswer(0, time.Second, time.Duration(i+1)*time.Hour, true)
 	}
 	for i := range 100 {
-		l.countAnswer(time.Second+window+time.Duration(i+1), time.Duration(i+1)*time.Millisecond, true)
+		l.countAnswer(0, time.Second+window+time.Duration(i+1), time.Duration(i+1)*time.Millisecond, true)
 	}
-	l.countAnswer(time.Second+window+200, time.Hour, false)
+	l.countAnswer(0, time.Second+window+200, time.Hour, false)
 	s := l.snapshot(time.Second + window + 300)
 	if s.P50 != 50*time.Millisecond || s.P99 != 99*time.Millisecond || s.Calls != 201 || s.Failed != 1 {
 		t.Errorf("p50 %v, p99 %v, %d calls, %d failed", s.P50, s.P99, s.Calls, s.Failed)

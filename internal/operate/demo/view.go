@@ -80,6 +80,12 @@ func (v *view) kill(s state) {
 	v.print(fmt.Sprintf("%7s   %s is killed on both sides: its listener and its connections are closed\n", clock(s.at), nodeName(s.victim)))
 }
 
+func (v *view) hot(s state) {
+	if !v.redraw {
+		v.print(fmt.Sprintf("%7s   %s\n", clock(s.at), hotNews()))
+	}
+}
+
 func (v *view) end(s state) {
 	if v.redraw {
 		v.show(s)
