@@ -14,6 +14,8 @@ IMAGE = roost
 VERSION =
 ONLY =
 NAME =
+TRACES =
+ARGS =
 
 .PHONY: help
 help: ## list the targets
@@ -91,6 +93,10 @@ fuzz: ## every fuzz target for FUZZTIME, one after the other
 .PHONY: bench
 bench: ## CPU per request beside HAProxy and nginx, in one interleaved run
 	$(GO) run ./bench
+
+.PHONY: replay
+replay: ## cold starts, load and delay beside HAProxy's rule, on the traces in the folder TRACES or on generated ones
+	$(GO) run ./bench/replay -traces '$(TRACES)' $(ARGS)
 
 .PHONY: golden
 golden: ## rewrite golden files and transcripts; read the diff

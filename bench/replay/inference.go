@@ -1,0 +1,123 @@
+package main
+
+import "slices"
+
+const (
+	blockTokens    = 512
+	prefillPerStep = 4096   // tokens
+	prefillSpeed   = 10_000 // tokens a second
+	stepTime       = 0.015  // seconds
+	contextTime    = 20e-9  // seconds that each token of a decoding request adds to a step
+)
+
+// inference models servers of a language model with a prefix cache. A server works in steps. Each step yields one token for every
+// request that decodes, and prefills the uncached tokens of waiting requests in their order. The delay of a request is the time to its
+// first token.
+type inference []*inferenceNode
+
+type inferenceNode struct {
+	*player
+	capacity int // tokens
+	cache    *lru
+	running  bool
+	step     int
+	admitted int // tokens of the requests that prefill or decode
+	context  int // tokens of those that decode
+
+	waiting   []*prompt
+	prefilled []*prompt     // during the present step
+	decoding  heap[*prompt] // by their last step
+}
+
+type prompt struct {
+	*request
+	uncached   int // tokens left to prefill; 0 until the request is admitted
+	firstToken float64
+}
+
+func newInference(p *player, tokens int) inference {
+	nodes := make(inference, p.nodes)
+	for i := range nodes {
+		nodes[i] = &inferenceNode{player: p, capacity: tokens, cache: newLRU(tokens / blockTokens)}
+	}
+	return nodes
+}
+
+func (nodes inference) start(r *request) {
+	n := nodes[r.node]
+	n.waiting = append(n.waiting, &prompt{request: r})
+	if !n.running {
+		n.running = true
+		n.nextStep()
+	}
+}
+
+func (n *inferenceNode) nextStep() {
+	n.endStep()
+	tokens, steps := n.prefill(), 1
+	if tokens == 0 {
+		if len(n.decoding) == 0 {
+			n.running = false
+			return
+		}
+		steps = min(4, int(n.decoding[0].at)-n.step) // fewer events
+	}
+	n.step += steps
+	n.events.push(n.now+float64(steps)*(stepTime+contextTime*float64(n.context))+float64(tokens)/prefillSpeed, n.nextStep)
+}
+
+func (n *inferenceNode) endStep() {
+	for _, p := range n.prefilled {
+		p.firstToken = n.now
+		n.context += p.turn.in
+		n.decoding.push(float64(n.step+p.turn.out-1), p)
+	}
+	n.prefilled = n.prefilled[:0]
+	for len(n.decoding) > 0 && int(n.decoding[0].at) <= n.step {
+		p := n.decoding.pop().value
+		n.context -= p.turn.in
+		n.admitted -= p.turn.in
+		n.store(p.turn)
+		n.finish(p.request, p.firstToken-p.at)
+	}
+}
+
+// prefill works on the waiting requests for one step, and returns the number of tokens.
+func (n *inferenceNode) prefill() (tokens int) {
+	for tokens < prefillPerStep && len(n.waiting) > 0 {
+		p := n.waiting[0]
+		if p.uncached == 0 && !n.admit(p) {
+			break
+		}
+		part := min(prefillPerStep-tokens, p.uncached)
+		tokens += part
+		if p.uncached -= part; p.uncached == 0 {
+			n.prefilled, n.waiting = append(n.prefilled, p), n.waiting[1:]
+		}
+	}
+	return tokens
+}
+
+// admit reports false while the request's context does not fit beside the others.
+func (n *inferenceNode) admit(p *prompt) bool {
+	t := p.turn
+	if n.admitted > 0 && n.admitted+t.in > n.capacity {
+		return false
+	}
+	n.admitted += t.in
+	cached := 0
+	for cached < len(t.blocks) && n.cache.has(t.blocks[cached]) {
+		cached++
+	}
+	p.uncached = max(1, t.in-cached*blockTokens)
+	n.countMisses(p.request, p.uncached, t.in)
+	n.store(t)
+	return true
+}
+
+// store caches a prompt so that its end is evicted first.
+func (n *inferenceNode) store(t *turn) {
+	for _, id := range slices.Backward(t.blocks) {
+		n.cache.use(id)
+	}
+}

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// playScene returns the mean result of each rule.
+func playScene(t *testing.T, dir, spec string, balancers, seeds int, rules ...string) (results []result) {
+	t.Helper()
+	sc, err := loadScene(dir, spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range rules {
+		r, err := parseRule(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := average(sc, r, balancers, seeds)
+		if err != nil {
+			t.Fatal(err)
+		}
+		results = append(results, m)
+	}
+	return results
+}
+
+func atMost(t *testing.T, spec string, balancers int, what string, got, most float64) {
+	t.Helper()
+	t.Logf("%s, %d balancers: %s %.3f", spec, balancers, what, got)
+	if !(got <= most) {
+		t.Errorf("%s, %d balancers: %s is %.3f, want at most %.3f", spec, balancers, what, got, most)
+	}
+}
+
+func TestGeneratedFunctionsBeatHAProxy(t *testing.T) {
+	for _, n := range []int{1, 3} {
+		r := playScene(t, "", generatedFunctions, n, 1, "roost", "haproxy")
+		atMost(t, generatedFunctions, n, "cold starts to HAProxy's", r[0].misses/r[1].misses, 0.5)
+		atMost(t, generatedFunctions, n, "load to HAProxy's", r[0].load/r[1].load, 1)
+		atMost(t, generatedFunctions, n, "delay to HAProxy's", r[0].meanDelay/r[1].meanDelay, 1)
+	}
+}
+
+func TestSharedLoadsDoNoHarm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("plays a million requests")
+	}
+	const spec = generatedAPI + ":rate=1000:duration=0.3:join=100"
+	r := playScene(t, "", spec, 8, 1, "roost:loss=1", "roost", "roost:late=1", "roost:loss=0.5", "roost:old=2:loss=1", "roost:old=2")
+	for i, name := range []string{"load", "load with late reports", "load with lost reports"} {
+		atMost(t, spec, 8, name, r[i+1].load, r[0].load)
+		atMost(t, spec, 8, name+", in the worst second", r[i+1].worstSecond, 1.5) // a flooded node has 2 to 4
+	}
+	atMost(t, spec, 8, "load beside old balancers", r[5].load, r[4].load)
+}
+
+// TestPublishedTraces checks the goals in docs/LOAD.md. The traces are not part of the project.
+func TestPublishedTraces(t *testing.T) {
+	dir := os.Getenv("ROOST_TRACES")
+	if dir == "" {
+		t.Skip("SKIP: $ROOST_TRACES names no folder with traces")
+	}
+	const free = 1000 // no goal
+	for _, goal := range []struct {
+		spec, base          string
+		balancers           []int
+		misses, load, delay float64 // relative to base
+	}{
+		{"azure-a:minutes=120", "haproxy", []int{1, 3}, 0.4, 1.15, 1.1},
+		{"azure-a:minutes=120", "haproxy", []int{8}, free, free, 1.4},
+		{"azure-a:minutes=120:nodes=2", "haproxy", []int{1, 3}, 1, 1, 1},
+		{"azure-a:minutes=120:nodes=4", "haproxy", []int{1, 3}, 1, 1, 1},
+		{"azure-c:nodes=32", "haproxy", []int{1, 3}, 0.65, 1, 1},
+		{"web12", "roost:spread=off", []int{1, 3}, 1.12, 0.99, free},
+		{"orm-busy", "roost:spread=off", []int{1, 3}, 1.12, 0.99, free},
+		{"agents-a:seats=20", "roost:spread=off", []int{1, 3}, 1.1, free, free},
+	} {
+		for _, n := range goal.balancers {
+			r := playScene(t, dir, goal.spec, n, 3, "roost", goal.base)
+			atMost(t, goal.spec, n, "misses to "+goal.base, r[0].misses/r[1].misses, goal.misses)
+			atMost(t, goal.spec, n, "load to "+goal.base, r[0].load/r[1].load, goal.load)
+			atMost(t, goal.spec, n, "delay to "+goal.base, r[0].meanDelay/r[1].meanDelay, goal.delay)
+			if strings.HasPrefix(goal.spec, "azure-c") {
+				atMost(t, goal.spec, n, "load", r[0].load, 1.1)
+			}
+		}
+	}
+}
+
+func sampleTraces() map[string]string {
+	return map[string]string{
+		"f.fn":    "128 1,2,3,4,5,6,7 " + strings.Repeat("2,", minutesPerDay-1) + "2\n",
+		"k.keys":  strings.Repeat("1\n2\n3\n", 100),
+		"c.llm":   "0 0 1000 10 0-1\n0 100000 1500 10 0-2\n1 200000 600 10 0,3\n",
+		"a.turns": "0 60000 1000 10 0-1\n0 60000 1500 10 0-2\n",
+	}
+}
+
+func writeTraces(t *testing.T, traces map[string]string) (dir string) {
+	dir = t.TempDir()
+	for name, text := range traces {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestEveryTraceOfAFolderIsPlayedHoweverItWasSaved(t *testing.T) {
+	output := func(traces map[string]string) string {
+		var out bytes.Buffer
+		if err := run([]string{"-traces", writeTraces(t, traces), "-seeds", "1", "-balancers", "1", "-rules", "roost"}, &out); err != nil {
+			t.Fatal(err)
+		}
+		return out.String()
+	}
+	clean, saved := output(sampleTraces()), sampleTraces()
+	if n := strings.Count(clean, "\nroost "); n != 4 {
+		t.Errorf("%d results:\n%s", n, clean)
+	}
+	for name, text := range saved {
+		saved[name] = "\ufeff" + strings.ReplaceAll(text, "\n", " \r\n") + "\r\n"
+	}
+	if got := output(saved); got != clean {
+		t.Errorf("with a byte order mark and CRLF:\n%s\nwithout:\n%s", got, clean)
+	}
+}
+
+func TestMistakesAreNamed(t *testing.T) {
+	dir := writeTraces(t, map[string]string{"bad.keys": "1\n\nx\n", "short.fn": "1 1,2 3\n", "empty.llm": ""})
+	for args, want := range map[string]string{
+		"bad":                 `bad.keys: line 3: "x" is not a whole number`,
+		"short":               "line 1: field 2 has 2 numbers, want 7",
+		"empty":               "the trace is empty",
+		"other":               "no trace named other",
+		"functions:node=4":    `unknown option "node"`,
+		"functions:nodes=1":   "option nodes=1: want a number from 2",
+		"-rules nginx":        "want haproxy or roost",
+		"-rules roost:spread": "want on or off",
+	} {
+		if err := run(append([]string{"-traces", dir}, strings.Fields(args)...), &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", args, err, want)
+		}
+	}
+}
+
+func FuzzTrace(f *testing.F) {
+	for name, text := range sampleTraces() {
+		f.Add(name, text)
+	}
+	f.Fuzz(func(t *testing.T, name, text string) {
+		read := readerOf(name)
+		if read == nil {
+			return
+		}
+		_, o := parseOptions("")
+		sc, err := read(strings.NewReader(text), o)
+		if err != nil {
+			return
+		}
+		for i, a := range sc.arrivals {
+			if a.key < 0 || a.key >= sc.keys || !(a.at >= 0) || i > 0 && a.at < sc.arrivals[i-1].at {
+				t.Fatalf("request %d is %+v, with %d keys", i, a, sc.keys)
+			}
+		}
+	})
+}

@@ -1,0 +1,37 @@
+package main
+
+import "fmt"
+
+// A cluster is all balancers of a run.
+type cluster interface {
+	begin(r *request) (node int)
+	end(r *request)
+	// check is called after the last request, and reports counters that are not zero.
+	check() error
+}
+
+// rule is a way to choose nodes.
+type rule struct {
+	name       string
+	newCluster func(p *player, seed uint64) (cluster, error)
+}
+
+func parseRule(spec string) (rule, error) {
+	r := rule{name: spec}
+	name, o := parseOptions(spec)
+	switch name {
+	case "haproxy":
+		factor := int(o.number("factor", 125, 100, 10_000))
+		r.newCluster = func(p *player, seed uint64) (cluster, error) { return newHAProxy(p, factor, seed), nil }
+	case "roost":
+		s := roostSettings{spread: o.toggle("spread", true), loss: o.number("loss", 0, 0, 1), late: o.number("late", 0.001, 0, 1),
+			old: int(o.number("old", 0, 0, 100))}
+		r.newCluster = func(p *player, seed uint64) (cluster, error) { return newRoost(p, s, seed) }
+	default:
+		return r, fmt.Errorf("rule %s: want haproxy or roost", spec)
+	}
+	if err := o.check(); err != nil {
+		return r, fmt.Errorf("rule %s: %w", spec, err)
+	}
+	return r, nil
+}
