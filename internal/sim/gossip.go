@@ -81,16 +81,6 @@ func (b *balancer) broadcast(body any) {
 	}
 }
 
-// sendLoad sends a load report to the balancers that are heard. What is lost is not sent again.
-func (b *balancer) sendLoad(r control.ReportLoad) {
-	e := control.LoadReported{From: b.member.Incarnation, Report: r.Report}
-	for _, id := range b.members {
-		if o := b.sim.balancer(id); b.sim.cut[b.site][o.site] == 0 && b.sim.loadRnd.Float64() >= b.sim.loss {
-			o.after(time.Millisecond+b.sim.extraLatency, func() { o.step(e) })
-		}
-	}
-}
-
 // receive takes a message, if it is news.
 func (b *balancer) receive(at topic, m message) {
 	if was, ok := b.topics[at]; at.from == b.id || ok && !m.replaces(was) {

@@ -34,8 +34,6 @@ type Result struct {
 const (
 	// settleTimeout is how long after the last trouble all must agree; see checker.
 	settleTimeout = 60 * time.Second
-	// idleBefore is how long before that the clients stop: their requests end, and the load reports become stale.
-	idleBefore = 20 * time.Second
 	// quietFor is how long nothing may happen after that.
 	quietFor = 10 * time.Second
 )
@@ -100,7 +98,7 @@ func (sim *simulation) setUp(balancers, nodes int, shared, differ bool) {
 		sim.check.addBalancer(b.id)
 	}
 	for i := range 4 {
-		sim.clients = append(sim.clients, &client{pool: i % 2, key: roost.Key{Bytes: fmt.Append(nil, "key", i)}, duration: time.Duration(i*i) * time.Second})
+		sim.clients = append(sim.clients, &client{pool: i % 2, key: roost.Key{Bytes: fmt.Append(nil, "key", i)}})
 	}
 }
 
@@ -127,6 +125,7 @@ func (sim *simulation) run() {
 		sim.after(sim.randomTime(0, time.Second), func() { sim.sendRequest(c) })
 	}
 	sim.after(time.Second, sim.watch)
+	sim.after(time.Second, sim.sendLongRequests)
 	begin := apart + 15*time.Second
 	sim.end = begin + sim.randomTime(10*time.Second, 150*time.Second)
 	for range sim.rnd.IntN(12) {

@@ -12,7 +12,7 @@ import (
 // simulation is everything that exists in one history: balancers, nodes, stores, clients, the network between them, and the time.
 type simulation struct {
 	rnd          *rand.Rand
-	loadRnd      *rand.Rand // for load reports, so that they do not change the troubles of a seed
+	loadRnd      *rand.Rand // for long requests and load reports
 	now          int64      // virtual nanoseconds since the beginning
 	queue        queue
 	seq          uint64
