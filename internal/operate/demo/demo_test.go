@@ -16,6 +16,10 @@ import (
 
 // balance runs the real balancer, as the command does.
 func balance(ctx context.Context, nodes []demo.Node, listening func(string)) error {
+	return balanceWith(ctx, nodes, listening, true)
+}
+
+func balanceWith(ctx context.Context, nodes []demo.Node, listening func(string), spread bool) error {
 	f := config.Flags{Listen: []string{"127.0.0.1:0"}, State: "off", Admin: "off"}
 	for _, n := range nodes {
 		f.Nodes = append(f.Nodes, n.Name+"="+n.Addr)
@@ -26,12 +30,33 @@ func balance(ctx context.Context, nodes []demo.Node, listening func(string)) err
 		diags.Text(&b)
 		return errors.New(b.String())
 	}
+	cfg.Pools[0].Settings.NoSpread = !spread
 	return serve.Run(ctx, cfg, serve.Options{Listening: func(ls []roost.ListenerStatus) { listening(ls[0].Address) }})
 }
 
+func TestHotFunctionIsSpread(t *testing.T) {
+	var out bytes.Buffer
+	r, err := demo.Run(t.Context(), demo.Options{Balance: balance, Out: &out, For: 2 * time.Second, Rate: 100, Seed: 1, Functions: 40,
+		Cold: 40 * time.Millisecond})
+	t.Log("\n" + out.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if hot := r.Roost.Hot; hot == nil || len(hot.Calls) < 3 || hot.Busiest() > 0.6 {
+		t.Errorf("calls of the hot function by node: %+v", hot)
+	}
+	if r.Roost.Failed != 0 || r.RoundRobin.PerFunction() < 1.5*r.Roost.PerFunction() {
+		t.Errorf("%d calls failed; %.2f cold starts per function, by round robin %.2f", r.Roost.Failed, r.Roost.PerFunction(), r.RoundRobin.PerFunction())
+	}
+}
+
+// Spread is off here: any pause of this process makes a popular function hot, and the counts could not be exact.
 func TestFunctionsComeHomeAndOnlyTheDeadNodesStartAgain(t *testing.T) {
 	var out bytes.Buffer
-	r, err := demo.Run(t.Context(), demo.Options{Balance: balance, Out: &out, For: 2 * time.Second, Rate: 300, Seed: 1, Functions: 40,
+	fixed := func(ctx context.Context, nodes []demo.Node, listening func(string)) error {
+		return balanceWith(ctx, nodes, listening, false)
+	}
+	r, err := demo.Run(t.Context(), demo.Options{Balance: fixed, Out: &out, For: 2 * time.Second, Rate: 300, Seed: 1, Functions: 40,
 		Cold: 40 * time.Millisecond})
 	t.Log("\n" + out.String())
 	if err != nil {
@@ -53,9 +78,6 @@ func TestFunctionsComeHomeAndOnlyTheDeadNodesStartAgain(t *testing.T) {
 	}
 	if k.Again != 0 || k.Moved != 0 {
 		t.Errorf("of the living nodes' functions %d started again and %d moved", k.Again, k.Moved)
-	}
-	if hot := r.Roost.Hot; hot == nil || len(hot.Calls) < 3 || hot.Busiest() > 0.6 {
-		t.Errorf("calls of the hot function by node: %+v", hot)
 	}
 	if r.Roost.Failed != 0 || r.Roost.Calls < 400 || r.Roost.Calls != r.RoundRobin.Calls {
 		t.Errorf("%d of %d calls failed through Roost; round robin had %d", r.Roost.Failed, r.Roost.Calls, r.RoundRobin.Calls)
