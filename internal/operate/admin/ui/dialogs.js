@@ -108,7 +108,7 @@ const MASKED = "This is only a hash or the beginning of the key. To pin or expla
 async function explainKey({ key, masked, homes, spread, rate, busy, about: sampled }) {
   const withState = id => `${id}, ${nodeById(id)?.state ?? "unknown"}`;
   const listHomes = ids => (ids ?? []).slice(0, 8).map((id, i) => [i ? "Next home" : "Home", withState(id)]);
-  const uses = s => ["Uses", s && `${number(s.homes)} ${s.homes === 1 ? "home" : "homes"}, because ${s.text}`];
+  const uses = s => ["Uses", s && `${s.homes} ${s.homes === 1 ? "home" : "homes"}, because ${s.text}`];
   const load = ["Load", rate && `${about(sampled)}${number(rate)} requests a second, ${percent(busy)} of the pool's work`];
   if (masked) return openDialog(key, [facts([...listHomes(homes), uses(spread), load]), paragraph(MASKED, "soft")]);
   const isOpen = openDialog(key, [paragraph("Looking it up…", "soft")]);

@@ -133,7 +133,7 @@ function showKeys() {
   setChildren($("keys"), view.keys, key => key.key, () => createRow(3, explainKey), (row, key) => {
     row.classList.toggle("selected", key.key === selected.key?.key);
     setText(row.cells[0].firstChild, key.key);
-    setText(row.cells[1], (key.homes?.[0] ?? "none") + (key.pinned ? ", pinned" : key.spread?.hot ? `, hot: ${number(key.spread.homes)} homes` : ""), "soft");
+    setText(row.cells[1], (key.homes?.[0] ?? "none") + (key.pinned ? ", pinned" : key.spread?.hot ? `, hot: ${key.spread.homes} homes` : ""), "soft");
     setText(row.cells[2], tilde(key.about) + number(key.busy * 100) + " %", "soft");
     setText(row.cells[3], tilde(key.about) + number(key.rate));
   });
