@@ -82,7 +82,7 @@ e2e: ## end-to-end tests alone, in full
 
 .PHONY: sim
 sim: ## 10,000 simulated histories of whole clusters, and as many with devices: some 8 minutes on two cores; SEEDS=n for others
-	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups)$$' ./internal/sim -args -seeds $(SEEDS)
+	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups)$$' ./sim -args -seeds $(SEEDS)
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME, one after the other

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/operate/config"
+	"roost/internal/config"
 )
 
 // TestMain lets the test binary be its own upstream and load generator, as the bench is.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/api"
 )
 
 // member is a balancer among others. Its name, addresses and state outlive its processes.

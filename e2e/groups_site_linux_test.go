@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/operate/api"
+	"roost/internal/admin/api"
 )
 
 // groupsConfig has the arguments of memberConfig. The last one continues the pool.

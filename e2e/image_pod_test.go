@@ -13,8 +13,8 @@ import (
 	"go.yaml.in/yaml/v4"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 
+	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
-	"roost/internal/pki/pkitest"
 )
 
 func newTLSNode(t *testing.T, cert tls.Certificate) string {

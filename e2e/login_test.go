@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/api"
 )
 
 // What the page shows, as conditions for tab.await.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
-	"roost/internal/pki/pkitest"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"github.com/coder/websocket"
 
 	"roost"
-	"roost/internal/operate/api"
+	"roost/internal/admin/api"
 )
 
 const relayConfig = `

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"roost"
+	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/api"
 )
 
 // released is the commit whose users were promised that what they stored, wrote and run goes on working.

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"roost"
+	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/api"
 )
 
 // TestAHundredReloadsDropNothing reloads in every way there is, under 500 WebSockets and 1,000 requests/s: nodes, weights,

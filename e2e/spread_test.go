@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"roost/internal/operate/api"
+	"roost/internal/admin/api"
 )
 
 // holdingNodes keep each request for /hot open until release is called, and then wait for the clients.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
-	"roost/internal/pki/pkitest"
 )
 
 // files keeps what a test writes in one directory.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/operate/api"
+	"roost/internal/admin/api"
 )
 
 // top runs 'roost top' with one more variable, and waits for its first frame.

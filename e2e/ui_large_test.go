@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/operate/admin"
-	"roost/internal/operate/api"
-	"roost/internal/operate/view"
+	"roost/internal/admin"
+	"roost/internal/admin/api"
+	"roost/internal/admin/view"
 	"roost/internal/plan/place"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/api"
 )
 
 // installed starts a balancer from a binary that can be replaced, and returns where that is.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/place"
 	"roost/internal/plan/wire"

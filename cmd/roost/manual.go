@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
+
+	"roost/internal/cli"
 )
 
 // With the tag "manual" the program writes its man pages and completions into a folder, for a release. Cobra takes their date from
@@ -20,11 +22,11 @@ import (
 func main() {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: go run -tags manual ./cmd/roost FOLDER")
-		os.Exit(exitUsage)
+		os.Exit(2)
 	}
 	if err := writeManual(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "manual:", err)
-		os.Exit(exitFail)
+		os.Exit(1)
 	}
 }
 
@@ -33,11 +35,11 @@ func writeManual(dir string) error {
 	if err := errors.Join(os.MkdirAll(man, 0o755), os.MkdirAll(completions, 0o755)); err != nil {
 		return err
 	}
-	root := program()
+	root := cli.Command()
 	root.DisableAutoGenTag = true
 	escapeHelp(root)
 	return errors.Join(
-		doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Roost " + version(), Manual: "Roost Manual"}, man),
+		doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Roost " + root.Version, Manual: "Roost Manual"}, man),
 		root.GenBashCompletionFileV2(filepath.Join(completions, "roost.bash"), true),
 		root.GenZshCompletionFile(filepath.Join(completions, "_roost")),
 		root.GenFishCompletionFile(filepath.Join(completions, "roost.fish"), true))

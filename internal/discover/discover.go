@@ -23,7 +23,7 @@ import (
 	"roost/internal/discover/docker"
 	"roost/internal/discover/kubernetes"
 	"roost/internal/discover/nodelist"
-	"roost/internal/store"
+	"roost/internal/machine/atomicfile"
 )
 
 // Source knows nodes, and when they change.
@@ -211,7 +211,7 @@ func (s *Sources) save() {
 	if err != nil {
 		panic(err) // these types have nothing that JSON does not
 	}
-	if err := store.ReplaceFile(filepath.Join(s.o.State, answersName), text); err != nil {
+	if err := atomicfile.Replace(filepath.Join(s.o.State, answersName), text); err != nil {
 		s.o.Log.Warn("what sources of nodes say can't be kept for the next start", "error", err)
 	}
 }

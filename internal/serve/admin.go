@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"roost"
+	"roost/internal/admin"
 	"roost/internal/machine/listen"
-	"roost/internal/operate/admin"
 )
 
 // adminListener is an open socket for operators.

@@ -24,8 +24,8 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/api"
 	"roost/internal/traffic/enginetest"
 )
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/admin"
+	"roost/internal/admin/logging"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
-	"roost/internal/operate/admin"
-	"roost/internal/operate/logging"
-	"roost/internal/persist"
+	"roost/internal/serve/persist"
 )
 
 var errAwaits = errors.New("waiting for the shared database")

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/operate/config"
-	"roost/internal/persist"
+	"roost/internal/config"
+	"roost/internal/serve/persist"
 	"roost/internal/store"
 	"roost/internal/store/sqlstore"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"roost"
-	"roost/internal/operate/api"
+	"roost/internal/admin/api"
 )
 
 func TestWhatCommandsBeatIsToldAsTheFileSaysIt(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/operate/api"
-	"roost/internal/peers"
+	"roost/internal/admin/api"
+	"roost/internal/cluster/peers"
 	"roost/internal/plan/control"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/replica"

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/persist"
 	"roost/internal/plan/place"
 	"roost/internal/plan/tablecache"
+	"roost/internal/serve/persist"
 	"roost/internal/store"
 	"roost/internal/store/sqlstore"
 )

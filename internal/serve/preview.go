@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/operate/api"
+	"roost/internal/admin/api"
 )
 
 // Preview says what Change would do, or why it would refuse. It holds up no change.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"roost"
-	"roost/internal/operate/api"
-	apiclient "roost/internal/operate/client"
+	"roost/internal/admin/api"
+	apiclient "roost/internal/admin/client"
 )
 
 // previewRig is a balancer with the nodes a, b and c, and clients of its API.

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/config"
+	"roost/internal/config/changes"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
 	"roost/internal/machine/watch"
-	"roost/internal/operate/api"
-	"roost/internal/operate/changes"
-	"roost/internal/operate/config"
 )
 
 // What asks for a reload.

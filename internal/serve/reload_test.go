@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/api"
-	"roost/internal/pki/pkitest"
 )
 
 // reloaded reloads and demands that it went well.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/operate/config"
+	"roost/internal/config"
 )
 
 // node is a real HTTP server that counts the calls it gets.

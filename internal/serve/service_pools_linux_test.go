@@ -17,7 +17,7 @@ import (
 	"roost"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/porttest"
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 // byKey is a balancer whose requests for /KEY go to instances of a service. Answers have the process.

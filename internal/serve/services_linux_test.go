@@ -23,7 +23,7 @@ import (
 
 	"roost"
 	"roost/internal/machine/porttest"
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 // supervise makes this test's binary the supervisor of services, as cmd/roost does.

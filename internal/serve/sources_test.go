@@ -18,8 +18,8 @@ import (
 	"github.com/miekg/dns"
 
 	"roost"
+	"roost/internal/config"
 	"roost/internal/machine/porttest"
-	"roost/internal/operate/config"
 )
 
 // zone is a DNS server whose only service has these nodes.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 func TestARenewedCertificateThatCannotBeUsedIsToldUntilItIsMended(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/explain"
 	"roost/internal/machine/listen"
-	"roost/internal/operate/api"
-	"roost/internal/operate/explain"
 )
 
 func (b *Balancer) config() *roost.Config {

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"roost"
+	"roost/internal/admin/api"
 	"roost/internal/machine/listen"
-	"roost/internal/operate/api"
 )
 
 func TestAnAccessLogThatNobodyReadsEndsNoBalancer(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"roost"
+	"roost/internal/admin/api"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
 	"roost/internal/machine/upgrade"
-	"roost/internal/operate/api"
 )
 
 // Upgrade starts the program anew, gives it all sockets, and returns when it serves. This process then ends with the last

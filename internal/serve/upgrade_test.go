@@ -16,10 +16,10 @@ import (
 	"testing"
 
 	"roost"
+	"roost/internal/config"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
-	"roost/internal/operate/config"
 )
 
 // childRole is the environment variable that makes this test's binary the process which an upgrade starts.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/operate/api"
-	apiclient "roost/internal/operate/client"
+	"roost/internal/admin/api"
+	apiclient "roost/internal/admin/client"
 )
 
 func shortSocketPath(t *testing.T) string {

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"roost"
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 // acceptors accept for programs that can't: because they don't start, or because they can't be given a listener. They belong to the

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 // listener accepts from sockets that a program may get at any time, which then decides whether they block. So it asks before it accepts,

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 // Descriptors run out for a moment. Clients that come then are accepted later.

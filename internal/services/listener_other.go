@@ -6,7 +6,7 @@ import (
 	"errors"
 	"net"
 
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 func newListener([]supervisor.Listener, func(net.Conn)) (net.Listener, error) {

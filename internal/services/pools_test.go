@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 func config(service roost.ServiceID) *roost.Config {

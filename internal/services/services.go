@@ -25,7 +25,7 @@ import (
 
 	"roost"
 	"roost/internal/machine/listen"
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 // Options are what a balancer tells of itself.

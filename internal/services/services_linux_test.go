@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 // mock is a supervisor that runs nothing. It notes what it is asked.

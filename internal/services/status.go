@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/machine/supervisor"
+	"roost/internal/services/supervisor"
 )
 
 var errNoSupervisor = errors.New("the supervisor, which keeps services running, does not answer; see the log")

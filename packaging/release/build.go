@@ -28,7 +28,7 @@ func (r *release) goHere(args ...string) (string, error) {
 
 // build makes binaries, man pages, completions and the list of licences in the work folder.
 func (r *release) build() error {
-	link := "-ldflags=-s -w -X main.releaseVersion=" + r.version
+	link := "-ldflags=-s -w -X " + r.module + "/internal/cli.releaseVersion=" + r.version
 	for _, p := range platforms {
 		fmt.Printf("building %s/%s\n", p.os, p.arch)
 		if _, err := r.goFor(p, "build", link, "-o", r.binary(p), "./cmd/roost"); err != nil {

@@ -16,7 +16,7 @@ import (
 	"roost"
 	"roost/internal/discover/nodelist"
 	"roost/internal/discover/rest"
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"roost/internal/discover/rest"
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 )
 
 // cluster finds the API of the cluster that this pod runs in, or else of the one in KUBECONFIG, and the namespace for services without one.

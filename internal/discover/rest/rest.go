@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 )
 
 // maxAnswer bounds an answer. Ten thousand containers take 20 MB.

@@ -24,7 +24,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 )
 
 var serials atomic.Int64

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 )
 
 // pair is a certificate and its key, as last read.

@@ -9,7 +9,7 @@ import (
 	"log/slog"
 	"os"
 
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 )
 
 // reloadable is a value read from files, as it was when they were last good.

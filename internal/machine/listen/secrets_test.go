@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 // house is the files of one listener's TLS.

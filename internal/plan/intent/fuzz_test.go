@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/operate/config"
+	"roost/internal/config"
 )
 
 // FuzzAddress holds what may be listed against what package config makes of the same text: what config gives is taken,

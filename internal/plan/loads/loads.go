@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/wire"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 )
 
 const (

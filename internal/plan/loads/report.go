@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 )
 
 const (

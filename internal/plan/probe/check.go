@@ -18,8 +18,8 @@ import (
 	"unicode"
 
 	"roost"
-	"roost/internal/pki"
-	"roost/internal/proxyproto"
+	"roost/internal/format/pki"
+	"roost/internal/format/proxyproto"
 )
 
 const (

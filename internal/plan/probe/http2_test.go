@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 // serveHTTP answers in the protocols that are named, and in no other. With conf it does so under TLS.

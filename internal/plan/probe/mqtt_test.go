@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 func mqttTarget(addr string) roost.Target {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 // secureNode answers HTTP under TLS with 200.

@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 	"roost/internal/plan/loads"
 )
 

@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 	"roost/internal/plan/loads"
 )
 

@@ -9,8 +9,8 @@ import (
 	"os"
 	"strings"
 
-	"roost/internal/dburl"
-	"roost/internal/pki"
+	"roost/internal/format/dburl"
+	"roost/internal/format/pki"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
 )

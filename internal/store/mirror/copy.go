@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/store"
 )
 
@@ -82,5 +83,5 @@ func (c *storeCopy) write(file string) error {
 	if err != nil {
 		return err
 	}
-	return store.ReplaceFile(file, text)
+	return atomicfile.Replace(file, text)
 }

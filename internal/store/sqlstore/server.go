@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
-	"roost/internal/dburl"
+	"roost/internal/format/dburl"
 	"roost/internal/store"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 // A question and the beginning of its answer are WebSocket frames, also on raw connections.

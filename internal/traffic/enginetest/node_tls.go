@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 // secureNode serves h under TLS until the test ends, in HTTP/2 or HTTP/1.1 as is agreed on.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 // turn makes another snapshot the present one: the same, but for what change does to its pool.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/proxyproto"
+	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/route"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/coder/websocket"
 
 	"roost"
-	"roost/internal/pki/pkitest"
+	"roost/internal/format/pki/pkitest"
 )
 
 const (

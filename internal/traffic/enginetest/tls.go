@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/proxyproto"
+	"roost/internal/format/proxyproto"
 )
 
 // Cert is for 127.0.0.1, signed by itself.

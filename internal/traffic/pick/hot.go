@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 )
 
 // draws is how many of a hot key's homes are compared for a request. Each draw takes 16 random bits.

@@ -8,7 +8,7 @@ package pick
 
 import (
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 )
 
 // Begin chooses a node for an attempt and counts it in: node and pool have one more request in flight, and t has the

@@ -4,7 +4,7 @@ import (
 	"math/bits"
 
 	"roost"
-	"roost/internal/keyload"
+	"roost/internal/format/keyload"
 )
 
 // search chooses the node of one attempt. It remembers what it met on the way.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"roost"
-	"roost/internal/proxyproto"
+	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
 )

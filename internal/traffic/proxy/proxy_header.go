@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"roost"
-	"roost/internal/proxyproto"
+	"roost/internal/format/proxyproto"
 )
 
 // PeekResult is what the first bytes of a connection lead to.

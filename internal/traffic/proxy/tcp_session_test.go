@@ -9,7 +9,7 @@ import (
 	"unsafe"
 
 	"roost"
-	"roost/internal/proxyproto"
+	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/route"
 )
 

@@ -7,7 +7,7 @@ import (
 	"unsafe"
 
 	"roost"
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/proxy"
 )

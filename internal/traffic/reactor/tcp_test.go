@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/proxyproto"
 	"roost/internal/machine/porttest"
-	"roost/internal/proxyproto"
 )
 
 func serveTCP(s *setup) {

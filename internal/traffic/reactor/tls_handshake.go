@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"roost"
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 	"roost/internal/traffic/sniff"
 )
 

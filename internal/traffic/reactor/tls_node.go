@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/pki"
+	"roost/internal/format/pki"
 )
 
 // TLS with a node has the same handshake as that with a client (tls_handshake.go), and is part of the dial.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"roost"
-	"roost/internal/proxyproto"
+	"roost/internal/format/proxyproto"
 )
 
 // Extract finds the key of a request that rt took: the first of rt.Keys that yields one. The key is appended to

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"roost"
-	"roost/internal/proxyproto"
+	"roost/internal/format/proxyproto"
 	"roost/internal/traffic/mqtt"
 )
 

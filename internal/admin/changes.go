@@ -1,0 +1,209 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// causeOperator is the cause of a hold that the API makes.
+const causeOperator = "operator"
+
+// changeRoutes are the routes that change pools, nodes and keys.
+func (r *router) changeRoutes() {
+	errors := []int{http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusServiceUnavailable}
+	offered := r.options.Change != nil
+	add(r, http.MethodPatch, "/pools/{pool}", "set-homes", "How many homes a key of the pool has", offered, errors,
+		func(ctx context.Context, in *struct {
+			InPool
+			Changing
+			Body api.Homes
+		}) (*answerWithETag[api.Changed], error) {
+			c := roost.SetHomes{Pool: in.Pool}
+			if in.Body.Homes != nil {
+				c.Homes = *in.Body.Homes
+			}
+			return r.change(ctx, in.Changing, c)
+		})
+	add(r, http.MethodPost, "/pools/{pool}/nodes", "add-node", "Add a node", offered && r.options.Node != nil, errors,
+		func(ctx context.Context, in *struct {
+			InPool
+			Changing
+			Body api.Node
+		}) (*answerWithETag[api.Changed], error) {
+			n, err := r.newNode(in.Body)
+			if err != nil {
+				return nil, err
+			}
+			return r.change(ctx, in.Changing, roost.AddNode{Pool: in.Pool, Node: n})
+		})
+	add(r, http.MethodPatch, "/pools/{pool}/nodes/{node}", "set-weight", "Set the weight of a node", offered, errors,
+		func(ctx context.Context, in *struct {
+			InNode
+			Changing
+			Body api.Weight
+		}) (*answerWithETag[api.Changed], error) {
+			c := roost.SetWeight{Pool: in.Pool, Node: in.Node}
+			if in.Body.Weight != nil {
+				c.Weight = thousandths(*in.Body.Weight)
+			}
+			return r.change(ctx, in.Changing, c)
+		})
+	add(r, http.MethodDelete, "/pools/{pool}/nodes/{node}", "remove-node", "Remove a node added through the API", offered, errors,
+		func(ctx context.Context, in *struct {
+			InNode
+			Changing
+		}) (*answerWithETag[api.Changed], error) {
+			return r.change(ctx, in.Changing, roost.RemoveNode{Pool: in.Pool, Node: in.Node})
+		})
+	hold := func(verb, summary string, kind roost.HoldKind) {
+		add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/"+verb, verb, summary, offered, errors,
+			func(ctx context.Context, in *struct {
+				InNode
+				Changing
+				Body *api.Hold
+			}) (*answerWithETag[api.Changed], error) {
+				c := roost.SetHold{Pool: in.Pool, Node: in.Node, Hold: roost.Hold{Kind: kind, Cause: causeOperator}}
+				if in.Body != nil {
+					var err error
+					if c.Hold.Deadline, err = deadline(in.Body.Deadline); err != nil {
+						return nil, err
+					}
+					c.Force = in.Body.Force
+				}
+				return r.change(ctx, in.Changing, c)
+			})
+	}
+	hold("drain", "Drain a node; in a pool with moves its groups move away", roost.Draining)
+	hold("down", "Take a node down, and close its connections", roost.Down)
+	add(r, http.MethodPost, "/pools/{pool}/nodes/{node}/undrain", "undrain", "Undo a drain or down", offered, errors,
+		func(ctx context.Context, in *struct {
+			InNode
+			Changing
+		}) (*answerWithETag[api.Changed], error) {
+			return r.change(ctx, in.Changing, roost.LiftHold{Pool: in.Pool, Node: in.Node})
+		})
+	add(r, http.MethodPut, "/pools/{pool}/pins", "pin", "Pin a key", offered, errors,
+		func(ctx context.Context, in *struct {
+			InPool
+			Changing
+			Body api.Pin
+		}) (*answerWithETag[api.Changed], error) {
+			pin := roost.PinIntent{Key: in.Body.Key, Nodes: in.Body.Nodes, Homes: in.Body.Homes}
+			return r.change(ctx, in.Changing, roost.SetPin{Pool: in.Pool, Pin: pin})
+		})
+	add(r, http.MethodDelete, "/pools/{pool}/pins", "unpin", "Remove a pin", offered, errors,
+		func(ctx context.Context, in *struct {
+			InPool
+			Changing
+			Key string `query:"key" required:"true" doc:"the key" example:"acme/billing"`
+		}) (*answerWithETag[api.Changed], error) {
+			return r.change(ctx, in.Changing, roost.RemovePin{Pool: in.Pool, Key: in.Key})
+		})
+}
+
+// change makes one change, or says what it would do.
+func (s *Server) change(ctx context.Context, how Changing, c roost.Change) (*answerWithETag[api.Changed], error) {
+	rev, etag, err := how.condition()
+	var done api.Changed
+	switch {
+	case err != nil:
+		return nil, err
+	case !how.DryRun && etag == "":
+		done, err = s.options.Change(ctx, c, rev)
+	case s.options.Preview == nil || s.options.ChangeAsShown == nil:
+		return nil, notOffered()
+	case how.DryRun:
+		done, err = s.preview(ctx, c, rev, etag)
+	default:
+		done, err = s.options.ChangeAsShown(ctx, c, etag)
+	}
+	if err != nil {
+		return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
+	}
+	return revision(done.Revision, done), nil
+}
+
+func (s *Server) preview(ctx context.Context, c roost.Change, rev *uint64, etag string) (api.Changed, error) {
+	shown, err := s.options.Preview(ctx, c)
+	if err != nil {
+		return shown, err
+	}
+	if rev != nil && *rev != shown.Revision || etag != "" && etag != shown.Preview.ETag {
+		return shown, &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed, and If-Match fits no longer: look again"}
+	}
+	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // a key may be somebody's cookie
+		for i := range shown.Preview.Pins {
+			shown.Preview.Pins[i].Key = ""
+		}
+	}
+	return shown, nil
+}
+
+// condition reads If-Match (RFC 9110, 13.1.1): one revision, the etag of a preview, or neither. A weak one never matches.
+func (m Changing) condition() (*uint64, string, error) {
+	text := strings.TrimSpace(m.IfMatch)
+	switch {
+	case text == "" || text == "*": // whatever it is
+		return nil, "", nil
+	case strings.HasPrefix(text, "W/"):
+		return nil, "", refuse(http.StatusPreconditionFailed, roost.CodeRevMoved, "a weak ETag in If-Match never matches")
+	}
+	inner, opened := strings.CutPrefix(text, `"`)
+	inner, closed := strings.CutSuffix(inner, `"`)
+	inner, digest, shown := strings.Cut(inner, "-")
+	rev, err := strconv.ParseUint(inner, 10, 64)
+	if err != nil || !opened || !closed || shown && (digest == "" || strings.Trim(digest, "0123456789abcdef") != "") {
+		return nil, "", refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match is one ETag in quotes, as in "42", or the etag of a preview, not %s`, text)
+	}
+	if shown {
+		return nil, text, nil
+	}
+	return &rev, "", nil
+}
+
+// newNode is the node that a body describes. Name and address are checked by Options.Node, which knows them as the short
+// form; what that form has beside them is refused here.
+func (s *Server) newNode(n api.Node) (roost.Node, error) {
+	text := n.Address
+	if n.Name != "" {
+		text = n.Name + "=" + n.Address
+	}
+	if strings.ContainsAny(n.Address, "=*") && !strings.HasPrefix(n.Address, "unix:") || strings.Contains(n.Name, "=") {
+		return roost.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid,
+			"%s: name, address and weight are fields of their own here", strconv.Quote(text))
+	}
+	made, err := s.options.Node(text)
+	if err != nil {
+		return roost.Node{}, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
+	}
+	if n.Name != "" && made.ID != roost.NodeID(n.Name) {
+		return roost.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "%s is no name of a node", strconv.Quote(n.Name))
+	}
+	made.Zone, made.Weight, made.Ports, made.Public = n.Zone, roost.WeightOne, n.Ports, n.Public
+	if n.Weight != 0 {
+		made.Weight = thousandths(n.Weight)
+	}
+	return made, nil
+}
+
+// thousandths is a weight as package roost has it. Its range is in the schema.
+func thousandths(weight float64) uint32 { return uint32(weight*roost.WeightOne + 0.5) }
+
+// deadline reads how long a drain may take; "" is for ever.
+func deadline(text string) (time.Duration, error) {
+	if text == "" {
+		return 0, nil
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 {
+		return 0, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body.deadline: %s is not a duration above zero; write for example 10m",
+			strconv.Quote(text))
+	}
+	return d, nil
+}

@@ -1,0 +1,157 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"roost/internal/admin/api"
+)
+
+// retryEvery is how long Events waits before it asks again.
+const retryEvery = 250 * time.Millisecond
+
+// Patience is how long a balancer that answered before may be away, before those who wait for something of it give up:
+// longer than its restart takes, with the drain before it.
+const Patience = 30 * time.Second
+
+// Events calls f with every event after the one with the id after (0: with all that the balancer still keeps), in order.
+// With follow it goes on with what happens from now on until ctx ends, f fails or the balancer refuses, and a stream that
+// breaks is resumed where it broke.
+func (c *Client) Events(ctx context.Context, after uint64, follow bool, f func(api.Event) error) error {
+	var lost time.Time // when the balancer last broke off
+	for {
+		opened, err := c.stream(ctx, after, follow, func(e api.Event) error {
+			after = e.ID
+			return f(e)
+		})
+		if opened {
+			lost = time.Now()
+		}
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case !follow, err != nil && !errors.Is(err, ErrNobody), time.Since(lost) > Patience:
+			return err
+		}
+		select {
+		case <-time.After(retryEvery):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// stream reads one stream to its end, and says whether there was one.
+func (c *Client) stream(ctx context.Context, after uint64, follow bool, f func(api.Event) error) (opened bool, err error) {
+	h := http.Header{}
+	if after > 0 {
+		h.Set("Last-Event-ID", strconv.FormatUint(after, 10))
+	}
+	path := "/events"
+	if !follow {
+		path += "?follow=false"
+	}
+	body, err := c.openStream(ctx, path, h)
+	if err != nil {
+		return false, err
+	}
+	defer body.Close()
+	for r := newReader(body); ; {
+		data, err := r.next()
+		switch {
+		case err == io.EOF:
+			return true, nil
+		case err == errTooLong:
+			return true, err
+		case err != nil:
+			return true, fmt.Errorf("%w to the end of its events: %w", ErrNobody, err)
+		}
+		var e api.Event
+		if err := json.Unmarshal(data, &e); err != nil {
+			return true, fmt.Errorf("read an event: %w", err)
+		}
+		if err := f(e); err != nil {
+			return true, err
+		}
+	}
+}
+
+func (c *Client) openStream(ctx context.Context, path string, h http.Header) (io.ReadCloser, error) {
+	h.Set("Accept", "text/event-stream")
+	resp, err := c.send(ctx, http.MethodGet, path, nil, h)
+	if err != nil {
+		return nil, err
+	}
+	if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != "text/event-stream" {
+		resp.Body.Close()
+		return nil, fmt.Errorf("%s answered %q in place of a stream of events", c.where(), kind)
+	}
+	return resp.Body, nil
+}
+
+// maxEvent bounds the data of one event: a log line and what belongs to it.
+const maxEvent = 1 << 20
+
+var errTooLong = errors.New("an event is longer than 1 MiB, or a view longer than 64 MiB")
+
+// reader reads server-sent events (HTML Living Standard, 9.2.6) whose lines end with LF or CRLF. Of their fields only data
+// and event count here: an event's id stands in it.
+type reader struct {
+	lines *bufio.Scanner
+	limit int
+	event string // the name of the one that next returned
+}
+
+func newReader(r io.Reader) *reader { return newReaderSize(r, maxEvent) }
+
+func newReaderSize(r io.Reader, limit int) *reader {
+	s := bufio.NewScanner(r)
+	s.Buffer(nil, limit)
+	return &reader{lines: s, limit: limit}
+}
+
+// next returns the data of the next event that has any, or io.EOF. What the end cuts off is no event.
+func (r *reader) next() ([]byte, error) {
+	var data []byte
+	has := false
+	r.event = ""
+	for r.lines.Scan() {
+		line := r.lines.Text()
+		if line == "" {
+			if has {
+				return data, nil
+			}
+			r.event = ""
+			continue
+		}
+		name, value, _ := strings.Cut(line, ":")
+		if name == "event" {
+			r.event = strings.TrimPrefix(value, " ")
+		}
+		if name != "data" {
+			continue
+		}
+		if has {
+			data = append(data, '\n')
+		}
+		data, has = append(data, strings.TrimPrefix(value, " ")...), true
+		if len(data) > r.limit {
+			return nil, errTooLong
+		}
+	}
+	if err := r.lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		return nil, errTooLong
+	} else if err != nil {
+		return nil, err
+	}
+	return nil, io.EOF
+}

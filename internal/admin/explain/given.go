@@ -1,0 +1,91 @@
+package explain
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/traffic/route"
+)
+
+// withGiven returns a copy of rt in which parts of keys have the values that are given, each as SOURCE=value.
+func withGiven(rt *roost.Route, given []string) (*roost.Route, error) {
+	own := *rt
+	own.Keys = slices.Clone(rt.Keys)
+	for _, g := range given {
+		source, value, ok := strings.Cut(g, "=")
+		if !ok {
+			return nil, badRequest("read %q: write it as SOURCE=value, such as mqtt:username=acme", g)
+		}
+		part, err := route.ParseKey(source, route.Scope{})
+		if err != nil {
+			return nil, badRequest("read %q: %v", g, err)
+		}
+		if len(part.Ops) != 1 || !replacePart(own.Keys, &part.Ops[0], value) {
+			return nil, badRequest("%s is given twice, or is no part of a key of route %s", source, rt.Name)
+		}
+	}
+	return &own, nil
+}
+
+func replacePart(keys []roost.KeyProgram, part *roost.KeyOp, value string) (found bool) {
+	for i := range keys {
+		keys[i].Ops = slices.Clone(keys[i].Ops)
+		for j, op := range keys[i].Ops {
+			// The Index of a field is the slot that its listener gave it.
+			if op.From == part.From && op.Name == part.Name && op.End == part.End && (op.Field != "" || op.Index == part.Index) {
+				keys[i].Ops[j], found = roost.KeyOp{From: roost.FromLiteral, Name: value}, true
+			}
+		}
+	}
+	return found
+}
+
+// findKey says what the key is, and how it came about.
+func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) []byte {
+	key, ok := route.Extract(rt, r, nil, now)
+	a.Key, a.HasKey = string(key), ok
+	switch {
+	case !route.NeedsMoreBytes(rt, r, nil, now):
+	case rt.ReadsMessage():
+		a.Notes = append(a.Notes, "the key is looked for in the client's first message or body, which is not known here; say it with --given SOURCE=value")
+	case !ok:
+		a.Notes = append(a.Notes, "the key is made of the connection's first bytes, which are not known here")
+	}
+	if ok {
+		findKeyProgram(a, rt, r, now)
+	} else if rt.Reads(roost.FromCert) {
+		a.Notes = append(a.Notes, "the key is made of the client's certificate, which is not known here")
+	}
+	return key
+}
+
+func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) {
+	for _, p := range rt.Keys {
+		lookup := p.Lookup
+		if lookup != nil {
+			p.Lookup = &roost.Lookup{} // lists nothing, so that the value comes out
+		}
+		if value, ok := route.Extract(&roost.Route{Keys: []roost.KeyProgram{p}}, r, nil, now); ok {
+			a.KeyProgram, a.Unverified = p.Text, p.Unverified()
+			if lookup != nil {
+				a.Notes = append(a.Notes, lookupNote(lookup, string(value)))
+			}
+			return
+		}
+	}
+	a.KeyProgram = "client_ip (on_missing_key)"
+}
+
+// lookupNote never names a URL, which may hold a secret.
+func lookupNote(lookup *roost.Lookup, value string) string {
+	if lookup.URL != "" {
+		return fmt.Sprintf("the group of %q is looked up by HTTP, which is not done here; this is where it goes if it is not listed", value)
+	}
+	if group := lookup.Groups[value]; group != "" {
+		return fmt.Sprintf("%s has %q in the group %q", lookup.File, value, group)
+	}
+	return fmt.Sprintf("%s does not list %q, so that is the key", lookup.File, value)
+}

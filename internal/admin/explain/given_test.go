@@ -1,0 +1,52 @@
+package explain_test
+
+import (
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/explain"
+	"roost/internal/config"
+	"roost/internal/plan/control"
+)
+
+func TestGivenPartsLookupsAndPorts(t *testing.T) {
+	cfg, diags := config.Parse("test.yaml", []byte(`
+listeners:
+  web: { address: "127.0.0.1:0" }
+routes:
+  - { key: { from: "mqtt:username", regex: "^([^/]+)/" }, pool: fleet, port: ws }
+pools:
+  fleet:
+    nodes: [ { name: a, address: "10.0.0.1:80", ports: { ws: 8083 } } ]
+`))
+	if diags.Failed() {
+		t.Fatal(diags)
+	}
+	snap, err := control.Assemble(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := &roost.Lookup{File: "orgs.csv", Groups: map[string]string{"Acme": "acme"}}
+	for _, c := range []struct {
+		lookup           *roost.Lookup
+		given, key, note string
+	}{
+		{file, "mqtt:username=Acme/7", "acme", `orgs.csv has "Acme" in the group "acme"`},
+		{file, "mqtt:username=x/7", "x", "does not list"},
+		{&roost.Lookup{URL: "http://directory.example"}, "mqtt:username=x/7", "x", "not done here"},
+		{nil, "", "", "first message"},
+	} {
+		snap.Listeners[0].Routes[0].Keys[0].Lookup = c.lookup
+		a, err := explain.Explain(snap, api.Request{URL: "/", Given: strings.Fields(c.given)}, false)
+		if err != nil || a.Key != c.key || !strings.Contains(strings.Join(a.Notes, "\n"), c.note) || a.HasKey && a.Candidates[0].Address != "10.0.0.1:8083" {
+			t.Errorf("%s: %+v, %v", c.given, a, err)
+		}
+	}
+	for _, bad := range []string{"mqtt:username", "mqtt:user=x", "mqtt:client_id=x"} {
+		if _, err := explain.Explain(snap, api.Request{URL: "/", Given: []string{bad}}, false); err == nil {
+			t.Errorf("%s is taken", bad)
+		}
+	}
+}

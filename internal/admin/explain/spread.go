@@ -1,0 +1,25 @@
+package explain
+
+import (
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/traffic/pick"
+)
+
+// Spread returns how many homes a key uses now, and why. For a hot key it also returns those homes.
+func Spread(p *roost.PoolView, k roost.KeyHash) (api.Spread, []roost.NodeRef) {
+	s, ex := pick.SpreadOf(p, k), p.Table.Exception(k)
+	switch {
+	case p.Table.Policy.Owner != roost.Shared:
+		return api.Spread{Homes: 1, Reason: "owner", Text: "keys of this pool have one owner"}, nil
+	case ex != nil:
+		return api.Spread{Homes: len(ex.Homes), Reason: "pin", Text: "the key is pinned"}, nil
+	case p.Settings.NoSpread:
+		return api.Spread{Homes: 1, Reason: "off", Text: "spread is off in this pool"}, nil
+	case len(s.Homes) < 2:
+		return api.Spread{Homes: 1, Reason: "light", Text: "the key is not hot"}, nil
+	case s.Burst:
+		return api.Spread{Homes: len(s.Homes), Hot: true, Reason: "in_flight", Text: "the key has many requests in flight"}, s.Homes
+	}
+	return api.Spread{Homes: len(s.Homes), Hot: true, Reason: "recent_load", Text: "the key's recent load is high"}, s.Homes
+}

@@ -1,0 +1,261 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"path"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// handle answers one request.
+func (s *Server) handle(out http.ResponseWriter, r *http.Request, in connInfo) {
+	w := &response{ResponseWriter: out}
+	w.limit()
+	defer s.finish(w, r)
+	h := w.Header()
+	h.Set("Cache-Control", "no-store")
+	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("X-Content-Type-Options", "nosniff")
+	who := s.identify(r, in)
+	if !who.known {
+		h.Set("Connection", "close") // clients without the token must not keep connections open: there are few
+	}
+	if f := s.check(w, r, in, who); f != nil {
+		f.write(w)
+		return
+	}
+	http.NewResponseController(out).SetReadDeadline(time.Time{}) // all is read; from here a read only sees the client go
+	r.Header.Del("Accept")                                       // there is one kind of answer to everything
+	if who.session != nil {
+		r = r.WithContext(context.WithValue(r.Context(), sessionKey{}, who.session))
+	}
+	if s.pattern(r) == viewStream { // it writes every second, and ends when a write fails
+		w.allowed = func() bool { return s.identify(r, in).known }
+	}
+	s.mux.ServeHTTP(w, r)
+}
+
+// check returns why a request is refused, or nil.
+func (s *Server) check(w *response, r *http.Request, in connInfo, who caller) *failure {
+	settings := s.settings()
+	pattern := s.pattern(r)
+	op, found := s.operations[pattern]
+	switch {
+	case !isOurHost(r.Host, settings):
+		return refuse(http.StatusForbidden, api.CodeHostUnknown,
+			"the admin API does not answer to the name %q; use an address, localhost, or list the name in admin.names", r.Host)
+	case !sameOrigin(r, in):
+		return refuse(http.StatusForbidden, api.CodeOriginForeign, "the admin API answers no pages of other origins")
+	case !who.known && !op.needsNoToken(r, settings):
+		return s.refuseUnknown(w, r)
+	case !found:
+		return s.refuseUnrouted(w, r)
+	case op.socketOnly && !in.socket:
+		return refuse(http.StatusForbidden, api.CodeSocketOnly, "%s %s is answered over the unix socket only", r.Method, r.URL.Path)
+	case who.session != nil && !op.needsNoToken(r, settings):
+		if f := who.session.check(r, pattern); f != nil {
+			return f
+		}
+	}
+	if f := checkQuery(r.URL.RawQuery, op); f != nil {
+		return f
+	}
+	return readBody(w.ResponseWriter, r, op.body)
+}
+
+// pattern is the mux's for a request, "" when there is none. A path that is not clean is no route's, rather than redirected.
+func (s *Server) pattern(r *http.Request) string {
+	if p := r.URL.EscapedPath(); !strings.HasPrefix(p, "/") || p != path.Clean(p) {
+		return ""
+	}
+	_, pattern := s.mux.Handler(r)
+	return pattern
+}
+
+// refuseUnrouted refuses what no route takes: 405 when another method would find one, else 404.
+func (s *Server) refuseUnrouted(w *response, r *http.Request) *failure {
+	var allowed []string
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
+		other := *r
+		other.Method = method
+		if s.pattern(&other) != "" {
+			allowed = append(allowed, method)
+		}
+	}
+	if allowed == nil {
+		return refuse(http.StatusNotFound, api.CodeNoRoute, "nothing is here; / lists the pages, and /api/v1/openapi.json the API")
+	}
+	w.Header().Set("Allow", strings.Join(allowed, ", "))
+	return refuse(http.StatusMethodNotAllowed, api.CodeMethod, "%s takes %s, not %s", r.URL.Path, strings.Join(allowed, ", "), r.Method)
+}
+
+// checkQuery refuses what could be read in two ways. Which names there are, huma checks.
+func checkQuery(query string, op operation) *failure {
+	values, err := url.ParseQuery(query)
+	if err != nil {
+		return refuse(http.StatusBadRequest, api.CodeBadRequest, "the query cannot be read: %v", err)
+	}
+	for name, v := range values {
+		switch {
+		case len(v) > 1:
+			return refuse(http.StatusBadRequest, api.CodeBadRequest, "%q stands in the query %d times", name, len(v))
+		case v[0] == "" && !op.page:
+			return refuse(http.StatusBadRequest, api.CodeBadRequest, "%q in the query has no value", name)
+		}
+	}
+	return nil
+}
+
+// isOurHost reports whether a Host field can be meant for us. A web page whose own name was made to resolve to this machine
+// (DNS rebinding) sends that name; it cannot make its browser send an address, localhost or a name we were given.
+// Clients without Host are no browsers.
+func isOurHost(host string, settings roost.Admin) bool {
+	name := hostname(host)
+	if _, err := netip.ParseAddr(name); err == nil || host == "" {
+		return true
+	}
+	for _, ours := range append([]string{"localhost", hostname(settings.Address)}, settings.Names...) {
+		if ours != "" && strings.EqualFold(name, ours) {
+			return true
+		}
+	}
+	return false
+}
+
+// hostname is host:port without port and brackets.
+func hostname(host string) string {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		return name
+	}
+	return strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
+}
+
+// sameOrigin reports whether a request is not from a web page of another origin. Clients that are no browsers send no Origin.
+func sameOrigin(r *http.Request, in connInfo) bool {
+	for _, origin := range r.Header.Values("Origin") {
+		scheme, host, _ := strings.Cut(origin, "://")
+		fits := scheme == "http" && !in.secure || scheme == "https" && (in.secure || in.socket) // a socket may have TLS before it
+		if !fits || !strings.EqualFold(host, r.Host) {
+			return false
+		}
+	}
+	return true
+}
+
+// caller is who sent a request.
+type caller struct {
+	known   bool     // by a valid token, or because the listener demands none
+	session *session // nil unless the token is a session's
+}
+
+func (s *Server) identify(r *http.Request, in connInfo) caller {
+	text := bearer(r)
+	if text == "" || s.options.Token == nil {
+		return caller{known: !in.token}
+	}
+	token := s.options.Token()
+	if login := token.verify(text, time.Now()); login != nil {
+		return caller{known: true, session: login}
+	}
+	return caller{known: !in.token || token.fits(text)}
+}
+
+// challenge is the WWW-Authenticate of every 401.
+const challenge = `Bearer realm="roost"`
+
+func (s *Server) refuseUnknown(w *response, r *http.Request) *failure {
+	s.refusals.log(s.log, time.Now(), r.RemoteAddr, bearer(r) != "")
+	w.Header().Set("WWW-Authenticate", challenge)
+	if strings.HasPrefix(bearer(r), sessionPrefix) {
+		return refuse(http.StatusUnauthorized, api.CodeUnauthorized, "this login has expired, or the admin token has changed; 'roost web' makes a new link")
+	}
+	return refuse(http.StatusUnauthorized, api.CodeUnauthorized,
+		"send Authorization: Bearer and the token, which stands in admin.token in the state directory; the unix socket asks for none")
+}
+
+// refusals logs requests without the token, with few lines, so that guessing does not fill the log.
+type refusals struct {
+	mu    sync.Mutex // guards both
+	next  time.Time
+	count int // requests refused since the last line
+}
+
+// refusalsEvery is how long one line stands for all.
+const refusalsEvery = 10 * time.Second
+
+func (f *refusals) log(log *slog.Logger, now time.Time, client string, shown bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.count++
+	if now.Before(f.next) {
+		return
+	}
+	reason := "no token"
+	if shown {
+		reason = "wrong token"
+	}
+	log.Warn("admin request refused", "client", client, "reason", reason, "requests", f.count)
+	f.next, f.count = now.Add(refusalsEvery), 0
+}
+
+// response is a ResponseWriter that knows its status, and gives each answer its time.
+type response struct {
+	http.ResponseWriter
+	status  int         // 0: not yet answered
+	allowed func() bool // asked before each write; nil: always
+}
+
+func (w *response) WriteHeader(status int) {
+	w.status = status
+	w.limit()
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *response) Write(b []byte) (int, error) {
+	if w.status == 0 {
+		w.WriteHeader(http.StatusOK)
+	}
+	if w.allowed != nil && !w.allowed() {
+		return 0, errors.New("the token is no longer valid")
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+// Unwrap is for http.ResponseController.
+func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// limit gives the client time to take what is written from now on.
+func (w *response) limit() {
+	http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(writeTimeout))
+}
+
+// finish counts an answer. A panic, which is a bug of ours, costs no more than this one request.
+func (s *Server) finish(w *response, r *http.Request) {
+	if bug := recover(); bug != nil {
+		if err, ok := bug.(error); ok && errors.Is(err, http.ErrAbortHandler) {
+			panic(bug)
+		}
+		s.log.Error("admin request panicked", "method", r.Method, "path", r.URL.Path, "panic", fmt.Sprint(bug), "stack", string(debug.Stack()))
+		if w.status != 0 {
+			panic(http.ErrAbortHandler) // too late to say so: the answer is broken off
+		}
+		refuse(http.StatusInternalServerError, api.CodeInternal, "a bug of this balancer; its log says more").write(w)
+	}
+	if s.options.Metrics != nil {
+		s.options.Metrics.admin[min(w.status/100, classes-1)].Add(1)
+	}
+}

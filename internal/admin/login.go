@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// loginRoutes let a browser in without cookies: the socket makes a link, and the page trades the link's secret for a token.
+func (r *router) loginRoutes() {
+	offered := r.options.Token != nil
+	add(r, http.MethodPost, "/links", "link", "Make a link that logs in to the web page", offered,
+		[]int{http.StatusConflict, http.StatusServiceUnavailable}, r.makeLink, func(op *huma.Operation, needs *operation) {
+			needs.socketOnly = true
+			op.Description = "Answered over the unix socket only. A link works once, for a minute; 64 can be unused at a time."
+		})
+	add(r, http.MethodPost, "/session", "login", "Trade the secret of a link for a token", offered, nil,
+		r.login, func(op *huma.Operation, needs *operation) {
+			needs.tokenRule = freeWithoutQuery
+			op.Security = []map[string][]string{{}}
+			op.Description = "The token opens the operations session, view and its stream, where, drain, undrain, pin and unpin; " +
+				"a read-only one the last four only with dry_run=true. It works until it expires or the admin token changes."
+		})
+	add(r, http.MethodGet, "/session", "session", "What the bearer may do, and how long", offered, nil,
+		func(ctx context.Context, _ *noInput) (*answer[api.Session], error) {
+			s, _ := ctx.Value(sessionKey{}).(*session)
+			return &answer[api.Session]{s.show()}, nil
+		})
+}
+
+func (s *Server) makeLink(_ context.Context, in *struct{ Body api.LinkRequest }) (*answer[api.Link], error) {
+	lifetime, err := time.ParseDuration(cmp.Or(in.Body.Lifetime, api.DefaultLifetime.String()))
+	if err != nil || lifetime < api.MinLifetime || lifetime > api.MaxLifetime {
+		return nil, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body.lifetime: %q is not a duration from %v to %.0fh",
+			in.Body.Lifetime, api.MinLifetime, api.MaxLifetime.Hours())
+	}
+	settings := s.settings()
+	if settings.Address == "" {
+		return nil, refuse(http.StatusConflict, api.CodeNoListener, "the web page comes from the admin listener, and this balancer has none")
+	}
+	now, secret := time.Now().UTC().Truncate(time.Millisecond), rand.Text()
+	begins := session{expires: now.Add(lifetime), readOnly: in.Body.ReadOnly}
+	l := link{expires: now.Add(min(lifetime, linkLifetime)), token: s.options.Token().sign(begins)}
+	if !s.links.add(secret, l, now) {
+		return nil, refuse(http.StatusServiceUnavailable, api.CodeTooManyLinks, "%d links are unused, which is all there can be; try again in a minute", maxLinks)
+	}
+	target, address := s.pageURL(settings)
+	target.Fragment = secret
+	return &answer[api.Link]{api.Link{URL: target.String(), Expires: l.expires, Address: address, Session: begins.show()}}, nil
+}
+
+// pageURL returns where browsers find the page, and where this machine reaches its listener.
+func (s *Server) pageURL(settings roost.Admin) (target url.URL, address string) {
+	host, port, _ := net.SplitHostPort(settings.Address)
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	if port == "0" {
+		port = strconv.Itoa(int(s.port.Load()))
+	}
+	address = net.JoinHostPort(host, port)
+	target = url.URL{Scheme: "http", Host: address, Path: "/ui"}
+	if settings.TLS != nil {
+		target.Scheme = "https"
+		if len(settings.Names) > 0 { // certificates are seldom for addresses
+			target.Host = net.JoinHostPort(settings.Names[0], port)
+		}
+	}
+	return target, address
+}
+
+type loginInput struct {
+	Body   api.LinkSecret
+	client string
+}
+
+// Resolve is called by huma.
+func (in *loginInput) Resolve(c huma.Context) []error {
+	in.client = c.RemoteAddr()
+	return nil
+}
+
+func (s *Server) login(_ context.Context, in *loginInput) (*answer[api.Login], error) {
+	now := time.Now()
+	token := s.links.take(in.Body.Secret, now)
+	begins := s.options.Token().verify(token, now)
+	if begins == nil {
+		s.refusals.log(s.log, now, in.client, true)
+		return nil, huma.ErrorWithHeaders(refuse(http.StatusUnauthorized, api.CodeLinkInvalid,
+			"this link was used already, or is too old; 'roost web' makes a new one"), http.Header{"Www-Authenticate": {challenge}})
+	}
+	s.log.Info("web page login", "client", in.client, "read_only", begins.readOnly, "expires", begins.expires)
+	return &answer[api.Login]{api.Login{Token: token, Session: begins.show()}}, nil
+}

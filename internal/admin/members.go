@@ -1,0 +1,97 @@
+package admin
+
+import (
+	"context"
+	"encoding/base64"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// keySize is that of a key for gossip.
+const keySize = 32
+
+// memberRoutes are the routes about the cluster.
+func (r *router) memberRoutes() {
+	o := r.options
+	add(r, http.MethodGet, "/members", "members", "The cluster as this balancer sees it", o.Status != nil, nil,
+		func(context.Context, *noInput) (*answer[roost.MembersStatus], error) {
+			return &answer[roost.MembersStatus]{o.Status().Members}, nil
+		})
+	add(r, http.MethodPost, "/members", "join", "Look for other balancers", o.Join != nil, []int{http.StatusConflict},
+		func(ctx context.Context, in *struct{ Body api.Join }) (*answer[api.Joined], error) {
+			n, err := o.Join(ctx, in.Body.Addresses)
+			if n == 0 && err != nil {
+				return nil, failed(err, http.StatusConflict, api.CodeNobodyJoined)
+			}
+			done := api.Joined{Members: n}
+			if err != nil {
+				done.Missed = err.Error()
+			}
+			return &answer[api.Joined]{done}, nil
+		})
+	add(r, http.MethodDelete, "/members/{member}", "forget", "Remove a member that will not return", o.Forget != nil,
+		[]int{http.StatusNotFound, http.StatusConflict, http.StatusServiceUnavailable},
+		func(ctx context.Context, in *struct {
+			Member roost.MemberID `path:"member" doc:"its name" example:"lb2"`
+		}) (*answer[roost.MembersStatus], error) {
+			if err := o.Forget(ctx, in.Member); err != nil {
+				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
+			}
+			return &answer[roost.MembersStatus]{o.Status().Members}, nil
+		})
+	add(r, http.MethodPost, "/leave", "leave", "Stop this balancer, and remove it from the cluster", o.Leave != nil, []int{http.StatusServiceUnavailable},
+		func(ctx context.Context, _ *noInput) (*answer[roost.MembersStatus], error) {
+			if err := o.Leave(ctx); err != nil {
+				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
+			}
+			return &answer[roost.MembersStatus]{o.Status().Members}, nil
+		})
+	add(r, http.MethodPost, "/store/mend", "mend", "Repair changes that were made while a clock was ahead", o.Mend != nil,
+		[]int{http.StatusServiceUnavailable},
+		func(ctx context.Context, _ *noInput) (*answer[api.Mended], error) {
+			m, err := o.Mend(ctx)
+			if err != nil {
+				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
+			}
+			return &answer[api.Mended]{m}, nil
+		}, func(op *huma.Operation, _ *operation) {
+			op.Description = "Balancers that merge changes refuse those that are marked more than 5 minutes ahead of their clock. " +
+				"Ask the balancer that they refuse, after its clock was set right."
+		})
+	add(r, http.MethodGet, "/keyring", "keyring", "Which keys members encrypt with, by fingerprint", o.Keyring != nil, nil,
+		func(ctx context.Context, _ *noInput) (*answer[api.Keyring], error) {
+			return answerOrRefuse(o.Keyring(ctx))
+		})
+	add(r, http.MethodPatch, "/keyring", "change-keyring", "Add, use or remove a key on all members", o.ChangeKeyring != nil, []int{http.StatusConflict},
+		func(ctx context.Context, in *struct{ Body api.KeyChange }) (*answer[api.Keyring], error) {
+			if err := checkKeyChange(in.Body); err != nil {
+				return nil, err
+			}
+			k, err := o.ChangeKeyring(ctx, in.Body)
+			if err != nil {
+				return nil, failed(err, http.StatusConflict, api.CodeKeyring)
+			}
+			return &answer[api.Keyring]{k}, nil
+		})
+}
+
+// checkKeyChange refuses what is not one change. It does not repeat what may be a key.
+func checkKeyChange(c api.KeyChange) error {
+	given := 0
+	for _, text := range []string{c.Add, c.Use, c.Remove} {
+		if text != "" {
+			given++
+		}
+	}
+	if given != 1 {
+		return refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body: give one of add, use and remove")
+	}
+	if key, err := base64.StdEncoding.DecodeString(c.Add); c.Add != "" && (err != nil || len(key) != keySize) {
+		return refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body.add: this is no key, which is %d bytes in base64", keySize)
+	}
+	return nil
+}

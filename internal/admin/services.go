@@ -1,0 +1,136 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// InService is a service in a path.
+type InService struct {
+	Service roost.ServiceID `path:"service" doc:"its name in the configuration" example:"shop"`
+}
+
+const textType = "text/plain; charset=utf-8"
+
+// serviceRoutes are the routes about services on this host. None changes what is started: commands come from the configuration.
+func (r *router) serviceRoutes() {
+	o := r.options
+	away := []int{http.StatusNotFound, http.StatusServiceUnavailable}
+	add(r, http.MethodGet, "/services", "services", "The services on this host", o.Services != nil, away[1:],
+		func(ctx context.Context, _ *noInput) (*answer[[]roost.ServiceStatus], error) {
+			all, err := r.services(ctx)
+			return &answer[[]roost.ServiceStatus]{all}, err
+		})
+	add(r, http.MethodGet, "/services/{service}", "service", "One service", o.Services != nil, away,
+		func(ctx context.Context, in *InService) (*answer[roost.ServiceStatus], error) {
+			s, err := r.service(ctx, in.Service)
+			return &answer[roost.ServiceStatus]{s}, err
+		})
+	for _, a := range []struct{ what, summary, more string }{
+		{"wake", "Start or thaw a service", ""},
+		{"sleep", "Freeze an idle service", "The next byte wakes it. A busy service keeps running."},
+		{"stop", "Stop a service", "Open connections get 10 s to finish. The next connection starts it."},
+		{"restart", "Restart a service", "Open connections get 10 s to finish. New connections wait."},
+	} {
+		add(r, http.MethodPost, "/services/{service}/"+a.what, a.what+"-service", a.summary, o.Services != nil && o.AskService != nil, away,
+			func(ctx context.Context, in *InService) (*answer[roost.ServiceStatus], error) {
+				if err := o.AskService(ctx, in.Service, a.what); err != nil {
+					return nil, noServices(err)
+				}
+				s, err := r.service(ctx, in.Service)
+				return &answer[roost.ServiceStatus]{s}, err
+			}, func(op *huma.Operation, _ *operation) {
+				op.Description = "It answers at once, with the state that follows. " + a.more
+			})
+	}
+	r.outputRoute()
+	r.announcedRoute()
+}
+
+// services lists them, in order of their names.
+func (s *Server) services(ctx context.Context) ([]roost.ServiceStatus, error) {
+	all, err := s.options.Services(ctx)
+	if err != nil {
+		return nil, noServices(err)
+	}
+	return all, nil
+}
+
+func (s *Server) service(ctx context.Context, id roost.ServiceID) (roost.ServiceStatus, error) {
+	all, err := s.services(ctx)
+	if err != nil {
+		return roost.ServiceStatus{}, err
+	}
+	i := slices.IndexFunc(all, func(s roost.ServiceStatus) bool { return s.ID == id })
+	if i < 0 {
+		return roost.ServiceStatus{}, refuse(http.StatusNotFound, roost.CodeNoService, "there is no service %q", id)
+	}
+	return all[i], nil
+}
+
+// noServices is an error of the supervisor, or of asking it.
+func noServices(err error) error {
+	return failed(err, http.StatusServiceUnavailable, api.CodeNoSupervisor)
+}
+
+// outputRoute adds what programs write, as it is.
+func (r *router) outputRoute() {
+	type input struct {
+		InService
+		Lines  int  `query:"lines" default:"50" minimum:"0" maximum:"10000" doc:"how many of the last ones"`
+		Follow bool `query:"follow" doc:"go on with what it writes"`
+	}
+	add(r, http.MethodGet, "/services/{service}/logs", "service-logs", "What a service's programs write",
+		r.options.Services != nil && r.options.ServiceLogs != nil, []int{http.StatusNotFound, http.StatusServiceUnavailable},
+		func(ctx context.Context, in *input) (*huma.StreamResponse, error) {
+			if _, err := r.service(ctx, in.Service); err != nil {
+				return nil, err
+			}
+			release, err := r.takeStream()
+			if err != nil {
+				return nil, err
+			}
+			return &huma.StreamResponse{Body: func(c huma.Context) {
+				defer release()
+				q, w := humago.Unwrap(c)
+				w.Header().Set("Content-Type", textType)
+				w.WriteHeader(http.StatusOK)
+				to := &flushWriter{w, http.NewResponseController(w)}
+				if q.Method == http.MethodHead || !flush(to.c, w, nil) {
+					return
+				}
+				if err := r.options.ServiceLogs(q.Context(), in.Service, in.Lines, in.Follow, to); err != nil && q.Context().Err() == nil {
+					r.log.Warn("the output of a service was cut off", "service", in.Service, "error", err)
+					panic(http.ErrAbortHandler) // else it would look whole
+				}
+				to.c.SetWriteDeadline(time.Now().Add(writeTimeout)) // the last one may be long over
+			}}, nil
+		}, func(op *huma.Operation, _ *operation) {
+			op.Description = "Standard output and error together. The supervisor keeps the end of it in memory, and more in its state directory."
+			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
+				textType: {Schema: &huma.Schema{Type: huma.TypeString}}}}}
+		})
+}
+
+// flushWriter gives each piece to the client at once, within the time for that.
+type flushWriter struct {
+	w http.ResponseWriter
+	c *http.ResponseController
+}
+
+func (f *flushWriter) Write(b []byte) (int, error) {
+	f.c.SetWriteDeadline(time.Now().Add(writeTimeout))
+	n, err := f.w.Write(b)
+	if err == nil {
+		err = f.c.Flush()
+	}
+	return n, err
+}

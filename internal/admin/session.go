@@ -1,0 +1,77 @@
+package admin
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"roost/internal/admin/api"
+)
+
+// session is a login of the web page. Its token is web1.EXPIRES.MODE.MAC, signed with the admin token. So nothing is stored: the
+// process after an upgrade accepts it, and another admin token ends all sessions.
+type session struct {
+	expires  time.Time
+	readOnly bool
+}
+
+const sessionPrefix = "web1."
+
+// sessionKey is the context key of a request's *session.
+type sessionKey struct{}
+
+// sign returns the token of a session.
+func (t Token) sign(s session) string {
+	mode := "rw"
+	if s.readOnly {
+		mode = "ro"
+	}
+	claims := fmt.Sprintf("%s%d.%s.", sessionPrefix, s.expires.UnixMilli(), mode)
+	mac := hmac.New(sha256.New, t.sum[:])
+	mac.Write([]byte(claims))
+	return claims + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// verify returns the session of a token that t signed and that has not expired, else nil.
+func (t Token) verify(text string, now time.Time) *session {
+	expires, rest, _ := strings.Cut(strings.TrimPrefix(text, sessionPrefix), ".")
+	millis, err := strconv.ParseInt(expires, 10, 64)
+	s := session{expires: time.UnixMilli(millis).UTC(), readOnly: strings.HasPrefix(rest, "ro.")}
+	if err != nil || !t.known || !hmac.Equal([]byte(text), []byte(t.sign(s))) || !now.Before(s.expires) {
+		return nil
+	}
+	return &s
+}
+
+// viewStream is the pattern of the one stream that sessions open.
+const viewStream = "GET " + root + "/view/stream"
+
+// check returns why the session may not use a route, or nil. A route is closed until it is listed here.
+func (s *session) check(r *http.Request, pattern string) *failure {
+	const pool = root + "/pools/{pool}"
+	switch pattern {
+	case "GET " + root + "/session", "GET " + root + "/view", viewStream, "GET " + pool + "/keys/where":
+		return nil
+	case "POST " + pool + "/nodes/{node}/drain", "POST " + pool + "/nodes/{node}/undrain", "PUT " + pool + "/pins", "DELETE " + pool + "/pins":
+		// This spelling only, so that the route reads the same. checkQuery refuses a second dry_run.
+		if s.readOnly && !slices.Contains(strings.Split(r.URL.RawQuery, "&"), "dry_run=true") {
+			return refuse(http.StatusForbidden, api.CodeReadOnly, "this login is read-only; 'roost web' without --read-only makes one that can change things")
+		}
+		return nil
+	}
+	return refuse(http.StatusForbidden, api.CodeAdminOnly, "a login of the web page does not open %s %s; use the admin token or the unix socket", r.Method, r.URL.Path)
+}
+
+// show describes a session; nil is the admin token, or the socket.
+func (s *session) show() api.Session {
+	if s == nil {
+		return api.Session{}
+	}
+	return api.Session{Expires: &s.expires, ReadOnly: s.readOnly}
+}

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"reflect"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// viewRoutes are the routes of 'roost top' and the web page.
+func (r *router) viewRoutes() {
+	type input struct {
+		Pool roost.PoolID `query:"pool" doc:"name of a pool; without it, the one that is busiest now" example:"default"`
+	}
+	add(r, http.MethodGet, "/view", "view", "The live view of a pool", r.options.View != nil, []int{http.StatusNotFound},
+		func(_ context.Context, in *input) (*answer[*api.View], error) {
+			return answerOrRefuse(r.options.View(in.Pool))
+		})
+	add(r, http.MethodGet, "/view/stream", "view-stream", "The live view of a pool, and each second what changed", r.options.FollowView != nil,
+		[]int{http.StatusNotFound, http.StatusServiceUnavailable},
+		func(ctx context.Context, in *input) (*huma.StreamResponse, error) {
+			events, err := r.options.FollowView(ctx, in.Pool)
+			if err != nil {
+				return nil, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
+			}
+			release, err := r.takeStream()
+			if err != nil {
+				return nil, err
+			}
+			return &huma.StreamResponse{Body: func(c huma.Context) {
+				defer release()
+				q, w := humago.Unwrap(c)
+				w.Header().Set("Content-Type", eventStream)
+				w.Header().Set("X-Accel-Buffering", "no") // for an nginx in between
+				if q.Method == http.MethodHead {
+					return
+				}
+				control := http.NewResponseController(w)
+				for name, data := range events {
+					control.SetWriteDeadline(time.Now().Add(writeTimeout))
+					fmt.Fprintf(w, "event: %s\ndata: ", name)
+					w.Write(data) // flush sees an error, too
+					if !flush(control, w, []byte("\n\n")) {
+						return
+					}
+				}
+			}}, nil
+		}, func(op *huma.Operation, _ *operation) {
+			r.api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[api.ViewChange](), true, "ViewChange")
+			op.Description = "Server-sent events (HTML Living Standard, 9.2). The first is named view, and has a View as data. Each second follows " +
+				"one named change with a ViewChange, or view again. The stream ends when the pool is removed, and when the balancer ends or is upgraded."
+			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
+				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each is a View or a ViewChange"}}}}}
+		})
+}

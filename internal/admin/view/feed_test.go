@@ -1,0 +1,158 @@
+package view
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/traffic/warm"
+)
+
+// stir changes the figures of a node.
+func (w *world) stir(r *rand.Rand, node int) {
+	w.serve(0, node, 50+r.Uint64N(500), r.Uint64N(2), time.Duration(1+r.IntN(200))*time.Millisecond)
+	w.keys.report.Nodes[node] = warm.NodeKeys{Warm: 2000 * r.Float64(), MovedHere: 100 * r.Float64(), Left: 100 * r.Float64()}
+	n := &w.status.Pools[0].Nodes[node]
+	n.InFlight, n.Connections = r.Int64N(50), r.Int64N(100)
+}
+
+func TestChangesAppliedGiveTheView(t *testing.T) {
+	for seed := range uint64(10) {
+		inWorld(t, 2, 5, func(t *testing.T, w *world) {
+			r, got, changes := rand.New(rand.NewPCG(seed, 0)), new(api.View), 0
+			next, _ := w.watch("p0")
+			happen := []func(){
+				func() { w.stir(r, r.IntN(5)) },
+				func() { w.keys.report.Nodes[r.IntN(5)] = warm.NodeKeys{} },
+				func() { w.judge(r.IntN(2), r.IntN(5), roost.Verdict(r.IntN(4)), strings.Repeat("<\n", r.IntN(2))) },
+				func() {
+					w.keys.counts.Home++
+					w.keys.counts.Busy += r.Float64()
+					w.keys.counts.Sampled = r.IntN(2) == 0
+				},
+				func() { w.move(warm.Failed, "n1", 5, "n0", "n2") },
+				func() { w.keys.report.Moves, w.keys.report.Busiest, w.events = nil, nil, nil },
+				func() { w.keys.report.Busiest = []warm.BusyKey{{Name: "k", Secret: r.IntN(2) == 0, Rate: r.Float64()}} },
+				func() { w.events = append(w.events, api.Event{Message: "listening"}) },
+				func() { w.status.Pools[0].Nodes[4].ID = roost.NodeID(fmt.Sprint("n", 4+r.IntN(2))) },
+				func() { w.pass(r.IntN(3)) }, // the viewer falls behind
+			}
+			for range 150 {
+				name, data, _ := next()
+				var err error
+				if name == api.EventView {
+					got = new(api.View)
+					err = json.Unmarshal(data, got)
+				} else {
+					changes, err = changes+1, got.Apply(data)
+				}
+				if want := w.look("p0"); err != nil || !reflect.DeepEqual(got, want) || strings.Contains(string(data), "null") {
+					t.Fatalf("seed %d: %v after %s\n got %+v\nwant %+v", seed, err, data, got, want)
+				}
+				w.pass(1, happen[r.IntN(len(happen))], happen[r.IntN(len(happen))])
+			}
+			if changes < 75 {
+				t.Errorf("only %d events were changes", changes)
+			}
+		})
+	}
+}
+
+func TestAViewerOfAThousandBusyNodesGetsAtMost50KBASecond(t *testing.T) {
+	inWorld(t, 1, 1000, func(t *testing.T, w *world) {
+		r := rand.New(rand.NewPCG(1, 2))
+		time.Sleep(time.Hour) // for a history of full length
+		w.move(warm.Failed, "n7", 3, slices.Repeat([]roost.NodeID{"n100"}, 300)...)
+		everything := func() {
+			for i := range 1000 {
+				w.stir(r, i)
+			}
+			w.keys.counts.Home += 1e5
+			w.keys.report.Moves[0].Keys++
+			w.keys.report.Busiest = slices.Repeat([]warm.BusyKey{{Name: "organisation/function", Rate: 1e4 * r.Float64(), Busy: r.Float64()}}, 256)
+		}
+		w.pass(11, everything)
+		next, _ := w.watch("p0")
+		_, first, _ := next()
+		most := 0
+		for range 5 {
+			w.pass(1, everything)
+			name, data, _ := next()
+			var c api.ViewChange
+			if json.Unmarshal(data, &c); len(c.Figures) != 1000 {
+				t.Fatalf("a %s of %d nodes", name, len(c.Figures))
+			}
+			most = max(most, len("event: change\ndata: \n\n")+len(data))
+		}
+		if t.Logf("%d bytes at first, then %d a second", len(first), most); most > 50_000 {
+			t.Fail()
+		}
+	})
+}
+
+func TestViewsAreMadeOnceForAllViewersAndNeverForNone(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		w.pass(5)
+		one, stopOne := w.watch("p0")
+		other, stopOther := w.watch("")
+		for range 3 {
+			_, a, _ := one()
+			if _, b, _ := other(); &a[0] != &b[0] {
+				t.Error("it was encoded twice")
+			}
+			w.pass(1)
+		}
+		stopOne()
+		stopOther()
+		if w.pass(5); w.keys.reports != 4 {
+			t.Errorf("%d views were made, want 4", w.keys.reports)
+		}
+	})
+}
+
+func TestAStreamTakesTheFirstPoolThatComesAndEndsWithIt(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		s := w.current.Swap(nil)
+		next, _ := w.watch("")
+		if _, data, _ := next(); !strings.Contains(string(data), "has no pools") || strings.Contains(string(data), "null") {
+			t.Errorf("%s", data)
+		}
+		w.pass(1, func() { w.current.Store(s) })
+		if name, data, _ := next(); name != api.EventView || !strings.Contains(string(data), `"pool":"p0"`) {
+			t.Errorf("%s %s", name, data)
+		}
+		w.pass(1, func() { w.current.Store(nil) })
+		if _, data, ok := next(); ok {
+			t.Errorf("it goes on with %s", data)
+		}
+		_, err := w.Follow(t.Context(), "p0")
+		if c, ok := errors.AsType[*roost.ChangeError](err); !ok || c.Code != roost.CodeNoPool {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRunSendsEachSecondThoughNothingHappens(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
+		defer cancel()
+		go w.Run(ctx)
+		var names []string
+		events, _ := w.Follow(ctx, "p0")
+		for name := range events {
+			names = append(names, name)
+		}
+		if !slices.Equal(names, []string{"view", "change", "change"}) {
+			t.Error(names)
+		}
+	})
+}

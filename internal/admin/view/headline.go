@@ -1,0 +1,263 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/traffic/warm"
+)
+
+const (
+	fewErrors  = 0.01 // up to this share of the requests they are no headline
+	manyErrors = 0.5
+	mostlyHome = 0.9
+	newsFor    = time.Minute // a move is told for so long after its cause is over
+)
+
+// headline tells the worst thing, and the next in short. If nothing is wrong, it tells how the keys do.
+func (s *scene) headline(v *api.View, own *roost.PoolStatus) api.Headline {
+	nodes := func(state string) api.Headline { return s.nodesIn(v, state) }
+	found := []api.Headline{s.outage(v, own), s.failingRequests(v)}
+	if found[0].Level == "" {
+		found = []api.Headline{nodes(api.StateUnhealthy), found[1], nodes(api.StateDegraded), nodes(api.StateChecking),
+			nodes(api.StateDraining), nodes(api.StateDown)}
+	}
+	found = append(found, otherPools(v, api.LevelError), s.balancerTrouble(), otherPools(v, api.LevelWarn))
+	found = slices.DeleteFunc(found, func(h api.Headline) bool { return h.Level == "" })
+	if len(found) == 0 {
+		return s.calm(v)
+	}
+	slices.SortStableFunc(found, func(a, b api.Headline) int { return cmp.Compare(a.Level, b.Level) }) // error, then warn
+	if len(found) > 1 {
+		found[0].Text += " " + found[1].Short
+	}
+	return found[0]
+}
+
+// say makes a sentence whose short form lacks the detail.
+func say(level, what, detail string) api.Headline {
+	return api.Headline{Level: level, Text: what + detail + ".", Short: what + "."}
+}
+
+func followedBy(h api.Headline, sentence string) api.Headline {
+	if sentence != "" {
+		sentence = " " + capital(sentence) + "."
+	}
+	return api.Headline{Level: h.Level, Text: h.Text + sentence, Short: h.Short + sentence}
+}
+
+func capital(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
+
+func (s *scene) ago(t time.Time) string {
+	if t.Unix() <= 0 {
+		return ""
+	}
+	return " " + span(s.now.Sub(t)) + " ago"
+}
+
+func because(reason string) string {
+	if reason == "" {
+		return ""
+	}
+	return ": " + shorten(strings.TrimSuffix(reason, "."))
+}
+
+func lastChanged(nodes []api.ViewNode) api.ViewNode {
+	return slices.MaxFunc(nodes, func(a, b api.ViewNode) int { return a.Since.Compare(b.Since) })
+}
+
+func (s *scene) outage(v *api.View, own *roost.PoolStatus) api.Headline {
+	switch {
+	case own.ID == "" || s.levelOf(own) != api.LevelError:
+		return api.Headline{}
+	case own.Minority:
+		return say(api.LevelError, "Keys are refused", ": this balancer is cut off from the majority of its cluster")
+	case len(v.Nodes) == 0:
+		return say(api.LevelError, fmt.Sprintf("Pool %s has no nodes", v.Pool), "; add one with 'roost nodes add'")
+	}
+	last := lastChanged(v.Nodes)
+	return say(api.LevelError, "No node is healthy",
+		fmt.Sprintf(". The last, %s, %s%s%s", last.ID, wordsOf(last.State).became, s.ago(last.Since), because(last.Reason)))
+}
+
+func (s *scene) failingRequests(v *api.View) api.Headline {
+	if v.Totals.Errors <= fewErrors {
+		return api.Headline{}
+	}
+	level, detail := api.LevelWarn, ""
+	if v.Totals.Errors >= manyErrors {
+		level = api.LevelError
+	}
+	for i := range v.Nodes {
+		if n := &v.Nodes[i]; len(v.Nodes) > 1 && n.State != api.StateUnhealthy && n.Errors*n.Rate > 0.75*v.Totals.Errors*v.Totals.Rate {
+			detail = ", most of them at " + string(n.ID)
+		}
+	}
+	if !s.meter.failingSince.IsZero() {
+		detail += "; it began" + s.ago(s.meter.failingSince)
+	}
+	return say(level, percent(v.Totals.Errors)+" of the requests fail", detail)
+}
+
+// stateWords tell that nodes are in a state.
+type stateWords struct {
+	one, several, became string
+	moves                warm.Cause
+}
+
+func wordsOf(state string) stateWords {
+	switch state {
+	case api.StateUnhealthy:
+		return stateWords{"failed", "failed", "failed", warm.Failed}
+	case api.StateDraining:
+		return stateWords{"is draining", "are draining", "began draining", warm.Drained}
+	case api.StateDown:
+		return stateWords{"is down", "are down", "was taken down", warm.Drained}
+	case api.StateChecking:
+		return stateWords{"is being checked again", "are being checked again", "came back to be checked", ""}
+	}
+	return stateWords{"is " + state, "are " + state, "became " + state, ""}
+}
+
+// nodesIn tells of the nodes in a state, and of their keys.
+func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
+	var nodes []api.ViewNode
+	for i := range v.Nodes {
+		if n := &v.Nodes[i]; n.State == state && (state != api.StateChecking || n.Reason != "") {
+			nodes = append(nodes, *n)
+		}
+	}
+	if len(nodes) == 0 {
+		return h
+	}
+	last, words := lastChanged(nodes), wordsOf(state)
+	detail := s.ago(last.Since) + because(last.Reason)
+	if len(nodes) == 1 {
+		h = api.Headline{Level: api.LevelWarn, Text: fmt.Sprintf("%s %s%s.", last.ID, words.became, detail), Short: fmt.Sprintf("%s %s.", last.ID, words.one)}
+	} else {
+		h = say(api.LevelWarn, fmt.Sprintf("%s of %s %s", thousands(len(nodes)), count(len(v.Nodes), "node"), words.several),
+			fmt.Sprintf(", most recently %s%s", last.ID, detail))
+	}
+	return followedBy(h, s.keysOf(nodes, words.moves))
+}
+
+// keysOf tells what became of the keys of nodes that are out; "" if none has moved.
+func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
+	var moves []*warm.Move
+	var waiting bool // a key moves with its next request
+	for _, n := range nodes {
+		var moved float64
+		for i := range s.report.Moves {
+			if m := &s.report.Moves[i]; m.Node == n.ID {
+				if m.Cause != cause || m.Last < n.Since.Add(-time.Minute).UnixNano() { // retries move keys before health decides
+					break
+				}
+				moves, moved = append(moves, m), moved+m.Keys
+			}
+		}
+		waiting = waiting || n.Warm+n.Left > s.roundKeys(moved)
+	}
+	if len(moves) == 0 {
+		return ""
+	}
+	began := slices.MinFunc(moves, func(a, b *warm.Move) int { return cmp.Compare(a.First, b.First) }).First
+	text := s.movedText(moves...)
+	for i := range s.report.Moves {
+		if m := &s.report.Moves[i]; m.Last >= began && !slices.Contains(moves, m) {
+			return text
+		}
+	}
+	switch {
+	case s.meter.sampled:
+		return text + "; no others were seen to move"
+	case waiting:
+		return text + " so far; other nodes kept theirs"
+	}
+	return text + "; all others stayed"
+}
+
+func otherPools(v *api.View, level string) api.Headline {
+	var ids []roost.PoolID
+	for _, p := range v.Pools {
+		if p.ID != v.Pool && p.Level == level {
+			ids = append(ids, p.ID)
+		}
+	}
+	what := "nodes that are not healthy"
+	if level == api.LevelError {
+		what = "no healthy node"
+	}
+	switch len(ids) {
+	case 0:
+		return api.Headline{}
+	case 1:
+		return say(api.LevelWarn, fmt.Sprintf("Pool %s has %s", ids[0], what), "")
+	}
+	return say(api.LevelWarn, fmt.Sprintf("Pool %s and %s have %s", ids[0], count(len(ids)-1, "other"), what), "")
+}
+
+func (s *scene) balancerTrouble() api.Headline {
+	switch reload, differences := &s.status.Reload, s.status.Members.Differences(); {
+	case s.status.Draining:
+		return say(api.LevelWarn, "This balancer is shutting down", "")
+	case !reload.OK:
+		detail := s.ago(reload.At)
+		if len(reload.Errors) > 0 {
+			detail += because(reload.Errors[0].Message)
+		}
+		return followedBy(say(api.LevelWarn, "A reload was refused", detail), "the previous configuration is in use")
+	case s.status.Store.Fault != "":
+		return say(api.LevelWarn, "The store takes no changes", because(s.status.Store.Fault))
+	case len(differences) > 0:
+		return say(api.LevelWarn, "In the cluster, "+differences[0], "")
+	}
+	return api.Headline{}
+}
+
+// calm is the headline while nodes and balancer are in order.
+func (s *scene) calm(v *api.View) api.Headline {
+	t, nodes := &v.Totals, ". "+healthText(v.Nodes)
+	switch {
+	case v.Pool == "":
+		return say(api.LevelInfo, "This balancer has no pools", "")
+	case len(v.Moves) > 0 && s.now.Sub(v.Moves[0].Time) < newsFor && v.Moves[0].Cause != string(warm.Drained):
+		m := &s.report.Moves[0]
+		return followedBy(say(api.LevelInfo, causeText(m), s.ago(v.Moves[0].Time)), s.movedText(m))
+	case t.CameHome != nil && t.CameHome.Share < mostlyHome:
+		why := "their keys have new homes"
+		if c := t.CameHome; c.Busy > c.Gone+c.Moved {
+			why = "their homes were busy"
+		}
+		return say(api.LevelWarn, "Only "+s.about(percent(t.CameHome.Share))+" of the requests came home", "; most others did not because "+why)
+	case t.CameHome != nil:
+		return followedBy(say(api.LevelInfo, "Keys come home", ""), healthText(v.Nodes))
+	case t.Rate == 0 && t.Connections+t.InFlight > 0:
+		return say(api.LevelInfo, count(int(t.Connections+t.InFlight), "connection")+" open, none new in the last ten seconds", nodes)
+	case t.Rate == 0 && s.meter.total.requests() == 0:
+		return say(api.LevelInfo, "No requests yet", nodes)
+	case t.Rate == 0:
+		return say(api.LevelInfo, "No requests in the last ten seconds", nodes)
+	case t.Keys == 0 && (s.meter.recent().served > 0 || t.Connections > 0): // a key is known when its response has ended
+		return say(api.LevelInfo, "Requests have no key, so they have no home", "; 'roost explain' tells why"+nodes)
+	}
+	return say(api.LevelInfo, "No key came a second time in the last ten seconds", nodes)
+}
+
+func healthText(nodes []api.ViewNode) string {
+	switch {
+	case len(nodes) == 0:
+		return "No node is listed"
+	case slices.ContainsFunc(nodes, func(n api.ViewNode) bool { return n.State != api.StateHealthy }):
+		return "No node has failed"
+	case len(nodes) == 1:
+		return "The only node is healthy"
+	case len(nodes) == 2:
+		return "Both nodes are healthy"
+	}
+	return "All " + count(len(nodes), "node") + " are healthy"
+}

@@ -1,0 +1,126 @@
+package view
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/traffic/warm"
+)
+
+func TestHeadlines(t *testing.T) {
+	serve := func(w *world) { w.serve(0, 0, 100, 0, 1) }
+	kill := func(w *world, pool int, nodes ...int) {
+		for _, n := range nodes {
+			w.pass(1)
+			w.judge(pool, n, roost.Dead, "refused")
+		}
+	}
+	fail := func(w *world) { serve(w); kill(w, 0, 1); w.move(warm.Failed, "n1", 617, "n0", "n2") }
+	const failed, healthy = "warn: n1 failed 7 s ago: refused.", " All 3 nodes are healthy."
+	for _, c := range []struct {
+		want string
+		do   func(*world)
+	}{
+		{"info: No requests yet." + healthy, func(*world) {}},
+		{"info: No requests yet. No node has failed.", func(w *world) { w.judge(0, 0, roost.Unproven, "") }},
+		{"info: No requests in the last ten seconds." + healthy, func(w *world) { serve(w); w.pass(5) }},
+		{"info: 9 connections open, none new in the last ten seconds." + healthy, func(w *world) { w.status.Pools[0].Nodes[0].Connections = 9 }},
+		{"info: Requests have no key, so they have no home; 'roost explain' tells why." + healthy, serve},
+		{"info: No key came a second time in the last ten seconds." + healthy, func(w *world) { serve(w); w.keys.report.Keys = 100 }},
+		{"info: Keys come home." + healthy, func(w *world) { serve(w); w.keys.counts.Home = 50 }},
+		{"info: n1 returned 7 s ago. 1 key moved back.", func(w *world) { w.move(warm.Returned, "n1", 1, "n1") }},
+		{"warn: Only about 66.7 % of the requests came home; most others did not because their homes were busy.",
+			func(w *world) { serve(w); w.keys.counts = warm.Counts{Home: 2, Busy: 1, Sampled: true} }},
+		{failed + " 1,234 keys moved to 2 other nodes; all others stayed.", fail},
+		{failed + " 1,234 keys moved to 2 other nodes.", func(w *world) { fail(w); w.move(warm.Pinned, "", 1, "n0") }},
+		{failed + " 1,234 keys moved to 2 other nodes so far; other nodes kept theirs.", func(w *world) { fail(w); w.keys.report.Nodes[1].Left = 2000 }},
+		{failed + " About 1,200 keys moved to other nodes; no others were seen to move.", func(w *world) { fail(w); w.keys.counts.Sampled = true }},
+		{failed, func(w *world) { fail(w); w.move(warm.Returned, "n1", 1234, "n1"); kill(w, 0, 1) }},
+		{failed + " Pool p1 has no healthy node.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},
+		{"warn: 2 of 3 nodes failed, most recently n2 7 s ago: refused. 1,617 keys moved to n0; all others stayed.",
+			func(w *world) { fail(w); kill(w, 0, 2); w.move(warm.Failed, "n2", 1000, "n0") }},
+		{"warn: n2 became degraded 3 h ago: slow.", func(w *world) { w.judge(0, 2, roost.Ailing, "slow"); time.Sleep(3 * time.Hour) }},
+		{"warn: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
+			w.pass(100)
+			w.status.Pools[0].Nodes[0].Duty, w.status.Pools[0].Nodes[0].Held = "draining", &roost.Held{Since: time.Now()}
+			w.move(warm.Drained, "n0", 5, "n2")
+		}},
+		{"warn: Pool p1 has nodes that are not healthy.", func(w *world) { kill(w, 1, 0) }},
+		{"warn: A reload was refused 7 s ago: no such setting. The previous configuration is in use.",
+			func(w *world) {
+				w.status.Reload = roost.ReloadStatus{At: time.Now(), Errors: []roost.Mistake{{Message: "no such setting"}}}
+			}},
+		{"error: 60 % of the requests fail, most of them at n2; it began 6 s ago. n1 failed.", func(w *world) { kill(w, 0, 1); w.serve(0, 2, 10, 6, 1) }},
+		{"error: No node is healthy. The last, n1, failed 7 s ago: refused.", func(w *world) { kill(w, 0, 0, 2, 1) }},
+		{"error: Pool p0 has no nodes; add one with 'roost nodes add'.", func(w *world) { w.status.Pools[0].Nodes = nil }},
+	} {
+		inWorld(t, 2, 3, func(t *testing.T, w *world) {
+			c.do(w)
+			w.pass(7)
+			if h := w.look("p0").Headline; h.Level+": "+h.Text != c.want || h.Short == "" || len(h.Short) > len(h.Text) {
+				t.Errorf("\n got %+v\nwant %s", h, c.want)
+			}
+		})
+	}
+}
+
+func TestKeysAreMasked(t *testing.T) {
+	const hash = "#0123abcd"
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		for key, byShowKeys := range map[warm.BusyKey][3]string{
+			{Name: "<img src=x>"}:                  {"<img src=x>", "<img src=x>", hash},
+			{Name: "sid", Secret: true}:            {hash, "sid", hash},
+			{Name: "sid", Secret: true, Cut: true}: {hash, "sid…", hash},
+			{Name: "a\xe2\x82", Cut: true}:         {"a…", "a…", hash},
+			{Name: "a\xff"}:                        {hash, hash, hash},
+			{Name: "\xff", Cut: true}:              {hash, hash, hash},
+		} {
+			for show, want := range byShowKeys {
+				key.Hash = 0x0123abcd << 32
+				w.keys.report.Busiest, w.settings.ShowKeys = []warm.BusyKey{key}, roost.ShowKeys(show)
+				if got := w.look("").Keys[0]; got.Key != want || got.Masked != (want != key.Name) {
+					t.Errorf("%+v with %d: %+v", key, show, got)
+				}
+			}
+		}
+	})
+}
+
+func TestHomesAreNodesThatTakeRequests(t *testing.T) {
+	inWorld(t, 1, 4, func(t *testing.T, w *world) {
+		for i, want := range []string{"[n0 n1]", "[n1]", "[n2]", "[n3]", "[]"} {
+			if got := fmt.Sprint(homes(w.pool(0), 1)); got != want {
+				t.Errorf("%s, want %s", got, want)
+			}
+			w.pool(0).Nodes[i%4].Weight = 0
+		}
+	})
+}
+
+func TestEventsAreOneLineInUsualWords(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		for _, c := range [][3]string{
+			{"node is unhealthy", `{"pool":"p0","node":"probe-1","address":"a:1","health":"unhealthy","was":"well","was_health":"healthy","reason":"connect: connection refused"}`, "probe-1 is unhealthy: connection refused"},
+			{"new table", `{"pool":"p1","epoch":"1.1.1","nodes":3}`, "pool p1: new table (nodes 3)"},
+			{"changed by an operator", `{"what":"unpin key \"sid\"","revision":2}`, "changed by an operator: unpin a key"},
+			{"unused", `{"note":"the pin of key \"sid\" lacks \"n9\""}`, `unused: the pin of a key lacks "n9"`},
+			{"refused", `{"error":"open \"a.yaml\""}`, `refused: open "a.yaml"`},
+		} {
+			w.events = []api.Event{{Message: c[0], Attrs: []byte(c[1])}}
+			if got := w.look("").Events[0].Text; got != c[2] {
+				t.Errorf("%q, want %q", got, c[2])
+			}
+		}
+	})
+}
+
+func TestInAClusterTheViewSaysWhoseRequestsItShows(t *testing.T) {
+	scope, all := balancers(&roost.MembersStatus{Self: "lb1", Leader: "lb2", Members: []roost.MemberStatus{{ID: "a", Roles: "agent", Heard: true},
+		{ID: "lb1", Roles: "balancer", Heard: true}, {ID: "lb2", Roles: "balancer", Heard: true}, {ID: "lb3"}}})
+	if got := fmt.Sprint(scope, all); got != "lb1 only, 1 of 3 balancers[{lb1 this one} {lb2 agrees, leads} {lb3 silent}]" {
+		t.Error(got)
+	}
+}

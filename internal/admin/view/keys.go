@@ -1,0 +1,143 @@
+package view
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/explain"
+	"roost/internal/traffic/warm"
+)
+
+const (
+	maxKeys   = 20
+	maxHomes  = 3
+	maxMoves  = 8 // all are sent again while one of them grows
+	maxShares = 16
+)
+
+func (s *scene) roundKeys(n float64) int {
+	if s.meter.sampled {
+		n = significant(n, 2)
+	}
+	return int(math.Round(n))
+}
+
+func (s *scene) countKeys(n float64) string { return s.about(count(s.roundKeys(n), "key")) }
+
+func (s *scene) about(number string) string {
+	if s.meter.sampled {
+		return "about " + number
+	}
+	return number
+}
+
+func (s *scene) busyKeys() []api.BusyKey {
+	keys := make([]api.BusyKey, min(len(s.report.Busiest), maxKeys))
+	for i := range keys {
+		k := &s.report.Busiest[i]
+		ex := s.pool.Table.Exception(k.Hash)
+		spread, _ := explain.Spread(s.pool, k.Hash)
+		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == roost.Pin,
+			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
+		if keys[i].Key, keys[i].Masked = keyName(k, s.showKeys); k.Sampled {
+			keys[i].Rate = significant(k.Rate, 2)
+		}
+	}
+	return keys
+}
+
+// keyName is what operators see of a key. The hash is the beginning of the one in [api.Key].
+func keyName(k *warm.BusyKey, show roost.ShowKeys) (name string, masked bool) {
+	name = k.Name
+	for i := 1; k.Cut && i < utf8.UTFMax && !utf8.ValidString(name); i++ { // cut within a character
+		name = name[:len(name)-1]
+	}
+	switch {
+	case show == roost.ShowKeysNone, show == roost.ShowKeysAuto && k.Secret, name == "", !utf8.ValidString(name):
+		return fmt.Sprintf("#%08x", uint64(k.Hash)>>32), true
+	case k.Cut:
+		return name + "…", true
+	}
+	return name, false
+}
+
+// homes are those of a key that take requests, or else the node that stands in for them.
+func homes(p *roost.PoolView, key roost.KeyHash) []roost.NodeID {
+	ids, most := []roost.NodeID{}, maxHomes
+	if p.Table.Policy.Owner != roost.Shared {
+		most = 1
+	}
+	for _, ref := range p.Table.Homes(p.Liveness, key, nil) {
+		if len(ids) < most && (p.Nodes[ref].Weight > 0 || p.Table.Policy.Owner != roost.Shared) { // keys wait for their owner
+			ids = append(ids, p.Nodes[ref].ID)
+		}
+	}
+	for walk := p.Table.Walk(key); len(ids) == 0; {
+		ref, _ := walk.Next()
+		if ref == roost.NoNode {
+			break
+		}
+		if p.Nodes[ref].Weight > 0 && !p.Liveness.IsDead(ref) {
+			ids = append(ids, p.Nodes[ref].ID)
+		}
+	}
+	return ids
+}
+
+func (s *scene) moves() []api.Move {
+	moves := make([]api.Move, min(len(s.report.Moves), maxMoves))
+	for i := range moves {
+		m := &s.report.Moves[i]
+		moves[i] = api.Move{Time: time.Unix(0, m.First).UTC(), Cause: string(m.Cause), Node: m.Node, Text: causeText(m) + ": " + s.movedText(m),
+			Keys: s.roundKeys(m.Keys), From: s.shares(m.From), To: s.shares(m.To)}
+	}
+	return moves
+}
+
+func (s *scene) shares(all []warm.Share) []api.MovedKeys {
+	shares := make([]api.MovedKeys, min(len(all), maxShares))
+	for i := range shares {
+		shares[i] = api.MovedKeys{Node: all[i].Node, Keys: s.roundKeys(all[i].Keys)}
+	}
+	return shares
+}
+
+func causeText(m *warm.Move) string {
+	switch m.Cause {
+	case warm.Failed, warm.Returned:
+		return fmt.Sprintf("%s %s", m.Node, m.Cause)
+	case warm.Drained, warm.Removed:
+		return fmt.Sprintf("%s was %s", m.Node, m.Cause)
+	case warm.Pinned:
+		return "A pin was set"
+	}
+	return "Nodes, weights or pins changed"
+}
+
+// movedText tells moves of one cause together.
+func (s *scene) movedText(moves ...*warm.Move) string {
+	var keys float64
+	var takers []roost.NodeID
+	for _, m := range moves {
+		for _, to := range m.To {
+			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // else they count there
+				keys, takers = keys+to.Keys, append(takers, to.Node)
+			}
+		}
+	}
+	slices.Sort(takers)
+	switch takers = slices.Compact(takers); {
+	case moves[0].Cause == warm.Returned:
+		return s.countKeys(keys) + " moved back"
+	case s.meter.sampled: // a sample does not meet all who took some
+		return s.countKeys(keys) + " moved to other nodes"
+	case len(takers) == 1:
+		return s.countKeys(keys) + " moved to " + string(takers[0])
+	}
+	return s.countKeys(keys) + " moved to " + count(len(takers), "other node")
+}

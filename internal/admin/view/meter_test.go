@@ -1,0 +1,127 @@
+package view
+
+import (
+	"maps"
+	"math"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+func TestTheFirstViewHasTheLastTenSeconds(t *testing.T) {
+	inWorld(t, 2, 3, func(t *testing.T, w *world) {
+		w.serve(1, 0, 7, 0, time.Second)
+		if v := w.look(""); v.Pool != "p1" || v.Totals.Rate != 7 || v.Nodes[0].P50 == 0 {
+			t.Errorf("before the first tick: %+v", v)
+		}
+		w.pool(1).Nodes[0].Live.Requests.Add(math.MaxUint32 - 1500) // wraps within the window
+		w.pass(20, func() {
+			w.serve(1, 0, 100, 0, 2*time.Millisecond)
+			w.serve(1, 1, 50, 10, 100*time.Millisecond)
+			w.outcomes["p1"].Refused += 50
+			w.outcomes["p1"].Failed += 50
+		})
+		v := w.look("")
+		if got := v.Totals; got.Rate != 200 || got.Errors != 0.3 || math.Abs(got.P50-2) > 0.5 || math.Abs(got.P99-100) > 25 {
+			t.Errorf("totals: %+v", got)
+		}
+		if n := v.Nodes; n[0].Rate != 100 || n[0].P99 > 2.5 || n[1].Errors != 0.2 || n[2].Figures != (api.Figures{}) {
+			t.Errorf("nodes: %+v", n)
+		}
+		w.pass(10)
+		if v := w.look(""); v.Pool != "p1" || v.Totals != (api.Totals{}) || v.Nodes[0].Figures != (api.Figures{}) {
+			t.Errorf("after ten quiet seconds: %+v", v)
+		}
+	})
+}
+
+func TestThePoolKeepsWhatARemovedNodeCounted(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		p := w.pool(0)
+		w.pass(12, func() { // long connections, which only nodes count
+			p.Nodes[0].Live.Requests.Add(30)
+			p.Nodes[1].Live.Requests.Add(5)
+		})
+		p.Nodes, w.status.Pools[0].Nodes, w.keys.report.Nodes = p.Nodes[1:], w.status.Pools[0].Nodes[1:], nil
+		if v := w.look(""); v.Totals.Rate != 35 || v.Nodes[0].Rate != 5 {
+			t.Errorf("%+v", v)
+		}
+	})
+}
+
+func TestADipLeavesTheNumberAfterTenSecondsAndTheHistoryAfterAnHour(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		steady := func() { w.serve(0, 0, 9, 0, 1); w.keys.counts.Home += 9; w.keys.counts.First += 5 }
+		w.pass(40)
+		w.pass(60, steady)
+		w.keys.counts.Gone += 10
+		w.pass(10, steady)
+		if w.Describe(w.status.Pools); *w.status.Pools[0].CameHome != (roost.CameHome{Share: 0.9, Gone: 0.1}) {
+			t.Errorf("%+v", w.status.Pools[0].CameHome)
+		}
+		w.pass(1, steady)
+		if v := w.look(""); v.Totals.CameHome.Share != 1 || !slices.Equal(v.History.CameHome, []float64{-1, 1, 1, 0.9}) || v.History.Rate[2] != 9 {
+			t.Errorf("%+v, %+v", v.Totals.CameHome, v.History)
+		}
+		w.pass(3600, steady)
+		if h := w.look("").History; len(h.CameHome) != historySteps || slices.Min(h.CameHome) != 1 || slices.Max(h.Rate) != 9 {
+			t.Errorf("an hour later: %+v", h)
+		}
+		w.pass(1800)
+		if h := w.look("").History; h.CameHome[0] != 1 || slices.Max(h.CameHome[62:]) != -1 {
+			t.Errorf("after a quiet half hour: %+v", h)
+		}
+		w.pass(1900)
+		if p := w.pools[w.pool(0).Live]; p.history.steps != nil || p.window.later != nil || p.nodes[0].latencies.later != nil {
+			t.Error("an idle pool keeps its rings")
+		}
+	})
+}
+
+func TestKeysAreACopy(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		w.keys.sample = map[roost.KeyHash]float64{7: 2}
+		keys := w.Keys("p0")
+		if clear(w.keys.sample); maps.Collect(keys)[7] != 2 {
+			t.Error("they changed with the tracker's")
+		}
+	})
+}
+
+func TestMemory(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties sync.Pools
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	for _, c := range []struct{ pools, nodes, active, limitKiB int }{{1, 1000, 1, 1536}, {300, 3, 300, 1536}, {4096, 3, 0, 64}} {
+		inWorld(t, c.pools, c.nodes, func(t *testing.T, w *world) {
+			traffic := func() {
+				for i := range c.active * c.nodes {
+					w.serve(i/c.nodes, i%c.nodes, 1, 0, time.Millisecond)
+				}
+			}
+			before := heap()
+			defer runtime.KeepAlive(w)
+			if w.pass(20, traffic); c.active > 0 {
+				next, _ := w.watch("p0")
+				w.pass(3, traffic, func() { next() })
+				next()
+			}
+			used := int(heap()-before) >> 10
+			if t.Logf("%+v: %d KiB", c, used); used > c.limitKiB {
+				t.Fail()
+			}
+			w.current.Store(&roost.Snapshot{})
+			if w.pass(1); len(w.pools)+len(w.feeds) > 0 {
+				t.Error("pools that are gone are remembered")
+			}
+		})
+	}
+}

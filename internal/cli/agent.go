@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/discover/agent"
+)
+
+// agentDrain is how long requests of nodes that leave may take: most end within a second or two.
+const agentDrain = 10 * time.Second
+
+func agentCommand() *cobra.Command {
+	var f config.Flags
+	var service config.ServiceFlags
+	var pool, cluster, public, memory string
+	var portFlags []string
+	o := agent.Options{Version: version(), Lighten: lighten}
+	cmd := &cobra.Command{
+		Use:   "agent",
+		Short: "Announce services and nodes to the balancers of a cluster",
+		Long: "Agent runs next to your servers and registers them with all balancers of a cluster, so the balancers need no\n" +
+			"configuration change when a machine comes or goes. A service is served under its own domains, if \"announced\" in the\n" +
+			"balancers' configuration allows them; the agent checks its health, and starts it if it has a command. Nodes are added\n" +
+			"to an existing pool.\n" +
+			"When the agent is stopped, it drains all of them first.",
+		Example: "  roost agent --domains shop.example.com --port 3000 --join lb1.internal --gossip-key gossip.key\n" +
+			"  roost agent --services /etc/roost/services --join lb1.internal --gossip-key gossip.key\n" +
+			"  roost agent --nodes 10.0.0.14:8080 --join lb1.internal --gossip-key gossip.key\n" +
+			"  roost agent --pool fleet --nodes b1=10.0.1.1 --ports mqtt=1883,web=8080 --join lb1.internal --gossip-key gossip.key",
+		Args: cobra.NoArgs,
+	}
+	fs := cmd.Flags()
+	fs.StringArrayVar(&o.Files, "services", nil, "file of services, or a directory of such files, read again when they change; repeatable")
+	fs.Var((*several)(&service.Domains), "domains", "names of one service to announce, separated by commas; repeatable")
+	fs.StringVar(&service.Port, "port", "", "with --domains: the port that the service listens on")
+	fs.StringVar(&service.Name, "name", "", "with --domains: the name of the service (default its first domain)")
+	fs.StringVar(&service.Health, "health", "", "with --domains: its health check: a path, tcp or none (default tcp)")
+	fs.StringVar(&service.Protocol, "protocol", "", "with --domains: its protocol: http, h2c or tcp (default http)")
+	fs.StringVar(&service.Key, "key", "", "with --domains: what must stay together, such as cookie:session (default path)")
+	fs.StringVar(&service.Token, "token", "", "with --domains: file with the token that the balancers' rule asks for")
+	fs.StringVar(&o.State, "state", "", "directory for the output of services, and for a copy of the bucket (default a balancer's state directory with the suffix -agent)")
+	fs.Var((*several)(&f.Nodes), "nodes", "nodes to announce, separated by commas: host:port or [v6]:port, each optionally NAME=ADDRESS*WEIGHT; repeatable")
+	fs.StringVar(&pool, "pool", "default", "pool to announce the nodes in")
+	fs.Var((*several)(&portFlags), "ports", "with --nodes: their ports by name, such as mqtt=1883,web=8080; an address then needs none; repeatable")
+	fs.StringVar(&public, "public", "", "with --nodes: the host to which their clients are redirected (default that of the address)")
+	fs.StringVar(&memory, "memory", "auto", "with --nodes: where to read their memory usage: auto (this machine or container), a cgroup's directory, a file with a number from 0 to 1, or off")
+	fs.StringVar(&cluster, "cluster", "roost", "name of the cluster")
+	fs.Var((*several)(&f.Join), "join", "a balancer, host[:port], or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists some; repeatable; one is enough")
+	fs.StringVar(&f.Gossip, "gossip", "", "address at which balancers reach the agent (default :7946)")
+	fs.StringVar(&f.Member, "member", "", "the agent's name in the cluster (default the machine's)")
+	fs.StringVar(&f.GossipKey, "gossip-key", "", "file with the key of the cluster, made by 'roost keygen' (default $ROOST_GOSSIP_KEY)")
+	fs.DurationVar(&o.Drain, "drain", agentDrain, "how long the nodes are drained before the agent ends")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if strings.Join(slices.Concat(f.Nodes, o.Files, service.Domains), "") == "" || strings.Join(f.Join, "") == "" {
+			return usage("give --join, and what to announce: --services, --domains or --nodes")
+		}
+		if (service.Domains == nil) != (service.Port == "") {
+			return usage("--domains and --port describe a service together; give both")
+		}
+		for _, name := range []string{"name", "health", "protocol", "key", "token"} {
+			if fs.Changed(name) && service.Domains == nil {
+				return usage("--%s is about the service of --domains", name)
+			}
+		}
+		if fs.Changed("pool") && f.Nodes == nil {
+			return usage("--pool is about --nodes; a service has a pool of its own name")
+		}
+		for _, name := range []string{"ports", "public", "memory"} {
+			if fs.Changed(name) && f.Nodes == nil {
+				return usage("--%s is about --nodes", name)
+			}
+		}
+		if o.Drain < 0 {
+			return usage("--drain cannot be negative; with 0s the agent ends at once")
+		}
+		if public = strings.ToLower(strings.Trim(public, "[]")); public != "" && !roost.IsPublicHost(public) {
+			return usage("--public is a host name or an IP address, without a port")
+		}
+		if o.Memory = agent.NewGauge(memory); o.Memory != nil && memory != "auto" {
+			if _, err := o.Memory(); err != nil && !(errors.Is(err, os.ErrNotExist) && strings.Contains(memory, "/")) { // a path may appear later
+				return usage("--memory is auto, off or a path: %v", err)
+			}
+		}
+		if portFlags != nil {
+			var err error
+			if o.Nodes, err = nodesWithPorts(strings.Join(f.Nodes, ","), strings.Join(portFlags, ",")); err != nil {
+				return usage("%v", err)
+			}
+			f.Nodes = nil
+		}
+		f.State, f.Admin = "off", "off"
+		cfg, diags := config.FromFlags(f) // nodes and gossip are what serve makes of these flags
+		diags = slices.DeleteFunc(diags, func(g config.Diagnostic) bool { return g.Code == config.CodeEmptyPool })
+		if service.Domains != nil {
+			all, found := config.ServiceFromFlags(service)
+			o.Services, diags = all, append(diags, found...)
+		}
+		for _, path := range o.Files { // in a directory, one bad file must not stop the others
+			if info, err := os.Stat(path); err != nil || !info.IsDir() {
+				if _, _, found := config.LoadServices(path); found.Failed() {
+					diags = append(diags, found...)
+				}
+			}
+		}
+		diags.Text(cmd.ErrOrStderr())
+		if diags.Failed() {
+			return &failure{code: exitUsage}
+		}
+		o.Cluster, o.Gossip, o.Pool, o.Nodes = cluster, cfg.Gossip, roost.PoolID(pool), append(o.Nodes, cfg.Pools[0].Intent.Nodes...)
+		for i := range o.Nodes {
+			o.Nodes[i].Public = public
+		}
+		if o.State = cmp.Or(o.State, config.AgentState()); o.State == "off" {
+			o.State = ""
+		} else if abs, err := filepath.Abs(o.State); err == nil && o.State != "" { // the supervisor runs elsewhere
+			o.State = abs
+		}
+		o.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+		lighten() // it shares a machine with what it speaks for
+		if err := agent.Run(cmd.Context(), o); err != nil {
+			return &failure{code: exitFail, err: err}
+		}
+		return nil
+	}
+	return cmd
+}
+
+// nodesWithPorts reads --nodes beside --ports. An address without a port gets the first by name.
+func nodesWithPorts(nodesFlag, portsFlag string) (nodes []roost.Node, err error) {
+	ports, err := roost.ParsePorts(portsFlag)
+	if err != nil {
+		return nil, fmt.Errorf("--ports: %w", err)
+	}
+	hosts, names := map[string]bool{}, map[roost.NodeID]bool{}
+	for text := range strings.FieldsFuncSeq(nodesFlag, func(r rune) bool { return r == ',' }) {
+		n, err := config.NodeWithPorts(strings.TrimSpace(text))
+		if err != nil {
+			return nil, fmt.Errorf("--nodes: %w", err)
+		}
+		if strings.HasPrefix(n.Addr, "unix:") {
+			return nil, errors.New("--ports: a unix socket has none")
+		}
+		host, _, err := net.SplitHostPort(n.Addr)
+		if err != nil {
+			host, n.Addr = strings.Trim(n.Addr, "[]"), fmt.Sprintf("%s:%d", n.Addr, roost.MainPort(ports, ""))
+		}
+		if hosts[host] || names[n.ID] {
+			return nil, fmt.Errorf("--nodes: %s needs a host and a name of its own, because all nodes get the same --ports", text)
+		}
+		hosts[host], names[n.ID], n.Ports = true, true, ports
+		nodes = append(nodes, n)
+	}
+	return nodes, nil
+}

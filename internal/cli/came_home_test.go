@@ -1,0 +1,19 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+)
+
+func TestStatusSaysWhatCameHome(t *testing.T) {
+	for want, c := range map[string]roost.CameHome{"  99.9 %": {Share: 0.9999}, "  about 57.0 %": {Share: 0.57, About: true}} {
+		var b strings.Builder
+		showStatus(&b, &roost.Status{Pools: []roost.PoolStatus{{ID: "fn", CameHome: &c}}}, time.Now())
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("%q is not in\n%s", want, &b)
+		}
+	}
+}

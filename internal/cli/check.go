@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"roost/internal/config"
+)
+
+func checkCommand() *cobra.Command {
+	var output string
+	var effective, services bool
+	cmd := &cobra.Command{
+		Use:   "check FILE",
+		Short: "Check a configuration file, and show all errors",
+		Long: "Check reads a configuration as serve would, certificates included, and shows every error and warning with file, line\n" +
+			"and column. Exit code 0: it is valid; 1: it has errors; 2: it cannot be read, or wrong usage.\n" +
+			"With --effective it prints every setting, with defaults filled in.",
+		Args: cobra.ExactArgs(1),
+	}
+	cmd.Flags().StringVarP(&output, "output", "o", "text", "text or json")
+	cmd.Flags().BoolVar(&effective, "effective", false, "print the configuration with all defaults, without secrets")
+	cmd.Flags().BoolVar(&services, "services", false, "the file has services for 'roost agent --services'")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if output != "text" && output != "json" {
+			return usage("-o: %q is not known; write text or json", output)
+		}
+		if effective && output != "text" {
+			return usage("--effective is YAML; leave -o out")
+		}
+		if effective && services {
+			return usage("--effective is about a balancer's file; leave --services out")
+		}
+		cfg, diags, err := config.Load(args[0])
+		if services && err == nil {
+			_, _, diags = config.LoadServices(args[0])
+		}
+		if err != nil {
+			return &failure{code: exitUsage, err: err}
+		}
+		if output == "json" {
+			if err := diags.JSON(cmd.OutOrStdout()); err != nil {
+				return &failure{code: exitFail, err: fmt.Errorf("write: %w", err)}
+			}
+		} else {
+			diags.Text(cmd.ErrOrStderr())
+		}
+		if diags.Failed() {
+			return &failure{code: exitFail}
+		}
+		if effective {
+			if _, err := cmd.OutOrStdout().Write(cfg.Effective); err != nil {
+				return &failure{code: exitFail, err: fmt.Errorf("write: %w", err)}
+			}
+		} else if output == "text" {
+			fmt.Fprintln(cmd.OutOrStdout(), args[0]+": ok")
+		}
+		return nil
+	}
+	return cmd
+}

@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+)
+
+// changing is inPool for a command that makes one change. It adds --dry-run.
+func (o *online) changing(cmd *cobra.Command, f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
+	dry := cmd.Flags().Bool("dry-run", false, "only show which keys would move")
+	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+		if *dry {
+			c = c.DryRun()
+		}
+		return f(cmd, c, pool, args)
+	})
+	return func(cmd *cobra.Command, args []string) error {
+		if wait, _ := cmd.Flags().GetBool("wait"); wait && *dry {
+			return usage("--dry-run changes nothing that --wait could wait for; give one of them")
+		}
+		return run(cmd, args)
+	}
+}
+
+func showPreview(w io.Writer, p *api.Preview) error {
+	var text strings.Builder
+	for _, line := range p.Lines {
+		text.WriteString(clean(line) + "\n")
+	}
+	for _, pin := range p.Pins {
+		text.WriteString(clean(fmt.Sprintf("  homes of %q: %s -> %s", pin.Key, cmp.Or(join(pin.Before), "none"), cmp.Or(join(pin.After), "none"))) + "\n")
+	}
+	_, err := fmt.Fprintf(w, "%sThis was a dry run: nothing has changed.\n", &text)
+	return err
+}

@@ -1,0 +1,113 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+	"roost/internal/admin/explain"
+	"roost/internal/plan/control"
+	"roost/internal/services"
+)
+
+func explainCommand() *cobra.Command {
+	var o online
+	var s source
+	var q api.Request
+	cmd := &cobra.Command{
+		Use:   "explain [flags] URL",
+		Short: "Show where a request would go, and why",
+		Long: "Explain shows how the running balancer would handle a request now: its route, key, homes with their load, the chosen\n" +
+			"node, and why. With -c or --nodes it needs no balancer, and shows what one started with that configuration would do.",
+		Example: "  roost explain -H 'X-Org: acme' http://localhost/rooms/7\n" +
+			"  roost explain -c roost.yaml http://localhost/rooms/7\n" +
+			"  roost explain --nodes a:9001,b:9002,c:9003 /r/app/hello",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	o.register(cmd.Flags())
+	s.register(cmd.Flags())
+	for _, name := range []string{"state", "store", "engine", "loops", "admin", "admin-socket", "access-log", "log-level", "log-format", "tls-cert", "tls-key"} {
+		cmd.Flags().MarkHidden(name) // they are taken, as part of a command line of serve, and explain nothing
+	}
+	cmd.Flags().StringArrayVarP(&q.Fields, "header", "H", nil, "header field of the request, 'Name: value'; repeatable")
+	cmd.Flags().StringArrayVar(&q.Given, "given", nil, "part of the key that is not in the URL, e.g. mqtt:username=acme/7 or cert:o=Acme; repeatable")
+	cmd.Flags().StringVarP(&q.Method, "method", "X", "GET", "method of the request")
+	cmd.Flags().StringVar(&q.Listener, "on", "", "name of the listener that takes the request (default the first that does not redirect)")
+	cmd.Flags().StringVar(&q.Client, "client", explain.DefaultClient, "address of the client")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		q.URL = args[0]
+		c, err := o.client()
+		if err != nil {
+			return err
+		}
+		if _, err := netip.ParseAddr(q.Client); err != nil {
+			return usage("--client: %q is not an address", q.Client)
+		}
+		var a *api.Explanation
+		switch offline := configured(cmd.Flags()); {
+		case offline && o.named():
+			return usage("give a configuration or a balancer: with a configuration none is asked")
+		case offline:
+			a, err = explainFile(cmd, &s, q)
+		default:
+			a, err = explainLive(cmd.Context(), c, q)
+		}
+		if err != nil {
+			return err
+		}
+		if o.output == "json" {
+			return asJSON(cmd.OutOrStdout(), a)
+		}
+		explain.Text(cmd.OutOrStdout(), a)
+		return nil
+	}
+	return cmd
+}
+
+// configured tells whether flags were given that make a configuration.
+func configured(fs *pflag.FlagSet) (given bool) {
+	mine := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(source).register(mine)
+	mine.VisitAll(func(f *pflag.Flag) { given = given || fs.Changed(f.Name) })
+	return given
+}
+
+// explainFile explains by the snapshot with which a balancer would start.
+func explainFile(cmd *cobra.Command, s *source, q api.Request) (*api.Explanation, error) {
+	cfg, err := s.load(cmd.Flags(), cmd.ErrOrStderr())
+	if err != nil {
+		return nil, err
+	}
+	snap, err := control.Assemble(cfg, new(services.Services).Nodes(&roost.Config{}, cfg)...)
+	if err != nil {
+		return nil, &failure{exitFail, fmt.Errorf("build the tables: %w", err)}
+	}
+	a, err := explain.Explain(snap, q, false)
+	if err != nil {
+		return nil, usage("%w", err)
+	}
+	for i := range cfg.Pools {
+		if p := &cfg.Pools[i]; p.ID == a.Pool && len(p.Sources) > 0 {
+			a.Notes = append(a.Notes, fmt.Sprintf("nodes from %s are not known here; a running balancer knows them", p.Sources[0]))
+		}
+	}
+	return a, nil
+}
+
+// explainLive lets the running balancer explain.
+func explainLive(ctx context.Context, c *client.Client, q api.Request) (*api.Explanation, error) {
+	a, err := c.Explain(ctx, q)
+	var p *client.Problem
+	if errors.As(err, &p) && p.Problem.Code == roost.CodeBadChange {
+		return nil, usage("%w", err) // as it would be by a file
+	}
+	return a, failed(err)
+}

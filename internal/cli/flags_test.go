@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestEveryListOfNodesIsHeardAndOtherRepeatedFlagsAreNamed(t *testing.T) {
+	got := call(t.Context(), "explain", "--nodes", "a:1, b:2,", "--nodes", "c:3", "--homes", "1", "--homes", "3", "--key", "path", "--key", "path", "/x")
+	if got.code != exitOK || got.err != "roost: warning: --homes is given more than once; the last one counts\n" {
+		t.Errorf("%s", got)
+	}
+	for _, node := range []string{"a:1", "b:2", "c:3"} {
+		if !strings.Contains(got.out, node) {
+			t.Errorf("%s is no home: %s", node, got.out)
+		}
+	}
+}
+
+func TestFlagsAreSpelledAsSettings(t *testing.T) {
+	for _, c := range []struct{ args, want string }{
+		{"serve|--drain|25", "write for example 25s"},
+		{"serve|--drain|0 s", "--drain: 0s is not a time to wait"},
+		{"serve|--nodes|a:1|--homes|9.0", `"9" is out of range`},
+		{"serve|--nodes|a:1|--tcp=perhaps", "write true or false"},
+		{"serve|--nodes|a:1|--tcp=Yes|--key|path", "listener web has protocol: tcp"},
+		{"serve|--nodes|a:1|b:2", `"b:2" is none; a list has commas between its items and no spaces`},
+		{"serve|\u2013nodes|a:1", "typographic dash; type --nodes"},
+		{"serve|--nodes|a:1|--key|\u201cpath\u201d", "typographic quote"},
+		{"agent|--nodes|,|--join|", "give --join, and what to announce"},
+		{"agent|--domains|a.org|--join|lb", "--domains and --port describe a service together"},
+	} {
+		if got := call(t.Context(), strings.Split(c.args, "|")...); got.code == exitOK || !strings.Contains(got.err, c.want) {
+			t.Errorf("%s: %s", c.args, got)
+		}
+	}
+}
+
+func TestCheckShowsWhatAFileIsTakenFor(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "roost.yaml")
+	if err := os.WriteFile(name, []byte("pools: { fn: { nodes: 'http://A:80/, b:80' } }\nstate: No\nadmin: false\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	got := call(t.Context(), "check", "--effective", name)
+	if got.code != exitOK || got.err != "" {
+		t.Fatalf("%s", got)
+	}
+	for _, want := range []string{"    - a:80\n    - b:80\n", "\nstate: off\n", "\nadmin: off\n", "\nstore: memory\n"} {
+		if !strings.Contains(got.out, want) {
+			t.Errorf("%q is not in\n%s", want, got.out)
+		}
+	}
+	if got := call(t.Context(), "check", "--effective", "-o", "json", name); got.code != exitUsage {
+		t.Errorf("%s", got)
+	}
+}

@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+	"roost/internal/config"
+)
+
+func membersCommand() *cobra.Command {
+	var o online
+	cmd := &cobra.Command{
+		Use:   "members",
+		Short: "Show the members of the cluster, and how they differ",
+		Long: "Members shows the cluster as one balancer sees it: a summary with differences first, then each member with its table\n" +
+			"version, and whether its routes and pools match this balancer's. After a change, all should agree within a second.\n" +
+			"Another balancer may see it differently: ask it with --admin-url.",
+		Example: "  roost members\n" +
+			"  roost members join 10.0.0.2\n" +
+			"  roost members forget lb3",
+		Args: verbs,
+	}
+	o.register(cmd.PersistentFlags())
+	cmd.RunE = o.run(o.listMembers)
+	cmd.AddCommand(&cobra.Command{Use: "ls", Short: "Show members", Args: arguments(0, 0), RunE: o.run(o.listMembers)}, joinMembers(&o), forgetMember(&o))
+	return cmd
+}
+
+func (o *online) listMembers(cmd *cobra.Command, c *client.Client, _ []string) error {
+	s, err := c.Members(cmd.Context())
+	if err != nil {
+		return err
+	}
+	if o.output == "json" {
+		return asJSON(cmd.OutOrStdout(), s)
+	}
+	return showMembers(cmd.OutOrStdout(), s, time.Now())
+}
+
+func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
+	if len(s.Members) == 0 {
+		_, err := fmt.Fprintln(w, "this balancer is alone; 'roost serve --help' says how --join makes a cluster")
+		return err
+	}
+	text := clean(s.Summary) + "\n"
+	if lines := s.Differences(); len(lines) > 1 {
+		for _, line := range lines {
+			text += "  " + clean(line) + "\n"
+		}
+	}
+	if _, err := fmt.Fprintln(w, text); err != nil {
+		return fmt.Errorf("write: %w", err)
+	}
+	own := ""
+	for i := range s.Members {
+		if s.Members[i].ID == s.Self {
+			own = s.Members[i].Config
+		}
+	}
+	var rows [][]string
+	for i := range s.Members {
+		m := &s.Members[i]
+		config := ""
+		if m.Config != "" {
+			config = "differs"
+			if m.Config == own {
+				config = "same"
+			}
+		}
+		rows = append(rows, []string{string(m.ID), m.Address, memberState(s, m), span(now.Sub(m.Since)), m.Epoch, config, m.Version})
+	}
+	return table(w, []string{"MEMBER", "ADDRESS", "STATE", "FOR", "TABLE VERSION", "CONFIG", "ROOST"}, rows)
+}
+
+// memberState is what a member is, in a few words.
+func memberState(s *roost.MembersStatus, m *roost.MemberStatus) string {
+	words := []string{"silent"}
+	if m.Heard {
+		words[0] = "heard"
+	}
+	if m.ID == s.Self {
+		words[0] = "asked"
+	}
+	if m.ID == s.Leader {
+		words = append(words, "leads")
+	}
+	if m.Roles != "" && m.Roles != roost.Balancer.String() {
+		words = append(words, m.Roles)
+	}
+	return strings.Join(words, ", ")
+}
+
+// joinCommand is the short form of 'members join'.
+func joinCommand() *cobra.Command {
+	var o online
+	cmd := joinMembers(&o)
+	o.register(cmd.Flags())
+	return cmd
+}
+
+func joinMembers(o *online) *cobra.Command {
+	var addresses []string
+	cmd := &cobra.Command{
+		Use:   "join ADDRESS...",
+		Short: "Join other balancers to one cluster",
+		Long: "Join connects to other balancers, given as host or host:port; one member is enough to find the whole cluster. They\n" +
+			"need the same cluster name and a shared key. When two clusters merge, the one with the newer tables wins, and keys of\n" +
+			"the other move. The join lasts as long as any member runs; to survive a restart of all, use --join or gossip.join.",
+		Example:           "  roost join 10.0.0.2\n  roost join lb2.internal lb3.internal:7000",
+		Args:              arguments(1, -1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
+		for _, text := range args {
+			a, err := config.Member(text)
+			if err != nil {
+				return usage("%w", err)
+			}
+			addresses = append(addresses, a)
+		}
+		return nil
+	}
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		done, err := c.Join(cmd.Context(), addresses)
+		if err != nil {
+			return alone(err)
+		}
+		if o.output == "json" {
+			return asJSON(cmd.OutOrStdout(), done)
+		}
+		if done.Missed != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), clean(done.Missed))
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s found; 'roost members' shows all\n", count(done.Members, "member"))
+		return err
+	})
+	return cmd
+}
+
+func forgetMember(o *online) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "forget MEMBER",
+		Short: "Remove a member that will not return",
+		Long: "Forget removes a silent member at once. Otherwise it counts towards the majority for ten minutes, and while more than\n" +
+			"half of the members are silent the cluster can decide nothing. Only forget a member that is gone for good: one that is\n" +
+			"merely cut off would go on making its own decisions.",
+		Example:           "  roost members forget lb3",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: o.completeSilent,
+	}
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		s, err := c.Forget(cmd.Context(), roost.MemberID(args[0]))
+		if err != nil {
+			return alone(err)
+		}
+		if o.output == "json" {
+			return asJSON(cmd.OutOrStdout(), s)
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is forgotten: %s\n", clean(args[0]), clean(s.Summary))
+		return err
+	})
+	return cmd
+}
+
+func leaveCommand() *cobra.Command {
+	var o online
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Drain and stop this balancer, and remove it from the cluster",
+		Long: "Leave stops the balancer as SIGTERM does: it drains, and requests in flight finish. It also tells the others not to\n" +
+			"wait the usual ten minutes for its return. It has to stop, because outside the cluster it would route by outdated\n" +
+			"tables. To restart a balancer, use SIGTERM or your service manager instead.",
+		Example: "  roost leave",
+		Args:    arguments(0, 0),
+	}
+	o.register(cmd.Flags())
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		s, err := c.Leave(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if o.output == "json" {
+			return asJSON(cmd.OutOrStdout(), s)
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is draining, and exits after its last request\n", cmp.Or(clean(string(s.Self)), "the balancer"))
+		return err
+	})
+	return cmd
+}
+
+// alone says how a balancer that has no others gets some.
+func alone(err error) error {
+	if p := (*client.Problem)(nil); errors.As(err, &p) && p.Problem.Code == api.CodeNotOffered {
+		return errors.New("this balancer is alone, and listens to no others: start it with --join or --gossip, or give its configuration a gossip block")
+	}
+	return err
+}

@@ -1,0 +1,336 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+	"roost/internal/config"
+)
+
+func nodesCommand() *cobra.Command {
+	var o online
+	cmd := &cobra.Command{
+		Use:   "nodes",
+		Short: "Show nodes; add, remove and drain them, or set weights",
+		Long: "Nodes shows all nodes, or those of --pool. Its subcommands change them while the balancer runs, and return once the\n" +
+			"change is applied. Changes are stored apart from the configuration, and survive restarts.",
+		Example: "  roost nodes\n" +
+			"  roost nodes add d=10.0.0.14:8080*2 --wait\n" +
+			"  roost nodes drain d --wait && roost nodes rm d",
+		Args: verbs,
+	}
+	o.register(cmd.PersistentFlags())
+	o.registerPool(cmd, cmd.PersistentFlags())
+	cmd.RunE = o.run(o.listNodes)
+	ls := &cobra.Command{Use: "ls", Short: "Show nodes", Args: arguments(0, 0), RunE: o.run(o.listNodes)}
+	cmd.AddCommand(ls, addNode(&o), removeNode(&o), hold(&o, "drain"), hold(&o, "down"), undrain(&o), weigh(&o))
+	return cmd
+}
+
+func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) error {
+	var ps []roost.PoolStatus
+	if o.pool == "" {
+		all, err := c.Pools(cmd.Context())
+		if err != nil {
+			return err
+		}
+		ps = all
+	} else {
+		p, err := c.Pool(cmd.Context(), roost.PoolID(o.pool))
+		if err != nil {
+			return err
+		}
+		ps = append(ps, *p)
+	}
+	nodes := poolNodes(ps)
+	if o.output == "json" {
+		return asJSON(cmd.OutOrStdout(), nodes)
+	}
+	if len(nodes) == 0 {
+		fmt.Fprintln(cmd.OutOrStdout(), "there are no nodes; add one with 'roost nodes add'")
+	} else if err := showNodes(cmd.OutOrStdout(), nodes); err != nil {
+		return err
+	}
+	for _, line := range silentSources(&roost.Status{Pools: ps}, time.Now()) {
+		fmt.Fprintln(cmd.OutOrStdout(), line)
+	}
+	return nil
+}
+
+func poolNodes(ps []roost.PoolStatus) []api.PoolNode {
+	nodes := []api.PoolNode{}
+	for i := range ps {
+		for _, n := range ps[i].Nodes {
+			nodes = append(nodes, api.PoolNode{Pool: ps[i].ID, NodeStatus: n})
+		}
+	}
+	return nodes
+}
+
+// showNodes leaves out what says nothing: the pool when it is one, addresses when nodes have no other names, and ports
+// and public hosts when no node has any.
+func showNodes(w io.Writer, nodes []api.PoolNode) error {
+	var pools, named, ports, public bool
+	for i := range nodes {
+		pools = pools || nodes[i].Pool != nodes[0].Pool
+		named = named || string(nodes[i].ID) != nodes[i].Address
+		ports, public = ports || len(nodes[i].Ports) > 0, public || nodes[i].Public != ""
+	}
+	head := []string{"NODE", "STATE", "WEIGHT", "SLOTS", "IN FLIGHT", "CONNS", "FROM"}
+	add := func(row []string, pool, address, host, portList string) []string {
+		if public {
+			row = append(row, host)
+		}
+		if ports {
+			row = append(row, portList)
+		}
+		if named {
+			row = append(row[:1:1], append([]string{address}, row[1:]...)...)
+		}
+		if pools {
+			row = append([]string{pool}, row...)
+		}
+		return row
+	}
+	var rows [][]string
+	for i := range nodes {
+		n := &nodes[i]
+		row := []string{string(n.ID), state(&n.NodeStatus), weighed(&n.NodeStatus), thousands(n.Slots), thousands(n.InFlight),
+			thousands(n.Connections), strings.Join(n.Sources, ",")}
+		rows = append(rows, add(row, string(n.Pool), n.Address, n.Public, portsOf(&n.NodeStatus)))
+	}
+	return table(w, add(head, "POOL", "ADDRESS", "PUBLIC", "PORTS"), rows)
+}
+
+// portsOf is a node's named ports, as --ports takes them.
+func portsOf(n *roost.NodeStatus) string {
+	names := slices.Sorted(maps.Keys(n.Ports))
+	for i, name := range names {
+		address := n.Ports[name]
+		names[i] += "=" + address[strings.LastIndexByte(address, ':')+1:]
+	}
+	return strings.Join(names, ",")
+}
+
+// weighed is a node's weight, and what its source says where a command set another.
+func weighed(n *roost.NodeStatus) string {
+	if n.ListedWeight == 0 {
+		return weight(n.Weight)
+	}
+	return fmt.Sprintf("%s (%s: %s)", weight(n.Weight), lister(n), weight(n.ListedWeight))
+}
+
+// lister is the source whose word ListedWeight is: the strongest beside commands.
+func lister(n *roost.NodeStatus) string {
+	for _, s := range n.Sources {
+		if s != "api" {
+			return s
+		}
+	}
+	return "api"
+}
+
+// state is health and admin state in a word or two.
+func state(n *roost.NodeStatus) string {
+	if n.Duty == roost.Up.String() {
+		return roost.HealthOf(n.Verdict)
+	}
+	return roost.HealthOf(n.Verdict) + ", " + n.Duty
+}
+
+func addNode(o *online) *cobra.Command {
+	var n roost.Node
+	var w waiting
+	cmd := &cobra.Command{
+		Use:   "add [NAME=]ADDRESS[*WEIGHT]",
+		Short: "Add a node to a pool",
+		Long: "Add adds a node to a pool. It gets its share of keys at once; its name, or else its address, decides which ones. In a\n" +
+			"pool with moves, groups move to it at the pool's rate. The port is optional if the node or its pool has named ports.\n" +
+			"With --wait it returns when the node is healthy; in a pool without health checks, that takes traffic.",
+		Example: "  roost nodes add 10.0.0.14:8080\n  roost nodes add d=10.0.0.14:8080*2 --zone eu-1 --wait\n" +
+			"  roost nodes add b4=10.0.1.4 --ports mqtt=1883,web=8080 --public b4.example.com",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	zone := cmd.Flags().String("zone", "", "zone of the node")
+	public := cmd.Flags().String("public", "", "host to which clients are redirected (default: that of its address)")
+	var ports several
+	cmd.Flags().Var(&ports, "ports", "its named ports, for routes and health checks, e.g. mqtt=1883,web=8080")
+	w.register(cmd.Flags(), "the node is healthy")
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) (err error) {
+		if n, err = config.NodeWithPorts(args[0]); err != nil {
+			return usage("%w", err)
+		}
+		if len(ports) > 0 {
+			if n.Ports, err = roost.ParsePorts(ports.String()); err != nil {
+				return usage("--ports: %w", err)
+			}
+		}
+		return w.check(cmd)
+	}
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+		wire := api.Node{Address: n.Addr, Weight: float64(n.Weight) / roost.WeightOne, Zone: *zone, Ports: n.Ports, Public: *public}
+		if id := string(n.ID); id != n.Addr && "["+id+"]" != n.Addr {
+			wire.Name = string(n.ID)
+		}
+		done, err := c.AddNode(cmd.Context(), pool, wire)
+		if p, ok := errors.AsType[*client.Problem](err); ok && p.Problem.Code == roost.CodeBadChange {
+			if _, noPort := config.Node(args[0]); noPort != nil { // only the balancer knows whether the pool has ports
+				return usage("%w", err)
+			}
+		}
+		if err := o.changed(cmd, done, err, "%s is added to pool %s", n.ID, pool); err != nil {
+			return err
+		}
+		return w.wait(cmd, c, pool, n.ID, untilWell{})
+	})
+	return cmd
+}
+
+func removeNode(o *online) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rm NODE",
+		Short: "Remove a node added with 'nodes add'",
+		Long: "Rm removes a node that was added with 'nodes add' or the API. Its keys move to their next homes at once, and requests\n" +
+			"in flight finish. In a pool with moves, long-lived connections follow their keys.\n" +
+			"To remove a node that is in the configuration, edit the file; until then you can drain it.",
+		Example:           "  roost nodes drain d --wait && roost nodes rm d",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: o.completeNodes(0, 1),
+	}
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+		done, err := c.RemoveNode(cmd.Context(), pool, roost.NodeID(args[0]))
+		return o.changed(cmd, done, err, "%s is removed from pool %s", args[0], pool)
+	})
+	return cmd
+}
+
+// hold makes the commands drain and down, which differ in what becomes of what is open.
+func hold(o *online, verb string) *cobra.Command {
+	var h api.Hold
+	var deadline time.Duration
+	var w waiting
+	cmd := &cobra.Command{
+		Use:               verb + " NODE",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: o.completeNodes(0, 1),
+	}
+	if verb == "drain" {
+		cmd.Short = "Stop new traffic to a node, and let its connections finish or move"
+		cmd.Long = "Drain stops new traffic to a node: its keys move to their next homes. Requests in flight and open connections stay\n" +
+			"until they end, or until --deadline. With --wait it returns when this balancer has none left at the node.\n\n" +
+			"In a pool with moves, long-lived connections with a key move to other nodes, group by group, at the pool's rate. Until\n" +
+			"a group has moved, its new clients still go to this node. --wait then covers the long-lived connections of all\n" +
+			"balancers."
+		cmd.Example = "  roost nodes drain b --dry-run\n  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
+		cmd.Flags().DurationVar(&deadline, "deadline", 0, "close the remaining connections after this time (default: never)")
+	} else {
+		cmd.Short = "Stop all traffic to a node, and close its connections"
+		cmd.Long = "Down stops new traffic to a node, and closes its upgraded connections, such as WebSockets, within a second. Requests\n" +
+			"in flight finish. With --wait it returns when the node is drained."
+		cmd.Example = "  roost nodes down b"
+	}
+	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last available node of the pool")
+	w.register(cmd.Flags(), "the node is drained")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("deadline") {
+			if deadline <= 0 {
+				return usage("--deadline: %v is not a time to wait; write for example 10m", deadline)
+			}
+			h.Deadline = deadline.String()
+		}
+		return w.check(cmd)
+	}
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+		node, send, word := roost.NodeID(args[0]), c.Drain, "draining"
+		if verb == "down" {
+			send, word = c.Down, "down"
+		}
+		done, err := send(cmd.Context(), pool, node, h)
+		if err := o.changed(cmd, done, err, "%s in pool %s is %s", node, pool, word); err != nil {
+			return err
+		}
+		return w.wait(cmd, c, pool, node, untilIdle{duty: word})
+	})
+	return cmd
+}
+
+func undrain(o *online) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:               "undrain NODE",
+		Short:             "Undo a drain or down",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: o.completeNodes(0, 1),
+	}
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+		done, err := c.Undrain(cmd.Context(), pool, roost.NodeID(args[0]))
+		return o.changed(cmd, done, err, "%s in pool %s takes traffic again", args[0], pool)
+	})
+	return cmd
+}
+
+func weigh(o *online) *cobra.Command {
+	var set *float64
+	cmd := &cobra.Command{
+		Use:   "weight NODE WEIGHT|default",
+		Short: "Set the weight of a node",
+		Long: "Weight sets a node's share of traffic relative to the others; the usual weight is 1. It overrides the configured\n" +
+			"weight, and 'default' restores that. As few keys as possible move.",
+		Example:           "  roost nodes weight b 0.5\n  roost nodes weight b default",
+		Args:              arguments(2, 2),
+		ValidArgsFunction: o.completeNodes(0, 1),
+	}
+	cmd.PreRunE = func(_ *cobra.Command, args []string) (err error) {
+		set, err = readWeight(args[1])
+		return err
+	}
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+		done, err := c.SetWeight(cmd.Context(), pool, roost.NodeID(args[0]), set)
+		if err != nil {
+			return err
+		}
+		if set == nil {
+			return o.changed(cmd, done, err, "%s in pool %s has its configured weight again", args[0], pool)
+		}
+		return o.changed(cmd, done, err, "%s in pool %s has weight %s", args[0], pool, weight(*set))
+	})
+	return cmd
+}
+
+// readWeight reads a weight, or nil for the default.
+func readWeight(text string) (*float64, error) {
+	if text == "default" {
+		return nil, nil
+	}
+	w, err := strconv.ParseFloat(text, 64)
+	if err != nil || !(w >= 1.0/roost.WeightOne && w <= roost.MaxWeight/roost.WeightOne) { // so that NaN is none either
+		return nil, usage("%q is not a weight, which is a number from 0.001 to 1000, or default", text)
+	}
+	return &w, nil
+}
+
+// changed prints what a change did, unless err says why it was not made.
+func (o *online) changed(cmd *cobra.Command, done *api.Changed, err error, format string, args ...any) error {
+	if err != nil {
+		return err
+	}
+	if o.output == "json" {
+		return asJSON(cmd.OutOrStdout(), done)
+	}
+	if done.Preview != nil {
+		return showPreview(cmd.OutOrStdout(), done.Preview)
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s%s\n", clean(fmt.Sprintf(format, args...)), clean(tableVersion(" (%s)", done.Epoch)))
+	return err
+}

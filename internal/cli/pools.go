@@ -1,0 +1,173 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/client"
+)
+
+func poolsCommand() *cobra.Command {
+	var o online
+	cmd := &cobra.Command{
+		Use:     "pools",
+		Short:   "Show pools; set how many homes a key has",
+		Long:    "Pools shows all pools. A pool is a set of nodes that share one table and one policy.",
+		Example: "  roost pools\n  roost pools show fn\n  roost pools homes 2 --pool fn",
+		Args:    verbs,
+	}
+	o.register(cmd.PersistentFlags())
+	cmd.RunE = o.run(o.listPools)
+	ls := &cobra.Command{Use: "ls", Short: "Show pools", Args: arguments(0, 0), RunE: o.run(o.listPools)}
+	show := &cobra.Command{
+		Use:   "show [POOL]",
+		Short: "Show one pool and its nodes",
+		Long: "Show prints one pool with its table, its nodes, and any changes that could not be applied. POOL is needed only when\n" +
+			"there are several.",
+		Args:              arguments(0, 1),
+		ValidArgsFunction: o.completePool,
+		RunE:              o.run(o.showPool),
+	}
+	cmd.AddCommand(ls, show, homes(&o))
+	return cmd
+}
+
+func (o *online) listPools(cmd *cobra.Command, c *client.Client, _ []string) error {
+	ps, err := c.Pools(cmd.Context())
+	if err != nil {
+		return err
+	}
+	if o.output == "json" {
+		return asJSON(cmd.OutOrStdout(), ps)
+	}
+	return showPools(cmd.OutOrStdout(), ps)
+}
+
+func showPools(w io.Writer, ps []roost.PoolStatus) error {
+	var rows [][]string
+	for i := range ps {
+		p := &ps[i]
+		takers := 0
+		for j := range p.Nodes {
+			if p.Nodes[j].Effective > 0 {
+				takers++
+			}
+		}
+		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", thousands(takers), thousands(len(p.Nodes))), homesOf(p),
+			thousands(p.Pins), thousands(p.InFlight), thousands(p.Waiting), thousands(p.Spills), thousands(p.Retries), cameHomeOf(p)})
+	}
+	return table(w, []string{"POOL", "NODES UP", "HOMES", "PINS", "IN FLIGHT", "WAITING", "OVERFLOW", "RETRIES", "CAME HOME"}, rows)
+}
+
+func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) error {
+	pool, err := o.one(cmd.Context(), c, first(args))
+	if err != nil {
+		return err
+	}
+	p, err := c.Pool(cmd.Context(), pool)
+	if err != nil {
+		return err
+	}
+	w := cmd.OutOrStdout()
+	if o.output == "json" {
+		return asJSON(w, p)
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(tw, "pool\t%s\n", p.ID)
+	fmt.Fprintf(tw, "table\tversion %s, %s\n", p.Epoch, count(p.Slots, "slot"))
+	fmt.Fprintf(tw, "homes\t%s\n", homesOf(p))
+	fmt.Fprintf(tw, "pins\t%s\n", thousands(p.Pins))
+	fmt.Fprintf(tw, "requests\t%s in flight, %s queued\n", thousands(p.InFlight), thousands(p.Waiting))
+	if c := p.CameHome; c != nil {
+		fmt.Fprintf(tw, "came home\t%s in the last ten seconds; home was busy %.1f %%, home was gone %.1f %%, key moved %.1f %%\n",
+			cameHomeOf(p), 100*c.Busy, 100*c.Gone, 100*c.Moved)
+	}
+	fmt.Fprintf(tw, "so far\t%s overflowed, %s retried, %s sent with no healthy node\n", thousands(p.Spills), thousands(p.Retries), thousands(p.Panics))
+	for _, n := range p.Notes {
+		fmt.Fprintf(tw, "note\t%s\n", clean(n))
+	}
+	if err := tw.Flush(); err != nil {
+		return fmt.Errorf("write: %w", err)
+	}
+	if len(p.Nodes) == 0 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	return showNodes(w, poolNodes([]roost.PoolStatus{*p}))
+}
+
+// cameHomeOf rounds down, so that 100 % means all.
+func cameHomeOf(p *roost.PoolStatus) string {
+	if p.CameHome == nil {
+		return ""
+	}
+	text := fmt.Sprintf("%.1f %%", math.Floor(p.CameHome.Share*1000+1e-6)/10)
+	if p.CameHome.About {
+		return "about " + text
+	}
+	return text
+}
+
+// homesOf is how many homes a pool's keys have, and what the configuration says where a command set another number.
+func homesOf(p *roost.PoolStatus) string {
+	if p.ListedHomes == 0 {
+		return strconv.Itoa(p.Homes)
+	}
+	return fmt.Sprintf("%d (configured: %d)", p.Homes, p.ListedHomes)
+}
+
+// first is the first of the arguments, or "".
+func first(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
+}
+
+func homes(o *online) *cobra.Command {
+	var set *uint8
+	cmd := &cobra.Command{
+		Use:   "homes HOMES|default",
+		Short: "Set how many homes a key of a pool has",
+		Long: fmt.Sprintf("Homes sets how many homes a key has, from 1 to %d. They are used in order as the key's load grows. It overrides the\n"+
+			"configured number, and 'default' restores that."+
+			"to last as the key's load grows. default takes it back.", roost.MaxHomes),
+		Example:           "  roost pools homes 2\n  roost pools homes default",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	o.registerPool(cmd, cmd.Flags())
+	cmd.PreRunE = func(_ *cobra.Command, args []string) (err error) {
+		if args[0] != "default" {
+			set, err = readHomes(args[0], roost.MaxHomes)
+		}
+		return err
+	}
+	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+		done, err := c.SetHomes(cmd.Context(), pool, set)
+		if err != nil {
+			return err
+		}
+		if set == nil {
+			return o.changed(cmd, done, err, "keys in pool %s have the configured number of homes again", pool)
+		}
+		return o.changed(cmd, done, err, "keys in pool %s have %s", pool, count(int(*set), "home"))
+	})
+	return cmd
+}
+
+// readHomes reads a number of homes.
+func readHomes(text string, most int) (*uint8, error) {
+	n, err := strconv.ParseUint(text, 10, 8)
+	if err != nil || n < 1 || n > uint64(most) {
+		return nil, usage("%q is not a number of homes, which is 1 to %d", text, most)
+	}
+	set := uint8(n)
+	return &set, nil
+}

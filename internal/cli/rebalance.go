@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+)
+
+func rebalanceCommand() *cobra.Command {
+	var o online
+	var w waiting
+	cmd := &cobra.Command{
+		Use:   "rebalance",
+		Short: "Show how groups are spread over nodes; start or stop rebalancing",
+		Long: "Rebalance shows how long-lived connections are spread in pools with moves, or in --pool, across all balancers. For\n" +
+			"each node it shows the connections that are OPEN there, those of the groups it OWNS, and its fair SHARE by weight.\n" +
+			"Pools also rebalance automatically: after a node joins or returns, and at the interval moves.every.",
+		Example:           "  roost rebalance\n  roost rebalance start --pool fleet --wait\n  roost rebalance stop",
+		Args:              verbs,
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return w.check(cmd) },
+	}
+	o.register(cmd.PersistentFlags())
+	o.registerPool(cmd, cmd.PersistentFlags())
+	w.register(cmd.PersistentFlags(), "no rebalance is running and no group is split")
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		if err := awaitMoves(cmd, c, &w, roost.PoolID(o.pool), false); err != nil {
+			return err
+		}
+		pools, err := poolMoves(cmd.Context(), c, roost.PoolID(o.pool))
+		if err != nil {
+			return err
+		}
+		if o.output == "json" {
+			return asJSON(cmd.OutOrStdout(), pools)
+		}
+		return showMoves(cmd.OutOrStdout(), pools)
+	})
+	cmd.AddCommand(&cobra.Command{
+		Use:   "start",
+		Short: "Rebalance a pool now",
+		Long: "Start rebalances a pool now, and undoes 'roost rebalance stop'. Whole groups move, at the pool's rate. You can run it\n" +
+			"on any balancer.",
+		Args: arguments(0, 0),
+		RunE: askRebalance(&o, &w, "is started"),
+	}, &cobra.Command{
+		Use:   "stop",
+		Short: "Stop rebalancing a pool",
+		Long: "Stop pauses rebalancing until 'roost rebalance start', or until all balancers have restarted. Moves under way finish,\n" +
+			"and groups still leave nodes that drain, fail or run out of memory. You can run it on any balancer.",
+		Args: arguments(0, 0),
+		RunE: askRebalance(&o, &w, "is stopped; groups still leave draining and full nodes"),
+	})
+	return cmd
+}
+
+func askRebalance(o *online, w *waiting, done string) func(*cobra.Command, []string) error {
+	return o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+		m, err := c.Rebalance(cmd.Context(), pool, cmd.Name())
+		if err != nil {
+			return err
+		}
+		if o.output == "json" {
+			err = asJSON(cmd.OutOrStdout(), m)
+		} else {
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), line("the rebalance of %s %s", pool, done))
+		}
+		if err != nil {
+			return err
+		}
+		return awaitMoves(cmd, c, w, pool, cmd.Name() == "start")
+	})
+}
+
+// poolMoves are those of one pool, or without a name those of all that have moves.
+func poolMoves(ctx context.Context, c *client.Client, pool roost.PoolID) ([]api.PoolMoves, error) {
+	if pool != "" {
+		m, err := c.Moves(ctx, pool)
+		if err != nil {
+			return nil, err
+		}
+		return []api.PoolMoves{*m}, nil
+	}
+	ps, err := c.Pools(ctx)
+	found := []api.PoolMoves{}
+	for i := range ps {
+		if p := &ps[i]; p.Moves != nil {
+			found = append(found, api.PoolMoves{Pool: p.ID, MovesStatus: *p.Moves})
+		}
+	}
+	return found, err
+}
+
+func awaitMoves(cmd *cobra.Command, c *client.Client, w *waiting, pool roost.PoolID, started bool) error {
+	return w.until(cmd, "every group is on one node", "the moves go on", func(ctx context.Context) (string, error) {
+		pools, err := poolMoves(ctx, c, pool)
+		for _, m := range pools {
+			switch {
+			case started && m.Rebalance == "stopped":
+				return "", errors.New("somebody stopped the rebalance")
+			case m.Rebalance == "running":
+				return "the rebalance of " + string(m.Pool), nil
+			case m.Strays > 0:
+				return splitGroups(&m.MovesStatus), nil
+			}
+		}
+		return "", err
+	})
+}
+
+func showMoves(w io.Writer, pools []api.PoolMoves) error {
+	if len(pools) == 0 {
+		fmt.Fprintln(w, "no pool moves connections: that needs owner: available or strict, and moves enabled")
+	}
+	for i, m := range pools {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		fmt.Fprintln(w, line("pool %s: rebalance %s; %s, %s waiting, %s moved by this balancer", m.Pool, m.Rebalance,
+			count(m.Connections, "connection"), thousands(m.Waiting), thousands(m.Moved)))
+		if m.Strays > 0 {
+			fmt.Fprintf(w, "  %s\n", splitGroups(&m.MovesStatus))
+		}
+		var rows [][]string
+		for _, n := range m.Nodes {
+			memory := memoryOf(n)
+			if n.Full {
+				memory += ", full"
+			}
+			rows = append(rows, []string{string(n.ID), thousands(n.Open), thousands(n.Connections), thousands(n.Share), memory})
+		}
+		if err := table(w, []string{"NODE", "OPEN", "OWNS", "SHARE", "MEMORY"}, rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func memoryOf(n roost.NodeLoad) string {
+	if n.Memory == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.0f%%", 100*n.Memory)
+}

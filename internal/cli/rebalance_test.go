@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// inTurn gives one answer after the other; the last stays.
+func inTurn(answers ...any) func() any {
+	var asked atomic.Int64
+	return func() any { return answers[min(int(asked.Add(1)), len(answers))-1] }
+}
+
+func TestMovesAreShown(t *testing.T) {
+	s := healthy()
+	p := &s.Pools[0]
+	p.Minority = true
+	p.Nodes[0].Ports, p.Nodes[0].Public = map[string]string{"web": "[fd00::1]:8080", "mqtt": "[fd00::1]:1883"}, "a.example"
+	p.Moves = &roost.MovesStatus{Rebalance: "stopped", Connections: 6000, Strays: 40, SplitGroups: 2, Waiting: 7, Moved: 1200, Paused: true,
+		Nodes: []roost.NodeLoad{{ID: "a", Open: 4040, Connections: 4000, Share: 3000, Memory: 0.91, Full: true}, {ID: "b", Open: 1960, Connections: 2000, Share: 3000}}}
+	m := api.PoolMoves{Pool: "fn", MovesStatus: *p.Moves}
+	socket := recorded{"GET /status": s, "GET /pools/fn/rebalance": m, "POST /pools/fn/rebalance/stop": m}.serve(t)
+	var all strings.Builder
+	for _, args := range []string{"status", "rebalance", "rebalance --pool fn -o json", "rebalance stop", "rebalance stat", "rebalance start --timeout 1s"} {
+		all.WriteString("$ roost " + args + "\n" + call(t.Context(), asking(socket, strings.Fields(args)...)...).String())
+	}
+	golden(t, "rebalance.txt", all.String())
+}
+
+func TestOrdinaryMovesAreNoProblem(t *testing.T) {
+	s := healthy()
+	s.Pools[0].Moves = &roost.MovesStatus{Rebalance: "running", Waiting: 3, Paused: true, Nodes: []roost.NodeLoad{{ID: "a", Memory: 0.5}}}
+	if wrong, said := problems(s, time.Now()), remarks(s, time.Now()); len(wrong) != 0 || len(said) != 2 {
+		t.Errorf("problems %q, remarks %q", wrong, said)
+	}
+}
+
+func TestARebalanceIsAwaitedUntilNoGroupIsSplit(t *testing.T) {
+	moves := func(state string, strays int) api.PoolMoves {
+		return api.PoolMoves{Pool: "fn", MovesStatus: roost.MovesStatus{Rebalance: state, Strays: strays, SplitGroups: min(strays, 1)}}
+	}
+	socket := recorded{"POST /pools/fn/rebalance/start": moves("running", 0),
+		"GET /pools/fn/rebalance": inTurn(moves("running", 0), moves("idle", 3), moves("idle", 0), moves("stopped", 0))}.serve(t)
+	args := asking(socket, "rebalance", "start", "--pool", "fn", "--wait")
+	want := "waiting for the rebalance of fn\nwaiting for 1 split group, with 3 connections still to move\nevery group is on one node, after "
+	if got := call(t.Context(), args...); got.code != exitOK || !strings.HasPrefix(got.err, want) {
+		t.Error(got)
+	}
+	if got := call(t.Context(), args...); got.code != exitFail || !strings.Contains(got.err, "somebody stopped") {
+		t.Error(got)
+	}
+}
+
+func TestADrainIsAwaitedOnAllBalancers(t *testing.T) {
+	pool := func(open, owns int) roost.PoolStatus {
+		return roost.PoolStatus{Moves: &roost.MovesStatus{Nodes: []roost.NodeLoad{{ID: "b", Open: 9}, {ID: "a", Open: open, Connections: owns}}}}
+	}
+	rec, _ := waits(0)
+	rec["GET /pools/fn"] = inTurn(pool(0, 5), pool(2, 0), pool(0, 0))
+	rec["GET /pools/fn/table"] = inTurn(api.Table{Shares: []api.Share{{Node: "a", Weight: 1}}}, api.Table{Shares: []api.Share{{Node: "a", Weight: 1, Closed: true}}})
+	want := "waiting for 5 connections over all balancers\nwaiting for 2 connections over all balancers\nwaiting for the leader to close the node\na is drained"
+	if got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...); got.code != exitOK || !strings.HasPrefix(got.err, want) {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,142 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+	"roost/internal/config"
+)
+
+func configCommand() *cobra.Command {
+	var o online
+	cmd := &cobra.Command{
+		Use:   "config",
+		Short: "Show the configuration in use",
+		Long: "Config prints the configuration in use, with defaults filled in and secrets left out. A comment at the top says where\n" +
+			"it came from, and which settings commands have overridden. 'roost reload' reads it again.",
+		Example: "  roost config show\n  roost config show > effective.yaml",
+		Args:    verbs,
+	}
+	o.register(cmd.PersistentFlags())
+	show := func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		conf, err := c.Config(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if o.output == "json" {
+			return asJSON(cmd.OutOrStdout(), conf)
+		}
+		s, err := c.Status(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return showConfig(cmd.OutOrStdout(), conf, findBeaten(s))
+	}
+	cmd.RunE = o.run(show)
+	cmd.AddCommand(&cobra.Command{Use: "show", Short: "Show the configuration in use", Args: arguments(0, 0), RunE: o.run(show)})
+	return cmd
+}
+
+// showConfig also tells what of it is beaten by commands.
+func showConfig(w io.Writer, conf *api.Config, beat []beaten) error {
+	var b strings.Builder
+	from := "from flags"
+	if len(conf.Files) > 0 {
+		from = "from " + strings.Join(conf.Files, ", ")
+	}
+	fmt.Fprintf(&b, "# configuration %s\n", clean(from))
+	if conf.Reload.OK {
+		fmt.Fprintf(&b, "# read at %s, by %s\n", conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"), conf.Reload.By)
+	} else {
+		fmt.Fprintf(&b, "# the reload by %s at %s failed; this is the previous configuration:\n", conf.Reload.By, conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"))
+		for i := range conf.Reload.Errors {
+			fmt.Fprintf(&b, "#   %s\n", clean(mistake(&conf.Reload.Errors[i])))
+		}
+	}
+	if len(beat) > 0 {
+		b.WriteString("# overridden by commands ('roost status' shows how to undo that):\n")
+	}
+	for i := range beat {
+		fmt.Fprintf(&b, "#   %s\n", beat[i].what)
+	}
+	b.WriteString(conf.YAML)
+	if _, err := io.WriteString(w, b.String()); err != nil {
+		return fmt.Errorf("write: %w", err)
+	}
+	return nil
+}
+
+func reloadCommand() *cobra.Command {
+	var o online
+	var dry bool
+	cmd := &cobra.Command{
+		Use:   "reload",
+		Short: "Read the configuration again, without dropping a connection",
+		Long: "Reload makes the balancer read its configuration again, and shows what changed. It returns once the change is applied.\n" +
+			"If the configuration has errors, nothing changes: they are shown as by 'roost check', and the exit code is 1.",
+		Example: "  roost reload --dry-run\n  roost reload",
+		Args:    arguments(0, 0),
+	}
+	o.register(cmd.Flags())
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would change")
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		r, err := c.Reload(cmd.Context(), dry)
+		var p *client.Problem
+		if errors.As(err, &p) && len(p.Problem.Errors) > 0 {
+			r, err = &api.Reload{Errors: p.Problem.Errors}, nil
+		}
+		if err != nil {
+			return err
+		}
+		if o.output == "json" {
+			err = asJSON(cmd.OutOrStdout(), r)
+		} else {
+			err = showReload(cmd.OutOrStdout(), cmd.ErrOrStderr(), r, dry)
+		}
+		if err == nil && !r.OK {
+			return &failure{code: exitFail}
+		}
+		return err
+	})
+	return cmd
+}
+
+// showReload writes changes to out, and what is wrong to notes.
+func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
+	if err := diagnostics(r.Errors, r.Warnings).Text(notes); err != nil || !r.OK {
+		return err
+	}
+	var b strings.Builder
+	switch {
+	case len(r.Changes) == 0:
+		b.WriteString("nothing changes: this configuration is already in use\n")
+	case dry:
+		fmt.Fprintf(&b, "%s would be made:\n", count(len(r.Changes), "change"))
+	default:
+		fmt.Fprintf(&b, "reloaded: %s\n", count(len(r.Changes), "change"))
+	}
+	for _, c := range r.Changes {
+		fmt.Fprintf(&b, "  %s\n", clean(c))
+	}
+	_, err := io.WriteString(out, b.String())
+	return err
+}
+
+// diagnostics are mistakes as 'roost check' has them. Their lines are in the balancer's files, not here.
+func diagnostics(errs, warnings []roost.Mistake) config.Diagnostics {
+	var ds config.Diagnostics
+	for i, ms := range [][]roost.Mistake{errs, warnings} {
+		for _, m := range ms {
+			ds = append(ds, config.Diagnostic{Severity: []config.Severity{config.Error, config.Warning}[i], Code: config.Code(m.Code),
+				File: m.File, Line: m.Line, Col: m.Column, Path: m.Path, Message: m.Message, Fix: m.Fix})
+		}
+	}
+	return ds
+}

@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/client"
+	"roost/internal/config"
+	"roost/internal/render"
+	"roost/internal/render/deploy"
+)
+
+func renderCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "render",
+		Short: "Print an equivalent configuration for nginx or HAProxy",
+		Long: "Render prints an nginx or HAProxy configuration equivalent to that of the running balancer, with its current nodes.\n" +
+			"With -c it reads a file instead. Features they lack are reported in comments and on standard error.\n" +
+			"With the setting 'render' the balancer keeps such a file up to date by itself.",
+		Example: "  roost render nginx > roost.new && mv roost.new /etc/nginx/conf.d/roost.conf && nginx -t && nginx -s reload\n" +
+			"  roost render haproxy -c roost.yaml > roost.cfg && haproxy -c -f roost.cfg",
+		Args: verbs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	template := renderFor("template NAME", "another program, by its template", "the output of the template of render.NAME")
+	template.Args = arguments(1, 1)
+	cmd.AddCommand(renderFor(roost.Nginx, "nginx", "a file for the http context of nginx, such as one in conf.d"),
+		renderFor(roost.HAProxy, "HAProxy", "a file for HAProxy 2.6 and later, which can be loaded along with others (-f)"), template)
+	return cmd
+}
+
+// renderText writes a program's file, by its entry of render if there is one.
+func renderText(name string, cfg *roost.Config) (*render.Output, error) {
+	switch i := slices.IndexFunc(cfg.Render, func(r roost.Render) bool { return strings.EqualFold(r.Name, name) }); {
+	case i >= 0:
+		return render.File(&cfg.Render[i], cfg, deploy.Certified(cfg))
+	case name == roost.Nginx:
+		return render.Nginx(cfg, deploy.Certified(cfg)), nil
+	case name == roost.HAProxy:
+		return render.HAProxy(cfg), nil
+	}
+	return nil, fmt.Errorf("the configuration has no %q under render", name)
+}
+
+func renderFor(name, program, what string) *cobra.Command {
+	o := online{output: "table"}
+	var file string
+	cmd := &cobra.Command{
+		Use:   name,
+		Short: "Print a configuration for " + program,
+		Long: "Prints " + what + ".\n" +
+			"A file given with -c is checked as by 'roost check', with the same exit codes; nothing is printed if it has errors.",
+		Args: arguments(0, 0),
+	}
+	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, instead of asking the running balancer")
+	cmd.Flags().StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: auto-detected)")
+	print := func(cmd *cobra.Command, cfg *roost.Config) error {
+		out, err := renderText(cmp.Or(cmd.Flags().Arg(0), name), cfg)
+		if err != nil {
+			return &failure{code: exitFail, err: err}
+		}
+		for _, note := range out.Notes {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note: "+note)
+		}
+		if _, err := cmd.OutOrStdout().Write(out.Text); err != nil {
+			return &failure{code: exitFail, err: fmt.Errorf("write: %w", err)}
+		}
+		return nil
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if file == "" {
+			return o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+				cfg, diags, err := inForce(cmd.Context(), c)
+				if err != nil {
+					return err
+				}
+				if diags.Failed() {
+					diags.Text(cmd.ErrOrStderr())
+					return &failure{code: exitFail}
+				}
+				return print(cmd, cfg)
+			})(cmd, args)
+		}
+		if o.socket != "" {
+			return usage("-c and --socket name two configurations; give one of them")
+		}
+		cfg, diags, err := config.Load(file)
+		if err != nil {
+			return &failure{code: exitUsage, err: err}
+		}
+		diags.Text(cmd.ErrOrStderr())
+		if diags.Failed() {
+			return &failure{code: exitFail}
+		}
+		return print(cmd, cfg)
+	}
+	return cmd
+}
+
+// inForce is the configuration of a running balancer, with the nodes that commands, agents and sources brought.
+func inForce(ctx context.Context, c *client.Client) (*roost.Config, config.Diagnostics, error) {
+	answer, err := c.Config(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	pools, err := c.Pools(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	cfg, diags := config.ParseEffective("configuration of the balancer", []byte(answer.YAML))
+	if cfg == nil {
+		return nil, diags, nil
+	}
+	return render.WithNodes(cfg, pools), diags, nil
+}
+
+// renderProblems tells the files that other programs do not serve by.
+func renderProblems(s *roost.Status, _ time.Time) (lines []string) {
+	for _, r := range s.Render {
+		if r.Problem == "" {
+			continue
+		}
+		parts := strings.Split("render "+r.Name+": "+r.Problem, "\n")
+		for i := range parts {
+			parts[i] = clean(parts[i])
+		}
+		lines = append(lines, strings.Join(parts, "\n    "))
+	}
+	return lines
+}
+
+func showRendered(b *strings.Builder, all []roost.RenderStatus, now time.Time) {
+	for _, r := range all {
+		fmt.Fprintln(b, line("render %s: %s, %s for %s, %s", r.Name, r.File, strings.ReplaceAll(r.State, "_", " "), span(now.Sub(r.Since)), count(int64(r.Reloads), "reload")))
+		var notes []string
+		for _, note := range r.Notes {
+			notes = append(notes, clean(note))
+		}
+		some(b, notes)
+	}
+}

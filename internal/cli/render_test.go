@@ -1,0 +1,25 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+func TestRenderTakesTheNodesInForce(t *testing.T) {
+	status := func(id, addr, duty string, weight float64) roost.NodeStatus {
+		return roost.NodeStatus{ID: roost.NodeID(id), Address: addr, Duty: duty, Weight: weight}
+	}
+	rec := recorded{
+		"GET /config": api.Config{YAML: "pools: { fn: { nodes: [ 'a=10.0.0.1:80', 'dns:api.internal:80' ] } }\n"},
+		"GET /status": &roost.Status{Pools: []roost.PoolStatus{{ID: "fn", Nodes: []roost.NodeStatus{
+			status("a", "10.0.0.1:80", "up", 1), status("10.0.0.2:80", "10.0.0.2:80", "up", 0.5), status("c", "10.0.0.3:80", "draining", 1)}}}},
+	}
+	got := call(t.Context(), asking(rec.serve(t), "render", "nginx")...)
+	if got.code != exitOK || !strings.Contains(got.out, "\tserver 10.0.0.2:80 weight=1 max_fails=3 fail_timeout=10s;\n\tserver 10.0.0.1:80 weight=2 ") ||
+		got.err != "note: node c is left out: it is draining\n" {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,200 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/serve"
+	"roost/internal/services/supervisor"
+)
+
+func runCommand() *cobra.Command {
+	f := config.Flags{State: "off", Admin: "off"}
+	var listen string
+	cmd := &cobra.Command{
+		Use:   "run [flags] -- PROGRAM [ARGUMENT...]",
+		Short: "Start a program with its first connection, and freeze it while it is idle",
+		Long: "Run listens, and starts the program when the first client connects. The program binds its port as always, and accepts\n" +
+			"connections itself: there is no proxy in front. While it is idle it is frozen and uses no CPU; the next byte wakes it\n" +
+			"within milliseconds. If it stays idle it is stopped, until the next connection.\n\n" +
+			"The program needs no change, and Roost no configuration and no privileges. The program's output appears here. Ctrl-C\n" +
+			"stops everything; a second one kills it. In production, 'roost serve' does the same for services in its configuration.",
+		Example: "  roost run --listen :8080 --port 3000 -- node server.js\n" +
+			"  roost run --listen :8080 --port 3000 --env NODE_ENV=production -- npm start\n" +
+			"  roost run --listen 127.0.0.1:8080 --port 8000 --freeze 5s --stop off -- python3 -m http.server 8000",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return usage("no program given; write for example 'roost run --listen :8080 --port 3000 -- node server.js'")
+			}
+			return nil
+		},
+	}
+	fs := cmd.Flags()
+	fs.SetInterspersed(false) // what follows the program is the program's
+	fs.StringVar(&listen, "listen", "", "address to listen on (default :8080)")
+	fs.StringVar(&f.Port, "port", "", "port that the program binds")
+	fs.StringVar(&f.Freeze, "freeze", "", "idle time after which it is frozen, or off (default 30s)")
+	fs.StringVar(&f.Stop, "stop", "", "idle time without open connections after which it is stopped, or off (default 10m)")
+	fs.StringVar(&f.User, "user", "", "run it as user or user:group; needs root")
+	fs.StringVar(&f.Dir, "dir", "", "working directory (default: the current one)")
+	fs.Var((*several)(&f.Env), "env", "environment variable NAME=value, added to yours; repeatable")
+	fs.StringVar(&f.Name, "name", "", "name for 'roost services' (default: the program's)")
+	fs.StringVar(&f.Socket, "admin-socket", "", "unix socket for 'roost services', or off (default: where that command looks for it)")
+	fs.StringVar(&f.LogLevel, "log-level", "warn", "log level of Roost itself: debug, info, warn or error")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		f.Command = args
+		if listen != "" {
+			f.Listen = []string{listen}
+		}
+		if f.Port == "" {
+			return usage("--port is missing: the port that the program binds, e.g. --port 3000")
+		}
+		dir, err := os.MkdirTemp("", "roost-run-")
+		if err != nil {
+			return &failure{code: exitFail, err: err}
+		}
+		defer os.RemoveAll(dir)
+		if f.Socket == "" {
+			f.Socket = runSocket(dir)
+		}
+		return runService(cmd, f, dir)
+	}
+	return cmd
+}
+
+// runService is a balancer with one service, whose supervisor and output are in dir.
+func runService(cmd *cobra.Command, f config.Flags, dir string) error {
+	cfg, diags := config.FromFlags(f)
+	diags.Text(cmd.ErrOrStderr())
+	if diags.Failed() {
+		return &failure{code: exitFail}
+	}
+	if err := supervisor.Check(cfg.Services[0]); err != nil { // else the first client would hear of it
+		return &failure{code: exitFail, err: err}
+	}
+	cfg.State = dir
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	ctx := cmd.Context()
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it. Else it ends with its terminal
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
+	defer outliveReaders()()
+	boundMemory()
+	listening := make(chan struct{})
+	o := serve.Options{Version: version(), LogTo: plainLog{cmd.ErrOrStderr()}, TemporaryState: true}
+	o.Listening = func([]roost.ListenerStatus) {
+		introduce(cmd.ErrOrStderr(), cfg, f)
+		close(listening)
+	}
+	b, err := serve.Open(cfg, o)
+	if err == nil {
+		ended := make(chan struct{})
+		var shown sync.WaitGroup
+		shown.Go(func() {
+			select {
+			case <-listening:
+			case <-ended:
+				return
+			}
+			for {
+				// It ends with the supervisor, which has the program's last words by then. After one that was killed there is another.
+				err := b.ServiceLogs(context.WithoutCancel(ctx), cfg.Services[0].ID, maxLogLines, true, cmd.OutOrStdout())
+				if errors.Is(err, syscall.EPIPE) { // nobody reads
+					return
+				}
+				select {
+				case <-time.After(showAgain):
+				case <-ended:
+					return
+				}
+			}
+		})
+		defer context.AfterFunc(ctx, func() {
+			select {
+			case <-ended:
+			case <-time.After(endsSoon):
+				fmt.Fprintln(cmd.ErrOrStderr(), "roost: the program may still finish, for 20 s at most; press Ctrl-C again to kill it")
+			}
+		})()
+		err = steer(ctx, b, signals)
+		close(ended)
+		shown.Wait()
+	}
+	if err != nil {
+		return &failure{code: exitFail, err: fmt.Errorf("run: %w", err)}
+	}
+	return nil
+}
+
+// plainLog writes a log as commands say things, without time, level and quotes. People read it between the lines of their program.
+type plainLog struct{ to io.Writer }
+
+func (p plainLog) Write(line []byte) (int, error) {
+	_, text, _ := strings.Cut(string(line), slog.MessageKey+"=")
+	if quoted, err := strconv.QuotedPrefix(text); err == nil {
+		message, _ := strconv.Unquote(quoted)
+		text = message + text[len(quoted):]
+	}
+	_, err := fmt.Fprintln(p.to, "roost: "+clean(strings.TrimSuffix(text, "\n")))
+	return len(line), err
+}
+
+// showAgain is how long to wait for another supervisor before its output is asked for.
+const showAgain = 100 * time.Millisecond
+
+// endsSoon is how long an end may take without a word.
+const endsSoon = 1500 * time.Millisecond
+
+// introduce says where the program is reached, and how to look at it.
+func introduce(w io.Writer, cfg *roost.Config, f config.Flags) {
+	s := cfg.Services[0]
+	ask := ""
+	switch f.Socket {
+	case "off":
+	case usualRunSocket():
+		ask = "; see it with 'roost services'"
+	default:
+		ask = "; see it with 'roost services --socket " + f.Socket + "'"
+	}
+	fmt.Fprintf(w, "roost: the first connection to %s starts %s%s\n", strings.Join(s.Listeners, ", "), clip(clean(strings.Join(s.Command, " ")), maxCell), ask)
+}
+
+// runSocket returns where 'roost run' is asked: where 'roost services' looks, or in dir if another one is asked there, or we may not.
+func runSocket(dir string) string {
+	path := usualRunSocket()
+	if os.MkdirAll(filepath.Dir(path), 0o700) != nil {
+		return filepath.Join(dir, "roost.sock")
+	}
+	c, err := net.DialTimeout("unix", path, time.Second)
+	if err == nil {
+		c.Close()
+		return filepath.Join(dir, "roost.sock")
+	}
+	probe, err := os.CreateTemp(filepath.Dir(path), ".run")
+	if err != nil {
+		return filepath.Join(dir, "roost.sock")
+	}
+	probe.Close()
+	os.Remove(probe.Name())
+	return path
+}

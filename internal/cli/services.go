@@ -1,0 +1,326 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/client"
+)
+
+func servicesCommand() *cobra.Command {
+	var o online
+	cmd := &cobra.Command{
+		Use:   "services",
+		Short: "Show services; wake, freeze, stop and restart those on this host",
+		Long: "Services shows the programs that the balancer starts, problems first: state, connections, memory, last wake. Then it\n" +
+			"shows the services that agents announce, with their domains and nodes, and anything that was rejected.\n" +
+			"Its subcommands return when they are done. They can only start programs that are in the configuration.",
+		Example: "  roost services\n  roost services wake shop\n  roost services logs shop -f",
+		Args:    verbs,
+	}
+	o.register(cmd.PersistentFlags())
+	cmd.RunE = o.run(o.listServices)
+	ls := &cobra.Command{Use: "ls", Short: "Show services", Args: arguments(0, 0), RunE: o.run(o.listServices)}
+	cmd.AddCommand(ls, serviceLogs(&o))
+	for i := range serviceWishes {
+		cmd.AddCommand(askService(&o, &serviceWishes[i]))
+	}
+	return cmd
+}
+
+func (o *online) listServices(cmd *cobra.Command, c *client.Client, _ []string) error {
+	all, err := c.Services(cmd.Context())
+	if err != nil {
+		return err
+	}
+	announced, err := c.Announced(cmd.Context())
+	if err != nil {
+		return err
+	}
+	w := cmd.OutOrStdout()
+	worstFirst(all)
+	if o.output == "json" {
+		both := []any{}
+		for i := range all {
+			both = append(both, &all[i])
+		}
+		for i := range announced {
+			both = append(both, &announced[i])
+		}
+		return asJSON(w, both)
+	}
+	var local strings.Builder
+	if len(all) > 0 {
+		showServices(&local, all, time.Now())
+	}
+	if lines := append(serviceProblems(all, ""), relayedServices(all, "")...); lines != nil {
+		fmt.Fprintf(&local, "\n%s\n", strings.Join(lines, "\n"))
+	}
+	parts := slices.DeleteFunc(append([]string{local.String()}, showAnnounced(announced)...), func(part string) bool { return part == "" })
+	_, err = io.WriteString(w, cmp.Or(strings.Join(parts, "\n"),
+		`there are no services; "services" in the configuration lists them, 'roost run' starts one without a file, and 'roost agent' announces them`+"\n"))
+	return err
+}
+
+func worstFirst(all []roost.ServiceStatus) {
+	slices.SortStableFunc(all, func(a, b roost.ServiceStatus) int { return cmp.Compare(badness(&b), badness(&a)) })
+}
+
+// badness is highest where clients are refused.
+func badness(s *roost.ServiceStatus) int {
+	switch {
+	case s.Refusing:
+		return 3
+	case s.Problem != "":
+		return 2
+	case s.Relayed != "":
+		return 1
+	}
+	return 0
+}
+
+// serviceProblems says what is wrong with services, in whole sentences: they say what to do.
+func serviceProblems(all []roost.ServiceStatus, begin string) (lines []string) {
+	for i := range all {
+		if s := &all[i]; s.Problem != "" {
+			lines = append(lines, line("%s%s: %s", begin, s.ID, s.Problem))
+		}
+	}
+	return lines
+}
+
+// relayedServices says which do not accept connections themselves.
+func relayedServices(all []roost.ServiceStatus, begin string) (lines []string) {
+	for i := range all {
+		if s := &all[i]; s.Relayed != "" {
+			lines = append(lines, line("%s%s: %s; its connections go through the balancer, which costs more", begin, s.ID, s.Relayed))
+		}
+	}
+	return lines
+}
+
+func showServices(w io.Writer, all []roost.ServiceStatus, now time.Time) error {
+	var rows [][]string
+	for i := range all {
+		s := &all[i]
+		state := s.State
+		if s.Refusing {
+			state += ", answers 503"
+		}
+		memory, woken := "", ""
+		if s.Memory > 0 {
+			memory = size(s.Memory)
+		}
+		if s.Woken != nil {
+			woken = span(now.Sub(*s.Woken)) + " ago"
+			if s.WakeSeconds > 0 {
+				woken += ", took " + brief(s.WakeSeconds)
+			}
+		}
+		rows = append(rows, []string{string(s.ID), state, span(now.Sub(s.Since)), thousands(s.Instances), thousands(s.Connections), memory, woken, s.Address})
+	}
+	return table(w, []string{"SERVICE", "STATE", "FOR", "INSTANCES", "CONNS", "MEMORY", "LAST WAKE", "ADDRESS"}, rows)
+}
+
+// size is a number of bytes: 640 KiB, 52 MiB, 1.2 GiB.
+func size(n int64) string {
+	if n < 1<<20 {
+		return fmt.Sprintf("%d KiB", n>>10)
+	} else if n < 1<<30 {
+		return fmt.Sprintf("%d MiB", n>>20)
+	}
+	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+}
+
+// brief is a short time: 0.7 ms, 104 ms, 2.5 s.
+func brief(seconds float64) string {
+	switch {
+	case seconds < 0.01:
+		return fmt.Sprintf("%.1f ms", seconds*1000)
+	case seconds < 1:
+		return fmt.Sprintf("%.0f ms", seconds*1000)
+	}
+	return fmt.Sprintf("%.1f s", seconds)
+}
+
+func (o *online) completeService(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return o.complete(cmd, func(ctx context.Context, c *client.Client) ([]string, error) {
+		all, err := c.Services(ctx)
+		var words []string
+		for i := range all {
+			words = append(words, cobra.CompletionWithDesc(string(all[i].ID), all[i].State))
+		}
+		return words, err
+	})
+}
+
+// serviceWish is what an operator can want of a service.
+type serviceWish struct {
+	verb, short, long string
+	// look says in words that it came true, or "". before is from when nobody had asked. An error: it won't come true.
+	look func(before, s *roost.ServiceStatus) (string, error)
+}
+
+// serviceWishes are never written to.
+var serviceWishes = []serviceWish{
+	{"wake", "Start or thaw a service", "Wake starts or thaws a service before a client connects.", func(before, s *roost.ServiceStatus) (string, error) {
+		switch {
+		case s.State != "running":
+			return "", cannotStart(before, s)
+		case before.State == "running":
+			return "runs already", nil
+		}
+		return "runs; that took " + brief(s.WakeSeconds), nil
+	}},
+	{"sleep", "Freeze an idle service", "Sleep freezes a service without waiting for its idle time. It keeps its memory and connections, and uses no CPU until\n" +
+		"the next byte arrives. A service that was busy in the last second keeps running.", func(before, s *roost.ServiceStatus) (string, error) {
+		switch s.State {
+		case "frozen":
+			return "is frozen; the next byte wakes it", nil
+		case "stopped":
+			return "is stopped; the next connection starts it", nil
+		case "running":
+			return "", errors.New("it goes on, as it was not idle for a second or cannot be frozen; 'roost events' may say more")
+		}
+		return "", cannotStart(before, s)
+	}},
+	{"stop", "Stop a service; the next connection starts it", "Stop stops a service. Open connections may finish for 10 s. The next connection starts it again; to keep clients out,\n" +
+		"remove its listener from the configuration.", func(before, s *roost.ServiceStatus) (string, error) {
+		switch {
+		case s.State == "stopped":
+			return "is stopped; the next connection starts it", nil
+		case s.Starts > before.Starts:
+			return "was stopped, and a connection has started it again", nil
+		}
+		return "", nil
+	}},
+	{"restart", "Stop and start a service", "Restart stops and starts a service. Open connections may finish for 10 s, and new ones wait.", func(before, s *roost.ServiceStatus) (string, error) {
+		if s.State == "running" && s.Starts > before.Starts {
+			return "runs again; its start took " + brief(s.WakeSeconds), nil
+		}
+		return "", cannotStart(before, s)
+	}},
+}
+
+// cannotStart returns what is wrong with a start since before.
+func cannotStart(before, s *roost.ServiceStatus) error {
+	if s.Problem != "" && (s.State == "paused" || s.Problem != before.Problem) {
+		return errors.New(s.Problem)
+	}
+	return nil
+}
+
+const (
+	defaultServiceWait = time.Minute           // a slow start, or the 20 s that an end may take
+	serviceStep        = 20 * time.Millisecond // most start in less than a tenth of a second
+)
+
+func askService(o *online, wish *serviceWish) *cobra.Command {
+	var timeout time.Duration
+	cmd := &cobra.Command{
+		Use:               wish.verb + " NAME",
+		Short:             wish.short,
+		Long:              wish.long + "\n\nIt returns when that is done, with exit code 1 if it fails, and 3 after --timeout.",
+		Example:           "  roost services " + wish.verb + " shop",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: o.completeService,
+	}
+	cmd.Flags().DurationVar(&timeout, "timeout", defaultServiceWait, "how long to wait")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if timeout <= 0 {
+			return usage("--timeout: %v is not a time to wait; write for example 1m", timeout)
+		}
+		return nil
+	}
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		id := roost.ServiceID(args[0])
+		before, err := c.Service(cmd.Context(), id)
+		if err != nil {
+			return err
+		}
+		s, err := c.AskService(cmd.Context(), id, wish.verb)
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+		defer cancel()
+		done := ""
+		for {
+			if done, err = wish.look(before, s); done != "" || err != nil {
+				break
+			}
+			select {
+			case <-time.After(serviceStep):
+			case <-ctx.Done():
+			}
+			next, failed := c.Service(ctx, id)
+			if ctx.Err() != nil {
+				why := fmt.Sprintf("not done after %v", timeout)
+				if cmd.Context().Err() != nil {
+					why = "interrupted"
+				}
+				return &failure{exitWait, fmt.Errorf("%s; %s is %s, and goes on with it", why, id, s.State)}
+			} else if failed != nil {
+				return failed
+			}
+			s = next
+		}
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s: %w", id, err)
+		case o.output == "json":
+			return asJSON(cmd.OutOrStdout(), s)
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", id, done)
+		return err
+	})
+	return cmd
+}
+
+func serviceLogs(o *online) *cobra.Command {
+	var follow bool
+	var lines int
+	cmd := &cobra.Command{
+		Use:   "logs NAME",
+		Short: "Show the output of a service",
+		Long: "Logs shows the last lines of a service's standard output and error. With -f it follows them until Ctrl-C, also over\n" +
+			"restarts of the service.",
+		Example:           "  roost services logs shop\n  roost services logs shop -f -n 0",
+		Args:              arguments(1, 1),
+		ValidArgsFunction: o.completeService,
+	}
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "follow the output")
+	cmd.Flags().IntVarP(&lines, "lines", "n", 50, "number of last lines to show")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if lines < 0 || lines > maxLogLines {
+			return usage("-n: %d is not a number of lines, which is 0 to %d", lines, maxLogLines)
+		}
+		return nil
+	}
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		err := c.ServiceLogs(cmd.Context(), roost.ServiceID(args[0]), lines, follow, cmd.OutOrStdout())
+		switch {
+		case follow && cmd.Context().Err() != nil:
+			return nil // the way to end it
+		case follow && err == nil:
+			return errors.New("the balancer or the service has ended")
+		}
+		return err
+	})
+	return cmd
+}
+
+// maxLogLines is what the API gives at most.
+const maxLogLines = 10_000

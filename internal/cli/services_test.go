@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// shop is a service that is well, or what changes make of it.
+func shop(changes ...func(*roost.ServiceStatus)) roost.ServiceStatus {
+	woken := time.Now().Add(-200 * time.Second)
+	s := roost.ServiceStatus{ID: "shop", State: "running", Since: woken, Starts: 1, Wakes: 3, Started: &woken, Woken: &woken, WakeSeconds: 0.0712,
+		Address: "0.0.0.0:80", Port: 3000, Connections: 1204, Instances: 1, Processes: 3, CPUSeconds: 2.5, Memory: 54 << 20}
+	for _, change := range changes {
+		change(&s)
+	}
+	return s
+}
+
+func in(state string, starts int, problem string) func(*roost.ServiceStatus) {
+	return func(s *roost.ServiceStatus) { s.State, s.Starts, s.Problem = state, starts, problem }
+}
+
+func TestServicesAreShownWorstFirst(t *testing.T) {
+	all := []roost.ServiceStatus{
+		shop(),
+		shop(func(s *roost.ServiceStatus) {
+			s.ID, s.Relayed = "old", "cannot hand over a listener: this kernel does not tell of what programs bind; it takes Linux 5.9 or later"
+		}),
+		shop(in("paused", 4, "ended with status 1 after 0.3 s; its last words: Cannot find module 'express'"), func(s *roost.ServiceStatus) {
+			s.ID, s.Refusing, s.Instances, s.Connections, s.Memory, s.WakeSeconds = "blog", true, 0, 0, 0, 0
+		}),
+		shop(in("stopped", 0, ""), func(s *roost.ServiceStatus) {
+			s.ID, s.Woken, s.Started, s.Instances, s.Connections, s.Memory = "rare", nil, nil, 0, 0, 0
+		}),
+	}
+	status := healthy()
+	status.Services = all
+	status.Announced = []roost.AnnouncedStatus{
+		{ID: "admin", State: "left_out", LeftOut: []roost.LeftOut{{Name: "admin.example.net", From: "app7", Reason: `no rule of "announced" allows this name`}}},
+		{ID: "wiki", State: "served", Protocol: "http", Domains: []string{"a.example.com", "b.example.com", "c.example.com", "d.example.com"},
+			Nodes: []roost.AnnouncedNode{{Address: "10.0.0.13:80", From: "app3", State: "up"}, {Address: "10.0.0.15:80", From: "app5", State: "down", Reason: "connection refused"}}},
+	}
+	with := recorded{"GET /services": all, "GET /announced": status.Announced, "GET /status": status}.serve(t)
+	without := recorded{"GET /services": []roost.ServiceStatus{}, "GET /announced": []roost.AnnouncedStatus{}}.serve(t)
+	for name, c := range map[string]struct{ socket, args string }{"services": {with, "services"}, "services-none": {without, "services ls"}, "status-services": {with, "status"}} {
+		got := call(t.Context(), asking(c.socket, strings.Fields(c.args)...)...)
+		golden(t, name+".txt", "$ roost "+c.args+"\n"+got.String())
+	}
+	got := call(t.Context(), asking(with, "services", "-o", "json")...)
+	golden(t, "services.json", times.ReplaceAllString(got.out, `"TIME"`))
+}
+
+// A wish ends when it came true, or says why it does not.
+func TestWishesOfServices(t *testing.T) {
+	running, frozen, stopped, starting := in("running", 1, ""), in("frozen", 1, ""), in("stopped", 1, ""), in("starting", 2, "")
+	const old, problem = "listens on no port", `listens on port 3001, not 3000; set "port: 3001"`
+	for _, c := range []struct {
+		verb   string
+		states []func(*roost.ServiceStatus) // before, at once, and then look by look
+		code   int
+		want   string
+	}{
+		{"wake", []func(*roost.ServiceStatus){stopped, starting, starting, in("running", 2, "")}, exitOK, "shop runs; that took 71 ms\n"},
+		{"wake", []func(*roost.ServiceStatus){running, running}, exitOK, "shop runs already\n"},
+		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("starting", 2, old), in("starting", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
+		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("paused", 2, old)}, exitFail, "roost: shop: " + old + "\n"},
+		{"wake", []func(*roost.ServiceStatus){stopped, starting}, exitWait, "roost: not done after 100ms; shop is starting, and goes on with it\n"},
+		{"sleep", []func(*roost.ServiceStatus){running, frozen}, exitOK, "shop is frozen; the next byte wakes it\n"},
+		{"sleep", []func(*roost.ServiceStatus){running, running}, exitFail,
+			"roost: shop: it goes on, as it was not idle for a second or cannot be frozen; 'roost events' may say more\n"},
+		{"stop", []func(*roost.ServiceStatus){running, in("draining", 1, ""), in("ending", 1, ""), stopped}, exitOK, "shop is stopped; the next connection starts it\n"},
+		{"stop", []func(*roost.ServiceStatus){running, in("draining", 1, ""), starting}, exitOK, "shop was stopped, and a connection has started it again\n"},
+		{"restart", []func(*roost.ServiceStatus){running, in("draining", 1, ""), running, starting, in("running", 2, "")}, exitOK, "shop runs again; its start took 71 ms\n"},
+		{"restart", []func(*roost.ServiceStatus){running, in("draining", 1, ""), in("paused", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
+	} {
+		look := 0
+		next := func() any {
+			s := shop(c.states[min(look, len(c.states)-1)])
+			look++
+			return s
+		}
+		rec := recorded{"GET /services/shop": next, "POST /services/shop/" + c.verb: next}
+		got := call(t.Context(), asking(rec.serve(t), "services", c.verb, "shop", "--timeout", "100ms")...)
+		if got.code != c.code || got.out+got.err != c.want {
+			t.Errorf("%s: %swant exit %d: %s", c.verb, got, c.code, c.want)
+		}
+	}
+}
+
+func TestAServiceThatIsNotThere(t *testing.T) {
+	gone := api.Problem{Status: 404, Code: roost.CodeNoService, Detail: `there is no service "shop"`}
+	rec := recorded{"GET /services/shop": gone, "GET /services/shop/logs?lines=50&follow=false": gone}
+	for _, verb := range []string{"wake", "logs"} {
+		if got := call(t.Context(), asking(rec.serve(t), "services", verb, "shop")...); got.code != exitFail || got.err != "roost: there is no service \"shop\"\n" {
+			t.Error(got)
+		}
+	}
+}
+
+func TestTheOutputOfAServiceIsShownAsItIs(t *testing.T) {
+	rec := recorded{"GET /services/shop/logs?lines=50&follow=false": output("\x1b[1mready\x1b[0m\n"), "GET /services/shop/logs?lines=0&follow=true": output("more\n")}
+	socket := rec.serve(t)
+	if got := call(t.Context(), asking(socket, "services", "logs", "shop")...); got.code != exitOK || got.out != "\x1b[1mready\x1b[0m\n" {
+		t.Error(got)
+	}
+	if got := call(t.Context(), asking(socket, "services", "logs", "shop", "-f", "-n", "0")...); got.code != exitFail || got.out != "more\n" {
+		t.Error(got) // its end is the balancer's
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	code := run(ctx, asking(socket, "services", "logs", "shop", "-f", "-n", "0"), writer(func(b []byte) (int, error) {
+		cancel()
+		return len(b), nil
+	}), new(bytes.Buffer))
+	if code != exitOK {
+		t.Errorf("Ctrl-C ends it with %d", code)
+	}
+	if got := call(t.Context(), "services", "logs", "shop", "-n", "-1"); got.code != exitUsage {
+		t.Error(got)
+	}
+}
+
+func TestNamesOfServicesAreCompleted(t *testing.T) {
+	socket := recorded{"GET /services": []roost.ServiceStatus{shop()}}.serve(t)
+	for args, want := range map[string]string{"wake": "shop\trunning\n:4\n", "logs": "shop\trunning\n:4\n", "stop shop": ":4\n"} {
+		words := append([]string{"__complete", "services", "--socket", socket}, append(strings.Fields(args), "")...)
+		if got := call(t.Context(), words...); got.out != want {
+			t.Errorf("%s: %q, want %q", args, got.out, want)
+		}
+	}
+}
+
+// output is what a service has written.
+type output string
+
+func (o output) answer(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Write([]byte(o))
+}

@@ -1,0 +1,80 @@
+package cli
+
+import (
+	"io"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"roost"
+	"roost/internal/config"
+)
+
+// source is where a command's configuration comes from: a file, or flags alone.
+type source struct {
+	file  string
+	flags config.Flags
+}
+
+// register adds the flags. They stand for a configuration file with one listener set, one route and one pool.
+func (s *source) register(fs *pflag.FlagSet) {
+	fs.StringVarP(&s.file, "config", "c", "", "configuration file, instead of the flags below")
+	fs.Var((*several)(&s.flags.Listen), "listen", "address to listen on, e.g. :8080 or unix:/run/roost.sock; repeatable (default :8080)")
+	fs.Var((*several)(&s.flags.Nodes), "nodes", "nodes, separated by commas: host:port, [v6]:port or unix:/path, each optionally NAME=ADDRESS*WEIGHT, or a source such as dns:api.internal:80; repeatable")
+	fs.IntVar(&s.flags.Homes, "homes", 0, "ordered homes of a key, used first to last as its load grows (default 3)")
+	fs.StringVar(&s.flags.Key, "key", "", "what must stay together: path, path[N], host, method, header:NAME, query:NAME, cookie:NAME, jwt:CLAIM, client_ip, sni, none, or a template such as '{header:X-Org}/{path[0]}' (default path)")
+	fs.StringVar(&s.flags.OnMissing, "on-missing-key", "", "a request without key: balance, reject or client_ip (default balance)")
+	fs.StringVar(&s.flags.Health, "health", "", "health check of nodes: a path such as /healthz, tcp, mqtt, or none (default tcp)")
+	fs.BoolVar(&s.flags.TCP, "tcp", false, "proxy TCP connections instead of HTTP; keys are sni, client_ip, bytes[0:8] and the like")
+	fs.StringVar(&s.flags.Protocol, "protocol", "", "protocol to nodes: auto (HTTP/1.1, gRPC by HTTP/2), http1 or h2c (default auto)")
+	fs.StringVar(&s.flags.TLSCert, "tls-cert", "", "certificate chain (PEM) of the listeners; with --tls-key")
+	fs.StringVar(&s.flags.TLSKey, "tls-key", "", "private key (PEM) of the listeners")
+	fs.StringVar(&s.flags.State, "state", "", "directory for persistent state, or off (default $STATE_DIRECTORY, /var/lib/roost for root, else ~/.local/state/roost)")
+	fs.StringVar(&s.flags.Store, "store", "", "store of changes made through the API: sqlite, memory, the path of a database, or the URL of one that balancers share: postgres://, mysql:// or etcd:// (default sqlite)")
+	fs.Var((*several)(&s.flags.Join), "join", "another balancer, host[:port], to make a cluster with, or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists some; repeatable; one is enough")
+	fs.StringVar(&s.flags.Gossip, "gossip", "", "address at which other balancers reach this one, or off (default :7946 with --join or a shared --store, else off)")
+	fs.StringVar(&s.flags.Member, "member", "", "this balancer's name in the cluster (default the machine's)")
+	fs.StringVar(&s.flags.GossipKey, "gossip-key", "", "file with the key that balancers share, made by 'roost keygen' (default $ROOST_GOSSIP_KEY, or the secret in a shared --store)")
+	fs.StringVar(&s.flags.Engine, "engine", "", "has no effect; auto, reactor and std are accepted")
+	fs.IntVar(&s.flags.Loops, "loops", 0, "event loops (default as many as there are CPUs for the process)")
+	fs.StringVar(&s.flags.Admin, "admin", "", "admin listener, loopback only, or off (default 127.0.0.1:7070)")
+	fs.StringVar(&s.flags.Socket, "admin-socket", "", "unix socket for the command line, or off (default roost.sock in $RUNTIME_DIRECTORY or the state directory)")
+	fs.StringVar(&s.flags.Access, "access-log", "", "access log: off, stdout or a file (default off)")
+	fs.StringVar(&s.flags.LogLevel, "log-level", "", "debug, info, warn or error (default info)")
+	fs.StringVar(&s.flags.LogFormat, "log-format", "", "text or json (default text)")
+}
+
+// load reads the configuration and shows what is wrong with it. A failure with diagnostics shown has no text of its
+// own.
+func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*roost.Config, error) {
+	var cfg *roost.Config
+	var diags config.Diagnostics
+	if s.file != "" {
+		var clash []string
+		mine := pflag.NewFlagSet("", pflag.ContinueOnError)
+		new(source).register(mine)
+		mine.VisitAll(func(f *pflag.Flag) {
+			if f.Name != "config" && fs.Changed(f.Name) {
+				clash = append(clash, "--"+f.Name)
+			}
+		})
+		if len(clash) > 0 {
+			return nil, usage("%s cannot be given beside -c: the file says it all", strings.Join(clash, ", "))
+		}
+		var err error
+		if cfg, diags, err = config.Load(s.file); err != nil {
+			return nil, &failure{code: exitUsage, err: err}
+		}
+	} else {
+		if !fs.Changed("nodes") {
+			return nil, usage("give --nodes host:port,... or a configuration file with -c")
+		}
+		s.flags.HomesSet = fs.Changed("homes")
+		cfg, diags = config.FromFlags(s.flags)
+	}
+	diags.Text(stderr)
+	if diags.Failed() {
+		return nil, &failure{code: exitFail}
+	}
+	return cfg, nil
+}

@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"roost"
+)
+
+// silentSources tells the sources of nodes that don't answer, and what others list that can't be used.
+func silentSources(s *roost.Status, now time.Time) (lines []string) {
+	for i := range s.Pools {
+		for _, from := range s.Pools[i].Sources {
+			source := fmt.Sprintf("pool %s: %s", s.Pools[i].ID, from.Source)
+			switch {
+			case from.SilentSince == nil && from.Answered == nil:
+				lines = append(lines, clean(source+" has not answered yet"))
+			case from.SilentSince != nil:
+				text := source + " has not answered for " + span(now.Sub(*from.SilentSince))
+				if from.Nodes > 0 {
+					text += fmt.Sprintf("; the last answer, with %s, stays in use", count(from.Nodes, "node"))
+				}
+				lines = append(lines, clean(text+": "+from.Problem))
+			}
+			for _, note := range from.Notes {
+				lines = append(lines, clean(source+": "+note))
+			}
+		}
+	}
+	return lines
+}

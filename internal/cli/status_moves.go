@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"time"
+
+	"roost"
+)
+
+func minorities(s *roost.Status, _ time.Time) (lines []string) {
+	for i := range s.Pools {
+		if p := &s.Pools[i]; p.Minority {
+			lines = append(lines, line("pool %s: this balancer refuses clients with a key: owner is strict, and it has neither a majority nor the lease", p.ID))
+		}
+	}
+	return lines
+}
+
+func moveProblems(s *roost.Status, _ time.Time) (lines []string) {
+	for i := range s.Pools {
+		pool, m := s.Pools[i].ID, s.Pools[i].Moves
+		if m == nil {
+			continue
+		}
+		if m.SplitGroups > 0 || m.Strays > 0 {
+			lines = append(lines, line("pool %s: %s", pool, splitGroups(m)))
+		}
+		for _, n := range m.Nodes {
+			if n.Full {
+				lines = append(lines, line("node %s in pool %s is full: it uses %s of its memory, and gets no new groups", n.ID, pool, memoryOf(n)))
+			}
+		}
+		if m.Rebalance == "stopped" {
+			lines = append(lines, line("pool %s: the rebalance is stopped; resume it with 'roost rebalance start%s'", pool, inPool(s, pool)))
+		}
+	}
+	return lines
+}
+
+func movesUnderWay(s *roost.Status, _ time.Time) (lines []string) {
+	for i := range s.Pools {
+		pool, m := s.Pools[i].ID, s.Pools[i].Moves
+		if m != nil && m.Rebalance == "running" {
+			lines = append(lines, line("pool %s: a rebalance is running; 'roost rebalance' shows it", pool))
+		}
+		if m != nil && m.Waiting > 0 {
+			lines = append(lines, line("pool %s: moves.rate is delaying %s", pool, count(m.Waiting, "new connection")))
+		}
+	}
+	return lines
+}
+
+func splitGroups(m *roost.MovesStatus) string {
+	text := count(m.SplitGroups, "split group") + ", with " + count(m.Strays, "connection") + " still to move"
+	if m.SplitGroups >= roost.MaxSplit {
+		text = "at least " + text
+	}
+	if m.Paused {
+		text += "; moves are paused until the balancers agree and the network is stable"
+	}
+	return text
+}
+
+// clusterConnections counts the long connections of all balancers that are at a node, or belong there. Without moves nobody knows.
+func clusterConnections(p *roost.PoolStatus, node roost.NodeID) int64 {
+	if p.Moves != nil {
+		for _, n := range p.Moves.Nodes {
+			if n.ID == node {
+				return int64(max(n.Open, n.Connections))
+			}
+		}
+	}
+	return 0
+}

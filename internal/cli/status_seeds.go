@@ -1,0 +1,22 @@
+package cli
+
+import (
+	"time"
+
+	"roost"
+)
+
+func seedProblems(s *roost.Status, now time.Time) (lines []string) {
+	for _, from := range s.Members.Seeds {
+		switch {
+		case from.FailingSince != nil:
+			lines = append(lines, line("gossip.join: %s has failed for %s: %s", from.Source, span(now.Sub(*from.FailingSince)), from.Problem))
+		case from.Answered == nil:
+			lines = append(lines, line("gossip.join: %s has not answered yet", from.Source))
+		}
+		for _, note := range from.Notes {
+			lines = append(lines, line("gossip.join: %s: %s", from.Source, note))
+		}
+	}
+	return lines
+}

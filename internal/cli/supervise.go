@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"roost/internal/machine/systemd"
+	"roost/internal/services/supervisor"
+)
+
+// superviseCommand is for service managers, and for balancers that start it themselves.
+func superviseCommand() *cobra.Command {
+	o := supervisor.Options{Version: version(), Ready: func() { systemd.Ready() }} // without a service manager nobody hears it
+	cmd := &cobra.Command{
+		Use:    "supervise",
+		Short:  "Keep services running across restarts of the balancer",
+		Hidden: true,
+		Args:   cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.Socket == "" || o.State == "" {
+				return usage("supervise needs --socket and --state")
+			}
+			if err := supervisor.Run(cmd.Context(), o); err != nil {
+				return &failure{code: exitFail, err: err}
+			}
+			return nil
+		},
+	}
+	cmd.Flags().StringVar(&o.Socket, "socket", "", "socket that balancers connect to: services.sock in their state directory")
+	cmd.Flags().StringVar(&o.State, "state", "", "directory for the output of programs: services in their state directory")
+	cmd.Flags().BoolVar(&o.WithBalancer, "with-balancer", false, "it was started by a balancer, which stops it")
+	cmd.Flags().DurationVar(&o.Alone, "alone", 0, "exit after this time without a balancer (default: never)")
+	return cmd
+}

@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"roost"
+	"roost/internal/admin/client"
+	"roost/internal/cli/top"
+)
+
+func topCommand() *cobra.Command {
+	var o online
+	var opts top.Options
+	cmd := &cobra.Command{
+		Use:   "top [POOL]",
+		Short: "Watch a pool live; drain nodes and pin keys",
+		Long: "Top shows each second how many requests came home, every node, the busiest keys, and what moved. Without POOL it shows\n" +
+			"the busiest pool. Every change shows a preview and asks first; ? lists the keys. NO_COLOR switches colours off.\n" +
+			"A pipe or a file gets one plain frame.",
+		Example:           "  roost top\n  roost top functions --read-only\n  roost top -o json | jq .totals.came_home",
+		Args:              arguments(0, 1),
+		ValidArgsFunction: o.completePool,
+	}
+	o.register(cmd.Flags())
+	cmd.Flags().BoolVar(&opts.ReadOnly, "read-only", false, "disable changes")
+	cmd.Flags().DurationVar(&opts.RetryFor, "retry-for", 10*time.Second, "how long to wait for a balancer that stopped answering")
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if opts.RetryFor < 0 {
+			return usage("--retry-for: %v is not a time; write for example 5m", opts.RetryFor)
+		}
+		var pool roost.PoolID
+		if len(args) > 0 {
+			pool = roost.PoolID(args[0])
+		}
+		v, err := c.View(cmd.Context(), pool)
+		switch out := cmd.OutOrStdout(); {
+		case err != nil:
+			return err
+		case o.output == "json":
+			return asJSON(out, v)
+		case !isScreen(out):
+			return top.Print(out, v)
+		}
+		opts.Colour = os.Getenv("NO_COLOR") == ""
+		if err = top.Run(cmd.Context(), c, v, opts); errors.Is(err, top.ErrGone) {
+			return &failure{exitNobody, err}
+		}
+		return err
+	})
+	return cmd
+}
+
+// isScreen reports whether w is a terminal that can move its cursor.
+func isScreen(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb"
+}

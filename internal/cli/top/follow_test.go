@@ -1,0 +1,57 @@
+package top
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+)
+
+func TestFollow(t *testing.T) {
+	refused := &client.Problem{Problem: api.Problem{Status: 401}}
+	// A letter for each connection, of which the last repeats: v sends a view, - finds nobody, s is silent, p lacks the pool, r is refused.
+	for script, want := range map[string]struct {
+		err  error
+		lost bool
+		pool roost.PoolID
+	}{
+		"vvr":    {refused, false, "functions"},
+		"v---vr": {refused, true, "functions"},
+		"vsvr":   {refused, true, "functions"},
+		"vpr":    {refused, false, ""},
+		"v-":     {ErrGone, true, "functions"},
+		"vs":     {ErrGone, true, "functions"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, n, lost, began := showing(sample(3), 80, 24), 0, false, time.Now()
+			var asked roost.PoolID
+			err := follow(t.Context(), func(ctx context.Context, pool roost.PoolID, f func(*api.View)) error {
+				asked, n = pool, min(n+1, len(script))
+				switch script[n-1] {
+				case 'v':
+					f(sample(3))
+				case 's':
+					<-ctx.Done()
+					return ctx.Err()
+				case 'p':
+					return &client.Problem{Problem: api.Problem{Status: 404}}
+				case 'r':
+					return refused
+				}
+				return client.ErrNobody
+			}, "", time.Minute, func(change func(*state)) {
+				change(s)
+				lost = lost || s.lost
+			})
+			gone := want.err == ErrGone
+			if !errors.Is(err, want.err) || lost != want.lost || asked != want.pool || s.lost != gone || time.Since(began) >= time.Minute != gone {
+				t.Errorf("%s: %v after %v, lost %t, pool %q", script, err, time.Since(began), lost, asked)
+			}
+		})
+	}
+}

@@ -1,0 +1,190 @@
+package top
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+)
+
+// balancer makes a change only if no other was made since its preview.
+type balancer struct {
+	t      *testing.T
+	server *httptest.Server
+	client *client.Client
+	mu     sync.Mutex
+	made   []string
+}
+
+func newBalancer(t *testing.T) *balancer {
+	b := &balancer{t: t}
+	b.server = httptest.NewServer(b)
+	t.Cleanup(b.server.Close)
+	var err error
+	if b.client, err = client.New(client.Options{Address: b.server.URL}); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	etag := fmt.Sprintf(`"%d"`, len(b.made))
+	var answer any = api.Changed{}
+	refuse := func(status int, why string) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(status)
+		answer = api.Problem{Detail: why}
+	}
+	switch key := r.URL.Query().Get("key"); {
+	case key == "refused":
+		refuse(http.StatusNotFound, "no such thing")
+	case r.Method == http.MethodGet:
+		answer = api.Key{Pool: "functions", Key: key, Slot: 2117, Exception: "pin", Homes: []roost.NodeID{"node-03"}, Next: []roost.NodeID{"node-02", "node-01"},
+			Spread: api.Spread{Homes: 1, Reason: "pin", Text: "the key is pinned"}}
+	case r.URL.Query().Has("dry_run"):
+		answer = api.Changed{Preview: &api.Preview{ETag: etag, Lines: []string{"115 keys (11.5 %) get a new home. Their next request is cold.",
+			"Most go to node-09 (21), node-04 (17), node-12 (14), 7 others.", "No other key moves. Open requests end where they are."}}}
+	case r.Header.Get("If-Match") != etag:
+		refuse(http.StatusPreconditionFailed, "stale")
+	default:
+		body, _ := io.ReadAll(r.Body)
+		b.made = append(b.made, r.Method+" "+strings.TrimPrefix(r.RequestURI, "/api/v1/pools/functions/")+string(body))
+	}
+	json.NewEncoder(w).Encode(answer)
+}
+
+// use presses keys, waits for the answers after each, and returns all changes so far.
+func (b *balancer) use(s *state, keys string) string {
+	for _, key := range keys {
+		b.answer(s, typeIn(s, string(key)))
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.Join(b.made, "; ")
+}
+
+func (b *balancer) answer(s *state, c call) {
+	for c != nil {
+		c = c(b.t.Context(), b.client)(s)
+	}
+}
+
+func shows(t *testing.T, s *state, want string) {
+	t.Helper()
+	if !strings.Contains(text(s), want) {
+		t.Errorf("no %q in\n%s", want, text(s))
+	}
+}
+
+func TestWhatKeysChange(t *testing.T) {
+	for keys, want := range map[string]string{
+		"d\n": "", "dn": "", "d\x1b": "", "d→←\n": "", "deploy\n": "", "d y": "", "d\t\n": "", "xdy": "", "\tdy": "", "\t↓↓↓↓uy": "", "/dy\n": "",
+		"dyy":           "POST nodes/node-02/drain{}",
+		"xx↓d→\n":       "POST nodes/node-01/drain{}",
+		"f/0.0.17\ndy":  "POST nodes/node-07/drain{}",
+		"/12\ndy":       "POST nodes/node-12/drain{}",
+		"ssgdy":         "POST nodes/node-12/drain{}",
+		"G\nuy":         "POST nodes/node-12/undrain",
+		"\tuy":          "DELETE pins?key=acme%2Fbilling",
+		"/acme\nuy":     "DELETE pins?key=acme",
+		"\t↓↓↓uy":       "DELETE pins?key=%1B%5B2J%E2%80%AEevil",
+		"pq東\b\ny":      `PUT pins{"key":"q","nodes":["node-02"]}`,
+		"\t↓p↓\t↑\t\ny": `PUT pins{"key":"acme/report","nodes":["node-02","node-01"]}`,
+	} {
+		b, s := newBalancer(t), showing(sample(12), 80, 24)
+		s.readOnly = true
+		if got := b.use(s, keys) + b.use(showing(sample(12), 20, 4), keys); got != "" {
+			t.Errorf("%q, read-only or in a tiny window: %s", keys, got)
+		}
+		if got := b.use(showing(sample(12), 80, 24), keys); got != want {
+			t.Errorf("%q: %q, want %q", keys, got, want)
+		}
+	}
+}
+
+func TestYesCountsOnlyAfterItsOwnPreview(t *testing.T) {
+	b, s := newBalancer(t), showing(sample(3), 80, 24)
+	late := typeIn(s, "d")
+	own := typeIn(s, "n↓d")
+	b.answer(s, late)
+	if typeIn(s, "y→") != nil {
+		t.Error("y before the preview was taken")
+	}
+	b.answer(s, own)
+	if got := b.use(s, "\n"); got != "" {
+		t.Error(got)
+	}
+}
+
+func TestAStalePreviewIsAskedAgain(t *testing.T) {
+	b, s := newBalancer(t), showing(sample(3), 80, 24)
+	b.use(s, "d")
+	others := b.use(showing(sample(3), 80, 24), "uy")
+	if got := b.use(s, "→\n"); got != others {
+		t.Error(got)
+	}
+	shows(t, s, "changed meanwhile")
+	shows(t, s, "[ n  keep it ]")
+	b.use(s, "y")
+	shows(t, s, "node-02 is draining")
+}
+
+func TestFailuresAreShown(t *testing.T) {
+	b, s := newBalancer(t), showing(sample(3), 80, 24)
+	b.use(s, "/refused\n")
+	shows(t, s, "no such thing")
+	b.use(s, "u")
+	shows(t, s, "Cannot unpin")
+	b.use(s, "\nd")
+	b.server.Close()
+	b.use(s, "y")
+	shows(t, s, "may have been made")
+}
+
+func TestTheSelectionSticksToItsNode(t *testing.T) {
+	s := showing(sample(1000), 80, 24)
+	typeIn(s, "/node-50\n")
+	v := sample(1000)
+	v.Nodes[900].State = api.StateDegraded
+	s.show(v)
+	for range orders {
+		shows(t, s, ">node-50 ")
+		typeIn(s, "s")
+	}
+	v.Nodes = slices.Delete(v.Nodes, 49, 50)
+	if s.show(v); typeIn(s, "d") != nil {
+		t.Error("d went to a neighbour")
+	}
+	s.show(sample(1000))
+	shows(t, s, ">node-50 ")
+}
+
+func TestAnUntouchedListStaysAtItsTop(t *testing.T) {
+	v := sample(1000)
+	v.Nodes[1].State, v.Nodes[500].State = api.StateHealthy, api.StateUnhealthy
+	s := showing(v, 80, 24)
+	s.show(sample(1000))
+	shows(t, s, " node-02    unhealthy")
+}
+
+func TestPastedTextGoesOnlyToAPrompt(t *testing.T) {
+	s := showing(sample(3), 80, 24)
+	s.paste("q")
+	shows(t, s, "ignored")
+	typeIn(s, "/")
+	s.paste("a\nb\n")
+	s.paste(strings.Repeat("x", maxTyped))
+	shows(t, s, `: a\nb_`)
+	shows(t, s, "Too long")
+}

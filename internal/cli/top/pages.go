@@ -1,0 +1,168 @@
+package top
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+)
+
+func fixed(lines ...line) func(*state) []line { return func(*state) []line { return lines } }
+
+func errorPage(title string, err error) *page {
+	return &page{title: title, content: fixed(warn.of(err.Error()))}
+}
+
+func helpPage() *page {
+	row := func(key, does string) line { return join(bold.of(key).left(7), plain.of(does)) }
+	return &page{title: "Help", content: fixed(
+		row("↑ ↓", "select; also j k, page up and down, g first, G last"),
+		row("tab", "go from nodes to keys, and back"),
+		row("enter", "explain the selected node or key"),
+		row("/", "find a node, or any key"),
+		row("d", "drain the node; every change shows a preview and asks"),
+		row("p", "pin the key, or a key to the node"),
+		row("u", "undrain the node, or unpin the key"),
+		row("f", "filter: only nodes that are not healthy"),
+		row("s", "sort by state, warm keys, requests, errors, p99, name"),
+		row("o", "show another pool"),
+		row("r", "recent moves and events"),
+		row("x", "read-only on and off"),
+		row("q", "quit"),
+		nil,
+		plain.of("A request came home if its node had served its key in the last ten minutes. If not, that node was busy or gone, or the key was moved. "+
+			"Figures are of the last ten seconds, graphs and moves of the last hour. ~ means about: the figure is from a sample."),
+	)}
+}
+
+func nodePage(id roost.NodeID) *page {
+	return &page{
+		title:   "Node " + string(id),
+		content: func(s *state) []line { return s.nodeDetails(id) },
+		act:     func(s *state, key rune) call { return s.actOnNode(id, key) },
+		hints:   nodeHints(),
+	}
+}
+
+func nodeHints() []line { return []line{hint("d", "drain"), hint("u", "undrain"), hint("p", "pin")} }
+
+func keyHints() []line { return []line{hint("p", "pin"), hint("u", "unpin")} }
+
+func (s *state) nodeDetails(id roost.NodeID) []line {
+	n := s.findNode(id)
+	if n == nil {
+		return []line{plain.of("It is no longer in the pool.")}
+	}
+	lines := []line{
+		join(stateStyle(n.State).of(n.State), plain.of(when(!n.Since.IsZero(), " for "+age(s.view.Time.Sub(n.Since)))+when(n.Reason != "", ": "+n.Reason))),
+		plain.of(fmt.Sprintf("%s%s, weight %g", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight)),
+		plain.of(fmt.Sprintf("%s%s; in the last hour %s moved here, %s left", s.about(), count(n.Warm, "warm key"), thousands(n.MovedHere), thousands(n.Left))),
+		plain.of(fmt.Sprintf("%s requests/s, %s in flight%s", rate(n.Rate), thousands(n.InFlight), when(n.Connections > 0, ", "+count(int(n.Connections), "connection")))),
+		plain.of(fmt.Sprintf("errors %s, p50 %s, p99 %s", errorShare(n.Errors, n.Rate), latency(n.P50), latency(n.P99))),
+	}
+	head := []line{nil, dim.of("Busiest keys here")}
+	for _, k := range s.view.Keys {
+		if len(k.Homes) > 0 && k.Homes[0] == id {
+			lines, head = append(append(lines, head...), join(plain.of(keyRate(k)+"/s").right(10), gap(2), plain.of(short(k.Key)))), nil
+		}
+	}
+	return lines
+}
+
+func (s *state) about() string { return when(s.view.Totals.About, "about ") }
+
+func (s *state) explain(name string) call {
+	p := &page{
+		title:   "Key " + name,
+		content: fixed(dim.of("Asking where it lives…")),
+		act:     func(s *state, key rune) call { return s.actOnKey(name, key) },
+		hints:   keyHints(),
+	}
+	s.dialog = p
+	pool := s.view.Pool
+	return func(ctx context.Context, c *client.Client) update {
+		k, err := c.Where(ctx, pool, name)
+		return func(*state) call {
+			if p.content = func(s *state) []line { return s.keyDetails(k) }; err != nil {
+				p.content = fixed(warn.of(err.Error()))
+			}
+			return nil
+		}
+	}
+}
+
+func (s *state) keyDetails(k *api.Key) []line {
+	exception := k.Exception
+	if exception == "pin" {
+		exception = "pinned"
+	}
+	lines := []line{plain.of(fmt.Sprintf("pool %s, slot %s%s", k.Pool, thousands(int(k.Slot)), when(exception != "", ", but "+exception)))}
+	for _, busy := range s.view.Keys {
+		if busy.Key == k.Key && !busy.Masked {
+			lines = append(lines, plain.of(fmt.Sprintf("%s%s requests/s, %s of the pool's work", when(busy.About, "about "), rate(busy.Rate), percent(busy.Busy, 1))))
+		}
+	}
+	if len(k.Homes) == 0 {
+		lines = append(lines, bad.of("It has no home: no node takes requests."))
+	} else if k.Spread.Homes > 0 {
+		lines = append(lines, plain.of("uses "+k.Spread.String()))
+	}
+	width, _ := s.dialogSize()
+	nameWidth := s.nameWidth(width/2 - 5)
+	for i, id := range slices.Concat(k.Homes, k.Next) {
+		role := "then"
+		if i < len(k.Homes) {
+			role = "home"
+		}
+		l := join(dim.of(fmt.Sprintf("%d %s  ", i+1, role)), plain.of(string(id)).name(nameWidth), gap(2))
+		if n := s.findNode(id); n != nil {
+			l = fitting(width, l, stateStyle(n.State).of(n.State).left(9), plain.of("  "+thousands(n.InFlight)+" in flight"))
+		}
+		lines = append(lines, l)
+	}
+	return lines
+}
+
+// history tells who comes late what moved where.
+func (s *state) history() (lines []line) {
+	width, _ := s.dialogSize()
+	nameWidth := s.nameWidth(width / 3)
+	for _, m := range s.view.Moves {
+		lines = append(lines, join(s.stamp(m.Time), plain.of(m.Text)))
+		side := func(word, sign string, st style, nodes []api.MovedKeys) {
+			for i, n := range nodes {
+				l := join(dim.of(when(i == 0, word)).right(5), gap(2), plain.of(string(n.Node)).name(nameWidth), plain.of(s.keys(n.Keys)).right(9), gap(1))
+				lines = append(lines, join(l, st.repeat(sign, cells(n.Keys, m.Keys, width-l.width()))))
+			}
+		}
+		side("from", signLeft, bad, m.From)
+		side("to", signMoved, warn, m.To)
+		lines = append(lines, nil)
+	}
+	if lines == nil {
+		lines = []line{plain.of("No key moved in the last hour."), nil}
+	}
+	for _, e := range s.view.Events {
+		lines = append(lines, s.happening(e, width)...)
+	}
+	return lines
+}
+
+func (s *state) happening(e api.Happening, width int) (lines []line) {
+	stamp := s.stamp(e.Time)
+	for i, l := range levelled(e.Level, e.Text).wrap(width - stamp.width()) {
+		lines = append(lines, join(when(i == 0, stamp).left(stamp.width()), l))
+	}
+	return lines
+}
+
+func (s *state) stamp(t time.Time) line {
+	if s.view.Time.Sub(t) >= 24*time.Hour {
+		return dim.of(t.In(s.zone).Format("Jan 02 "))
+	}
+	return dim.of(t.In(s.zone).Format("15:04  "))
+}

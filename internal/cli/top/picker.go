@@ -1,0 +1,175 @@
+package top
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+const maxTyped = 4096 // bytes
+
+// picker is a dialog to choose from a list, which typing narrows. The list stays as it was at first, so nothing moves under the cursor.
+type picker struct {
+	title, verb string
+	choices     []choice
+	anyKey      bool // the text itself can be chosen, as a key
+	several     bool
+	chosen      func(*state, []choice) call
+
+	text   string
+	row    int
+	marked []choice
+}
+
+type choice struct {
+	name, note string
+	also       string // by which it is found
+	isKey      bool
+}
+
+// matches puts names before addresses, and what was typed before keys that only contain it.
+func (p *picker) matches() []choice {
+	var exact, named, others, keys []choice
+	typed := when(p.anyKey && p.text != "", []choice{{name: p.text, note: "key, as typed", isKey: true}})
+	lower := strings.ToLower(p.text)
+	for _, c := range p.choices {
+		switch {
+		case c.name == p.text:
+			exact, typed = append(exact, c), when(!c.isKey, typed)
+		case !strings.Contains(strings.ToLower(c.name+" "+c.also), lower):
+		case c.isKey:
+			keys = append(keys, c)
+		case strings.Contains(strings.ToLower(c.name), lower):
+			named = append(named, c)
+		default:
+			others = append(others, c)
+		}
+	}
+	return slices.Concat(exact, named, others, typed, keys)
+}
+
+func (p *picker) setText(s *state, text string) {
+	if len(text) > maxTyped {
+		s.say(warn.of("Too long: " + count(maxTyped, "byte") + " at most."))
+		return
+	}
+	p.text, p.row = text, 0
+}
+
+func (p *picker) press(s *state, key rune) call {
+	matches := p.matches()
+	switch {
+	case key >= 0:
+		p.setText(s, p.text+string(key))
+	case key == keyBackspace:
+		_, size := utf8.DecodeLastRuneInString(p.text)
+		p.setText(s, p.text[:len(p.text)-size])
+	case key == keyClear:
+		p.setText(s, "")
+	case key == keyEscape:
+		s.dialog = nil
+	case key == keyEnter && len(p.marked) > 0:
+		return p.chosen(s, p.marked)
+	case len(matches) == 0:
+	case key == keyEnter:
+		s.dialog = nil
+		return p.chosen(s, matches[p.row:p.row+1])
+	case key == keyTab && p.several:
+		if i := slices.Index(p.marked, matches[p.row]); i >= 0 {
+			p.marked = slices.Delete(p.marked, i, i+1)
+		} else {
+			p.marked = append(p.marked, matches[p.row])
+		}
+	default:
+		p.row = min(max(p.row+distance(key, p.rows(s)), 0), len(matches)-1)
+	}
+	return nil
+}
+
+func (p *picker) rows(s *state) int {
+	_, height := s.dialogSize()
+	return min(height-3, 10, len(p.choices)+1)
+}
+
+func (p *picker) draw(s *state) []line {
+	width, _ := s.dialogSize()
+	matches := p.matches()
+	lines := []line{bold.of(p.title), join(accent.of(": "), plain.of(p.text).last(width-3), accent.of("_"))}
+	from, to := window(p.row, len(matches), p.rows(s))
+	for i := from; i < to; i++ {
+		c, note := matches[i], dim.of(matches[i].note)
+		if place := slices.Index(p.marked, c); place >= 0 {
+			note = accent.of("home " + strconv.Itoa(place+1))
+		}
+		lines = append(lines, join(entry(c.name, width/2, i == p.row), gap(2), note))
+	}
+	if len(matches) == 0 && !p.anyKey {
+		lines = append(lines, dim.of(" Nothing matches."))
+	}
+	foot := fitting(width-1, hint("enter", p.verb), when(p.several, hint("tab", "mark several")), hint("esc", "close"))
+	return append(exactly(lines, p.rows(s)+2), spread(when(to < len(matches), dim.of("↓ "+thousands(len(matches)-to)+" more")), foot, width))
+}
+
+func (s *state) nodeChoices() (choices []choice) {
+	for _, n := range s.view.Nodes {
+		choices = append(choices, choice{name: string(n.ID), note: n.State + ", " + n.Address, also: n.Address + " " + n.Zone})
+	}
+	return choices
+}
+
+func (s *state) keyChoices() (choices []choice) {
+	for _, k := range s.view.Keys {
+		if !k.Masked {
+			choices = append(choices, choice{name: k.Key, note: "key at " + homes(k, 1).String(), isKey: true})
+		}
+	}
+	return choices
+}
+
+func (s *state) finder() *picker {
+	return &picker{title: "Find a node, or any key", verb: "show", choices: append(s.nodeChoices(), s.keyChoices()...), anyKey: true,
+		chosen: func(s *state, c []choice) call {
+			if c[0].isKey {
+				return s.explain(c[0].name)
+			}
+			s.node, s.inKeys = cursor{id: c[0].name, chosen: true}, false
+			s.onlyProblems = s.onlyProblems && slices.Contains(s.nodeIDs(), s.node.id)
+			s.arrange()
+			return nil
+		}}
+}
+
+func (s *state) keyPicker(to roost.NodeID) *picker {
+	return &picker{title: "Pin which key to " + string(to) + "?", verb: "preview", choices: s.keyChoices(), anyKey: true,
+		chosen: func(s *state, c []choice) call { return s.ask(pin(s.view.Pool, c[0].name, []roost.NodeID{to})) }}
+}
+
+func (s *state) nodePicker(key string) *picker {
+	return &picker{title: "Pin " + short(key) + " to which node?", verb: "preview", choices: s.nodeChoices(), several: true,
+		chosen: func(s *state, chosen []choice) call {
+			var ids []roost.NodeID
+			for _, c := range chosen {
+				ids = append(ids, roost.NodeID(c.name))
+			}
+			return s.ask(pin(s.view.Pool, key, ids))
+		}}
+}
+
+func (s *state) poolPicker() *picker {
+	p := &picker{title: "Show which pool?", verb: "show", chosen: func(s *state, c []choice) call {
+		s.pool = roost.PoolID(c[0].name)
+		return nil
+	}}
+	notes := map[string]string{api.LevelWarn: "! some nodes are not healthy", api.LevelError: "!! no node is healthy"}
+	for i, pool := range s.view.Pools {
+		p.choices = append(p.choices, choice{name: string(pool.ID), note: notes[pool.Level]})
+		if pool.ID == s.view.Pool {
+			p.row = i
+		}
+	}
+	return p
+}

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+)
+
+func webCommand() *cobra.Command {
+	var o online
+	var readOnly bool
+	var lifetime time.Duration
+	cmd := &cobra.Command{
+		Use:   "web",
+		Short: "Print a link that opens the live view in a browser",
+		Long: "Web prints a link to the balancer's web page, and the ssh line for a browser on another machine.\n" +
+			"The link works once, for a minute, and logs one tab in. The login survives upgrades and restarts; a new admin token\n" +
+			"ends all logins. Links are made over the unix socket only, and the page comes from the admin listener.",
+		Example: "  roost web\n  roost web --read-only --lifetime 720h",
+		Args:    arguments(0, 0),
+	}
+	o.register(cmd.Flags())
+	cmd.Flags().BoolVar(&readOnly, "read-only", false, "the login can look, but change nothing")
+	cmd.Flags().DurationVar(&lifetime, "lifetime", api.DefaultLifetime, "how long the login lasts, 2160h (90 days) at most")
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		if lifetime < api.MinLifetime || lifetime > api.MaxLifetime {
+			return usage("--lifetime: a login lasts from %v to %.0fh, not %v", api.MinLifetime, api.MaxLifetime.Hours(), lifetime)
+		}
+		link, err := c.Link(cmd.Context(), api.LinkRequest{ReadOnly: readOnly, Lifetime: lifetime.String()})
+		if err != nil {
+			return explainNoLink(err)
+		}
+		web, err := withTunnel(*link, sshDestination())
+		if err != nil {
+			return err
+		}
+		if o.output == "json" {
+			return asJSON(cmd.OutOrStdout(), web)
+		}
+		return web.print(cmd.OutOrStdout())
+	})
+	return cmd
+}
+
+// explainNoLink adds to a refusal what to do about it.
+func explainNoLink(err error) error {
+	var p *client.Problem
+	if !errors.As(err, &p) {
+		return err
+	}
+	switch p.Problem.Code {
+	case api.CodeNoListener:
+		return fmt.Errorf("%w\nwith a file: write 'admin: { listen: 127.0.0.1:7070 }' in it, then run 'roost reload'\n"+
+			"with flags: start 'roost serve' with --admin 127.0.0.1:7070\n'roost top' shows the same and needs no listener, also for 'roost run'", err)
+	case api.CodeSocketOnly, api.CodeUnauthorized:
+		return errors.New("links are made over the unix socket only: run 'roost web' on the balancer's machine, without --admin-url or $ROOST_ADMIN\n" +
+			"or open /ui of the admin listener in a browser, and paste the admin token")
+	case api.CodeNoRoute:
+		return errors.New("the running balancer is an older version, without the web page; 'roost upgrade' starts its binary as it is on disk now")
+	}
+	return err
+}
+
+// webLink is a link, and the way to it from another machine.
+type webLink struct {
+	api.Link
+	SSH    string `json:"ssh"`
+	SSHURL string `json:"ssh_url"` // the link while SSH runs
+}
+
+func withTunnel(link api.Link, destination string) (webLink, error) {
+	u, err := url.Parse(link.URL)
+	if err != nil {
+		return webLink{}, fmt.Errorf("read the balancer's link: %w", err)
+	}
+	port := u.Port()
+	if n, _ := strconv.Atoi(port); n < 1024 { // ssh would need root for it
+		port = "7070"
+	}
+	u.Host = net.JoinHostPort("127.0.0.1", port)
+	forward := port + ":" + link.Address
+	if strings.Contains(forward, "[") { // a pattern for shells
+		forward = "'" + forward + "'"
+	}
+	return webLink{link, "ssh -N -L " + forward + " " + destination, u.String()}, nil
+}
+
+// sshDestination guesses how the user reaches this machine.
+func sshDestination() string {
+	host, _ := os.Hostname()
+	host = cmp.Or(host, "HOST")
+	if user := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER")); user != "" {
+		return user + "@" + host
+	}
+	return host
+}
+
+func (l webLink) print(w io.Writer) error {
+	text := "Open this link within a minute. It works once.\n\n  " + clean(l.URL) + "\n\n" +
+		"If your browser is on another machine, run this there first:\n\n  " + clean(l.SSH) + "\n\n"
+	if l.SSHURL != l.URL {
+		text += "The link is then:\n\n  " + clean(l.SSHURL) + "\n\n"
+	}
+	if l.Session.ReadOnly {
+		text += "The login is read-only"
+	} else {
+		text += "The login can drain nodes and pin keys"
+	}
+	if l.Session.Expires != nil {
+		text += ", and lasts until " + l.Session.Expires.Local().Format("2006-01-02 15:04 MST")
+	}
+	_, err := fmt.Fprintln(w, text+".")
+	return err
+}

@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// oldWords are those that only JSON, metrics, settings and the code still have; docs/LEXICON.md has the new ones.
+var oldWords = regexp.MustCompile(`(?i)\b(well|ailing|dead|deaths?|unproven|verdicts?|duty|duties|prob(e|es|ed|ing)|spill\w*|epochs?|revisions?|digests?)\b`)
+
+// probeSetting is the one old word that texts need: the name of a setting, where it is written as such.
+var probeSetting = regexp.MustCompile("`probe`|health\\.probe\\b|(\\{|as in) probe: ")
+
+func noOldWords(t *testing.T, where, text string) {
+	t.Helper()
+	for line := range strings.Lines(text) {
+		if word := oldWords.FindString(probeSetting.ReplaceAllString(line, "")); word != "" {
+			t.Errorf("%s says %q: %s", where, word, line)
+		}
+	}
+}
+
+func TestNoHelpHasAnOldWord(t *testing.T) {
+	var ask func(cmd *cobra.Command)
+	ask = func(cmd *cobra.Command) {
+		got := call(t.Context(), append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
+		if got.out == "" {
+			t.Errorf("%s has no help: %s", cmd.CommandPath(), got)
+		}
+		noOldWords(t, cmd.CommandPath(), got.out+cmd.Short+"\n"+cmd.Long) // some print the help of their flags alone
+		for _, sub := range cmd.Commands() {
+			ask(sub)
+		}
+	}
+	ask(program())
+}
+
+// Other tests hold these files to what the program prints.
+func TestNoTableHasAnOldWord(t *testing.T) {
+	for _, pattern := range []string{"testdata/golden/*.txt", "../admin/explain/testdata/*.golden",
+		"demo/testdata/*.golden", "top/testdata/*.txt", "../../docs/CONFIGURATION.md"} {
+		files, _ := filepath.Glob(pattern)
+		if len(files) == 0 {
+			t.Errorf("no file matches %s", pattern)
+		}
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !strings.HasPrefix(string(text), "{") { // some of explain's are JSON
+				noOldWords(t, file, string(text))
+			}
+		}
+	}
+}
+
+func TestAnOlderBalancerIsShownInTheNewWords(t *testing.T) {
+	for verdict, health := range map[string]string{"unproven": "checking", "well": "healthy", "ailing": "degraded", "dead": "unhealthy"} {
+		pool := roost.PoolStatus{ID: "fn", Nodes: []roost.NodeStatus{{ID: "a", Verdict: verdict, Duty: "draining"}}}
+		socket := recorded{"GET /status": roost.Status{Pools: []roost.PoolStatus{pool}}, "GET /pools/fn": pool,
+			"POST /explain": api.Explanation{Choice: "a", Why: "spill", Candidates: []api.Candidate{{Node: "a", Verdict: verdict, Duty: "draining"}}},
+		}.serve(t)
+		for _, args := range []string{"status", "nodes", "nodes --pool fn", "pools show", "explain /a"} {
+			text := call(t.Context(), asking(socket, strings.Fields(args)...)...).out
+			if noOldWords(t, args, text); !regexp.MustCompile(" " + health + ",? +draining ").MatchString(text) {
+				t.Errorf("%s of a node that is %s:\n%s", args, verdict, text)
+			}
+			text = call(t.Context(), asking(socket, strings.Fields(args+" -o json")...)...).out
+			for name, want := range map[string]string{"health": health, "verdict": verdict, "admin_state": "draining", "duty": "draining"} {
+				if !strings.Contains(text, `"`+name+`": "`+want+`"`) {
+					t.Errorf("%s -o json: %s is not %s:\n%s", args, name, want, text)
+				}
+			}
+		}
+	}
+}
+
+// testdata/released-fields.txt lists what jsonFields found in the golden files of the last release. Lines are added at a
+// release, and never removed: scripts rely on them.
+func TestJSONOnlyGainsFields(t *testing.T) {
+	released, err := os.ReadFile("testdata/released-fields.txt")
+	if err != nil || len(released) == 0 {
+		t.Fatal("no released fields: ", err)
+	}
+	files, _ := filepath.Glob("testdata/golden/*.json")
+	have := jsonFields(t, append(files, "../admin/testdata/openapi.json"))
+	for line := range strings.Lines(string(released)) {
+		if field := strings.TrimSpace(line); !have[field] {
+			t.Errorf("this was released, and is gone or has another type: %s", field)
+		}
+	}
+}
+
+// jsonFields returns "FILE PATH TYPE" for every field in the files. Of the API document it takes the fields that it declares.
+func jsonFields(t *testing.T, files []string) map[string]bool {
+	t.Helper()
+	found := map[string]bool{}
+	for _, file := range files {
+		f, err := os.Open(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		for d := json.NewDecoder(f); d.More(); { // events are one value a line
+			var v any
+			if err := d.Decode(&v); err != nil {
+				t.Fatalf("%s: %v", file, err)
+			}
+			if name := filepath.Base(file); name != "openapi.json" {
+				addValue(found, name+" $", v)
+			} else {
+				for schema, s := range object(object(object(v)["components"])["schemas"]) {
+					addSchema(found, name+" "+schema, object(s))
+				}
+			}
+		}
+	}
+	return found
+}
+
+func object(v any) map[string]any {
+	m, _ := v.(map[string]any)
+	return m
+}
+
+func addValue(found map[string]bool, path string, v any) {
+	switch v := v.(type) {
+	case map[string]any:
+		for name, field := range v {
+			addValue(found, path+"."+name, field)
+		}
+	case []any:
+		found[path+" array"] = true
+		for _, item := range v {
+			addValue(found, path+"[]", item)
+		}
+	case string:
+		found[path+" string"] = true
+	case float64:
+		found[path+" number"] = true
+	case bool:
+		found[path+" boolean"] = true
+	case nil:
+		found[path+" null"] = true
+	}
+}
+
+func addSchema(found map[string]bool, path string, schema map[string]any) {
+	kinds, several := schema["type"].([]any)
+	if !several {
+		kinds = []any{schema["type"], schema["$ref"]}
+	}
+	for _, kind := range kinds {
+		if name, ok := kind.(string); ok {
+			found[path+" "+filepath.Base(name)] = true
+		}
+	}
+	for name, property := range object(schema["properties"]) {
+		addSchema(found, path+"."+name, object(property))
+	}
+	if items := object(schema["items"]); items != nil {
+		addSchema(found, path+"[]", items)
+	}
+}

@@ -1,0 +1,171 @@
+package peers
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/plan/control"
+	"roost/internal/plan/wire"
+)
+
+var errAlone = &roost.ChangeError{Code: roost.CodeBadChange, Text: "this balancer is alone: start it with --gossip"}
+
+// Join looks for members at addresses, and returns how many had one.
+func (p *Peers) Join(ctx context.Context, addresses []string) (int, error) {
+	cluster := p.Cluster()
+	if cluster == nil {
+		return 0, errAlone
+	}
+	return cluster.Join(ctx, addresses)
+}
+
+// Forget has all balancers strike off one that will not return.
+func (p *Peers) Forget(ctx context.Context, id roost.MemberID) error {
+	cluster := p.Cluster()
+	if cluster == nil {
+		return errAlone
+	}
+	if !slices.ContainsFunc(p.control.Status().Members.Members, func(m roost.MemberStatus) bool { return m.ID == id }) {
+		return &roost.ChangeError{Code: roost.CodeNoMember, Text: fmt.Sprintf("there is no member %q", id)}
+	}
+	if err := p.control.Handle(ctx, control.MemberForgotten{Member: id}); err != nil {
+		return &roost.ChangeError{Code: roost.CodeMemberHeard, Text: err.Error()}
+	}
+	p.askAll(ctx, wire.Question{Forget: id}) // balancers that are not heard now learn it from the manifest
+	if _, err := cluster.Forget(ctx, id); err != nil {
+		p.o.Log.Info("gossip does not forget a member", "member", string(id), "error", err)
+	}
+	return nil
+}
+
+// Seeds tells how the sources of gossip.join answer.
+func (p *Peers) Seeds() []roost.SeedStatus {
+	if p.finder == nil {
+		return nil
+	}
+	return p.finder.Status()
+}
+
+func (p *Peers) Stats() roost.GossipStats {
+	cluster := p.Cluster()
+	if cluster == nil {
+		return roost.GossipStats{}
+	}
+	s := cluster.Stats()
+	return roost.GossipStats{Refused: map[string]uint64{"key": s.Refused.Key, "cluster": s.Refused.Cluster, "protocol": s.Refused.Protocol,
+		"replayed": s.Refused.Replayed}, Dropped: s.Dropped, Garbled: s.Garbled, Twins: s.Duplicates}
+}
+
+// askAll asks all other balancers that are heard. It returns the answers, and the balancers that gave none.
+func (p *Peers) askAll(ctx context.Context, q wire.Question) (answers map[roost.MemberID][]byte, missed []roost.MemberID) {
+	answers = map[roost.MemberID][]byte{}
+	var mu sync.Mutex // guards both
+	var asked sync.WaitGroup
+	for _, m := range p.control.Status().Members.Members {
+		if !m.Heard || m.ID == p.o.Self.ID || !strings.Contains(m.Roles, roost.Balancer.String()) {
+			continue // agents answer no questions
+		}
+		asked.Go(func() {
+			body, err := p.ask(ctx, m.ID, q)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				missed = append(missed, m.ID)
+				return
+			}
+			answers[m.ID] = body
+		})
+	}
+	asked.Wait()
+	slices.Sort(missed)
+	return answers, missed
+}
+
+// fingerprints are those of this balancer's keys; it encrypts with the first.
+func (p *Peers) fingerprints() (all []string) {
+	for _, k := range p.Cluster().Keys() {
+		all = append(all, roost.Secret(k).Fingerprint())
+	}
+	return all
+}
+
+// Keyring tells which keys the members have.
+func (p *Peers) Keyring(ctx context.Context) (api.Keyring, error) {
+	if p.Cluster() == nil {
+		return api.Keyring{}, errAlone
+	}
+	answers, missed := p.askAll(ctx, wire.Question{Keys: true})
+	ring := api.Keyring{Members: 1 + len(answers) + len(missed), Missed: missed}
+	add := func(prints []string) {
+		for i, print := range prints {
+			at := slices.IndexFunc(ring.Keys, func(k api.GossipKey) bool { return k.Fingerprint == print })
+			if at < 0 {
+				at, ring.Keys = len(ring.Keys), append(ring.Keys, api.GossipKey{Fingerprint: print})
+			}
+			ring.Keys[at].Members++
+			if i == 0 {
+				ring.Keys[at].Using++
+			}
+		}
+	}
+	add(p.fingerprints())
+	for _, id := range slices.Sorted(maps.Keys(answers)) {
+		var prints []string
+		if err := json.Unmarshal(answers[id], &prints); err != nil {
+			ring.Missed = append(ring.Missed, id)
+			continue
+		}
+		add(prints)
+	}
+	return ring, nil
+}
+
+// ChangeKeyring changes the keys of all members.
+func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring, error) {
+	cluster := p.Cluster()
+	if cluster == nil {
+		return api.Keyring{}, errAlone
+	}
+	change, print := cluster.AddKey, ""
+	var key []byte
+	switch {
+	case c.Add != "":
+		var err error
+		if key, err = base64.StdEncoding.DecodeString(c.Add); err != nil || len(key) != 32 {
+			return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "a key is 32 bytes in base64, as 'roost keygen' prints it"}
+		}
+	case c.Use != "":
+		change, print = cluster.UseKey, c.Use
+	case c.Remove != "":
+		change, print = cluster.RemoveKey, c.Remove
+	default:
+		return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "say which key to add, use or remove"}
+	}
+	for _, k := range cluster.Keys() {
+		if print != "" && roost.Secret(k).Fingerprint() == print {
+			key = k
+		}
+	}
+	if key == nil {
+		return api.Keyring{}, &roost.ChangeError{Code: roost.CodeNoNode, Text: fmt.Sprintf("this balancer has no key %q", print)}
+	}
+	missed, err := change(ctx, key)
+	if err != nil {
+		return api.Keyring{}, &roost.ChangeError{Code: api.CodeKeyring, Text: err.Error()}
+	}
+	ring, err := p.Keyring(ctx)
+	for id := range missed {
+		if !slices.Contains(ring.Missed, id) {
+			ring.Missed = append(ring.Missed, id)
+		}
+	}
+	return ring, err
+}

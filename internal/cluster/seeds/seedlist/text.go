@@ -1,0 +1,71 @@
+// Package seedlist has the formats in which members find each other: lists of addresses, and the object in a bucket. It decides which
+// seeds expire, and whose keys count.
+package seedlist
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"roost/internal/format/pki"
+)
+
+const (
+	// MaxSeeds is how many addresses of one source are used. One that answers is enough.
+	MaxSeeds = 64
+	// maxNotes is how many wrong lines are named.
+	maxNotes    = 3
+	defaultPort = 7946
+)
+
+// Parse reads hosts, with or without port, between spaces, commas or line ends, or as an array of JSON. # begins a comment.
+// A line that has anything else is left out. Notes give its number and not its text, because the wrong file may hold secrets.
+func Parse(file []byte) (addresses, notes []string) {
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(pki.Text(file)))
+	for i, line := range strings.Split(text, "\n") {
+		found, ok := parseLine(line)
+		if !ok && len(notes) < maxNotes {
+			notes = append(notes, fmt.Sprintf("line %d is left out: it has something other than host or host:port", i+1))
+		}
+		for _, a := range found {
+			if len(addresses) < MaxSeeds && !slices.Contains(addresses, a) {
+				addresses = append(addresses, a)
+			}
+		}
+	}
+	return addresses, notes
+}
+
+func parseLine(line string) (addresses []string, ok bool) {
+	line, _, _ = strings.Cut(line, "#")
+	for word := range strings.FieldsFuncSeq(line, func(r rune) bool { return strings.ContainsRune(" \t\u00a0,;\"'", r) }) {
+		if strings.Trim(word, "[]") == "" {
+			continue
+		}
+		a, ok := parseAddress(word)
+		if !ok {
+			return nil, false
+		}
+		addresses = append(addresses, a)
+	}
+	return addresses, true
+}
+
+func parseAddress(word string) (string, bool) {
+	at, _ := netip.ParseAddrPort(word)
+	if ip, err := netip.ParseAddr(strings.Trim(word, "[]")); err == nil && !at.IsValid() {
+		at = netip.AddrPortFrom(ip, defaultPort)
+	}
+	if ip := at.Addr().Unmap(); ip.IsValid() {
+		return netip.AddrPortFrom(ip, at.Port()).String(), at.Port() != 0 && !ip.IsUnspecified() && !ip.IsMulticast()
+	}
+	host, port, hasPort := strings.Cut(strings.ToLower(word), ":")
+	if !hasPort {
+		port = strconv.Itoa(defaultPort)
+	}
+	n, err := strconv.ParseUint(port, 10, 16)
+	isName := len(host) <= 254 && strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789.-_") == "" && strings.Trim(host, "0123456789.-_") != ""
+	return fmt.Sprintf("%s:%d", host, n), isName && err == nil && n != 0
+}

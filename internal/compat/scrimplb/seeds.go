@@ -1,0 +1,181 @@
+package scrimplb
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"roost"
+	"roost/internal/cluster/bucket"
+	"roost/internal/format/pki"
+)
+
+const (
+	// A backend reads the bucket every readEvery, and every retryEvery while it hears no balancer.
+	readEvery  = 5 * time.Minute
+	retryEvery = 5 * time.Second
+	// dropAfter is how long a seed may be silent before a balancer takes it out of the bucket. One that lives puts itself back.
+	dropAfter = time.Hour
+	// maxSeeds are used, the last ones: scrimplb only ever added to them.
+	maxSeeds = 256
+)
+
+// seeds are the addresses that the provider names.
+type seeds struct {
+	file    *File
+	log     *slog.Logger
+	object  *bucket.Object // nil: they never change
+	changed chan struct{}
+
+	mu     sync.Mutex           // guards silent
+	silent map[string]time.Time // has each seed, and since when it can't be joined
+}
+
+func newSeeds(f *File, log *slog.Logger) (s *seeds, err error) {
+	s = &seeds{file: f, log: log, changed: make(chan struct{}, 1), silent: map[string]time.Time{}}
+	switch f.Provider {
+	case "manual":
+		s.silent[f.Seed] = time.Time{}
+	case "s3":
+		key := strings.TrimLeft(f.Key, "/") // as scrimplb's client did
+		if s.object, err = bucket.New(roost.BucketObject{Bucket: f.Bucket, Key: key, Region: f.Region}); err != nil {
+			return nil, fmt.Errorf("provider-config: %w", err)
+		}
+	}
+	return s, nil
+}
+
+func (s *seeds) list() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.silent))
+}
+
+// tried notes how joining an address went, if it is a seed.
+func (s *seeds) tried(address string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch since, ok := s.silent[address]; {
+	case ok && err == nil:
+		s.silent[address] = time.Time{}
+	case ok && since.IsZero():
+		s.silent[address] = time.Now()
+		s.log.Warn("a seed can't be joined, and is tried again", "seed", address, "error", err)
+	}
+}
+
+func (s *seeds) isDead(entry seed) bool {
+	address, ok := seedAddress(entry.Address, entry.Port)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !ok || !s.silent[address].IsZero() && time.Since(s.silent[address]) > dropAfter
+}
+
+// run reads the bucket until ctx ends. A balancer keeps its own address there.
+func (s *seeds) run(ctx context.Context, alone func() bool) {
+	if s.object == nil {
+		return
+	}
+	var last time.Time
+	var err error
+	for ctx.Err() == nil {
+		if failed := err != nil; failed || s.file.LB || alone() || time.Since(last) >= readEvery {
+			if last, err = time.Now(), s.refresh(ctx); err != nil && !failed && ctx.Err() == nil {
+				s.log.Warn("the seeds in the bucket are not up to date; trying again", "error", err)
+			} else if err == nil && failed {
+				s.log.Info("the seeds in the bucket are up to date again")
+			}
+		}
+		wait := retryEvery
+		if s.file.LB && err == nil {
+			wait = s.file.PushPeriod + rand.N(s.file.Jitter+1)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(wait):
+		}
+	}
+}
+
+func (s *seeds) refresh(ctx context.Context) error {
+	text, err := s.object.Read(ctx)
+	if err != nil {
+		return err
+	}
+	entries, err := parseSeeds(text)
+	if err == nil {
+		s.set(entries)
+	}
+	if !s.file.LB {
+		return err
+	}
+	ip, err := resolve(ctx, s.file.Resolver)
+	if err != nil {
+		return fmt.Errorf("resolver %s: %w", s.file.Resolver, err)
+	}
+	self := netip.AddrPortFrom(ip, s.file.Bind.Port())
+	if slices.Equal(text, withSeed(text, self, s.isDead)) {
+		return nil
+	}
+	return s.object.Update(ctx, func(old []byte) ([]byte, error) { return withSeed(old, self, s.isDead), nil })
+}
+
+func (s *seeds) set(entries []seed) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := map[string]time.Time{}
+	for _, entry := range entries[max(0, len(entries)-maxSeeds):] {
+		if address, ok := seedAddress(entry.Address, entry.Port); ok {
+			now[address] = s.silent[address]
+		}
+	}
+	if len(now) > 0 && !maps.Equal(now, s.silent) {
+		s.silent = now
+		select {
+		case s.changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// seedObject is what the bucket holds.
+type seedObject struct {
+	Seeds []seed `json:"seeds"`
+}
+
+type seed struct {
+	Address string `json:"address"` // IPv6 in brackets
+	Port    string `json:"port"`
+}
+
+func parseSeeds(text []byte) ([]seed, error) {
+	var o seedObject
+	if err := json.Unmarshal(pki.Text(text), &o); err != nil && len(text) > 0 {
+		return o.Seeds, fmt.Errorf("the object has no list of seeds: %w", err)
+	}
+	return o.Seeds, nil
+}
+
+// withSeed returns the object with self and without the dead. What can't be read is replaced, since no old member starts while it is there.
+func withSeed(text []byte, self netip.AddrPort, isDead func(seed) bool) []byte {
+	own := seed{self.Addr().String(), strconv.Itoa(int(self.Port()))}
+	if self.Addr().Is6() {
+		own.Address = "[" + own.Address + "]"
+	}
+	entries, _ := parseSeeds(text)
+	entries = slices.DeleteFunc(entries, func(entry seed) bool { return entry != own && isDead(entry) })
+	if !slices.Contains(entries, own) {
+		entries = append(entries, own)
+	}
+	text, _ = json.Marshal(seedObject{entries}) // texts can't fail
+	return text
+}

@@ -1,0 +1,196 @@
+package config
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+
+	"roost"
+	"roost/internal/plan/apps"
+	"roost/internal/traffic/route"
+)
+
+// AgentService is a service as an agent has it. With a Command the agent starts it, and with Domains it announces it.
+type AgentService struct {
+	roost.Service
+	Domains  []string // sorted
+	Protocol string
+	Key      string
+	Address  netip.AddrPort // where balancers reach it; without an IP address it has the agent's
+	Weight   uint32
+	Token    roost.Secret
+	Health   roost.HealthSettings
+}
+
+// Sleeps reports whether the program may be frozen or stopped, so that a probe would wake it.
+func (s *AgentService) Sleeps() bool { return s.Command != nil && s.Min == 0 }
+
+func serviceProtocols() []string { return []string{"http", "h2c", "tcp"} }
+
+// LoadServices reads a file of an agent. There are no services if it has an error. tokens are the files that it names.
+func LoadServices(path string) (_ []AgentService, tokens []string, _ Diagnostics) {
+	text, err := readSmall(path)
+	if err != nil {
+		return nil, nil, Diagnostics{{Severity: Error, Code: CodeFile, File: path, Message: fmt.Sprintf("the file cannot be read: %v", err)}}
+	}
+	return parseServices(path, text, realSystem(filepath.Dir(path)))
+}
+
+func parseServices(name string, text []byte, w system) ([]AgentService, []string, Diagnostics) {
+	d := &decoder{system: w, file: name, valuesLeft: maxValues, bytesLeft: maxText, digest: sha256.New()}
+	root := d.load(cleanSaved(text))
+	if root == nil { // one in which all is commented out has no services
+		return nil, nil, slices.DeleteFunc(d.found, func(g Diagnostic) bool { return g.Code == CodeMissing })
+	}
+	named := d.noteFiles()
+	v := value{n: root}
+	if root.Kind == yaml.MappingNode && len(root.Content) == 2 && sameName("services", root.Content[0].Value) { // copied from a balancer's file
+		v = d.value(root.Content[1], "services")
+	}
+	all, found := d.agentServices(v)
+	return all, *named, found
+}
+
+// ServiceFlags stand for a file with one service that is announced.
+type ServiceFlags struct {
+	Name, Port, Health, Protocol, Key, Token string
+	Domains                                  []string
+}
+
+// ServiceFromFlags builds the file that says the same, and reads that.
+func ServiceFromFlags(f ServiceFlags) ([]AgentService, Diagnostics) {
+	d := &decoder{system: realSystem(""), valuesLeft: maxValues, bytesLeft: maxText, digest: sha256.New(), flags: map[*yaml.Node]flagOrigin{}}
+	d.env = nil // the shell has replaced variables
+	flag := func(name, text string) *yaml.Node {
+		if text == "" {
+			return nil
+		}
+		n := textNode(text)
+		d.flags[n] = flagOrigin{name, true}
+		return n
+	}
+	domains := listNode(listed(f.Domains))
+	for _, n := range domains.Content {
+		d.flags[n] = flagOrigin{"--domains", true}
+		if host, err := route.ParseHost(n.Value); err == nil && f.Name == "" {
+			f.Name = serviceName(Flags{Command: []string{host}})
+		}
+	}
+	service := blockNode("domains", domains, "port", flag("--port", f.Port), "protocol", flag("--protocol", f.Protocol), "key", flag("--key", f.Key),
+		"token", flag("--token", f.Token), "health", blockNode("probe", flag("--health", f.Health)))
+	d.flags[service], d.flags[domains] = flagOrigin{name: "--port"}, flagOrigin{name: "--domains"}
+	return d.agentServices(value{n: &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{flag("--name", cmp.Or(f.Name, "service")), service}}})
+}
+
+// AgentState is where an agent keeps what its programs write, unless it is told otherwise. "": there is no such place.
+func AgentState() string {
+	if dir := realSystem("").state; dir != "" {
+		return dir + "-agent"
+	}
+	return ""
+}
+
+func (d *decoder) agentServices(v value) (all []AgentService, _ Diagnostics) {
+	v.kind = "services by name, as in shop: { domains: shop.example.com, port: 3000 }"
+	d.eachEntry(v, "NAME", apps.MaxServices, func(key, v value) {
+		if !d.isName(key, key.n.Value) {
+			return
+		}
+		if v.kind = "a block of settings below the name of a service, as in shop: { domains: shop.example.com, port: 3000 }"; v.n.Kind != yaml.MappingNode {
+			d.wrongKind(v)
+			return
+		}
+		s := d.agentService(v)
+		s.ID = roost.ServiceID(key.n.Value)
+		all = append(all, s)
+	})
+	if d.found.Failed() {
+		all = nil
+	}
+	return all, d.found.sorted()
+}
+
+// agentService declares the settings of a service beside an agent. docs/ANNOUNCE.md describes them.
+func (d *decoder) agentService(v value) (s AgentService) {
+	var program serviceDraft
+	var pool poolDraft
+	var key, probe value
+	settings := program.settings(d)
+	settings[0].required = false // the command
+	d.section(v, append(settings,
+		setting{name: "domains", kind: "host or *.host, or a list", read: func(v value) {
+			d.eachDomain(v, apps.MaxDomains, false, func(_ value, domain string) { s.Domains = append(s.Domains, domain) })
+		}},
+		choice(d, "protocol", "http", serviceProtocols(), serviceProtocols(), &s.Protocol, ""),
+		setting{name: "key", kind: "a key, such as cookie:session", read: func(v value) { s.Key, _ = d.text(v) }}.storeIn(&key),
+		setting{name: "address", kind: "IP address, :port, or both", read: func(v value) { s.Address = d.serviceAddress(v) }},
+		setting{name: "weight", kind: "number", def: "1", read: func(v value) {
+			if text, ok := d.text(v); ok {
+				s.Weight, _ = d.weight(v, text)
+			}
+		}},
+		setting{name: "token", kind: "file", read: func(v value) { s.Token = d.token(v) }},
+		setting{name: "health", kind: "a block of settings, as in { probe: /healthz }", nested: true, read: func(v value) {
+			var at probeValues
+			d.section(v, append(pool.probeSettings(d, &at), d.duration("timeout", "1s", 10*time.Millisecond, time.Minute, &pool.conf.Health.Timeout, ""))...)
+			pool.checkProbe(d, &at)
+			probe = at.probe
+		}},
+	)...)
+	if s.Key != "" {
+		(&routeDraft{}).readKeys(d, key, true)
+	}
+	s.Service, s.Health = program.conf, pool.conf.Health
+	if s.Command == nil && s.Domains == nil && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
+		d.fail(v, CodeMissing, "", `it needs "domains" to be announced, "command" to be started, or both`)
+	}
+	if exact := slices.IndexFunc(s.Domains, func(domain string) bool { return !strings.ContainsAny(domain, "*:") }); exact >= 0 {
+		s.Health.Host = cmp.Or(s.Health.Host, s.Domains[exact]) // many frameworks refuse other hosts
+	}
+	s.Domains = slices.Compact(slices.Sorted(slices.Values(s.Domains)))
+	s.Address = netip.AddrPortFrom(s.Address.Addr(), cmp.Or(s.Address.Port(), s.Port))
+	if s.Listeners = []string{fmt.Sprintf(":%d", s.Address.Port())}; s.Address.Addr().IsValid() {
+		s.Listeners[0] = s.Address.String()
+	}
+	if s.Protocol == "h2c" {
+		s.Health.Protocol = roost.ProtocolH2C
+	}
+	if s.Sleeps() {
+		if probe.byUser() && s.Health.Kind != roost.HealthNone {
+			d.warn(probe, CodeConflict, "write instances: 1 for a program that always runs", "the service gets no health checks, because they would keep it awake")
+		}
+		s.Health.Kind = roost.HealthNone
+	}
+	return s
+}
+
+// serviceAddress reads where a service is reached. What is not written stays zero.
+func (d *decoder) serviceAddress(v value) netip.AddrPort {
+	text, ok := d.text(v)
+	if !ok {
+		return netip.AddrPort{}
+	}
+	if ip, err := netip.ParseAddr(strings.Trim(text, spaces+"[]")); err == nil {
+		text = netip.AddrPortFrom(ip, 0).String()
+	} else if _, _, isPort := wholeNumber(text); !isPort && !strings.Contains(text, ":") {
+		text += ":0"
+	}
+	a, ok := d.address(v, text, forListening)
+	switch {
+	case !ok:
+	case a.isWildcard():
+		a.ip = netip.Addr{}
+	case !a.ip.IsValid():
+		d.fail(v, CodeValue, "write for example 10.0.0.14, or leave it out for the agent's own", "balancers take only IP addresses from agents")
+	case roost.Forbidden(a.ip):
+		d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, where machines keep credentials", a.ip)
+	}
+	return netip.AddrPortFrom(a.ip, uint16(a.port))
+}

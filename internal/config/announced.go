@@ -1,0 +1,136 @@
+package config
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/format/pki"
+	"roost/internal/traffic/route"
+)
+
+// maxTokens is room for changing a token machine by machine. Each is tried on every announcement.
+const maxTokens = 8
+
+// announceDraft is a rule of "announced" as read.
+type announceDraft struct {
+	at        value
+	conf      roost.AnnounceRule
+	listeners []reference // none: all
+}
+
+func (f *configDraft) readAnnounced(d *decoder, v value) {
+	seen := map[string]value{}
+	d.oneOrMore(v, maxList, func(v value) {
+		r := &announceDraft{at: v}
+		v.kind = `a block of settings, as in { domains: "*.example.com" }`
+		r.read(d, v, seen)
+		f.announced = append(f.announced, r)
+	})
+}
+
+// read declares the settings of a rule. seen has the domains of those before it.
+func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
+	d.section(v,
+		setting{name: "domains", kind: "host, *.host or *, or a list", required: true, read: func(v value) {
+			d.eachDomain(v, maxList, true, func(v value, domain string) {
+				if first, twice := seen[domain]; twice {
+					d.fail(v, CodeDuplicate, d.first(first), "%s is there twice", quoted(domain))
+				}
+				seen[domain], r.conf.Domains = v, append(r.conf.Domains, domain)
+			})
+		}, doc: "The names that agents may announce. `*.example.com` is every name below `example.com`, and `*` any name. For each name the most specific rule applies, regardless of order."},
+		setting{name: "listener", kind: "name of a listener, or a list", read: func(v value) { r.listeners = d.listenerNames(v) },
+			doc: "The listeners that serve these names. The default is all, except plain `tcp` listeners whose routes read no TLS name. A service gets those of them that have its protocol."},
+		setting{name: "token", kind: "file, or a list", read: func(v value) {
+			d.oneOrMore(v, maxTokens, func(v value) { r.conf.Tokens = append(r.conf.Tokens, d.token(v)) })
+			if len(r.conf.Tokens) == 0 && !d.failedIn(v) { // everybody could announce these names
+				d.fail(v, CodeMissing, "leave the setting out if none is needed", "no token is named")
+			}
+		}, doc: "A file with a secret, such as one from `roost keygen`. Only services that have the same `token` may announce these names. List two while you change it."},
+		setting{name: "pool", kind: "a block of settings", nested: true, read: func(v value) { r.readPool(d, v) },
+			doc: "Settings for the pool of each service, as in `pools`, without `nodes` and `service`."},
+	)
+}
+
+func (r *announceDraft) readPool(d *decoder, v value) {
+	if d.collect != nil {
+		return // "pools" documents them
+	}
+	p := &poolDraft{at: v}
+	p.read(d, v)
+	if len(p.nodes)+len(p.conf.Sources) > 0 || p.conf.Service != "" {
+		d.fail(v, CodeConflict, "leave them out", "the nodes of these pools are those that agents announce")
+	}
+	if p.conf.Ports != nil || p.conf.Health.Port != "" {
+		d.fail(v, CodeConflict, "leave ports and health.port out", "an announced service has the one port that its agent names")
+	}
+	if r.conf.Pool = p.conf; !v.written() {
+		v.clearEffective()
+	}
+}
+
+// eachDomain reads one or more hosts, in the form that routes have. With orAll, * is one too.
+func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, domain string)) {
+	before, n := d.found.count(Error), 0
+	d.oneOrMore(d.separated(v, most), most, func(v value) {
+		text, ok := d.text(v)
+		if n++; !ok || !d.checkLookalikes(v, text) {
+			return
+		}
+		text = strings.Trim(text, spaces)
+		switch host, err := route.ParseHost(text); {
+		case text == "*" && orAll:
+			take(v, text)
+		case text == "*":
+			d.fail(v, CodePattern, "", "a star stands only in front of a name, as in *.example.com")
+		case err != nil:
+			d.failSyntax(v, CodePattern, err)
+		default:
+			take(v, host)
+		}
+	})
+	if n == 0 && d.found.count(Error) == before {
+		d.fail(v, CodeMissing, "", "no domain is named")
+	}
+}
+
+// token reads the secret that signs announcements. Agents and balancers get the same one, however each file was saved.
+func (d *decoder) token(v value) roost.Secret {
+	file, ok := d.watched(v, "the token")
+	if !ok {
+		return nil
+	}
+	token := bytes.TrimSpace(pki.Text(file))
+	if _, err := pki.HMACSecret(token); err != nil {
+		d.fail(v, CodeFile, "make one with 'roost keygen'", "%v", err)
+	}
+	return token
+}
+
+// resolveAnnounced gives rules their listeners.
+func (d *decoder) resolveAnnounced(f *configDraft) {
+	for _, r := range f.announced {
+		for _, i := range d.findListeners(f, r.listeners) {
+			if l := f.listeners[i]; len(r.listeners) > 0 || !l.passesOnUnread() {
+				r.conf.Listeners = append(r.conf.Listeners, l.conf.Name)
+			}
+		}
+		f.cfg.Announced = append(f.cfg.Announced, r.conf)
+	}
+	if len(f.announced) > 0 && f.cfg.Gossip.Listen == "" && !d.failedIn(value{path: "gossip"}) {
+		d.fail(f.announced[0].at, CodeMissing, "write gossip: { key: FILE }", "agents announce by gossip, and this balancer has none")
+	}
+}
+
+// passesOnUnread reports whether a listener routes raw connections without a TLS name. An announced name would have it wait for one, and
+// clients that expect the server to speak first would hang.
+func (l *listenerDraft) passesOnUnread() bool {
+	return l.conf.Settings.Protocol == roost.ServesTCP && l.conf.TLS == nil && len(l.bound) > 0 && !l.conf.Hello
+}
+
+// servesAnnounced reports whether a rule names a listener.
+func (f *configDraft) servesAnnounced(listener string) bool {
+	return slices.ContainsFunc(f.cfg.Announced, func(r roost.AnnounceRule) bool { return slices.Contains(r.Listeners, listener) })
+}

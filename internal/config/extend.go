@@ -1,0 +1,301 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"roost"
+	"roost/internal/plan/apps"
+	"roost/internal/traffic/route"
+)
+
+// maxKeyText bounds the key that a service announces. Real ones are a word or two.
+const maxKeyText = 256
+
+// Base is a configuration that announced services are added to. It reads no file again, so one that is broken at the moment holds up
+// no announcement.
+type Base struct {
+	cfg   *roost.Config
+	rules *apps.Rules
+	pools map[roost.PoolID]bool
+	// fallbacks are the routes at the end that have no condition. Announced routes come before these, and after all others.
+	fallbacks map[string]bool
+	listeners map[string]baseListener // that rules name
+}
+
+type baseListener struct {
+	*roost.Listener
+	first int          // how many of its routes come before announced ones
+	order *route.Order // of these, and one after them that takes everything
+}
+
+// NewBase indexes a configuration, which must not change afterwards.
+func NewBase(cfg *roost.Config) *Base {
+	b := &Base{cfg: cfg, rules: apps.NewRules(cfg), pools: map[roost.PoolID]bool{}, fallbacks: map[string]bool{}, listeners: map[string]baseListener{}}
+	if len(cfg.Announced) == 0 {
+		return b
+	}
+	for i := range cfg.Pools {
+		b.pools[cfg.Pools[i].ID] = true
+	}
+	for _, r := range slices.Backward(cfg.Routes) {
+		if r == nil || !takesAll(&r.Match) {
+			break
+		}
+		b.fallbacks[r.Name] = true
+	}
+	for i := range cfg.Listeners {
+		l := &cfg.Listeners[i]
+		first := slices.DeleteFunc(slices.Clone(l.Routes), func(r *roost.Route) bool { return b.fallbacks[r.Name] })
+		b.listeners[l.Name] = baseListener{l, len(first), route.NewOrder(append(first, &roost.Route{Match: roost.Match{Text: "/*", Path: []roost.Segment{{Capture: -1, Rest: true}}}}))}
+	}
+	return b
+}
+
+func takesAll(m *roost.Match) bool {
+	return m.Host == "" && len(m.Methods)+len(m.Fields) == 0 && (m.Text == "" || len(m.Path) == 1 && m.Path[0].Rest)
+}
+
+// Extended is a configuration with announced services.
+type Extended struct {
+	apps.Outcome
+	base   *Base
+	want   map[string][]string // by listener
+	routes []announcedRoute
+	pools  []announcedPool
+}
+
+type announcedRoute struct {
+	roost.Route
+	listeners []string
+	rank      int // higher ones are narrower, and come first
+	text      *yaml.Node
+}
+
+type announcedPool struct {
+	roost.Pool
+	rule int
+}
+
+// Extend decides what is served of announcements. As with flags, it builds the routes that a file would have, and reads those.
+func (b *Base) Extend(all []roost.Announcer) *Extended {
+	x := &Extended{base: b, want: map[string][]string{}}
+	for name, l := range b.listeners {
+		x.want[name] = l.Want
+	}
+	x.Outcome = apps.Decide(b.rules, checker{x}, all)
+	slices.SortFunc(x.pools, func(a, b announcedPool) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(x.routes, func(a, b announcedRoute) int {
+		return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(a.PoolID, b.PoolID))
+	})
+	taken := map[string]bool{}
+	for _, l := range b.listeners {
+		for _, r := range l.Routes {
+			taken[r.Name] = true
+		}
+	}
+	for i := range x.routes {
+		r := &x.routes[i]
+		r.Name = string(r.PoolID)
+		for n := 2; taken[r.Name]; n++ {
+			r.Name = fmt.Sprintf("%.*s-%d", maxName-6, r.PoolID, n)
+		}
+		taken[r.Name] = true
+	}
+	return x
+}
+
+// checker answers package apps.
+type checker struct{ *Extended }
+
+func (c checker) Check(a *roost.Announcement) string {
+	d := &decoder{}
+	switch {
+	case !d.isName(value{}, string(a.Service)):
+		return d.found[0].Message
+	case c.base.pools[roost.PoolID(a.Service)]:
+		return "the configuration has a pool of this name"
+	case !slices.Contains(serviceProtocols(), a.Protocol):
+		return fmt.Sprintf("speaks %s, which is not one of %s", quoted(a.Protocol), strings.Join(serviceProtocols(), ", "))
+	case len(a.Key) > maxKeyText:
+		return fmt.Sprintf("its key has more than %d characters", maxKeyText)
+	}
+	for _, domain := range a.Domains {
+		if host, err := route.ParseHost(domain); err != nil || host != domain {
+			return fmt.Sprintf("%s is not a domain in lower case", quoted(domain))
+		}
+	}
+	// Add would find a wrong key, too. But by then it may have won over agents with a right one.
+	for i := 0; a.Key != "" && i < len(a.Domains); i++ {
+		if rule, ok := c.base.rules.Find(a.Domains[i]); ok && len(c.base.takers(rule, a.Protocol)) > 0 {
+			_, why := c.base.routesOf(apps.Application{Name: a.Service, Domains: a.Domains[i : i+1], Protocol: a.Protocol, Key: a.Key})
+			return why
+		}
+	}
+	return ""
+}
+
+func (c checker) Reach(domain, protocol string) string {
+	rule, _ := c.base.rules.Find(domain)
+	why := "no listener of its rule takes " + protocol
+	for _, name := range c.base.takers(rule, protocol) {
+		l := c.base.listeners[name]
+		before := slices.AppendSeq(slices.Collect(l.order.Before(l.first, domain)), l.order.Before(l.first, ""))
+		if len(before) == 0 {
+			return ""
+		}
+		why = fmt.Sprintf("route %s of the configuration takes its requests", l.Routes[slices.Min(before)].Name)
+	}
+	return why
+}
+
+func (c checker) Add(app apps.Application) string {
+	cfg := c.base.cfg
+	rule, _ := c.base.rules.Find(app.Domains[0])
+	pool := cfg.Announced[rule].Pool
+	pool.ID, pool.Announced = roost.PoolID(app.Name), true
+	if app.Protocol == "h2c" {
+		if pool.Settings.SendProxy != 0 || pool.Settings.TLS != nil {
+			return "speaks h2c, and the pool of its rule has tls or send_proxy"
+		}
+		pool.Settings.Protocol, pool.Health.Protocol = roost.ProtocolH2C, roost.ProtocolH2C
+	}
+	routes, why := c.base.routesOf(app)
+	if why != "" {
+		return why
+	}
+	if len(cfg.Pools)+len(c.pools) >= maxPools || len(cfg.Routes)+len(c.routes)+len(routes) > maxRoutes {
+		return fmt.Sprintf("a balancer has room for %d pools and %d routes", maxPools, maxRoutes)
+	}
+	want := map[string][]string{}
+	for i := range routes {
+		for _, name := range routes[i].listeners { // all its routes have the same key, and want the same
+			var err error
+			if _, want[name], err = route.Bind(&routes[i].Route, slices.Clip(c.want[name])); err != nil {
+				return err.Error()
+			}
+		}
+	}
+	maps.Copy(c.want, want)
+	c.pools, c.routes = append(c.pools, announcedPool{pool, rule}), append(c.routes, routes...)
+	return ""
+}
+
+// takers returns the listeners of a rule that can serve a protocol.
+func (b *Base) takers(rule int, protocol string) []string {
+	return slices.DeleteFunc(slices.Clone(b.cfg.Announced[rule].Listeners), func(name string) bool {
+		return (b.listeners[name].Settings.Protocol == roost.ServesTCP) != (protocol == "tcp")
+	})
+}
+
+// routesOf returns one route for the domains of an application that have the same rule and are equally narrow.
+func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why string) {
+	type kind struct{ rule, rank int }
+	var kinds []kind
+	domains := map[kind][]string{}
+	for _, domain := range app.Domains {
+		k := kind{rank: math.MaxInt}
+		if k.rule, _ = b.rules.Find(domain); domain[0] == '*' {
+			k.rank = strings.Count(domain, ".")
+		}
+		if domains[k] == nil {
+			kinds = append(kinds, k)
+		}
+		domains[k] = append(domains[k], domain)
+	}
+	for _, k := range kinds {
+		listeners := b.takers(k.rule, app.Protocol)
+		text := blockNode("match", blockNode("listener", listNode(listeners), "host", listNode(domains[k])), "pool", textNode(string(app.Name)))
+		if app.Key != "" {
+			text.Content = append(text.Content, textNode("key"), textNode(app.Key))
+		}
+		var takers []*listenerDraft
+		for _, name := range listeners {
+			takers = append(takers, &listenerDraft{conf: *b.listeners[name].Listener})
+		}
+		// It has no files and no environment to read from.
+		d, r := &decoder{valuesLeft: maxValues, bytesLeft: maxText}, &routeDraft{at: value{n: text, effective: &yaml.Node{}}}
+		r.read(d, r.at)
+		if d.checkListeners(r, takers); d.found.Failed() {
+			return nil, d.found[0].Message
+		}
+		pruneEmpty(r.at.effective)
+		routes = append(routes, announcedRoute{r.rt, listeners, k.rank, r.at.effective})
+	}
+	return routes, ""
+}
+
+// Config returns the configuration to serve. Its digests and its Effective are those of the base.
+func (x *Extended) Config() *roost.Config {
+	if len(x.pools) == 0 {
+		return x.base.cfg
+	}
+	cfg := *x.base.cfg
+	cfg.Pools, cfg.Listeners = slices.Clone(cfg.Pools), slices.Clone(cfg.Listeners)
+	refs := map[roost.PoolID]roost.PoolRef{}
+	for i := range x.pools {
+		refs[x.pools[i].ID] = roost.PoolRef(len(cfg.Pools))
+		cfg.Pools = append(cfg.Pools, x.pools[i].Pool)
+	}
+	all := make([]*roost.Route, len(x.routes))
+	for i := range cfg.Listeners {
+		l := &cfg.Listeners[i]
+		var routes []*roost.Route
+		for j := range x.routes {
+			if r := &x.routes[j]; slices.Contains(r.listeners, l.Name) {
+				var bound *roost.Route
+				bound, l.Want, _ = route.Bind(&r.Route, slices.Clip(l.Want)) // Add has made sure that there is room
+				bound.Pool = refs[r.PoolID]
+				routes, all[j] = append(routes, bound), cmp.Or(all[j], bound)
+			}
+		}
+		if len(routes) > 0 {
+			l.Routes = slices.Insert(slices.Clone(l.Routes), x.base.listeners[l.Name].first, routes...)
+			l.ByHost, l.Hello = route.IndexHosts(l.Routes), l.Settings.Protocol == roost.ServesTCP
+		}
+	}
+	cfg.Routes = slices.Insert(slices.Clone(cfg.Routes), len(cfg.Routes)-len(x.base.fallbacks), all...)
+	return &cfg
+}
+
+// Effective returns the file that says what Config does. It takes long, so it is made only for those who ask.
+func (x *Extended) Effective() []byte {
+	var doc yaml.Node
+	if len(x.pools) == 0 || yaml.Load(x.base.cfg.Effective, &doc) != nil {
+		return x.base.cfg.Effective
+	}
+	root := doc.Content[0]
+	rules := []*yaml.Node{memberNode(root, "announced", yaml.SequenceNode)}
+	if rules[0].Kind == yaml.SequenceNode {
+		rules = rules[0].Content
+	}
+	var added []*yaml.Node
+	for i := range x.routes {
+		r := blockNode("name", textNode(x.routes[i].Name))
+		r.Content[1].LineComment = "# announced"
+		r.Content = append(r.Content, x.routes[i].text.Content...)
+		added = append(added, r)
+	}
+	routes, pools := memberNode(root, "routes", yaml.SequenceNode), memberNode(root, "pools", yaml.MappingNode)
+	routes.Style, routes.Content = 0, slices.Insert(routes.Content, len(routes.Content)-len(x.base.fallbacks), added...)
+	for i := range x.pools {
+		p := &x.pools[i]
+		rule := *rules[p.rule] // a copy: it may have no pool, and is to get none
+		text := blockNode()
+		for _, n := range memberNode(&rule, "pool", yaml.MappingNode).Content {
+			text.Content = append(text.Content, new(*n))
+		}
+		if p.Settings.Protocol == roost.ProtocolH2C && p.Settings.TLS == nil {
+			*memberNode(text, "protocol", yaml.ScalarNode) = *textNode("h2c")
+		}
+		memberNode(text, "nodes", yaml.SequenceNode).Style = yaml.FlowStyle
+		pools.Content = append(pools.Content, textNode(string(p.ID)), text)
+	}
+	return appendNode(nil, root, "")
+}

@@ -1,0 +1,329 @@
+package config
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/config/changes"
+	"roost/internal/plan/apps"
+)
+
+const (
+	payToken = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFE="
+
+	announcingConfig = `
+gossip: { key: pay.token, member: lb }
+state: state
+admin: "off"
+listeners:
+  web: { address: ":80" }
+  inner: { address: ":81" }
+  raw: { address: ":443", protocol: tcp }
+announced:
+  - { domains: "*.example.com", listener: [ web, raw ] }
+  - { domains: pay.example.com, listener: web, token: pay.token, pool: { limits: { head_timeout: 5m } } }
+  - { domains: "*.internal", listener: inner }
+routes:
+  - { name: own, match: { listener: web, host: own.example.com }, pool: site }
+  - { name: acme, match: { listener: web, path: "/.well-known/*" }, pool: site }
+  - { name: rest, match: { listener: web }, pool: site }
+pools:
+  site: { nodes: [ "10.0.0.1:80" ] }
+`
+)
+
+// parseWithToken reads a file that has pay.token beside it, as Windows saves it.
+func parseWithToken(t testing.TB, text string) (*roost.Config, Diagnostics) {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "pay.token"), []byte("\ufeff"+payToken+"\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return Parse(filepath.Join(dir, "roost.yaml"), []byte(text))
+}
+
+func baseOf(t testing.TB, text string) *Base {
+	t.Helper()
+	cfg, diags := parseWithToken(t, text)
+	if len(diags) > 0 {
+		t.Fatal(diags)
+	}
+	return NewBase(cfg)
+}
+
+// announcers reads lines of "NUMBER SERVICE DOMAINS [OPTION...]", the oldest first. The agent is appNUMBER at 10.1.0.NUMBER.
+func announcers(lines ...string) (all []roost.Announcer) {
+	for i, line := range lines {
+		f := strings.Fields(line)
+		by := roost.Announcer{Member: roost.Member{ID: roost.MemberID("app" + f[0]), Addr: "10.1.0." + f[0] + ":7946"}, Heard: true}
+		a := roost.Announcement{Service: roost.ServiceID(f[1]), Domains: strings.Split(f[2], ","), Protocol: "http", Addr: "10.1.0." + f[0] + ":80", Weight: roost.WeightOne, Since: int64(i)}
+		for _, option := range f[3:] {
+			switch name, value, _ := strings.Cut(option, "="); name {
+			case "signed":
+				a.Signature = apps.Sign(&a, "roost", roost.Secret(payToken+value))
+			case "at":
+				a.Addr = value
+			case "key":
+				a.Key = value
+			case "down":
+				a.Down = "connection refused"
+			case "draining":
+				a.Draining = 1
+			case "sleeps":
+				a.Sleeps = true
+			case "silent":
+				by.Heard = false
+			default:
+				a.Protocol = name
+			}
+		}
+		by.Services = []roost.Announcement{a}
+		all = append(all, by)
+	}
+	return all
+}
+
+func describeOutcome(x *Extended) (lines []string) {
+	for _, s := range x.Status {
+		if len(s.Domains) > 0 {
+			line := fmt.Sprintf("%s %s:", s.ID, strings.Join(s.Domains, ","))
+			for _, n := range x.Nodes[s.ID] {
+				if line += " " + strings.TrimSuffix(strings.TrimPrefix(n.Addr, "10.1.0."), ":80"); n.Holds != nil {
+					line += "(held)"
+				}
+				if n.Sleeps {
+					line += "(unprobed)"
+				}
+			}
+			lines = append(lines, line)
+		}
+		for _, l := range s.LeftOut {
+			lines = append(lines, fmt.Sprintf("%s from %s: %s", l.Name, l.From, l.Reason))
+		}
+	}
+	return lines
+}
+
+func TestWhatIsLeftOutIsNamedAndChangesNothingElse(t *testing.T) {
+	base := baseOf(t, announcingConfig)
+	good := []string{"3 shop shop.example.com", "5 shop shop.example.com", "6 pay pay.example.com,cash.example.com signed"}
+	before := base.Extend(announcers(good...))
+	for line, want := range map[string]string{
+		"7 admin admin.example.net":                   `admin.example.net from app7: no rule of "announced" allows this name`,
+		"7 top example.com":                           `example.com from app7: no rule of "announced" allows this name`,
+		"7 near notexample.com":                       `notexample.com from app7: no rule of "announced" allows this name`,
+		"7 shop shop.example.com tcp":                 "shop from app7: speaks tcp; app3 and app5 say http, and are served",
+		"7 shop blog.example.com":                     "shop from app7: is blog.example.com; app3 and app5 say shop.example.com, and are served",
+		"7 store shop.example.com":                    "shop.example.com from app7: service shop has this name, and is served",
+		"7 pay pay.example.com":                       "pay.example.com from app7: this name needs a token, and the service has none",
+		"7 pay pay.example.com signed=x":              "pay.example.com from app7: the service's token is not the one for this name",
+		"7 pay pay.example.com signed at=10.9.9.9:80": "pay.example.com from app7: the service's token is not the one for this name",
+		"7 pay cash.example.com":                      "pay from app7: lacks the token for pay.example.com, which is a name of this service",
+		"7 all *.example.com":                         "*.example.com from app7: it includes pay.example.com, which needs a token of its own",
+		"7 site a.example.com":                        "site from app7: the configuration has a pool of this name",
+		"7 a own.example.com":                         "own.example.com from app7: route own of the configuration takes its requests",
+		"7 a a.internal tcp":                          "a.internal from app7: no listener of its rule takes tcp",
+		"7 a a.example.com udp":                       `a from app7: speaks "udp", which is not one of http, h2c, tcp`,
+		"7 a PAY.example.com":                         `a from app7: "PAY.example.com" is not a domain in lower case`,
+		"7 a;b a.example.com":                         `a;b from app7: "a;b" is not a name: use letters and digits, and - _ . behind the first`,
+		"7 a a.example.com tcp key=path":              `a from app7: the key "path" is about HTTP, and listener raw has protocol: tcp`,
+		"7 a a.example.com at=169.254.169.254:80":     "a from app7: 169.254.169.254:80 is a link-local or metadata address, where machines keep credentials",
+		"7 a a.example.com at=127.0.0.1:7070":         "a from app7: 127.0.0.1:7070 would be each balancer's own machine",
+		"7 a a.example.com at=0.0.0.0:7070":           `a from app7: "0.0.0.0:7070" is not the IP address of a machine with a port`,
+		"7 a a.example.com at=unix:/run/a.sock":       `a from app7: "unix:/run/a.sock" is not the IP address of a machine with a port`,
+	} {
+		after := base.Extend(announcers(append(slices.Clone(good), line)...))
+		news := slices.DeleteFunc(describeOutcome(after), func(l string) bool { return slices.Contains(describeOutcome(before), l) })
+		if !slices.Equal(news, []string{want}) {
+			t.Errorf("%s:\n got %q\nwant %q", line, news, want)
+		}
+		if !reflect.DeepEqual(after.Config(), before.Config()) || after.Listings(&before.Outcome) != nil {
+			t.Errorf("%s changes what is served", line)
+		}
+	}
+}
+
+func TestWhichNodesServe(t *testing.T) {
+	base := baseOf(t, announcingConfig)
+	for name, c := range map[string][2]string{
+		"down is not listed":   {"1 a a.internal|2 a a.internal down", "a a.internal: 1"},
+		"all are down":         {"1 a a.internal down", "a a.internal:"},
+		"one drains":           {"1 a a.internal draining|2 a a.internal", "a a.internal: 1(held) 2"},
+		"the last one drains":  {"1 a a.internal draining|2 a a.internal down", "a a.internal: 1"},
+		"a service is renamed": {"1 a a.internal draining|1 b a.internal", "b a.internal: 1"},
+		"a new agent":          {"1 a a.internal down silent|2 a a.internal at=10.1.0.1:80", "a a.internal: 1"},
+		"sleepers":             {"1 a a.internal sleeps|2 a a.internal sleeps silent", "a a.internal: 1(unprobed) 2"},
+		"a name is being added": {"1 a a.internal|2 a a.internal,b.internal",
+			"a a.internal: 1 2|b.internal from app2: most agents of service a must announce this name first"},
+		"most have added it": {"1 a a.internal|2 a a.internal,b.internal|3 a a.internal,b.internal", "a a.internal,b.internal: 1 2 3"},
+		"a token beats age": {"1 pay a.internal|3 pay pay.example.com signed",
+			"pay pay.example.com: 3|pay from app1: is a.internal; app3 says pay.example.com, and is served"},
+		"a bad key has no vote": {"1 a a.internal key=bytes[0:8]|2 a a.internal",
+			`a a.internal: 2|a from app1: the key "bytes[0:8]" is about raw connections, and listener inner has protocol: http`},
+	} {
+		if got := strings.Join(describeOutcome(base.Extend(announcers(strings.Split(c[0], "|")...))), "|"); got != c[1] {
+			t.Errorf("%s:\n got %s\nwant %s", name, got, c[1])
+		}
+	}
+}
+
+func TestAnnouncedRoutesStandBeforeFallbacksTheNarrowestFirst(t *testing.T) {
+	x := baseOf(t, announcingConfig).Extend(announcers("1 a *.x.example.com,a.example.com,a.internal key=header:tenant", "2 b *.y.x.example.com h2c",
+		"3 rest z.y.x.example.com", "4 pay pay.example.com signed", "5 db a.example.com tcp"))
+	cfg := x.Config()
+	var got []string
+	for _, l := range cfg.Listeners {
+		for _, r := range l.Routes {
+			got = append(got, fmt.Sprintf("%s %s %s", l.Name, r.Name, cfg.Pools[r.Pool].ID))
+		}
+	}
+	want := "web own site, web acme site, web a a, web pay pay, web rest-2 rest, web b b, web a-3 a, web rest site, inner a-2 a, raw db db"
+	if strings.Join(got, ", ") != want || !cfg.Listeners[2].Hello || !slices.Equal(cfg.Listeners[0].Want, []string{"tenant"}) {
+		t.Errorf("got %q\nwant %s", got, want)
+	}
+	sameAsItsFile(t, x)
+	sameAsItsFile(t, baseOf(t, `{ gossip: { key: pay.token, member: lb }, state: state, admin: "off", announced: { domains: "*" } }`).Extend(announcers("1 a a.org")))
+}
+
+// sameAsItsFile checks that what 'roost config show' prints means what is served.
+func sameAsItsFile(t *testing.T, x *Extended) {
+	t.Helper()
+	again, diags := Parse("shown.yaml", x.Effective())
+	if again == nil {
+		t.Fatalf("%v\n%s", diags, x.Effective())
+	}
+	if lines := changes.Between(x.Config(), again); lines != nil {
+		t.Errorf("the file differs: %q", lines)
+	}
+}
+
+func TestTheOrderOfAnnouncementsDoesNotMatter(t *testing.T) {
+	base, rnd := baseOf(t, announcingConfig), rand.New(rand.NewPCG(1, 2))
+	one := func(words ...string) string { return words[rnd.IntN(len(words))] }
+	domain := func() string {
+		return one("a.example.com", "b.example.com", "*.c.example.com", "pay.example.com", "a.internal", "a.org")
+	}
+	for range 200 {
+		var lines []string
+		for i := range 12 {
+			lines = append(lines, fmt.Sprintf("%d %s %s,%s %s %s", i+1, one("a", "b", "c"), domain(), domain(), one("", "", "tcp", "h2c", "key=host", "at=10.1.0.1:80"), one("", "signed", "down", "draining")))
+		}
+		all := announcers(lines...)
+		for i := range all {
+			all[i].Services[0].Since = rnd.Int64N(3)
+		}
+		first := base.Extend(all)
+		rnd.Shuffle(len(all), reflect.Swapper(all))
+		if second := base.Extend(all); !reflect.DeepEqual(first.Outcome, second.Outcome) || !reflect.DeepEqual(first.Config(), second.Config()) {
+			t.Fatalf("%q:\n%q\n%q", lines, describeOutcome(first), describeOutcome(second))
+		}
+	}
+}
+
+func TestAtALimitTheYoungestServiceIsLeftOut(t *testing.T) {
+	for format, n := range map[string]int{"1 s%d s%[1]d.internal key=header:h%[1]d": roost.MaxWant, "1 s%d s%[1]d.internal": maxPools - 1} {
+		var lines []string
+		for i := n; i >= 0; i-- {
+			lines = append(lines, fmt.Sprintf(format, i))
+		}
+		if x := baseOf(t, announcingConfig).Extend(announcers(lines...)); len(x.Applications) != n || x.Status[0].ID != "s0" || len(x.Status[0].LeftOut) != 1 {
+			t.Errorf("%s: %d are served, want %d; %+v", format, len(x.Applications), n, x.Status[0])
+		}
+	}
+}
+
+func TestASignatureIsNotCheckedAgainForEachDomain(t *testing.T) {
+	base := baseOf(t, strings.Replace(announcingConfig, "domains: pay.example.com", `domains: "*.pay.org"`, 1))
+	work := func(n int) float64 {
+		var domains []string
+		for i := range n {
+			domains = append(domains, fmt.Sprintf("d%d.pay.org", i))
+		}
+		all := announcers("1 pay " + strings.Join(domains, ",") + " signed")
+		return testing.AllocsPerRun(1, func() {
+			if len(base.Extend(all).Applications) != 1 {
+				t.Error("it is not served")
+			}
+		})
+	}
+	if few, many := work(apps.MaxDomains/10), work(apps.MaxDomains); many > 20*few {
+		t.Errorf("ten times the domains take %v allocations instead of %v", many, few)
+	}
+}
+
+// Clients of SMTP or MySQL wait for the server's greeting, and would hang.
+func TestAListenerWaitsForTLSNamesOnlyIfItsOperatorSaysSo(t *testing.T) {
+	const text = `
+gossip: { key: pay.token, member: lb }
+state: state
+admin: "off"
+listeners:
+  mail: { address: ":25", protocol: tcp }
+  named: { address: ":443", protocol: tcp }
+  spare: { address: ":444", protocol: tcp }
+routes: [ { match: { listener: named, host: own.org }, pool: p }, { match: { listener: mail }, pool: p } ]
+pools: { p: { nodes: [ "10.0.0.1:25" ] } }
+announced: { domains: "*"%s }`
+	for rule, want := range map[string]string{"": "named spare", ", listener: [ mail, spare ]": "mail named spare"} {
+		x := baseOf(t, fmt.Sprintf(text, rule)).Extend(announcers("1 a a.org tcp"))
+		var wait []string
+		for _, l := range x.Config().Listeners {
+			if l.Hello {
+				wait = append(wait, l.Name)
+			}
+		}
+		if got := strings.Join(wait, " "); got != want {
+			t.Errorf("with %q: %s wait, want %s", rule, got, want)
+		}
+	}
+}
+
+func TestMistakesInRules(t *testing.T) {
+	const gossip = "gossip: { key: pay.token, member: lb }\n"
+	for text, want := range map[string]string{
+		`announced: [ { domains: a.org } ]`:                                        "agents announce by gossip, and this balancer has none",
+		gossip + `announced: [ { domains: a.org }, { domains: A.org. } ]`:          `"a.org" is there twice`,
+		gossip + `announced: [ { domains: [] } ]`:                                  "no domain is named",
+		gossip + `announced: [ { domains: a.org, listener: wbe } ]`:                `there is no listener "wbe"`,
+		gossip + `announced: [ { domains: a.org, token: none.token } ]`:            "the token cannot be read",
+		gossip + `announced: [ { domains: a.org, token: [] } ]`:                    "no token is named",
+		gossip + `announced: [ { domains: a.org, token: } ]`:                       "no token is named",
+		gossip + `announced: [ { domains: a.org, pool: { nodes: 10.0.0.1:80 } } ]`: "those that agents announce",
+	} {
+		if cfg, diags := parseWithToken(t, text); cfg != nil || len(diags) != 1 || !strings.Contains(diags[0].Message, want) {
+			t.Errorf("%s: %v, want %s", text, diags, want)
+		}
+	}
+}
+
+func FuzzAnnouncement(f *testing.F) {
+	for _, odd := range []string{"", `"`, "{}", ";", "${HOME}", "\x00", "\r\n", "\xff", ",", strings.Repeat("a", 10_000)} {
+		f.Add("a"+odd, "a.example.com", "http", "", "10.1.0.7:80")
+		f.Add("true", "a"+odd+".example.com", "tcp", "", "[fd00::1]:80")
+		f.Add("a", "a.example.com", "h2c", "{header:a}"+odd, "10.1.0.7:80")
+		f.Add("a", "a.example.com", "http", "none", "[fd00::1%"+odd+"]:80")
+	}
+	base := baseOf(f, announcingConfig)
+	f.Fuzz(func(t *testing.T, name, domain, protocol, key, addr string) {
+		all := announcers("3 shop shop.example.com", "7 x x")
+		a := &all[1].Services[0]
+		a.Service, a.Domains, a.Protocol, a.Key, a.Addr = roost.ServiceID(name), []string{domain, domain}, protocol, key, addr
+		x := base.Extend(all)
+		if len(x.Nodes["shop"]) == 0 {
+			t.Error("the other service is not served")
+		}
+		for _, line := range describeOutcome(x) {
+			if len(line) > 2000 || strings.ContainsAny(line, "\x00\r\n\x1b") {
+				t.Errorf("operators are shown %q", line)
+			}
+		}
+		sameAsItsFile(t, x)
+	})
+}

@@ -1,0 +1,257 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"roost"
+	"roost/internal/format/pki"
+)
+
+const (
+	// gossipPort is memberlist's own, which firewalls of such clusters have open already.
+	gossipPort = 7946
+	// keySize is that of a key for AES-256.
+	keySize = 32
+	// maxGossipKeys is how many a member holds: each packet that none of them fits is tried with all.
+	maxGossipKeys = 8
+	// gossipKeyName is the variable that keys are taken from when no file is named.
+	gossipKeyName = "ROOST_GOSSIP_KEY"
+)
+
+// gossipDraft is how a balancer finds the others, as read.
+type gossipDraft struct {
+	at     value
+	listen value
+	parsed address // empty: it is alone
+	join   value
+	keyed  bool // there are keys, or an error says why not
+}
+
+// read declares the settings of the cluster. The store is read before: balancers that share one find each other by it.
+func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
+	g.at = v
+	if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
+		if text, ok := d.text(v); ok && text != off {
+			d.wrongKind(v)
+		}
+		return
+	}
+	if !v.written() && !shared(cfg.Store) && d.collect == nil {
+		v.setEffective(off)
+		return
+	}
+	conf := &cfg.Gossip
+	d.section(v,
+		setting{name: "listen", kind: "host, host:port or :port, or off", def: ":" + strconv.Itoa(gossipPort), read: func(v value) { g.readListen(d, v) },
+			doc: "The address on which the other balancers reach this one, by UDP and TCP. The port is 7946 unless you give another. Everything is encrypted, and a sender without the key gets no response."},
+		setting{name: "member", kind: "name", nested: true, read: func(v value) { g.readMember(d, v, conf) },
+			doc: "The name of this balancer in the cluster. It must be unique. The default is the name of the machine, so two balancers on one machine need names. Keep the name over restarts; otherwise the cluster waits ten minutes for the old name to return."},
+		setting{name: "advertise", kind: "IP address, with or without port", read: func(v value) { g.readAdvertise(d, v, conf) },
+			doc: "The address that the other balancers should use, if this one cannot find it out: behind NAT, or in a container whose port is published. The default is the address in `listen`, or the one that the machine sends from."},
+		setting{name: "join", kind: "hosts, each with or without port, or sources of them", read: func(v value) {
+			g.join = v
+			d.oneOrMore(d.separated(v, maxList), maxList, func(v value) { readSeed(d, v, conf) })
+		}, doc: "Addresses of some other balancers. One that can be reached is enough to find all. Roost keeps trying, so you can start balancers in any order. A name may resolve to many addresses. `file:PATH`, `srv:NAME`, `exec:COMMAND` and `s3://BUCKET/OBJECT` are asked for addresses again and again; balancers write theirs into the bucket. Balancers that share a `store` find each other without this setting."},
+		setting{name: "key", kind: "files", nested: true, read: func(v value) { g.readKeys(d, v, conf) },
+			doc: "Files with the secret that the balancers of a cluster share, as `roost keygen` prints it. With several keys, one on each line, the first encrypts and all decrypt. Without a file, the key comes from `$ROOST_GOSSIP_KEY`, or else from a shared `store`, which keeps one, or else from the bucket in `join`."},
+	)
+	if d.collect != nil {
+		return
+	}
+	if conf.Listen = g.parsed.text; conf.Listen != "" {
+		g.check(d, cfg)
+		return
+	}
+	if g.join.written() && !d.failedIn(g.listen) {
+		d.fail(g.join, CodeConflict, "leave one of them out", "with gossip off there is nobody to join")
+	}
+	*conf = roost.Gossip{}
+	v.clearEffective()
+	v.setEffective(off)
+}
+
+func (g *gossipDraft) readListen(d *decoder, v value) {
+	g.listen = v
+	text, ok := d.text(v)
+	if !ok || text == off {
+		return
+	}
+	if a, ok := d.member(v, text, forListening); ok {
+		g.parsed = a
+		v.setEffective(a.text)
+	}
+}
+
+// member reads the address of a member. Its port may be left out.
+func (d *decoder) member(v value, text string, use purpose) (address, bool) {
+	text = strings.Trim(text, spaces)
+	if strings.HasPrefix(text, "unix:") {
+		d.fail(v, CodeValue, "write host:port", "members hear each other over a network, not over unix sockets")
+		return address{}, false
+	}
+	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
+		text = netip.AddrPortFrom(ip, gossipPort).String()
+	} else if text != "" && !strings.Contains(text, ":") && strings.Trim(text, "0123456789") != "" {
+		text = fmt.Sprintf("%s:%d", text, gossipPort)
+	}
+	return d.address(v, text, use)
+}
+
+func (g *gossipDraft) readMember(d *decoder, v value, conf *roost.Gossip) {
+	if d.collect != nil {
+		return
+	}
+	if v.written() {
+		if text, ok := d.text(v); ok && d.isName(v, text) {
+			conf.Member = roost.MemberID(text)
+		}
+		return
+	}
+	name := nameOf(d.machine)
+	if name == "" {
+		if d.flags != nil {
+			v.path, v.parent = "--member", nil
+		}
+		d.fail(v, CodeMissing, "", "this machine has no name: give the balancer one")
+		return
+	}
+	conf.Member = roost.MemberID(name)
+	v.setEffective(name)
+}
+
+// nameOf makes a name as isName wants it of a machine's, or "" when nothing is left of it.
+func nameOf(host string) string {
+	name := strings.Map(func(r rune) rune {
+		if r == '.' || r == '-' || r < 0x80 && isWordByte(byte(r)) {
+			return r
+		}
+		return '-'
+	}, host)
+	name = strings.TrimLeft(name, "-_.")
+	return name[:min(len(name), maxName)]
+}
+
+func (g *gossipDraft) readAdvertise(d *decoder, v value, conf *roost.Gossip) {
+	text, ok := d.text(v)
+	if !ok {
+		return
+	}
+	at, err := netip.ParseAddrPort(text)
+	if err != nil {
+		var ip netip.Addr
+		ip, err = netip.ParseAddr(strings.Trim(text, "[]"))
+		at = netip.AddrPortFrom(ip, 0)
+	}
+	ip := at.Addr().Unmap()
+	switch {
+	case err != nil:
+		d.fail(v, CodeValue, "write for example 203.0.113.7", "%s is not an IP address", quoted(text))
+	case ip.IsUnspecified() || ip.IsMulticast():
+		d.fail(v, CodeValue, "", "%s is not the address of one machine", ip)
+	case at.Port() == 0:
+		conf.Advertise = ip.String()
+	default:
+		conf.Advertise = netip.AddrPortFrom(ip, at.Port()).String()
+	}
+	v.setEffective(conf.Advertise)
+}
+
+func readSeed(d *decoder, v value, conf *roost.Gossip) {
+	text, ok := d.text(v)
+	if !ok || readSeedSource(d, v, text, conf) {
+		return
+	}
+	if a, ok := d.member(v, text, forDialling); ok {
+		conf.Join = append(conf.Join, a.text)
+		v.setEffective(a.text)
+	}
+}
+
+// Member reads where a member is, as --join and files have it, into host:port.
+func Member(text string) (string, error) {
+	d := &decoder{bytesLeft: maxText}
+	if a, ok := d.member(value{}, text, forDialling); ok {
+		return a.text, nil
+	}
+	return "", d.refusal("member", text)
+}
+
+// readKeys reads the keys of all files, or of the environment.
+func (g *gossipDraft) readKeys(d *decoder, v value, conf *roost.Gossip) {
+	if d.collect != nil {
+		return
+	}
+	if !v.written() {
+		if g.keyed = d.gossipKey != ""; g.keyed {
+			fmt.Fprintf(d.digest, "\x00%s=%s", gossipKeyName, d.gossipKey)
+			g.addKeys(d, v, conf, "$"+gossipKeyName, []byte(d.gossipKey))
+		}
+		return
+	}
+	d.oneOrMore(v, maxGossipKeys, func(v value) {
+		g.keyed = true
+		if text, ok := d.watched(v, "the key"); ok {
+			g.addKeys(d, v, conf, "the file", text)
+			v.addComment("the key in the file is not shown")
+		}
+	})
+}
+
+func (g *gossipDraft) addKeys(d *decoder, v value, conf *roost.Gossip, where string, text []byte) {
+	keys, err := GossipKeys(text)
+	if err != nil {
+		d.fail(v, CodeFile, "make one with 'roost keygen'", "%s %v", where, err)
+		return
+	}
+	for _, key := range keys {
+		if !slices.ContainsFunc(conf.Keys, func(k roost.Secret) bool { return bytes.Equal(k, key) }) {
+			conf.Keys = append(conf.Keys, key)
+		}
+	}
+	if len(conf.Keys) > maxGossipKeys {
+		d.fail(v, CodeTooMany, "", "there are %d keys; at most %d can be used", len(conf.Keys), maxGossipKeys)
+	}
+}
+
+// GossipKeys reads keys as 'roost keygen' prints them, a line each; what follows a # is a comment. Errors say what the text has or
+// has not, and repeat nothing of it.
+func GossipKeys(text []byte) (keys []roost.Secret, err error) {
+	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(pki.ASCII(text)))
+	for i, line := range strings.Split(lines, "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		for _, word := range strings.FieldsFunc(line, func(r rune) bool { return strings.ContainsRune(" \t,;\"'", r) }) {
+			key, ok := pki.FromBase64([]byte(word))
+			switch {
+			case !ok:
+				return nil, fmt.Errorf("has no key in line %d; one is %d bytes in base64", i+1, keySize)
+			case len(key) != keySize:
+				return nil, fmt.Errorf("has a key of %d bytes in line %d; one has %d, in base64", len(key), i+1, keySize)
+			}
+			keys = append(keys, key)
+		}
+	}
+	if len(keys) == 0 {
+		return nil, errors.New("has no key")
+	}
+	return keys, nil
+}
+
+// check demands a key, unless a store or a bucket keeps one.
+func (g *gossipDraft) check(d *decoder, cfg *roost.Config) {
+	if g.keyed || shared(cfg.Store) || hasBucket(&cfg.Gossip) || cfg.Store == "" {
+		return
+	}
+	at, fix := g.at, "make one with 'roost keygen > gossip.key', copy the file to all of them, and write key: gossip.key"
+	if d.flags != nil {
+		fix = "make one with 'roost keygen > gossip.key', copy the file to all of them, and give --gossip-key gossip.key"
+	}
+	d.fail(at, CodeMissing, fix, "balancers that join each other need a key that all of them have")
+}

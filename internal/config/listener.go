@@ -1,0 +1,301 @@
+package config
+
+import (
+	"crypto/tls"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+
+	"roost"
+	"roost/internal/format/pki"
+)
+
+// listenerDraft is a listener as read.
+type listenerDraft struct {
+	at      value // its name
+	conf    roost.Listener
+	address value
+	parsed  address
+	shared  value // tls: true; not written when it has its own
+	service value
+	bound   []*roost.Route
+	rules   []*routeDraft // of bound, by index
+}
+
+func (f *configDraft) readListeners(d *decoder, v value) {
+	before := d.found.count(Error)
+	d.eachEntry(v, "NAME", maxListeners, func(key, v value) {
+		l := &listenerDraft{at: key}
+		if d.collect == nil {
+			if !d.isName(key, key.n.Value) {
+				return
+			}
+			l.conf.Name = key.n.Value
+		}
+		v.kind = "a block of settings"
+		l.read(d, v)
+		f.listeners = append(f.listeners, l)
+	})
+	if len(f.listeners) == 0 && d.found.count(Error) == before && d.collect == nil {
+		l := &listenerDraft{at: value{parent: v.position(), path: v.path}, conf: roost.Listener{Name: "web"}}
+		l.read(d, value{parent: v.position(), path: join(v.path, "web"), effective: v.effectiveMember("web")})
+		f.listeners = append(f.listeners, l)
+	}
+}
+
+// read declares the settings of a listener.
+func (l *listenerDraft) read(d *decoder, v value) {
+	s := &l.conf.Settings
+	var maxBody int64
+	var proxy value
+	http := func(s setting) setting { return l.aboutHTTP(d, s) }
+	all := []setting{
+		{name: "service", kind: "name of a service", read: func(v value) {
+			if text, ok := d.text(v); ok && d.isName(v, text) {
+				l.service, l.conf.Service = v, roost.ServiceID(text)
+			}
+		}, doc: "The program in `services` that accepts connections here by itself, so that no proxy is in the way. It can only be combined with `address`; routes, TLS and the like need a pool."},
+		choice(d, "protocol", "http", []string{"http", "tcp"}, []roost.ListenProtocol{roost.ServesHTTP, roost.ServesTCP}, &s.Protocol,
+			"What clients speak. `tcp` forwards bytes in both directions without interpreting them. The key comes from what is known before the first byte goes to a node; see [TCP](#tcp)."),
+		{name: "address", kind: "host:port, :port, [v6]:port or unix:/path", def: ":8080", read: func(v value) {
+			if text, ok := d.text(v); ok {
+				if a, ok := d.address(v, text, forListening); ok {
+					l.conf.Address, l.address, l.parsed = a.text, v, a
+					v.setEffective(a.text)
+				}
+			}
+		}, doc: "The address to listen on. `:port` means every interface, IPv4 and IPv6. Port 8080 needs no privileges."},
+		{name: "tls", kind: "true, false, or a block of settings", nested: true, read: func(v value) { l.readTLS(d, v) },
+			doc: "`true` uses the certificates of the top-level `tls`. A block gives this listener its own. By default the listener speaks clear text."},
+		http(setting{name: "redirect", kind: "https, https:PORT, or off", read: func(v value) { l.readRedirect(d, v) },
+			doc: "`https` answers requests with a 308 to the same host and path under `https://`. `https:8443` names a port other than 443. Requests are served if a proxy in `trusted_proxies` says that they came by HTTPS, in `X-Forwarded-Proto` or `Forwarded`."}),
+		d.toggle("proxy_protocol", "false", &s.ProxyProtocol, "Each connection must begin with a PROXY header (HAProxy's, version 1 or 2), which names the client. Roost accepts it from networks in `trusted_proxies`, and refuses connections from elsewhere. Off by default, because most clients send no such header, and Roost would wait for it.").storeIn(&proxy),
+		{name: "limits", kind: "a block of settings", nested: true, read: func(v value) { d.readLimits(v, s, &maxBody, http) },
+			doc: "Limits on what clients may use, so that no client can use up everything."},
+		d.networks("trusted_proxies", &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because only you know what is in front of Roost. The old name `trust` still works; setting both is an error.").formerly("trust"),
+		http(choice(d, "forwarded", "x", []string{"x", "rfc7239", "both", "off"}, []roost.Forwarding{roost.ForwardX, roost.ForwardRFC, roost.ForwardBoth, roost.ForwardOff}, &s.Forwarded,
+			"Which headers tell nodes about the client. `x` writes `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`, which most servers read. `rfc7239` writes `Forwarded`. `both` writes all of them. `off` writes none, and passes on those from trusted networks.")),
+		http(setting{name: "via", kind: "a pseudonym, or off", def: "off", read: func(v value) { l.readVia(d, v) },
+			doc: "The name that Roost puts into the `Via` header, by which proxies detect loops (RFC 9110, 7.6.3). Off by default, because nginx and IIS send uncompressed pages when a request has this header."}),
+		http(d.http2Setting(s)),
+		http(setting{name: "upgrades", kind: "protocols", def: "websocket", read: func(v value) { l.readUpgrades(d, v) },
+			doc: "Protocols that a client may switch to with the `Upgrade` header. Only WebSocket by default, because Roost cannot read what goes through a tunnel."}),
+		http(d.toggle("debug_header", "false", &s.DebugHeader, "Add the headers `Roost-Node` and `Roost-Why` to responses. Off by default, because they show clients what runs inside.")),
+	}
+	for i := range all {
+		if all[i].name != "service" && all[i].name != "address" {
+			all[i] = l.aboutService(d, all[i])
+		}
+	}
+	d.section(v, all...)
+	s.MaxBody = maxBody
+	if s.ProxyProtocol && len(s.Trust) == 0 && !l.parsed.unix && d.collect == nil && !d.failedIn(v) {
+		d.fail(proxy, CodeMissing, "write trusted_proxies: NETWORK", "no proxy is trusted to send PROXY headers")
+	}
+}
+
+// aboutHTTP is a setting that means nothing to a listener of raw connections: it cannot be given there, and is not shown.
+func (l *listenerDraft) aboutHTTP(d *decoder, s setting) setting {
+	read := s.read
+	s.read = func(v value) {
+		switch {
+		case l.conf.Settings.Protocol == roost.ServesHTTP:
+			read(v)
+		case v.byUser():
+			d.fail(v, CodeConflict, "leave it out", "%s is about HTTP, and this listener has protocol: tcp", s.name)
+		default:
+			v.clearEffective()
+		}
+	}
+	return s
+}
+
+// readLimits declares what one listener grants its clients.
+func (d *decoder) readLimits(v value, s *roost.ListenerSettings, maxBody *int64, http func(setting) setting) {
+	const day = 24 * time.Hour
+	head := int64(s.MaxHead)
+	d.section(v,
+		d.count("connections", "10000", 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each busy connection needs two file descriptors, and small machines allow 20,000 for a process."),
+		http(d.size("head", "32KiB", 1<<10, 1<<20, false, &head, "The size of a request head. Browsers' cookies and tokens fit into 8 KiB to 16 KiB, and nodes rarely accept more.")),
+		http(d.count("fields", "100", 8, 1000, &s.MaxFields, "The number of header fields in a request. Browsers send 20 to 30, and each takes time.")),
+		http(d.size("body", unlimited, 1, 1<<40, true, maxBody, "The size of a request body. Larger ones get a 413. Unlimited by default, because bodies are streamed and never held as a whole.")),
+		d.duration("head_timeout", "10s", time.Millisecond, time.Hour, &s.HeadTimeout, "The time for a whole request head, from its first byte to its last. With `protocol: tcp`, the time for the bytes that the key is made of. A head fits into one or two packets: a client that needs longer is attacking, or has lost its network."),
+		http(d.duration("idle_timeout", "620s", time.Millisecond, day, &s.IdleTimeout, "How long a connection may be idle between two requests. The default is longer than balancers in front keep their connections (AWS 60 s, Google 600 s): if both sides close at the same moment, a request is lost. An idle connection costs next to nothing here.")),
+		http(d.duration("body_timeout", "30s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a request body. Mobile networks pause for seconds, and then go on.")),
+		d.duration("send_timeout", "30s", time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. This is `body_timeout` for the other direction."),
+		http(d.count("min_body_rate", "240", 0, 1<<20, &s.MinBodyRate, "The lowest rate, in bytes per second, at which a client must send a request body and read a response. Only time in which Roost waits for the client counts, so event streams may be silent. A client may fall behind by `body_timeout` or `send_timeout` in total. Without a lowest rate, one byte within each timeout would hold a connection forever. IIS also requires 240, and every modem is faster. `0` allows any rate.")),
+	)
+	s.MaxHead = int(head)
+}
+
+func (l *listenerDraft) readTLS(d *decoder, v value) {
+	switch {
+	case d.collect != nil:
+		d.readTLS(v, &roost.TLS{})
+	case !v.written() || isNull(v.n):
+	case v.n.Kind == yaml.ScalarNode:
+		if on, ok := d.boolean(v); ok && on {
+			l.shared = v
+		}
+	default:
+		before := d.found.count(Error)
+		l.conf.TLS = &roost.TLS{}
+		if d.readTLS(v, l.conf.TLS); len(l.conf.TLS.Certificates) == 0 && d.found.count(Error) == before {
+			d.fail(v, CodeMissing, "", "TLS needs certificates: [ { cert: FILE, key: FILE } ]")
+		}
+	}
+}
+
+// readTLS declares the settings of TLS, the same at the top and in a listener.
+func (d *decoder) readTLS(v value, t *roost.TLS) {
+	var auth, ca value
+	d.section(v,
+		setting{name: "certificates", kind: "list of certificates", nested: true, read: func(v value) {
+			d.eachItem(v, maxList, func(v value) { d.readCertificate(v, t) })
+		}, doc: "The certificates to choose from. The client gets the one for the name that it asks for (SNI), or the first if none matches. Files are read again when they change."},
+		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
+			"The oldest version of TLS that clients may use. 1.0 and 1.1 are broken (RFC 8996). `1.3` excludes clients from before 2018."),
+		choice(d, "client_auth", "off", []string{"off", "optional", "required"}, []roost.ClientAuth{roost.ClientAuthOff, roost.ClientAuthOptional, roost.ClientAuthRequired}, &t.ClientAuth,
+			"Whether clients need a certificate. `optional` asks for one, and refuses clients with an invalid one. `required` also refuses clients without one. Keys can then be made from the certificate (`cert:cn`). Off by default, because browsers without a certificate would ask their users for one.").storeIn(&auth),
+		setting{name: "client_ca", kind: "files", read: func(v value) {
+			ca = v
+			d.oneOrMore(v, maxList, func(v value) { d.readAuthorities(v, &t.ClientCA) })
+		}, doc: "The authorities that sign clients' certificates, PEM or DER. Files are read again when they change. If you remove an authority, the clients that it signed are refused, even when they resume an earlier session."},
+		setting{name: "ticket_keys", kind: "files", read: func(v value) {
+			d.oneOrMore(v, pki.MaxTicketKeys, func(v value) { d.readTicketKey(v, t) })
+		}, doc: "Keys for session tickets, 48 or 80 random bytes each, as in nginx (`openssl rand -out ticket.key 80`). The first encrypts, all decrypt. Balancers with the same keys resume each other's sessions. To change keys, add the new one as the second on all balancers, then make it the first, and remove the old one a day later. Without this setting each listener makes its own keys, and changes them every day."},
+	)
+	switch {
+	case d.collect != nil || d.failedIn(auth) || d.failedIn(ca):
+	case t.ClientAuth != roost.ClientAuthOff && len(t.ClientCA) == 0:
+		d.fail(auth, CodeMissing, "write client_ca: FILE", "nothing says whose certificates are good")
+	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCA) > 0:
+		d.fail(ca, CodeConflict, "write client_auth: required, or optional", "clients are not asked for a certificate")
+	}
+}
+
+// readAuthorities reads the name of a file of authorities, and checks what is in it.
+func (d *decoder) readAuthorities(v value, into *[]string) {
+	name := d.fileName(v)
+	if name == "" {
+		return
+	}
+	text, err := d.read(name)
+	if err == nil {
+		_, err = pki.Certificates(text)
+	}
+	if err != nil {
+		d.fail(v, CodeFile, "", "the authorities cannot be used: %v", err)
+	}
+	*into = append(*into, name)
+}
+
+func (d *decoder) readTicketKey(v value, t *roost.TLS) {
+	name := d.fileName(v)
+	if name == "" {
+		return
+	}
+	text, err := d.read(name)
+	if err == nil {
+		_, err = pki.TicketKey(text)
+	}
+	if err != nil {
+		d.fail(v, CodeFile, "", "the ticket key cannot be used: %v", err)
+	}
+	v.addComment("the key in the file is not shown")
+	t.TicketKeys = append(t.TicketKeys, name)
+}
+
+func (d *decoder) readCertificate(v value, t *roost.TLS) {
+	var f roost.CertFile
+	var cert, key, ocsp value
+	v.kind = "a block of settings, as in { cert: FILE, key: FILE }"
+	d.section(v,
+		setting{name: "cert", kind: "file", required: true, read: func(v value) { cert = v; f.Cert = d.fileName(v) },
+			doc: "The certificate and its chain, PEM or DER, in any order. The key may be in the same file."},
+		setting{name: "key", kind: "file", required: true, read: func(v value) { key = v; f.Key = d.fileName(v) },
+			doc: "The private key of the certificate, PEM or DER, not encrypted."},
+		setting{name: "ocsp", kind: "file", read: func(v value) { ocsp = v; f.OCSP = d.fileName(v) },
+			doc: "An OCSP response for the certificate, DER, which is sent to clients that ask for it (OCSP stapling). Roost does not fetch it: let a job do that, for example with `openssl ocsp -respout`. The file is read again when it changes. A response that is too old, or for another certificate, is left out with a warning."},
+	)
+	if f.Cert != "" && f.Key != "" {
+		if !d.leftToOthers(f) {
+			d.checkCertificate(cert, key, ocsp, f)
+		}
+		t.Certificates = append(t.Certificates, f)
+	}
+}
+
+// fileName reads the name of a file; "" when it has none.
+func (d *decoder) fileName(v value) string {
+	text, ok := d.text(v)
+	if !ok {
+		return ""
+	}
+	name, ok := d.filePath(v, text)
+	if ok {
+		v.setEffective(name)
+	}
+	return name
+}
+
+func (l *listenerDraft) readRedirect(d *decoder, v value) {
+	text, ok := d.text(v)
+	if !ok || text == off {
+		return
+	}
+	scheme, port, hasPort := strings.Cut(strings.TrimSuffix(strings.Trim(text, spaces), "://"), ":")
+	if !hasPort {
+		port = "443"
+	}
+	number, err := strconv.ParseUint(port, 10, 16)
+	switch {
+	case lowerASCII(scheme) != "https" || err != nil || number == 0:
+		d.fail(v, CodeValue, "write https, or with a port https:8443", "%s is nothing to redirect to", quoted(text))
+	case l.conf.TLS != nil || l.shared.written():
+		d.fail(v, CodeConflict, "write it in the listener without tls", "the clients of this listener speak HTTPS already")
+	default:
+		l.conf.Settings.RedirectPort = uint16(number)
+	}
+}
+
+func (l *listenerDraft) readVia(d *decoder, v value) {
+	text, ok := d.text(v)
+	switch {
+	case !ok:
+	case text == off:
+		l.conf.Settings.Via = ""
+	case !isToken(text):
+		d.fail(v, CodeValue, "use letters, digits and - _ .", "%s is not a pseudonym", quoted(text))
+	default:
+		l.conf.Settings.Via = text
+	}
+}
+
+func (l *listenerDraft) readUpgrades(d *decoder, v value) {
+	d.oneOrMore(d.separated(v, maxList), maxList, func(v value) {
+		text, ok := d.text(v)
+		switch {
+		case !ok:
+		case !isToken(text) || text == "*" || strings.EqualFold(text, "any") || strings.EqualFold(text, "all"):
+			d.fail(v, CodeValue, "write for example websocket", "%s is not the name of a protocol", quoted(text))
+		case text == "h2c" || text == "HTTP/2.0":
+			d.fail(v, CodeForbidden, "set http2: true", "HTTP/2 is not reached by an upgrade (RFC 9113, 3.1)")
+		default:
+			l.conf.Settings.Upgrades = append(l.conf.Settings.Upgrades, lowerASCII(text))
+		}
+	})
+}
+
+func (d *decoder) http2Setting(s *roost.ListenerSettings) setting {
+	return setting{name: "http2", kind: "true, false or only", def: "true", read: func(v value) {
+		if _, s.HTTP2Only = findWord([]string{"only"}, v.n.Value); s.HTTP2Only {
+			s.HTTP2 = true
+			v.setEffective("only")
+		} else {
+			s.HTTP2, _ = d.boolean(v)
+		}
+	}, doc: "Accept HTTP/2: by ALPN with TLS, by its preface in clear text. gRPC needs it. With `only`, Roost refuses HTTP/1.1, and sends its settings without waiting for the client."}
+}

@@ -1,0 +1,109 @@
+package config
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"go.yaml.in/yaml/v4"
+
+	"roost"
+	"roost/internal/format/pki"
+)
+
+// readNodeTLS reads the TLS settings of a pool's nodes; nil is clear text.
+func (d *decoder) readNodeTLS(v value) *roost.NodeTLS {
+	t := &roost.NodeTLS{MinVersion: tls.VersionTLS12}
+	switch {
+	case d.collect != nil:
+		d.readNodeTLSSettings(v, t)
+		return nil
+	case !v.written() || isNull(v.n):
+		return nil
+	case v.n.Kind == yaml.ScalarNode:
+		if on, ok := d.boolean(v); !ok || !on {
+			return nil
+		}
+	default:
+		d.readNodeTLSSettings(v, t)
+	}
+	t.ID = sha256.Sum256(fmt.Appendf(nil, "%q %v %d %q %q %q", t.ServerName, t.Insecure, t.MinVersion, t.CA, t.Cert, []byte(t.Key)))
+	return t
+}
+
+// readNodeTLSSettings declares the settings of TLS to nodes.
+func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
+	verify := true
+	var verifyAt, caAt, cert, key value
+	d.section(v,
+		d.toggle("verify", "true", &verify, "Require a valid certificate from nodes. With `false`, traffic is encrypted for whoever answers: this keeps out eavesdroppers, and nobody else.").storeIn(&verifyAt),
+		setting{name: "server_name", kind: "host", read: func(v value) {
+			text, ok := d.text(v)
+			if !ok {
+				return
+			}
+			if _, err := netip.ParseAddr(text); err != nil {
+				if at, why := notAHostname(text); why != "" {
+					d.fail(v.atOffset(at), CodeValue, "write for example app.internal", "%s is not a host: %s", quoted(text), why)
+					return
+				}
+			}
+			t.ServerName = lowerASCII(text)
+		}, doc: "The name that nodes' certificates must be for. It is also sent to them (SNI). The default is the host in each node's address, or `localhost` for a unix socket. An IP address is verified, but not sent."},
+		setting{name: "ca", kind: "files", read: func(v value) {
+			caAt = v
+			d.oneOrMore(v, maxList, func(v value) {
+				text, ok := d.watched(v, "the authorities")
+				if !ok {
+					return
+				}
+				authorities, err := pki.Certificates(text)
+				if err != nil {
+					d.fail(v, CodeFile, "", "the authorities cannot be used: %v", err)
+				}
+				t.CA = append(t.CA, pki.PEM(authorities)...)
+			})
+		}, doc: "The authorities that sign nodes' certificates, PEM or DER. The default is those that this machine trusts."},
+		setting{name: "cert", kind: "file", read: func(v value) { cert = v; t.Cert, _ = d.watched(v, "the certificate") },
+			doc: "The client certificate for nodes that ask for one (mTLS), and its chain, PEM or DER."},
+		setting{name: "key", kind: "file", read: func(v value) {
+			key = v
+			t.Key, _ = d.watched(v, "the key")
+			v.addComment("the key in the file is not shown")
+		}, doc: "The private key of `cert`, PEM or DER."},
+		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
+			"The oldest version of TLS that is used with nodes."),
+	)
+	t.Insecure = !verify
+	switch {
+	case d.collect != nil:
+	case t.Insecure && caAt.written():
+		d.fail(verifyAt, CodeConflict, "leave one of them out", "without verification nobody looks at ca")
+	case cert.written() && !key.written():
+		d.fail(cert, CodeMissing, "write key: FILE", "the certificate has no key")
+	case key.written() && !cert.written():
+		d.fail(key, CodeMissing, "write cert: FILE", "the key has no certificate")
+	case t.Cert != nil && t.Key != nil:
+		d.keyPair(cert, key, t.Cert, t.Key)
+	}
+}
+
+// watched reads a file that belongs to the configuration: a change of it is a reload.
+func (d *decoder) watched(v value, what string) ([]byte, bool) {
+	name := d.fileName(v)
+	if name == "" {
+		return nil, false
+	}
+	text, err := d.read(name)
+	if err != nil {
+		d.fail(v, CodeFile, "", "%s cannot be read: %v", what, err)
+		return nil, false
+	}
+	if !slices.Contains(d.files, name) {
+		d.files = append(d.files, name)
+		fmt.Fprintf(d.digest, "\x00%s", text)
+	}
+	return text, true
+}

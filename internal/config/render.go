@@ -1,0 +1,206 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"roost"
+	"roost/internal/render"
+)
+
+// maxRenders bounds the files for other programs: each is written anew for every change.
+const maxRenders = 16
+
+// renderDraft is an entry of render as read.
+type renderDraft struct {
+	at          value // its name
+	conf        roost.Render
+	file        value
+	listenersAt value
+	listeners   []reference
+}
+
+func (f *configDraft) renderSetting(d *decoder) setting {
+	return setting{name: "render", kind: "programs by name", nested: true, read: func(v value) { f.readRenders(d, v) },
+		doc: "Programs that serve the listeners in Roost's place: `nginx`, `haproxy`, or any other with a `template`. Roost writes their configuration, tests it, and rolls it back if the test or the reload fails. See [RENDER.md](RENDER.md)."}
+}
+
+func (f *configDraft) readRenders(d *decoder, v value) {
+	d.eachEntry(v, "NAME", maxRenders, func(key, v value) {
+		r := &renderDraft{at: key, conf: roost.Render{Dir: d.dir}}
+		if d.collect == nil {
+			if !d.isName(key, key.n.Value) {
+				return
+			}
+			r.conf.Name = lowerASCII(key.n.Value)
+		}
+		v.kind = "a block of settings, as in { file: /etc/nginx/conf.d/roost.conf }"
+		r.read(d, v)
+		f.renders, d.renders = append(f.renders, r), true
+	})
+}
+
+// read declares the settings of a file for another program.
+func (r *renderDraft) read(d *decoder, v value) {
+	c := &r.conf
+	var socket value
+	d.section(v,
+		setting{name: "file", kind: "file", required: true, read: func(v value) { r.readFile(d, v) },
+			doc: "The file to write. The program's own configuration must include it. Changes by hand are overwritten."},
+		setting{name: "listeners", kind: "names of listeners", read: func(v value) { r.readListeners(d, v) },
+			doc: "The listeners that this program serves, and Roost does not bind. The default is all HTTP listeners, and with a `template` the TCP listeners too. `[]` leaves all to Roost."},
+		setting{name: "template", kind: "file", read: func(v value) { r.readTemplate(d, v) },
+			doc: "A Go template that generates the file, instead of the built-in one. It is read again when it changes."},
+		d.command("test", &c.Test, "The command that tests the new file after it is written. The default is `nginx -t` or `haproxy -c`, and for other programs none. Commands run without a shell."),
+		d.command("reload", &c.Reload, "The command that makes the program read the file. The default is `nginx -s reload` or `systemctl reload haproxy`. The default commands run with `sudo -n` unless Roost is root."),
+		d.command("check", &c.Check, "A command that succeeds once the program is serving after a reload. It is repeated until `timeout`. By default Roost asks a listener which file is loaded; with a `template` it cannot."),
+		setting{name: "working_dir", kind: "directory", nested: true, read: func(v value) {
+			if v.written() {
+				c.Dir = d.fileName(v)
+			} else {
+				v.setEffective(c.Dir)
+			}
+		}, doc: "Where the commands run. By default the directory of the configuration file."},
+		setting{name: "socket", kind: "file", read: func(v value) { socket, c.Socket = v, d.fileName(v) },
+			doc: "HAProxy's `stats socket`, with `level admin`. Nodes then change without a reload."},
+		d.duration("interval", "2s", 10*time.Millisecond, time.Hour, &c.Interval, "The minimum time between two reloads, because each closes idle connections. Changes in between are batched."),
+		d.duration("timeout", "10s", 100*time.Millisecond, 10*time.Minute, &c.Timeout, "How long each command may take, and how long the program may take to answer after a reload."),
+	)
+	known := []string{roost.Nginx, roost.HAProxy}
+	switch {
+	case d.collect != nil || d.failedIn(v):
+	case !slices.Contains(known, c.Name) && (c.TemplateFile == "" || c.Reload == nil):
+		d.fail(r.at, CodeMissing, didYouMean(c.Name, known), "a program other than nginx and haproxy needs template and reload")
+	case c.Socket != "" && (c.Name != roost.HAProxy || c.TemplateFile != ""):
+		d.fail(socket, CodeConflict, "leave it out", "a socket is for haproxy without a template")
+	}
+}
+
+// command declares a command, which is written as that of a service.
+func (d *decoder) command(name string, into *[]string, doc string) setting {
+	return setting{name: name, kind: "list of a program and its arguments, or both as one text", doc: doc, read: func(v value) {
+		var s serviceDraft
+		s.readCommand(d, v)
+		*into = s.conf.Command
+	}}
+}
+
+func (r *renderDraft) readFile(d *decoder, v value) {
+	if r.file, r.conf.File = v, d.fileName(v); r.conf.File == "" {
+		return
+	}
+	if _, err := d.stat(filepath.Dir(r.conf.File)); err != nil {
+		d.fail(v, CodeFile, "", "the file cannot be written: %v", err)
+	} else if info, err := d.stat(r.conf.File); err == nil && !info.Mode().IsRegular() {
+		d.fail(v, CodeFile, "", "%s is a directory or a device, and no file", r.conf.File)
+	}
+}
+
+func (r *renderDraft) readListeners(d *decoder, v value) {
+	r.listenersAt = v
+	d.oneOrMore(d.separated(v, maxListeners), maxListeners, func(v value) {
+		if name, ok := d.text(v); ok {
+			r.listeners = append(r.listeners, reference{at: v, name: name})
+		}
+	})
+}
+
+func (r *renderDraft) readTemplate(d *decoder, v value) {
+	text, ok := d.watched(v, "the template")
+	if !ok {
+		return
+	}
+	r.conf.TemplateFile = d.fileName(v)
+	r.conf.Template = strings.ReplaceAll(strings.TrimPrefix(string(cleanSaved(text)), "\ufeff"), "\r\n", "\n")
+	if _, err := render.ParseTemplate(&r.conf); err != nil {
+		d.fail(v, CodeFile, "", "%v", err)
+	}
+}
+
+// assignListeners gives the other programs their listeners.
+func (d *decoder) assignListeners(f *configDraft) {
+	for i, r := range f.renders {
+		for _, other := range f.renders[:i] {
+			if other.conf.Name == r.conf.Name {
+				d.fail(r.at, CodeDuplicate, d.first(other.at), "%s is there twice", quoted(r.conf.Name))
+			} else if other.conf.File == r.conf.File && r.conf.File != "" {
+				d.fail(r.file, CodeDuplicate, d.first(other.file), "%s is written twice", r.conf.File)
+			}
+		}
+		if slices.Contains(d.files, r.conf.File) {
+			d.fail(r.file, CodeConflict, "", "%s is a part of this configuration, and would be overwritten", r.conf.File)
+		}
+		for _, l := range r.findListeners(d, f.listeners) {
+			r.conf.Listeners = append(r.conf.Listeners, l.conf.Name)
+			if l.conf.ServedBy == "" {
+				l.conf.ServedBy = r.conf.Name
+				d.checkRendered(f, l)
+			} else if !r.listenersAt.written() {
+				d.warn(r.at, CodePort, "give each program its own listeners", "%s serves listener %s already", l.conf.ServedBy, l.conf.Name)
+			}
+		}
+		f.cfg.Render = append(f.cfg.Render, r.conf)
+	}
+}
+
+// checkRendered refuses what only Roost can do on a listener that another program serves.
+func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
+	fix := fmt.Sprintf("name only other listeners in render.%s.listeners", l.conf.ServedBy)
+	refuse := func(v value, what string) {
+		d.fail(v, CodeConflict, fix, "%s needs Roost itself, and %s serves listener %s", what, l.conf.ServedBy, l.conf.Name)
+	}
+	for _, r := range l.rules {
+		if r.broken || int(r.rt.Pool) >= len(f.pools) {
+			continue
+		}
+		for _, k := range r.rt.Keys {
+			if k.Lookup != nil {
+				refuse(r.key, "look_up")
+			} else if slices.ContainsFunc(k.Ops, func(op roost.KeyOp) bool { return op.From == roost.FromMQTT || op.From == roost.FromJSON }) {
+				refuse(r.key, "the key "+quoted(k.Text))
+			}
+		}
+		switch p := f.pools[r.rt.Pool]; {
+		case r.rt.Redirect != nil:
+			refuse(r.redirect, "redirect_to_node")
+		case p.conf.Intent.Policy.Owner == roost.Strict:
+			refuse(p.owner, "strict")
+		case p.conf.Intent.Policy.Owner == roost.Available && r.rt.Port != "":
+			d.warn(r.port, CodeConflict, fix, "%s places keys by itself, so a group may be on another node here than at other ports", l.conf.ServedBy)
+		}
+	}
+}
+
+func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*listenerDraft) {
+	var known []string
+	for _, l := range all {
+		known = append(known, l.conf.Name)
+		able := l.conf.Service == "" && (l.conf.Settings.Protocol == roost.ServesHTTP || r.conf.TemplateFile != "")
+		named := slices.IndexFunc(r.listeners, func(ref reference) bool { return ref.name == l.conf.Name })
+		if able && (named >= 0 || !r.listenersAt.written()) {
+			found = append(found, l)
+		} else if named >= 0 {
+			d.fail(r.listeners[named].at, CodeConflict, "leave it to Roost", "listener %s is of TCP or of a service, and cannot be written for %s", l.conf.Name, r.conf.Name)
+		}
+	}
+	for _, ref := range r.listeners {
+		if !slices.Contains(known, ref.name) {
+			d.fail(ref.at, CodeListener, d.suggest(ref.name, known), "there is no listener %s", quoted(ref.name))
+		}
+	}
+	return found
+}
+
+// leftToOthers reports whether a certificate is closed to Roost and may be meant for a program with more rights. A listener that Roost
+// serves itself fails when it is opened.
+func (d *decoder) leftToOthers(f roost.CertFile) bool {
+	return d.renders && slices.ContainsFunc([]string{f.Cert, f.Key}, func(name string) bool {
+		_, err := d.read(name)
+		return errors.Is(err, fs.ErrPermission)
+	})
+}

@@ -1,0 +1,177 @@
+package config
+
+import (
+	"errors"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"roost"
+	"roost/internal/format/dburl"
+)
+
+// databases are the schemes of databases that balancers share. Nothing writes to it.
+var databases = []string{"postgres", "postgresql", "mysql", "etcd", "etcds"}
+
+// shared reports whether a store is a database that balancers share.
+func shared(store string) bool { return strings.Contains(store, "://") }
+
+// KeepsDefault reports whether a balancer keeps its changes in the default database, in its state directory.
+func KeepsDefault(cfg *roost.Config) bool {
+	return cfg.State != "" && cfg.Store == filepath.Join(cfg.State, databaseName)
+}
+
+// readStore reads what keeps the operators' changes.
+func (f *configDraft) readStore(d *decoder, v value) {
+	if d.collect != nil {
+		return
+	}
+	text := "sqlite"
+	stateless := f.cfg.State == ""
+	if v.written() {
+		var ok bool
+		if text, ok = d.text(v); !ok {
+			return
+		}
+	} else if stateless {
+		text = "memory"
+	}
+	if strings.Contains(strings.ToLower(text), "password=") && !shared(text) {
+		v.clearEffective()
+		d.fail(v, CodeValue, "write postgres://user:password@host/database", "this is neither a file nor a URL")
+		return
+	}
+	if scheme, _, ok := strings.Cut(text, ":"); ok && !strings.Contains(scheme, "/") {
+		f.readDatabase(d, v, scheme, text)
+		return
+	}
+	if stateless && text != "memory" && !d.failedIn(f.stateAt) {
+		d.fail(v, CodeConflict, "write memory, or the URL of a database", "with state: off nothing is kept here")
+		return
+	}
+	switch {
+	case text == "memory":
+		f.cfg.Store = text
+	case text == "sqlite":
+		f.cfg.Store = filepath.Join(f.cfg.State, databaseName)
+	case strings.Contains(text, "/"):
+		text, _ = d.filePath(v, text)
+		f.cfg.Store = text
+	default:
+		fix := didYouMean(text, []string{"memory", "sqlite"})
+		if fix == "" {
+			fix = "of a file write the whole path"
+		}
+		d.fail(v, CodeUnknown, fix, "%s is not memory, sqlite, the path of a database, or a URL", quoted(text))
+	}
+	v.setEffective(text)
+}
+
+// readDatabase reads the URL of a database that balancers share. What else is wrong with it, its package says when it is
+// opened. Messages do not repeat it: there may be a password in it.
+func (f *configDraft) readDatabase(d *decoder, v value, scheme, text string) {
+	v.clearEffective()
+	u, err := dburl.Parse(text)
+	problem, unclear := errors.AsType[*dburl.Problem](err)
+	rest := u // package url knows one host only
+	rest.Hosts = "host"
+	switch {
+	case !slices.Contains(databases, scheme):
+		if strings.Contains(scheme, "@") || strings.Contains(text, "@") && !strings.Contains(text, "://") {
+			d.fail(v, CodeUnknown, "write for example postgres://user:password@host/database", "this is no URL")
+			return
+		}
+		fix := didYouMean(scheme, databases)
+		if strings.HasPrefix(scheme, "sqlite") {
+			fix = "of a SQLite database write the path alone"
+		}
+		d.fail(v, CodeUnknown, fix, "%s is no database that balancers can share; there are postgres, mysql and etcd", quoted(scheme))
+	case !strings.HasPrefix(text[len(scheme):], "://"):
+		d.fail(v, CodeValue, "", "a URL begins with %s://", scheme)
+	case unclear:
+		d.fail(v.atOffset(problem.At), CodeValue, problem.Fix, "%s", problem.Text)
+	case scheme == "mysql" && (u.Hosts == "" || strings.Trim(u.Path, "/") == ""):
+		d.fail(v, CodeMissing, "write mysql://user:password@host:3306/database", "the URL has no host, or no database")
+	case strings.HasPrefix(scheme, "etcd") && u.Hosts == "":
+		d.fail(v, CodeMissing, "write etcd://host:2379", "the URL has no host")
+	case strings.HasPrefix(scheme, "postgres") && !isURL(rest.String()):
+		d.fail(v.atOffset(u.End), CodeValue, "write a % of the database or a parameter as %25", "this is no URL")
+	case parameter.MatchString(text):
+		d.fail(v, CodeValue, "write user:password@ before the host", "the password stands in a parameter, where it is not kept secret")
+	default:
+		f.cfg.Store = text
+		if u.Begin == u.End {
+			v.setEffective(text)
+			return
+		}
+		// Without this variable the effective configuration can't be used, and reading it says so.
+		v.setEffective(text[:u.Begin] + "\x00" + text[u.End:])
+		if v.effective != nil {
+			v.effective.Value = strings.Replace(v.effective.Value, "\x00", "${STORE_PASSWORD}", 1)
+			v.addComment("the password is not shown")
+		}
+	}
+}
+
+// WithoutPassword is Config.Store as it may be shown.
+func WithoutPassword(store string) string {
+	if !shared(store) {
+		return store
+	}
+	u, err := dburl.Parse(store)
+	if err != nil { // no configuration has such a one
+		return u.Scheme + "://"
+	}
+	if u.Begin < u.End {
+		return store[:u.Begin-1] + store[u.End:]
+	}
+	return store
+}
+
+func isURL(text string) bool {
+	_, err := url.Parse(text)
+	return err == nil
+}
+
+// passwords find what may be one in a line of a configuration: what follows the name of a parameter for it; what stands between a user
+// and the last @ in a URL, or in what looks like one; what follows the user in the URL of a database without an @; what a node has
+// before an @; and tokens in a URL of HTTP, as its user or in its query. Nothing writes to them.
+var passwords = []*regexp.Regexp{
+	regexp.MustCompile(`(?i:password|passwd|pwd)\s*=(.*)`),
+	regexp.MustCompile(`(?:(?i:postgres|postgresql|pgx|mysql|mariadb|etcds?|https?):/*|//)[^:@]*:(.*)@`),
+	regexp.MustCompile(`(?:^\s*|store:\s*)["']?[\w.-]+:((?:[^/\s]|/[^/]).*)@`),
+	regexp.MustCompile(`(?i:postgres|postgresql|pgx|mysql|mariadb|etcds?)://[^:@/\s]*:([^@\s]*)`),
+	regexp.MustCompile(`[\s"'\[,=][\w.-]+:([^/@\s"'][^@\s"']*)@`),
+	regexp.MustCompile(`(?i:https?):/+([^/\s"':]+)@`),
+	regexp.MustCompile(`(?i:https?:/[^\s"'?]*\?|[?&]\w*(?:token|secret)=)([^\s"']*)`),
+}
+
+// parameter finds a password in a parameter. Nothing writes to it.
+var parameter = regexp.MustCompile(`(?i)[?&][a-z]*password=`)
+
+// port matches what may follow a host, which a password does not.
+var port = regexp.MustCompile(`^\d{0,5}(?:[/?,"'}\]]|$)`)
+
+// hidePasswords hides passwords in a line that is shown with a diagnostic, but not their length, so that a caret points where it
+// did.
+func hidePasswords(line string) string {
+	for i, re := range passwords {
+		var b strings.Builder
+		done := 0
+		for _, at := range re.FindAllStringSubmatchIndex(line, -1) {
+			from, to := at[2], at[3]
+			if i == 3 && port.MatchString(line[from:to]) {
+				continue
+			}
+			b.WriteString(line[done:from])
+			b.WriteString(strings.Repeat("*", utf8.RuneCountInString(line[from:to])))
+			done = to
+		}
+		b.WriteString(line[done:])
+		line = b.String()
+	}
+	return line
+}

@@ -1,0 +1,253 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/plan/apps"
+	"roost/internal/plan/control"
+)
+
+const (
+	// probeEvery is one tick for all services: most of what an agent costs is being woken.
+	probeEvery = time.Second
+	// A service goes down after fall failed probes in a row, and comes up after rise good ones. They follow each other after confirmGap,
+	// so that balancers know of a death within 2 s.
+	fall, rise = 3, 2
+	confirmGap = 100 * time.Millisecond
+	// News waits for the first probes of new services, so that a file with many is one message. The first word waits longer: it replaces
+	// that of the process before, and what it lacks is no longer served.
+	newsWait, firstWordWait = 250 * time.Millisecond, 5 * time.Second
+)
+
+// announcer probes services, and tells balancers of them. All of it belongs to the goroutine of run.
+type announcer struct {
+	o        *Options
+	host     netip.Addr // at which balancers reach this machine
+	programs *programs
+	check    func(context.Context, *roost.Target) (reason string, ok bool)
+	tell     func(control.Announcements) error
+
+	services []*service
+	mistakes []roost.Announcement
+	changed  bool             // since balancers were told
+	told     bool             // ever
+	overdue  <-chan time.Time // ends the wait for first probes; nil: no news waits
+}
+
+// service is one service at one address.
+type service struct {
+	config.AgentService
+	since    time.Time
+	draining time.Time // zero: it stays
+	probing  bool
+	judged   bool   // it is not announced before
+	down     string // why
+}
+
+// verdict is the end of a service's probes.
+type verdict struct {
+	of   *service
+	down string
+	ok   bool // else they say nothing
+}
+
+// run announces what files bring until leave is closed, and from then on that all of it drains, until ctx ends.
+func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan struct{}) {
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	verdicts := make(chan verdict)
+	ticker := time.NewTicker(probeEvery)
+	defer ticker.Stop()
+	for {
+		tick := ticker.C
+		if len(a.services) == 0 {
+			tick = nil
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case r := <-files:
+			a.take(r)
+			a.runPrograms()
+			a.probe(ctx, &probes, verdicts)
+		case <-leave:
+			files, leave = nil, nil
+			a.take(reading{})
+		case <-tick:
+			if files != nil { // else all go with the agent
+				a.dropDrained()
+				a.runPrograms()
+			}
+			a.probe(ctx, &probes, verdicts)
+		case v := <-verdicts:
+			a.takeVerdicts(v, verdicts)
+		case <-a.overdue:
+			a.announce()
+		}
+		if ctx.Err() == nil { // else probes were cut short
+			a.announceSoon()
+		}
+	}
+}
+
+// takeVerdicts takes v and all that wait behind it, so that services that fail together are told together.
+func (a *announcer) takeVerdicts(v verdict, more <-chan verdict) {
+	for {
+		// One that this machine could never probe, such as at an IPv6 address without IPv6, is down with that reason.
+		if v.of.probing = false; v.ok || !v.of.judged && v.down != "" {
+			a.judge(v.of, v.down)
+		}
+		select {
+		case v = <-more:
+		default:
+			return
+		}
+	}
+}
+
+// take puts a reading in the place of the one before. Services that it lacks begin to drain.
+func (a *announcer) take(r reading) {
+	now, stay := time.Now(), map[*service]bool{}
+	for _, conf := range r.services {
+		i := slices.IndexFunc(a.services, func(s *service) bool { return clash(&s.AgentService, &conf) && !stay[s] })
+		if i < 0 {
+			i, a.services = len(a.services), append(a.services, &service{since: now})
+		}
+		s := a.services[i]
+		if !slices.Equal(s.Domains, conf.Domains) || s.Protocol != conf.Protocol {
+			s.since = now // or an old service could take the name of a younger one
+		}
+		s.AgentService, s.draining, stay[s] = conf, time.Time{}, true
+	}
+	for _, s := range a.services {
+		if !stay[s] && s.draining.IsZero() {
+			s.draining = now
+			a.o.Log.Info("service is drained", "service", string(s.ID), "deadline", a.o.Drain)
+		}
+	}
+	a.mistakes, a.changed = r.mistakes, true
+}
+
+func (a *announcer) dropDrained() {
+	before := len(a.services)
+	a.services = slices.DeleteFunc(a.services, func(s *service) bool { return !s.draining.IsZero() && time.Since(s.draining) >= a.o.Drain })
+	a.changed = a.changed || len(a.services) < before
+}
+
+func (a *announcer) runPrograms() {
+	var wanted []roost.Service
+	for _, s := range a.services {
+		if s.Command != nil {
+			wanted = append(wanted, s.Service)
+		}
+	}
+	a.programs.run(wanted)
+}
+
+// probe looks at every service that is announced. One that hangs holds up no other.
+func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts chan<- verdict) {
+	problems := a.programs.problems()
+	for _, s := range a.services {
+		switch problem := problems[s.ID]; {
+		case s.probing || len(s.Domains) == 0:
+		case s.Command != nil && problem != "":
+			a.judge(s, problem)
+		case s.Health.Kind == roost.HealthNone:
+			a.judge(s, "")
+		default:
+			s.probing = true
+			// Not by loopback: a program that listens only there is of no use to balancers.
+			target, wasDown := &roost.Target{Addr: a.address(s), Settings: s.Health}, s.down != ""
+			probes.Go(func() {
+				down, ok := a.confirm(ctx, target, wasDown)
+				select {
+				case verdicts <- verdict{s, down, ok}:
+				case <-ctx.Done():
+				}
+			})
+		}
+	}
+}
+
+// confirm probes until a service is found as it was, or often enough otherwise.
+func (a *announcer) confirm(ctx context.Context, t *roost.Target, wasDown bool) (down string, ok bool) {
+	for n := 1; ; n++ {
+		down, ok = a.check(ctx, t)
+		if !ok || (down != "") == wasDown || wasDown && n == rise || n == fall {
+			return down, ok
+		}
+		select {
+		case <-time.After(confirmGap):
+		case <-ctx.Done():
+			return "", false
+		}
+	}
+}
+
+func (a *announcer) judge(s *service, down string) {
+	if s.judged && (down != "") == (s.down != "") { // the first reason stays: each new one would go to all members
+		return
+	}
+	if !s.judged && down != "" && slices.ContainsFunc(a.services, s.displaces) {
+		return // it may be waiting for the other's port
+	}
+	s.judged, s.down, a.changed = true, down, true
+	if down != "" {
+		a.o.Log.Warn("service is down", "service", string(s.ID), "address", a.address(s), "reason", down)
+		return
+	}
+	a.o.Log.Info("service is announced", "service", string(s.ID), "address", a.address(s), "domains", s.Domains)
+}
+
+// displaces reports whether balancers would give s a domain that old still serves while it drains.
+func (s *service) displaces(old *service) bool {
+	return !old.draining.IsZero() && old.judged && old.down == "" && (old.ID != s.ID || old.Protocol != s.Protocol) &&
+		slices.ContainsFunc(s.Domains, func(domain string) bool { _, found := slices.BinarySearch(old.Domains, domain); return found })
+}
+
+func (a *announcer) address(s *service) string {
+	return netip.AddrPortFrom(cmp.Or(s.Address.Addr(), a.host), s.Address.Port()).String()
+}
+
+// announceSoon tells balancers of a change, once new services were probed or have taken too long.
+func (a *announcer) announceSoon() {
+	switch {
+	case !a.changed:
+	case !slices.ContainsFunc(a.services, func(s *service) bool { return !s.judged && s.probing }):
+		a.announce()
+	case a.overdue != nil:
+	case a.told:
+		a.overdue = time.After(newsWait)
+	default:
+		a.overdue = time.After(firstWordWait)
+	}
+}
+
+func (a *announcer) announce() {
+	var all []roost.Announcement
+	for _, s := range a.services {
+		if !s.judged || len(s.Domains) == 0 {
+			continue
+		}
+		one := roost.Announcement{Service: s.ID, Domains: s.Domains, Protocol: s.Protocol, Key: s.Key, Addr: a.address(s), Weight: s.Weight,
+			Sleeps: s.Sleeps(), Since: s.since.UnixNano(), Down: s.down}
+		if !s.draining.IsZero() {
+			one.Draining = s.draining.UnixNano()
+		}
+		if s.Token != nil {
+			one.Signature = apps.Sign(&one, a.o.Cluster, s.Token)
+		}
+		all = append(all, one)
+	}
+	a.changed, a.told, a.overdue = false, true, nil
+	if err := a.tell(control.Announcements{Services: append(all, a.mistakes...)}); err != nil {
+		a.o.Log.Error("balancers keep the services as they were", "error", err)
+	}
+}

@@ -1,0 +1,135 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/machine/watch"
+	"roost/internal/plan/apps"
+)
+
+// reading is what flags and files say at one moment.
+type reading struct {
+	services []config.AgentService
+	mistakes []roost.Announcement
+}
+
+// files reads the files of services.
+type files struct {
+	o      *Options
+	listed map[string][]string              // by directory: its files, when it could last be read
+	good   map[string][]config.AgentService // by file: its last version without a mistake
+	tokens []string
+	logged map[string]bool // at the last reading, so that nothing is said twice
+}
+
+// watchFiles sends a reading at once, and another after each change, until ctx ends.
+func watchFiles(ctx context.Context, o *Options, to chan<- reading) {
+	f := &files{o: o, listed: map[string][]string{}}
+	send := func() {
+		select {
+		case to <- f.read():
+		case <-ctx.Done():
+		}
+	}
+	if len(o.Files) == 0 {
+		send()
+		return
+	}
+	watch.New(o.Log).Run(ctx, f.watched, send)
+}
+
+// watched returns the files whose change matters.
+func (f *files) watched() []string {
+	names := f.list(func(string) {})
+	for _, path := range f.o.Files {
+		names = append(names, filepath.Join(path, "*")) // no such file, but its directory is watched for it
+	}
+	return append(names, f.tokens...)
+}
+
+// list returns the files that were named, and those in the directories that were.
+func (f *files) list(warn func(string)) (names []string) {
+	for _, path := range f.o.Files {
+		entries, err := os.ReadDir(path)
+		if before, isDir := f.listed[path]; err != nil && isDir {
+			names = append(names, before...) // whether they are gone shows when they are read
+			continue
+		} else if err != nil {
+			names = append(names, path)
+			continue
+		}
+		f.listed[path] = nil
+		for _, e := range entries {
+			switch name := filepath.Join(path, e.Name()); {
+			case strings.HasPrefix(e.Name(), ".") || slices.Contains(f.tokens, name):
+			case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name))):
+				f.listed[path] = append(f.listed[path], name)
+			case filepath.Ext(name) != ".token":
+				warn(name + " is not read: files of services end in .yaml, .yml or .json")
+			}
+		}
+		names = append(names, f.listed[path]...)
+	}
+	return names
+}
+
+func (f *files) read() reading {
+	r := reading{services: slices.Clone(f.o.Services)}
+	good, logged := map[string][]config.AgentService{}, map[string]bool{}
+	warn := func(text string) {
+		if logged[text] = true; !f.logged[text] {
+			f.o.Log.Warn(text)
+		}
+	}
+	mistake := func(file, text string) {
+		warn(file + ": " + text)
+		r.mistakes = append(r.mistakes, roost.Announcement{Service: roost.ServiceID(filepath.Base(file)), Mistake: text})
+	}
+	names := f.list(warn)
+	f.tokens = nil
+	for _, name := range names {
+		if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		services, tokens, diags := config.LoadServices(name)
+		f.tokens = append(f.tokens, tokens...)
+		for i := range diags {
+			warn(diags[i].String())
+		}
+		if errs, _ := diags.Mistakes(); len(errs) > 0 { // their words stay here: they may quote a command with its secrets
+			text := fmt.Sprintf("the file has a mistake in line %d, which the agent's log names", max(1, errs[0].Line))
+			if services = f.good[name]; len(services) > 0 {
+				text += "; what it said before still counts"
+			}
+			mistake(name, text)
+		}
+		good[name] = services
+		for _, s := range services {
+			if len(r.services) == apps.MaxServices {
+				mistake(name, fmt.Sprintf("an agent has at most %d services", apps.MaxServices))
+				break
+			}
+			if slices.ContainsFunc(r.services, func(o config.AgentService) bool { return clash(&o, &s) }) {
+				mistake(name, fmt.Sprintf("service %s is there already; a second one needs another port, and no command", s.ID))
+				continue
+			}
+			r.services = append(r.services, s)
+		}
+	}
+	f.good, f.logged = good, logged
+	return r
+}
+
+// clash reports whether two services cannot stand beside each other. Else one name on two ports is two nodes of one service.
+func clash(a, b *config.AgentService) bool {
+	return a.ID == b.ID && (a.Address == b.Address || a.Command != nil && b.Command != nil)
+}

@@ -1,0 +1,282 @@
+package pki_test
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/asn1"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf16"
+
+	"roost/internal/format/pki"
+	"roost/internal/format/pki/pkitest"
+)
+
+// asUTF16 is what PowerShell's > makes of a text.
+func asUTF16(text []byte, order binary.AppendByteOrder) []byte {
+	b := order.AppendUint16(nil, 0xfeff)
+	for _, u := range utf16.Encode([]rune(string(text))) {
+		b = order.AppendUint16(b, u)
+	}
+	return b
+}
+
+func join(parts ...[]byte) []byte { return slices.Concat(parts...) }
+
+func edit(file []byte, old, new string) []byte {
+	return bytes.ReplaceAll(file, []byte(old), []byte(new))
+}
+
+// ways are how people, editors and other programs save a PEM file.
+func ways() map[string]func(file []byte) []byte {
+	return map[string]func(file []byte) []byte{
+		"as it is":              func(f []byte) []byte { return f },
+		"a mark before it":      func(f []byte) []byte { return join([]byte("\ufeff"), f) },
+		"UTF-16, little endian": func(f []byte) []byte { return asUTF16(f, binary.LittleEndian) },
+		"UTF-16, big endian":    func(f []byte) []byte { return asUTF16(f, binary.BigEndian) },
+		"UTF-16 without a mark": func(f []byte) []byte { return asUTF16(f, binary.LittleEndian)[2:] },
+		"Windows' line ends":    func(f []byte) []byte { return edit(f, "\n", "\r\n") },
+		"old Macs' line ends":   func(f []byte) []byte { return edit(f, "\n", "\r") },
+		"indented":              func(f []byte) []byte { return join([]byte("    "), edit(f, "\n", "\n    ")) },
+		"blanks behind lines":   func(f []byte) []byte { return edit(f, "\n", " \t\n") },
+		"empty lines":           func(f []byte) []byte { return edit(f, "\n", "\n\n") },
+		"on one line":           func(f []byte) []byte { return edit(f, "\n", " ") },
+		"as in JSON":            func(f []byte) []byte { return join([]byte(`"`), edit(f, "\n", `\n`), []byte(`"`)) },
+		"no last line end":      func(f []byte) []byte { return bytes.TrimSpace(f) },
+		"no line ends between":  func(f []byte) []byte { return edit(f, "-----\n-----", "----------") },
+		"marks between":         func(f []byte) []byte { return edit(f, "-----\n-----", "-----\n\ufeff-----") },
+		"attributes of PKCS #12": func(f []byte) []byte {
+			return join([]byte("Bag Attributes\n    friendlyName: Zoë\nKey Attributes: <No Attributes>\n"), f)
+		},
+		"a comment": func(f []byte) []byte { return join([]byte("# -----BEGIN CERTIFICATE-----\n# begin - end\n"), f) },
+		"in small letters": func(f []byte) []byte {
+			for _, word := range []string{"BEGIN CERTIFICATE", "END CERTIFICATE", "BEGIN PRIVATE KEY", "END PRIVATE KEY"} {
+				f = edit(f, word, strings.ToLower(word))
+			}
+			return f
+		},
+		"dashes for hyphens":  func(f []byte) []byte { return edit(f, "-----", "—–") },
+		"dashes of Windows":   func(f []byte) []byte { return edit(f, "-----", "\x97\x96-") },
+		"dashes in UTF-16":    func(f []byte) []byte { return asUTF16(edit(f, "-----", "—–"), binary.BigEndian) },
+		"a hyphen lost":       func(f []byte) []byte { return f[1:] },
+		"in base64 once more": func(f []byte) []byte { return []byte(base64.StdEncoding.EncodeToString(f)) },
+	}
+}
+
+// der is what a PEM file holds, as package pem reads it.
+func der(t testing.TB, file []byte) (all [][]byte) {
+	t.Helper()
+	for {
+		b, rest := pem.Decode(file)
+		if b == nil {
+			return all
+		}
+		all, file = append(all, b.Bytes), rest
+	}
+}
+
+func TestACertificateAndItsKeyAreReadHoweverTheyWereSaved(t *testing.T) {
+	root := pkitest.New(t, "root")
+	leaf := root.Issue(t, nil, "a.example")
+	key, err := x509.ParsePKCS8PrivateKey(der(t, leaf.KeyPEM)[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	sec1, err := x509.MarshalECPrivateKey(key.(*ecdsa.PrivateKey))
+	if err != nil {
+		t.Fatal(err)
+	}
+	block := func(label string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: label, Bytes: der}) }
+	certs, keys := ways(), ways()
+	for name, form := range map[string][]byte{
+		"DER":                            join(leaf.Cert.Raw, root.Cert.Raw),
+		"DER behind PEM":                 join(leaf.PEM, root.Cert.Raw),
+		"PEM behind DER":                 join(leaf.Cert.Raw, root.PEM),
+		"UTF-16 appended to ASCII":       join(leaf.PEM, asUTF16(root.PEM, binary.LittleEndian)[2:]),
+		"the signer first":               join(root.PEM, leaf.PEM),
+		"twice":                          join(leaf.PEM, leaf.PEM, root.PEM),
+		"with the key before it":         join(leaf.KeyPEM, root.PEM, leaf.PEM),
+		"old labels":                     join(block("X509 CERTIFICATE", leaf.Cert.Raw), block("TRUSTED CERTIFICATE", root.Cert.Raw)),
+		"with parameters, as of openssl": join(block("DH PARAMETERS", []byte{0x30, 0}), leaf.PEM, root.PEM),
+	} {
+		certs[name] = func([]byte) []byte { return form }
+	}
+	for name, form := range map[string][]byte{
+		"DER":                 der(t, leaf.KeyPEM)[0],
+		"SEC 1, parameters":   join(block("EC PARAMETERS", []byte{6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7}), block("EC PRIVATE KEY", sec1)),
+		"with certificates":   join(leaf.PEM, root.PEM, leaf.KeyPEM),
+		"behind another key":  join(root.Issue(t, nil, "b.example").KeyPEM, leaf.KeyPEM),
+		"under a wrong label": block("RSA PRIVATE KEY", sec1),
+	} {
+		keys[name] = func([]byte) []byte { return form }
+	}
+	check := func(what string, certFile, keyFile []byte) {
+		t.Helper()
+		pair, certErr, keyErr := pki.KeyPair(certFile, keyFile)
+		if certErr != nil || keyErr != nil {
+			t.Errorf("%s: %v, %v", what, certErr, keyErr)
+			return
+		}
+		if !slices.EqualFunc(pair.Certificate, [][]byte{leaf.Cert.Raw, root.Cert.Raw}, bytes.Equal) || !pair.Leaf.Equal(leaf.Cert) || !key.(*ecdsa.PrivateKey).Equal(pair.PrivateKey) {
+			t.Errorf("%s: %d certificates, the first for %v", what, len(pair.Certificate), pair.Leaf.DNSNames)
+		}
+	}
+	for name, way := range certs {
+		check("certificates "+name, way(join(leaf.PEM, root.PEM)), leaf.KeyPEM)
+	}
+	for name, way := range keys {
+		check("key "+name, join(leaf.PEM, root.PEM), way(leaf.KeyPEM))
+	}
+}
+
+func TestTheKeyOfAnAuthorityIsNotTakenForItsServers(t *testing.T) {
+	signer := pkitest.New(t, "root").Issue(t, func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }, "signer")
+	key := must(x509.ParsePKCS8PrivateKey(der(t, signer.KeyPEM)[0]))
+	server := pkitest.New(t, "x").Issue(t, nil, "a.example")
+	raw := must(x509.CreateCertificate(rand.Reader, server.Cert, signer.Cert, server.Cert.PublicKey, key))
+	chain := join(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: raw}), signer.PEM)
+	if _, certErr, keyErr := pki.KeyPair(chain, signer.KeyPEM); certErr != nil || keyErr == nil || !strings.Contains(keyErr.Error(), "which is for a.example") {
+		t.Errorf("%v, %v", certErr, keyErr)
+	}
+	if pair, certErr, keyErr := pki.KeyPair(chain, join(signer.KeyPEM, server.KeyPEM)); certErr != nil || keyErr != nil || !bytes.Equal(pair.Certificate[0], raw) {
+		t.Errorf("%v, %v", certErr, keyErr)
+	}
+}
+
+func TestAuthoritiesAreReadHoweverTheyWereSaved(t *testing.T) {
+	a, b := pkitest.New(t, "a"), pkitest.New(t, "b")
+	for name, way := range ways() {
+		all, err := pki.Certificates(way(join(a.PEM, b.PEM)))
+		if err != nil || len(all) != 2 || !all[0].Equal(a.Cert) || !all[1].Equal(b.Cert) {
+			t.Errorf("%s: %d, %v", name, len(all), err)
+		}
+	}
+}
+
+// TestWhatCannotBeReadIsNamedWithItsLine: nothing that begins in a file is ever left out.
+func TestWhatCannotBeReadIsNamedWithItsLine(t *testing.T) {
+	root := pkitest.New(t, "root")
+	leaf := root.Issue(t, nil, "a.example")
+	lines := func(f []byte) int { return bytes.Count(f, []byte("\n")) }
+	second := lines(leaf.PEM) + 1 // where the second block begins
+	broken := join(leaf.PEM, root.PEM)
+	broken[len(leaf.PEM)+60] = '!'
+	short := slices.Delete(join(leaf.PEM, root.PEM), len(leaf.PEM)+60, len(leaf.PEM)+64)
+	text := func(s string) []byte { return []byte(s) }
+	for name, x := range map[string]struct {
+		file []byte
+		line int // 0: it says none
+		want string
+	}{
+		"cut off":               {join(leaf.PEM, root.PEM[:len(root.PEM)-40]), second, "has no END: the file was cut off"},
+		"cut off at its marker": {join(leaf.PEM, text("-----BEGIN CERTIFICATE-----")), second, "has no END"},
+		"cut off in the middle": {join(leaf.PEM[:100], text("\n"), root.PEM), 1, "has no END before the next one begins in line 4"},
+		"no beginning":          {join(root.PEM[100:], leaf.PEM), lines(root.PEM[100:]), "END CERTIFICATE has no BEGIN"},
+		"a strange character":   {broken, second + 1, "is damaged"},
+		"characters missing":    {short, second, "the certificate is damaged"},
+		"a bad label":           {join(leaf.PEM, pem.EncodeToMemory(&pem.Block{Type: "PKCS7", Bytes: []byte{0x30, 0}})), second, "openssl pkcs7 -print_certs"},
+		"a key":                 {leaf.KeyPEM, 0, "no certificate, but a private key"},
+		"a request":             {pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: []byte{0x30, 0}}), 0, "a certificate request"},
+		"empty":                 {nil, 0, "it is empty"},
+		"blank":                 {text("\ufeff \r\n"), 0, "it is empty"},
+		"zeros":                 {make([]byte, 100), 0, "it is empty"},
+		"text":                  {text("hello"), 0, "neither PEM"},
+		"half of DER":           {leaf.Cert.Raw[:200], 0, "binary (DER), and damaged or cut off"},
+		"a keystore":            {text("\xfe\xed\xfe\xed\x00\x00\x00\x02"), 0, "Java keystore"},
+		"PKCS #12":              {must(asn1.Marshal(struct{ V, S any }{3, asn1.RawValue{Tag: 16, IsCompound: true}})), 0, "openssl pkcs12 -nodes"},
+	} {
+		_, err, _ := pki.KeyPair(x.file, leaf.KeyPEM)
+		if err == nil || !strings.Contains(err.Error(), x.want) {
+			t.Errorf("%s: %v, want %q", name, err, x.want)
+			continue
+		}
+		if at := fmt.Sprintf("line %d of the file", x.line); x.line > 0 && !strings.Contains(err.Error(), at) {
+			t.Errorf("%s: %v, want %q", name, err, at)
+		}
+	}
+	for want, file := range map[string][]byte{
+		"line 1 of the file: the private key is encrypted": pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte{0x30, 0}}),
+		"the private key is encrypted; openssl pkey":       pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"}, Bytes: []byte("x")}),
+		"no private key, but a certificate":                leaf.PEM,
+		"not the private key of the certificate":           root.Issue(t, nil, "b.example").KeyPEM,
+		"ssh-keygen -p -m PEM":                             pem.EncodeToMemory(&pem.Block{Type: "OPENSSH PRIVATE KEY", Bytes: []byte("openssh-key-v1")}),
+		"line 1 of the file: the private key":              pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte{0x30, 0}}),
+	} {
+		_, certErr, err := pki.KeyPair(join(leaf.PEM, root.PEM), file)
+		if certErr != nil || err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, %v, want %q", certErr, err, want)
+		}
+	}
+}
+
+func must[T any](b T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+func TestAuthoritiesThatOpenSSLDistrustsAreNotTrusted(t *testing.T) {
+	a := pkitest.New(t, "a")
+	server, email := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 1}, asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 4}
+	type settings struct {
+		Trusted  []asn1.ObjectIdentifier `asn1:"optional,omitempty"`
+		Rejected []asn1.ObjectIdentifier `asn1:"optional,omitempty,tag:0"`
+		Alias    string                  `asn1:"utf8"`
+	}
+	for _, x := range []struct {
+		settings
+		trusted bool
+	}{
+		{settings{Alias: "a"}, true},
+		{settings{Trusted: []asn1.ObjectIdentifier{email, server}, Alias: "a"}, true},
+		{settings{Trusted: []asn1.ObjectIdentifier{email}, Alias: "a"}, false},
+		{settings{Rejected: []asn1.ObjectIdentifier{server}, Alias: "a"}, false},
+		{settings{Rejected: []asn1.ObjectIdentifier{email}, Alias: "a"}, true},
+	} {
+		file := pem.EncodeToMemory(&pem.Block{Type: "TRUSTED CERTIFICATE", Bytes: join(a.Cert.Raw, must(asn1.Marshal(x.settings)))})
+		if all, err := pki.Certificates(file); (err == nil) != x.trusted || x.trusted && !all[0].Equal(a.Cert) {
+			t.Errorf("%+v: %d, %v", x.settings, len(all), err)
+		}
+	}
+}
+
+// Whatever package pem finds in a file is found here, too, and no BEGIN is passed over without an error.
+func FuzzBlocks(f *testing.F) {
+	root := pkitest.New(f, "root")
+	leaf := root.Issue(f, nil, "a.example")
+	for _, way := range ways() {
+		f.Add(way(join(leaf.PEM, leaf.KeyPEM)))
+	}
+	f.Add(join(leaf.Cert.Raw, root.PEM, root.Cert.Raw))
+	f.Add([]byte("-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nMAA=\n-----END RSA PRIVATE KEY-----"))
+	f.Fuzz(func(t *testing.T, file []byte) {
+		blocks, err := pki.Blocks(file)
+		if err != nil {
+			return
+		}
+		begins := 0
+		for line := range bytes.Lines(file) {
+			if bytes.HasPrefix(line, []byte("-----BEGIN CERTIFICATE-----")) {
+				begins++
+			}
+		}
+		if len(blocks) < begins || len(blocks) == 0 {
+			t.Errorf("%d blocks of %d", len(blocks), begins)
+		}
+		if !bytes.Contains(file, []byte("\n#")) && !bytes.HasPrefix(file, []byte("#")) {
+			for _, want := range der(t, file) {
+				if !slices.ContainsFunc(blocks, func(b pki.Block) bool { return bytes.Equal(b.DER, want) }) {
+					t.Errorf("%x is missing", want)
+				}
+			}
+		}
+	})
+}

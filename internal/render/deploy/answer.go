@@ -1,0 +1,110 @@
+package deploy
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"roost/internal/render"
+)
+
+var errOtherFile = errors.New("the answer is not by this file")
+
+// awaitAnswer waits until the program serves by out.
+func (p *program) awaitAnswer(ctx context.Context, out *render.Output) error {
+	end := time.Now().Add(p.Timeout)
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, lookEvery) {
+		err := p.answers(ctx, out)
+		if err == nil {
+			return nil
+		}
+		if time.Now().After(end) || ctx.Err() != nil {
+			return fmt.Errorf("%w\nsee the log of %s, and whether its configuration includes %s", err, p.Name, p.File)
+		}
+		<-time.After(pause)
+	}
+}
+
+// tellsMark reports whether answers can tell out from other texts.
+func (p *program) tellsMark(out *render.Output) bool { return p.Check == nil && out.MarkAt != nil }
+
+// answers looks once whether the program serves, in the best way that there is.
+func (p *program) answers(ctx context.Context, out *render.Output) error {
+	if p.Check != nil {
+		return p.run(ctx, p.Check)
+	}
+	if out.MarkAt != nil {
+		if err := p.askMark(ctx, out); err != nil {
+			return fmt.Errorf("ask %s at %s: %w", p.Name, out.MarkAt.Address, err)
+		}
+		return nil
+	}
+	for _, address := range out.Addresses {
+		conn, err := p.dial(ctx, address)
+		if err != nil {
+			return err
+		}
+		conn.Close()
+	}
+	return nil
+}
+
+func (p *program) askMark(ctx context.Context, out *render.Output) error {
+	conn, err := p.dial(ctx, out.MarkAt.Address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if out.MarkAt.TLS != nil {
+		conn = tls.Client(conn, &tls.Config{ServerName: render.MarkHost, InsecureSkipVerify: true}) // no certificate has this name
+	}
+	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: "+render.MarkHost+"\r\nConnection: close\r\n\r\n"); err != nil {
+		return err
+	}
+	response, err := http.ReadResponse(bufio.NewReader(io.LimitReader(conn, 64<<10)), nil)
+	if err != nil {
+		return err
+	}
+	if body, _ := io.ReadAll(response.Body); string(body) != out.Mark {
+		return errOtherFile
+	}
+	return nil
+}
+
+// isDown reports whether the texts have listeners, and nobody accepts at any of them. A text may be nil.
+func (p *program) isDown(ctx context.Context, texts ...*render.Output) (down bool) {
+	for _, out := range texts {
+		if out == nil {
+			continue
+		}
+		for _, address := range out.Addresses {
+			if conn, err := p.dial(ctx, address); err == nil {
+				conn.Close()
+				return false
+			}
+			down = true
+		}
+	}
+	return down
+}
+
+// dial connects to where the program listens. The connection has a deadline.
+func (p *program) dial(ctx context.Context, address string) (net.Conn, error) {
+	network := "tcp"
+	if path, ok := strings.CutPrefix(address, "unix:"); ok {
+		network, address = "unix", path
+	}
+	dialer := net.Dialer{Deadline: time.Now().Add(p.Timeout)}
+	conn, err := dialer.DialContext(ctx, network, address)
+	if err == nil {
+		conn.SetDeadline(dialer.Deadline)
+	}
+	return conn, err
+}

@@ -1,0 +1,88 @@
+package deploy
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"roost/internal/render"
+)
+
+// maxAnswers bounds what is read from HAProxy's socket on one connection. A server takes some 100 bytes.
+const maxAnswers = 64 << 20
+
+// setServers gives a running HAProxy the servers of out, if it has a socket.
+func (p *program) setServers(ctx context.Context, out *render.Output) error {
+	if p.Socket == "" || p.sendServers(ctx, out) == nil {
+		return nil
+	}
+	<-time.After(lookEvery) // just after a reload, the process before may have answered
+	if err := p.sendServers(ctx, out); err != nil {
+		return fmt.Errorf("nodes change by reloads, since the socket fails: %w\nHAProxy needs 'stats socket %s level admin', open to user %s", err, p.Socket, userName())
+	}
+	return nil
+}
+
+func (p *program) sendServers(ctx context.Context, out *render.Output) error {
+	conn, err := p.dial(ctx, "unix:"+p.Socket)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	s := session{w: conn, r: bufio.NewReader(io.LimitReader(conn, maxAnswers))}
+	s.ask("prompt")
+	if level := s.ask("show cli level"); s.err == nil && level != "admin" {
+		return fmt.Errorf("its level is %.100q", level)
+	}
+	changes, deletions, err := s.compare(out)
+	if err != nil {
+		return err
+	}
+	answers := map[string]string{}
+	for _, command := range slices.Concat(deletions, changes) {
+		answers[command] = s.ask(command)
+	}
+	if len(changes) == 0 {
+		return s.err
+	}
+	// Answers are prose, also where all went well. So the outcome counts.
+	left, _, err := s.compare(out)
+	if len(left) > 0 {
+		return fmt.Errorf("%s: %.500s", left[0], answers[left[0]])
+	}
+	return err
+}
+
+// session is a connection to HAProxy's runtime API in interactive mode. After an error it does nothing.
+type session struct {
+	w   io.Writer
+	r   *bufio.Reader
+	err error
+}
+
+func (s *session) compare(out *render.Output) (changes, deletions []string, err error) {
+	state := s.ask(render.ShowServers)
+	if s.err != nil {
+		return nil, nil, s.err
+	}
+	return out.ServerCommands(state)
+}
+
+func (s *session) ask(command string) string {
+	const prompt = "\n> "
+	if s.err == nil {
+		_, s.err = io.WriteString(s.w, command+"\n")
+	}
+	var answer []byte
+	for s.err == nil && !bytes.HasSuffix(answer, []byte(prompt)) {
+		var c byte
+		c, s.err = s.r.ReadByte()
+		answer = append(answer, c)
+	}
+	return strings.TrimSpace(strings.TrimSuffix(string(answer), prompt))
+}

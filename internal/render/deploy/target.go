@@ -1,0 +1,218 @@
+package deploy
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"roost"
+	"roost/internal/render"
+)
+
+const (
+	lookEvery   = 250 * time.Millisecond // for changes of routes and nodes
+	auditEvery  = 5 * time.Second        // for changes of the file and the program
+	firstRetry  = 2 * time.Second        // after a failure, and twice as long after each further one
+	lastRetry   = 2 * time.Minute
+	hearingTime = 5 * time.Second // from the first member that is heard until what all announce has arrived
+	maxNotes    = 100             // in a status
+)
+
+// target decides when one file changes. Others than its goroutine use only name, path, stop and shown.
+type target struct {
+	o          *Options
+	log        *slog.Logger
+	name, path string
+	stop       chan struct{}
+	shown      atomic.Pointer[roost.RenderStatus]
+	status     roost.RenderStatus
+	file       *file // nil until it is locked
+
+	cfg     *roost.Config
+	conf    roost.Render
+	pools   []roost.Pool   // of cfg, with the nodes in force
+	wanted  *render.Output // made of these; nil: the template fails
+	applied *render.Output // what the program serves by; nil: not known
+
+	mayEmptyAt time.Time // zero: nobody was heard
+	reloadedAt time.Time
+	auditedAt  time.Time
+	retryAt    time.Time
+	retryPause time.Duration
+}
+
+func newTarget(o *Options, r roost.Render) *target {
+	t := &target{o: o, log: o.Log.With("program", r.Name, "file", r.File), name: r.Name, path: r.File, conf: r, stop: make(chan struct{}),
+		status: roost.RenderStatus{Name: r.Name, File: r.File}}
+	t.show(roost.RenderPending, nil)
+	return t
+}
+
+func (t *target) isFor(r roost.Render) bool { return r.Name == t.name && r.File == t.path }
+
+func (t *target) run(ctx context.Context) {
+	for began := time.Now(); !t.lock(began); {
+		if !t.pause() {
+			return
+		}
+	}
+	defer t.file.close()
+	for t.pause() {
+		if t.look() { // changes come in groups, such as a pool and then its nodes
+			if !t.pause() {
+				return
+			}
+			t.look()
+		}
+		t.step(ctx)
+	}
+}
+
+// pause reports whether the target is to go on.
+func (t *target) pause() bool {
+	select {
+	case <-time.After(min(lookEvery, t.conf.Interval)):
+		return true
+	case <-t.stop:
+		return false
+	}
+}
+
+// lock takes the file, and mends what a process before left.
+func (t *target) lock(began time.Time) bool {
+	f, err := openFile(t.path, t.o.State)
+	if errors.Is(err, errLocked) && time.Since(began) < t.conf.Timeout {
+		return false // the process before an upgrade finishes its change
+	}
+	if err != nil {
+		t.show(roost.RenderFailed, err)
+		return false
+	}
+	if t.file = f; f.restored {
+		t.log.Warn("the process before ended in the middle of a change; the last good file is back")
+	}
+	return true
+}
+
+// look makes the text anew if routes or nodes changed, and reports whether they did.
+func (t *target) look() bool {
+	cfg, status := t.o.Config(), t.o.Status()
+	i := slices.IndexFunc(cfg.Render, t.isFor)
+	if i < 0 || !slices.EqualFunc(cfg.Pools, status.Pools, func(a roost.Pool, b roost.PoolStatus) bool { return a.ID == b.ID }) {
+		return false // in the middle of a reload
+	}
+	t.conf = cfg.Render[i]
+	t.hear(cfg, &status)
+	if t.name != roost.HAProxy || t.conf.TemplateFile != "" {
+		render.TakeDownDead(status.Pools)
+	}
+	inForce := render.WithNodes(cfg, status.Pools)
+	if cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes) {
+		return false
+	}
+	t.cfg, t.pools, t.retryAt = cfg, inForce.Pools, time.Time{}
+	out, err := render.File(&t.conf, inForce, Certified(cfg))
+	if err != nil {
+		t.wanted = nil
+		t.fail(roost.RenderFailed, fmt.Errorf("the file stays as it is: %w", err))
+		return false
+	}
+	if t.wanted != nil && bytes.Equal(out.Text, t.wanted.Text) && slices.Equal(out.Notes, t.wanted.Notes) {
+		return false
+	}
+	t.wanted, t.status.Notes = out, out.Notes[:min(len(out.Notes), maxNotes)]
+	if t.status.Problem == "" {
+		t.show(roost.RenderPending, nil)
+	}
+	if t.o.Rendered != nil {
+		t.o.Rendered(t.name, out.Text)
+	}
+	return true
+}
+
+func sameNodes(a, b roost.Pool) bool {
+	return slices.EqualFunc(a.Intent.Nodes, b.Intent.Nodes, func(a, b roost.Node) bool {
+		return a.ID == b.ID && a.Addr == b.Addr && a.Weight == b.Weight && slices.Equal(a.Holds, b.Holds) && maps.Equal(a.Ports, b.Ports)
+	})
+}
+
+// hear notes from when on a lack of nodes is believed.
+func (t *target) hear(cfg *roost.Config, s *roost.Status) {
+	isOther := func(m roost.MemberStatus) bool { return m.Heard && m.ID != s.Members.Self }
+	var sources []roost.SourceStatus
+	for i := range s.Pools {
+		sources = append(sources, s.Pools[i].Sources...)
+	}
+	alone := cfg.Gossip.Listen == ""
+	switch {
+	case !t.mayEmptyAt.IsZero():
+	case t.o.Heard != nil:
+		if t.o.Heard() {
+			t.mayEmptyAt = time.Now().Add(hearingTime)
+		}
+	case slices.ContainsFunc(sources, func(s roost.SourceStatus) bool { return s.Answered == nil }):
+	case alone && len(sources) == 0:
+		t.mayEmptyAt = time.Now()
+	case alone || slices.ContainsFunc(s.Members.Members, isOther):
+		t.mayEmptyAt = time.Now().Add(hearingTime)
+	}
+}
+
+// step does what is due.
+func (t *target) step(ctx context.Context) {
+	switch {
+	case t.wanted == nil || time.Now().Before(t.retryAt):
+	case t.wanted == t.applied:
+		if time.Since(t.auditedAt) >= auditEvery {
+			t.audit(ctx)
+		}
+	case t.mustHold():
+		t.show(roost.RenderHeld, errors.New("the file keeps its servers: Roost knows of no nodes, and has yet to hear from members or sources"))
+	default:
+		t.apply(ctx)
+	}
+}
+
+func (t *target) mustHold() bool {
+	heard := !t.mayEmptyAt.IsZero() && !time.Now().Before(t.mayEmptyAt)
+	if heard || slices.ContainsFunc(t.pools, func(p roost.Pool) bool { return len(p.Intent.Nodes) > 0 }) {
+		return false
+	}
+	text, err := t.file.read()
+	return err == nil && render.HasServers(&t.conf, text) && !bytes.Equal(text, t.wanted.Text)
+}
+
+// succeed notes that the wanted text is in force, perhaps with a problem that did not prevent it.
+func (t *target) succeed(problem error) {
+	t.applied, t.retryPause, t.auditedAt = t.wanted, 0, time.Now()
+	t.show(roost.RenderInForce, problem)
+}
+
+func (t *target) fail(state string, err error) {
+	t.status.Failures++
+	t.retryPause = min(max(2*t.retryPause, firstRetry), lastRetry)
+	t.retryAt = time.Now().Add(t.retryPause)
+	t.show(state, err)
+}
+
+// show publishes the status, and logs a problem that is new.
+func (t *target) show(state string, problem error) {
+	s := t.status
+	if s.State != state {
+		s.State, s.Since = state, time.Now()
+	}
+	if s.Problem = ""; problem != nil {
+		s.Problem = problem.Error()
+	}
+	if problem != nil && s.Problem != t.status.Problem {
+		t.log.Warn("a rendered file needs attention", "state", state, "problem", problem)
+	}
+	t.status = s
+	t.shown.Store(&s)
+}

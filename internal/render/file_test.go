@@ -1,0 +1,136 @@
+package render_test
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/render"
+)
+
+func file(t testing.TB, r roost.Render, cfg *roost.Config) *render.Output {
+	t.Helper()
+	for _, l := range cfg.Listeners {
+		r.Listeners = append(r.Listeners, l.Name)
+	}
+	out, err := render.File(&r, cfg, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func withPool(t testing.TB, pool string) *roost.Config {
+	t.Helper()
+	cfg, diags := config.Parse("roost.yaml", []byte("routes: [ { match: { host: [ b.test, a.test ], path: /x/* } } ]\npools: { fn: { "+pool+" } }"))
+	if cfg == nil {
+		t.Fatal(diags)
+	}
+	return cfg
+}
+
+var everyValue = roost.Render{TemplateFile: "all.tmpl", Template: `{{range .Listeners}}{{.Name}},{{.Address}},{{.Host}},{{.Port}},{{.RedirectPort}},
+{{- range .Certificates}}{{.Cert}},{{.Key}},{{end}}{{range .Routes}}{{.Name}},{{end}}{{end}}
+{{- range .Routes}}{{join .Hosts "+"}},{{.PathRegexp}},{{.Pool.Name}},{{end}}
+{{- range .Pools}}{{.Name}},{{.TLS}}{{range .Nodes}},{{.Name}},{{.Address}},{{.Host}},{{.Port}},{{.Weight}}{{end}}{{end}}`}
+
+var outsideOfValues = regexp.MustCompile(`[^\w.,:/*~@=\[\]()^$|+-]|\$[^,)]`)
+
+func checkTemplateValues(t *testing.T, cfg *roost.Config) {
+	t.Helper()
+	if text := file(t, everyValue, cfg).Text; outsideOfValues.Match(text) {
+		t.Errorf("%q in %q", outsideOfValues.Find(text), text)
+	}
+}
+
+func TestWhatATemplateIsGiven(t *testing.T) {
+	got := file(t, everyValue, withPool(t, `nodes: [ "b=[::1]:81*2", "a=unix:/run/a" ]`)).Text
+	if want := "web,:8080,,8080,0,fn,a.test+b.test,^/x(/|$),fn,fn,false,a,unix:/run/a,,0,1,b,[::1]:81,::1,81,2"; string(got) != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestTemplatesThatFail(t *testing.T) {
+	for text, want := range map[string]string{"\n{{.Pols}}": "x.tmpl:2", " \n": "is empty", "{{range 100}}" + strings.Repeat("x", 1<<20) + "{{end}}": "more than 64 MiB"} {
+		if _, err := render.File(&roost.Render{TemplateFile: "x.tmpl", Template: text}, &roost.Config{}, nil); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+}
+
+var bySocket = roost.Render{Name: roost.HAProxy, Socket: "/run/x"}
+
+func TestWhatHAProxyIsReloadedFor(t *testing.T) {
+	const one = `nodes: [ "a=10.0.0.1:80" ]`
+	for pool, reload := range map[string]bool{`nodes: []`: false, `nodes: [ "a=10.0.0.2:81*3", "[::1]:80" ]`: false,
+		`nodes: [ "a=localhost:80" ]`: true, `nodes: [ "a=unix:/run/a" ]`: true, one + ", health: { rise: 7 }": true} {
+		differs := func(r roost.Render) bool {
+			return file(t, r, withPool(t, one)).Mark != file(t, r, withPool(t, pool)).Mark
+		}
+		if with, without := differs(bySocket), differs(roost.Render{Name: roost.HAProxy}); with != reload || !without {
+			t.Errorf("%s: with a socket %v, without %v", pool, with, without)
+		}
+	}
+}
+
+const serversState = `1
+# be_id be_name srv_id srv_name srv_addr ...
+3 roost_fn 1 a 10.0.0.9 2 0 1 1 5 6 3 4 6 0 0 0 - 80 - 0 0 - - 0
+3 roost_fn 2 gone 10.0.0.3 2 0 1 1 5 6 3 4 6 0 0 0 - 80 - 0 0 - - 0
+3 roost_fn 3 stopped 10.0.0.4 0 1 1 1 5 6 3 4 14 0 0 0 - 80 - 0 0 - - 0
+4 theirs 1 a 10.0.0.5 2 0 1 1 5 6 3 4 6 0 0 0 - 80 - 0 0 - - 0
+`
+
+func TestServersComeBeforeOthersGo(t *testing.T) {
+	changes, deletions, err := file(t, bySocket, withPool(t, `nodes: [ "a=10.0.0.1:80*2", "z=[::1]:80" ]`)).ServerCommands(serversState)
+	want := []string{"set server roost_fn/a addr 10.0.0.1 port 80", "set server roost_fn/a weight 2", "add server roost_fn/z [::1]:80 id ", "enable health roost_fn/z",
+		"set server roost_fn/z state ready", "set server roost_fn/gone state maint"}
+	if err != nil || !slices.EqualFunc(changes, want, strings.HasPrefix) || !slices.Equal(deletions, []string{"del server roost_fn/stopped"}) {
+		t.Errorf("%q, %q, %v", changes, deletions, err)
+	}
+}
+
+func FuzzServersState(f *testing.F) {
+	f.Add(serversState)
+	out := file(f, bySocket, withPool(f, `nodes: [ "a=10.0.0.1:80" ]`))
+	f.Fuzz(func(t *testing.T, state string) {
+		changes, deletions, _ := out.ServerCommands(state)
+		for _, command := range append(changes, deletions...) {
+			if strings.ContainsAny(command, ";\n\\<") || !strings.Contains(command, " roost_fn/") {
+				t.Errorf("%q", command)
+			}
+		}
+	})
+}
+
+func TestFilesThatHaveServers(t *testing.T) {
+	for program := range programs {
+		r := roost.Render{Name: program}
+		for pool, want := range map[string]bool{`nodes: []`: false, `nodes: [ "10.0.0.1:80" ]`: true} {
+			if got := render.HasServers(&r, file(t, r, withPool(t, pool)).Text); got != want {
+				t.Errorf("%s, %s: %v", program, pool, got)
+			}
+		}
+	}
+	for text, want := range map[string]bool{"upstream a { server [::1]:80; }": true, "# server a:80;\nserver\r\n{ return 503; }": false} {
+		if got := render.HasServers(&roost.Render{Name: roost.Nginx}, []byte(text)); got != want {
+			t.Errorf("%q: %v", text, got)
+		}
+	}
+}
+
+func TestDeadNodesStayOnlyWhenAllAreDead(t *testing.T) {
+	pools := []roost.PoolStatus{
+		{Nodes: []roost.NodeStatus{{Address: "10.0.0.1:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "unproven"}}},
+		{Nodes: []roost.NodeStatus{{Address: "gone.test:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "dead"}}, Panic: true},
+	}
+	render.TakeDownDead(pools)
+	for _, p := range pools {
+		if p.Nodes[0].Duty != "down" || p.Nodes[1].Duty == "down" {
+			t.Errorf("%+v", p.Nodes)
+		}
+	}
+}

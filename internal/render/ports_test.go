@@ -1,0 +1,41 @@
+package render_test
+
+import (
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/render"
+)
+
+func TestRoutesLeadToTheirPortAndTheRestIsNoted(t *testing.T) {
+	cfg, diags := config.Parse(t.TempDir()+"/roost.yaml", []byte(`
+state: off
+admin: off
+routes:
+  - { name: a, match: { path: /a }, port: api, key: { from: host, look_up: "http://u:hush@db/" }, redirect_to_node: auto }
+  - { name: b, port: web }
+  - { name: c }
+pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
+	if cfg == nil {
+		t.Fatal(diags)
+	}
+	cfg = render.WithNodes(cfg, []roost.PoolStatus{{ID: "p", Nodes: []roost.NodeStatus{
+		{ID: "x", Address: "10.0.0.1:9", Weight: 1, Ports: map[string]string{"api": "10.0.0.1:81"}}, {ID: "y", Address: "10.0.0.2:9", Weight: 1}}}})
+	for program, write := range programs {
+		text := string(write(cfg).Text)
+		for _, want := range []string{"10.0.0.1:81 ", "10.0.0.2:80 ", "node y is left out", "key host cannot be told", "redirect_to_node", "source addresses", "not at their owners"} {
+			if !strings.Contains(text, want) || strings.Contains(text, "hush") {
+				t.Errorf("%s lacks %q, or has a secret:\n%s", program, want, text)
+			}
+		}
+	}
+	if s := render.HAProxy(cfg).Backends["roost_p.api"][0]; !strings.HasSuffix(s.Options, " port 9") {
+		t.Errorf("another port is probed than in Roost: %+v", s)
+	}
+	out, err := render.File(&roost.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}{{range .Pool.Nodes}} {{.Port}}{{end}};{{end}}"}, cfg, nil)
+	if want := "a 81;b 80 80;c 9 9;"; err != nil || string(out.Text) != want {
+		t.Errorf("got %+v, %v, want %s", out, err, want)
+	}
+}

@@ -1,0 +1,441 @@
+package supervisor
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"net"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"roost/internal/services/group"
+	"roost/internal/services/launch"
+)
+
+// processes are those of a program. Of "docker run" these are two groups: the command, which waits, and the container, which Docker has
+// started elsewhere. The program is the latter. The command ends with it, and tidies up. All that is said of Docker here holds for Podman.
+type processes struct {
+	*group.Group
+	docker    bool                        // it is such a command
+	agent     *agent                      // of its container; nil: there is none, or it has no listener of ours
+	container atomic.Pointer[group.Group] // nil: it was not started yet
+	monitor   atomic.Int64                // the process that Podman leaves with a container, if it is an orphan of ours; 0: none
+}
+
+// Add takes in the first process. What else Docker's command starts may be for all containers, and stay: a name server, for example.
+func (p *processes) Add(pid int) error {
+	if !p.docker {
+		return p.Group.Add(pid)
+	}
+	if command, err := group.Of(pid); err == nil { // else it has ended already
+		p.Group.Remove()
+		p.Group = command
+	}
+	return nil
+}
+
+// program returns the container, or the command while there is none yet.
+func (p *processes) program() *group.Group {
+	if container := p.container.Load(); container != nil {
+		return container
+	}
+	return p.Group
+}
+
+// left returns the container, or the command if that has gone.
+func (p *processes) left() *group.Group {
+	if all, _ := p.program().Processes(); len(all) > 0 {
+		return p.program()
+	}
+	return p.Group
+}
+
+func (p *processes) Processes() ([]int, error) { return p.program().Processes() }
+func (p *processes) CPU() time.Duration        { return p.program().CPU() }
+func (p *processes) Memory() int64             { return p.program().Memory() }
+func (p *processes) Freeze() error             { return p.program().Freeze() }
+func (p *processes) Thaw() error               { return p.program().Thaw() }
+
+// End lets the program end. A command that has not started its container yet goes on until agent.take hears of that one and kills it: ended
+// earlier, it could leave a container behind that was made and never started, and whose name is taken.
+func (p *processes) End() error {
+	if left := p.left(); left != p.Group {
+		return left.EndContainer()
+	}
+	if p.awaitsContainer() {
+		return nil
+	}
+	return p.Group.Signal(unix.SIGTERM)
+}
+
+// awaitsContainer reports whether its command has not started its container yet: it may still pull the image.
+func (p *processes) awaitsContainer() bool { return p.agent != nil && p.container.Load() == nil }
+
+// Kill leaves the command alone while there is a container, which it may have to remove. If it stays, the next Kill ends it.
+func (p *processes) Kill() error { return p.left().Kill() }
+
+// removeTime is how long Podman may take to remove a container that has ended.
+const removeTime = 10 * time.Second
+
+func (p *processes) Wait(limit time.Duration) bool {
+	if !p.Group.Wait(limit) || !p.program().Wait(limit) {
+		return false
+	}
+	if monitor := int(p.monitor.Load()); monitor > 0 && limit < 0 {
+		group.Reap(monitor, removeTime)
+	}
+	return true
+}
+
+func (p *processes) Remove() error {
+	if p.agent != nil {
+		p.agent.close()
+	}
+	return p.Group.Remove()
+}
+
+// agent gets the kernel's notifications of a container from its runtime: those of the program, and of each one that "docker exec" or a
+// health check starts there.
+type agent struct {
+	service *service
+	program *program
+	what    launch.Program // for all of them
+	path    string         // of the socket where the runtime finds us. The seccomp profile that tells it so is beside it
+
+	listener  *net.UnixListener
+	accepting chan struct{}     // closed when accept has ended
+	served    []*launch.Process // belongs to accept, as do those below
+	saved     []launch.Saved    // while the service is on hold
+}
+
+// runWords returns how many words of a command come before the options of "docker run" or "podman run"; 0: it is another command.
+func runWords(command []string) int {
+	if len(command) == 0 || !slices.Contains([]string{"docker", "podman"}, path.Base(command[0])) {
+		return 0
+	}
+	for i, word := range command[1:] {
+		before := command[i]
+		switch {
+		case word == "run":
+			return i + 2
+		case strings.HasPrefix(word, "-"), word == "container":
+		case i > 0 && strings.HasPrefix(before, "-") && !strings.Contains(before, "="): // the value of an option
+		default:
+			return 0
+		}
+	}
+	return 0
+}
+
+// hasProfile reports whether a command has chosen a seccomp profile.
+func hasProfile(options []string) bool {
+	for i, word := range options {
+		if strings.HasPrefix(word, "--security-opt=seccomp") || i > 0 && options[i-1] == "--security-opt" && strings.HasPrefix(word, "seccomp") {
+			return true
+		}
+	}
+	return false
+}
+
+// contain prepares the start of a container. Other programs stay as they are.
+func (s *service) contain(p *program, what *launch.Program) error {
+	at := runWords(what.Command)
+	if at == 0 {
+		return nil
+	}
+	mark := p.group.Environment()
+	p.group.docker, what.Group = true, nil
+	what.Environment = slices.DeleteFunc(what.Environment, func(v string) bool { return v == mark })
+	if what.Credential == nil {
+		what.Environment = with(dockerVariables(), what.Environment)
+	}
+	if what.Listener == nil {
+		return nil
+	}
+	if hasProfile(what.Command[at:]) {
+		return noContainer(what.Port, `its command chooses a seccomp profile; leave "--security-opt seccomp" out`)
+	}
+	a := &agent{service: s, program: p, what: *what}
+	dir := filepath.Dir(s.sup.o.Socket)
+	if what.Credential != nil {
+		dir = "/run" // the user can't enter ours
+	}
+	h := fnv.New32a()
+	h.Write([]byte(mark))
+	a.path = filepath.Join(dir, fmt.Sprintf("c-%08x", h.Sum32())) // short, as paths of sockets have to be
+	if err := a.open(); err != nil {
+		return fmt.Errorf("prepare its container: %w", err)
+	}
+	p.group.agent = a
+	a.begin()
+	what.Command = slices.Insert(slices.Clone(what.Command), at, "--security-opt", "seccomp="+a.path+".json", "--env", mark)
+	what.Listener, what.Bound = nil, nil // the command itself binds nothing
+	return nil
+}
+
+// noContainer says why a container gets no listener. Then it has to be reached as Docker's users do.
+func noContainer(port uint16, why string) error {
+	return fmt.Errorf(`%w: %s, or add "--publish 127.0.0.1:%d:%d"`, launch.ErrNoHandover, why, port, port)
+}
+
+// dockerVariables are those by which Docker is found from the shell that Roost was started in.
+func dockerVariables() (found []string) {
+	for _, name := range []string{"DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS"} {
+		if value, ok := os.LookupEnv(name); ok {
+			found = append(found, name+"="+value)
+		}
+	}
+	return found
+}
+
+func (a *agent) open() (err error) {
+	profile, err := launch.Profile(path.Base(a.what.Command[0]) == "podman", a.path, a.what.HidePort)
+	if err != nil {
+		return err
+	}
+	os.Remove(a.path) // of a supervisor that was killed
+	os.Remove(a.path + ".json")
+	if err := os.WriteFile(a.path+".json", profile, 0o600); err != nil {
+		return err
+	}
+	if a.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: a.path}); err != nil {
+		return err
+	}
+	a.listener.SetUnlinkOnClose(false) // the next version of us has it, too
+	err = os.Chmod(a.path, 0o600)
+	if c := a.what.Credential; c != nil {
+		err = errors.Join(err, os.Chown(a.path, int(c.Uid), int(c.Gid)), os.Chown(a.path+".json", int(c.Uid), int(c.Gid)))
+	}
+	if err != nil {
+		a.close()
+	}
+	return err
+}
+
+// close lets accept end.
+func (a *agent) close() {
+	a.listener.Close()
+	os.Remove(a.path)
+	os.Remove(a.path + ".json")
+}
+
+// receiveTime is how long a runtime may take to send a container's state once it has connected.
+const receiveTime = 5 * time.Second
+
+func (a *agent) accept() {
+	defer close(a.accepting)
+	for {
+		conn, err := a.listener.AcceptUnix()
+		if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) { // the latter is hold's
+			return
+		} else if err != nil { // too many files are open
+			a.service.warn("hear of its container", err)
+			<-time.After(time.Second)
+			continue
+		}
+		conn.SetDeadline(time.Now().Add(receiveTime))
+		c, err := launch.Receive(conn)
+		foreign := isForeign(conn, c.PID)
+		conn.Close()
+		if errors.Is(err, io.EOF) { // catchUp
+			continue
+		} else if err != nil {
+			a.service.warn("hear of its container", err)
+			continue
+		}
+		a.take(c, foreign)
+	}
+}
+
+// catchUp returns when the containers are taken whose runtimes have connected so far: accept serves in order, so it queues behind them.
+func (a *agent) catchUp() {
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: a.path})
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(2 * receiveTime))
+	conn.CloseWrite()
+	conn.Read(make([]byte, 1))
+}
+
+// isForeign reports whether the process that a runtime tells of is not the one with this number here, or not the runtime's to stop. A
+// service's user may connect to our socket, and must not have us stop what belongs to others.
+func isForeign(conn *net.UnixConn, pid int) (foreign bool) {
+	foreign = true
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return true
+	}
+	raw.Control(func(fd uintptr) {
+		peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+		if err != nil || peer.Pid == 0 || pid <= 1 { // 0: it is in a process namespace that we can't see
+			return
+		}
+		foreign = os.Geteuid() == 0 && peer.Uid != 0 && !isRootless(pid, peer.Uid)
+	})
+	return foreign
+}
+
+// isRootless reports whether a process is in a user namespace that a user has made.
+func isRootless(pid int, user uint32) bool {
+	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/user", pid))
+	if err != nil {
+		return false
+	}
+	defer namespace.Close()
+	owner, err := unix.IoctlGetUint32(int(namespace.Fd()), unix.NS_GET_OWNER_UID)
+	return err == nil && owner == user
+}
+
+// take serves a container, or a program that was started in it later.
+func (a *agent) take(c launch.Container, foreign bool) {
+	s, p := a.service, a.program
+	welcome := false
+	s.do(func() {
+		switch {
+		case s.program != p:
+		case p.group.container.Load() != nil:
+			welcome = true
+		case p.told && !foreign: // it was to end meanwhile
+			unix.Kill(c.PID, unix.SIGKILL)
+		default:
+			if err := p.join(c.PID, foreign); err != nil {
+				p.problem = err.Error()
+				s.warn("end it", p.group.Group.Signal(unix.SIGTERM)) // which the command passes on
+				return
+			}
+			welcome = true
+		}
+	})
+	if !welcome {
+		c.Notifications.Close()
+		return
+	}
+	process, err := launch.Adopt(c.PID, c.Notifications, a.what)
+	if err != nil {
+		s.warn("serve its container", err)
+		return
+	}
+	a.served = slices.DeleteFunc(a.served, func(p *launch.Process) bool {
+		select {
+		case <-p.Ended():
+			return true
+		default:
+			return false
+		}
+	})
+	a.served = append(a.served, process)
+}
+
+// join takes in the processes of the container.
+func (p *program) join(init int, foreign bool) error {
+	if foreign {
+		return noContainer(p.group.agent.what.Port, "its container can't be seen from here, as if Roost were in one itself; run both on the host")
+	}
+	container, err := group.Of(init)
+	if err != nil {
+		return noContainer(p.group.agent.what.Port, "its container runs as another user; run Roost as root, or Docker as the user of Roost")
+	}
+	p.group.container.Store(container)
+	if above := group.ChildAbove(init); above != p.process.PID {
+		p.group.monitor.Store(int64(above))
+	}
+	return nil
+}
+
+// hold lets accept end, and stops answering the container. Nil agents do nothing.
+func (a *agent) hold() {
+	if a == nil {
+		return
+	}
+	a.listener.SetDeadline(time.Unix(1, 0))
+	<-a.accepting
+	for _, p := range a.served {
+		a.saved = append(a.saved, p.Saved())
+	}
+}
+
+// release undoes hold.
+func (a *agent) release() {
+	if a == nil {
+		return
+	}
+	for _, p := range a.served {
+		p.Continue()
+	}
+	a.saved = nil
+	a.listener.SetDeadline(time.Time{})
+	a.begin()
+}
+
+func (a *agent) begin() {
+	a.accepting = make(chan struct{})
+	a.service.running.Go(a.accept)
+}
+
+// savedContainer is what savedProgram lacks of a container.
+type savedContainer struct {
+	Path     string
+	Listener int
+	Served   []launch.Saved
+	Group    *group.Saved // nil: it was not started yet
+	Monitor  int64
+}
+
+func (p *processes) save(number func(syscall.Conn) int) *savedContainer {
+	if p.agent == nil {
+		return nil
+	}
+	saved := &savedContainer{Path: p.agent.path, Listener: number(p.agent.listener), Served: p.agent.saved, Monitor: p.monitor.Load()}
+	if container := p.container.Load(); container != nil {
+		g := container.Saved()
+		saved.Group = &g
+	}
+	return saved
+}
+
+// resumeProcesses goes on with those of a program.
+func (s *service) resumeProcesses(p *program, own group.Saved, saved *savedContainer) (*processes, error) {
+	g, err := group.Resume(own)
+	if err != nil || saved == nil {
+		return &processes{Group: g}, err
+	}
+	a := &agent{service: s, program: p, what: s.describe(p, false), path: saved.Path}
+	unix.CloseOnExec(saved.Listener)
+	file := os.NewFile(uintptr(saved.Listener), "container")
+	defer file.Close()
+	listener, err := net.FileListener(file)
+	if err != nil {
+		return nil, err
+	}
+	a.listener = listener.(*net.UnixListener)
+	a.listener.SetUnlinkOnClose(false)
+	all := &processes{Group: g, docker: true, agent: a}
+	all.monitor.Store(saved.Monitor)
+	if saved.Group != nil {
+		container, err := group.Resume(*saved.Group)
+		if err != nil {
+			return nil, err
+		}
+		all.container.Store(container)
+	}
+	for _, from := range saved.Served {
+		process, err := launch.Resume(from, a.what)
+		if err != nil {
+			return nil, err
+		}
+		a.served = append(a.served, process)
+	}
+	a.begin()
+	return all, nil
+}

@@ -1,0 +1,636 @@
+package supervisor
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/moby/profiles/seccomp"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"roost"
+	"roost/internal/services/launch"
+)
+
+// libraries are what this binary needs in a container.
+func libraries() (paths []string) {
+	for _, path := range []string{"/lib", "/lib64", "/usr"} {
+		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// runContainer stands in for Docker: "docker run --rm --bundles DIR IMAGE COMMAND...". It does with its options what the daemon does, and
+// then is runc. The image is this binary, and its network has lo alone.
+func runContainer(words []string) error {
+	var env []string
+	profile, bundles, server := "", "", "/server"
+	words = words[1:]
+	for ; strings.HasPrefix(words[0], "-"); words = words[1:] {
+		switch option := words[0]; option {
+		case "--rm":
+		case "--security-opt", "--env", "--bundles", "--server":
+			words = words[1:]
+			switch option {
+			case "--security-opt":
+				profile = strings.TrimPrefix(words[0], "seccomp=")
+			case "--env":
+				env = append(env, words[0])
+			case "--bundles":
+				bundles = words[0]
+			case "--server":
+				server = words[0]
+			}
+		default:
+			return errors.New("unknown option " + option)
+		}
+	}
+	if words[0] != "shop" {
+		return fmt.Errorf("docker: Error response from daemon: pull access denied for %s, repository does not exist or may require 'docker login'\n\nRun 'docker run --help' for more information", words[0])
+	}
+	id := fmt.Sprintf("roost-test-%d", time.Now().UnixNano())
+	bundle := filepath.Join(bundles, id)
+	if err := os.MkdirAll(filepath.Join(bundle, "rootfs"), 0o755); err != nil {
+		return err
+	}
+	make := exec.Command("runc", "spec", "--bundle", bundle)
+	if os.Geteuid() != 0 {
+		make.Args = append(make.Args, "--rootless")
+	}
+	if output, err := make.CombinedOutput(); err != nil {
+		return fmt.Errorf("runc spec: %w: %s", err, output)
+	}
+	file := filepath.Join(bundle, "config.json")
+	text, err := os.ReadFile(file)
+	var spec specs.Spec
+	if err := errors.Join(err, json.Unmarshal(text, &spec)); err != nil {
+		return err
+	}
+	spec.Process.Terminal, spec.Process.Args, spec.Process.Env = false, append([]string{server}, words[1:]...), append(env, "PATH=/usr/bin:/bin")
+	binary, err := filepath.EvalSymlinks("/proc/self/exe")
+	if err != nil {
+		return err
+	}
+	spec.Mounts = append(spec.Mounts, specs.Mount{Destination: "/server", Source: binary, Type: "bind", Options: []string{"bind", "ro"}})
+	for _, path := range libraries() {
+		spec.Mounts = append(spec.Mounts, specs.Mount{Destination: path, Source: path, Type: "bind", Options: []string{"bind", "ro"}})
+	}
+	if profile != "" {
+		if text, err = os.ReadFile(profile); err != nil {
+			return err
+		}
+		if spec.Linux.Seccomp, err = seccomp.LoadProfile(string(text), &spec); err != nil {
+			return err
+		}
+	}
+	if text, err = json.Marshal(&spec); err != nil {
+		return err
+	}
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		return err
+	}
+	runc, err := exec.LookPath("runc")
+	if err != nil {
+		return err
+	}
+	return syscall.Exec(runc, []string{"runc", "--root", filepath.Join(bundles, "state"), "run", "--bundle", bundle, id}, os.Environ())
+}
+
+// docker returns the begin of a command for runContainer.
+func docker(t *testing.T) []string {
+	t.Helper()
+	command(t, "runc")
+	if os.Geteuid() != 0 {
+		try := exec.Command("true")
+		try.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER}
+		if err := try.Run(); err != nil {
+			t.Skip("no user namespaces: ", err)
+		}
+	}
+	dir, err := os.MkdirTemp("", "containers")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		state := filepath.Join(dir, "state")
+		left, _ := os.ReadDir(state)
+		for _, container := range left { // whose command was killed
+			if output, err := exec.Command("runc", "--root", state, "delete", container.Name()).CombinedOutput(); err != nil && !strings.Contains(string(output), "does not exist") {
+				t.Errorf("%v: %s", err, output)
+				exec.Command("runc", "--root", state, "delete", "--force", container.Name()).Run()
+			}
+		}
+		os.RemoveAll(dir)
+	})
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, "docker")
+	if err := os.Symlink(binary, path); err != nil {
+		t.Fatal(err)
+	}
+	return []string{path, "run", "--rm", "--bundles", dir}
+}
+
+// podman returns the begin of a command for the real one, with its storage in the test's directory.
+func podman(t *testing.T) []string {
+	t.Helper()
+	if _, err := exec.LookPath("podman"); err != nil {
+		t.Skip(err)
+	}
+	dir, err := os.MkdirTemp("", "podman")
+	if err != nil {
+		t.Fatal(err)
+	}
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	global := []string{"podman", "--root", filepath.Join(dir, "storage"), "--runroot", filepath.Join(dir, "run"), "--tmpdir", filepath.Join(dir, "tmp"),
+		"--storage-driver", "vfs", "--cgroup-manager", "cgroupfs", "--events-backend", "file", "--runtime", "runc"}
+	t.Cleanup(func() {
+		for end := time.Now().Add(patience); ; { // Podman removes one in the background if its command had gone
+			left, err := exec.Command(global[0], append(global[1:], "ps", "--all", "--quiet")...).Output()
+			if err == nil && len(left) == 0 {
+				break
+			} else if err != nil || time.Now().After(end) {
+				t.Errorf("containers are left: %s %v", left, err)
+				break
+			}
+		}
+		if os.Geteuid() != 0 { // ends a process that holds its namespaces
+			exec.Command(global[0], append(global[1:], "system", "migrate")...).Run()
+		}
+		os.RemoveAll(dir)
+	})
+	root := filepath.Join(dir, "rootfs")
+	if err := os.Mkdir(root, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	words := append(slices.Clone(global), "run", "--rm", "--network", "none", "--ulimit", "nofile=1024:1024", "--ulimit", "nproc=4096:4096", "--volume", binary+":/server:ro")
+	for _, path := range libraries() {
+		words = append(words, "--volume", path+":"+path+":ro")
+	}
+	words = append(words, "--rootfs", root)
+	try := exec.Command(words[0], append(words[1:], "/server", "status", filepath.Join(dir, "none"))...)
+	if output, err := try.CombinedOutput(); err != nil {
+		t.Skipf("podman does not work here: %v\n%s", err, output)
+	}
+	return words
+}
+
+// containers are commands that run goServer in one.
+var containers = map[string]func(*testing.T) []string{
+	"docker": func(t *testing.T) []string { return append(docker(t), "shop", "serve", "3000") },
+	"podman": func(t *testing.T) []string { return append(podman(t), "/server", "serve", "3000") },
+}
+
+func TestContainersAnswerWhatWaited(t *testing.T) {
+	for name, run := range containers {
+		t.Run(name, func(t *testing.T) {
+			command := run(t)
+			h := newHost(t)
+			h.apply(roost.Service{Command: command})
+			address := h.address()
+			askTogether(t, 100, address)
+			if err := h.Stop(t.Context(), "shop"); err != nil {
+				t.Fatal(err)
+			}
+			h.untilState("stopped")
+			askTogether(t, 100, address)
+			if s := h.untilState("running"); s.Starts != 2 || s.Problem != "" || s.Relayed != "" {
+				t.Errorf("%+v", s)
+			}
+		})
+	}
+}
+
+func TestContainersFreezeAndWake(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	for name, run := range containers {
+		t.Run(name, func(t *testing.T) {
+			command := run(t)
+			h := newHost(t)
+			h.apply(roost.Service{Command: command, Freeze: 100 * time.Millisecond})
+			address := h.address()
+			c, err := net.Dial("tcp", address)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if err := askOn(c, false); err != nil {
+				t.Fatal(err)
+			}
+			frozen := h.untilState("frozen")
+			before := h.cpu()
+			<-time.After(300 * time.Millisecond)
+			if used := h.cpu() - before; used > 10*time.Millisecond { // the engine's command is not frozen
+				t.Errorf("it used %v while frozen", used)
+			}
+			if err := ask(address); err != nil {
+				t.Error("on a new connection:", err)
+			}
+			h.until("frozen again", func(s Status) bool { return s.State == "frozen" && s.Since.After(frozen.Since) })
+			if err := askOn(c, false); err != nil {
+				t.Error("on an open connection:", err)
+			}
+			c.Close()
+			if err := h.Stop(t.Context(), "shop"); err != nil {
+				t.Fatal(err)
+			}
+			if s := h.untilState("stopped"); s.Starts != 1 || s.Problem != "" {
+				t.Errorf("%+v", s)
+			}
+		})
+	}
+}
+
+// The engine's command is killed, or leaves its container, and nothing must go on with the old listener.
+func TestAContainerWithoutItsCommandEnds(t *testing.T) {
+	command := containers["docker"](t)
+	h := newHost(t)
+	h.apply(roost.Service{Command: command})
+	address := h.address()
+	askTogether(t, 10, address)
+	for i := range 3 {
+		all, err := h.Status(t.Context())
+		if err != nil || all[0].Processes != 1 {
+			t.Fatal(all, err)
+		}
+		killNamed(t, "runc", filepath.Dir(command[0]))
+		h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts == i+2 })
+		askTogether(t, 10, address)
+	}
+}
+
+// killNamed kills the processes of a program that have a word in their arguments.
+func killNamed(t *testing.T, name, word string) {
+	t.Helper()
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	killed := 0
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		var pid int
+		fmt.Sscanf(file, "/proc/%d/", &pid)
+		if first, rest, _ := strings.Cut(string(text), "\x00"); filepath.Base(first) == name && strings.Contains(rest, word) {
+			killed++
+			syscall.Kill(pid, syscall.SIGKILL)
+		}
+	}
+	if killed == 0 {
+		t.Fatal("no", name)
+	}
+}
+
+func TestANewVersionTakesOverContainers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	command := containers["docker"](t)
+	h := newHost(t)
+	h.apply(roost.Service{Command: command}, roost.Service{ID: "frozen", Command: command, Freeze: 100 * time.Millisecond})
+	address := h.address()
+	frozen := h.untilOf("frozen", "there", func(s Status) bool { return s.Address != "" }).Address
+	askTogether(t, 4, frozen)
+	h.untilOf("frozen", "frozen", func(s Status) bool { return s.State == "frozen" })
+	stop := knock(t, 4, address)
+	path, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range 4 {
+		if err := h.Upgrade(t.Context(), path); err != nil {
+			t.Fatal(err)
+		}
+		if err := h.Restart(t.Context(), "shop"); err != nil {
+			t.Fatal(err)
+		}
+		h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts > i+1 })
+	}
+	t.Log(stop(), "requests")
+	askTogether(t, 4, frozen)
+	if s := h.untilOf("frozen", "running", func(s Status) bool { return s.State != "" }); s.Starts != 1 {
+		t.Errorf("%+v", s)
+	}
+}
+
+// A container goes on when the supervisor is killed. The next one ends it.
+func TestContainersOfAKilledSupervisorEnd(t *testing.T) {
+	command := containers["docker"](t)
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := free.Addr().String()
+	free.Close()
+	h := newHost(t)
+	h.apply(roost.Service{Command: command, Freeze: 100 * time.Millisecond, Listeners: []string{address}})
+	askTogether(t, 4, address)
+	h.untilState("frozen")
+	h.kill()
+	h.leave()
+	h.start()
+	h.apply(roost.Service{Command: command, Listeners: []string{address}})
+	askTogether(t, 40, address) // none may come to the old one, which is frozen
+}
+
+// What Docker and Podman say themselves is found in their words.
+func TestContainersThatCannotStart(t *testing.T) {
+	services, words := []roost.Service{}, map[roost.ServiceID]string{}
+	add := func(id roost.ServiceID, want string, command ...string) {
+		services = append(services, roost.Service{ID: id, Command: command})
+		words[id] = want
+	}
+	add("image", "ended with status 125 after TIME; its last words: pull access denied for my/app, .*", append(docker(t), "my/app")...)
+	add("program", `ended with status 1 after TIME; its last words: .*exec: .*/no/server.*no such file or directory.*`, append(docker(t), "--server", "/no/server", "shop")...)
+	if _, err := exec.LookPath("docker"); err == nil {
+		add("daemon", "ended with status 125 after TIME; its last words: Cannot connect to the Docker daemon at unix:///no/docker.sock. Is the docker daemon running.",
+			"docker", "--host", "unix:///no/docker.sock", "run", "--rm", "my/app")
+	}
+	if _, err := exec.LookPath("podman"); err == nil {
+		command := podman(t)
+		run := slices.Index(command, "run")
+		add("podman", "ended with status 125 after TIME; its last words: my/app: image not known", append(slices.Clone(command[:run+1]), "--pull", "never", "my/app")...)
+		add("detached", "ended with status 0 after TIME and left 1 processes; let its command stay in the foreground",
+			append(slices.Insert(slices.Clone(command), run+1, "--detach"), "/server", "serve", "4000")...)
+	}
+	h := newHost(t) // after docker and podman, so that it ends first
+	h.apply(services...)
+	for id := range words {
+		if err := h.Wake(t.Context(), id); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for id, want := range words {
+		s := h.untilOf(id, "refusing", func(s Status) bool { return s.Refusing })
+		if want = strings.ReplaceAll(want, "TIME", "[0-9.]+ m?s"); !regexp.MustCompile("^"+want+"$").MatchString(s.Problem) || s.Relayed != "" {
+			t.Errorf("%s:\ngot  %s\nwant %s\n%+v", id, s.Problem, want, s)
+		}
+	}
+}
+
+// The runtime does not wait for us, so "run --detach" may have ended before we hear of its container.
+func TestAContainerIsFoundThatWeHearOfAfterItsCommandHasEnded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	command := podman(t)
+	h := newHost(t)
+	h.apply(roost.Service{Command: append(slices.Insert(command, slices.Index(command, "run")+1, "--detach"), "/server", "serve", "4000")})
+	if err := h.Wake(t.Context(), "shop"); err != nil {
+		t.Fatal(err)
+	}
+	sockets, _ := filepath.Glob(filepath.Join(filepath.Dir(h.o.Socket), "c-????????"))
+	if len(sockets) != 1 {
+		t.Fatal(sockets)
+	}
+	silent, err := net.Dial("unix", sockets[0]) // the runtime's message waits behind it
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	defer time.AfterFunc(2*time.Second, func() { silent.Close() }).Stop()
+	s := h.until("ended", func(s Status) bool { return strings.HasPrefix(s.Problem, "ended") })
+	if !strings.HasSuffix(s.Problem, "left 1 processes; let its command stay in the foreground") {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestACommandWithAProfileOfItsOwn(t *testing.T) {
+	profile := filepath.Join(t.TempDir(), "profile.json")
+	write(t, profile, `{"defaultAction": "SCMP_ACT_ALLOW"}`)
+	command := append(docker(t), "--security-opt", "seccomp="+profile, "shop", "serve", "3000")
+	h := newHost(t)
+	h.apply(roost.Service{Command: command})
+	if err := h.Wake(t.Context(), "shop"); err != nil {
+		t.Fatal(err)
+	}
+	want := `cannot hand over a listener: its command chooses a seccomp profile; leave "--security-opt seccomp" out, or add "--publish 127.0.0.1:3000:3000"`
+	if s := h.until("relayed", func(s Status) bool { return s.Relayed != "" }); s.Relayed != want {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestWhereOptionsOfARunBelong(t *testing.T) {
+	for command, want := range map[string]int{
+		"docker run my/app":                                  2,
+		"/usr/bin/docker run --rm my/app run":                2,
+		"podman --root /x --log-level=debug -H y run my/app": 7,
+		"docker container run my/app":                        3,
+		"docker -D run my/app":                               3,
+		"docker compose run app":                             0,
+		"docker start run":                                   0,
+		"docker":                                             0,
+		"server run":                                         0,
+	} {
+		if got := runWords(strings.Fields(command)); got != want {
+			t.Errorf("%s: %d, want %d", command, got, want)
+		}
+	}
+}
+
+// Docker's own command reads the profile, and sends its text to the daemon, which isn't needed for that.
+func TestWhatDockerIsAsked(t *testing.T) {
+	path, err := exec.LookPath("docker")
+	if err != nil {
+		t.Skip(err)
+	}
+	h := newHost(t)
+	socket := filepath.Join(h.o.State, "docker")
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	asked := make(chan string, 10)
+	daemon := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Api-Version", "1.47")
+		if strings.HasSuffix(r.URL.Path, "/containers/create") {
+			text, _ := io.ReadAll(r.Body)
+			select {
+			case asked <- string(text):
+			default:
+			}
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusConflict)
+			io.WriteString(w, `{"message": "Conflict. The container name \"/shop\" is already in use"}`)
+		}
+	})}
+	go daemon.Serve(listener)
+	defer daemon.Close()
+
+	h.apply(roost.Service{Command: []string{path, "--host", "unix://" + socket, "run", "--name", "shop", "my/app"}})
+	if err := h.Wake(t.Context(), "shop"); err != nil {
+		t.Fatal(err)
+	}
+	s := h.until("refusing", func(s Status) bool { return s.Refusing })
+	if !strings.HasSuffix(s.Problem, `; its last words: Conflict. The container name "/shop" is already in use`) {
+		t.Errorf("%+v", s)
+	}
+	var create struct {
+		Env        []string
+		HostConfig struct{ SecurityOpt []string }
+	}
+	if err := json.Unmarshal([]byte(<-asked), &create); err != nil {
+		t.Fatal(err)
+	}
+	if len(create.HostConfig.SecurityOpt) != 1 || !strings.HasPrefix(strings.Join(create.Env, " "), "ROOST_GROUP=") {
+		t.Fatalf("%+v", create)
+	}
+	text := strings.TrimPrefix(create.HostConfig.SecurityOpt[0], "seccomp=")
+	spec := &specs.Spec{Process: &specs.Process{Capabilities: &specs.LinuxCapabilities{}}}
+	profile, err := seccomp.LoadProfile(text, spec) // as the daemon does
+	if err != nil {
+		t.Fatal(err)
+	}
+	if profile.DefaultAction != specs.ActErrno || filepath.Dir(profile.ListenerPath) != filepath.Dir(h.o.Socket) {
+		t.Errorf("%s, %s", profile.DefaultAction, profile.ListenerPath)
+	}
+	actions := map[string]specs.LinuxSeccompAction{}
+	for _, rule := range profile.Syscalls {
+		for _, name := range rule.Names {
+			if name == "bind" && actions[name] != "" {
+				t.Error("two rules for bind")
+			}
+			actions[name] = rule.Action
+		}
+	}
+	if actions["bind"] != specs.ActNotify || actions["listen"] != specs.ActNotify || actions["accept"] != specs.ActAllow || actions["kexec_load"] != "" {
+		t.Error(actions)
+	}
+}
+
+// The kernel keeps SIGTERM from a container's first process if that has no handler, as Python and node.js have none.
+func TestContainersEndWithoutAHandler(t *testing.T) {
+	python := command(t, "/usr/bin/python3", "-m", "http.server", "3000") // which containers see, too
+	for name, words := range map[string][]string{
+		"alone":      append([]string{"--server", python[0], "shop"}, python[1:]...),
+		"in a shell": {"--server", "/usr/bin/sh", "shop", "-c", strings.Join(python, " ") + "; true"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			command := append(docker(t), words...)
+			h := newHost(t)
+			h.apply(roost.Service{Command: command})
+			askTogether(t, 4, h.address())
+			begin := time.Now()
+			if err := h.Stop(t.Context(), "shop"); err != nil {
+				t.Fatal(err)
+			}
+			h.untilState("stopped")
+			if took := time.Since(begin); took > 9*time.Second { // then it is killed
+				t.Errorf("it took %v", took)
+			}
+		})
+	}
+}
+
+// Root's supervisor starts a container of another user, who may reach its socket for that, and must gain nothing by it.
+func TestContainersOfOtherUsers(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can start programs of other users")
+	}
+	words := append(docker(t), "shop", "serve", "3000")
+	dir := filepath.Dir(words[0])
+	binary, err := os.ReadFile("/proc/self/exe")
+	if err := errors.Join(err, os.Remove(words[0]), os.WriteFile(words[0], binary, 0o755), os.Chmod(dir, 0o755), os.Chown(dir, 65534, 65534)); err != nil {
+		t.Fatal(err)
+	}
+	h := newHost(t)
+	h.apply(roost.Service{Command: words, User: "nobody"})
+	askTogether(t, 10, h.address())
+	if s := h.untilState("running"); s.Relayed != "" || s.Problem != "" {
+		t.Errorf("%+v", s)
+	}
+	if isRootless(os.Getpid(), 65534) {
+		t.Error("this process is taken for nobody's container")
+	}
+}
+
+// A start that is cut short leaves no container, whose name the next one would find taken.
+func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	command := containers["podman"](t)
+	command = slices.Insert(command, slices.Index(command, "run")+1, "--name", "shop")
+	h := newHost(t)
+	h.apply(roost.Service{Command: command})
+	if err := h.Wake(t.Context(), "shop"); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 10 { // each a little later in the start
+		<-time.After(time.Duration(i) * 40 * time.Millisecond)
+		if err := h.Restart(t.Context(), "shop"); err != nil {
+			t.Fatal(err)
+		}
+		h.until("started again", func(s Status) bool { return s.Starts >= i+2 })
+	}
+	askTogether(t, 4, h.address())
+	if s := h.untilState("running"); s.Problem != "" {
+		t.Errorf("%+v", s)
+	}
+}
+
+// A runtime that comes while too many files are open is heard later. Else its container would wait for ever.
+func TestARuntimeIsHeardWhenFilesAreFreeAgain(t *testing.T) {
+	dir, err := os.MkdirTemp("", "agent") // t.TempDir may be too long for a socket
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	s := newService(&supervisor{o: Options{Log: slog.New(slog.NewTextHandler(t.Output(), nil))}}, "shop", nil)
+	a := &agent{service: s, what: launch.Program{Command: []string{"docker"}}, path: filepath.Join(dir, "c")}
+	if err := a.open(); err != nil {
+		t.Fatal(err)
+	}
+	defer s.running.Wait()
+	defer a.close()
+	a.begin()
+	runtime, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(runtime)
+	var before unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &before); err != nil {
+		t.Fatal(err)
+	}
+	none := before
+	none.Cur = 0
+	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &none); err != nil {
+		t.Fatal(err)
+	}
+	err = unix.Connect(runtime, &unix.SockaddrUnix{Name: a.path})
+	select {
+	case <-a.accepting:
+		t.Error("nobody accepts any more")
+	case <-time.After(100 * time.Millisecond):
+	}
+	if err := errors.Join(err, unix.Setrlimit(unix.RLIMIT_NOFILE, &before)); err != nil {
+		t.Fatal(err)
+	}
+	unix.Shutdown(runtime, unix.SHUT_WR)
+	poll := []unix.PollFd{{Fd: int32(runtime), Events: unix.POLLRDHUP}}
+	if n, err := unix.Poll(poll, int(patience/time.Millisecond)); n != 1 {
+		t.Error("it is not accepted", err)
+	}
+}

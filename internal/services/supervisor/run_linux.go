@@ -1,0 +1,458 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"roost"
+	"roost/internal/services/lifecycle"
+)
+
+// supervisor is the process.
+type supervisor struct {
+	o        Options
+	start    time.Time // of the clock that now reads
+	lock     *os.File  // of the state directory, which is nobody else's
+	listener *net.UnixListener
+	forwards forwards
+	running  sync.WaitGroup
+	over     chan struct{} // closed when all services have ended for good
+
+	// calls is held by whoever answers a call, and alone by who changes what services there are, or replaces the process.
+	calls     sync.RWMutex
+	services  map[roost.ServiceID]*service
+	addresses map[string]*address // by keyOf; also those that only a program has which ends
+	keys      map[roost.ServiceID]string
+	ending    bool
+
+	mu       sync.Mutex // guards what follows
+	alone    *time.Timer
+	watchers map[chan Event]struct{}
+	states   map[roost.ServiceID]Status
+}
+
+// Run is the supervisor's process. It returns when ctx ends or a client wants it, and all services have ended.
+func Run(ctx context.Context, o Options) (err error) {
+	ready := begun()
+	defer func() { ready(err) }()
+	if o.Log == nil {
+		o.Log = slog.Default()
+	}
+	s := &supervisor{o: o, start: time.Now().Add(-time.Duration(now())), over: make(chan struct{}), services: map[roost.ServiceID]*service{},
+		addresses: map[string]*address{}, keys: map[roost.ServiceID]string{}, watchers: map[chan Event]struct{}{}, states: map[roost.ServiceID]Status{}}
+	if asked() {
+		return nil
+	}
+	caller, err := s.resume()
+	if err != nil {
+		return fmt.Errorf("take over from the supervisor before: %w", err)
+	}
+	if s.listener == nil {
+		if err := s.open(); err != nil {
+			return err
+		}
+	}
+	s.alone = time.NewTimer(o.Alone)
+	if o.Alone == 0 {
+		s.alone.Stop()
+	}
+	ready(nil)
+	if o.Ready != nil {
+		o.Ready()
+	}
+
+	s.running.Go(s.accept)
+	if caller != nil {
+		s.running.Go(func() { s.serve(caller, &reply{Version: o.Version}) })
+	}
+	forgotten := false
+	select {
+	case <-ctx.Done():
+	case <-s.alone.C:
+		forgotten = true
+		s.log(true, "nobody has watched the services for "+o.Alone.String()+", so they end")
+	case <-s.over:
+	}
+	s.end()
+	<-s.over
+	os.Remove(o.Socket)
+	s.listener.Close()
+	s.unwatchAll()
+	s.running.Wait()
+	s.forwards.emptying.Wait()
+	s.forwards.interrupt()
+	if forgotten { // nobody else cleans up
+		os.RemoveAll(o.State)
+		os.Remove(filepath.Dir(o.Socket)) // unless something else is there
+	}
+	return s.lock.Close()
+}
+
+// open makes sure that there is one supervisor, and listens.
+func (s *supervisor) open() (err error) {
+	if err := os.MkdirAll(s.o.State, 0o700); err != nil {
+		return err
+	}
+	if s.lock, err = os.Open(s.o.State); err != nil {
+		return err
+	}
+	if err := unix.Flock(int(s.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		s.lock.Close()
+		if errors.Is(err, unix.EWOULDBLOCK) {
+			return fmt.Errorf("%w with %s", ErrRunning, s.o.State)
+		}
+		return fmt.Errorf("lock %s: %w", s.o.State, err)
+	}
+	s.endOrphans()
+	if c, err := net.Dial("unix", s.o.Socket); err == nil {
+		c.Close()
+		s.lock.Close()
+		return fmt.Errorf("%w at %s", ErrRunning, s.o.Socket)
+	}
+	os.Remove(s.o.Socket)
+	if s.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: s.o.Socket}); err != nil {
+		s.lock.Close()
+		return err
+	}
+	s.listener.SetUnlinkOnClose(false) // the next one has it
+	return os.Chmod(s.o.Socket, 0o600)
+}
+
+// groupName is the same for the next supervisor with this state directory, which ends what is left.
+func (s *supervisor) groupName(id roost.ServiceID) string { return groupPrefix(s.o) + fileName(id) }
+
+// fileName is a service's name without slashes.
+func fileName(id roost.ServiceID) string { return strings.ReplaceAll(string(id), "/", "_") }
+
+func groupPrefix(o Options) string {
+	path, _ := filepath.Abs(o.State)
+	h := fnv.New32a()
+	h.Write([]byte(path))
+	return "roost-" + strconv.FormatUint(uint64(h.Sum32()), 16) + "-"
+}
+
+func (s *supervisor) time(at int64) time.Time {
+	if at == 0 {
+		return time.Time{}
+	}
+	return s.start.Add(time.Duration(at)).Round(0)
+}
+
+// log tells operators, who read the balancer's log.
+func (s *supervisor) log(warn bool, text string) {
+	level := slog.LevelInfo
+	if warn {
+		level = slog.LevelWarn
+	}
+	s.o.Log.Log(context.Background(), level, text)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.broadcast(Event{Log: &Log{Warn: warn, Text: text}})
+}
+
+func (s *supervisor) tell(status Status) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if status.State == lifecycle.Removed.String() {
+		delete(s.states, status.ID)
+	} else {
+		s.states[status.ID] = status
+	}
+	s.broadcast(Event{Service: &status})
+}
+
+// maxBehind is how many events a watcher may be late. Then it has to ask for all again.
+const maxBehind = 1000
+
+func (s *supervisor) broadcast(e Event) {
+	for w := range s.watchers {
+		select {
+		case w <- e:
+		default:
+			delete(s.watchers, w)
+			close(w)
+		}
+	}
+}
+
+// watch returns all states and a channel for what follows, which is closed at the end.
+func (s *supervisor) watch() (all []Status, next chan Event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next = make(chan Event, maxBehind)
+	s.watchers[next] = struct{}{}
+	s.alone.Stop()
+	for _, id := range slices.Sorted(maps.Keys(s.states)) {
+		all = append(all, s.states[id])
+	}
+	return all, next
+}
+
+func (s *supervisor) unwatch(w chan Event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.watchers, w)
+	if len(s.watchers) == 0 && s.o.Alone > 0 {
+		s.alone.Reset(s.o.Alone)
+	}
+}
+
+func (s *supervisor) unwatchAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for w := range s.watchers {
+		delete(s.watchers, w)
+		close(w)
+	}
+}
+
+// removed is called when nothing of a service is left. It may come back meanwhile.
+func (s *supervisor) removed(v *service) {
+	s.running.Go(func() {
+		s.calls.Lock()
+		defer s.calls.Unlock()
+		gone := false
+		if !v.do(func() { gone = v.machine.State == lifecycle.Removed && len(v.others.all) == 0 }) || !gone {
+			return
+		}
+		delete(s.services, v.id)
+		v.close()
+		s.finish()
+	})
+}
+
+func (v *service) close() {
+	close(v.quit)
+	v.running.Wait()
+	if v.first == nil {
+		v.output.close()
+	}
+}
+
+// end ends all services.
+func (s *supervisor) end() {
+	s.calls.Lock()
+	defer s.calls.Unlock()
+	if s.ending {
+		return
+	}
+	s.ending = true
+	s.leave(slices.Collect(maps.Keys(s.keys)), true)
+	closeAll(s.release(nil)) // from now on, clients are refused
+	s.finish()
+}
+
+// kill cuts short what end waits for.
+func (s *supervisor) kill() {
+	s.calls.RLock()
+	defer s.calls.RUnlock()
+	for _, v := range s.services {
+		v.do(func() { v.step(lifecycle.Unwanted{Last: true, Now: true}) })
+	}
+}
+
+func (s *supervisor) finish() {
+	if s.ending && len(s.services) == 0 {
+		close(s.over)
+	}
+}
+
+// apply says which services are wanted. It changes nothing if it fails, or if the client has given up meanwhile: that one counts on it.
+func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (released []Listener, err error) {
+	s.calls.Lock()
+	defer s.calls.Unlock()
+	if s.ending {
+		closeAll(given)
+		return nil, errors.New("the supervisor ends")
+	}
+	if hasGone(c) {
+		closeAll(given)
+		return nil, errors.New("the client has gone")
+	}
+	keys, err := keysOf(wanted)
+	if err != nil {
+		closeAll(given)
+		return nil, err
+	}
+	files := map[string][]*os.File{}
+	for _, l := range given {
+		key, _ := keyOf(l.Address)
+		files[key] = append(files[key], l.File)
+	}
+	fresh, outputs := map[string]*address{}, map[roost.ServiceID]*output{}
+	defer func() {
+		for _, a := range fresh { // only if it failed
+			closeAll(a.release())
+		}
+		for _, o := range outputs {
+			o.close()
+		}
+		for _, list := range files {
+			for _, f := range list {
+				f.Close()
+			}
+		}
+	}()
+	for _, w := range wanted {
+		key := keys[w.ID]
+		if s.addresses[key] == nil || !s.addresses[key].isOpen() {
+			a, err := s.openAddress(key, w, files)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", w.ID, err)
+			}
+			fresh[key] = a
+		}
+		if s.services[w.ID] == nil {
+			o, err := newOutput(s.o.State, w.ID)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", w.ID, err)
+			}
+			outputs[w.ID] = o
+		}
+	}
+
+	ports := byPort(keys)
+	for key, a := range s.addresses {
+		a.leaveTo(heirOf(key, ports))
+	}
+	var leaving []roost.ServiceID
+	for id, key := range s.keys {
+		if keys[id] != key { // gone, or elsewhere
+			leaving = append(leaving, id)
+		}
+	}
+	s.leave(leaving, false)
+	released = s.release(keys)
+	for key, a := range fresh {
+		s.addresses[key] = a
+		a.begin()
+		delete(files, key)
+	}
+	clear(fresh)
+	for _, w := range wanted {
+		v := s.services[w.ID]
+		if v == nil {
+			v = newService(s, w.ID, outputs[w.ID])
+			delete(outputs, w.ID)
+			s.services[w.ID] = v
+			v.running.Go(v.run)
+		}
+		s.keys[w.ID] = keys[w.ID]
+		v.do(func() {
+			v.address = s.addresses[keys[w.ID]]
+			v.step(lifecycle.Wanted{Service: w})
+		})
+	}
+	for key, list := range files { // the engine closes them now
+		if heirOf(key, ports) != "" {
+			pauseFiles(list)
+		}
+	}
+	return released, nil
+}
+
+// leave lets services end.
+func (s *supervisor) leave(ids []roost.ServiceID, last bool) {
+	for _, id := range ids {
+		delete(s.keys, id)
+		v := s.services[id]
+		v.do(func() { v.step(lifecycle.Unwanted{Last: last}) })
+	}
+}
+
+// release gives up all addresses but some.
+func (s *supervisor) release(kept map[roost.ServiceID]string) (released []Listener) {
+	left := maps.Clone(s.addresses)
+	for _, key := range kept {
+		delete(left, key)
+	}
+	for _, key := range slices.Sorted(maps.Keys(left)) {
+		if a := s.addresses[key]; strings.HasPrefix(key, ownKey) {
+			closeAll(a.release())
+		} else if !a.retire() {
+			released = append(released, a.release()...)
+		}
+		if !s.addresses[key].isOurs() {
+			delete(s.addresses, key)
+		}
+	}
+	return released
+}
+
+// openAddress opens the address of a service, or goes on with the sockets that the engine had there.
+func (s *supervisor) openAddress(key string, w roost.Service, given map[string][]*os.File) (a *address, err error) {
+	if a = s.addresses[key]; a == nil {
+		text := "127.0.0.1:0"
+		if len(w.Listeners) > 0 {
+			text = w.Listeners[0]
+		}
+		if a, err = newAddress(text, &s.forwards); err != nil {
+			return nil, err
+		}
+	}
+	if len(given[key]) > 0 {
+		return a, a.adopt(given[key])
+	}
+	a.beside = s.beside(key, given)
+	return a, a.open()
+}
+
+// ownKey begins the keys of addresses that nobody else can want: on a port that the kernel chose.
+const ownKey = "service "
+
+// keyOf returns the same for all forms of an address.
+func keyOf(text string) (string, error) {
+	a, err := net.ResolveTCPAddr("tcp", text)
+	if err != nil {
+		return text, listenError(text, err)
+	}
+	if a.IP.IsUnspecified() {
+		a.IP = nil
+	}
+	return a.String(), nil
+}
+
+func keysOf(wanted []roost.Service) (map[roost.ServiceID]string, error) {
+	keys, owners := map[roost.ServiceID]string{}, map[string]roost.ServiceID{}
+	for _, w := range wanted {
+		key, err := "", error(nil)
+		if len(w.Listeners) > 0 {
+			key, err = keyOf(w.Listeners[0])
+		}
+		if key == "" || strings.HasSuffix(key, ":0") {
+			key = ownKey + string(w.ID) + " " + key
+		}
+		switch other, taken := owners[key]; {
+		case w.ID == "":
+			err = errors.New("it has no name")
+		case keys[w.ID] != "":
+			err = errors.New("two services have this name")
+		case err != nil:
+		case w.Port == 0:
+			err = errors.New(`"port" is missing: the one that its program binds`)
+		case len(w.Listeners) > 1:
+			err = fmt.Errorf("it can accept at one address, not at %d; reach it through a pool", len(w.Listeners))
+		case taken:
+			err = fmt.Errorf("service %s accepts at %s already", other, w.Listeners[0])
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", w.ID, err)
+		}
+		keys[w.ID], owners[key] = key, w.ID
+	}
+	return keys, nil
+}

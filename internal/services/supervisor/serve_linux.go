@@ -1,0 +1,226 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"roost/internal/services/lifecycle"
+)
+
+// accept answers clients until the listener is closed.
+func (s *supervisor) accept() {
+	for {
+		c, err := s.listener.AcceptUnix()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		} else if err != nil { // too many files are open
+			s.log(true, "accept a client of the supervisor: "+err.Error())
+			time.Sleep(time.Second)
+			continue
+		}
+		s.running.Go(func() { s.serve(&conn{UnixConn: c}, nil) })
+	}
+}
+
+// serve answers the calls of one client, the first of which may have been made to the process before.
+func (s *supervisor) serve(c *conn, first *reply) {
+	defer c.Close()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	stop := make(chan struct{})
+	defer close(stop)
+	s.running.Go(func() {
+		select {
+		case <-s.over: // whoever waits for the end is answered by then
+			c.SetReadDeadline(time.Now())
+			c.SetWriteDeadline(time.Now().Add(time.Second))
+			cancel()
+		case <-stop:
+		}
+	})
+	if err := allowed(c); err != nil {
+		c.SetDeadline(time.Now().Add(time.Second))
+		c.Read(make([]byte, 1)) // else it might fail to ask, and not read why
+		c.send(reply{Error: err.Error()}, nil)
+		return
+	}
+	if first != nil && c.send(first, nil) != nil {
+		return
+	}
+	for {
+		var q request
+		if c.receive(&q) != nil {
+			return
+		}
+		if !s.answer(ctx, c, q) {
+			return
+		}
+	}
+}
+
+// allowed refuses other users. Whoever may apply services starts programs as us.
+func allowed(c *conn) error {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var peer *unix.Ucred
+	var failed error
+	if err := raw.Control(func(fd uintptr) { peer, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil {
+		return err
+	}
+	if failed != nil {
+		return failed
+	}
+	if own := os.Geteuid(); peer.Uid != 0 && int(peer.Uid) != own {
+		return fmt.Errorf("only root and the supervisor's own user may ask it: that is user %d, and you are %d", own, peer.Uid)
+	}
+	return nil
+}
+
+// answer returns false after the last answer of a connection.
+func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
+	given, err := c.take(q.Addresses)
+	if err != nil {
+		return c.send(reply{Error: err.Error()}, nil) == nil
+	}
+	a, with := reply{Version: s.o.Version}, []Listener(nil)
+	switch q.Call {
+	case "version":
+		a.Build, a.WithBalancer = Build(ThisBinary), s.o.WithBalancer
+	case "apply":
+		with, err = s.apply(c, q.Services, given)
+		given = nil
+		defer closeAll(with)
+	case "status":
+		a.Services = s.all()
+	case "wake", "sleep", "stop", "restart":
+		asked := map[string]lifecycle.Asked{"wake": lifecycle.Wake, "sleep": lifecycle.Sleep, "stop": lifecycle.Stop, "restart": lifecycle.Restart}[q.Call]
+		err = s.with(q, func(v *service) { v.do(func() { v.step(asked) }) })
+	case "take":
+		err = s.with(q, func(v *service) {
+			v.do(func() {
+				for _, f := range v.address.files() {
+					if file, err := openFile(f); err == nil { // else too many are open
+						with = append(with, Listener{Address: v.address.text, File: file})
+					}
+				}
+			})
+		})
+		defer closeAll(with)
+	case "logs":
+		return s.logs(ctx, c, q)
+	case "watch":
+		s.events(ctx, c)
+		return false
+	case "upgrade":
+		err = s.upgrade(c, q.Path)
+	case "end", "kill":
+		s.end()
+		if q.Call == "kill" {
+			s.kill()
+		}
+		<-s.over
+		s.forwards.emptying.Wait() // then their ports are free for the next one
+	default:
+		err = fmt.Errorf("this supervisor, of version %s, does not know %q; let it take the new version", s.o.Version, q.Call)
+	}
+	closeAll(given)
+	if err != nil {
+		a.Error, a.Unknown = err.Error(), errors.Is(err, ErrUnknown)
+	}
+	a.Addresses = addresses(with)
+	return c.send(a, with) == nil
+}
+
+// hasGone reports whether a client waits for no answer any more.
+func hasGone(c *conn) (gone bool) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return true
+	}
+	err = raw.Control(func(fd uintptr) {
+		n, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
+		gone = n <= 0 && err != unix.EAGAIN && err != unix.EINTR
+	})
+	return gone || err != nil
+}
+
+// with calls f with a service.
+func (s *supervisor) with(q request, f func(*service)) error {
+	s.calls.RLock()
+	defer s.calls.RUnlock()
+	v := s.services[q.Service]
+	if v == nil {
+		return fmt.Errorf("%w: %s", ErrUnknown, q.Service)
+	}
+	f(v)
+	return nil
+}
+
+func (s *supervisor) all() (all []Status) {
+	s.calls.RLock()
+	defer s.calls.RUnlock()
+	for _, id := range slices.Sorted(maps.Keys(s.services)) {
+		if status, ok := s.services[id].current(); ok {
+			all = append(all, status)
+		}
+	}
+	return all
+}
+
+func (s *supervisor) logs(ctx context.Context, c *conn, q request) bool {
+	var o *output
+	if err := s.with(q, func(v *service) { o = v.output }); err != nil {
+		return c.send(reply{Error: err.Error(), Unknown: true}, nil) == nil
+	}
+	if c.send(reply{}, nil) == nil {
+		o.follow(s.whileOpen(ctx, c), q.Lines, q.Follow, func(text []byte) error {
+			_, err := c.Write(text)
+			return err
+		})
+	}
+	return false
+}
+
+func (s *supervisor) events(ctx context.Context, c *conn) {
+	all, next := s.watch()
+	defer s.unwatch(next)
+	if c.send(reply{Version: s.o.Version}, nil) != nil {
+		return
+	}
+	for _, status := range all {
+		if c.send(Event{Service: &status}, nil) != nil {
+			return
+		}
+	}
+	open := s.whileOpen(ctx, c)
+	for {
+		select {
+		case e, ok := <-next:
+			if !ok || c.send(e, nil) != nil {
+				return
+			}
+		case <-open.Done():
+			return
+		}
+	}
+}
+
+// whileOpen returns a context that ends when the client closes its connection.
+func (s *supervisor) whileOpen(ctx context.Context, c *conn) context.Context {
+	ctx, cancel := context.WithCancel(ctx)
+	s.running.Go(func() {
+		defer cancel()
+		c.Read(make([]byte, 1))
+	})
+	return ctx
+}

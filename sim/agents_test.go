@@ -1,0 +1,106 @@
+package sim
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/plan/apps"
+	"roost/internal/plan/control"
+)
+
+// 100 agents start within two seconds, while a tenth of all messages is lost. Each balancer hears them in another order. A service has
+// five agents, and of every seventh service one disagrees.
+func TestAHundredAgentsWithTenServicesAgreeWithinTenSeconds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds some thousand tables")
+	}
+	const agents, each, services = 100, 10, 200
+	sim := newSimulation(1)
+	sim.setUp(3, 6, false, false)
+	for _, b := range sim.balancers {
+		b.boot()
+	}
+	began := 10 * time.Second
+	sim.runUntil(began)
+	for _, b := range sim.balancers {
+		serveAnnounced(t, b)
+	}
+	sim.loss = 0.1
+	nodes := 0
+	for i := range agents {
+		member := roost.Member{ID: roost.MemberID(fmt.Sprint("app", i)), Roles: roost.Agent, Incarnation: roost.Incarnation{1, byte(i)}}
+		start := sim.randomTime(0, 2*time.Second)
+		var say control.Announcements
+		for j := range each {
+			n := (i*each + j) % services
+			a := roost.Announcement{Service: roost.ServiceID(fmt.Sprint("s", n)), Domains: []string{fmt.Sprintf("s%d.example.com", n)}, Protocol: "http",
+				Addr: fmt.Sprintf("10.1.0.%d:%d", i+1, 3000+j), Weight: roost.WeightOne, Since: int64(start)}
+			if n%7 == 0 && i*each < services {
+				a.Protocol = "h2c"
+			} else {
+				nodes++
+			}
+			say.Services = append(say.Services, a)
+			sim.nodes = append(sim.nodes, &node{id: roost.NodeID(a.Addr), site: sim.nodes[0].site, up: true})
+		}
+		for _, b := range sim.balancers { // a member is news that is passed on; so large a topic then comes by a connection
+			heard := start + sim.latency() + sim.randomTime(0, 2*forwardEvery)
+			b.after(heard, func() { b.agents = append(b.agents, member); b.updateMembers() })
+			b.after(heard+3*sim.latency()+sim.retransmitDelay(connectRetry)+sim.retransmitDelay(sendRetry), func() { b.step(control.PeerMessage{From: member, Body: say}) })
+		}
+	}
+	view := func(b *balancer) (text string, takers int) {
+		var all strings.Builder
+		for _, r := range b.snap.Listeners[0].Routes {
+			p := &b.snap.Pools[r.Pool]
+			fmt.Fprintln(&all, r.Name, r.Match.Host, p.ID, p.Settings.Protocol, p.Table.Digest, p.Table.Epoch)
+			takers += p.Takers
+		}
+		return all.String(), takers
+	}
+	for took := time.Duration(0); took <= 10*time.Second && sim.check.failure == ""; took += tickEvery {
+		sim.runUntil(began + took)
+		first, _ := view(sim.balancers[0])
+		agreed := true
+		for _, b := range sim.balancers {
+			text, takers := view(b)
+			agreed = agreed && text == first && takers == nodes
+		}
+		if agreed && sim.check.failure == "" {
+			t.Logf("%v after the first agent began, all have the same routes and tables, with %d nodes", took, nodes)
+			return
+		}
+	}
+	t.Errorf("they do not agree. %s", sim.check.failure)
+}
+
+// serveAnnounced does what package announced does, in virtual time.
+func serveAnnounced(t *testing.T, b *balancer) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "key"), []byte(strings.Repeat("abcd", 10)+"abc="), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg, diags := config.Parse(filepath.Join(dir, "roost.yaml"), []byte(`{ gossip: { key: key, member: lb }, state: state, admin: "off", announced: [ { domains: "*.example.com" } ] }`))
+	if cfg == nil {
+		t.Fatal(diags)
+	}
+	b.step(control.Configured{Config: cfg})
+	base := config.NewBase(cfg)
+	var heard []roost.Announcer
+	var served apps.Outcome
+	b.announced = func(all []roost.Announcer) { heard = all }
+	b.every(tickEvery, tickEvery/10, func() {
+		if heard != nil {
+			next := base.Extend(heard)
+			listed := next.Listings(&served)
+			heard, served = nil, next.Outcome
+			b.step(control.ConfiguredAndListed{Configured: control.Configured{Config: next.Config()}, Listed: listed})
+		}
+	})
+}

@@ -1,0 +1,71 @@
+package sim
+
+import (
+	"time"
+
+	"roost"
+	"roost/internal/format/keyload"
+	"roost/internal/plan/control"
+	"roost/internal/traffic/pick"
+)
+
+// Long requests of a hot key, and the load reports that follow from them. They have their own random numbers and say nothing of a
+// node's health, so they do not change the troubles of a seed.
+
+const (
+	hotKey      = "hot"
+	longRequest = 5 * time.Second // at most
+	// idleBefore is how long before the cluster must be settled the last long request begins. It ends, and the reports become stale.
+	idleBefore = 20 * time.Second
+)
+
+// sendLongRequests sends two requests a second to the first pool.
+func (sim *simulation) sendLongRequests() {
+	if sim.troubleEnded > 0 && sim.now > sim.troubleEnded+int64(settleTimeout-idleBefore) {
+		return
+	}
+	sim.after(500*time.Millisecond, sim.sendLongRequests)
+	b := sim.balancers[sim.loadRnd.IntN(len(sim.balancers))]
+	if !b.up || b.paused || b.snap == nil {
+		return
+	}
+	a, refusal := pick.Begin(&b.snap.Pools[0], &roost.Key{Bytes: []byte(hotKey)}, &roost.Tried{}, sim.loadRnd.Uint64(), b.clock())
+	if refusal == roost.NotRefused {
+		sim.after(time.Duration(sim.loadRnd.Int64N(int64(longRequest))), func() { pick.Release(&a) })
+	}
+}
+
+// sendLoad sends a load report to the balancers that are heard. It is not sent again if it is lost, or its receiver is paused.
+func (b *balancer) sendLoad(r control.ReportLoad) {
+	sim, e := b.sim, control.LoadReported{From: b.member.Incarnation, Report: r.Report}
+	for _, id := range b.members {
+		o := sim.balancer(id)
+		if sim.cut[b.site][o.site] > 0 || sim.loadRnd.Float64() < sim.loss {
+			continue
+		}
+		sim.after(time.Millisecond+sim.extraLatency, func() {
+			if o.up && !o.paused {
+				o.step(e)
+			}
+		})
+	}
+}
+
+// checkIdle fails if anything is still counted.
+func (sim *simulation) checkIdle() {
+	for _, b := range sim.balancers {
+		if b.snap == nil {
+			continue
+		}
+		for _, p := range b.snap.Pools {
+			counted := p.Live.InFlight.Load() != 0 || p.Live.Elsewhere.Load() != 0 ||
+				keyload.Get(p.Live, p.Table.Hash.Sum([]byte(hotKey))).InFlight != 0
+			for _, n := range p.Nodes {
+				counted = counted || n.Live.InFlight.Load() != 0 || n.Live.Elsewhere.Load() != 0 || n.Live.Overloaded.Load()
+			}
+			if counted {
+				sim.check.fail("%s has counters of pool %s that are not zero at the end", b.id, p.ID)
+			}
+		}
+	}
+}
