@@ -1,6 +1,10 @@
 package roost
 
-import "time"
+import (
+	"maps"
+	"slices"
+	"time"
+)
 
 // MoveSettings say how the groups of a pool with owners change nodes. A group is all long connections of one key: raw and upgraded ones.
 type MoveSettings struct {
@@ -44,4 +48,89 @@ type MemoryReport struct {
 	Pool PoolID  `json:"Pool"`
 	Node NodeID  `json:"Node"`
 	Used float64 `json:"Used"`
+}
+
+// Census counts the long connections with a key that one balancer has in a pool. It is immutable once handed over.
+type Census struct {
+	Pool  PoolID             `json:"Pool"`
+	Slots []uint32           `json:"Slots,omitempty"` // by the upper bits of their keys' hashes; a power of two, at most MaxCensusSlots
+	Keys  map[KeyHash]uint32 `json:"Keys,omitempty"`  // of those, the groups that are large or have an exception
+	Nodes map[NodeID]int     `json:"Nodes,omitempty"` // by where they are, those without a key included
+
+	Strays  int       `json:"Strays,omitempty"`  // connections that are not at the owner of their key
+	Split   []KeyHash `json:"Split,omitempty"`   // their keys in order, at most MaxSplit
+	Waiting int       `json:"Waiting,omitempty"` // new connections that wait because of the rate
+}
+
+const (
+	// MaxCensusSlots bounds a census at what 1,024 nodes have. Slots of larger tables are counted together with their neighbours.
+	MaxCensusSlots = 1 << 16
+	// MaxSplit is how many split groups a census names.
+	MaxSplit = 1024
+)
+
+// SumCensuses returns one census for each pool, in the order in which they first appear.
+func SumCensuses(all []Census) (sums []Census) {
+	at := map[PoolID]int{}
+	for _, c := range all {
+		if i, ok := at[c.Pool]; ok {
+			sums[i].add(&c)
+			continue
+		}
+		at[c.Pool] = len(sums)
+		c.Slots, c.Keys, c.Nodes = slices.Clone(c.Slots), maps.Clone(c.Keys), maps.Clone(c.Nodes)
+		sums = append(sums, c)
+	}
+	return sums
+}
+
+func (c *Census) add(o *Census) {
+	if len(o.Slots) > len(c.Slots) {
+		c.Slots = c.Spread(len(o.Slots))
+	}
+	sums := c.Slots
+	for i, n := range o.Spread(len(sums)) {
+		sums[i] += n
+	}
+	c.Keys, c.Nodes = addCounts(c.Keys, o.Keys), addCounts(c.Nodes, o.Nodes)
+	c.Strays += o.Strays
+	c.Waiting += o.Waiting
+	split := slices.Concat(c.Split, o.Split)
+	slices.Sort(split)
+	split = slices.Compact(split)
+	c.Split = split[:min(len(split), MaxSplit)]
+}
+
+// Equal reports whether both say the same.
+func (c Census) Equal(o Census) bool {
+	sameSlots := len(c.Slots) == len(o.Slots) && (len(c.Slots) == 0 || &c.Slots[0] == &o.Slots[0] || slices.Equal(c.Slots, o.Slots))
+	return sameSlots && c.Pool == o.Pool && c.Strays == o.Strays && c.Waiting == o.Waiting && slices.Equal(c.Split, o.Split) &&
+		maps.Equal(c.Keys, o.Keys) && maps.Equal(c.Nodes, o.Nodes)
+}
+
+func addCounts[K comparable, N int | uint32](to, from map[K]N) map[K]N {
+	if to == nil {
+		return maps.Clone(from)
+	}
+	for k, n := range from {
+		to[k] += n
+	}
+	return to
+}
+
+// Spread returns the counts for so many slots. Nobody knows in which part of a divided slot its connections are, so each gets some.
+// The result must not be changed.
+func (c *Census) Spread(slots int) []uint32 {
+	if len(c.Slots) == slots {
+		return c.Slots
+	}
+	out := make([]uint32, slots)
+	for i, n := range c.Slots {
+		from, to := i*slots/len(c.Slots), (i+1)*slots/len(c.Slots)
+		parts := max(1, to-from)
+		for j := from; j < min(from+parts, slots) && n > 0; j++ {
+			out[j] += (n-1)/uint32(parts) + 1
+		}
+	}
+	return out
 }

@@ -42,3 +42,76 @@ type Key struct {
 	Hash  KeyHash // by the table's Hash; 0 until computed
 	Bytes []byte
 }
+
+// ProtoTCP is Record.Proto of a raw connection. It has no method, target or status.
+const ProtoTCP = "TCP"
+
+// Record is one finished exchange, or raw connection, for the access log, metrics and events. Its strings and bytes are
+// views that die with the call that hands it over.
+type Record struct {
+	Start     int64 // Unix nanoseconds
+	Listener  ListenerID
+	Route     *Route // nil: none matched
+	Pool      PoolID
+	Key       []byte   // nil: none
+	Node      NodeID   // of the last attempt
+	Via       MemberID // through which that went; "": directly
+	Why       Why
+	Tries     uint8 // attempts made
+	Spilled   bool
+	Panic     bool
+	Upgraded  bool
+	Aborted   bool   // the answer was broken off
+	Moved     bool   // the client was sent away, to connect again
+	MovedTo   NodeID // where to; "": to another balancer
+	Proto     string
+	Method    string
+	Host      string
+	Target    string
+	Client    netip.Addr
+	Status    uint16
+	Reason    string // code of an answer of ours, "" when the node answered
+	Cause     string // for operators: what went wrong, in words; "" when nothing did
+	Fault     Fault  // of the last attempt
+	BytesIn   int64  // body bytes from the client
+	BytesOut  int64  // body bytes to the client
+	Nanos     int64  // from the head's first byte to the answer's last
+	NodeNanos int64  // the last attempt, until its response head
+	Queued    int64  // nanoseconds spent waiting for room
+	Wait      int64  // nanoseconds that the call waited inside the node, as it reported (XXX-FXLB-WAIT); 0: it did not
+	TraceID   TraceID
+}
+
+// Tracing says where spans are sent.
+type Tracing struct {
+	Endpoint    string            // the URL that takes OTLP over HTTP; it may hold a password. "": tracing is off
+	Headers     map[string]Secret // for each request to it
+	ServiceName string
+	Sample      float64 // the share of requests without a trace for which one begins, 0 to 1
+}
+
+// TraceID and SpanID are those of W3C Trace Context. Zero is none.
+type (
+	TraceID [16]byte
+	SpanID  [8]byte
+)
+
+// Trace is what the spans of a sampled exchange need beside its Record.
+type Trace struct {
+	Parent   SpanID // the client's span; zero: the trace begins here
+	Span     SpanID // of the exchange
+	Flags    byte   // of traceparent
+	Key      KeyHash
+	Attempts [MaxTries]AttemptSpan // the first Record.Tries of them were made
+}
+
+// AttemptSpan is one attempt of a sampled exchange.
+type AttemptSpan struct {
+	Span       SpanID
+	Node       NodeID
+	Addr       string
+	Start, End int64  // Unix nanoseconds; End is 0 while the attempt lasts
+	Status     uint16 // the node's; 0: none came
+	Why        Why
+	Fault      Fault
+}

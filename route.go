@@ -1,5 +1,7 @@
 package roost
 
+import "time"
+
 // Route is a rule, compiled: a match, and how to find the key in what matched. It is data, not code, so that a snapshot
 // can be compared, printed and explained. Package route compiles and runs it.
 type Route struct {
@@ -164,4 +166,24 @@ type Matcher interface {
 // Verifier checks a JWT's signature and its times at now (Unix seconds).
 type Verifier interface {
 	Verify(token string, now int64) bool
+}
+
+// Lookup turns what a client says, such as its serial number, into its key. It has a File or a URL.
+type Lookup struct {
+	File   string
+	Groups map[string]string // what the file held when the configuration was read
+
+	URL     string
+	Timeout time.Duration // of one call
+	Cache   time.Duration // after which an answer is asked for again
+}
+
+// Redirect says how the clients of a route are told their node. With neither Text nor Ask, in the words of their protocol.
+type Redirect struct {
+	Text    string        // with the placeholders {node.name}, {node.host}, {node.port}, {node.address}, {key} and {balancer}
+	Ask     string        // URL of the user's callback
+	Timeout time.Duration // of one call of it; 0: two seconds
+	AtStart bool          // every new client is told at once, and not only when its group moves
+	// Balancer is host:port at which clients reach the balancers; "": what the client has connected to.
+	Balancer string
 }

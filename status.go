@@ -224,3 +224,25 @@ type NodeStatus struct {
 
 	ListedWeight float64 `json:"listed_weight,omitempty"` // what its source says, where a command set another weight in its place
 }
+
+// StaleFile is a file of a listener that changed and cannot be used since: what it held before stays in use.
+type StaleFile struct {
+	Listener string    `json:"listener"` // admin for the one of operators
+	Setting  string    `json:"setting"`  // that names it: certificates, client_ca, ticket_keys, ocsp
+	File     string    `json:"file"`     // several are separated by commas
+	Since    time.Time `json:"since"`    // it was noticed
+	Reason   string    `json:"reason"`
+}
+
+// WarmFor is how long a key counts as warm on a node that served it.
+const WarmFor = 10 * time.Minute
+
+// CameHome says how many requests went to a node that had served their key within [WarmFor], and why the others did not. A key's first
+// request in that time counts for neither side. The four shares add up to 1.
+type CameHome struct {
+	Share float64 `json:"share"`
+	Busy  float64 `json:"busy"`  // the key's node was at its limit
+	Gone  float64 `json:"gone"`  // it had failed, or was drained or removed
+	Moved float64 `json:"moved"` // the key was given another home
+	About bool    `json:"about"` // they are from a sample of the keys
+}

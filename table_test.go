@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"roost"
@@ -238,5 +239,29 @@ func BenchmarkHomes(b *testing.B) {
 		i++
 		key[3], key[4], key[5] = byte(i), byte(i>>8), byte(i>>16)
 		dst = tb.Homes(l, tb.Hash.Sum(key), dst[:0])
+	}
+}
+
+func TestEpochsAreOrderedByEraTermSequenceAndLeader(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	var epochs []roost.Epoch
+	for range 300 {
+		epochs = append(epochs, roost.Epoch{Era: rnd.Uint64N(3), Term: rnd.Uint64N(3), Seq: rnd.Uint64N(3),
+			Leader: roost.Incarnation{byte(rnd.IntN(2)), byte(rnd.IntN(2))}})
+	}
+	for _, a := range epochs {
+		for _, b := range epochs {
+			// The twin: as text of fixed width.
+			text := func(e roost.Epoch) string { return fmt.Sprintf("%020d%020d%020d%x", e.Era, e.Term, e.Seq, e.Leader) }
+			if got, want := a.Compare(b), strings.Compare(text(a), text(b)); got != want {
+				t.Fatalf("%v against %v: %d, want %d", a, b, got, want)
+			}
+		}
+		if a.IsZero() != (a == roost.Epoch{}) {
+			t.Errorf("%v is zero: %v", a, a.IsZero())
+		}
+	}
+	if got := (roost.Epoch{Era: 1, Term: 2, Seq: 3, Leader: roost.Incarnation{0xab}}).String(); got != "1.2.3-ab000000" {
+		t.Errorf("as text: %s", got)
 	}
 }

@@ -57,3 +57,19 @@ func TestRetryBudgetIsATenthOfTheRequestsAndABurst(t *testing.T) {
 		t.Errorf("%d retries were saved up, want at most 100", got)
 	}
 }
+
+func TestEachDurationHasOneBucket(t *testing.T) {
+	var l roost.Latencies
+	for i := range roost.LatencyBuckets {
+		l.Add(int64(roost.LatencyFloor(i)))
+		l.Add(int64(roost.LatencyFloor(i+1)) - 1)
+		if n := l[i].Swap(0); n != 2 {
+			t.Errorf("bucket %d, from %v, has %d of its two ends", i, roost.LatencyFloor(i), n)
+		}
+	}
+	l.Add(-1)
+	l.Add(math.MaxInt64)
+	if l[0].Load() != 1 || l[roost.LatencyBuckets-1].Load() != 1 {
+		t.Error("durations beyond the ends are not counted there")
+	}
+}

@@ -3,7 +3,77 @@ package roost
 import (
 	"fmt"
 	"strings"
+	"time"
 )
+
+// Roles are what a member does; a process may do both.
+type Roles uint8
+
+const (
+	Balancer Roles = 1 << iota // takes traffic; may lead
+	Agent                      // speaks for the nodes on its machine
+)
+
+func (r Roles) String() string {
+	var all []string
+	if r&Balancer != 0 {
+		all = append(all, "balancer")
+	}
+	if r&Agent != 0 {
+		all = append(all, "agent")
+	}
+	return strings.Join(all, ",")
+}
+
+// Member is a process of the cluster, as gossip knows it.
+type Member struct {
+	ID          MemberID    `json:"ID"`
+	Incarnation Incarnation `json:"Incarnation"` // of the process: another one means that the member was restarted
+	Roles       Roles       `json:"Roles"`
+	Addr        string      `json:"Addr"`    // host:port of its gossip
+	Version     string      `json:"Version"` // of Roost, for people
+
+	// NameTaken says that another process had this one's name before it, and still has it. Such a member does not lead, and is no voter.
+	NameTaken bool `json:"NameTaken"`
+}
+
+// At is how a process is known that shares its name with another one: by its address, too. No name has an @.
+func (id MemberID) At(addr string) MemberID { return id + "@" + MemberID(addr) }
+
+// Name is the name alone.
+func (id MemberID) Name() MemberID {
+	name, _, _ := strings.Cut(string(id), "@")
+	return MemberID(name)
+}
+
+// SeedSource is where a member looks up addresses of others. It has one of File, SRV, Command and Bucket.
+type SeedSource struct {
+	Text    string // as it is written
+	File    string
+	SRV     string
+	Command []string
+	Dir     string // in which Command runs
+	Bucket  *BucketObject
+}
+
+// SeedStatus is one SeedSource of a MembersStatus.
+type SeedStatus struct {
+	Source       string     `json:"source"`                  // without a command's arguments
+	Seeds        int        `json:"seeds"`                   // addresses in its last answer
+	Answered     *time.Time `json:"answered,omitempty"`      // when it last did; left out: not since the start
+	FailingSince *time.Time `json:"failing_since,omitempty"` // what it said last counts meanwhile
+	Problem      string     `json:"problem,omitempty"`       // why it fails
+	Notes        []string   `json:"notes,omitempty"`         // what is wrong although it answers
+}
+
+// BucketObject names an object in S3, or in a store that speaks its protocol.
+type BucketObject struct {
+	Bucket, Key string
+	Region      string // "": the store is asked
+	Endpoint    string // http[s]://host[:port]; "": $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or AWS
+}
+
+func (o BucketObject) String() string { return "s3://" + o.Bucket + "/" + o.Key }
 
 // Differences says in what the members are not one, worst first, as this balancer sees it. None: the cluster is whole, or this
 // balancer is alone.
