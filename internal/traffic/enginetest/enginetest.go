@@ -1,11 +1,7 @@
-// Package enginetest is the contract of the engine as tests: through real sockets, from clients and nodes that know the
-// protocols by themselves.
+// Package enginetest is the harness for tests that drive the engine through real sockets: a proxy on a loopback listener, clients,
+// nodes, and checks for leaks and allocations. Its clients and nodes do not use the engine's parsers.
 //
-// Guarantee: the engine answers, refuses, retries, reloads, retires and drains alike on each kernel that passes, and over
-// HTTP/1.1 and HTTP/2 (wires.go), to the byte where bytes matter.
-//
-// Trap: what the engine is made of (its buffers, its idle connections, its clocks) is not seen from here. Package reactor
-// tests that, and all that takes minutes or addresses of other machines, on a kernel in memory.
+// The test cases are in package reactor, in contract_*_test.go.
 package enginetest
 
 import (
@@ -13,7 +9,6 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
-	"reflect"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -49,33 +44,3 @@ type Options struct {
 
 // Open makes an engine.
 type Open func(testing.TB, Options) Engine
-
-// Run tests the engines that open makes.
-func Run(t *testing.T, open Open) {
-	contract := reflect.ValueOf(subject{open: open})
-	for i := range contract.NumMethod() {
-		t.Run(contract.Type().Method(i).Name, contract.Method(i).Interface().(func(*testing.T)))
-	}
-}
-
-// subject is the engine under test. Its exported methods are the contract.
-type subject struct {
-	open               Open
-	h2Clients, h2Nodes bool // see wires.go
-}
-
-func (engine subject) start(t testing.TB, change func(*Setup), nodes ...string) *Proxy {
-	t.Helper()
-	p := Start(t, engine.open, func(s *Setup) {
-		if engine.h2Nodes {
-			s.Pool.Protocol = roost.ProtocolH2C
-		}
-		if change != nil {
-			change(s)
-		}
-	}, nodes...)
-	if engine.h2Clients {
-		p.Addr = translator(t, p.Addr)
-	}
-	return p
-}

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -134,13 +132,13 @@ func Start(t testing.TB, open Open, change func(*Setup), nodes ...string) *Proxy
 		ln = set.Wrap(ln)
 	}
 	p.Ctx, p.cancel = context.WithCancel(context.Background())
-	p.Served = p.serve(ln, 0, func() *tls.Config { return set.TLS })
+	p.Served = p.Serve(ln, 0, func() *tls.Config { return set.TLS })
 	t.Cleanup(p.Close)
 	return p
 }
 
-// serve serves one more listener until the test ends. What it returns has Serve's error when that is over.
-func (p *Proxy) serve(ln net.Listener, id roost.ListenerID, conf func() *tls.Config) (served chan error) {
+// Serve serves one more listener until the test ends. What it returns has Serve's error when that is over.
+func (p *Proxy) Serve(ln net.Listener, id roost.ListenerID, conf func() *tls.Config) (served chan error) {
 	served = make(chan error, 1)
 	p.all.Go(func() { served <- p.Engine.Serve(p.Ctx, ln, id, conf) })
 	return served
@@ -196,28 +194,16 @@ func (p *Proxy) Wait(n int) roost.Record {
 	return p.records[n-1]
 }
 
+// Records returns the records that have come so far.
+func (p *Proxy) Records() []roost.Record {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.records)
+}
+
 type testWriter struct{ t testing.TB }
 
 func (w testWriter) Write(b []byte) (int, error) {
 	w.t.Log(string(b))
 	return len(b), nil
 }
-
-// Node serves h over HTTP/1.1 and HTTP/2 until the test ends.
-func Node(t testing.TB, h http.HandlerFunc) string {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var both http.Protocols
-	both.SetHTTP1(true)
-	both.SetUnencryptedHTTP2(true)
-	s := &http.Server{Handler: h, Protocols: &both}
-	done := make(chan struct{})
-	go func() { s.Serve(ln); close(done) }()
-	t.Cleanup(func() { s.Close(); <-done })
-	return ln.Addr().String()
-}
-
-var loopback = netip.MustParseAddr("127.0.0.1")

@@ -1,115 +1,92 @@
-package reactor
+package reactor_test
 
 import (
-	"context"
-	"log/slog"
+	"go/parser"
+	"go/token"
+	"path"
+	"path/filepath"
+	"reflect"
 	"runtime"
-	"sync"
-	"sync/atomic"
-	"syscall"
+	"slices"
+	"strings"
 	"testing"
-	"time"
 
-	"roost/internal/traffic/enginetest"
+	"roost"
+	. "roost/internal/traffic/enginetest"
+	"roost/internal/traffic/reactor"
 )
 
-// testEngine is an engine as its contract drives it.
-type testEngine struct {
-	*Engine
-	dials   atomic.Pointer[func()]
-	stop    context.CancelFunc
-	running sync.WaitGroup
-}
-
-// loopsOfTests are enough for connections to be on different ones.
-const loopsOfTests = 2
-
-func open(t testing.TB, o enginetest.Options) enginetest.Engine {
-	return openOn(t, o, func() (kernel, error) { return openKernel(slog.New(slog.DiscardHandler)) })
-}
-
-func openOnPoll(t testing.TB, o enginetest.Options) enginetest.Engine {
-	return openOn(t, o, func() (kernel, error) { return openPollOfMacOS() })
-}
-
-func openOn(t testing.TB, o enginetest.Options, system func() (kernel, error)) *testEngine {
-	t.Helper()
-	c := &testEngine{}
-	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loopsOfTests, Relay: o.Relay}, func() (kernel, error) {
-		k, err := system()
-		return &dialHook{k, &c.dials}, err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Engine = e
-	ctx, stop := context.WithCancel(context.Background())
-	c.stop = stop
-	c.running.Go(func() { e.Run(ctx) })
-	return c
-}
-
-func (c *testEngine) Housekeeping(now time.Time) {
-	var done sync.WaitGroup
-	for _, l := range c.loops {
-		done.Add(1)
-		if !l.post(func(l *loop) {
-			defer done.Done()
-			l.lastHousekeeping, l.lastSweep = -never/2, -never/2
-			l.housekeeping()
-		}) {
-			done.Done()
-		}
-	}
-	done.Wait()
-}
-
-func (c *testEngine) OnDial(f func()) { c.dials.Store(&f) }
-
-func (c *testEngine) Stop(t testing.TB) {
-	c.stop()
-	c.running.Wait()
-	if n := c.Panics.Load(); n > 0 {
-		t.Errorf("%d panics", n)
-	}
-	for _, l := range c.loops {
-		if len(l.bridges) != 0 || l.parked != 0 || l.parkedTunnels != 0 || len(l.throttle.backlogs) != 0 {
-			t.Errorf("loop %d is left with %d bridges, and %d that wait for owners", l.id, len(l.bridges), l.parked)
-		}
-		if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 || l.wheel.n != 0 || len(l.queues) != 0 || l.stats.resting.Load() != 0 || l.clientCount.Load() != 0 {
-			t.Errorf("loop %d is left with %d connections, %d buffers, %d pipes, %d deadlines, %d lines, %d idle to nodes, %d of clients",
-				l.id, l.slab.used, l.buffers.lent, l.pipes.open, l.wheel.n, len(l.queues), l.stats.resting.Load(), l.clientCount.Load())
-		}
-	}
-}
-
-// dialHook is a kernel that tells of dials.
-type dialHook struct {
-	kernel
-	dials *atomic.Pointer[func()]
-}
-
-func (k *dialHook) dial(to *target) (int32, syscall.Errno) {
-	if f := k.dials.Load(); f != nil {
-		(*f)()
-	}
-	return k.kernel.dial(to)
-}
-
-// wait never keeps the processor: there are not enough for the loops of all tests that run at a time.
-func (k *dialHook) wait(events []event, d time.Duration, _ bool) (int, syscall.Errno) {
-	return k.kernel.wait(events, d, false)
-}
+// The contract_*_test.go files test the engine from outside, through real sockets. Every case runs on each kernel interface, and
+// many run again over HTTP/2 (contract_h2_variants_test.go). To run one case:
+//
+//	go test -run 'TestContract$/TestBodiesGoBothWays' ./internal/traffic/reactor
+//
+// The cases cannot see the engine's buffers, idle connections or clocks. The tests in package reactor cover those, and everything
+// that needs minutes or addresses of other machines, on a kernel in memory.
 
 func TestContract(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("it would be the same as on poll")
 	}
 	t.Parallel()
-	enginetest.Run(t, open)
+	runContract(t, reactor.OpenDefault)
 }
 
 func TestContractOnPoll(t *testing.T) {
 	t.Parallel()
-	enginetest.Run(t, openOnPoll)
+	runContract(t, reactor.OpenOnPoll)
+}
+
+// A case that used the engine's parsers would share their bugs.
+func TestContractDoesNotImportTheParsers(t *testing.T) {
+	files, err := filepath.Glob("contract_*.go")
+	if err != nil || len(files) == 0 {
+		t.Fatal("no contract files:", err)
+	}
+	parsers := []string{"h1", "h2", "mqtt", "proxy", "redirect", "sniff"}
+	for _, name := range files {
+		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, imp := range f.Imports {
+			dir, pkg := path.Split(strings.Trim(imp.Path.Value, `"`))
+			if strings.HasSuffix(dir, "/internal/traffic/") && slices.Contains(parsers, pkg) {
+				t.Errorf("%s imports %s; contract tests must parse the protocols independently", name, pkg)
+			}
+		}
+	}
+}
+
+// runContract runs every case against the engines that open makes.
+func runContract(t *testing.T, open Open) {
+	contract := reflect.ValueOf(subject{open: open})
+	for i := range contract.NumMethod() {
+		t.Run(contract.Type().Method(i).Name, contract.Method(i).Interface().(func(*testing.T)))
+	}
+}
+
+// subject is the engine under test. Its exported methods are the contract.
+type subject struct {
+	open               Open
+	h2Clients, h2Nodes bool // see contract_h2_variants_test.go
+}
+
+// proxy lets the cases add helper methods to Proxy.
+type proxy struct{ *Proxy }
+
+func (engine subject) start(t testing.TB, change func(*Setup), nodes ...string) *proxy {
+	t.Helper()
+	p := Start(t, engine.open, func(s *Setup) {
+		if engine.h2Nodes {
+			s.Pool.Protocol = roost.ProtocolH2C
+		}
+		if change != nil {
+			change(s)
+		}
+	}, nodes...)
+	if engine.h2Clients {
+		p.Addr = translator(t, p.Addr)
+	}
+	return &proxy{p}
 }

@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"io"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestNamedPortsKeepTheirConnectionsApart(t *testing.T) {

@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"io"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestNodesOnUnixSocketsAndIPv6AndByName(t *testing.T) {
@@ -61,23 +62,4 @@ func socketPath(t testing.TB) string {
 func refusing(t testing.TB) string {
 	_, accepted := Pair(t)
 	return accepted.LocalAddr().String()
-}
-
-// Pair returns both ends of a connection that ends with the test.
-func Pair(t testing.TB) (dialled, accepted *net.TCPConn) {
-	t.Helper()
-	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: loopback.AsSlice()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	if dialled, err = net.DialTCP("tcp", nil, ln.Addr().(*net.TCPAddr)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { dialled.Close() })
-	if accepted, err = ln.AcceptTCP(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { accepted.Close() })
-	return dialled, accepted
 }

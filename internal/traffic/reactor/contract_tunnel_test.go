@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestWebSocketsPassThrough(t *testing.T) {

@@ -1,9 +1,11 @@
-package enginetest
+package reactor_test
 
 import (
 	"net/http"
 	"strings"
 	"testing"
+
+	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestARedirectKeepsHostAndTarget(t *testing.T) {

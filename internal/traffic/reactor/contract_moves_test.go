@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 
 	"roost"
 	"roost/internal/format/pki/pkitest"
+	. "roost/internal/traffic/enginetest"
 )
 
 // A question and the beginning of its answer are WebSocket frames, also on raw connections.
@@ -44,7 +45,7 @@ func groupNode(t *testing.T, name string, secure *tls.Config) string {
 
 // fleet has the nodes A, B and C, on a named port. All keys begin at A.
 type fleet struct {
-	*Proxy
+	*proxy
 	raw bool
 }
 
@@ -56,7 +57,7 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 			t.Parallel()
 			raw, nowhere, addrs := strings.Contains(kind, "raw"), refusing(t), map[roost.Way]string{}
 			p := engine.start(t, func(s *Setup) {
-				s.Owners(500)
+				useOwners(s, 500)
 				if s.Routes = []*roost.Route{RouteBy(t, "path")}; raw {
 					s.Listener.Protocol, s.Routes[0] = roost.ServesTCP, RouteBy(t, `bytes_until:\n`)
 				}
@@ -173,7 +174,7 @@ func (engine subject) TestGroupsLeaveOnlyTheDeadWhilePaused(t *testing.T) {
 }
 
 func (engine subject) TestGroupsStayWithoutARate(t *testing.T) {
-	engine.inFleets(t, func(s *Setup) { s.Owners(0) }, func(t *testing.T, f fleet) {
+	engine.inFleets(t, func(s *Setup) { useOwners(s, 0) }, func(t *testing.T, f fleet) {
 		old := f.join("/a").isAt("A")
 		f.SetOwner(1, "/a")
 		f.join("/a").isAt("B")

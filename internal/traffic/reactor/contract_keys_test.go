@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // connectAs returns a CONNECT of MQTT 3.1.1 with a user name and a password.
@@ -26,7 +27,7 @@ func connectAs(user, password string) string {
 }
 
 // startForAcme has the key acme at node, and all others where nobody listens.
-func (engine subject) startForAcme(t *testing.T, key string, change func(*Setup), node string) *Proxy {
+func (engine subject) startForAcme(t *testing.T, key string, change func(*Setup), node string) *proxy {
 	p := engine.start(t, func(s *Setup) {
 		s.Routes = []*roost.Route{RouteBy(t, key)}
 		if change != nil {
@@ -38,7 +39,7 @@ func (engine subject) startForAcme(t *testing.T, key string, change func(*Setup)
 }
 
 // wantAcme checks that the nth record went straight to the owner of that key.
-func (p *Proxy) wantAcme(n int) {
+func (p *proxy) wantAcme(n int) {
 	p.T.Helper()
 	if r := p.Wait(n); string(r.Key) != "acme" || r.Node != "n2" || r.Tries != 1 {
 		p.T.Errorf("key %q, record %+v", r.Key, r)

@@ -1,10 +1,11 @@
-package enginetest
+package reactor_test
 
 import (
 	"strings"
 	"testing"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 type oddRequest struct {

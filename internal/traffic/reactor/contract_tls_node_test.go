@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -16,6 +16,7 @@ import (
 
 	"roost"
 	"roost/internal/format/pki/pkitest"
+	. "roost/internal/traffic/enginetest"
 )
 
 // secureNode serves h under TLS until the test ends, in HTTP/2 or HTTP/1.1 as is agreed on.
@@ -41,7 +42,7 @@ func trust(a *pkitest.Authority, id byte) *roost.NodeTLS {
 }
 
 // ask sends one request over a connection of its own.
-func (p *Proxy) ask() (status int, body string) {
+func (p *proxy) ask() (status int, body string) {
 	p.T.Helper()
 	_, br := p.Send(CRLF("GET /x HTTP/1.1", "Host: shop", "Connection: close"))
 	res, body := ReadAnswer(p.T, br, "GET")

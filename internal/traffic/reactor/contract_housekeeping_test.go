@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // CutNodes publishes a snapshot in which the nodes, by number, are cut.
-func (p *Proxy) CutNodes(refs ...int) {
+func (p *proxy) CutNodes(refs ...int) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]roost.NodeView(nil), next.Pools[0].Nodes...)
 	for _, i := range refs {

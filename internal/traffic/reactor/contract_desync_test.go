@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // What a refused body held must not be read again as what stands behind the body.
@@ -133,7 +134,7 @@ func (engine subject) TestANodeThatStopsReadingTheBodyAndNeverAnswersTimesOut(t 
 }
 
 // h2raw begins a session and asks for / on stream 1.
-func (p *Proxy) h2raw(settings ...http2.Setting) (*net.TCPConn, *http2.Framer) {
+func (p *proxy) h2raw(settings ...http2.Setting) (*net.TCPConn, *http2.Framer) {
 	p.T.Helper()
 	c, _ := p.Send(http2.ClientPreface)
 	f := http2.NewFramer(c, c)

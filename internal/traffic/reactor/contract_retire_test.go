@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -16,10 +16,11 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // Second adds a listener to what p serves.
-func (p *Proxy) Second() roost.ListenerID {
+func (p *proxy) Second() roost.ListenerID {
 	next := Successor(p.Snap.Load())
 	view := next.Listeners[0]
 	view.Name = "second"
@@ -71,7 +72,7 @@ func (engine subject) TestARetiredListenerFinishesWhatItHasAndNothingElseEnds(t 
 				return c, bufio.NewReader(c)
 			}
 			id, ln := p.Second(), ListenOn(t, kind.network)
-			served := p.serve(ln, id, conf)
+			served := p.Serve(ln, id, conf)
 			mainConn, main := p.Send(CRLF("GET /ok HTTP/1.1", "Host: h"))
 			ReadAnswer(t, main, "GET")
 			ic, idle := open(ln, CRLF("GET /ok HTTP/1.1", "Host: h"))
@@ -103,7 +104,7 @@ func (engine subject) TestARetiredListenerFinishesWhatItHasAndNothingElseEnds(t 
 
 			// The listener returns, on another socket, while the tunnel lives on.
 			again := ListenOn(t, kind.network)
-			returned := p.serve(again, id, conf)
+			returned := p.Serve(again, id, conf)
 			nc, next := open(again, CRLF("GET /ok HTTP/1.1", "Host: h"))
 			ReadAnswer(t, next, "GET")
 			for limit := Deadline(t, 10*time.Second); p.Engine.Connections(id) != 2 && limit.Err() == nil; {
@@ -147,7 +148,7 @@ func (engine subject) TestStreamsOfARetiredListenerAreAnswered(t *testing.T) {
 	n := &Halting{At: make(chan bool), On: make(chan bool)}
 	p := engine.start(t, nil, Node(t, n.ServeHTTP))
 	id, ln := p.Second(), ListenOn(t, "tcp")
-	served := p.serve(ln, id, nil)
+	served := p.Serve(ln, id, nil)
 	c := h2client(t)
 	got := make(chan string)
 	go func() {
@@ -201,7 +202,7 @@ func (engine subject) TestAListenerThatBrokeIsNotTakenForARetiredOne(t *testing.
 	p := engine.start(t, nil)
 	ln := ListenOn(t, "tcp")
 	ln.Close()
-	if err := <-p.serve(ln, p.Second(), nil); err == nil {
+	if err := <-p.Serve(ln, p.Second(), nil); err == nil {
 		t.Error("no error")
 	}
 }
@@ -210,7 +211,7 @@ func (engine subject) TestAnEngineThatDrainsServesNothingNew(t *testing.T) {
 	p := engine.start(t, nil)
 	p.Engine.Drain(Deadline(t, 10*time.Second))
 	ln := ListenOn(t, "tcp")
-	if err := <-p.serve(ln, 0, nil); err != nil {
+	if err := <-p.Serve(ln, 0, nil); err != nil {
 		t.Error(err)
 	}
 	if _, err := net.Dial("tcp", ln.Addr().String()); err == nil {
@@ -225,7 +226,7 @@ func (engine subject) TestTLSOfAListenerChangesFromConnectionToConnection(t *tes
 	var conf atomic.Pointer[tls.Config]
 	p := engine.start(t, nil, Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("X-Forwarded-Proto")) }))
 	id, ln := p.Second(), ListenOn(t, "tcp")
-	p.serve(ln, id, conf.Load)
+	p.Serve(ln, id, conf.Load)
 	t.Cleanup(func() { p.Engine.Retire(id) })
 	type client struct {
 		c    net.Conn
@@ -366,7 +367,7 @@ func (engine subject) TestAHandOverLeavesTheQueueToTheOtherProcess(t *testing.T)
 		t.Fatal(err)
 	}
 	defer file.Close()
-	p.serve(ln, p.Second(), nil)
+	p.Serve(ln, p.Second(), nil)
 	if err := p.Engine.HandOver(Deadline(t, 10*time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -381,7 +382,7 @@ func (engine subject) TestAHandOverLeavesTheQueueToTheOtherProcess(t *testing.T)
 		t.Fatal(err)
 	}
 	other := engine.start(t, nil, Node(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "hello") }))
-	other.serve(dup, 0, nil)
+	other.Serve(dup, 0, nil)
 	if _, body := ReadAnswer(t, bufio.NewReader(c), "GET"); body != "hello" {
 		t.Errorf("got %q", body)
 	}

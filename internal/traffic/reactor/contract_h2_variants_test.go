@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"io"
@@ -11,6 +11,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	. "roost/internal/traffic/enginetest"
 )
 
 // These cases are written in HTTP/1.1. They run again with HTTP/2 on each side whose bytes and connections they are not about.

@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestRequestsBeyondAHardLimitWaitInLine(t *testing.T) {

@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -12,10 +12,11 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // Lose has control say that a node, by number, is dead, and that nothing was heard of it since a time.
-func (p *Proxy) Lose(ref int, since time.Time) {
+func (p *proxy) Lose(ref int, since time.Time) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]roost.NodeView(nil), next.Pools[0].Nodes...)
 	nodes[ref].Verdict, nodes[ref].Weight = roost.Dead, 0
@@ -74,7 +75,7 @@ func (engine subject) TestWhatIsOpenToALostNodeEnds(t *testing.T) {
 			t.Parallel()
 			nodes := []string{silent(t, c.protocol), silent(t, c.protocol)}
 			change := func(s *Setup) { s.Pool.Protocol, s.Pool.BodyTimeout = c.protocol, time.Hour }
-			var p *Proxy
+			var p *proxy
 			if c.raw {
 				p = engine.startRaw(t, "client_ip", "", change, nodes...)
 			} else {
@@ -96,10 +97,8 @@ func (engine subject) TestWhatIsOpenToALostNodeEnds(t *testing.T) {
 			for range 3 {
 				p.Engine.Housekeeping(time.Now())
 			}
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			if len(p.records) > 1 {
-				t.Errorf("the connection to the other node ended: %+v", p.records[1])
+			if records := p.Records(); len(records) > 1 {
+				t.Errorf("the connection to the other node ended: %+v", records[1])
 			}
 		})
 	}

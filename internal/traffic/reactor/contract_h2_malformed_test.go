@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // message is a request of HTTP/2, right or wrong. Fields are names and values in turn.
@@ -46,7 +47,7 @@ func (m message) onlyHTTP1() bool {
 }
 
 // sendMessage returns the status of the response, or 0 if the stream is reset as malformed.
-func (p *Proxy) sendMessage(m message) (status int, body string) {
+func (p *proxy) sendMessage(m message) (status int, body string) {
 	p.T.Helper()
 	out := bytes.NewBufferString(http2.ClientPreface)
 	c := p.Dial()
@@ -113,7 +114,7 @@ func witness(t testing.TB) (addr string, took func() []string) {
 	}
 }
 
-func (engine subject) startPlain(t testing.TB, protocol roost.NodeProtocol, node string) *Proxy {
+func (engine subject) startPlain(t testing.TB, protocol roost.NodeProtocol, node string) *proxy {
 	return engine.start(t, func(s *Setup) { s.Listener.Via, s.Listener.Forwarded, s.Pool.Protocol = "", roost.ForwardOff, protocol }, node)
 }
 

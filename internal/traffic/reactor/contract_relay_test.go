@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -18,10 +18,11 @@ import (
 
 	"roost"
 	"roost/internal/format/pki/pkitest"
+	. "roost/internal/traffic/enginetest"
 )
 
 // turn makes another snapshot the present one: the same, but for what change does to its pool.
-func (p *Proxy) turn(change func(*roost.PoolView)) {
+func (p *proxy) turn(change func(*roost.PoolView)) {
 	s := *p.Snap.Load()
 	s.Seq++
 	s.Pools = slices.Clone(s.Pools)
@@ -178,7 +179,7 @@ func (engine subject) TestABodyIsSentAgainThroughAnotherBalancer(t *testing.T) {
 		"with a length": "Content-Length: 5\r\n\r\nhello",
 		"in chunks":     "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n",
 	} {
-		var p *Proxy
+		var p *proxy
 		breaks := RawNode(t, func(c net.Conn, _ int) {
 			r, err := http.ReadRequest(bufio.NewReader(c))
 			if err != nil {

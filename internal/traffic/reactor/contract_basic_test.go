@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bytes"
@@ -7,29 +7,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	. "roost/internal/traffic/enginetest"
 )
-
-// Get asks and takes the whole answer.
-func Get(t testing.TB, c *http.Client, url string) (*http.Response, string) {
-	t.Helper()
-	res, err := c.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	b, err := io.ReadAll(res.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return res, string(b)
-}
-
-// Client keeps connections until the test ends.
-func Client(t testing.TB) *http.Client {
-	tr := &http.Transport{}
-	t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr}
-}
 
 func (engine subject) TestARequestReachesItsNodeAndTheAnswerComesBack(t *testing.T) {
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {

@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // replies is a node that answers every request head with the same bytes, and closes if told to.

@@ -1,8 +1,7 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -12,19 +11,14 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	. "roost/internal/traffic/enginetest"
 )
 
-// Deadline is a context that ends with the test, or before.
-func Deadline(t testing.TB, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 func (engine subject) TestAListenerThatLeavesUnderLoadFailsNoAcceptedRequest(t *testing.T) {
-	for name, leave := range map[string]func(p *Proxy) error{
-		"drain": func(p *Proxy) error { return p.Engine.Drain(Deadline(t, 10*time.Second)) },
-		"retire": func(p *Proxy) error {
+	for name, leave := range map[string]func(p *proxy) error{
+		"drain": func(p *proxy) error { return p.Engine.Drain(Deadline(t, 10*time.Second)) },
+		"retire": func(p *proxy) error {
 			p.Engine.Retire(0)
 			err := <-p.Served
 			p.Served <- nil
@@ -35,7 +29,7 @@ func (engine subject) TestAListenerThatLeavesUnderLoadFailsNoAcceptedRequest(t *
 	}
 }
 
-func (engine subject) leaveUnderLoad(t *testing.T, leave func(p *Proxy) error) {
+func (engine subject) leaveUnderLoad(t *testing.T, leave func(p *proxy) error) {
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		w.Write(b)

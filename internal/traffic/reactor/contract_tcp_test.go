@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -16,11 +16,12 @@ import (
 
 	"roost"
 	"roost/internal/format/proxyproto"
+	. "roost/internal/traffic/enginetest"
 	"roost/internal/traffic/route"
 )
 
 // startRaw serves raw connections by the key, in the words of a configuration; host is what the route matches.
-func (engine subject) startRaw(t *testing.T, key, host string, change func(*Setup), nodes ...string) *Proxy {
+func (engine subject) startRaw(t *testing.T, key, host string, change func(*Setup), nodes ...string) *proxy {
 	t.Helper()
 	k, err := route.ParseKey(key, route.Scope{})
 	if err != nil {
@@ -41,7 +42,7 @@ func (engine subject) startRaw(t *testing.T, key, host string, change func(*Setu
 
 // turnedAway says what is to be answered by the connection's end, and by nothing else. It may be over before it is known to
 // have begun.
-func (p *Proxy) turnedAway(send string, half bool) {
+func (p *proxy) turnedAway(send string, half bool) {
 	p.T.Helper()
 	c, err := net.Dial("tcp", p.Addr)
 	if err != nil {
@@ -207,10 +208,8 @@ func (engine subject) TestWhatCannotBePlacedIsClosedWithAReason(t *testing.T) {
 	io.WriteString(p.Dial(), "")
 	_, br := p.Send("12345678")
 	br.ReadByte()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.records) > 0 {
-		t.Errorf("records %+v", p.records)
+	if records := p.Records(); len(records) > 0 {
+		t.Errorf("records %+v", records)
 	}
 }
 

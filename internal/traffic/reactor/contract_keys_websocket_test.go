@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -18,6 +18,7 @@ import (
 
 	"roost"
 	"roost/internal/format/pki/pkitest"
+	. "roost/internal/traffic/enginetest"
 )
 
 const acmeMessage = `{"org":"acme"}`
@@ -49,7 +50,7 @@ func shortFrame(first byte, payload string) string {
 }
 
 // openForKey returns a WebSocket whose upgrade was answered.
-func (p *Proxy) openForKey() (*net.TCPConn, *bufio.Reader) {
+func (p *proxy) openForKey() (*net.TCPConn, *bufio.Reader) {
 	p.T.Helper()
 	c, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13",
 		"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==", "Sec-WebSocket-Protocol: v2, v1"))
@@ -113,7 +114,7 @@ func (engine subject) TestKeysInWebSocketsUnderTLSWithALookupAndARelay(t *testin
 }
 
 func (engine subject) TestKeysInFragmentsWaitForAnOwnerInDoubt(t *testing.T) {
-	p := engine.startForAcme(t, "json:org", func(s *Setup) { s.Owners(0) }, Node(t, mirrorsMessages("v2")))
+	p := engine.startForAcme(t, "json:org", func(s *Setup) { useOwners(s, 0) }, Node(t, mirrorsMessages("v2")))
 	p.SetOwner(0, "acme")
 	c, br := p.openForKey()
 	want := func(frames string) {

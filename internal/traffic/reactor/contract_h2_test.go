@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // h2client speaks HTTP/2 with prior knowledge.

@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 
 	"roost"
 	"roost/internal/format/pki/pkitest"
+	. "roost/internal/traffic/enginetest"
 )
 
 const (
@@ -26,11 +27,11 @@ const (
 )
 
 // startTelling lists the node twice, with the public hosts b1 and b2.
-func (engine subject) startTelling(t *testing.T, key string, how *roost.Redirect, change func(*Setup), node string) *Proxy {
+func (engine subject) startTelling(t *testing.T, key string, how *roost.Redirect, change func(*Setup), node string) *proxy {
 	return engine.start(t, func(s *Setup) {
 		rt := RouteBy(t, key)
 		rt.Redirect, s.Routes, s.Ports = how, []*roost.Route{rt}, []*roost.NodePorts{{Public: "b1"}, {Public: "b2"}}
-		if s.Owners(500); change != nil {
+		if useOwners(s, 500); change != nil {
 			change(s)
 		}
 	}, node, node)
@@ -58,7 +59,7 @@ func comesBack(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-func (p *Proxy) lastWords(c net.Conn, want string, to roost.NodeID) roost.Record {
+func (p *proxy) lastWords(c net.Conn, want string, to roost.NodeID) roost.Record {
 	p.T.Helper()
 	if got, err := io.ReadAll(c); string(got) != want || err != nil {
 		p.T.Fatalf("%q, %v; want %q", got, err, want)
@@ -67,7 +68,7 @@ func (p *Proxy) lastWords(c net.Conn, want string, to roost.NodeID) roost.Record
 	return p.wasMoved(to)
 }
 
-func (p *Proxy) wasMoved(to roost.NodeID) roost.Record {
+func (p *proxy) wasMoved(to roost.NodeID) roost.Record {
 	p.T.Helper()
 	r := p.Wait(1)
 	if !r.Moved || r.MovedTo != to || r.Aborted || r.Reason != "" {

@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 func (engine subject) TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {

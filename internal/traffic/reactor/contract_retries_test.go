@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // working is nodes that count the requests that they begin with, in HTTP/1.1 and HTTP/2, and tell of each; then they do what then says.

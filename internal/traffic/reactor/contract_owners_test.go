@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"slices"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 	"roost/internal/traffic/route"
 )
 
@@ -19,14 +20,14 @@ func RouteBy(t testing.TB, key string) *roost.Route {
 	return &roost.Route{Name: "keyed", PoolID: "pool", Keys: []roost.KeyProgram{k}, OnMissing: roost.MissingReject}
 }
 
-// Owners gives each key one owner, which so many connections a second may follow.
-func (set *Setup) Owners(rate int) {
+// useOwners gives each key one owner, which so many connections a second may follow.
+func useOwners(set *Setup, rate int) {
 	set.Policy = roost.Policy{Homes: 1, WalkFloor: 1 << 20, Owner: roost.Available, HoldFor: time.Minute}
 	set.Pool.Moves.Rate, set.Pace.Rate = rate, rate
 }
 
 // SetOwner publishes a table in which keys belong to a node, by number.
-func (p *Proxy) SetOwner(ref int, keys ...string) {
+func (p *proxy) SetOwner(ref int, keys ...string) {
 	p.turn(func(v *roost.PoolView) {
 		table := v.Table
 		table.Pages = slices.Clone(table.Pages)
@@ -43,7 +44,7 @@ func (p *Proxy) SetOwner(ref int, keys ...string) {
 }
 
 // AgreeDead publishes that all balancers take a node, by number, for dead.
-func (p *Proxy) AgreeDead(ref int) {
+func (p *proxy) AgreeDead(ref int) {
 	p.turn(func(v *roost.PoolView) {
 		next := &roost.Liveness{Rev: 1, Dead: []uint64{1 << ref}}
 		if was := v.Liveness; was != nil {

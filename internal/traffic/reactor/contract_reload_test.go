@@ -1,4 +1,4 @@
-package enginetest
+package reactor_test
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 	"weak"
 
 	"roost"
+	. "roost/internal/traffic/enginetest"
 )
 
 // Successor is a copy of s that can be changed, with the same counters, as control makes them.
@@ -68,41 +69,6 @@ var reloads = []struct {
 	{"listener absent", func(s *roost.Snapshot) { s.Listeners = nil }, "503 close"},
 }
 
-// Halting is a node that stops in the midst of what it does: it says so, and goes on when it is told to.
-type Halting struct{ At, On chan bool }
-
-func (h *Halting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	rc := http.NewResponseController(w)
-	rc.EnableFullDuplex()
-	switch r.URL.Path {
-	case "/wait":
-		h.At <- true
-		<-h.On
-		io.WriteString(w, "waited")
-	case "/stream":
-		io.WriteString(w, "first ")
-		rc.Flush()
-		<-h.On
-		io.WriteString(w, "last")
-	case "/echo":
-		b := make([]byte, 5)
-		io.ReadFull(r.Body, b)
-		h.At <- true
-		rest, _ := io.ReadAll(r.Body)
-		fmt.Fprintf(w, "%s%s", b, rest)
-	case "/break":
-		c, _, _ := rc.Hijack()
-		h.At <- true
-		<-h.On
-		c.Close()
-	case "/tunnel":
-		c, rw, _ := rc.Hijack()
-		defer c.Close()
-		io.WriteString(c, CRLF("HTTP/1.1 101 Switching Protocols", "Connection: upgrade", "Upgrade: websocket"))
-		io.Copy(c, rw)
-	}
-}
-
 // An exchange crosses a reload at any of its steps. In each of these interleavings (1) the exchange has come to its step,
 // (2) a snapshot is published that takes away or changes something of what it uses, (3) it goes on, and is answered as if
 // nothing had happened; (4) the next request on its connection meets what is new.
@@ -111,11 +77,11 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 	steps := []struct {
 		name  string
 		setup func(*Setup)
-		run   func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string)
+		run   func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string)
 		want  string
 		close bool // the connection cannot carry another request
 	}{
-		{"waiting in line", func(s *Setup) { s.Pool.MaxInFlight = 1 }, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"waiting in line", func(s *Setup) { s.Pool.MaxInFlight = 1 }, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			p.Send(get("/wait"))
 			<-n.At
 			p.Send(get("/wait")) // at the other node
@@ -129,7 +95,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "GET")
 			return c, br, body
 		}, "", false},
-		{"dialling", nil, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"dialling", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			p.Engine.OnDial(func() {
 				select {
 				case n.At <- true:
@@ -144,7 +110,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "GET")
 			return c, br, body
 		}, "", false},
-		{"inside the request's body", nil, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"inside the request's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			c, br := p.Send(CRLF("POST /echo HTTP/1.1", "Host: h", "Content-Length: 200005") + "first")
 			<-n.At
 			reload()
@@ -152,7 +118,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "POST")
 			return c, br, strings.TrimRight(body, "x") + fmt.Sprint(len(body))
 		}, "first200005", false},
-		{"inside a chunked request's body", nil, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"inside a chunked request's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			c, br := p.Send(CRLF("POST /echo HTTP/1.1", "Host: h", "Transfer-Encoding: chunked") + "5\r\nfirst\r\n")
 			<-n.At
 			reload()
@@ -160,7 +126,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "POST")
 			return c, br, body
 		}, "first last", false},
-		{"before the answer", nil, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"before the answer", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			c, br := p.Send(get("/wait"))
 			<-n.At
 			reload()
@@ -168,7 +134,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			_, body := ReadAnswer(t, br, "GET")
 			return c, br, body
 		}, "waited", false},
-		{"inside the answer's body", nil, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"inside the answer's body", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			c, br := p.Send(get("/stream"))
 			res, err := http.ReadResponse(br, nil)
 			if err != nil {
@@ -184,7 +150,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			}
 			return c, br, string(first) + string(rest)
 		}, "first last", false},
-		{"before a retry", nil, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"before a retry", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			c, br := p.Send(get("/break"))
 			<-n.At
 			reload()
@@ -194,7 +160,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			res, body := ReadAnswer(t, br, "GET")
 			return c, br, fmt.Sprint(res.StatusCode, " ", strings.Contains(body, "node_reset"), " ", p.Wait(1).Tries)
 		}, "502 true 2", false},
-		{"while a tunnel is open", nil, func(t *testing.T, p *Proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
+		{"while a tunnel is open", nil, func(t *testing.T, p *proxy, n *Halting, reload func()) (*net.TCPConn, *bufio.Reader, string) {
 			c, br := p.Send(CRLF("GET /tunnel HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket"))
 			http.ReadResponse(br, nil)
 			reload()
@@ -230,28 +196,6 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 			})
 		}
 	}
-}
-
-// Ask makes one more request on a connection and says in short what it got.
-func Ask(t testing.TB, c net.Conn, br *bufio.Reader) string {
-	io.WriteString(c, CRLF("GET /ok HTTP/1.1", "Host: h"))
-	res, err := http.ReadResponse(br, nil)
-	if err != nil {
-		return "ended"
-	}
-	body, err := io.ReadAll(res.Body)
-	if err != nil {
-		t.Errorf("reading the answer's body: %v", err)
-	}
-	got := fmt.Sprint(res.StatusCode)
-	if res.StatusCode == 503 && !strings.Contains(string(body), "listener_retired") {
-		t.Errorf("got %q", body)
-	}
-	if res.Close {
-		got += " close"
-		Ended(t, br)
-	}
-	return got
 }
 
 // The same for streams, by either protocol to the node.

@@ -1,0 +1,103 @@
+package enginetest
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Get asks and takes the whole answer.
+func Get(t testing.TB, c *http.Client, url string) (*http.Response, string) {
+	t.Helper()
+	res, err := c.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return res, string(b)
+}
+
+// Client keeps connections until the test ends.
+func Client(t testing.TB) *http.Client {
+	tr := &http.Transport{}
+	t.Cleanup(tr.CloseIdleConnections)
+	return &http.Client{Transport: tr}
+}
+
+// Dial connects to the proxy; the connection ends with the test, and no test waits on it for longer than 20 s.
+func (p *Proxy) Dial() *net.TCPConn {
+	p.T.Helper()
+	c, err := net.Dial("tcp", p.Addr)
+	if err != nil {
+		p.T.Fatal(err)
+	}
+	c.SetDeadline(time.Now().Add(20 * time.Second))
+	p.T.Cleanup(func() { c.Close() })
+	return c.(*net.TCPConn)
+}
+
+// Send writes raw bytes on a fresh connection and gives it with a reader of its answers.
+func (p *Proxy) Send(raw string) (*net.TCPConn, *bufio.Reader) {
+	p.T.Helper()
+	c := p.Dial()
+	if _, err := io.WriteString(c, raw); err != nil {
+		p.T.Fatal(err)
+	}
+	return c, bufio.NewReader(c)
+}
+
+// ReadAnswer reads one answer; method is that of the request.
+func ReadAnswer(t testing.TB, br *bufio.Reader, method string) (*http.Response, string) {
+	t.Helper()
+	res, err := http.ReadResponse(br, &http.Request{Method: method})
+	if err != nil {
+		t.Fatalf("reading the answer: %v", err)
+	}
+	b, err := io.ReadAll(res.Body)
+	if err != nil {
+		t.Fatalf("reading the answer's body: %v (after %q)", err, b)
+	}
+	return res, string(b)
+}
+
+// CRLF is a head of lines.
+func CRLF(lines ...string) string { return strings.Join(lines, "\r\n") + "\r\n\r\n" }
+
+// Ask makes one more request on a connection and says in short what it got.
+func Ask(t testing.TB, c net.Conn, br *bufio.Reader) string {
+	io.WriteString(c, CRLF("GET /ok HTTP/1.1", "Host: h"))
+	res, err := http.ReadResponse(br, nil)
+	if err != nil {
+		return "ended"
+	}
+	body, err := io.ReadAll(res.Body)
+	if err != nil {
+		t.Errorf("reading the answer's body: %v", err)
+	}
+	got := fmt.Sprint(res.StatusCode)
+	if res.StatusCode == 503 && !strings.Contains(string(body), "listener_retired") {
+		t.Errorf("got %q", body)
+	}
+	if res.Close {
+		got += " close"
+		Ended(t, br)
+	}
+	return got
+}
+
+// Ended checks that the connection ends, without more bytes.
+func Ended(t testing.TB, br *bufio.Reader) {
+	t.Helper()
+	if b, err := io.ReadAll(br); err != nil || len(b) > 0 {
+		t.Errorf("the connection did not end cleanly: %q, %v", b, err)
+	}
+}

@@ -1,0 +1,69 @@
+package reactor_test
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"testing"
+	"time"
+
+	. "roost/internal/traffic/enginetest"
+)
+
+// recorder is a node that keeps the very bytes it was sent, and answers each request with answer.
+type recorder struct {
+	addr   string
+	answer string
+
+	mu   sync.Mutex
+	took bytes.Buffer
+}
+
+func (r *recorder) Write(b []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.took.Write(b)
+}
+
+// bytes returns what came since the last call.
+func (r *recorder) bytes() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.took.String()
+	r.took.Reset()
+	return s
+}
+
+func record(t testing.TB, answer string) *recorder {
+	r := &recorder{answer: answer}
+	r.addr = RawNode(t, func(c net.Conn, _ int) {
+		br := bufio.NewReader(io.TeeReader(c, r))
+		for {
+			req, err := http.ReadRequest(br)
+			if err != nil {
+				return
+			}
+			if _, err = io.Copy(io.Discard, req.Body); err != nil {
+				return
+			}
+			io.WriteString(c, r.answer)
+		}
+	})
+	return r
+}
+
+// Drip writes s in single bytes, one in each pause, until that fails.
+func Drip(to io.Writer, s string, pause time.Duration) {
+	for i := range len(s) {
+		<-time.After(pause)
+		if _, err := io.WriteString(to, s[i:i+1]); err != nil {
+			return
+		}
+	}
+}
+
+var loopback = netip.MustParseAddr("127.0.0.1")

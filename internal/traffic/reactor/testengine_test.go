@@ -1,0 +1,107 @@
+package reactor
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"roost/internal/traffic/enginetest"
+)
+
+// testEngine is an engine as its contract drives it.
+type testEngine struct {
+	*Engine
+	dials   atomic.Pointer[func()]
+	stop    context.CancelFunc
+	running sync.WaitGroup
+}
+
+// loopsOfTests are enough for connections to be on different ones.
+const loopsOfTests = 2
+
+func open(t testing.TB, o enginetest.Options) enginetest.Engine {
+	return openOn(t, o, func() (kernel, error) { return openKernel(slog.New(slog.DiscardHandler)) })
+}
+
+func openOnPoll(t testing.TB, o enginetest.Options) enginetest.Engine {
+	return openOn(t, o, func() (kernel, error) { return openPollOfMacOS() })
+}
+
+func openOn(t testing.TB, o enginetest.Options, system func() (kernel, error)) *testEngine {
+	t.Helper()
+	c := &testEngine{}
+	e, err := newEngine(Options{Snapshot: o.Snapshot, Record: o.Record, Log: o.Log, Loops: loopsOfTests, Relay: o.Relay}, func() (kernel, error) {
+		k, err := system()
+		return &dialHook{k, &c.dials}, err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Engine = e
+	ctx, stop := context.WithCancel(context.Background())
+	c.stop = stop
+	c.running.Go(func() { e.Run(ctx) })
+	return c
+}
+
+func (c *testEngine) Housekeeping(now time.Time) {
+	var done sync.WaitGroup
+	for _, l := range c.loops {
+		done.Add(1)
+		if !l.post(func(l *loop) {
+			defer done.Done()
+			l.lastHousekeeping, l.lastSweep = -never/2, -never/2
+			l.housekeeping()
+		}) {
+			done.Done()
+		}
+	}
+	done.Wait()
+}
+
+func (c *testEngine) OnDial(f func()) { c.dials.Store(&f) }
+
+func (c *testEngine) Stop(t testing.TB) {
+	c.stop()
+	c.running.Wait()
+	if n := c.Panics.Load(); n > 0 {
+		t.Errorf("%d panics", n)
+	}
+	for _, l := range c.loops {
+		if len(l.bridges) != 0 || l.parked != 0 || l.parkedTunnels != 0 || len(l.throttle.backlogs) != 0 {
+			t.Errorf("loop %d is left with %d bridges, and %d that wait for owners", l.id, len(l.bridges), l.parked)
+		}
+		if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 || l.wheel.n != 0 || len(l.queues) != 0 || l.stats.resting.Load() != 0 || l.clientCount.Load() != 0 {
+			t.Errorf("loop %d is left with %d connections, %d buffers, %d pipes, %d deadlines, %d lines, %d idle to nodes, %d of clients",
+				l.id, l.slab.used, l.buffers.lent, l.pipes.open, l.wheel.n, len(l.queues), l.stats.resting.Load(), l.clientCount.Load())
+		}
+	}
+}
+
+// dialHook is a kernel that tells of dials.
+type dialHook struct {
+	kernel
+	dials *atomic.Pointer[func()]
+}
+
+func (k *dialHook) dial(to *target) (int32, syscall.Errno) {
+	if f := k.dials.Load(); f != nil {
+		(*f)()
+	}
+	return k.kernel.dial(to)
+}
+
+// wait never keeps the processor: there are not enough for the loops of all tests that run at a time.
+func (k *dialHook) wait(events []event, d time.Duration, _ bool) (int, syscall.Errno) {
+	return k.kernel.wait(events, d, false)
+}
+
+// OpenDefault opens an engine on the system's own kernel interface, for the contract tests in package reactor_test.
+func OpenDefault(t testing.TB, o enginetest.Options) enginetest.Engine { return open(t, o) }
+
+// OpenOnPoll opens an engine on poll(2) with the behaviour of macOS, for the same tests.
+func OpenOnPoll(t testing.TB, o enginetest.Options) enginetest.Engine { return openOnPoll(t, o) }
