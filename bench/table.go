@@ -5,6 +5,8 @@ import (
 	"io"
 	"strconv"
 	"strings"
+
+	"roost/internal/format/human"
 )
 
 // maxOthers is the share of the machine that may go to others before a table says so.
@@ -25,7 +27,7 @@ func columns(k Kind) []column {
 		return column{name, func(r Row) string { return fmt.Sprintf(format, of(r.Median)) }}
 	}
 	latency := func(name string, of func(Sample) float64) column {
-		return column{name, func(r Row) string { return micros(of(r.Median)) }}
+		return column{name, func(r Row) string { return human.LatencyFromMicros(of(r.Median)) }}
 	}
 	errors := count("errors", func(s Sample) int64 { return s.Errors })
 	rss := count("RSS MiB", func(s Sample) int64 { return s.RSS >> 20 })
@@ -111,19 +113,6 @@ func align(rows [][]string) string {
 		b.WriteByte('\n')
 	}
 	return b.String()
-}
-
-// micros prints a latency with three digits that say something.
-func micros(us float64) string {
-	switch {
-	case us >= 1e6:
-		return fmt.Sprintf("%.2f s", us/1e6)
-	case us >= 1e4:
-		return fmt.Sprintf("%.1f ms", us/1e3)
-	case us >= 1e3:
-		return fmt.Sprintf("%.2f ms", us/1e3)
-	}
-	return fmt.Sprintf("%.0f us", us)
 }
 
 func times(x float64) string {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+
+	"roost/internal/format/human"
 )
 
 // Verdict is how Roost did in a case.
@@ -61,7 +63,7 @@ func (r *Result) figure(s Sample) string {
 	case Memory:
 		return fmt.Sprintf("%.2f KiB", s.Memory/1024)
 	case P99:
-		return micros(s.P99)
+		return human.LatencyFromMicros(s.P99)
 	}
 	return fmt.Sprintf("%.2f us", s.CPU)
 }

@@ -11,6 +11,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func keysCommand() *cobra.Command {
@@ -60,7 +61,7 @@ func (o *online) listPins(cmd *cobra.Command, c *client.Client, pool roost.PoolI
 // placed says where a pin places its key.
 func placed(p *api.Pin) string {
 	if len(p.Nodes) == 0 {
-		return count(int(p.Homes), "home")
+		return human.Count(int(p.Homes), "home")
 	}
 	return join(p.Nodes)
 }

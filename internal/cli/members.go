@@ -14,6 +14,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/config"
+	"roost/internal/format/human"
 )
 
 func membersCommand() *cobra.Command {
@@ -76,7 +77,7 @@ func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
 				config = "same"
 			}
 		}
-		rows = append(rows, []string{string(m.ID), m.Address, memberState(s, m), span(now.Sub(m.Since)), m.Epoch, config, m.Version})
+		rows = append(rows, []string{string(m.ID), m.Address, memberState(s, m), human.DurationTwoUnits(now.Sub(m.Since)), m.Epoch, config, m.Version})
 	}
 	return table(w, []string{"MEMBER", "ADDRESS", "STATE", "FOR", "TABLE VERSION", "CONFIG", "ROOST"}, rows)
 }
@@ -140,7 +141,7 @@ func joinMembers(o *online) *cobra.Command {
 		if done.Missed != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), clean(done.Missed))
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s found; 'roost members' shows all\n", count(done.Members, "member"))
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s found; 'roost members' shows all\n", human.Count(done.Members, "member"))
 		return err
 	})
 	return cmd

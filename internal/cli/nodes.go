@@ -16,6 +16,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/config"
+	"roost/internal/format/human"
 )
 
 func nodesCommand() *cobra.Command {
@@ -106,8 +107,8 @@ func showNodes(w io.Writer, nodes []api.PoolNode) error {
 	var rows [][]string
 	for i := range nodes {
 		n := &nodes[i]
-		row := []string{string(n.ID), state(&n.NodeStatus), weighed(&n.NodeStatus), thousands(n.Slots), thousands(n.InFlight),
-			thousands(n.Connections), strings.Join(n.Sources, ",")}
+		row := []string{string(n.ID), state(&n.NodeStatus), weighed(&n.NodeStatus), human.Thousands(n.Slots), human.Thousands(n.InFlight),
+			human.Thousands(n.Connections), strings.Join(n.Sources, ",")}
 		rows = append(rows, add(row, string(n.Pool), n.Address, n.Public, portsOf(&n.NodeStatus)))
 	}
 	return table(w, add(head, "POOL", "ADDRESS", "PUBLIC", "PORTS"), rows)

@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"math"
 	"strconv"
 	"text/tabwriter"
 
@@ -11,6 +10,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func poolsCommand() *cobra.Command {
@@ -59,8 +59,8 @@ func showPools(w io.Writer, ps []roost.PoolStatus) error {
 				takers++
 			}
 		}
-		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", thousands(takers), thousands(len(p.Nodes))), homesOf(p),
-			thousands(p.Pins), thousands(p.InFlight), thousands(p.Waiting), thousands(p.Spills), thousands(p.Retries), cameHomeOf(p)})
+		rows = append(rows, []string{string(p.ID), fmt.Sprintf("%s of %s", human.Thousands(takers), human.Thousands(len(p.Nodes))), homesOf(p),
+			human.Thousands(p.Pins), human.Thousands(p.InFlight), human.Thousands(p.Waiting), human.Thousands(p.Spills), human.Thousands(p.Retries), cameHomeOf(p)})
 	}
 	return table(w, []string{"POOL", "NODES UP", "HOMES", "PINS", "IN FLIGHT", "WAITING", "OVERFLOW", "RETRIES", "CAME HOME"}, rows)
 }
@@ -80,15 +80,15 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "pool\t%s\n", p.ID)
-	fmt.Fprintf(tw, "table\tversion %s, %s\n", p.Epoch, count(p.Slots, "slot"))
+	fmt.Fprintf(tw, "table\tversion %s, %s\n", p.Epoch, human.Count(p.Slots, "slot"))
 	fmt.Fprintf(tw, "homes\t%s\n", homesOf(p))
-	fmt.Fprintf(tw, "pins\t%s\n", thousands(p.Pins))
-	fmt.Fprintf(tw, "requests\t%s in flight, %s queued\n", thousands(p.InFlight), thousands(p.Waiting))
+	fmt.Fprintf(tw, "pins\t%s\n", human.Thousands(p.Pins))
+	fmt.Fprintf(tw, "requests\t%s in flight, %s queued\n", human.Thousands(p.InFlight), human.Thousands(p.Waiting))
 	if c := p.CameHome; c != nil {
 		fmt.Fprintf(tw, "came home\t%s in the last ten seconds; home was busy %.1f %%, home was gone %.1f %%, key moved %.1f %%\n",
 			cameHomeOf(p), 100*c.Busy, 100*c.Gone, 100*c.Moved)
 	}
-	fmt.Fprintf(tw, "so far\t%s overflowed, %s retried, %s sent with no healthy node\n", thousands(p.Spills), thousands(p.Retries), thousands(p.Panics))
+	fmt.Fprintf(tw, "so far\t%s overflowed, %s retried, %s sent with no healthy node\n", human.Thousands(p.Spills), human.Thousands(p.Retries), human.Thousands(p.Panics))
 	for _, n := range p.Notes {
 		fmt.Fprintf(tw, "note\t%s\n", clean(n))
 	}
@@ -107,7 +107,7 @@ func cameHomeOf(p *roost.PoolStatus) string {
 	if p.CameHome == nil {
 		return ""
 	}
-	text := fmt.Sprintf("%.1f %%", math.Floor(p.CameHome.Share*1000+1e-6)/10)
+	text := human.PercentFloorFixed(p.CameHome.Share)
 	if p.CameHome.About {
 		return "about " + text
 	}
@@ -157,7 +157,7 @@ func homes(o *online) *cobra.Command {
 		if set == nil {
 			return o.changed(cmd, done, err, "keys in pool %s have the configured number of homes again", pool)
 		}
-		return o.changed(cmd, done, err, "keys in pool %s have %s", pool, count(int(*set), "home"))
+		return o.changed(cmd, done, err, "keys in pool %s have %s", pool, human.Count(int(*set), "home"))
 	})
 	return cmd
 }

@@ -430,11 +430,8 @@ func TestABalancerIsFoundByFlagsThenByTheEnvironmentThenWhereServePutsIt(t *test
 	}
 }
 
-func TestNumbersAndTimesAreReadable(t *testing.T) {
+func TestWeightClipAndClean(t *testing.T) {
 	for want, got := range map[string]string{
-		"1 node": count(1, "node"), "0 nodes": count(0, "node"), "1,204 nodes": count(1204, "node"), "12,345,678": thousands(12345678),
-		"999": thousands(999), "-1,000": thousands(-1000), "-100": thousands(-100), "0s": span(-time.Second), "59s": span(59 * time.Second),
-		"1m0s": span(59*time.Second + 600*time.Millisecond), "2h5m": span(2*time.Hour + 5*time.Minute), "3d4h": span(76 * time.Hour),
 		"0.5": weight(0.5), "1000": weight(1000), "ab…": clip("abcdef", 3), "ä\ufffd b": clean("ä\x00\nb"),
 	} {
 		if got != want {

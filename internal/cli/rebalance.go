@@ -11,6 +11,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func rebalanceCommand() *cobra.Command {
@@ -123,7 +124,7 @@ func showMoves(w io.Writer, pools []api.PoolMoves) error {
 			fmt.Fprintln(w)
 		}
 		fmt.Fprintln(w, line("pool %s: rebalance %s; %s, %s waiting, %s moved by this balancer", m.Pool, m.Rebalance,
-			count(m.Connections, "connection"), thousands(m.Waiting), thousands(m.Moved)))
+			human.Count(m.Connections, "connection"), human.Thousands(m.Waiting), human.Thousands(m.Moved)))
 		if m.Strays > 0 {
 			fmt.Fprintf(w, "  %s\n", splitGroups(&m.MovesStatus))
 		}
@@ -133,7 +134,7 @@ func showMoves(w io.Writer, pools []api.PoolMoves) error {
 			if n.Full {
 				memory += ", full"
 			}
-			rows = append(rows, []string{string(n.ID), thousands(n.Open), thousands(n.Connections), thousands(n.Share), memory})
+			rows = append(rows, []string{string(n.ID), human.Thousands(n.Open), human.Thousands(n.Connections), human.Thousands(n.Share), memory})
 		}
 		if err := table(w, []string{"NODE", "OPEN", "OWNS", "SHARE", "MEMORY"}, rows); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/config"
+	"roost/internal/format/human"
 )
 
 func configCommand() *cobra.Command {
@@ -118,9 +119,9 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 	case len(r.Changes) == 0:
 		b.WriteString("nothing changes: this configuration is already in use\n")
 	case dry:
-		fmt.Fprintf(&b, "%s would be made:\n", count(len(r.Changes), "change"))
+		fmt.Fprintf(&b, "%s would be made:\n", human.Count(len(r.Changes), "change"))
 	default:
-		fmt.Fprintf(&b, "reloaded: %s\n", count(len(r.Changes), "change"))
+		fmt.Fprintf(&b, "reloaded: %s\n", human.Count(len(r.Changes), "change"))
 	}
 	for _, c := range r.Changes {
 		fmt.Fprintf(&b, "  %s\n", clean(c))

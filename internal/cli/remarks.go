@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 // heldFor is how long a node may be held without a remark: longer than it takes to change what runs there.
@@ -49,12 +50,12 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 			case open > 0 && (n.Held.Deadline != nil || now.Sub(n.Held.Since) < drainsFor):
 				continue
 			case open > 0:
-				state = "draining without a deadline, with " + count(open, "connection") + " still open"
+				state = "draining without a deadline, with " + human.Count(open, "connection") + " still open"
 			}
 			if n.Held.Cause == "operator" {
 				lift = fmt.Sprintf("; undo with 'roost nodes undrain%s %s'", inPool(s, s.Pools[i].ID), n.ID)
 			}
-			lines = append(lines, line("node %s in pool %s is %s: set by the %s %s ago%s", n.ID, s.Pools[i].ID, state, n.Held.Cause, span(now.Sub(n.Held.Since)), lift))
+			lines = append(lines, line("node %s in pool %s is %s: set by the %s %s ago%s", n.ID, s.Pools[i].ID, state, n.Held.Cause, human.DurationTwoUnits(now.Sub(n.Held.Since)), lift))
 		}
 	}
 	return lines
@@ -85,7 +86,7 @@ func findBeaten(s *roost.Status) (found []beaten) {
 		p := &s.Pools[i]
 		flag := inPool(s, p.ID)
 		if p.ListedHomes > 0 {
-			found = append(found, beaten{line("pool %s: a command set %s per key, overriding %d from the configuration", p.ID, count(p.Homes, "home"), p.ListedHomes),
+			found = append(found, beaten{line("pool %s: a command set %s per key, overriding %d from the configuration", p.ID, human.Count(p.Homes, "home"), p.ListedHomes),
 				line("undo with 'roost pools homes%s default'", flag)})
 		}
 		for j := range p.Nodes {
@@ -99,7 +100,7 @@ func findBeaten(s *roost.Status) (found []beaten) {
 			}
 		}
 		if p.BeatenPins > 0 {
-			found = append(found, beaten{line("pool %s: commands override %s of the configuration", p.ID, count(p.BeatenPins, "pin")), line("'roost keys%s' shows both", flag)})
+			found = append(found, beaten{line("pool %s: commands override %s of the configuration", p.ID, human.Count(p.BeatenPins, "pin")), line("'roost keys%s' shows both", flag)})
 		}
 	}
 	return found

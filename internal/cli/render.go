@@ -13,6 +13,7 @@ import (
 	"roost"
 	"roost/internal/admin/client"
 	"roost/internal/config"
+	"roost/internal/format/human"
 	"roost/internal/render"
 	"roost/internal/render/deploy"
 )
@@ -138,7 +139,7 @@ func renderProblems(s *roost.Status, _ time.Time) (lines []string) {
 
 func showRendered(b *strings.Builder, all []roost.RenderStatus, now time.Time) {
 	for _, r := range all {
-		fmt.Fprintln(b, line("render %s: %s, %s for %s, %s", r.Name, r.File, strings.ReplaceAll(r.State, "_", " "), span(now.Sub(r.Since)), count(int64(r.Reloads), "reload")))
+		fmt.Fprintln(b, line("render %s: %s, %s for %s, %s", r.Name, r.File, strings.ReplaceAll(r.State, "_", " "), human.DurationTwoUnits(now.Sub(r.Since)), human.Count(int64(r.Reloads), "reload")))
 		var notes []string
 		for _, note := range r.Notes {
 			notes = append(notes, clean(note))

@@ -14,6 +14,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func servicesCommand() *cobra.Command {
@@ -118,38 +119,17 @@ func showServices(w io.Writer, all []roost.ServiceStatus, now time.Time) error {
 		}
 		memory, woken := "", ""
 		if s.Memory > 0 {
-			memory = size(s.Memory)
+			memory = human.Bytes(s.Memory)
 		}
 		if s.Woken != nil {
-			woken = span(now.Sub(*s.Woken)) + " ago"
+			woken = human.DurationTwoUnits(now.Sub(*s.Woken)) + " ago"
 			if s.WakeSeconds > 0 {
-				woken += ", took " + brief(s.WakeSeconds)
+				woken += ", took " + human.LatencyFromSeconds(s.WakeSeconds)
 			}
 		}
-		rows = append(rows, []string{string(s.ID), state, span(now.Sub(s.Since)), thousands(s.Instances), thousands(s.Connections), memory, woken, s.Address})
+		rows = append(rows, []string{string(s.ID), state, human.DurationTwoUnits(now.Sub(s.Since)), human.Thousands(s.Instances), human.Thousands(s.Connections), memory, woken, s.Address})
 	}
 	return table(w, []string{"SERVICE", "STATE", "FOR", "INSTANCES", "CONNS", "MEMORY", "LAST WAKE", "ADDRESS"}, rows)
-}
-
-// size is a number of bytes: 640 KiB, 52 MiB, 1.2 GiB.
-func size(n int64) string {
-	if n < 1<<20 {
-		return fmt.Sprintf("%d KiB", n>>10)
-	} else if n < 1<<30 {
-		return fmt.Sprintf("%d MiB", n>>20)
-	}
-	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
-}
-
-// brief is a short time: 0.7 ms, 104 ms, 2.5 s.
-func brief(seconds float64) string {
-	switch {
-	case seconds < 0.01:
-		return fmt.Sprintf("%.1f ms", seconds*1000)
-	case seconds < 1:
-		return fmt.Sprintf("%.0f ms", seconds*1000)
-	}
-	return fmt.Sprintf("%.1f s", seconds)
 }
 
 func (o *online) completeService(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -182,7 +162,7 @@ var serviceWishes = []serviceWish{
 		case before.State == "running":
 			return "runs already", nil
 		}
-		return "runs; that took " + brief(s.WakeSeconds), nil
+		return "runs; that took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 	}},
 	{"sleep", "Freeze an idle service", "Sleep freezes a service without waiting for its idle time. It keeps its memory and connections, and uses no CPU until\n" +
 		"the next byte arrives. A service that was busy in the last second keeps running.", func(before, s *roost.ServiceStatus) (string, error) {
@@ -208,7 +188,7 @@ var serviceWishes = []serviceWish{
 	}},
 	{"restart", "Stop and start a service", "Restart stops and starts a service. Open connections may finish for 10 s, and new ones wait.", func(before, s *roost.ServiceStatus) (string, error) {
 		if s.State == "running" && s.Starts > before.Starts {
-			return "runs again; its start took " + brief(s.WakeSeconds), nil
+			return "runs again; its start took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 		}
 		return "", cannotStart(before, s)
 	}},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 // silentSources tells the sources of nodes that don't answer, and what others list that can't be used.
@@ -16,9 +17,9 @@ func silentSources(s *roost.Status, now time.Time) (lines []string) {
 			case from.SilentSince == nil && from.Answered == nil:
 				lines = append(lines, clean(source+" has not answered yet"))
 			case from.SilentSince != nil:
-				text := source + " has not answered for " + span(now.Sub(*from.SilentSince))
+				text := source + " has not answered for " + human.DurationTwoUnits(now.Sub(*from.SilentSince))
 				if from.Nodes > 0 {
-					text += fmt.Sprintf("; the last answer, with %s, stays in use", count(from.Nodes, "node"))
+					text += fmt.Sprintf("; the last answer, with %s, stays in use", human.Count(from.Nodes, "node"))
 				}
 				lines = append(lines, clean(text+": "+from.Problem))
 			}

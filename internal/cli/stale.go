@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 // fileProblems tells the files that listeners cannot use since they changed.
@@ -19,7 +20,7 @@ func fileProblems(s *roost.Status, now time.Time) (lines []string) {
 		case "ocsp":
 			what, effect = "the OCSP response", "none is stapled"
 		}
-		lines = append(lines, clean(fmt.Sprintf("listener %s: %s in %s cannot be used for %s; %s: %s", f.Listener, what, f.File, span(now.Sub(f.Since)), effect, f.Reason)))
+		lines = append(lines, clean(fmt.Sprintf("listener %s: %s in %s cannot be used for %s; %s: %s", f.Listener, what, f.File, human.DurationTwoUnits(now.Sub(f.Since)), effect, f.Reason)))
 	}
 	return lines
 }

@@ -11,6 +11,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func statusCommand() *cobra.Command {
@@ -61,24 +62,24 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 	}
 	sum := balancers(&s.Members)
 	if len(s.Pools) > 0 || len(s.Services) == 0 {
-		sum += fmt.Sprintf(", %s in %s, %s in flight", count(nodes, "node"), count(len(s.Pools), "pool"), count(inFlight, "request"))
+		sum += fmt.Sprintf(", %s in %s, %s in flight", human.Count(nodes, "node"), human.Count(len(s.Pools), "pool"), human.Count(inFlight, "request"))
 	}
 	if len(s.Services) > 0 {
-		sum += ", " + count(len(s.Services), "service")
+		sum += ", " + human.Count(len(s.Services), "service")
 	}
 	worstFirst(s.Services)
 	wrong, said := problems(s, now), remarks(s, now)
 	if len(wrong) == 0 {
 		fmt.Fprintf(&b, "All healthy: %s\n", sum)
 	} else {
-		fmt.Fprintf(&b, "%s: %s\n", count(len(wrong), "problem"), sum)
+		fmt.Fprintf(&b, "%s: %s\n", human.Count(len(wrong), "problem"), sum)
 	}
 	some(&b, wrong)
 	if len(said) > 0 {
-		fmt.Fprintf(&b, "%s:\n", count(len(said), "remark"))
+		fmt.Fprintf(&b, "%s:\n", human.Count(len(said), "remark"))
 	}
 	some(&b, said)
-	fmt.Fprintf(&b, "\nroost %s, up %s%s\nstore %s\n", clean(s.Version), span(now.Sub(s.Started)),
+	fmt.Fprintf(&b, "\nroost %s, up %s%s\nstore %s\n", clean(s.Version), human.DurationTwoUnits(now.Sub(s.Started)),
 		clean(tableVersion(", %s", s.Members.Epoch)), strings.TrimSpace(s.Store.Kind+" "+clean(s.Store.Path)))
 	if len(s.Members.Members) > 0 {
 		fmt.Fprintf(&b, "cluster %s: %s\n", clean(s.Cluster), clean(s.Members.Summary))
@@ -112,7 +113,7 @@ func balancers(s *roost.MembersStatus) string {
 			n++
 		}
 	}
-	return count(max(n, 1), "balancer")
+	return human.Count(max(n, 1), "balancer")
 }
 
 // some writes the first of lines.
@@ -188,7 +189,7 @@ func failedReload(s *roost.Status, now time.Time) []string {
 	if s.Reload.OK {
 		return nil
 	}
-	text := line("the reload by %s %s ago failed; the previous configuration is in use", s.Reload.By, span(now.Sub(s.Reload.At)))
+	text := line("the reload by %s %s ago failed; the previous configuration is in use", s.Reload.By, human.DurationTwoUnits(now.Sub(s.Reload.At)))
 	for i := range s.Reload.Errors {
 		text += "\n    " + clean(mistake(&s.Reload.Errors[i]))
 	}
@@ -199,9 +200,9 @@ func oldCertificates(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Listeners {
 		for _, c := range s.Listeners[i].Certificates {
 			if left := c.NotAfter.Sub(now); left < 0 {
-				lines = append(lines, line("listener %s: the certificate %s expired %s ago", s.Listeners[i].Name, c.File, span(-left)))
+				lines = append(lines, line("listener %s: the certificate %s expired %s ago", s.Listeners[i].Name, c.File, human.DurationTwoUnits(-left)))
 			} else if left < expirySoon {
-				lines = append(lines, line("listener %s: the certificate %s expires in %s", s.Listeners[i].Name, c.File, span(left)))
+				lines = append(lines, line("listener %s: the certificate %s expires in %s", s.Listeners[i].Name, c.File, human.DurationTwoUnits(left)))
 			}
 		}
 	}
@@ -230,7 +231,7 @@ func nodeProblems(s *roost.Status, now time.Time) (lines []string) {
 				if n.Verdict != verdict.String() {
 					continue
 				}
-				line := fmt.Sprintf("node %s in pool %s has been %s for %s", n.ID, s.Pools[i].ID, verdict.Health(), span(now.Sub(n.Since)))
+				line := fmt.Sprintf("node %s in pool %s has been %s for %s", n.ID, s.Pools[i].ID, verdict.Health(), human.DurationTwoUnits(now.Sub(n.Since)))
 				if n.Reason != "" {
 					line += ": " + n.Reason
 				}
@@ -281,7 +282,7 @@ func showListeners(w io.Writer, s *roost.Status) error {
 		if l.Retired {
 			state = "removed: closes with its last connection"
 		}
-		rows = append(rows, []string{l.Name, l.Address, tls, thousands(l.Connections), state})
+		rows = append(rows, []string{l.Name, l.Address, tls, human.Thousands(l.Connections), state})
 	}
 	fmt.Fprintln(w)
 	return table(w, []string{"LISTENER", "ADDRESS", "TLS", "CONNECTIONS", "STATE"}, rows)

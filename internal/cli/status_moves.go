@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 func minorities(s *roost.Status, _ time.Time) (lines []string) {
@@ -43,14 +44,14 @@ func movesUnderWay(s *roost.Status, _ time.Time) (lines []string) {
 			lines = append(lines, line("pool %s: a rebalance is running; 'roost rebalance' shows it", pool))
 		}
 		if m != nil && m.Waiting > 0 {
-			lines = append(lines, line("pool %s: moves.rate is delaying %s", pool, count(m.Waiting, "new connection")))
+			lines = append(lines, line("pool %s: moves.rate is delaying %s", pool, human.Count(m.Waiting, "new connection")))
 		}
 	}
 	return lines
 }
 
 func splitGroups(m *roost.MovesStatus) string {
-	text := count(m.SplitGroups, "split group") + ", with " + count(m.Strays, "connection") + " still to move"
+	text := human.Count(m.SplitGroups, "split group") + ", with " + human.Count(m.Strays, "connection") + " still to move"
 	if m.SplitGroups >= roost.MaxSplit {
 		text = "at least " + text
 	}

@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 	"roost/internal/store/stores"
 )
 
@@ -43,7 +44,7 @@ func storeCommand() *cobra.Command {
 			if err != nil {
 				return &failure{code: exitFail, err: fmt.Errorf("store copy: %w", err)}
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "copied the changes made by operators, and %s\n", count(tables, "table"))
+			fmt.Fprintf(cmd.OutOrStdout(), "copied the changes made by operators, and %s\n", human.Count(tables, "table"))
 			return nil
 		},
 	})

@@ -8,6 +8,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func tableCommand() *cobra.Command {
@@ -47,15 +48,15 @@ func tableCommand() *cobra.Command {
 			}
 			return nil
 		}
-		fmt.Fprintf(w, "pool %s, table version %s: %s, %s each, %s\n\n", t.Pool, t.Epoch, count(t.Slots, "slot"), count(t.Homes, "home"),
-			count(len(t.Pins), "pin"))
+		fmt.Fprintf(w, "pool %s, table version %s: %s, %s each, %s\n\n", t.Pool, t.Epoch, human.Count(t.Slots, "slot"), human.Count(t.Homes, "home"),
+			human.Count(len(t.Pins), "pin"))
 		var lines [][]string
 		for _, s := range t.Shares {
 			state := "open"
 			if s.Closed {
 				state = "closed: no new traffic"
 			}
-			lines = append(lines, []string{string(s.Node), weight(s.Weight), thousands(s.Slots), fmt.Sprintf("%.1f %%", 100*float64(s.Slots)/float64(t.Slots)), state})
+			lines = append(lines, []string{string(s.Node), weight(s.Weight), human.Thousands(s.Slots), fmt.Sprintf("%.1f %%", 100*float64(s.Slots)/float64(t.Slots)), state})
 		}
 		return table(w, []string{"NODE", "WEIGHT", "SLOTS", "SHARE", "STATE"}, lines)
 	})

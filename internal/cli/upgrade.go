@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func upgradeCommand() *cobra.Command {
@@ -31,7 +32,7 @@ func upgradeCommand() *cobra.Command {
 		}
 		left := "the one before it has no connections left"
 		if u.Left > 0 {
-			left = fmt.Sprintf("the one before it serves %s until they end", count(u.Left, "connection"))
+			left = fmt.Sprintf("the one before it serves %s until they end", human.Count(u.Left, "connection"))
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "version %s serves now, as process %d; %s\n", clean(u.Version), u.PID, left)
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 // waiting is how long a command waits for what it asked to come true.
@@ -120,7 +121,7 @@ func openElsewhere(ctx context.Context, c *client.Client, pool roost.PoolID, nod
 		return "", err
 	}
 	if open := clusterConnections(p, node); open > 0 {
-		return count(open, "connection") + " over all balancers", nil
+		return human.Count(open, "connection") + " over all balancers", nil
 	}
 	t, err := c.Table(ctx, pool, false) // counts come late, and until the node is closed new clients may go there
 	if err != nil {
@@ -146,11 +147,11 @@ func (u untilIdle) missing(n *roost.NodeStatus) (string, error) {
 	case n.InFlight == 0 && n.Connections == 0:
 		return "", nil
 	case n.Connections == 0:
-		return count(n.InFlight, "request"), nil
+		return human.Count(n.InFlight, "request"), nil
 	case n.InFlight == 0:
-		return count(n.Connections, "connection"), nil
+		return human.Count(n.Connections, "connection"), nil
 	}
-	return count(n.InFlight, "request") + " and " + count(n.Connections, "connection"), nil
+	return human.Count(n.InFlight, "request") + " and " + human.Count(n.Connections, "connection"), nil
 }
 
 func (u untilIdle) done(node roost.NodeID) string {

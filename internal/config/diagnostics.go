@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 // Severity is Error for what keeps a configuration from being used, and Warning for what is only worth a look.
@@ -105,10 +106,10 @@ func (ds Diagnostics) Text(w io.Writer) error {
 	}
 	var sums []string
 	if n := ds.count(Error); n > 0 {
-		sums = append(sums, plural(n, "error"))
+		sums = append(sums, human.Count(n, "error"))
 	}
 	if n := ds.count(Warning); n > 0 {
-		sums = append(sums, plural(n, "warning"))
+		sums = append(sums, human.Count(n, "warning"))
 	}
 	b.WriteString(strings.Join(sums, ", "))
 	if ds.Failed() {
@@ -117,13 +118,6 @@ func (ds Diagnostics) Text(w io.Writer) error {
 	b.WriteByte('\n')
 	_, err := w.Write(b.Bytes())
 	return err
-}
-
-func plural(n int, word string) string {
-	if n == 1 {
-		return "1 " + word
-	}
-	return fmt.Sprintf("%d %ss", n, word)
 }
 
 // String returns the diagnostic in one line, without the text that it points into.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 // readHealth declares the settings of health.
@@ -41,10 +42,10 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 	switch {
 	case h.Timeout <= h.Interval || h.Interval == 0:
 	case timeout.byUser():
-		d.fail(timeout, CodeConflict, "", "the timeout %s is above the interval %s: a health check would still run when the next is due", span(h.Timeout), span(h.Interval))
+		d.fail(timeout, CodeConflict, "", "the timeout %s is above the interval %s: a health check would still run when the next is due", human.DurationExact(h.Timeout), human.DurationExact(h.Interval))
 	default:
 		h.Timeout = h.Interval
-		timeout.setEffective(span(h.Timeout))
+		timeout.setEffective(human.DurationExact(h.Timeout))
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
+
+	"roost/internal/format/textfile"
 )
 
 const (
@@ -74,7 +76,7 @@ func (d *decoder) checkText(text []byte) bool {
 		d.add(Diagnostic{Code: CodeTooLarge, File: d.file, Message: fmt.Sprintf("the file is larger than %d MiB", MaxFile>>20)})
 		return false
 	}
-	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
+	if textfile.HasUTF16BOM(text) {
 		d.add(Diagnostic{Code: CodeEncoding, File: d.file, Line: 1, Col: 1, Message: "the file is UTF-16", Fix: "save it as UTF-8"})
 		return false
 	}

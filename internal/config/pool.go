@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 // poolDraft is a pool as read.
@@ -181,7 +182,7 @@ func (p *poolDraft) readLimits(d *decoder, v value) {
 	s := &p.conf.Settings
 	idleTimeout := "55s"
 	if p.conf.Service != "" {
-		idleTimeout = span(awakeIdle)
+		idleTimeout = human.DurationExact(awakeIdle)
 	}
 	var idle value
 	d.section(v,
@@ -201,7 +202,7 @@ func (p *poolDraft) readLimits(d *decoder, v value) {
 		d.duration("idle_timeout", idleTimeout, time.Millisecond, day, &s.IdleTimeout, "How long an idle connection to a node is kept. Many servers close theirs after 60 s, and Roost should close first. Set it below the idle timeout of your own nodes (Node.js: 5 s). In a pool with `service` it is at most 500ms: its end would wake a program that is frozen by then.").storeIn(&idle),
 	)
 	if p.conf.Service != "" && s.IdleTimeout > awakeIdle {
-		d.fail(idle, CodeConflict, "leave it out", "idle connections would keep service %s awake: they can stay open for %s at most", quoted(string(p.conf.Service)), span(awakeIdle))
+		d.fail(idle, CodeConflict, "leave it out", "idle connections would keep service %s awake: they can stay open for %s at most", quoted(string(p.conf.Service)), human.DurationExact(awakeIdle))
 	}
 }
 

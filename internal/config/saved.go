@@ -2,9 +2,8 @@ package config
 
 import (
 	"bytes"
-	"encoding/binary"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"roost/internal/format/textfile"
 )
 
 // cleanSaved undoes what programs do to a text that they save or copy, and what has no meaning in it. Lines stay where they are.
@@ -32,32 +31,10 @@ func dropCodeFence(text []byte) []byte {
 	return append(append([]byte("\n"), rest...), '\n')
 }
 
-// fromUTF16 makes UTF-8 of a text that an editor or shell of Windows saved as UTF-16, with a byte order mark or without
-// (YAML 1.2.2, 5.2). What is none, or broken, stays as it is.
-func fromUTF16(text []byte, most int) []byte {
-	if len(text) < 2 || len(text)%2 != 0 || len(text) > most {
+// fromUTF16 converts text to UTF-8 if it is UTF-16. Text longer than limit is returned unchanged, so that it is still too long.
+func fromUTF16(text []byte, limit int) []byte {
+	if len(text) > limit {
 		return text
 	}
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(text, []byte("\xff\xfe")) || text[0] != 0 && text[1] == 0:
-		order = binary.LittleEndian
-	case bytes.HasPrefix(text, []byte("\xfe\xff")) || text[0] == 0 && text[1] != 0:
-		order = binary.BigEndian
-	default:
-		return text
-	}
-	out := make([]byte, 0, len(text)/2)
-	for i := 0; i < len(text); i += 2 {
-		r := rune(order.Uint16(text[i:]))
-		if utf16.IsSurrogate(r) && i+2 < len(text) {
-			i += 2
-			r = utf16.DecodeRune(r, rune(order.Uint16(text[i:])))
-		}
-		if r == utf8.RuneError || utf16.IsSurrogate(r) {
-			return text
-		}
-		out = utf8.AppendRune(out, r)
-	}
-	return out
+	return textfile.FromUTF16(text)
 }

@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"roost/internal/format/human"
 )
 
 // text reads a plain value, its environment variables replaced.
@@ -90,7 +92,7 @@ func isVariable(name string) bool {
 
 // duration declares a setting that is a span of time from lo to hi.
 func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Duration, doc string) setting {
-	return setting{name: name, kind: fmt.Sprintf("duration, %s to %s", span(lo), span(hi)), def: def, doc: doc, read: func(v value) {
+	return setting{name: name, kind: fmt.Sprintf("duration, %s to %s", human.DurationExact(lo), human.DurationExact(hi)), def: def, doc: doc, read: func(v value) {
 		text, ok := d.text(v)
 		if !ok {
 			return
@@ -103,24 +105,13 @@ func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Du
 		case !ok:
 			d.fail(v, CodeValue, fix, "%s is not a duration", quoted(text))
 		case t < lo || t > hi:
-			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), span(lo), span(hi))
+			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), human.DurationExact(lo), human.DurationExact(hi))
 		default:
 			if *into = t; fix != "" { // not as Go writes it
-				v.setEffective(span(t))
+				v.setEffective(human.DurationExact(t))
 			}
 		}
 	}}
-}
-
-// span writes a duration as an operator would: 24h, not 24h0m0s.
-func span(t time.Duration) string {
-	switch {
-	case t > 0 && t%time.Hour == 0:
-		return fmt.Sprintf("%dh", t/time.Hour)
-	case t > 0 && t%time.Minute == 0:
-		return fmt.Sprintf("%dm", t/time.Minute)
-	}
-	return t.String()
 }
 
 // count declares a setting that is a whole number from lo to hi.
@@ -153,7 +144,7 @@ const unlimited = "unlimited"
 
 // size declares a setting that is a number of bytes from lo to hi; with open it may be unlimited, which is 0.
 func (d *decoder) size(name, def string, lo, hi int64, open bool, into *int64, doc string) setting {
-	kind := fmt.Sprintf("size, %s to %s", bytesText(lo), bytesText(hi))
+	kind := fmt.Sprintf("size, %s to %s", human.BytesExact(lo), human.BytesExact(hi))
 	var words []string
 	if open {
 		kind, words = kind+", or "+unlimited, []string{unlimited}
@@ -178,21 +169,12 @@ func (d *decoder) size(name, def string, lo, hi int64, open bool, into *int64, d
 		case !ok:
 			d.fail(v, CodeValue, fix, "%s is not a size", quoted(text))
 		case n < lo || n > hi:
-			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), bytesText(lo), bytesText(hi))
+			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), human.BytesExact(lo), human.BytesExact(hi))
 		default:
 			*into = n
-			v.setEffective(bytesText(n))
+			v.setEffective(human.BytesExact(n))
 		}
 	}}
-}
-
-func bytesText(n int64) string {
-	for shift, unit := range []string{"B", "KiB", "MiB", "GiB"} {
-		if n < 1<<(10*(shift+1)) || n&(1<<(10*(shift+1))-1) != 0 {
-			return fmt.Sprintf("%d%s", n>>(10*shift), unit)
-		}
-	}
-	return fmt.Sprintf("%dTiB", n>>40)
 }
 
 // toggle declares a setting that is true or false.

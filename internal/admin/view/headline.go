@@ -9,6 +9,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
 
@@ -57,7 +58,7 @@ func (s *scene) ago(t time.Time) string {
 	if t.Unix() <= 0 {
 		return ""
 	}
-	return " " + span(s.now.Sub(t)) + " ago"
+	return " " + human.AgeShort(s.now.Sub(t)) + " ago"
 }
 
 func because(reason string) string {
@@ -101,7 +102,7 @@ func (s *scene) failingRequests(v *api.View) api.Headline {
 	if !s.meter.failingSince.IsZero() {
 		detail += "; it began" + s.ago(s.meter.failingSince)
 	}
-	return say(level, percent(v.Totals.Errors)+" of the requests fail", detail)
+	return say(level, human.PercentFloor(v.Totals.Errors)+" of the requests fail", detail)
 }
 
 // stateWords tell that nodes are in a state.
@@ -140,7 +141,7 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 	if len(nodes) == 1 {
 		h = api.Headline{Level: api.LevelWarn, Text: fmt.Sprintf("%s %s%s.", last.ID, words.became, detail), Short: fmt.Sprintf("%s %s.", last.ID, words.one)}
 	} else {
-		h = say(api.LevelWarn, fmt.Sprintf("%s of %s %s", thousands(len(nodes)), count(len(v.Nodes), "node"), words.several),
+		h = say(api.LevelWarn, fmt.Sprintf("%s of %s %s", human.Thousands(len(nodes)), human.Count(len(v.Nodes), "node"), words.several),
 			fmt.Sprintf(", most recently %s%s", last.ID, detail))
 	}
 	return followedBy(h, s.keysOf(nodes, words.moves))
@@ -198,7 +199,7 @@ func otherPools(v *api.View, level string) api.Headline {
 	case 1:
 		return say(api.LevelWarn, fmt.Sprintf("Pool %s has %s", ids[0], what), "")
 	}
-	return say(api.LevelWarn, fmt.Sprintf("Pool %s and %s have %s", ids[0], count(len(ids)-1, "other"), what), "")
+	return say(api.LevelWarn, fmt.Sprintf("Pool %s and %s have %s", ids[0], human.Count(len(ids)-1, "other"), what), "")
 }
 
 func (s *scene) balancerTrouble() api.Headline {
@@ -233,11 +234,11 @@ func (s *scene) calm(v *api.View) api.Headline {
 		if c := t.CameHome; c.Busy > c.Gone+c.Moved {
 			why = "their homes were busy"
 		}
-		return say(api.LevelWarn, "Only "+s.about(percent(t.CameHome.Share))+" of the requests came home", "; most others did not because "+why)
+		return say(api.LevelWarn, "Only "+s.about(human.PercentFloor(t.CameHome.Share))+" of the requests came home", "; most others did not because "+why)
 	case t.CameHome != nil:
 		return followedBy(say(api.LevelInfo, "Keys come home", ""), healthText(v.Nodes))
 	case t.Rate == 0 && t.Connections+t.InFlight > 0:
-		return say(api.LevelInfo, count(int(t.Connections+t.InFlight), "connection")+" open, none new in the last ten seconds", nodes)
+		return say(api.LevelInfo, human.Count(int(t.Connections+t.InFlight), "connection")+" open, none new in the last ten seconds", nodes)
 	case t.Rate == 0 && s.meter.total.requests() == 0:
 		return say(api.LevelInfo, "No requests yet", nodes)
 	case t.Rate == 0:
@@ -259,5 +260,5 @@ func healthText(nodes []api.ViewNode) string {
 	case len(nodes) == 2:
 		return "Both nodes are healthy"
 	}
-	return "All " + count(len(nodes), "node") + " are healthy"
+	return "All " + human.Count(len(nodes), "node") + " are healthy"
 }

@@ -10,6 +10,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
+	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
 
@@ -27,7 +28,7 @@ func (s *scene) roundKeys(n float64) int {
 	return int(math.Round(n))
 }
 
-func (s *scene) countKeys(n float64) string { return s.about(count(s.roundKeys(n), "key")) }
+func (s *scene) countKeys(n float64) string { return s.about(human.Count(s.roundKeys(n), "key")) }
 
 func (s *scene) about(number string) string {
 	if s.meter.sampled {
@@ -139,5 +140,5 @@ func (s *scene) movedText(moves ...*warm.Move) string {
 	case len(takers) == 1:
 		return s.countKeys(keys) + " moved to " + string(takers[0])
 	}
-	return s.countKeys(keys) + " moved to " + count(len(takers), "other node")
+	return s.countKeys(keys) + " moved to " + human.Count(len(takers), "other node")
 }

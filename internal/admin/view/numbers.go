@@ -1,11 +1,6 @@
 package view
 
-import (
-	"fmt"
-	"math"
-	"strconv"
-	"time"
-)
+import "math"
 
 // significant rounds to so many digits. What is no positive number becomes 0.
 func significant(x float64, digits int) float64 {
@@ -43,35 +38,4 @@ func apportion(parts float64, shares ...float64) []float64 {
 		shares[i], given = (upTo-given)/parts, upTo
 	}
 	return shares
-}
-
-func percent(share float64) string {
-	return strconv.FormatFloat(math.Floor(share*1000+1e-6)/10, 'f', -1, 64) + " %"
-}
-
-// count is as in "1 key" and "1,200 keys".
-func count(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return thousands(n) + " " + noun
-}
-
-func thousands(n int) string {
-	if n < 1000 {
-		return strconv.Itoa(n)
-	}
-	return fmt.Sprintf("%s,%03d", thousands(n/1000), n%1000)
-}
-
-func span(d time.Duration) string {
-	switch {
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%d s", max(d/time.Second, 1))
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", d/time.Hour)
-	}
-	return count(int(d/(24*time.Hour)), "day")
 }

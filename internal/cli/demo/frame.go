@@ -2,10 +2,11 @@ package demo
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"roost/internal/format/human"
 )
 
 // state is all that is shown at one moment.
@@ -46,7 +47,7 @@ const (
 // title says to a newcomer what is seen.
 func title(s state, p paint) []string {
 	return []string{
-		p.as(bold, fmt.Sprintf("A function's first call on a node is slow: a cold start, %s.", latency(s.opts.Cold))),
+		p.as(bold, fmt.Sprintf("A function's first call on a node is slow: a cold start, %s.", human.Millis(s.opts.Cold))),
 		fmt.Sprintf("The same %g calls a second to %d functions go through Roost, which brings each", s.opts.Rate, s.opts.Functions),
 		fmt.Sprintf("function home to one of %d nodes, and through round robin. A node keeps %d warm.", s.opts.Nodes, s.opts.Capacity),
 	}
@@ -64,14 +65,14 @@ func frame(s state, p paint) []string {
 	a, b := &s.Roost, &s.RoundRobin
 
 	coloured(progress(s), "Roost", "round robin")
-	text("calls", count(a.Calls), count(b.Calls))
-	text("failed", count(a.Failed), count(b.Failed))
-	text("cold starts", count(a.Cold), count(b.Cold))
+	text("calls", human.Thousands(a.Calls), human.Thousands(b.Calls))
+	text("failed", human.Thousands(a.Failed), human.Thousands(b.Failed))
+	text("cold starts", human.Thousands(a.Cold), human.Thousands(b.Cold))
 	coloured("  per function", twoDigits(a.PerFunction()), twoDigits(b.PerFunction()))
 	top := highest(a.PerSecond, b.PerSecond)
 	coloured("  each second", spark(a.PerSecond, top), spark(b.PerSecond, top))
-	text("half of all calls within", latency(a.P50), latency(b.P50))
-	coloured("99 % of all calls within", latency(a.P99), latency(b.P99))
+	text("half of all calls within", human.Millis(a.P50), human.Millis(b.P50))
+	coloured("99 % of all calls within", human.Millis(a.P99), human.Millis(b.P99))
 	text("one hot function", hotSpread(a.Hot), hotSpread(b.Hot))
 	lines = append(lines, "")
 	for i := range s.warm[sideRoost] {
@@ -87,15 +88,15 @@ func frame(s state, p paint) []string {
 		return append(lines, p.as(dim, "Soon one node is killed, on both sides."), "", "", "")
 	}
 	k := a.Kill
-	lines = append(lines, p.as(red, fmt.Sprintf("%s was killed at %s, on both sides. Since then:", nodeName(s.victim), clock(k.At))))
-	text("cold starts", count(a.coldAfterKill()), count(b.coldAfterKill()))
-	text(fmt.Sprintf("  of the %d at home there", k.Homes), count(k.Restarts), "no homes here")
-	text("other functions moved", count(k.Moved), "no homes here")
+	lines = append(lines, p.as(red, fmt.Sprintf("%s was killed at %s, on both sides. Since then:", nodeName(s.victim), human.Seconds(k.At))))
+	text("cold starts", human.Thousands(a.coldAfterKill()), human.Thousands(b.coldAfterKill()))
+	text(fmt.Sprintf("  of the %d at home there", k.Homes), human.Thousands(k.Restarts), "no homes here")
+	text("other functions moved", human.Thousands(k.Moved), "no homes here")
 	return lines
 }
 
 func hotNews() string {
-	return fmt.Sprintf("one function is suddenly hot, with %d calls a second of %s each", hotRate, latency(hotDuration))
+	return fmt.Sprintf("one function is suddenly hot, with %d calls a second of %s each", hotRate, human.Millis(hotDuration))
 }
 
 // hotSpread describes where the calls of the hot function went.
@@ -111,9 +112,9 @@ func hotSpread(h *Hot) string {
 
 func progress(s state) string {
 	if s.opts.For > 0 {
-		return clock(min(s.at, s.opts.For)) + " of " + clock(s.opts.For)
+		return human.Seconds(min(s.at, s.opts.For)) + " of " + human.Seconds(s.opts.For)
 	}
-	return clock(s.at) + ", Ctrl-C ends"
+	return human.Seconds(s.at) + ", Ctrl-C ends"
 }
 
 const plainHead = "          ----------------- Roost -----------------   -------------- round robin --------------\n" +
@@ -122,10 +123,10 @@ const plainHead = "          ----------------- Roost -----------------   -------
 // plainLine is a state on one line, for files and pipes.
 func plainLine(s state) string {
 	side := func(d *Side) string {
-		return fmt.Sprintf("%8s %6s %6s %6s %8s %8s", count(d.Calls), count(d.Failed), count(d.Cold), twoDigits(d.PerFunction()), latency(d.P50),
-			latency(d.P99))
+		return fmt.Sprintf("%8s %6s %6s %6s %8s %8s", human.Thousands(d.Calls), human.Thousands(d.Failed), human.Thousands(d.Cold), twoDigits(d.PerFunction()), human.Millis(d.P50),
+			human.Millis(d.P99))
 	}
-	return fmt.Sprintf("%7s %s %s\n", clock(s.at), side(&s.Roost), side(&s.RoundRobin))
+	return fmt.Sprintf("%7s %s %s\n", human.Seconds(s.at), side(&s.Roost), side(&s.RoundRobin))
 }
 
 // summary says the result in figures.
@@ -139,27 +140,27 @@ func summary(s state) string {
 		ak, rk = a.asKill(), r.asKill()
 	}
 	per := func(k *Kill) string {
-		return fmt.Sprintf("%s cold starts per function (%s for %s), p50 %s, p99 %s", twoDigits(k.PerFunction()), count(k.Cold), count(k.Called),
-			latency(k.P50), latency(k.P99))
+		return fmt.Sprintf("%s cold starts per function (%s for %s), p50 %s, p99 %s", twoDigits(k.PerFunction()), human.Thousands(k.Cold), human.Thousands(k.Called),
+			human.Millis(k.P50), human.Millis(k.P99))
 	}
 	fmt.Fprintf(&b, "%s:\n  Roost        %s\n  round robin  %s\n", when, per(ak), per(rk))
 	if s.killed {
 		fmt.Fprintf(&b, "After it:\n")
-		fmt.Fprintf(&b, "  Roost        %s cold starts: %s of functions that lost their home (%s of %s were called),\n", count(a.coldAfterKill()),
-			count(ak.Restarts), count(ak.Back), count(ak.Homes))
-		fmt.Fprintf(&b, "               %s of functions never called before, %s of all others;\n", count(ak.First), count(ak.Again))
-		fmt.Fprintf(&b, "               %s functions of living nodes moved\n", count(ak.Moved))
-		fmt.Fprintf(&b, "  round robin  %s cold starts\n", count(r.coldAfterKill()))
+		fmt.Fprintf(&b, "  Roost        %s cold starts: %s of functions that lost their home (%s of %s were called),\n", human.Thousands(a.coldAfterKill()),
+			human.Thousands(ak.Restarts), human.Thousands(ak.Back), human.Thousands(ak.Homes))
+		fmt.Fprintf(&b, "               %s of functions never called before, %s of all others;\n", human.Thousands(ak.First), human.Thousands(ak.Again))
+		fmt.Fprintf(&b, "               %s functions of living nodes moved\n", human.Thousands(ak.Moved))
+		fmt.Fprintf(&b, "  round robin  %s cold starts\n", human.Thousands(r.coldAfterKill()))
 	}
 	if a.Hot != nil && r.Hot != nil {
 		fmt.Fprintf(&b, "Then %s:\n", hotNews())
-		fmt.Fprintf(&b, "  Roost        %s; cold starts of other functions: %s\n", hotSpread(a.Hot), count(a.Hot.Others))
-		fmt.Fprintf(&b, "  round robin  %s; cold starts of other functions: %s\n", hotSpread(r.Hot), count(r.Hot.Others))
+		fmt.Fprintf(&b, "  Roost        %s; cold starts of other functions: %s\n", hotSpread(a.Hot), human.Thousands(a.Hot.Others))
+		fmt.Fprintf(&b, "  round robin  %s; cold starts of other functions: %s\n", hotSpread(r.Hot), human.Thousands(r.Hot.Others))
 	}
-	fmt.Fprintf(&b, "Failed calls: %s of %s through Roost, %s of %s through round robin.\n", count(a.Failed), count(a.Calls), count(r.Failed),
-		count(r.Calls))
+	fmt.Fprintf(&b, "Failed calls: %s of %s through Roost, %s of %s through round robin.\n", human.Thousands(a.Failed), human.Thousands(a.Calls), human.Thousands(r.Failed),
+		human.Thousands(r.Calls))
 	if late := max(a.Late, r.Late); late > a.Calls/100 {
-		fmt.Fprintf(&b, "This machine was too busy: %s calls went out more than %s late. Try --rate %.0f.\n", count(late), latency(lateAfter),
+		fmt.Fprintf(&b, "This machine was too busy: %s calls went out more than %s late. Try --rate %.0f.\n", human.Thousands(late), human.Millis(lateAfter),
 			max(s.opts.Rate/4, 1))
 	}
 	return b.String()
@@ -205,23 +206,4 @@ func right(text string, width int) string {
 	return strings.Repeat(" ", max(width-utf8.RuneCountInString(text), 0)) + text
 }
 
-// count writes 1234567 as 1,234,567.
-func count(n int) string {
-	s := strconv.Itoa(n)
-	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
 func twoDigits(x float64) string { return fmt.Sprintf("%.2f", x) }
-
-func latency(d time.Duration) string {
-	ms := float64(d) / float64(time.Millisecond)
-	if ms >= 99.95 {
-		return fmt.Sprintf("%.0f ms", ms)
-	}
-	return fmt.Sprintf("%.1f ms", ms)
-}
-
-func clock(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }

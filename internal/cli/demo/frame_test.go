@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"roost/internal/format/human"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")
@@ -88,7 +90,7 @@ func TestATerminalIsDrawnInPlaceAndGetsItsCursorBack(t *testing.T) {
 	v.end(after())
 	text := out.String()
 	height := len(frame(before(), false))
-	if n := strings.Count(text, "\x1b["+count(height)+"A"); n != 3 {
+	if n := strings.Count(text, "\x1b["+human.Thousands(height)+"A"); n != 3 {
 		t.Errorf("%d of 4 frames are drawn over the one before", n)
 	}
 	if !strings.HasPrefix(text, "\x1b[?25l") || strings.Count(text, "\x1b[?25h") != 1 {
@@ -99,12 +101,7 @@ func TestATerminalIsDrawnInPlaceAndGetsItsCursorBack(t *testing.T) {
 	}
 }
 
-func TestNumbersAreWrittenForPeople(t *testing.T) {
-	for n, want := range map[int]string{0: "0", 7: "7", 999: "999", 1000: "1,000", -1234: "-1,234", -123: "-123", 1234567: "1,234,567"} {
-		if got := count(n); got != want {
-			t.Errorf("count(%d) = %s, want %s", n, got, want)
-		}
-	}
+func TestSparkScalesValues(t *testing.T) {
 	if got := spark([]int{0, 1, 50, 100}, 100); got != " ▁▄█" {
 		t.Errorf("spark: %q", got)
 	}

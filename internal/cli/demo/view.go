@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"roost/internal/format/human"
 )
 
 // view prints states: in place on a terminal, else a line each second.
@@ -77,12 +79,12 @@ func (v *view) kill(s state) {
 		v.show(s)
 		return
 	}
-	v.print(fmt.Sprintf("%7s   %s is killed on both sides: its listener and its connections are closed\n", clock(s.at), nodeName(s.victim)))
+	v.print(fmt.Sprintf("%7s   %s is killed on both sides: its listener and its connections are closed\n", human.Seconds(s.at), nodeName(s.victim)))
 }
 
 func (v *view) hot(s state) {
 	if !v.redraw {
-		v.print(fmt.Sprintf("%7s   %s\n", clock(s.at), hotNews()))
+		v.print(fmt.Sprintf("%7s   %s\n", human.Seconds(s.at), hotNews()))
 	}
 }
 

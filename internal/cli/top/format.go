@@ -1,74 +1,21 @@
 package top
 
 import (
-	"fmt"
-	"math"
-	"strconv"
 	"strings"
-	"time"
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/format/human"
 )
 
 const noFigure = "–"
 
-func thousands[N int | int64](n N) string {
-	s := strconv.FormatInt(int64(n), 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
-func count(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return thousands(n) + " " + thing
-}
-
-func rate(r float64) string {
-	switch {
-	case r > 0 && r < 9.95:
-		return fmt.Sprintf("%.1f", max(r, 0.1))
-	case r >= 999_999.5:
-		return fmt.Sprintf("%.2f M", r/1e6)
-	}
-	return thousands(int(math.Round(r)))
-}
-
-// percent never rounds to 0 or 100: those mean none and all.
-func percent(share float64, digits int) string {
-	p, step := share*100, math.Pow10(-digits)
-	if share > 0 && share < 1 {
-		p = min(max(p, step), 100-step)
-	}
-	return fmt.Sprintf("%.*f %%", digits, p)
-}
-
+// latency formats milliseconds, or returns noFigure if there is no measurement.
 func latency(ms float64) string {
-	switch {
-	case ms <= 0:
+	if ms <= 0 {
 		return noFigure
-	case ms < 9.95:
-		return fmt.Sprintf("%.1f ms", max(ms, 0.1))
-	case ms < 999.5:
-		return fmt.Sprintf("%.0f ms", ms)
 	}
-	return fmt.Sprintf("%.1f s", ms/1000)
-}
-
-func age(d time.Duration) string {
-	switch {
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%d s", max(d, 0)/time.Second)
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d hours", d/time.Hour)
-	}
-	return fmt.Sprintf("%d days", d/(24*time.Hour))
+	return human.LatencyFromMillis(ms)
 }
 
 func names(ids []roost.NodeID, between string) string {

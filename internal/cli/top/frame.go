@@ -7,6 +7,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/format/human"
 )
 
 const (
@@ -64,7 +65,7 @@ func (s *state) title(mode string) line {
 		troubled += when(p.ID != v.Pool && p.Level != api.LevelInfo, 1)
 	}
 	left := join(bold.of(plain.of(string(v.Pool)).name(s.width/3).String()), when(v.Scope != "", plain.of("  "+v.Scope)),
-		when(troubled > 0, warn.of("  ! "+count(troubled, "other pool"))))
+		when(troubled > 0, warn.of("  ! "+human.Count(troubled, "other pool"))))
 	spare := func(l line) line { return fitting(s.width-left.width()-right.width()-2, l) }
 	right = join(spare(dim.of(v.Time.In(s.zone).Format(time.TimeOnly)+"  ")), right)
 	left = join(spare(dim.of("roost top  ")), left)
@@ -86,10 +87,10 @@ func (s *state) totals() []line {
 	}
 	share, reasons := noFigure, []line{dim.of("  no key came again")}
 	if c := t.CameHome; c != nil {
-		share = when(c.About, "about ") + percent(c.Share, 1)
+		share = when(c.About, "about ") + human.PercentClamped(c.Share, 1)
 		was := when(s.width >= wideFrom, "home was ")
-		reasons = []line{when(c.Gone > 0, figure(was+"gone", percent(c.Gone, 1))), when(c.Busy > 0, figure(was+"busy", percent(c.Busy, 1))),
-			when(c.Moved > 0, figure("moved", percent(c.Moved, 1))), figure("keys", s.keys(t.Keys)), figure("lowest", percent(min(lowest, c.Share), 1))}
+		reasons = []line{when(c.Gone > 0, figure(was+"gone", human.PercentClamped(c.Gone, 1))), when(c.Busy > 0, figure(was+"busy", human.PercentClamped(c.Busy, 1))),
+			when(c.Moved > 0, figure("moved", human.PercentClamped(c.Moved, 1))), figure("keys", s.keys(t.Keys)), figure("lowest", human.PercentClamped(min(lowest, c.Share), 1))}
 	}
 	numberWidth := 8 + when(len(share) > 8, 6)
 	graphWidth := when(s.width >= 72, min(s.width-numberWidth-52, s.width*3/8))
@@ -99,10 +100,10 @@ func (s *state) totals() []line {
 	}
 	return []line{
 		row(share, " came home", sparkline(h.CameHome, graphWidth, min(lowest, 0.8), 1, math.Min, good), reasons...),
-		row(rate(t.Rate), " requests/s", sparkline(h.Rate, graphWidth, 0, highest, math.Max, accent),
-			join(dim.of("  errors "), errorShare(t.Errors, t.Rate)), when(t.Queued > 0, figure("queued", thousands(t.Queued))),
-			when(t.Connections > 0, figure("connections", thousands(t.Connections))),
-			figure("p99", latency(t.P99)), figure("p50", latency(t.P50)), figure("in flight", thousands(t.InFlight))),
+		row(human.Rate(t.Rate), " requests/s", sparkline(h.Rate, graphWidth, 0, highest, math.Max, accent),
+			join(dim.of("  errors "), errorShare(t.Errors, t.Rate)), when(t.Queued > 0, figure("queued", human.Thousands(t.Queued))),
+			when(t.Connections > 0, figure("connections", human.Thousands(t.Connections))),
+			figure("p99", latency(t.P99)), figure("p50", latency(t.P50)), figure("in flight", human.Thousands(t.InFlight))),
 	}
 }
 

@@ -171,12 +171,6 @@ func TestEscape(t *testing.T) {
 	}
 }
 
-func TestFewIsNotNoneAndMostIsNotAll(t *testing.T) {
-	if got := percent(0.99999, 1) + percent(1e-6, 2) + percent(1, 1) + percent(0, 1); got != "99.9 %0.01 %100.0 %0.0 %" {
-		t.Error(got)
-	}
-}
-
 // Whatever strangers send and the user types, a frame fills the window exactly, with printable characters.
 func FuzzFrame(f *testing.F) {
 	for i, size := range [][2]uint8{{0, 0}, {1, 1}, {32, 8}, {33, 18}, {72, 17}, {81, 24}, {140, 8}, {141, 30}} {

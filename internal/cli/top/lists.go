@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"roost/internal/admin/api"
+	"roost/internal/format/human"
 )
 
 const (
@@ -29,7 +30,9 @@ func (s *state) nameWidth(limit int) int {
 	return min(width, limit)
 }
 
-func (s *state) keys(n int) string { return when(s.view.Totals.About && n > 0, "~") + thousands(n) }
+func (s *state) keys(n int) string {
+	return when(s.view.Totals.About && n > 0, "~") + human.Thousands(n)
+}
 
 // cells is the length of a bar for n, where most fills the width. Only nothing has none.
 func cells(n, most, width int) int {
@@ -50,7 +53,7 @@ func errorShare(share, rate float64) line {
 	if rate == 0 && share == 0 {
 		return plain.of(noFigure)
 	}
-	return when(share >= 0.01, bad).of(percent(share, 2))
+	return when(share >= 0.01, bad).of(human.PercentClamped(share, 2))
 }
 
 // nodeList has at most so many rows: a head, nodes, and what is not shown.
@@ -82,7 +85,7 @@ func (s *state) nodeList(width, rows int) []line {
 	for i, n := range s.nodes[from:to] {
 		lines = append(lines, join(entry(string(n.ID), nameWidth, !s.inKeys && s.node.listed && s.node.row == from+i), gap(2),
 			stateStyle(n.State).of(n.State).left(10), when(hasBar, bar(n.Figures, most, barWidth)).left(barWidth), plain.of(s.keys(n.Warm)).right(warmWidth),
-			figures(plain.of(rate(n.Rate)), plain.of(thousands(n.Connections)), errorShare(n.Errors, n.Rate), plain.of(latency(n.P99)))))
+			figures(plain.of(human.Rate(n.Rate)), plain.of(human.Thousands(n.Connections)), errorShare(n.Errors, n.Rate), plain.of(latency(n.P99)))))
 	}
 	foot := s.notShown(from, to)
 	legend := join(accent.of(signHome), dim.of(" at home  "), warn.of(signMoved), dim.of(" moved here  "), bad.of(signLeft), dim.of(" left"))
@@ -106,19 +109,19 @@ func (s *state) notShown(from, to int) line {
 		if n := counts[state]; n > 1 && n == len(hidden) {
 			parts = append(parts, "all "+state)
 		} else if n > 0 {
-			parts = append(parts, thousands(n)+" "+state)
+			parts = append(parts, human.Thousands(n)+" "+state)
 		}
 	}
 	st := dim
 	if counts[api.StateHealthy] < len(hidden) {
 		st = warn
 	}
-	l := when(len(hidden) > 0, st.of(" "+when(from > 0, "↑")+when(to < len(s.nodes), "↓")+" "+thousands(len(hidden))+" more: "+strings.Join(parts, ", ")))
+	l := when(len(hidden) > 0, st.of(" "+when(from > 0, "↑")+when(to < len(s.nodes), "↓")+" "+human.Thousands(len(hidden))+" more: "+strings.Join(parts, ", ")))
 	switch {
 	case len(s.view.Nodes) == 0:
 		return dim.of(" No nodes.")
 	case s.onlyProblems:
-		return join(l, accent.of(when(l != nil, ";")+" f shows "+count(len(s.view.Nodes)-len(s.nodes), "healthy node")))
+		return join(l, accent.of(when(l != nil, ";")+" f shows "+human.Count(len(s.view.Nodes)-len(s.nodes), "healthy node")))
 	}
 	return l
 }
@@ -126,7 +129,7 @@ func (s *state) notShown(from, to int) line {
 // overview is all nodes in one row, by name. A column's height is the warm keys of its nodes; it is a ! if one of them is not healthy.
 func (s *state) overview(width int) line {
 	nodes := s.view.Nodes
-	l := dim.of(" all " + thousands(len(nodes)) + " ")
+	l := dim.of(" all " + human.Thousands(len(nodes)) + " ")
 	n := min(len(nodes), width-l.width())
 	group := func(i int) []api.ViewNode { return nodes[i*len(nodes)/n : (i+1)*len(nodes)/n] }
 	heights := make([]float64, n)
@@ -154,15 +157,15 @@ func homes(k api.BusyKey, n int) line {
 	case k.Pinned:
 		return join(plain.of(names(k.Homes[:min(n, len(k.Homes))], ", ")), accent.of(" pinned"))
 	case k.Spread.Hot && n == 1:
-		return accent.of(thousands(k.Spread.Homes) + " homes")
+		return accent.of(human.Thousands(k.Spread.Homes) + " homes")
 	case k.Spread.Hot:
-		return join(plain.of(string(k.Homes[0])), accent.of(" hot, "+thousands(k.Spread.Homes)+" homes"))
+		return join(plain.of(string(k.Homes[0])), accent.of(" hot, "+human.Thousands(k.Spread.Homes)+" homes"))
 	}
 	next := k.Homes[1:min(n, len(k.Homes))]
 	return join(plain.of(string(k.Homes[0])), when(len(next) > 0, dim.of(" then "+names(next, ", "))))
 }
 
-func keyRate(k api.BusyKey) string { return when(k.About, "~") + rate(k.Rate) }
+func keyRate(k api.BusyKey) string { return when(k.About, "~") + human.Rate(k.Rate) }
 
 // keyList has at most so many rows, two or more.
 func (s *state) keyList(width, rows int) []line {
@@ -178,7 +181,7 @@ func (s *state) keyList(width, rows int) []line {
 			at = homes(k, 1)
 		}
 		lines = append(lines, join(entry(k.Key, room-homeWidth, s.inKeys && s.key.listed && s.key.row == from+i), gap(2),
-			at.name(homeWidth), plain.of(keyRate(k)).right(9), plain.of(percent(k.Busy, 1)).right(workWidth)))
+			at.name(homeWidth), plain.of(keyRate(k)).right(9), plain.of(human.PercentClamped(k.Busy, 1)).right(workWidth)))
 	}
 	if len(s.view.Keys) == 0 {
 		lines = append(lines, dim.of(" None is busy."))

@@ -9,6 +9,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/format/human"
 )
 
 func fixed(lines ...line) func(*state) []line { return func(*state) []line { return lines } }
@@ -58,10 +59,10 @@ func (s *state) nodeDetails(id roost.NodeID) []line {
 		return []line{plain.of("It is no longer in the pool.")}
 	}
 	lines := []line{
-		join(stateStyle(n.State).of(n.State), plain.of(when(!n.Since.IsZero(), " for "+age(s.view.Time.Sub(n.Since)))+when(n.Reason != "", ": "+n.Reason))),
+		join(stateStyle(n.State).of(n.State), plain.of(when(!n.Since.IsZero(), " for "+human.Age(s.view.Time.Sub(n.Since)))+when(n.Reason != "", ": "+n.Reason))),
 		plain.of(fmt.Sprintf("%s%s, weight %g", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight)),
-		plain.of(fmt.Sprintf("%s%s; in the last hour %s moved here, %s left", s.about(), count(n.Warm, "warm key"), thousands(n.MovedHere), thousands(n.Left))),
-		plain.of(fmt.Sprintf("%s requests/s, %s in flight%s", rate(n.Rate), thousands(n.InFlight), when(n.Connections > 0, ", "+count(int(n.Connections), "connection")))),
+		plain.of(fmt.Sprintf("%s%s; in the last hour %s moved here, %s left", s.about(), human.Count(n.Warm, "warm key"), human.Thousands(n.MovedHere), human.Thousands(n.Left))),
+		plain.of(fmt.Sprintf("%s requests/s, %s in flight%s", human.Rate(n.Rate), human.Thousands(n.InFlight), when(n.Connections > 0, ", "+human.Count(int(n.Connections), "connection")))),
 		plain.of(fmt.Sprintf("errors %s, p50 %s, p99 %s", errorShare(n.Errors, n.Rate), latency(n.P50), latency(n.P99))),
 	}
 	head := []line{nil, dim.of("Busiest keys here")}
@@ -100,10 +101,10 @@ func (s *state) keyDetails(k *api.Key) []line {
 	if exception == "pin" {
 		exception = "pinned"
 	}
-	lines := []line{plain.of(fmt.Sprintf("pool %s, slot %s%s", k.Pool, thousands(int(k.Slot)), when(exception != "", ", but "+exception)))}
+	lines := []line{plain.of(fmt.Sprintf("pool %s, slot %s%s", k.Pool, human.Thousands(int(k.Slot)), when(exception != "", ", but "+exception)))}
 	for _, busy := range s.view.Keys {
 		if busy.Key == k.Key && !busy.Masked {
-			lines = append(lines, plain.of(fmt.Sprintf("%s%s requests/s, %s of the pool's work", when(busy.About, "about "), rate(busy.Rate), percent(busy.Busy, 1))))
+			lines = append(lines, plain.of(fmt.Sprintf("%s%s requests/s, %s of the pool's work", when(busy.About, "about "), human.Rate(busy.Rate), human.PercentClamped(busy.Busy, 1))))
 		}
 	}
 	if len(k.Homes) == 0 {
@@ -120,7 +121,7 @@ func (s *state) keyDetails(k *api.Key) []line {
 		}
 		l := join(dim.of(fmt.Sprintf("%d %s  ", i+1, role)), plain.of(string(id)).name(nameWidth), gap(2))
 		if n := s.findNode(id); n != nil {
-			l = fitting(width, l, stateStyle(n.State).of(n.State).left(9), plain.of("  "+thousands(n.InFlight)+" in flight"))
+			l = fitting(width, l, stateStyle(n.State).of(n.State).left(9), plain.of("  "+human.Thousands(n.InFlight)+" in flight"))
 		}
 		lines = append(lines, l)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/format/human"
 )
 
 const maxTyped = 4096 // bytes
@@ -54,7 +55,7 @@ func (p *picker) matches() []choice {
 
 func (p *picker) setText(s *state, text string) {
 	if len(text) > maxTyped {
-		s.say(warn.of("Too long: " + count(maxTyped, "byte") + " at most."))
+		s.say(warn.of("Too long: " + human.Count(maxTyped, "byte") + " at most."))
 		return
 	}
 	p.text, p.row = text, 0
@@ -111,7 +112,7 @@ func (p *picker) draw(s *state) []line {
 		lines = append(lines, dim.of(" Nothing matches."))
 	}
 	foot := fitting(width-1, hint("enter", p.verb), when(p.several, hint("tab", "mark several")), hint("esc", "close"))
-	return append(exactly(lines, p.rows(s)+2), spread(when(to < len(matches), dim.of("↓ "+thousands(len(matches)-to)+" more")), foot, width))
+	return append(exactly(lines, p.rows(s)+2), spread(when(to < len(matches), dim.of("↓ "+human.Thousands(len(matches)-to)+" more")), foot, width))
 }
 
 func (s *state) nodeChoices() (choices []choice) {

@@ -3,56 +3,21 @@ package pki
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"roost/internal/format/textfile"
 )
 
-// Byte order marks.
-var (
-	bomUTF8   = []byte("\ufeff")   // of UTF-8
-	bomLittle = []byte("\xff\xfe") // of UTF-16 as Windows writes it
-	bomBig    = []byte("\xfe\xff")
-)
+// bomUTF8 is the byte order mark of UTF-8.
+var bomUTF8 = []byte("\ufeff")
 
 // Text gives what a file of plain text says as UTF-8, however it was saved: with byte order marks, or as UTF-16, which is what
 // PowerShell's > writes.
 func Text(file []byte) []byte {
-	if order := utf16Order(file); order != nil {
-		units := make([]uint16, len(file)/2)
-		for i := range units {
-			units[i] = order.Uint16(file[2*i:])
-		}
-		text := make([]byte, 0, len(units))
-		for _, r := range utf16.Decode(units) {
-			text = utf8.AppendRune(text, r)
-		}
-		file = text
-	}
-	return bytes.ReplaceAll(file, bomUTF8, nil)
-}
-
-// utf16Order recognizes UTF-16 by its byte order mark, or by the zeros beside its ASCII; nil: it is something else.
-func utf16Order(file []byte) binary.ByteOrder {
-	zeros := [2]int{}
-	for i, c := range file {
-		if c == 0 {
-			zeros[i%2]++
-		}
-	}
-	most := len(file) / 2 * 9 / 10
-	switch {
-	case len(file)%2 != 0 || len(file) == 0:
-		return nil
-	case bytes.HasPrefix(file, bomLittle), zeros[0] == 0 && zeros[1] > most:
-		return binary.LittleEndian
-	case bytes.HasPrefix(file, bomBig), zeros[1] == 0 && zeros[0] > most:
-		return binary.BigEndian
-	}
-	return nil
+	return bytes.ReplaceAll(textfile.FromUTF16Lossy(file), bomUTF8, nil)
 }
 
 // ASCII gives the ASCII in a file, for formats that mean nothing else. It reads what Text cannot: files that were joined of

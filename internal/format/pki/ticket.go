@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+
+	"roost/internal/format/textfile"
 )
 
 // MaxTicketKeys bounds the keys of one listener: each is tried on a ticket that none has made. Keys are changed every few
@@ -33,7 +35,7 @@ func lengthHint(file []byte) string {
 		return ", as they are and not in hex"
 	case isBase64 && len(decoded) >= 48:
 		return ", as they are and not in base64"
-	case bytes.HasPrefix(file, bomLittle) || bytes.HasPrefix(file, bomBig) || bytes.HasPrefix(file, bomUTF8):
+	case textfile.HasUTF16BOM(file) || bytes.HasPrefix(file, bomUTF8):
 		return ", and this was saved as text, which spoils them"
 	}
 	return ""

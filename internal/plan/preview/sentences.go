@@ -3,10 +3,10 @@ package preview
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 // maxNamed is how many nodes a sentence names.
@@ -54,7 +54,7 @@ func (c *comparison) saySteps() []string {
 	return []string{
 		fmt.Sprintf("%s %s in steps, not at once.", c.subject(c.keys.later, c.slots.later, "leaves", "leave"), node),
 		fmt.Sprintf("Its %s group by group to the least loaded nodes, about %s a second to each.",
-			plural(conns, "long connection moves", "long connections move"), thousands(c.After.Settings.Moves.Rate)),
+			human.Plural(conns, "long connection moves", "long connections move"), human.Thousands(c.After.Settings.Moves.Rate)),
 		"Keys without connections go first, pinned keys last.",
 	}
 }
@@ -79,13 +79,13 @@ func (c *comparison) sayMoved() string {
 	case slots > 0:
 		return moved + " No key in them is in use here."
 	case c.exceptions.moved > c.exceptions.stranded:
-		return plural(int(c.exceptions.moved-c.exceptions.stranded), "key that is placed apart from its slot gets", "keys that are placed apart from their slots get") + " a new home."
+		return human.Plural(int(c.exceptions.moved-c.exceptions.stranded), "key that is placed apart from its slot gets", "keys that are placed apart from their slots get") + " a new home."
 	case c.movesAny():
 		return ""
 	case c.InSteps:
 		return "No key moves at once."
 	case len(c.Slots) > 0:
-		return fmt.Sprintf("No key moves. The list of homes changes in %s of the slots.", percent(float64(len(c.Slots))/c.slots.all))
+		return fmt.Sprintf("No key moves. The list of homes changes in %s of the slots.", human.PercentNonzero(float64(len(c.Slots))/c.slots.all))
 	}
 	return "No key moves."
 }
@@ -94,9 +94,9 @@ func (c *comparison) sayWhere() string {
 	var nodes []string
 	named := 0.0
 	for i, to := range c.To {
-		amount := thousands(to.Keys)
+		amount := human.Thousands(to.Keys)
 		if c.InUse == 0 {
-			amount = percent(to.Share)
+			amount = human.PercentNonzero(to.Share)
 		} else if c.About {
 			amount = "about " + amount
 		}
@@ -110,7 +110,7 @@ func (c *comparison) sayWhere() string {
 	case len(nodes) == 1 && c.To[0].Keys == 1:
 		return fmt.Sprintf("It goes to %s.", c.To[0].Node)
 	case c.About && len(c.slots.to) > len(nodes): // the sample is too small to say more
-		return fmt.Sprintf("They spread over up to %s nodes.", thousands(len(c.slots.to)))
+		return fmt.Sprintf("They spread over up to %s nodes.", human.Thousands(len(c.slots.to)))
 	case len(nodes) == 1:
 		return fmt.Sprintf("They go to %s.", c.To[0].Node)
 	case len(nodes) > maxNamed && named > c.Moved.Share/2:
@@ -131,7 +131,7 @@ func (c *comparison) sayPins() string {
 	if len(c.Pins) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("The homes of %s change.", plural(len(c.Pins), "pinned key", "pinned keys"))
+	return fmt.Sprintf("The homes of %s change.", human.Plural(len(c.Pins), "pinned key", "pinned keys"))
 }
 
 // sayUnhealthy explains why a node does not get what the change gives it.
@@ -157,7 +157,7 @@ func (c *comparison) sayOthers() string {
 	case c.keys.others+c.slots.others > 0:
 		return c.subject(c.keys.others, c.slots.others, "moves", "move") + " between other nodes."
 	case c.exceptions.others > 0:
-		return plural(int(c.exceptions.others), "pinned key moves", "pinned keys move") + " between other nodes."
+		return human.Plural(int(c.exceptions.others), "pinned key moves", "pinned keys move") + " between other nodes."
 	case c.movesAny() && c.startsRebalance():
 		return "No other key moves at once."
 	case c.movesAny() || c.drainsInSteps() || c.key != "":
@@ -205,10 +205,10 @@ func (c *comparison) sayDoubt() string {
 // subject begins a sentence about so many keys, or without any about so many slots. It ends with the verb.
 func (c *comparison) subject(keys, slots float64, one, many string) string {
 	if keys == 0 {
-		return percent(slots/c.slots.all) + " of the slots " + many
+		return human.PercentNonzero(slots/c.slots.all) + " of the slots " + many
 	}
-	share := " (" + percent(keys/c.keys.all) + ") "
-	text := plural(c.round(keys), "key"+share+one, "keys"+share+many)
+	share := " (" + human.PercentNonzero(keys/c.keys.all) + ") "
+	text := human.Plural(c.round(keys), "key"+share+one, "keys"+share+many)
 	if c.About {
 		return "About " + text
 	}
@@ -221,30 +221,7 @@ func list[T ~string](all []T) string {
 		parts = append(parts, string(name))
 	}
 	if more := len(all) - maxNamed; more > 0 {
-		parts = append(parts, plural(more, "other", "others"))
+		parts = append(parts, human.Plural(more, "other", "others"))
 	}
 	return strings.Join(parts, ", ")
-}
-
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return thousands(n) + " " + many
-}
-
-func thousands(n int) string {
-	if n < 1000 {
-		return strconv.Itoa(n)
-	}
-	return fmt.Sprintf("%s,%03d", thousands(n/1000), n%1000)
-}
-
-// percent has one decimal, or as many as it takes not to show zero for something.
-func percent(share float64) string {
-	decimals := 1
-	for x := share; x > 0 && x < 0.0005; x *= 10 {
-		decimals++
-	}
-	return fmt.Sprintf("%.*f %%", decimals, 100*share)
 }

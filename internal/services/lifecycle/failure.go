@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"roost/internal/format/human"
 )
 
 // complaint is how runtimes begin the line that says what is wrong: node.js, Python, Java, Go, and Docker and Podman.
@@ -40,7 +42,7 @@ func (m *Machine) late() {
 	case m.Other != 0 && m.past(m.Since, otherTime):
 		m.problem(`listens on port %d, not %d; set "port: %d"`, m.Other, m.Service.Port, m.Other)
 	case m.Other == 0 && m.past(m.Since, listenTime):
-		m.problem(`listens on no port after %s; let it listen on port %d, or set "port" to its own`, short(m.now-m.Since), m.Service.Port)
+		m.problem(`listens on no port after %s; let it listen on port %d, or set "port" to its own`, human.DurationRounded(time.Duration(m.now-m.Since)), m.Service.Port)
 	default:
 		return
 	}
@@ -102,7 +104,7 @@ func (m *Machine) verdict(e Ended) Then {
 	if e.Signal != "" {
 		how = "was ended by " + e.Signal
 	}
-	how += " after " + short(m.now-m.Started)
+	how += " after " + human.DurationRounded(time.Duration(m.now-m.Started))
 	words := ", without a word"
 	if e.LastWords != "" {
 		words = "; its last words: " + e.LastWords
@@ -135,25 +137,9 @@ func (m *Machine) retry() Then {
 		}
 	}
 	m.Pause = min(time.Second<<min(n, 10), maxPause)
-	m.log(false, "starts again in %s; failures in a row: %d", short(int64(m.Pause)), m.Failures)
+	m.log(false, "starts again in %s; failures in a row: %d", human.DurationRounded(m.Pause), m.Failures)
 	if m.Listened == 0 || m.Pause >= longPause {
 		m.refuse(true, m.Pause)
 	}
 	return ThenPause
-}
-
-// short writes a duration for people: 12 ms, 0.3 s, 45 s, 10 min.
-func short(ns int64) string {
-	switch d := time.Duration(ns); {
-	case d < 100*time.Millisecond:
-		return strconv.FormatInt(d.Milliseconds(), 10) + " ms"
-	case d < 10*time.Second:
-		return strconv.FormatFloat(d.Round(100*time.Millisecond).Seconds(), 'f', -1, 64) + " s"
-	case d < 2*time.Minute:
-		return strconv.FormatFloat(d.Round(time.Second).Seconds(), 'f', -1, 64) + " s"
-	case d < 2*time.Hour:
-		return strconv.FormatFloat(d.Round(time.Minute).Minutes(), 'f', -1, 64) + " min"
-	default:
-		return strconv.FormatFloat(d.Round(time.Hour).Hours(), 'f', -1, 64) + " h"
-	}
 }

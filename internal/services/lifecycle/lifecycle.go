@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 const (
@@ -290,7 +291,7 @@ func (m *Machine) listening(e Listening) {
 		return
 	}
 	m.Listened, m.Active, m.Problem = m.now, m.now, ""
-	m.log(false, "listens after %s", short(m.now-m.Since))
+	m.log(false, "listens after %s", human.DurationRounded(time.Duration(m.now-m.Since)))
 	m.enter(Running)
 	m.refuse(false, 0)
 }
@@ -358,9 +359,9 @@ func (m *Machine) tick() {
 	case Ending:
 		if m.past(m.Since, endTime) {
 			if m.Unready && !m.Killed {
-				m.log(true, "had no container yet %s after it was to end, so it was killed; pull the image before", short(int64(endTime)))
+				m.log(true, "had no container yet %s after it was to end, so it was killed; pull the image before", human.DurationRounded(endTime))
 			} else if !m.Killed {
-				m.log(true, "still ran %s after SIGTERM, so it was killed; let it end on SIGTERM", short(int64(endTime)))
+				m.log(true, "still ran %s after SIGTERM, so it was killed; let it end on SIGTERM", human.DurationRounded(endTime))
 			}
 			m.Killed = true
 			m.enter(Ending) // it is done again if even that takes long

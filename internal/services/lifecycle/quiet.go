@@ -1,6 +1,10 @@
 package lifecycle
 
-import "time"
+import (
+	"time"
+
+	"roost/internal/format/human"
+)
 
 // tickTime is how far apart two readings of the time of one byte can be: the kernel counts it in ticks of up to 10 ms.
 const tickTime = 20 * time.Millisecond
@@ -33,7 +37,7 @@ func (m *Machine) seen(e Seen) {
 // rest lets a silent program freeze or stop.
 func (m *Machine) rest(e Seen) {
 	if at := m.stopAt(); at > 0 && m.now >= at && e.Open == 0 {
-		m.log(false, "was silent for %s, so it stops", short(m.now-m.Active))
+		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 		return
 	}
@@ -66,7 +70,7 @@ func (m *Machine) asleep(e Seen) {
 		return
 	}
 	if e.Open == 0 {
-		m.log(false, "was silent for %s, so it stops", short(m.now-m.Active))
+		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 		return
 	}
@@ -83,7 +87,7 @@ func (m *Machine) closing(e Seen, came bool) {
 		m.CloseBy, m.Active = 0, m.now
 	case e.Open == 0:
 		m.CloseBy = 0
-		m.log(false, "was silent for %s, so it stops", short(m.now-m.Active))
+		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 	case m.now >= m.CloseBy:
 		m.StopFrom = m.now + max(int64(m.Service.Stop), m.now-m.Active) // ever less often
@@ -103,7 +107,7 @@ func (m *Machine) drain(e Seen) {
 		return
 	}
 	if e.Open > 0 && !idle {
-		m.log(true, "ends with connections open for %s: %d", short(m.now-m.Since), e.Open)
+		m.log(true, "ends with connections open for %s: %d", human.DurationRounded(time.Duration(m.now-m.Since)), e.Open)
 	}
 	m.end()
 }

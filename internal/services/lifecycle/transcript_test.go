@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 var update = flag.Bool("update", false, "rewrite the transcripts; read the diff")
@@ -162,7 +163,7 @@ func (s *stage) play(directives string) string {
 			}
 			s.now = end
 		case "status":
-			s.printf("%v for %s, %d starts: %s%s", s.m.State, short(s.now-s.m.Since), s.m.Instance, s.m.Problem, s.m.Relayed)
+			s.printf("%v for %s, %d starts: %s%s", s.m.State, human.DurationRounded(time.Duration(s.now-s.m.Since)), s.m.Instance, s.m.Problem, s.m.Relayed)
 		default:
 			s.t.Fatalf("no directive %q", line)
 		}
@@ -194,7 +195,7 @@ func (s *stage) step(e Event) {
 			look = true
 		case Refuse:
 			if a.On {
-				s.printf("refuse, retry in %s", short(int64(a.Retry)))
+				s.printf("refuse, retry in %s", human.DurationRounded(a.Retry))
 			} else {
 				s.printf("refuse no longer")
 			}
