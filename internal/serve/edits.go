@@ -86,8 +86,9 @@ func (b *Balancer) condition() control.Condition {
 }
 
 const (
-	// changeTries bounds how often a change is tried again because another balancer was faster. Each time one of them succeeds.
-	changeTries = 10
+	// conflictTimeout bounds the retries of a change that loses the race for the next revision of a shared store. It is a time, not
+	// a count: the loser has to reload first, so it can lose to every change of a burst on another balancer.
+	conflictTimeout = 5 * time.Second
 	// inForceLimit is how long a change waits for the balancer that leads to fold it into the tables. It is kept by then, and in force
 	// soon after, or when there is a leader again.
 	inForceLimit = 3 * time.Second
@@ -126,7 +127,7 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, check func() erro
 		return 0, err
 	}
 	defer b.unlockChanges()
-	for try := 1; ; try++ {
+	for deadline := time.Now().Add(conflictTimeout); ; {
 		if err := check(); err != nil {
 			return 0, err
 		}
@@ -139,7 +140,7 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, check func() erro
 			return b.edits.stored.Rev, err
 		}
 		err = b.saveEdits(next)
-		if made, ok := errors.AsType[*roost.ChangeError](err); ok && made.Code == roost.CodeRevMoved && b.sharesStore && try < changeTries {
+		if made, ok := errors.AsType[*roost.ChangeError](err); ok && made.Code == roost.CodeRevMoved && b.sharesStore && time.Now().Before(deadline) {
 			continue // on top of the other one
 		}
 		if err != nil {
