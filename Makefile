@@ -17,30 +17,27 @@ NAME =
 TRACES =
 ARGS =
 
+# The flags of a release, so that builds, linters and tests share one set of compiled packages.
+export CGO_ENABLED = 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+
 .PHONY: help
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
 
 .PHONY: build
 build: ## build bin/roost, static
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/roost ./cmd/roost
+	$(GO) build -ldflags '-s -w' -o bin/roost ./cmd/roost
 
 .PHONY: image
 image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_ARCH, without a daemon
 	@for a in $$(tr , ' ' <<<'$(IMAGE_ARCH)'); do set -x; \
-	  CGO_ENABLED=0 GOOS=linux GOARCH=$$a $(GO) build -trimpath -ldflags '-s -w' -o $(BIN)/roost-linux-$$a ./cmd/roost; done
+	  GOOS=linux GOARCH=$$a $(GO) build -ldflags '-s -w' -o $(BIN)/roost-linux-$$a ./cmd/roost; done
 	$(GO) run ./packaging/image -arch $(IMAGE_ARCH) -binary $(BIN)/roost-linux-ARCH -o $(BIN)/roost-image.tar
 
 .PHONY: release
 release: ## archives, deb, rpm, image, manifests, SBOM and checksums of a tagged commit, in OUT; see packaging/README.md
 	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)'
-
-.PHONY: prebuild
-prebuild: ## compile what a release needs into Go's cache
-	$(GO) build -C packaging/release -o /dev/null .
-	$(GO) test -C packaging/release -c -o /dev/null .
-	for p in linux/amd64 linux/arm64 darwin/amd64 darwin/arm64; do \
-	  CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -trimpath -o /dev/null ./cmd/roost; done
 
 .PHONY: module
 module: ## rename the Go module, once: make module NAME=host/owner/roost
@@ -52,8 +49,7 @@ docker-build: ## build the images roost and fnlb with a Docker daemon; the latte
 	$(DOCKER) build --build-arg HTTPS_PROXY --build-arg HTTP_PROXY -f packaging/Dockerfile --target fnlb -t fnlb -t fnproject/lb:latest .
 
 .PHONY: check
-check: lint ## what one runs before a commit: lint, unit tests, the house
-	$(GO) test -short ./...
+check: lint test ## lint and test, before a commit
 
 .PHONY: lint
 lint: ## format, vet, staticcheck, and the build for macOS
@@ -63,22 +59,28 @@ lint: ## format, vet, staticcheck, and the build for macOS
 	$(GO) vet -C packaging/release .
 	$(TOOL) staticcheck ./...
 	staticcheck=$$($(TOOL) -n staticcheck); cd packaging/release; "$$staticcheck" .
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -trimpath ./... # as a release does, which then finds it in the cache
+	GOOS=darwin GOARCH=arm64 $(GO) build ./...
 
 .PHONY: test
-test: ## every test; what needs a missing program or right is skipped by name
-	$(GO) test $$($(GO) list ./... | grep -v '/e2e$$')
-	$(GO) test -C packaging/release .
-	$(GO) test -count=1 -timeout 30m -v ./e2e
+test: ## unit and contract tests, and an end-to-end test of each feature; needs only Go
+	$(GO) run ./testrun $(ARGS) unit smoke
+	@echo "make test-all also runs the long tests, the race detector and the other end-to-end tests."
+
+.PHONY: test-all
+test-all: ## every test; ends with those that lack a program or a privilege
+	$(GO) run ./testrun $(ARGS) unit smoke long race e2e
+
+.PHONY: long
+long: ## the unit tests that make test shortens or skips
+	$(GO) run ./testrun $(ARGS) long
 
 .PHONY: race
 race: ## unit tests under the race detector
-	$(GO) build -race ./... # on all cores
-	GORACE=atexit_sleep_ms=0 $(GO) test -race -short -p 1 ./...
+	$(GO) run ./testrun $(ARGS) race
 
 .PHONY: e2e
-e2e: ## end-to-end tests alone, in full
-	$(GO) test -count=1 -timeout 30m -v ./e2e
+e2e: ## the end-to-end tests that make test leaves out; ARGS='-run Name' chooses some
+	$(GO) run ./testrun $(ARGS) e2e
 
 .PHONY: sim
 sim: ## 10,000 simulated histories of whole clusters, and as many with devices: some 8 minutes on two cores; SEEDS=n for others

@@ -26,7 +26,7 @@ func newDebian(t *testing.T) string {
 		missing(t, "apt knows no mirror")
 	}
 	root := shortDir(t)
-	mustRun(t, "", "unshare", "--mount", debootstrap, "--variant=minbase", source[1], root, source[2])
+	mustRun(t, "", "env", online("unshare", "--mount", debootstrap, "--variant=minbase", source[1], root, source[2])...)
 	if err := os.Chmod(root, 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"cmp"
-	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -59,25 +57,10 @@ const (
 	allClients = goClients + " js4 js5 jsws sub"
 )
 
-var buildDevices = sync.OnceValues(func() ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), buildTime)
-	defer cancel()
-	return exec.CommandContext(ctx, "go", "build", "-C", "testdata/devices", "-buildvcs=false", "-o", binDir+"/devices").CombinedOutput()
-})
-
-var mqttJSInstall struct {
-	sync.Once
-	dir string
-}
-
 // mqttJS is the script that runs clients of MQTT.js. Its packages are installed once for all tests.
-func mqttJS(t *testing.T) string {
+func mqttJS(t testing.TB) string {
 	t.Helper()
-	mqttJSInstall.Do(func() { mqttJSInstall.dir = npmInstall(t, "mqtt-js", filepath.Join(binDir, "mqtt-js")) })
-	if mqttJSInstall.dir == "" {
-		missing(t, "npm cannot install mqtt-js")
-	}
-	return filepath.Join(mqttJSInstall.dir, "clients.mjs")
+	return filepath.Join(shared(t, "mqtt-js", func(dir string) { npmInstall(t, "mqtt-js", dir) }), "clients.mjs")
 }
 
 // deviceSite has a machine with all clients, and others with balancers and servers.
@@ -86,6 +69,7 @@ type deviceSite struct {
 	ledger
 	root *testing.T // programs live as long as this test
 
+	program string // with the clients and servers that are written in Go
 	members []*member
 	entries []string             // the addresses that clients know, one for each balancer
 	servers map[string][]*child  // that clients can reach, by node
@@ -100,9 +84,7 @@ func newDeviceSite(t *testing.T, hosts ...string) *deviceSite {
 	t.Helper()
 	s := &deviceSite{site: newSite(t, append(hosts, "clients")...), ledger: ledger{devices: map[string]*device{}}, root: t,
 		servers: map[string][]*child{}, brokers: map[string]string{}, inputs: map[string]io.Writer{}, role: "clients"}
-	if out, err := buildDevices(); err != nil {
-		missing(t, fmt.Sprintf("cannot build testdata/devices: %v\n%s", err, out))
-	}
+	s.program = built(t, "devices", "testdata/devices")
 	s.web = &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: s.hosts["clients"].dial, DisableKeepAlives: true}}
 	return s
 }
@@ -178,10 +160,10 @@ func (s *deviceSite) awaitCluster(t *testing.T) {
 func (s *deviceSite) startServer(t *testing.T, node string) {
 	t.Helper()
 	h := s.hosts[node]
-	commands := []*exec.Cmd{h.command(binDir+"/devices", "server", "mochi")}
+	commands := []*exec.Cmd{h.command(s.program, "server", "mochi")}
 	if config := s.brokers[node]; config != "" {
 		file := fileWith(s.root, config+"user root\nlog_timestamp false\n") // as another user it would outlive the test binary
-		commands = []*exec.Cmd{h.command(binDir+"/devices", "server"), h.command("sh", "-c", `exec "$0" -c "$1" 2>&1`, program(t, "mosquitto"), file)}
+		commands = []*exec.Cmd{h.command(s.program, "server"), h.command("sh", "-c", `exec "$0" -c "$1" 2>&1`, program(t, "mosquitto"), file)}
 	}
 	for _, cmd := range commands {
 		cmd.Stdout = &lineWriter{take: func(line string) { s.serverSaid(node, line) }}
@@ -274,7 +256,7 @@ func (s *deviceSite) startDevice(t *testing.T, kind string, d device) {
 			s.inputs[language] = run(program(t, "node"), mqttJS(t), s.role)
 		}
 	case s.inputs[language] == nil:
-		s.inputs[language] = run(binDir+"/devices", s.role)
+		s.inputs[language] = run(s.program, s.role)
 	}
 	if _, err := fmt.Fprintln(s.inputs[language], kind, d.name, s.entries[d.balancer]); err != nil {
 		t.Fatal(err)

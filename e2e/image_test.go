@@ -91,7 +91,7 @@ type madeImage struct {
 func makeImage(t *testing.T) madeImage {
 	t.Helper()
 	dir := t.TempDir()
-	out, errs, code := command(t, buildTime, "..", program(t, "make"), "image", "BIN="+dir, "IMAGE_ARCH="+runtime.GOARCH)
+	out, errs, code := command(t, buildTime, "..", "env", online("make", "image", "BIN="+dir, "IMAGE_ARCH="+runtime.GOARCH)...)
 	if code != 0 {
 		t.Fatalf("make image: exit code %d\n%s%s", code, out, errs)
 	}

@@ -1,15 +1,14 @@
 package e2e
 
 import (
-	"context"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strings"
-	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -24,6 +23,7 @@ func TestMain(m *testing.M) {
 	if name := os.Getenv(nodeEnv); name != "" {
 		os.Exit(nodeMain(name))
 	}
+	flag.StringVar(&binDir, "programs", "", "the `folder` of built programs, shared with other test processes; default: a temporary one")
 	flag.Parse()
 	if testing.Short() {
 		fmt.Println("SKIP: end-to-end tests run without -short")
@@ -33,6 +33,9 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
+	if binDir != "" {
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "roost-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
@@ -43,26 +46,47 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// binDir is where programs are built to; set once, before any test.
+// binDir holds the programs that tests build. It is set once, before any test.
 var binDir string
 
-var buildRoost = sync.OnceValue(func() error { return build("./cmd/roost") })
-
-// The tools are pinned apart from the product.
-var buildTools = sync.OnceValue(func() error {
-	return build("-modfile=tools/go.mod", "google.golang.org/grpc/interop/client", "google.golang.org/grpc/interop/server",
-		"github.com/summerwind/h2spec/cmd/h2spec", "./e2e/testdata/grpc-go")
-})
-
-func build(args ...string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), buildTime)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-o", binDir + "/"}, args...)...)
-	cmd.Dir = ".."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build %s: %w\n%s", strings.Join(args, " "), err, out)
+// shared returns the path of a file or folder in binDir. The first test that needs it calls create, in whichever process it runs,
+// and the others wait.
+func shared(t testing.TB, name string, create func(path string)) string {
+	t.Helper()
+	path := filepath.Join(binDir, name)
+	lock, err := os.OpenFile(path+".lock", os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return nil
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		t.Fatal(err)
+	}
+	if done, _ := io.ReadAll(lock); len(done) == 0 {
+		os.RemoveAll(path) // left by a test that failed to create it
+		create(path)
+		if _, err := lock.WriteString("done"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return path
+}
+
+// online returns the arguments of env that run a program with access to the network, for downloads. A test that testrun starts has
+// only a loopback interface.
+func online(args ...string) []string {
+	if network := os.Getenv("ROOST_E2E_NETWORK"); network != "" {
+		return append([]string{"nsenter", "--net=" + network, "env"}, args...)
+	}
+	return args
+}
+
+// built returns a Go program, which is built in dir with the arguments of go build.
+func built(t testing.TB, name, dir string, args ...string) string {
+	t.Helper()
+	return shared(t, name, func(path string) {
+		mustRun(t, dir, "env", online(append([]string{"go", "build", "-buildvcs=false", "-ldflags=-w", "-o", path}, args...)...)...)
+	})
 }
 
 // roostBinary is the program under test.
@@ -71,19 +95,18 @@ func roostBinary(t testing.TB) string {
 	if bin := os.Getenv("ROOST_BIN"); bin != "" {
 		return bin
 	}
-	if err := buildRoost(); err != nil {
-		t.Fatal(err)
-	}
-	return filepath.Join(binDir, "roost")
+	return built(t, "roost", "..", "./cmd/roost")
 }
 
-// tool is a Go program pinned in tools/go.mod.
+// tool is a Go program pinned in tools/go.mod, apart from the product.
 func tool(t testing.TB, name string) string {
 	t.Helper()
-	if err := buildTools(); err != nil {
-		missing(t, "cannot build the tools: "+err.Error())
-	}
-	return filepath.Join(binDir, name)
+	return built(t, name, "..", "-modfile=tools/go.mod", map[string]string{
+		"client":  "google.golang.org/grpc/interop/client",
+		"server":  "google.golang.org/grpc/interop/server",
+		"h2spec":  "github.com/summerwind/h2spec/cmd/h2spec",
+		"grpc-go": "./e2e/testdata/grpc-go",
+	}[name])
 }
 
 // program finds an external program by the first of its names that is installed.

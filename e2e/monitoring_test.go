@@ -132,7 +132,7 @@ func TestTheMetricsListenerServesNothingElse(t *testing.T) {
 		}
 	}
 	check()
-	b.must(t, "upgrade")
+	b.upgrade(t)
 	check()
 	dir.write(t, "roost.yaml", config(public, admin))
 	if out, errs, code := b.roost(t, "reload"); code == 0 || !strings.Contains(out+errs, "cannot change between") {

@@ -50,7 +50,7 @@ func TestARelease(t *testing.T) {
 	}
 	source := checkout(t)
 	tag(t, source, "v1.2.3")
-	mustRun(t, source, "make", "release")
+	mustRun(t, source, "env", online("make", "release")...)
 	release := filepath.Join(source, "bin/release")
 	unpacked := t.TempDir()
 	archives, _ := filepath.Glob(release + "/*.tar.gz")
@@ -138,7 +138,7 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 	source := checkout(t)
 	goCommand := func(dir string, env []string, args ...string) (output string, code int) {
 		t.Helper()
-		out, errs, code := command(t, buildTime, dir, "env", slices.Concat([]string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}, env, []string{"go"}, args)...)
+		out, errs, code := command(t, buildTime, dir, "env", online(slices.Concat([]string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}, env, []string{"go"}, args)...)...)
 		return out + errs, code
 	}
 	must := func(dir string, env []string, args ...string) string {
@@ -153,8 +153,7 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 		t.Errorf("a URL as the name: exit code %d\n%s", code, errs)
 	}
 	mustRun(t, source, "make", "module", "NAME="+name)
-	must(source, nil, "build", "./...")
-	must(source, nil, "list", "-test", "-deps", "./...") // the imports of tests resolve
+	must(source, nil, "list", "-test", "-deps", "./...") // all imports resolve; go install below compiles the product
 	if got := mustRun(t, source, "gofmt", "-l", "."); got != "" {
 		t.Errorf("not formatted:\n%s", got)
 	}
@@ -175,10 +174,10 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 
 	// Dependencies come from this machine's cache, which has the layout of a proxy, too. The new module must not get into it.
 	tag(t, source, "v1.2.3")
-	mustRun(t, source, "make", "release", "ONLY=goproxy")
+	mustRun(t, source, "env", online("make", "release", "ONLY=goproxy")...)
 	cache, home := strings.TrimSpace(must(source, nil, "env", "GOMODCACHE")), t.TempDir()
 	must(home, []string{"GOPROXY=file://" + source + "/bin/release/goproxy,file://" + cache + "/cache/download", "GOSUMDB=off", "GOBIN=" + home, "GOMODCACHE=" + home + "/cache"},
-		"install", "-modcacherw", name+"/cmd/roost@latest")
+		"install", "-modcacherw", "-ldflags=-w", "-gcflags="+name+"/...=-N -l", name+"/cmd/roost@latest")
 	if got := mustRun(t, home, "./roost", "--version"); got != "roost version v1.2.3\n" {
 		t.Errorf("%q", got)
 	}

@@ -125,6 +125,7 @@ func TestAReloadWithThreeMistakesChangesNothingAndNamesThemEverywhere(t *testing
 	}
 	replaceFile(t, file, good)
 	b := launchIn(t, 1, shortDir(t), admin, "-c", file)
+	b.awaitNode(t, string(b.status(t).Pools[0].Nodes[0].ID), true)
 	before := b.status(t)
 	replaceFile(t, file, bad)
 

@@ -40,8 +40,7 @@ func newScrimpSite(t *testing.T, hosts ...string) *scrimpSite {
 	s.new, s.target = s.dir+"/scrimplb", s.dir+"/sites.conf"
 	s.run("ln", "-s", roostBinary(t), s.new)
 	if s.old == "" {
-		s.old = binDir + "/oldgossip"
-		s.run("go", "build", "-C", "testdata/oldgossip", "-buildvcs=false", "-o", s.old)
+		s.old = built(t, "oldgossip", "testdata/oldgossip")
 	}
 	s.cert = newCA(t).issue(t, 1, "*.test")
 	lb := s.hosts["lb1"]

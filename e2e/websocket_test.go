@@ -110,12 +110,13 @@ func TestWebSocketByWS(t *testing.T) {
 }
 
 // npmInstall copies a package of testdata to dir, installs what it has pinned, and returns dir.
-func npmInstall(t *testing.T, name, dir string) string {
+func npmInstall(t testing.TB, name, dir string) string {
 	t.Helper()
 	if err := os.CopyFS(dir, os.DirFS("testdata/"+name)); err != nil {
 		t.Fatal(err)
 	}
-	if out, errs, code := command(t, 2*time.Minute, dir, program(t, "npm"), "ci", "--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts"); code != 0 {
+	install := online(program(t, "npm"), "ci", "--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts")
+	if out, errs, code := command(t, 2*time.Minute, dir, "env", install...); code != 0 {
 		missing(t, "npm cannot install "+name+": "+out+errs)
 	}
 	return dir

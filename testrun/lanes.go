@@ -1,0 +1,38 @@
+package main
+
+// These lists are never written to. TestListedNamesExist keeps them in step with the tests.
+var (
+	// smokeTests are the end-to-end tests of make test. They need nothing but Go, and no privileges.
+	smokeTests = []string{
+		"TestDemoSaysWhatItShows",                                          // functions and caches
+		"TestSocketsOfOneRoomMeetOnOneNode",                                // rooms
+		"TestASupervisorOfItsOwnKeepsServicesWithoutABalancer",             // services
+		"TestAnnouncedServicesOutliveTheBalancerAndItsFile",                // announcements
+		"TestBalancersWithDifferentStoresSaySo",                            // gossip
+		"TestWhatOperatorsSetSurvivesAKill",                                // the store
+		"TestAdminShowsWhatHappens",                                        // the API and metrics
+		"TestTopLeavesTheTerminalAsItWas",                                  // roost top
+		"TestAReloadWithThreeMistakesChangesNothingAndNamesThemEverywhere", // reloads
+		"TestAnUpgradedProcessEndsAtItsDeadline",                           // upgrades
+		"TestFunctionsStayTogetherBehindFnlb",                              // fnlb
+	}
+
+	// aloneTests need both cores. They run one at a time, after the others.
+	aloneTests = []string{
+		"TestAFifthNodeTakesAFifthOf6000Devices",
+		"TestThe3000DevicesOfADeadNodeAreServedAgain",
+		"TestSlowClientsDisturbNobody",
+	}
+
+	// slowTests and slowPackages start first, so that a suite does not end by waiting for one of them.
+	slowTests = []string{
+		"TestARelease",
+		"TestASplitNetworkIsServedAndHeals",
+		"TestNoRequestFailsWhateverASourceDoes",
+		"TestAStoreThatIsAwayStopsChangesAndNothingElse",
+		"TestALeaderThatWasStoppedWritesNothingLate",
+		"TestScrimplbIsSwappedOneMachineAfterTheOther",
+		"TestTheModuleCanBeRenamed",
+	}
+	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim"}
+)

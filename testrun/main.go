@@ -1,0 +1,84 @@
+// Command testrun runs the test suites for the Makefile. It adds three things to go test: end-to-end tests run side by side, each in
+// its own network namespace; a process that outlives its test is a failure; and the output ends with what was skipped or failed.
+//
+// Usage, in the top folder:
+//
+//	go run ./testrun SUITE...
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"syscall"
+	"time"
+)
+
+const suites = `
+  unit    unit and contract tests, with -short
+  smoke   one end-to-end test of each feature
+  long    the packages that do more without -short
+  race    unit and contract tests under the race detector
+  e2e     the end-to-end tests that smoke leaves out
+`
+
+func main() {
+	if len(os.Args) > 2 && (os.Args[1] == guardFlag || os.Args[1] == isolateFlag) {
+		os.Exit(guard(os.Args[2:], os.Args[1] == isolateFlag))
+	}
+	r := &runner{report: newReport(os.Stdout)}
+	flag.IntVar(&r.jobs, "j", 2*runtime.GOMAXPROCS(0), "the number of packages or end-to-end tests that run at once")
+	flag.StringVar(&r.only, "run", "", "run only the tests that match this `regexp`")
+	flag.Usage = func() {
+		fmt.Fprintf(os.Stderr, "usage: go run ./testrun [flags] SUITE...\n%s\n", suites)
+		flag.PrintDefaults()
+	}
+	flag.Parse()
+	if flag.NArg() == 0 || r.jobs < 1 {
+		flag.Usage()
+		os.Exit(2)
+	}
+	if err := r.run(flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "testrun:", err)
+		os.Exit(1)
+	}
+	if !r.report.summarize() {
+		os.Exit(1)
+	}
+}
+
+func (r *runner) run(names []string) (err error) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	suite := map[string]func(context.Context) error{"unit": r.unit, "smoke": r.smoke, "long": r.long, "race": r.race, "e2e": r.endToEnd}
+	for _, name := range names {
+		if suite[name] == nil {
+			return fmt.Errorf("unknown suite %q; the suites are:%s", name, suites)
+		}
+	}
+	if r.self, err = os.Executable(); err != nil {
+		return err
+	}
+	if r.dir, err = os.MkdirTemp("", "roost-tests-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(r.dir)
+	if err := os.Chmod(r.dir, 0o755); err != nil { // some tests run programs as another user
+		return err
+	}
+	for _, name := range names {
+		fmt.Println("==", name)
+		begin := time.Now()
+		if err := suite[name](ctx); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		fmt.Printf("== %s took %v\n", name, time.Since(begin).Round(time.Second))
+	}
+	return nil
+}

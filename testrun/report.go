@@ -1,0 +1,140 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// event is a line of go test -json; see go doc cmd/test2json.
+type event struct {
+	Action, Package, ImportPath, Test, Output string
+	Elapsed                                   float64
+}
+
+// report collects the results of all suites. It prints a line for each package as it ends.
+type report struct {
+	mu       sync.Mutex // guards all below
+	out      io.Writer
+	passed   map[string]bool   // by test, so a test that runs in two suites counts once
+	skipped  map[string]string // the reason, by test
+	failures []string          // the output of each failed test, package or build
+}
+
+func newReport(out io.Writer) *report {
+	return &report{out: out, passed: map[string]bool{}, skipped: map[string]string{}}
+}
+
+// follow runs a command that prints test events, and records them. It returns an error if the command fails without a failed test.
+func (r *report) follow(cmd *exec.Cmd) error {
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	events, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	failed, readErr := r.read(events)
+	if err := cmd.Wait(); err != nil && !failed || readErr != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, errors.Join(err, readErr), &stderr)
+	}
+	return nil
+}
+
+// read records one stream of events, and reports whether it had a failure.
+func (r *report) read(events io.Reader) (failed bool, err error) {
+	type subject struct{ pkg, test string }
+	output := map[subject][]string{} // of everything that has not ended yet
+	for in := bufio.NewReader(events); ; {
+		line, err := in.ReadBytes('\n')
+		if err == io.EOF {
+			return failed, nil
+		} else if err != nil {
+			return failed, err
+		}
+		var e event
+		if json.Unmarshal(line, &e) != nil {
+			continue // go prints some notes as plain text
+		}
+		s := subject{cmp.Or(e.Package, e.ImportPath), e.Test}
+		switch e.Action {
+		case "output", "build-output":
+			if !strings.HasPrefix(e.Output, "=== ") {
+				output[s] = append(output[s], e.Output)
+			}
+		case "pass", "skip", "fail", "build-fail":
+			text := output[s]
+			delete(output, s)
+			if strings.HasSuffix(e.Action, "fail") {
+				failed = true
+				for other, unfinished := range output { // a panic or a timeout leaves tests without a result
+					if s.test == "" && other.pkg == s.pkg {
+						text = slices.Concat(unfinished, text)
+					}
+				}
+			}
+			r.record(e, strings.Join(text, ""))
+		}
+	}
+}
+
+// logLine matches the start of a message of t.Log or t.Skip, and its first line.
+var logLine = regexp.MustCompile(`(?m)^\s+\S+\.go:\d+: (?:SKIP: )?(.*)$`)
+
+func (r *report) record(e event, output string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	pkg, _, _ := strings.Cut(e.Package, " ") // the label of a shard also has its test
+	name := pkg[strings.LastIndexByte(pkg, '/')+1:] + "." + e.Test
+	switch {
+	case strings.HasSuffix(e.Action, "fail"):
+		r.failures = append(r.failures, output)
+		if e.Test == "" {
+			fmt.Fprintf(r.out, "FAIL %6.1fs %s\n", e.Elapsed, cmp.Or(e.Package, e.ImportPath))
+		}
+	case e.Test == "":
+		fmt.Fprintf(r.out, "ok   %6.1fs %s\n", e.Elapsed, e.Package)
+	case e.Action == "pass":
+		r.passed[name] = true
+	default:
+		r.skipped[name] = "no reason given"
+		if messages := logLine.FindAllStringSubmatch(output, -1); len(messages) > 0 {
+			r.skipped[name] = cmp.Or(messages[len(messages)-1][1], r.skipped[name])
+		}
+	}
+}
+
+// summarize prints the tests that no suite ran, by reason, and then the failures. It reports whether there were none.
+func (r *report) summarize() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.skipped, func(name, _ string) bool { return r.passed[name] })
+	byReason := map[string][]string{}
+	for name, reason := range r.skipped {
+		byReason[reason] = append(byReason[reason], name)
+	}
+	fmt.Fprintf(r.out, "\n%d tests and subtests passed, %d were skipped\n", len(r.passed), len(r.skipped))
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		const shown = 3
+		names := slices.Sorted(slices.Values(byReason[reason]))
+		if len(names) > shown+1 {
+			names = append(names[:shown], fmt.Sprintf("and %d more", len(names)-shown))
+		}
+		fmt.Fprintf(r.out, "  %s\n      %s\n", reason, strings.Join(names, "\n      "))
+	}
+	if len(r.failures) > 0 {
+		fmt.Fprintf(r.out, "\nFailures:\n%s", strings.Join(r.failures, ""))
+	}
+	return len(r.failures) == 0
+}

@@ -1,0 +1,183 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// hangLimit ends a test binary that hangs.
+const hangLimit = "20m"
+
+// runner runs suites. A failed test goes into the report; an error means that the tests could not be run.
+type runner struct {
+	jobs   int
+	only   string // a -run pattern
+	self   string // this program, which guards each test binary
+	dir    string // for the programs that end-to-end tests share
+	report *report
+}
+
+// command prepares a program that gets SIGTERM when ctx ends, so that it can end its own children.
+func command(ctx context.Context, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	return cmd
+}
+
+// lines runs cmd and returns the lines of its output.
+func lines(cmd *exec.Cmd) ([]string, error) {
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", cmd, err)
+	}
+	return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' }), nil
+}
+
+// packages returns the folders whose test files contain the text, except e2e. The slow ones come first.
+func packages(text string) (dirs []string, err error) {
+	err = filepath.WalkDir(".", func(path string, d os.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && path != ".":
+			if _, err := os.Stat(filepath.Join(path, "go.mod")); err == nil || d.Name() == "testdata" || d.Name()[0] == '.' {
+				return filepath.SkipDir
+			}
+		case strings.HasSuffix(path, "_test.go"):
+			source, err := os.ReadFile(path)
+			if dir := "./" + filepath.Dir(path); bytes.Contains(source, []byte(text)) && !slices.Contains(dirs, dir) {
+				dirs = append(dirs, dir)
+			}
+			return err
+		}
+		return nil
+	})
+	return first(slowPackages, without(dirs, []string{"./e2e"})), err
+}
+
+// first returns all with the members of some in front.
+func first(some, all []string) []string {
+	return append(within(some, all), without(all, some)...)
+}
+
+func within(list, other []string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return !slices.Contains(other, s) })
+}
+
+func without(list, other []string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(other, s) })
+}
+
+// goTest prepares go test for packages. make lint runs vet.
+func (r *runner) goTest(ctx context.Context, args ...string) *exec.Cmd {
+	return command(ctx, "go", append([]string{"test", "-json", "-vet=off", "-timeout", hangLimit, "-run", r.only,
+		"-p", strconv.Itoa(r.jobs), "-parallel", strconv.Itoa(r.jobs), "-exec", "'" + r.self + "' " + guardFlag}, args...)...)
+}
+
+func (r *runner) unit(ctx context.Context) error {
+	dirs, err := packages("")
+	if err != nil {
+		return err
+	}
+	return r.report.follow(r.goTest(ctx, append([]string{"-short"}, dirs...)...))
+}
+
+func (r *runner) race(ctx context.Context) error {
+	dirs, err := packages("")
+	if err != nil {
+		return err
+	}
+	cmd := r.goTest(ctx, append([]string{"-race", "-short"}, dirs...)...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
+	return r.report.follow(cmd)
+}
+
+func (r *runner) long(ctx context.Context) error {
+	dirs, err := packages("testing." + "Short()")
+	if err != nil {
+		return err
+	}
+	if err := r.report.follow(r.goTest(ctx, dirs...)); err != nil {
+		return err
+	}
+	release := r.goTest(ctx, ".") // a module of its own
+	release.Dir = "packaging/release"
+	return r.report.follow(release)
+}
+
+func (r *runner) smoke(ctx context.Context) error {
+	return r.shards(ctx, func(all []string) []string { return within(smokeTests, all) })
+}
+
+func (r *runner) endToEnd(ctx context.Context) error {
+	return r.shards(ctx, func(all []string) []string { return first(slowTests, without(all, smokeTests)) })
+}
+
+// shards runs the chosen end-to-end tests. Each gets a process and a network namespace. Where namespaces are not allowed, one process
+// runs them all, and only those that call t.Parallel overlap.
+func (r *runner) shards(ctx context.Context, choose func(all []string) []string) error {
+	binary := filepath.Join(r.dir, "e2e.test")
+	if _, err := lines(command(ctx, "go", "test", "-c", "-vet=off", "-o", binary, "./e2e")); err != nil {
+		return err
+	}
+	tests, err := lines(command(ctx, binary, "-test.list", "^Test"))
+	if err != nil {
+		return err
+	}
+	only, err := regexp.Compile(r.only)
+	if err != nil {
+		return err
+	}
+	tests = slices.DeleteFunc(choose(tests), func(name string) bool { return !only.MatchString(name) })
+	if len(tests) == 0 {
+		return nil
+	}
+	shard := func(mode, label string, tests ...string) error {
+		cmd := command(ctx, "go", "tool", "test2json", "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
+			"-test.timeout", hangLimit, "-test.run", "^("+strings.Join(tests, "|")+")$", "-programs", r.dir)
+		cmd.Dir = "e2e"
+		return r.report.follow(cmd)
+	}
+	if command(ctx, r.self, isolateFlag, "true").Run() != nil {
+		return shard(guardFlag, "e2e", tests...)
+	}
+	isolated := func(test string) error { return shard(isolateFlag, "e2e "+test, test) }
+	if err := each(without(tests, aloneTests), r.jobs, isolated); err != nil {
+		return err
+	}
+	return each(within(tests, aloneTests), 1, isolated)
+}
+
+// each calls f for all names in order, at most jobs at a time, and returns the first error.
+func each(names []string, jobs int, f func(string) error) error {
+	queue, errs := make(chan string, len(names)), make(chan error, jobs)
+	for _, name := range names {
+		queue <- name
+	}
+	close(queue)
+	var workers sync.WaitGroup
+	for range jobs {
+		workers.Go(func() {
+			for name := range queue {
+				if err := f(name); err != nil {
+					errs <- err
+					return
+				}
+			}
+		})
+	}
+	workers.Wait()
+	close(errs)
+	return <-errs
+}
