@@ -6,6 +6,7 @@
 // binary, and every wait has a deadline. What needs a program or a right that is missing is skipped by name; where
 // .ci/run has installed the programs (CI=true, Linux, root) a missing one is a failure. -short skips the whole package.
 //
-// Trap: these tests build the program once per run. ROOST_BIN=path tests that binary instead, for example a release.
+// Trap: testrun gives each test a process and a network namespace (docs/TESTING.md), so tests share built programs through
+// shared, and download through online. The program is built once per run. ROOST_BIN=path tests that binary instead, for example a release.
 // ROOST_E2E_LONG=1 gives clusters minutes without a store or a network, and 200 stopped leaders: an hour and -timeout 2h.
 package e2e

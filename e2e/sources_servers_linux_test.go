@@ -119,7 +119,7 @@ func startRegistry(t *testing.T, h *host, cmd *exec.Cmd) *child {
 	return server
 }
 
-// optionalProgram is program for one that .ci/run does not install.
+// optionalProgram finds a program that .ci/run installs only where micromamba exists, or skips the test.
 func optionalProgram(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)

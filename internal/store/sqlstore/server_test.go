@@ -47,7 +47,7 @@ func says(t testing.TB, err error, kind store.Kind, words ...string) {
 // One server of each kind serves all tests: the last ones stop it.
 func TestServers(t *testing.T) {
 	if testing.Short() {
-		t.Skip("databases take a minute: make test")
+		t.Skip("databases take a minute: make long")
 	}
 	for _, kind := range dbtest.Kinds() {
 		t.Run(kind, func(t *testing.T) {
