@@ -14,6 +14,12 @@ import (
 
 // Three agents and two balancers, each on a machine of its own, under 500 requests a second.
 func TestAnAnnouncedServiceFromItsStartToItsDeath(t *testing.T) {
+	announcedServiceLifetime(t)
+}
+
+func BenchmarkAnnouncedService(b *testing.B) { benchmark(b, announcedServiceLifetime) }
+
+func announcedServiceLifetime(t testing.TB) {
 	const rate = 500
 	names := []string{"app1", "app2", "app3"}
 	s := newSite(t, append([]string{"client", "lb1", "lb2"}, names...)...)
@@ -50,12 +56,12 @@ func TestAnAnnouncedServiceFromItsStartToItsDeath(t *testing.T) {
 			}
 			return ""
 		})
-		timed(t, what, time.Since(began), 2*time.Second)
+		measureTime(t, what, time.Since(began), 2*time.Second)
 	}
 	for _, name := range names {
 		run(name)
 	}
-	step("the first agent starts", func() { announce("app1") }, "app1")
+	step("first-agent", func() { announce("app1") }, "app1")
 	l := startLoad(t, rate, func(ctx context.Context, c *call) {
 		var body []byte
 		if c.n%3 == 0 {
@@ -63,8 +69,8 @@ func TestAnAnnouncedServiceFromItsStartToItsDeath(t *testing.T) {
 		}
 		exchange(ctx, clients[c.n%2], fmt.Sprintf("http://shop.example.com/%d?ms=50", c.n%101), body, c)
 	})
-	step("two more start", func() { announce("app2"); announce("app3") }, names...)
-	step("a new file is served by both", func() {
+	step("more-agents", func() { announce("app2"); announce("app3") }, names...)
+	step("new-file", func() {
 		agents["app1"].put(t, "blog", "domains: blog.example.com, port: 3000")
 		for _, c := range clients {
 			eventually(t, patience, func() string {
@@ -82,18 +88,18 @@ func TestAnAnnouncedServiceFromItsStartToItsDeath(t *testing.T) {
 		deaths = append(deaths, [2]time.Time{began, time.Now()})
 	}
 	l.begun(t, rate)
-	step("a program dies", func() { kill("app3") }, "app1", "app2")
+	step("program-killed", func() { kill("app3") }, "app1", "app2")
 	ms[1].awaitOutput(t, "services", "service shop is down on app3")
-	timed(t, "its agent has said so", time.Since(deaths[0][0]), 2*time.Second)
-	step("it returns", func() { run("app3") }, names...)
+	measureTime(t, "down-reported", time.Since(deaths[0][0]), 2*time.Second)
+	step("program-back", func() { run("app3") }, names...)
 	l.begun(t, rate)
-	step("an agent gets SIGTERM", func() { agents["app2"].signal(t, syscall.SIGTERM) }, "app1", "app3")
+	step("agent-stopped", func() { agents["app2"].signal(t, syscall.SIGTERM) }, "app1", "app3")
 	if code := agents["app2"].wait(t, patience); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
 	programs["app2"].kill()
 	l.begun(t, rate/2)
-	step("agent and program are killed", func() { agents["app3"].kill(); kill("app3") }, "app1")
+	step("both-killed", func() { agents["app3"].kill(); kill("app3") }, "app1")
 	l.begun(t, rate)
 
 	errs := few{t: t}

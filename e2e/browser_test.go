@@ -39,7 +39,7 @@ type cdpMessage struct {
 }
 
 // startChromium starts a browser that ends with the test.
-func startChromium(t *testing.T) *chromium {
+func startChromium(t testing.TB) *chromium {
 	t.Helper()
 	var address string
 	browse(t, "about:blank").stderr.await(t, 1, "the address of DevTools", func(line string) (found bool) {
@@ -83,13 +83,13 @@ func (c *chromium) read() {
 
 // tab is a page of a browser, or without a session the browser itself. Its methods fail the test that opened it.
 type tab struct {
-	t       *testing.T
+	t       testing.TB
 	browser *chromium
 	session string
 }
 
 // newTab opens an empty tab in front of the others, until the test ends. It keeps the events of Page, Runtime, Network and Log.
-func (c *chromium) newTab(t *testing.T) *tab {
+func (c *chromium) newTab(t testing.TB) *tab {
 	t.Helper()
 	var made struct{ TargetID, SessionID string }
 	whole := &tab{t: t, browser: c}

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"roost"
 	"roost/internal/admin/api"
@@ -290,28 +289,8 @@ func served(t testing.TB, l *load, was homes, gone string) {
 	t.Logf("%d calls, by why: %v", len(calls), why)
 }
 
-// pace is a rate of calls that this machine carries now: what the issue asks for, or less where other work runs.
-func pace(t *testing.T) int {
-	t.Helper()
-	const wanted, least = 2000, 100
-	for rate := wanted; rate > least; rate /= 4 {
-		if os.Getenv("CI") == "true" || direct(t, rate) <= quiet {
-			return rate
-		}
-	}
-	t.Logf("ATTENTION: this machine is busy: %d calls per second, not %d", least, wanted)
-	return least
-}
-
-// timed tells how long something took that should take at most wanted. Far beyond that is a failure; on a machine with other work
-// it may be that work.
-func timed(t testing.TB, what string, took, wanted time.Duration) {
-	t.Helper()
-	t.Logf("%s: %v, wanted %v", what, took.Round(time.Millisecond), wanted)
-	if took > 3*wanted {
-		busy(t, fmt.Sprintf("%s took %v, and should take %v", what, took, wanted))
-	}
-}
+// clusterRate is the load on a cluster, in calls per second.
+const clusterRate = 2000
 
 // pin tries a change that moves no key that is watched, and returns the status, and the code of the problem if there is one.
 func (m *member) pin(t testing.TB, key, node string) (status int, code string) {

@@ -35,7 +35,7 @@ pools:
 admin: { listen: "ADMIN" }
 `
 
-func startFleet(t *testing.T, probes, headTimeout time.Duration) *fleet {
+func startFleet(t testing.TB, probes, headTimeout time.Duration) *fleet {
 	t.Helper()
 	// Nodes have a loopback address of their own where there is one, so that no client's port is ever theirs while
 	// they are dead.
@@ -61,7 +61,7 @@ func startFleet(t *testing.T, probes, headTimeout time.Duration) *fleet {
 }
 
 // homes asks for every key once, with nothing else going on: each goes to its home.
-func (f *fleet) homes(t *testing.T) (homes [fleetKeys]string) {
+func (f *fleet) homes(t testing.TB) (homes [fleetKeys]string) {
 	t.Helper()
 	for _, n := range f.nodes {
 		f.awaitNode(t, n.name, true)
@@ -80,7 +80,7 @@ func (f *fleet) homes(t *testing.T) (homes [fleetKeys]string) {
 }
 
 // load makes calls of random keys, every second one a POST.
-func (f *fleet) load(t *testing.T, rate int) *load {
+func (f *fleet) load(t testing.TB, rate int) *load {
 	client := newClient(t, false)
 	return startLoad(t, rate, func(ctx context.Context, c *call) {
 		c.key = rand.IntN(fleetKeys)
@@ -109,7 +109,7 @@ func (f *fleet) busiest(homes [fleetKeys]string) *process {
 
 // judgeHomes checks that no answer says that a key's home was another node than before, but for those of the victim
 // while it was away.
-func judgeHomes(t *testing.T, homes [fleetKeys]string, victim string, calls []*call, back time.Time) {
+func judgeHomes(t testing.TB, homes [fleetKeys]string, victim string, calls []*call, back time.Time) {
 	t.Helper()
 	errs := few{t: t}
 	defer errs.close()
@@ -135,8 +135,13 @@ func judgeHomes(t *testing.T, homes [fleetKeys]string, victim string, calls []*c
 
 // TestKilledNodeFailsOnlyWhatWasInFlightOnIt kills one of five nodes under load, and starts it again.
 func TestKilledNodeFailsOnlyWhatWasInFlightOnIt(t *testing.T) {
+	killNodeUnderLoad(t)
+}
+
+func BenchmarkKilledNode(b *testing.B) { benchmark(b, killNodeUnderLoad) }
+
+func killNodeUnderLoad(t testing.TB) {
 	const rate = 2000
-	needQuiet(t, rate)
 	f := startFleet(t, time.Second, 10*time.Second)
 	homes := f.homes(t)
 	victim := f.busiest(homes)
@@ -176,6 +181,7 @@ func TestKilledNodeFailsOnlyWhatWasInFlightOnIt(t *testing.T) {
 	}
 	t.Logf("%d calls at %d/s; killed in %v; %d calls in flight on the node by their keys, %d by /status just before; %d failed, %d of them POSTs; ejected after %v",
 		len(calls), rate, dead.Sub(killed).Round(time.Millisecond), inFlight, told, failed, posts, noticed.Round(time.Millisecond))
+	measureTime(t, "ejection", noticed, 3*time.Second)
 	if failed > inFlight {
 		t.Errorf("%d calls failed, %d were in flight on the killed node", failed, inFlight)
 	}
@@ -190,9 +196,14 @@ func TestKilledNodeFailsOnlyWhatWasInFlightOnIt(t *testing.T) {
 // is: the probes (two of 200 ms), and the limit of requests in flight on one node, past which its keys go to their
 // next homes.
 func TestSilentNodeDoesBoundedDamage(t *testing.T) {
+	stopNodeUnderLoad(t)
+}
+
+func BenchmarkSilentNode(b *testing.B) { benchmark(b, stopNodeUnderLoad) }
+
+func stopNodeUnderLoad(t testing.TB) {
 	const rate = 500
 	const headTimeout = time.Second
-	needQuiet(t, rate)
 	f := startFleet(t, 200*time.Millisecond, headTimeout)
 	homes := f.homes(t)
 	victim := f.busiest(homes)
@@ -232,9 +243,7 @@ func TestSilentNodeDoesBoundedDamage(t *testing.T) {
 	if failed > most {
 		t.Errorf("%d calls failed, want at most %d: what one node may have in flight, once per timeout", failed, most)
 	}
-	if longest > headTimeout+2*time.Second {
-		t.Errorf("an answer took %v, with a timeout of %v", longest, headTimeout)
-	}
+	measureTime(t, "slowest-call", longest, headTimeout+2*time.Second)
 	judgeHomes(t, homes, victim.name, calls, back)
 	if after := f.homes(t); after != homes {
 		t.Errorf("homes after the return are not those before:\n%v\n%v", after, homes)

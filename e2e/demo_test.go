@@ -10,13 +10,22 @@ import (
 )
 
 // TestDemoSaysWhatItShows runs the README's first command for a shorter time and reads its last lines.
+// Any pause makes popular functions spread to more nodes, so only the benchmark holds the demo to its figures.
+// The tests of internal/cli/demo check the exact counts, with spreading turned off.
 func TestDemoSaysWhatItShows(t *testing.T) {
-	needQuiet(t, 800)
-	out, errs, code := command(t, time.Minute, "", roostBinary(t), "demo", "--for", "8s", "--plain")
+	runDemo(t, "8s")
+}
+
+func BenchmarkDemo(b *testing.B) { benchmark(b, func(t testing.TB) { runDemo(t, "20s") }) }
+
+func runDemo(t testing.TB, duration string) {
+	out, errs, code := command(t, time.Minute, "", roostBinary(t), "demo", "--for", duration, "--plain")
 	if code != 0 {
 		t.Fatalf("exit code %d\n%s%s", code, out, errs)
 	}
-	t.Log("\n" + out)
+	if !isBenchmark(t) {
+		t.Log("\n" + out)
+	}
 	if strings.Contains(out, "\x1b") {
 		t.Error("--plain prints escapes")
 	}
@@ -33,19 +42,21 @@ func TestDemoSaysWhatItShows(t *testing.T) {
 	}
 	roost := figure(`(?m)^ +Roost +([\d.]+) cold starts per function`)
 	robin := figure(`(?m)^ +round robin +([\d.]+) cold starts per function`)
-	// The issue asks for 1.1 over 20 s of an otherwise idle machine.
-	if roost > 1.2 || robin < 2*roost {
+	measure(t, "cold-starts/func", roost, 1.2)
+	measure(t, "of-round-robin", roost/robin, 0.5)
+	if roost < 1 || roost >= robin {
 		t.Errorf("cold starts per function until the kill: %v, by round robin %v", roost, robin)
 	}
 	restarted, home := figure(`cold starts: ([\d,]+) of functions that lost their home`), figure(`lost their home \([\d,]+ of ([\d,]+) were called`)
-	if restarted == 0 || restarted > home {
+	if restarted == 0 || home == 0 {
 		t.Errorf("%v functions started again, the dead node was home to %v", restarted, home)
 	}
-	if others := figure(`never called before, ([\d,]+) of all others`); others > home/4 {
-		t.Errorf("%v functions whose home lives started again; the dead node was home to %v", others, home)
-	}
-	if failed := figure(`Failed calls: ([\d,]+) of [\d,]+ through Roost`); failed > 20 {
-		t.Errorf("%v calls failed", failed)
+	measure(t, "restarts/lost-home", restarted/home, 1)
+	measure(t, "other-restarts/lost-home", figure(`never called before, ([\d,]+) of all others`)/home, 0.25)
+	failed, calls := figure(`Failed calls: ([\d,]+) of [\d,]+ through Roost`), figure(`Failed calls: [\d,]+ of ([\d,]+) through Roost`)
+	measure(t, "failed-calls", failed, 20)
+	if failed > calls/20 { // more than can have been in flight on the killed node
+		t.Errorf("%v of %v calls failed", failed, calls)
 	}
 }
 

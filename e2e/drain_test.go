@@ -20,8 +20,9 @@ import (
 // witness is a node that remembers which calls reached it.
 type witness struct {
 	http.Handler
-	mu  sync.Mutex // guards saw
-	saw map[int]int
+	hold chan struct{} // call -1 waits until this is closed
+	mu   sync.Mutex    // guards saw
+	saw  map[int]int
 }
 
 func (w *witness) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
@@ -29,6 +30,9 @@ func (w *witness) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		w.mu.Lock()
 		w.saw[n]++
 		w.mu.Unlock()
+		if n == -1 {
+			<-w.hold
+		}
 	}
 	w.Handler.ServeHTTP(rw, r)
 }
@@ -40,8 +44,9 @@ func TestTermFailsNoAcceptedRequest(t *testing.T) {
 
 func testTerm(t *testing.T, h2c bool) {
 	const rate = 500
-	needQuiet(t, rate)
-	w := &witness{Handler: echo("n"), saw: map[int]int{}}
+	w := &witness{Handler: echo("n"), saw: map[int]int{}, hold: make(chan struct{})}
+	release := sync.OnceFunc(func() { close(w.hold) })
+	defer release()
 	b := serve(t, "--nodes", newNode(t, w)+","+newNode(t, w)+","+newNode(t, w), "--drain-delay", "0")
 	client := newClient(t, h2c)
 	body := []byte(strings.Repeat("body ", 1000))
@@ -88,6 +93,7 @@ func testTerm(t *testing.T, h2c bool) {
 		t.Error("the balancer ended with a call in flight")
 	default:
 	}
+	release()
 	if code := b.wait(t, patience); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}

@@ -23,7 +23,13 @@ import (
 
 // TestNobodyMissesAKilledBalancer kills the one that leads, under load for the others, and starts it again.
 func TestNobodyMissesAKilledBalancer(t *testing.T) {
-	rate := pace(t)
+	killGossipLeader(t)
+}
+
+func BenchmarkFailoverByGossip(b *testing.B) { benchmark(b, killGossipLeader) }
+
+func killGossipLeader(t testing.TB) {
+	const rate = clusterRate
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 10)...))
 	boot(t, ms...)
 	leader := agree(t, ms)
@@ -41,7 +47,7 @@ func TestNobodyMissesAKilledBalancer(t *testing.T) {
 		}
 		return ""
 	})
-	t.Logf("another one leads after %v", time.Since(killed).Round(time.Millisecond))
+	measureTime(t, "failover", time.Since(killed), 6*time.Second)
 	others[0].pinned(t, "/elsewhere", "n1")
 	stayed(t, was, "", others...)
 	boot(t, leader)
@@ -56,8 +62,14 @@ func TestNobodyMissesAKilledBalancer(t *testing.T) {
 
 // TestAnotherBalancerTakesTheLeaseOfOneThatWasKilled does the same where a store decides who leads.
 func TestAnotherBalancerTakesTheLeaseOfOneThatWasKilled(t *testing.T) {
+	killLeaseHolder(t)
+}
+
+func BenchmarkFailoverByLease(b *testing.B) { benchmark(b, killLeaseHolder) }
+
+func killLeaseHolder(t testing.TB) {
 	db := dbtest.Start(t, dbtest.PostgreSQL)
-	rate := pace(t)
+	const rate = clusterRate
 	ms := newMembers(t, db.Database(), nodeList(echoes(t, 10)...))
 	boot(t, ms...)
 	leader := agree(t, ms)
@@ -75,7 +87,7 @@ func TestAnotherBalancerTakesTheLeaseOfOneThatWasKilled(t *testing.T) {
 		}
 		return others[0].status(t).Members.Summary
 	})
-	timed(t, "another one leads", time.Since(killed), 8*time.Second)
+	measureTime(t, "failover", time.Since(killed), 8*time.Second)
 	others[0].pinned(t, "/elsewhere", "n1")
 	l.begun(t, rate)
 	served(t, l, was, "")
@@ -86,21 +98,25 @@ func TestAnotherBalancerTakesTheLeaseOfOneThatWasKilled(t *testing.T) {
 func TestChangesThroughAllBalancersAtOnceWaitForNobody(t *testing.T) {
 	t.Parallel()
 	for _, kind := range append(dbtest.Kinds(), "etcd", "gossip") {
-		t.Run(kind, func(t *testing.T) {
-			store := "sqlite" // each its own
-			switch kind {
-			case "etcd":
-				store = etcdtest.Start(t).URL()
-			case "gossip":
-			default:
-				store = dbtest.Start(t, kind).Database()
-			}
-			changesAtOnce(t, store)
-		})
+		t.Run(kind, func(t *testing.T) { changesAtOnce(t, kind) })
 	}
 }
 
-func changesAtOnce(t *testing.T, store string) {
+func BenchmarkConcurrentChanges(b *testing.B) {
+	for _, kind := range append(dbtest.Kinds(), "etcd", "gossip") {
+		b.Run(kind, func(b *testing.B) { benchmark(b, func(t testing.TB) { changesAtOnce(t, kind) }) })
+	}
+}
+
+func changesAtOnce(t testing.TB, kind string) {
+	store := "sqlite" // each its own
+	switch kind {
+	case "etcd":
+		store = etcdtest.Start(t).URL()
+	case "gossip":
+	default:
+		store = dbtest.Start(t, kind).Database()
+	}
 	ms := newMembers(t, store, nodeList(echoes(t, 3)...))
 	boot(t, ms...)
 	agree(t, ms)
@@ -120,7 +136,7 @@ func changesAtOnce(t *testing.T, store string) {
 		})
 	}
 	operators.Wait()
-	timed(t, "the slowest change", slices.Max(slowest), 600*time.Millisecond)
+	measureTime(t, "slowest-change", slices.Max(slowest), 600*time.Millisecond)
 	agree(t, ms)
 	for _, m := range ms {
 		if n := m.status(t).Pools[0].Pins; n != each*len(ms) {
@@ -153,7 +169,7 @@ func TestAStoreThatIsAwayStopsChangesAndNothingElse(t *testing.T) {
 }
 
 func awayFor(t *testing.T, seconds int, url string, end, restart func()) {
-	rate := pace(t)
+	const rate = clusterRate
 	ms := newMembers(t, url, nodeList(echoes(t, 10)...))
 	boot(t, ms...)
 	agree(t, ms)
@@ -206,6 +222,12 @@ func awayFor(t *testing.T, seconds int, url string, end, restart func()) {
 
 // TestAllBalancersAgreeOnTheHomesOfADeadNodesKeys lets a node crash, and another one fall silent.
 func TestAllBalancersAgreeOnTheHomesOfADeadNodesKeys(t *testing.T) {
+	agreeOnDeadNodes(t)
+}
+
+func BenchmarkAgreementOnDeadNode(b *testing.B) { benchmark(b, agreeOnDeadNodes) }
+
+func agreeOnDeadNodes(t testing.TB) {
 	var addrs []string
 	var nodes []*process
 	for i := range 10 {
@@ -245,7 +267,7 @@ func TestAllBalancersAgreeOnTheHomesOfADeadNodesKeys(t *testing.T) {
 		struck := time.Now()
 		c.strike(c.node)
 		at(false)
-		timed(t, "all agree about the node that is "+c.how, time.Since(struck), c.within)
+		measureTime(t, c.how, time.Since(struck), c.within)
 		stayed(t, was, c.node.name, ms...)
 		c.revive(c.node)
 		at(true)
@@ -402,69 +424,80 @@ func oneAfterTheOther(t *testing.T, all []changed) {
 	t.Logf("%d changes were answered, one after the other, half of them within %v", len(all), middle.end.Sub(middle.begin))
 }
 
+// leaderFaults are ways to leave a leader running but unable to accept changes.
+var leaderFaults = map[string]func(testing.TB, *member){
+	"its disk fails": func(t testing.TB, m *member) {
+		if err := os.Truncate(filepath.Join(m.state, "roost.db"), 100); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, patience, func() string {
+			if m.status(t).Store.Fault == "" {
+				return "it has not noticed"
+			}
+			return ""
+		})
+	},
+	"it drains": func(t testing.TB, m *member) {
+		slow := make(chan struct{})
+		go func() { // ends with the balancer
+			defer close(slow)
+			if resp, err := http.Get("http://" + m.web + "/slow?ms=20000"); err == nil {
+				resp.Body.Close()
+			}
+		}()
+		t.Cleanup(func() { m.kill(); <-slow })
+		eventually(t, patience, func() string {
+			if m.status(t).Pools[0].Nodes[0].InFlight+m.status(t).Pools[0].Nodes[1].InFlight == 0 {
+				return "it has no request"
+			}
+			return ""
+		})
+		m.signal(t, syscall.SIGTERM)
+	},
+}
+
 // TestAnotherLeadsWhereTheLeaderTakesNoChanges breaks the disk of whoever leads without a shared store, or has it drain.
 func TestAnotherLeadsWhereTheLeaderTakesNoChanges(t *testing.T) {
 	t.Parallel()
-	for how, strike := range map[string]func(*testing.T, *member){
-		"its disk fails": func(t *testing.T, m *member) {
-			if err := os.Truncate(filepath.Join(m.state, "roost.db"), 100); err != nil {
-				t.Fatal(err)
-			}
-			eventually(t, patience, func() string {
-				if m.status(t).Store.Fault == "" {
-					return "it has not noticed"
-				}
-				return ""
-			})
-		},
-		"it drains": func(t *testing.T, m *member) {
-			slow := make(chan struct{})
-			go func() { // ends with the balancer
-				defer close(slow)
-				if resp, err := http.Get("http://" + m.web + "/slow?ms=20000"); err == nil {
-					resp.Body.Close()
-				}
-			}()
-			t.Cleanup(func() { m.kill(); <-slow })
-			eventually(t, patience, func() string {
-				if m.status(t).Pools[0].Nodes[0].InFlight+m.status(t).Pools[0].Nodes[1].InFlight == 0 {
-					return "it has no request"
-				}
-				return ""
-			})
-			m.signal(t, syscall.SIGTERM)
-		},
-	} {
-		t.Run(how, func(t *testing.T) {
-			ms := newMembers(t, "sqlite", nodeList(echoes(t, 2)...))
-			boot(t, ms...)
-			leader := agree(t, ms)
-			others := but(ms, leader)
-			strike(t, leader)
-			eventually(t, patience, func() string {
-				if l := others[0].status(t).Members.Leader; string(l) == leader.name {
-					return leader.name + " leads, and takes no changes"
-				}
-				return ""
-			})
-			// Balancers that met seconds ago wait for each other's changes, and this one cannot take any.
-			others[0].pinned(t, "/first", "n1")
-			eventually(t, patience, func() string {
-				if others[0].status(t).Pools[0].Pins == 0 {
-					return "the first change is not in force"
-				}
-				return ""
-			})
-			for i, m := range others {
-				begin := time.Now()
-				if status, code := m.pin(t, fmt.Sprintf("/%d", i), "n1"); status != http.StatusOK {
-					t.Fatalf("%s answers a change: %d %s", m.name, status, code)
-				}
-				timed(t, "a change", time.Since(begin), 600*time.Millisecond)
-				if n := m.status(t).Pools[0].Pins; n != i+2 {
-					t.Errorf("%s answered %d changes, and %d are in force", m.name, i+2, n)
-				}
-			}
-		})
+	for how, strike := range leaderFaults {
+		t.Run(how, func(t *testing.T) { changeBesideFaultyLeader(t, strike) })
+	}
+}
+
+func BenchmarkChangeBesideFaultyLeader(b *testing.B) {
+	for how, strike := range leaderFaults {
+		b.Run(how, func(b *testing.B) { benchmark(b, func(t testing.TB) { changeBesideFaultyLeader(t, strike) }) })
+	}
+}
+
+func changeBesideFaultyLeader(t testing.TB, strike func(testing.TB, *member)) {
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 2)...))
+	boot(t, ms...)
+	leader := agree(t, ms)
+	others := but(ms, leader)
+	strike(t, leader)
+	eventually(t, patience, func() string {
+		if l := others[0].status(t).Members.Leader; string(l) == leader.name {
+			return leader.name + " leads, and takes no changes"
+		}
+		return ""
+	})
+	// Balancers that met seconds ago wait for each other's changes, and this one cannot take any.
+	others[0].pinned(t, "/first", "n1")
+	eventually(t, patience, func() string {
+		if others[0].status(t).Pools[0].Pins == 0 {
+			return "the first change is not in force"
+		}
+		return ""
+	})
+	for i, m := range others {
+		begin := time.Now()
+		if status, code := m.pin(t, fmt.Sprintf("/%d", i), "n1"); status != http.StatusOK {
+			t.Fatalf("%s answers a change: %d %s", m.name, status, code)
+		}
+		measureTime(t, fmt.Sprint("change", i+1), time.Since(begin), 600*time.Millisecond)
+		if n := m.status(t).Pools[0].Pins; n != i+2 {
+			t.Errorf("%s answered %d changes, and %d are in force", m.name, i+2, n)
+		}
 	}
 }

@@ -32,11 +32,14 @@ func TestAStickTableSplitsARoom(t *testing.T) {
 		t.Cleanup(func() { conn.CloseNow() })
 		return (<-heard.sockets).node
 	}
-	began := time.Now()
-	theirs, ours := []string{enter(haproxy), enter(haproxy)}, []string{enter(b.addr), enter(b.addr)}
-	if theirs[0] != theirs[1] && time.Since(began) < 2*time.Second {
-		t.Fatalf("the stick table does not work at all: %v", theirs)
-	}
+	ours := []string{enter(b.addr), enter(b.addr)}
+	var theirs []string
+	eventually(t, patience, func() string { // on a busy machine the entry may expire between two guests
+		if theirs = []string{enter(haproxy), enter(haproxy)}; theirs[0] != theirs[1] {
+			return fmt.Sprintf("the stick table does not work at all: %v", theirs)
+		}
+		return ""
+	})
 	eventually(t, patience, func() string {
 		conn, err := net.Dial("unix", stats)
 		if err != nil {
@@ -59,47 +62,55 @@ func TestAStickTableSplitsARoom(t *testing.T) {
 // TestAnyServerMayBeABalancerAndMayDie runs examples/beside, and kills broker and balancer of one server.
 func TestAnyServerMayBeABalancerAndMayDie(t *testing.T) {
 	t.Parallel()
-	sideBySide(t, []string{"the leader", "another"}, func(t *testing.T, who string) {
-		read := func(file string) string {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return string(text)
-		}
-		names := []string{"s1", "s2", "s3"}
-		s := newDeviceSite(t, names...)
-		s.addMembers(t, names)
-		for _, m := range s.members {
-			s.brokers[m.name] = read("../examples/beside/mosquitto.conf")
-			s.startServer(t, m.name)
-		}
-		for _, m := range s.members {
-			h, file := s.hosts[m.name], filepath.Join(m.state, "roost.yaml")
-			replaceFile(t, file, strings.ReplaceAll(read("../examples/beside/roost.yaml"), "10.0.0.", "10.77.0."))
-			replaceFile(t, filepath.Join(m.state, "gossip.key"), read(m.key))
-			m.balancer = launchCommand(t, h.command("env", "NAME="+m.name, "ADDRESS="+h.ip, roostBinary(t), "serve", "-c", file), m.state, m.admin)
-			m.dial = m.reach
-		}
-		for _, m := range s.members {
-			m.serving(t, 1)
-		}
-		s.awaitCluster(t)
-		s.startDevices(t, s.evenGroups(t, 3), 6, "paho sub")
-		before := s.settle(t)
+	sideBySide(t, []string{"the leader", "another"}, killServerWithBalancer)
+}
 
-		victim := agree(t, s.members)
-		if who == "another" {
-			victim = but(s.members, victim)[0]
+func BenchmarkGroupsOfDeadServer(b *testing.B) {
+	for _, who := range []string{"the leader", "another"} {
+		b.Run(who, func(b *testing.B) { benchmark(b, func(t testing.TB) { killServerWithBalancer(t, who) }) })
+	}
+}
+
+func killServerWithBalancer(t testing.TB, who string) {
+	read := func(file string) string {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
 		}
-		dead, began := slices.Index(s.members, victim), time.Now()
-		victim.kill()
-		s.killServer(victim.name)
-		s.members = but(s.members, victim)
-		s.moveEntry(dead, victim.name, s.members[0].name)
-		after := s.settle(t)
-		reconnects(t, before, after, func(d device, moved bool) int { return ifMoved(2)(d, moved || d.balancer == dead) })
-		_, last := after.arrivals(began)
-		timed(t, "all are served again", last.Sub(began), 6*time.Second+clientDelay)
-	})
+		return string(text)
+	}
+	names := []string{"s1", "s2", "s3"}
+	s := newDeviceSite(t, names...)
+	s.addMembers(t, names)
+	for _, m := range s.members {
+		s.brokers[m.name] = read("../examples/beside/mosquitto.conf")
+		s.startServer(t, m.name)
+	}
+	for _, m := range s.members {
+		h, file := s.hosts[m.name], filepath.Join(m.state, "roost.yaml")
+		replaceFile(t, file, strings.ReplaceAll(read("../examples/beside/roost.yaml"), "10.0.0.", "10.77.0."))
+		replaceFile(t, filepath.Join(m.state, "gossip.key"), read(m.key))
+		m.balancer = launchCommand(t, h.command("env", "NAME="+m.name, "ADDRESS="+h.ip, roostBinary(t), "serve", "-c", file), m.state, m.admin)
+		m.dial = m.reach
+	}
+	for _, m := range s.members {
+		m.serving(t, 1)
+	}
+	s.awaitCluster(t)
+	s.startDevices(t, s.evenGroups(t, 3), 6, "paho sub")
+	before := s.settle(t)
+
+	victim := agree(t, s.members)
+	if who == "another" {
+		victim = but(s.members, victim)[0]
+	}
+	dead, began := slices.Index(s.members, victim), time.Now()
+	victim.kill()
+	s.killServer(victim.name)
+	s.members = but(s.members, victim)
+	s.moveEntry(dead, victim.name, s.members[0].name)
+	after := s.settle(t)
+	reconnects(t, before, after, func(d device, moved bool) int { return ifMoved(2)(d, moved || d.balancer == dead) })
+	_, last := after.arrivals(began)
+	measureTime(t, "recovery", last.Sub(began), 6*time.Second+clientDelay)
 }

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -72,14 +71,14 @@ func TestGroupsOfRealClientsStayTogether(t *testing.T) {
 	})
 }
 
-func (s *deviceSite) join(t *testing.T, node string) {
+func (s *deviceSite) join(t testing.TB, node string) {
 	t.Helper()
 	s.members[0].must(t, "nodes", "add", node+"="+s.hosts[node].ip+":1884")
 	s.awaitDevicesAt(t, node)
 }
 
 // drain asks the node's kernel as soon as `drain --wait` has ended, because the server may not have noticed yet.
-func (s *deviceSite) drain(t *testing.T, node string) {
+func (s *deviceSite) drain(t testing.TB, node string) {
 	t.Helper()
 	began, had := time.Now(), s.roll().loads()[node]
 	if had == 0 {
@@ -105,7 +104,7 @@ func (s *deviceSite) drain(t *testing.T, node string) {
 }
 
 // sideBySide runs subtests at once, whatever -parallel says: for those that mostly wait.
-func sideBySide(t *testing.T, names []string, test func(t *testing.T, name string)) {
+func sideBySide(t *testing.T, names []string, test func(t testing.TB, name string)) {
 	var all sync.WaitGroup
 	for _, name := range names {
 		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, name) }) })
@@ -116,70 +115,84 @@ func sideBySide(t *testing.T, names []string, test func(t *testing.T, name strin
 // TestGroupsAreWholeAgainAfterASplit cuts lb1 and n1 from the other balancers and nodes, while clients reach all balancers.
 func TestGroupsAreWholeAgainAfterASplit(t *testing.T) {
 	t.Parallel()
-	sideBySide(t, []string{"available", "strict"}, func(t *testing.T, owner string) {
-		s := startGroups(t, groupsSetup{nodes: 3, mosquitto: true, owner: owner})
-		s.startDevices(t, s.evenGroups(t, 4), 7, allClients)
-		before := s.settle(t)
-		was, _ := before.homes()
-		s.partSides([]string{"lb1", "n1"}, []string{"lb2", "lb3", "n2", "n3"})
-		cut := time.Now()
-		var group string // of n1
-		r := s.await(t, func(r roll) string {
-			for _, d := range r {
-				if was[d.group] != "n1" || d.balancer == 0 {
-					continue
-				}
-				if group = d.group; d.stays[len(d.stays)-1].node == "n1" {
-					return "the majority does not serve " + d.String()
-				}
-			}
-			status := s.members[0].status(t)
-			if silent, _, _ := status.Members.Apart(); len(silent) < 2 || status.Pools[0].Minority != (owner == "strict") {
-				return "lb1 does not know that it is in the minority: " + status.Members.Summary
-			}
-			return ""
-		})
-		_, split := r.homes()
-		t.Logf("%d groups are on both sides after %v", len(split), time.Since(cut).Round(time.Millisecond))
+	sideBySide(t, []string{"available", "strict"}, splitGroups)
+}
 
-		late := group + "-late"
-		s.startDevice(t, "meter", device{name: late, group: group})
-		s.await(t, func(r roll) string {
-			if d := r[late]; len(d.stays) == 0 && (owner == "available" || d.tries < 2) {
-				return "no answer for " + d.String()
+func BenchmarkGroupsAfterSplit(b *testing.B) {
+	for _, owner := range []string{"available", "strict"} {
+		b.Run(owner, func(b *testing.B) { benchmark(b, func(t testing.TB) { splitGroups(t, owner) }) })
+	}
+}
+
+func splitGroups(t testing.TB, owner string) {
+	s := startGroups(t, groupsSetup{nodes: 3, mosquitto: true, owner: owner})
+	s.startDevices(t, s.evenGroups(t, 4), 7, allClients)
+	before := s.settle(t)
+	was, _ := before.homes()
+	s.partSides([]string{"lb1", "n1"}, []string{"lb2", "lb3", "n2", "n3"})
+	cut := time.Now()
+	var group string // of n1
+	r := s.await(t, func(r roll) string {
+		for _, d := range r {
+			if was[d.group] != "n1" || d.balancer == 0 {
+				continue
 			}
-			return ""
-		})
-		if long() {
-			<-time.After(time.Until(cut.Add(time.Minute)))
-		}
-		for _, d := range s.roll() {
-			for _, stay := range d.stays {
-				if owner == "strict" && d.balancer == 0 && stay.from.After(cut) {
-					t.Errorf("the minority took %v", d)
-				}
+			if group = d.group; d.stays[len(d.stays)-1].node == "n1" {
+				return "the majority does not serve " + d.String()
 			}
 		}
-
-		s.heal()
-		healed := time.Now()
-		s.awaitCluster(t)
-		s.await(t, func(r roll) string {
-			for _, d := range r {
-				if open := d.open(); d.balancer != 0 && slices.ContainsFunc(open, func(s stay) bool { return s.node == "n1" && s.from.After(healed) }) {
-					return ""
-				}
-			}
-			return "n1 gets no group back"
-		})
-		reconnects(t, before, s.settle(t), func(device, bool) int { return 2 }) // away from n1, and back
-		timed(t, fmt.Sprintf("all groups are whole after a split of %v", healed.Sub(cut).Round(time.Second)), time.Since(healed), time.Minute)
+		status := s.members[0].status(t)
+		if silent, _, _ := status.Members.Apart(); len(silent) < 2 || status.Pools[0].Minority != (owner == "strict") {
+			return "lb1 does not know that it is in the minority: " + status.Members.Summary
+		}
+		return ""
 	})
+	_, split := r.homes()
+	t.Logf("%d groups are on both sides after %v", len(split), time.Since(cut).Round(time.Millisecond))
+
+	late := group + "-late"
+	s.startDevice(t, "meter", device{name: late, group: group})
+	s.await(t, func(r roll) string {
+		if d := r[late]; len(d.stays) == 0 && (owner == "available" || d.tries < 2) {
+			return "no answer for " + d.String()
+		}
+		return ""
+	})
+	if long() || isBenchmark(t) {
+		<-time.After(time.Until(cut.Add(time.Minute)))
+	}
+	for _, d := range s.roll() {
+		for _, stay := range d.stays {
+			if owner == "strict" && d.balancer == 0 && stay.from.After(cut) {
+				t.Errorf("the minority took %v", d)
+			}
+		}
+	}
+
+	s.heal()
+	healed := time.Now()
+	s.awaitCluster(t)
+	s.await(t, func(r roll) string {
+		for _, d := range r {
+			if open := d.open(); d.balancer != 0 && slices.ContainsFunc(open, func(s stay) bool { return s.node == "n1" && s.from.After(healed) }) {
+				return ""
+			}
+		}
+		return "n1 gets no group back"
+	})
+	reconnects(t, before, s.settle(t), func(device, bool) int { return 2 }) // away from n1, and back
+	measureTime(t, "regrouping", time.Since(healed), time.Minute)
 }
 
 // TestANodeThatIsFullGivesGroupsAway has one report 98 % of its memory, while new groups arrive.
 func TestANodeThatIsFullGivesGroupsAway(t *testing.T) {
 	t.Parallel()
+	relieveFullNode(t)
+}
+
+func BenchmarkGroupsOfFullNode(b *testing.B) { benchmark(b, relieveFullNode) }
+
+func relieveFullNode(t testing.TB) {
 	s := startGroups(t, groupsSetup{nodes: 3, health: "probe: /health, port: web"})
 	s.startDevices(t, s.evenGroups(t, 30), 6, goClients)
 	before := s.settle(t)
@@ -197,10 +210,8 @@ func TestANodeThatIsFullGivesGroupsAway(t *testing.T) {
 		}
 		return ""
 	})
-	took := time.Since(began).Round(time.Millisecond)
-	if t.Logf("n1 is at %.0f %% after %v", 100*report.Memory, took); took > time.Minute {
-		t.Error("that is more than a minute")
-	}
+	measureTime(t, "relief", time.Since(began), time.Minute)
+	measure(t, "memory-%", 100*report.Memory, 85)
 	after := s.settle(t)
 	reconnects(t, before, after, ifMoved(1))
 	if n := after.refusals() - before.refusals(); n > 0 {
@@ -213,7 +224,7 @@ func TestANodeThatIsFullGivesGroupsAway(t *testing.T) {
 func TestRealClientsFollowRedirects(t *testing.T) {
 	t.Parallel()
 	const text = `"MOVED {node.host} {node.port}\n"`
-	sideBySide(t, []string{"move", "start"}, func(t *testing.T, when string) {
+	sideBySide(t, []string{"move", "start"}, func(t testing.TB, when string) {
 		setup := groupsSetup{nodes: 3, mosquitto: true, auto: "redirect_to_node: auto", text: "redirect_to_node: " + text}
 		if when == "start" {
 			setup.auto, setup.text = "redirect_to_node: { when: start }", "redirect_to_node: { when: start, text: "+text+" }"

@@ -67,7 +67,7 @@ func mqttJS(t testing.TB) string {
 type deviceSite struct {
 	*site
 	ledger
-	root *testing.T // programs live as long as this test
+	root testing.TB // programs live as long as this test
 
 	program string // with the clients and servers that are written in Go
 	members []*member
@@ -80,7 +80,7 @@ type deviceSite struct {
 }
 
 // newDeviceSite makes machines on which nothing runs yet.
-func newDeviceSite(t *testing.T, hosts ...string) *deviceSite {
+func newDeviceSite(t testing.TB, hosts ...string) *deviceSite {
 	t.Helper()
 	s := &deviceSite{site: newSite(t, append(hosts, "clients")...), ledger: ledger{devices: map[string]*device{}}, root: t,
 		servers: map[string][]*child{}, brokers: map[string]string{}, inputs: map[string]io.Writer{}, role: "clients"}
@@ -98,7 +98,7 @@ type groupsSetup struct {
 }
 
 // startGroups runs lb1 to lb3 before the nodes n1, n2 and so on.
-func startGroups(t *testing.T, setup groupsSetup) *deviceSite {
+func startGroups(t testing.TB, setup groupsSetup) *deviceSite {
 	t.Helper()
 	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{}
 	for i := range setup.nodes + setup.spares {
@@ -126,7 +126,7 @@ func startGroups(t *testing.T, setup groupsSetup) *deviceSite {
 }
 
 // addMembers makes balancers that do not run yet. Each has a second address for clients, which another can take over.
-func (s *deviceSite) addMembers(t *testing.T, names []string) {
+func (s *deviceSite) addMembers(t testing.TB, names []string) {
 	s.members = membersOn(t, s.site, names, nil)
 	for i, name := range names {
 		s.entries = append(s.entries, fmt.Sprintf("10.77.0.%d", 101+i))
@@ -142,7 +142,7 @@ func (s *deviceSite) moveEntry(i int, from, to string) {
 }
 
 // awaitCluster waits until the balancers agree, and find all nodes well.
-func (s *deviceSite) awaitCluster(t *testing.T) {
+func (s *deviceSite) awaitCluster(t testing.TB) {
 	t.Helper()
 	agree(t, s.members)
 	eventually(t, patience, func() string {
@@ -157,7 +157,7 @@ func (s *deviceSite) awaitCluster(t *testing.T) {
 	})
 }
 
-func (s *deviceSite) startServer(t *testing.T, node string) {
+func (s *deviceSite) startServer(t testing.TB, node string) {
 	t.Helper()
 	h := s.hosts[node]
 	commands := []*exec.Cmd{h.command(s.program, "server", "mochi")}
@@ -197,7 +197,7 @@ func groupNames(from, to int) (groups []string) {
 }
 
 // evenGroups returns so many groups for each node of the pool.
-func (s *deviceSite) evenGroups(t *testing.T, each int) (groups []string) {
+func (s *deviceSite) evenGroups(t testing.TB, each int) (groups []string) {
 	t.Helper()
 	wanted, counts := each*len(s.members[0].status(t).Pools[0].Nodes), map[string]int{}
 	for _, group := range groupNames(0, 20*wanted) {
@@ -217,7 +217,7 @@ func (s *deviceSite) evenGroups(t *testing.T, each int) (groups []string) {
 }
 
 // startDevices gives each group so many more clients, of all these kinds and at all balancers.
-func (s *deviceSite) startDevices(t *testing.T, groups []string, size int, kinds string) {
+func (s *deviceSite) startDevices(t testing.TB, groups []string, size int, kinds string) {
 	t.Helper()
 	all, serial := strings.Fields(kinds), len(s.roll())
 	tick := time.NewTicker(time.Duration(size) * time.Second / (2 * moveRate))
@@ -232,7 +232,7 @@ func (s *deviceSite) startDevices(t *testing.T, groups []string, size int, kinds
 	}
 }
 
-func (s *deviceSite) startDevice(t *testing.T, kind string, d device) {
+func (s *deviceSite) startDevice(t testing.TB, kind string, d device) {
 	t.Helper()
 	s.add(d)
 	run := func(path string, args ...string) io.Writer {
@@ -264,7 +264,7 @@ func (s *deviceSite) startDevice(t *testing.T, kind string, d device) {
 }
 
 // await is eventually for the ledger. It looks less often, since a copy of 6,000 devices takes CPU from what is measured.
-func (s *deviceSite) await(t *testing.T, check func(roll) string) (r roll) {
+func (s *deviceSite) await(t testing.TB, check func(roll) string) (r roll) {
 	t.Helper()
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
@@ -276,7 +276,7 @@ func (s *deviceSite) await(t *testing.T, check func(roll) string) (r roll) {
 	return r
 }
 
-func (s *deviceSite) awaitDevicesAt(t *testing.T, node string) {
+func (s *deviceSite) awaitDevicesAt(t testing.TB, node string) {
 	t.Helper()
 	s.await(t, func(r roll) string {
 		if r.loads()[node] == 0 {
@@ -287,7 +287,7 @@ func (s *deviceSite) awaitDevicesAt(t *testing.T, node string) {
 }
 
 // callRoll has each server send a word to its devices.
-func (s *deviceSite) callRoll(t *testing.T, word string) {
+func (s *deviceSite) callRoll(t testing.TB, word string) {
 	t.Helper()
 	for node := range s.servers {
 		h := s.hosts[node]
@@ -299,7 +299,7 @@ func (s *deviceSite) callRoll(t *testing.T, word string) {
 }
 
 // moving says what the balancers still mean to do.
-func (s *deviceSite) moving(t *testing.T) string {
+func (s *deviceSite) moving(t testing.TB) string {
 	t.Helper()
 	for _, m := range s.members {
 		if moves := m.status(t).Pools[0].Moves; moves == nil || moves.Rebalance != "idle" || moves.Strays+moves.Waiting > 0 || moves.Paused {
@@ -310,7 +310,7 @@ func (s *deviceSite) moving(t *testing.T) string {
 }
 
 // settle waits until nothing moves, each group is on one node, and each device hears its server.
-func (s *deviceSite) settle(t *testing.T) roll {
+func (s *deviceSite) settle(t testing.TB) roll {
 	t.Helper()
 	word, called := rand.Text(), time.Time{}
 	return s.await(t, func(r roll) string {
@@ -336,7 +336,7 @@ func (s *deviceSite) settle(t *testing.T) roll {
 
 // reconnects checks that no device connected more often between two rolls than it may. moved says whether its group has another node
 // now. It returns how many groups have.
-func reconnects(t *testing.T, before, after roll, may func(d device, moved bool) int) (moved int) {
+func reconnects(t testing.TB, before, after roll, may func(d device, moved bool) int) (moved int) {
 	t.Helper()
 	errs := few{t: t}
 	defer errs.close()

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
-	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -38,25 +37,30 @@ func (c *call) String() string {
 		c.begin.Format("05.000"), c.end.Format("05.000"), c.status, c.node, c.why, c.connections, c.err)
 }
 
-// load is an open loop: calls begin at their times, however slow the answers are.
+// load begins calls at a fixed rate without waiting for their answers, up to a limit of calls in flight.
 type load struct {
 	cancel  context.CancelFunc
 	done    chan struct{}
 	waiting atomic.Int64
-	overrun atomic.Bool // it ended because too many calls wait
+	limit   int64 // of waiting
+	skipped int   // calls that were due at the limit; read after done is closed
 
 	mu    sync.Mutex // guards calls and marks
 	calls []*call
 	marks map[int]chan struct{}
 }
 
-// maxWaiting bounds the calls in flight: beyond it the balancer, or the machine, cannot keep the pace.
-const maxWaiting = 4000
-
 // startLoad makes rate calls per second until finish, each by do in a goroutine of its own.
+//
+// In a test the rate is an upper bound: a busy machine gets fewer calls instead of a growing backlog. A benchmark fails if
+// the rate is not sustained.
 func startLoad(t testing.TB, rate int, do func(context.Context, *call)) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{cancel: cancel, done: make(chan struct{}), marks: map[int]chan struct{}{}}
+	l.limit = int64(max(64, rate/4))
+	if isBenchmark(t) {
+		l.limit = 4000
+	}
 	t.Cleanup(func() {
 		cancel()
 		<-l.done
@@ -78,10 +82,10 @@ func (l *load) pace(ctx context.Context, rate int, do func(context.Context, *cal
 			return
 		case <-tick.C:
 		}
-		for due := int(time.Since(start).Seconds() * float64(rate)); n < due; n++ {
-			if l.waiting.Load() >= maxWaiting {
-				l.overrun.Store(true)
-				return
+		for due := int(time.Since(start).Seconds() * float64(rate)); n+l.skipped < due; n++ {
+			if l.waiting.Load() >= l.limit {
+				l.skipped = due - n
+				break
 			}
 			c := &call{n: n}
 			l.add(c)
@@ -105,7 +109,7 @@ func (l *load) add(c *call) {
 	}
 }
 
-// begun waits until n more calls have begun.
+// begun waits until n more calls have begun. It fails only if the load makes no progress at all.
 func (l *load) begun(t testing.TB, n int) {
 	t.Helper()
 	l.mu.Lock()
@@ -113,13 +117,26 @@ func (l *load) begun(t testing.TB, n int) {
 	mark := make(chan struct{})
 	l.marks[n] = mark
 	l.mu.Unlock()
-	select {
-	case <-mark:
-	case <-l.done:
-		l.finish(t)
-	case <-time.After(patience):
-		t.Fatalf("call %d has not begun after %v", n, patience)
+	for before := l.count(); ; {
+		select {
+		case <-mark:
+			return
+		case <-l.done:
+			t.Fatalf("the load ended before call %d", n)
+		case <-time.After(patience):
+		}
+		now := l.count()
+		if now == before {
+			t.Fatalf("no call has begun for %v; %d are in flight", patience, l.waiting.Load())
+		}
+		before = now
 	}
+}
+
+func (l *load) count() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.calls)
 }
 
 // finish begins no more calls, waits for those in flight and returns all.
@@ -127,50 +144,13 @@ func (l *load) finish(t testing.TB) []*call {
 	t.Helper()
 	l.cancel()
 	<-l.done
-	if l.overrun.Swap(false) {
-		busy(t, fmt.Sprintf("%d calls waited for an answer", maxWaiting))
+	if l.skipped > 0 {
+		t.Logf("skipped %d calls because %d were in flight", l.skipped, l.limit)
+		if isBenchmark(t) {
+			t.Error("the request rate was not sustained")
+		}
 	}
 	return l.calls
-}
-
-// busy ends a test whose load could not be carried. On a developer's machine other work is the likely cause; in CI
-// nothing else runs.
-func busy(t testing.TB, what string) {
-	t.Helper()
-	if os.Getenv("CI") == "true" {
-		t.Fatal("the load is more than the balancer can carry: " + what)
-	}
-	t.Skip("SKIP: this machine is too busy for the load: " + what)
-}
-
-// needQuiet skips a test whose load the machine cannot carry at the moment even without a balancer, because other work
-// runs on it. In CI the test decides.
-func needQuiet(t *testing.T, rate int) {
-	t.Helper()
-	if os.Getenv("CI") == "true" {
-		return
-	}
-	if longest := direct(t, rate); longest > quiet {
-		busy(t, fmt.Sprintf("of %d calls per second straight to a node one took %v", rate, longest.Round(time.Millisecond)))
-	}
-}
-
-// quiet is the longest call of a machine that carries its load. An idle one of two cores: 10 ms.
-const quiet = 250 * time.Millisecond
-
-// direct is how long the longest call takes without a balancer.
-func direct(t *testing.T, rate int) (longest time.Duration) {
-	t.Helper()
-	n := startProcess(t, "direct", "127.0.0.1:0")
-	client := newClient(t, false)
-	l := startLoad(t, rate, func(ctx context.Context, c *call) {
-		exchange(ctx, client, "http://"+n.addr+"/direct", nil, c)
-	})
-	l.begun(t, rate)
-	for _, c := range l.finish(t) {
-		longest = max(longest, c.end.Sub(c.begin))
-	}
-	return longest
 }
 
 // exchange makes a call by c: a GET, or a POST whose body must come back.

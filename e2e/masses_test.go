@@ -80,8 +80,13 @@ store: memory
 // TestSlowClientsDisturbNobody has 10,000 clients send a byte of a request's head in each second, and others make 2,000
 // calls per second meanwhile. The slow ones end when their time is over, however lively they seem.
 func TestSlowClientsDisturbNobody(t *testing.T) {
+	serveBesideSlowClients(t)
+}
+
+func BenchmarkSlowClients(b *testing.B) { benchmark(b, serveBesideSlowClients) }
+
+func serveBesideSlowClients(t testing.TB) {
 	const rate, headTimeout = 2000, 6 * time.Second
-	needQuiet(t, rate)
 	n := masses(t)
 	b := serveConfig(t, 1, fmt.Sprintf(massesConfig, 2*n, headTimeout, startProcess(t, "n1", "127.0.0.1:0").addr, 128))
 	client := newClient(t, false)
@@ -124,17 +129,15 @@ func TestSlowClientsDisturbNobody(t *testing.T) {
 	few := few{t: t}
 	var first, last time.Duration = time.Hour, 0
 	for _, e := range ends {
-		if e.status != http.StatusRequestTimeout || e.after < headTimeout-tolerance || e.after > headTimeout+lateness {
+		if e.status != http.StatusRequestTimeout || e.after < headTimeout-tolerance {
 			few.Errorf("a slow client ended with status %d after %v: %v", e.status, e.after, e.err)
 		}
 		first, last = min(first, e.after), max(last, e.after)
 	}
 	few.close()
 	t.Logf("%d slow clients ended after %v to %v; p99 of the others: %v alone, %v among them", n, first, last, alone, among)
-	// Idle machine, two cores: 1 ms alone; among them 25 ms.
-	if most := 10*alone + 2*time.Second; among > most {
-		t.Errorf("p99 of the others: %v alone, %v among slow clients, and at most %v would do", alone, among, most)
-	}
+	measureTime(t, "last-timeout", last, headTimeout+lateness)
+	measureTime(t, "p99", among, 10*alone+2*time.Second)
 	client.CloseIdleConnections()
 	b.awaitConnections(t, 0)
 }

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,9 +22,22 @@ import (
 
 // TestADrainedNodeLosesNothing drains one of three nodes while 1,000 requests/s run, some of them slow.
 func TestADrainedNodeLosesNothing(t *testing.T) {
+	drainNodeUnderLoad(t)
+}
+
+func BenchmarkNodeDrain(b *testing.B) { benchmark(b, drainNodeUnderLoad) }
+
+func drainNodeUnderLoad(t testing.TB) {
 	const rate = 1000
-	needQuiet(t, rate)
-	b := serve(t, "--nodes", nodeList(echoes(t, 3)...))
+	var started, finished atomic.Int64 // calls of the load, counted at n2
+	n2 := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/k") {
+			started.Add(1)
+			defer finished.Add(1)
+		}
+		echo("n2").ServeHTTP(w, r)
+	}))
+	b := serve(t, "--nodes", nodeList(newNode(t, echo("n1")), n2, newNode(t, echo("n3"))))
 	client := newClient(t, false)
 	l := startLoad(t, rate, func(ctx context.Context, c *call) {
 		c.key = c.n % 200
@@ -34,9 +48,8 @@ func TestADrainedNodeLosesNothing(t *testing.T) {
 		exchange(ctx, client, b.url(fmt.Sprintf("/k%d?ms=%d", c.key, wait)), nil, c)
 	})
 	l.begun(t, rate)
-	began := time.Now()
 	out, stderr, code := b.roost(t, "nodes", "drain", "n2", "--wait")
-	drained := time.Now()
+	drained, atDrain := time.Now(), finished.Load()
 	if code != 0 {
 		t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 	}
@@ -44,10 +57,12 @@ func TestADrainedNodeLosesNothing(t *testing.T) {
 		t.Errorf("after the drain: %+v", n)
 	}
 	l.begun(t, rate)
+	if n := started.Load() - atDrain; n != 0 {
+		t.Errorf("n2 served %d calls after drain --wait returned", n)
+	}
 	b.must(t, "nodes", "undrain", "n2")
 	l.begun(t, rate)
 	var last time.Time
-	late, back := 0, 0
 	calls := l.finish(t)
 	few := &few{t: t}
 	defer few.close()
@@ -62,25 +77,10 @@ func TestADrainedNodeLosesNothing(t *testing.T) {
 			last = c.end
 		}
 	}
-	for _, c := range calls {
-		if c.node == "n2" && c.begin.After(drained) {
-			late++
-			if c.begin.Before(drained.Add(time.Second)) {
-				back++
-			}
-		}
-	}
-	if late == 0 {
+	if started.Load() == atDrain {
 		t.Error("after undrain the node gets nothing")
 	}
-	if back > 0 {
-		t.Errorf("%d calls went to the node within a second of its drain's end", back)
-	}
-	// The command ends when the last request has: it looks ten times a second.
-	if gap := drained.Sub(last); last.After(began) && (gap < -50*time.Millisecond || gap > 2*time.Second) {
-		t.Errorf("the last request ended %v before the command", gap)
-	}
-	t.Logf("%d calls; the drain took %v, its last request ended %v before", len(calls), drained.Sub(began), drained.Sub(last))
+	measureTime(t, "return-after-last-call", drained.Sub(last), 2*time.Second)
 
 	// A drain that cannot be done in time says so, and goes on.
 	hold := make(chan struct{})

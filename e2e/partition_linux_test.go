@@ -17,7 +17,16 @@ import (
 // each shape, under load for all balancers. Whoever reaches nodes, be it through another balancer, serves every key, and what was sent
 // into a cut is sent elsewhere. When it has healed all agree, and no key has moved.
 func TestASplitNetworkIsServedAndHeals(t *testing.T) {
-	rate := pace(t)
+	splitAndHeal(t, func(name string, split func(testing.TB)) { t.Run(name, func(t *testing.T) { split(t) }) })
+}
+
+func BenchmarkHealedSplit(b *testing.B) {
+	splitAndHeal(b, func(name string, split func(testing.TB)) { b.Run(name, func(b *testing.B) { benchmark(b, split) }) })
+}
+
+// splitAndHeal starts one cluster, and calls run for each shape of split.
+func splitAndHeal(t testing.TB, run func(name string, split func(testing.TB))) {
+	const rate = clusterRate
 	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{"n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9", "n10"}
 	s := newSite(t, append(append([]string{"client"}, balancers...), nodes...)...)
 	ms := membersOn(t, s, balancers, nodes)
@@ -36,7 +45,7 @@ func TestASplitNetworkIsServedAndHeals(t *testing.T) {
 		{"a balancer without some nodes", func() { s.partSides(balancers[:1], nodes[:4]) }, 4, 0},
 		{"a balancer without any node", func() { s.partSides(balancers[:1], nodes) }, len(nodes), 0},
 	} {
-		t.Run(shape.name, func(t *testing.T) {
+		run(shape.name, func(t testing.TB) {
 			client := newClient(t, false)
 			client.Transport.(*http.Transport).DialContext = s.hosts["client"].dial
 			if shape.lost > 0 {
@@ -72,7 +81,7 @@ func TestASplitNetworkIsServedAndHeals(t *testing.T) {
 			s.heal()
 			healed := time.Now()
 			eventually(t, patience, func() string { return unlike(t, ms, was) })
-			timed(t, "all agree after it has healed", time.Since(healed), 10*time.Second)
+			measureTime(t, "agreement", time.Since(healed), 10*time.Second)
 			l.begun(t, rate)
 
 			errs := few{t: t}
@@ -155,6 +164,12 @@ func TestNothingIsLostAtABalancerWithoutNodes(t *testing.T) {
 
 // TestABalancerThatWasApartMovesNothingWhenItReturns cuts one of three off, and has operators change something on both sides.
 func TestABalancerThatWasApartMovesNothingWhenItReturns(t *testing.T) {
+	rejoinAfterChanges(t)
+}
+
+func BenchmarkRejoinAfterChanges(b *testing.B) { benchmark(b, rejoinAfterChanges) }
+
+func rejoinAfterChanges(t testing.TB) {
 	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{"n1", "n2", "n3", "n4"}
 	s := newSite(t, append(slices.Clone(balancers), nodes...)...)
 	ms := membersOn(t, s, balancers, nodes)
@@ -187,7 +202,7 @@ func TestABalancerThatWasApartMovesNothingWhenItReturns(t *testing.T) {
 	s.heal()
 	healed := time.Now()
 	eventually(t, patience, func() string { return unlike(t, ms, was) })
-	timed(t, "all agree after it has returned", time.Since(healed), 10*time.Second)
+	measureTime(t, "agreement", time.Since(healed), 10*time.Second)
 	for _, m := range ms {
 		eventually(t, patience, func() string {
 			if s := m.status(t); s.Pools[0].Pins != 1 || m.nodeStatus(t, "n1").Weight != 3 {

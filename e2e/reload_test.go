@@ -21,7 +21,6 @@ import (
 // homes, keys, routes, pools, limits, listeners, logs.
 func TestAHundredReloadsDropNothing(t *testing.T) {
 	const reloads, sockets, rate = 100, 500, 1000
-	needQuiet(t, rate)
 	nodes := lounges(t, 3)
 	dir := t.TempDir()
 	file, more := filepath.Join(dir, "roost.yaml"), porttest.Free(t)

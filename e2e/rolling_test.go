@@ -22,7 +22,6 @@ func TestRollingRestartsFailNothing(t *testing.T) {
 		rate      = 500
 		learnTime = 3 * time.Second // until clients go to the next balancer
 	)
-	needQuiet(t, rate)
 	nodes := nodeList(echoes(t, 3)...)
 	var service atomic.Pointer[balancer] // where clients go
 	now := serve(t, "--nodes", nodes)

@@ -134,7 +134,6 @@ func TestASecondCtrlCKillsAProgramThatHangs(t *testing.T) {
 	s := runService(t, everybodysRoost(t), os.Geteuid(), 3000, "node", "-e", nodeProgram+`process.on("SIGTERM", () => console.log("not now"))`)
 	s.ask(t)
 	s.client.CloseIdleConnections()
-	began := time.Now()
 	s.signal(t, syscall.SIGINT)
 	s.stdout.await(t, 1, "SIGTERM", func(line string) bool { return line == "not now" })
 	s.stderr.await(t, 1, "what to do", func(line string) bool { return strings.HasSuffix(line, "press Ctrl-C again to kill it") })
@@ -142,8 +141,8 @@ func TestASecondCtrlCKillsAProgramThatHangs(t *testing.T) {
 	if code := s.wait(t, patience); code != 0 {
 		t.Errorf("exit %d", code)
 	}
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("it took %v, as long as one Ctrl-C", took)
+	if log := s.stderr.tail(maxLines); strings.Contains(log, "after SIGTERM, so it was killed") {
+		t.Errorf("the stop timeout killed the program, not the second Ctrl-C:\n%s", log)
 	}
 	if left := s.left(t); left != "" {
 		t.Error(left)

@@ -35,6 +35,12 @@ admin: { listen: off }
 // that is slow keeps its requests. What the silent one was sent is asked of the other, long before the time for an answer is over; and
 // what may not be repeated is served once, when the network is back.
 func TestWhatASilentMachineWasSentIsServedByAnother(t *testing.T) {
+	retryAfterSilentCut(t)
+}
+
+func BenchmarkRetryAfterSilentCut(b *testing.B) { benchmark(b, retryAfterSilentCut) }
+
+func retryAfterSilentCut(t testing.TB) {
 	s := newSite(t, "lb1", "n1", "n2")
 	var posts, late atomic.Int64
 	var addrs []string
@@ -69,6 +75,7 @@ func TestWhatASilentMachineWasSentIsServedByAnother(t *testing.T) {
 		c.end = time.Now()
 		return c
 	}
+	var slowest time.Duration
 	for _, protocol := range []string{"/", "/h2/"} {
 		path := ""
 		for i := 0; path == ""; i++ {
@@ -90,10 +97,11 @@ func TestWhatASilentMachineWasSentIsServedByAnother(t *testing.T) {
 				t.Errorf("what may not be repeated: %v", &c)
 			}
 		})
-		if c := ask(path, nil); c.failed() || c.node != "n2" || c.end.Sub(c.begin) > patience/4 {
+		// The call's deadline is half the default head_timeout, so it fails if the balancer waits for that.
+		if c := ask(path, nil); c.failed() || c.node != "n2" {
 			t.Errorf("what may be: %v", &c)
 		} else {
-			t.Logf("%s was served by n2 after %v", path, c.end.Sub(c.begin).Round(time.Millisecond))
+			slowest = max(slowest, c.end.Sub(c.begin))
 		}
 		if protocol == "/" { // HTTP/2 cannot take back what others' connection was given, and repeats what is safe only
 			if resp, _, err := do(client, http.MethodPut, lb.url(path), []byte("old")); err != nil || resp.Header.Get("Node") != "n2" {
@@ -112,6 +120,7 @@ func TestWhatASilentMachineWasSentIsServedByAnother(t *testing.T) {
 			return ""
 		})
 	}
+	measureTime(t, "slowest-retry", slowest, 3*time.Second)
 	if n := late.Load(); n != 0 {
 		t.Errorf("n1 had %d PUTs that n2 had answered: an old one would replace what is newer", n)
 	}

@@ -130,7 +130,7 @@ func optionalProgram(t *testing.T, name string) string {
 }
 
 // fileWith returns the path of a new file.
-func fileWith(t *testing.T, text string) string {
+func fileWith(t testing.TB, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -226,42 +225,43 @@ func TestRequestsGoOnWhileTheCollectorHangs(t *testing.T) {
 	}
 }
 
-// This measures, so no time is asserted.
-func TestLatencyWithADeadCollector(t *testing.T) {
-	if os.Getenv("ROOST_MEASURE") == "" {
-		t.Skip("SKIP: set ROOST_MEASURE=1 to measure")
-	}
-	const rate, requests, rounds = 2000, 6000, 9
-	node, client := echoes(t, 1), newClient(t, false)
+// BenchmarkLatencyWithDeadCollector reports the median p99 latency for each state of the collector. Each iteration is one
+// round in which all states take turns, so that noise affects them alike.
+func BenchmarkLatencyWithDeadCollector(b *testing.B) {
+	const rate, requests = 2000, 6000
+	node, client := echoes(b, 1), newClient(b, false)
 	collectors := []struct{ name, addr string }{
-		{"tracing is off", ""},
-		{"the collector works", newNode(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }))},
-		{"it refuses connections", porttest.Free(t)},
-		{"it hangs", listenOn(t, "127.0.0.1:0").Addr().String()},
+		{"off", ""},
+		{"working", newNode(b, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }))},
+		{"refusing", porttest.Free(b)},
+		{"hanging", listenOn(b, "127.0.0.1:0").Addr().String()},
 	}
 	p99 := make([][]time.Duration, len(collectors))
-	for range rounds {
+	for b.Loop() {
 		for i, collector := range collectors {
 			config := strings.Replace(tracingConfig("edge", collector.addr, "100%", node...), "stdout", "off", 1)
 			if collector.addr == "" {
 				config = strings.Replace(config, "tracing:", "#", 1)
 			}
-			b := serveConfig(t, 1, config)
-			load := startLoad(t, rate, func(ctx context.Context, c *call) { exchange(ctx, client, b.url("/"), nil, c) })
-			load.begun(t, requests)
+			lb := serveConfig(b, 1, config)
+			load := startLoad(b, rate, func(ctx context.Context, c *call) { exchange(ctx, client, lb.url("/"), nil, c) })
+			load.begun(b, requests)
 			var took []time.Duration
-			for _, c := range load.finish(t) {
+			for _, c := range load.finish(b) {
 				if took = append(took, c.end.Sub(c.begin)); c.failed() {
-					t.Fatal(c)
+					b.Fatal(c)
 				}
 			}
-			b.kill()
+			lb.kill()
 			slices.Sort(took)
 			p99[i] = append(p99[i], took[len(took)*99/100])
 		}
 	}
 	for i, collector := range collectors {
 		slices.Sort(p99[i])
-		t.Logf("%-24s p99 %v (%v to %v)", collector.name, p99[i][rounds/2], p99[i][0], p99[i][rounds-1])
+		rounds := len(p99[i])
+		b.ReportMetric(p99[i][rounds/2].Seconds()*1000, collector.name+"-p99-ms")
+		b.Logf("%s: p99 from %v to %v", collector.name, p99[i][0], p99[i][rounds-1])
 	}
+	b.ReportMetric(0, "ns/op")
 }

@@ -98,7 +98,7 @@ func (p *tab) checkSpokenStates(want map[string]string) {
 }
 
 // newPage is a wide tab that must end without exceptions, and without a breach of the page's policy.
-func (c *chromium) newPage(t *testing.T) *tab {
+func (c *chromium) newPage(t testing.TB) *tab {
 	p := c.newTab(t).emulate(1280, "dark")
 	t.Cleanup(func() {
 		thrown, logged := p.events("Runtime.exceptionThrown"), fmt.Sprintf("%s", p.events("Log.entryAdded"))

@@ -18,15 +18,15 @@ import (
 	"testing"
 )
 
-var picture = flag.String("picture", "", "make the README's picture, and write it to this file")
+var picture = flag.String("picture", "", "the file to which BenchmarkReadmePicture writes the README's picture")
 
-// To make the picture again, best with the font Inter installed:
+// BenchmarkReadmePicture takes the README's picture and reports its size. To replace the picture, best with the font Inter
+// installed:
 //
-//	go test ./e2e -run TestPictureForTheReadme -picture ../docs/top.png
-func TestPictureForTheReadme(t *testing.T) {
-	if *picture == "" {
-		t.Skip("only with -picture")
-	}
+//	go test ./e2e -run '^$' -bench ReadmePicture -benchtime 1x -picture ../docs/top.png
+func BenchmarkReadmePicture(b *testing.B) { benchmark(b, takeReadmePicture) }
+
+func takeReadmePicture(t testing.TB) {
 	const rate, width = 400, 1200
 	var nodes []*process
 	var listed, keys []string
@@ -64,13 +64,16 @@ func TestPictureForTheReadme(t *testing.T) {
 	var height int
 	p.eval(`document.getElementById("list").offsetTop`, &height)
 	small := withPalette(t, p.capture(width, height-1))
-	if err := os.WriteFile(*picture, small, 0o644); err != nil || len(small) > 150_000 {
-		t.Errorf("%d bytes, error %v", len(small), err)
+	measure(t, "bytes", float64(len(small)), 150_000)
+	if *picture != "" {
+		if err := os.WriteFile(*picture, small, 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
 // withPalette makes a PNG smaller. It keeps the most frequent colours, and of the others those that differ enough.
-func withPalette(t *testing.T, data []byte) []byte {
+func withPalette(t testing.TB, data []byte) []byte {
 	whole, err := png.Decode(bytes.NewReader(data))
 	if err != nil {
 		t.Fatal(err)

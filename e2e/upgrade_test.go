@@ -89,7 +89,6 @@ func (b *balancer) awaitOld(t testing.TB, n int) {
 // process still serves its WebSockets.
 func TestUpgradesDropNothing(t *testing.T) {
 	const sockets, rate = 500, 1000
-	needQuiet(t, rate)
 	b, bin := installed(t, "--nodes", nodeList(lounges(t, 3)...))
 	b.must(t, "nodes", "weight", "n1", "0.5")
 	b.must(t, "keys", "pin", "/r/f1", "n2")

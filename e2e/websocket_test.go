@@ -149,7 +149,7 @@ admin: { listen: "ADMIN" }
 }
 
 // browse opens a page in Chromium, which looks up no names and takes any certificate. The page's console goes to stderr.
-func browse(t *testing.T, url string) *child {
+func browse(t testing.TB, url string) *child {
 	t.Helper()
 	path := program(t, "chromium", "chromium-browser", "google-chrome")
 	args := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
@@ -180,7 +180,7 @@ func judgePage(t *testing.T, browser *child, h *heard) {
 }
 
 // profile is a fresh directory for a browser, which may write to it after it was told to end.
-func profile(t *testing.T) string {
+func profile(t testing.TB) string {
 	dir, err := os.MkdirTemp("", "roost-e2e-browser-")
 	if err != nil {
 		t.Fatal(err)
