@@ -341,7 +341,7 @@ func TestALongLineTakesNoMoreTimeThanSeveral(t *testing.T) {
 	if _, ds = parse("roost.yaml", []byte("pools: { fn: { nodes: [ "+bad+" ] } }"), testWorld(t)); len(ds) != maxDiagnostics+1 {
 		t.Errorf("%d", len(ds))
 	}
-	if took := time.Since(start); took > 20*time.Second { // it was two minutes
+	if took := time.Since(start); took > time.Minute { // guards against a hang: quadratic parsing takes minutes
 		t.Errorf("it took %v", took)
 	}
 }

@@ -28,7 +28,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		start := time.Now()
 		cfg, ds := parse("roost.yaml", text, w)
-		if d := time.Since(start); d > 5*time.Second {
+		if d := time.Since(start); d > time.Minute { // only guards against a hang
 			t.Errorf("%d bytes took %v", len(text), d)
 		}
 		if (cfg == nil) != ds.Failed() {

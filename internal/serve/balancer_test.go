@@ -30,13 +30,13 @@ const patience = 20 * time.Second
 
 // logLines is a log that tests can wait for.
 type logLines struct {
-	t     *testing.T
+	t     testing.TB
 	mu    sync.Mutex // guards the two below
 	text  bytes.Buffer
 	fresh chan struct{} // closed, and made anew, with each line
 }
 
-func newLogLines(t *testing.T) *logLines { return &logLines{t: t, fresh: make(chan struct{})} }
+func newLogLines(t testing.TB) *logLines { return &logLines{t: t, fresh: make(chan struct{})} }
 
 func (l *logLines) Write(b []byte) (int, error) {
 	l.t.Output().Write(b)
@@ -76,7 +76,7 @@ func (l *logLines) await(at int, text string) int {
 // testBalancer is a running balancer in a test.
 type testBalancer struct {
 	*Balancer
-	t    *testing.T
+	t    testing.TB
 	file string // its configuration
 	log  *logLines
 	end  func() error // once, whoever calls it
@@ -92,7 +92,7 @@ type testOptions struct {
 }
 
 // start runs a balancer by a configuration file of that text. Unless the text says otherwise, it has no state and no admin.
-func start(t *testing.T, text string, o testOptions) *testBalancer {
+func start(t testing.TB, text string, o testOptions) *testBalancer {
 	t.Helper()
 	lb := &testBalancer{t: t, file: filepath.Join(t.TempDir(), "roost.yaml"), log: newLogLines(t)}
 	lb.write(text)
@@ -193,7 +193,7 @@ func (lb *testBalancer) await(what string, ok func(roost.Status) bool) roost.Sta
 
 // echo is a node. It answers with its name and the path; /slow waits for release; an upgrade to websocket becomes an echo
 // of bytes.
-func echo(t *testing.T, name string) (addr string, release func()) {
+func echo(t testing.TB, name string) (addr string, release func()) {
 	t.Helper()
 	gate := make(chan struct{})
 	release = sync.OnceFunc(func() { close(gate) })
@@ -219,12 +219,12 @@ func echo(t *testing.T, name string) (addr string, release func()) {
 
 // client is a client's connection, spoken by hand.
 type client struct {
-	t *testing.T
+	t testing.TB
 	net.Conn
 	r *bufio.Reader
 }
 
-func dial(t *testing.T, addr string) *client {
+func dial(t testing.TB, addr string) *client {
 	t.Helper()
 	c, err := net.DialTimeout("tcp", addr, patience)
 	if err != nil {
@@ -301,7 +301,7 @@ func (c *client) ended() error {
 	return nil
 }
 
-func refused(t *testing.T, addr string) {
+func refused(t testing.TB, addr string) {
 	t.Helper()
 	if c, err := net.Dial("tcp", addr); err == nil {
 		c.Close()

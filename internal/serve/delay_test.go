@@ -74,13 +74,13 @@ func TestAnswersSayThatConnectionsCloseBeforeNewOnesAreRefused(t *testing.T) {
 func TestADrainIsNotDelayedForClientsWhoDoNotCome(t *testing.T) {
 	node, _ := echo(t, "n")
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ "+node+" ] } }\n",
-		testOptions{Options: Options{DrainDelay: patience - 1, DelayWhileBusy: true}})
-	began := time.Now()
-	if err := lb.end(); err != nil {
+		testOptions{Options: Options{Drain: 2 * time.Hour, DrainDelay: time.Hour, DelayWhileBusy: true}})
+	defer lb.SkipDelay() // lets a failed test end
+	ended := make(chan error, 1)
+	go func() { ended <- lb.end() }()
+	lb.log.await(0, "new connections are refused")
+	if err := <-ended; err != nil {
 		t.Error(err)
-	}
-	if took := time.Since(began); took > patience/2 {
-		t.Errorf("it took %v", took)
 	}
 }
 
@@ -96,10 +96,10 @@ func TestAChangeUnderWayProlongsNoDelay(t *testing.T) {
 	at := lb.log.await(0, "msg=draining")
 	time.Sleep(delay)
 	lb.unlockChanges()
-	changed := time.Now()
 	lb.log.await(at, "new connections are refused")
-	if took := time.Since(changed); took > delay/2 {
-		t.Errorf("new connections are refused %v after the delay was over", took)
+	// A delay that still had time left would have withdrawn the listeners from the snapshot, in announceClose.
+	if len(lb.snapshot.Load().Listeners) == 0 {
+		t.Error("the delay started again after the change")
 	}
 	if err := <-ended; err != nil {
 		t.Error(err)

@@ -20,7 +20,7 @@ import (
 	apiclient "roost/internal/admin/client"
 )
 
-func shortSocketPath(t *testing.T) string {
+func shortSocketPath(t testing.TB) string {
 	dir, err := os.MkdirTemp("", "view")
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func shortSocketPath(t *testing.T) string {
 }
 
 // startViewed starts a balancer with one pool, whose keys are paths, and returns a client of its admin socket.
-func startViewed(t *testing.T, pool string) (lb *testBalancer, operator *apiclient.Client, socket string) {
+func startViewed(t testing.TB, pool string) (lb *testBalancer, operator *apiclient.Client, socket string) {
 	socket = shortSocketPath(t)
 	lb = start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: %s }\nadmin: { listen: off, socket: %s }\n", pool, socket), testOptions{})
 	operator, err := apiclient.New(apiclient.Options{Sockets: []string{socket}})
@@ -66,7 +66,7 @@ func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
 	lb, operator, _ := startViewed(t, fmt.Sprintf("{ nodes: [ a=%s, b=%s, 'c=unix:%s' ] }", a, b, ln.Addr()))
 
 	var home, cold float64
-	served, began := map[string]bool{}, time.Now() // by node and key
+	served := map[string]bool{} // by node and key
 	round := func() *api.View {
 		c, first := dial(t, lb.addr("web")), len(served) == 0
 		for key := range keys {
@@ -88,14 +88,13 @@ func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
 	if v := round(); v.Totals.CameHome != nil || v.Totals.Rate == 0 || v.Totals.P99 == 0 {
 		t.Errorf("after each key's first request: %+v", v.Totals)
 	}
+	began := time.Now() // the next two rounds take milliseconds, and the share covers ten seconds
 	had := round().Nodes[2].Warm
 	victim.Close()
 	shares := []*roost.CameHome{round().Totals.CameHome, lb.Status().Pools[0].CameHome}
-	if time.Since(began) < 9*time.Second { // else the window has lost some of the requests, and the counters have to do
-		for _, got := range shares {
-			if want := home / (home + cold); got == nil || got.About || math.Abs(got.Share-want) > 0.01 || math.Abs(got.Gone-(1-want)) > 0.01 {
-				t.Errorf("%+v, want a share of %.4f", got, want)
-			}
+	for _, got := range shares {
+		if want := home / (home + cold); got == nil || got.About || math.Abs(got.Share-want) > 0.01 || math.Abs(got.Gone-(1-want)) > 0.01 {
+			t.Errorf("%+v after %v, want a share of %.4f", got, time.Since(began), want)
 		}
 	}
 	v := awaitView(lb, operator, "c is unhealthy", func(v *api.View) bool { return v.Nodes[2].State == api.StateUnhealthy })
@@ -140,18 +139,15 @@ func TestAStreamOfViewsEndsWithTheBalancer(t *testing.T) {
 	}
 }
 
-// It only reports, because times depend on the machine.
-func TestWhatAViewerOfAThousandNodesCosts(t *testing.T) {
-	if os.Getenv("ROOST_MEASURE") == "" {
-		t.Skip("takes a minute; set ROOST_MEASURE=1")
-	}
+// BenchmarkViewerOf1000Nodes reports the CPU that one viewer costs. An iteration takes 20 s without the viewer and 20 s with it.
+func BenchmarkViewerOf1000Nodes(b *testing.B) {
 	var nodes []string
 	for i := range 1000 {
-		addr, _ := echo(t, "n")
+		addr, _ := echo(b, "n")
 		nodes = append(nodes, fmt.Sprintf("node-%03d=%s", i, addr))
 	}
-	lb, _, socket := startViewed(t, "{ health: { probe: none }, nodes: [ "+strings.Join(nodes, ", ")+" ] }")
-	c := dial(t, lb.addr("web"))
+	lb, _, socket := startViewed(b, "{ health: { probe: none }, nodes: [ "+strings.Join(nodes, ", ")+" ] }")
+	c := dial(b, lb.addr("web"))
 	c.SetDeadline(time.Time{})
 	for key := range 24_000 { // fills the sample
 		c.get(fmt.Sprint("/", key))
@@ -173,15 +169,20 @@ func TestWhatAViewerOfAThousandNodesCosts(t *testing.T) {
 		}
 		return 100 * (cpu() - before).Seconds() / seconds
 	}
-	alone := percentOfCore()
-	viewer, err := net.Dial("unix", socket)
-	if err != nil {
-		t.Fatal(err)
+	for b.Loop() {
+		alone := percentOfCore()
+		viewer, err := net.Dial("unix", socket)
+		if err != nil {
+			b.Fatal(err)
+		}
+		fmt.Fprint(viewer, "GET /api/v1/view/stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		read := make(chan int64)
+		go func() { n, _ := io.Copy(io.Discard, viewer); read <- n }()
+		watched := percentOfCore()
+		viewer.Close()
+		b.ReportMetric(alone, "idle-%core")
+		b.ReportMetric(watched-alone, "viewer-%core")
+		b.ReportMetric(float64(<-read)/seconds, "B/s") // including the first view
 	}
-	fmt.Fprint(viewer, "GET /api/v1/view/stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	read := make(chan int64)
-	go func() { n, _ := io.Copy(io.Discard, viewer); read <- n }()
-	watched := percentOfCore()
-	viewer.Close()
-	t.Logf("%.2f %% of a core without a viewer, %.2f %% with one; %d bytes a second, the first view included", alone, watched, <-read/seconds)
+	b.ReportMetric(0, "ns/op")
 }

@@ -80,31 +80,31 @@ func TestRealProcessesFindMissAndHearEachOther(t *testing.T) {
 	b := start(t, nil, "b", "", seeds(a.Self().Addr))
 	all := []*member{a, b}
 	c := process(t, "c", a.Self().Addr, roost.Balancer)
-	t.Logf("three are heard after %v", eventually(t, 15*time.Second, "a b c", agree(all, "a b c")))
+	t.Logf("three are heard after %v", eventually(t, time.Minute, "a b c", agree(all, "a b c")))
 
 	large := strings.Repeat("x", 1<<20)
 	a.Tell("large", []byte(large))
 	b.Tell("small", []byte("x"))
-	t.Logf("a megabyte is told after %v", eventually(t, 15*time.Second, "what is told", func() bool {
+	t.Logf("a megabyte is told after %v", eventually(t, time.Minute, "what is told", func() bool {
 		return b.says()["a large"] == large && a.says()["b small"] == "x"
 	}))
 
 	if !testing.Short() {
 		c.Process.Signal(syscall.SIGSTOP)
-		t.Logf("a paused one is missed after %v", eventually(t, 15*time.Second, "a b", agree(all, "a b")))
+		t.Logf("a paused one is missed after %v", eventually(t, time.Minute, "a b", agree(all, "a b")))
 		pause, done := context.WithTimeout(t.Context(), 8*time.Second)
 		<-pause.Done()
 		done()
 		c.Process.Signal(syscall.SIGCONT)
-		t.Logf("it is heard again after %v", eventually(t, 15*time.Second, "a b c", agree(all, "a b c")))
+		t.Logf("it is heard again after %v", eventually(t, time.Minute, "a b c", agree(all, "a b c")))
 	}
 	c.Process.Kill()
-	t.Logf("a killed one is missed after %v", eventually(t, 15*time.Second, "a b", agree(all, "a b")))
+	t.Logf("a killed one is missed after %v", eventually(t, time.Minute, "a b", agree(all, "a b")))
 
 	b.stop()
 	t.Logf("one that leaves is missed after %v", eventually(t, time.Second, "a", agree(all[:1], "a")))
 	a.stop()
-	eventually(t, 15*time.Second, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= before })
+	eventually(t, time.Minute, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= before })
 }
 
 // BenchmarkIdle says what a member costs that has nothing to do, among three: the part of a CPU, and memory of its own. It

@@ -233,10 +233,10 @@ func TestABalancerThatDoesNotAnswerKeepsNoOtherFromBeingAsked(t *testing.T) {
 	n.awaitMembers(p, 3)
 	p.Fetch("b")
 	<-first // which goes on for seconds
-	began := time.Now()
 	p.Fetch("c")
-	if <-second; time.Since(began) > askLimit/2 {
-		t.Errorf("the second one was asked after %v", time.Since(began))
+	<-second
+	if log := n.log.String(); strings.Contains(log, "member=b error=") {
+		t.Errorf("c was asked only after the request to b had failed:\n%s", log)
 	}
 }
 

@@ -267,10 +267,16 @@ func TestAResolverThatIsSilentAboutIPv6CostsOneTry(t *testing.T) {
 	s.set(func() {
 		s.fault = func(_ dns.ResponseWriter, r *dns.Msg) bool { return r.Question[0].Qtype == dns.TypeAAAA }
 	})
-	began := time.Now()
-	a, err := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).lookUpAddresses(t.Context())
-	if took := time.Since(began); err != nil || entries(a) != "10.0.0.1:80*1000" || took > 2*firstTry {
-		t.Errorf("%s, %v, after %v", entries(a), err, took)
+	host, port, _ := net.SplitHostPort(s.address)
+	source := New(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
+	source.resolvers = func() (*dns.ClientConfig, error) { // a second try would outlast the test's deadline
+		return &dns.ClientConfig{Servers: []string{host}, Port: port, Ndots: 1, Timeout: 3600, Attempts: 2}, nil
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // only guards against a hang
+	defer cancel()
+	a, err := source.lookUpAddresses(ctx)
+	if err != nil || entries(a) != "10.0.0.1:80*1000" || ctx.Err() != nil {
+		t.Errorf("got %s, %v; the test's context: %v", entries(a), err, ctx.Err())
 	}
 }
 
@@ -311,10 +317,29 @@ func TestALookUpEndsWithItsContext(t *testing.T) {
 	s.set(func() {
 		s.fault = func(dns.ResponseWriter, *dns.Msg) bool { stop(); return true } // and never answers
 	})
-	began := time.Now()
 	err := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"}).Follow(ctx, func(nodelist.Answer) {})
-	if took := time.Since(began); err == nil || took >= firstTry {
-		t.Errorf("%v after %v", err, took)
+	if err == nil {
+		t.Error("Follow returned no error")
+	}
+
+	// Follow would also return after its first timeout. This query has none within reach.
+	query, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	s.set(func() {
+		s.fault = func(dns.ResponseWriter, *dns.Msg) bool { cancel(); return true }
+	})
+	ended := make(chan error, 1)
+	go func() {
+		_, err := exchange(query, s.address, "api.internal.", dns.TypeA, time.Hour)
+		ended <- err
+	}()
+	select {
+	case err := <-ended:
+		if err == nil {
+			t.Error("the canceled query returned no error")
+		}
+	case <-time.After(time.Minute): // only guards against a hang
+		t.Error("the query outlived its context")
 	}
 }
 

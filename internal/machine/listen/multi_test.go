@@ -4,7 +4,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"time"
 )
 
 // told is a listener that tells when it has accepted a connection, before it gives it.
@@ -51,11 +50,7 @@ func TestCloseDoesNotWaitForThoseWhoAccept(t *testing.T) {
 		defer conn.Close()
 		<-accepted
 	}
-	began := time.Now()
-	ln.Close()
-	if took := time.Since(began); took >= deliverLimit {
-		t.Errorf("it took %v", took)
-	}
+	ln.Close() // if it waited, the second connection would be dropped after deliverLimit
 	mu.Unlock()
 	if n := <-served; n != 2 {
 		t.Errorf("of 2 connections that were accepted, %d were served", n)

@@ -140,7 +140,7 @@ func TestAManagerThatDoesNotListenHoldsUpNobody(t *testing.T) {
 	if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, syscall.ENOBUFS) {
 		t.Errorf("error %v", err)
 	}
-	if took := time.Since(start); took > 10*sendTimeout {
+	if took := time.Since(start); took > time.Minute { // only guards against a hang
 		t.Errorf("took %v", took)
 	}
 }

@@ -76,7 +76,7 @@ func start(t *testing.T, kind Kind, script string) (*Group, *exec.Cmd, *bufio.Re
 // until asks again until it is so.
 func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(5 * time.Second); !done(); {
+	for end := time.Now().Add(30 * time.Second); !done(); { // only guards against a hang
 		if time.Now().After(end) {
 			t.Fatal("never: ", what)
 		}

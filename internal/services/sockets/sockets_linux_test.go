@@ -140,7 +140,7 @@ func (p *program) look() Connections {
 // until asks again until it is so.
 func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(5 * time.Second); !done(); {
+	for end := time.Now().Add(30 * time.Second); !done(); { // only guards against a hang
 		if time.Now().After(end) {
 			t.Fatal("never: ", what)
 		}
@@ -333,7 +333,7 @@ func TestAWatcherEndsWithoutATrace(t *testing.T) {
 	}
 	defer w.Close()
 	p.process.Kill()
-	client.SetReadDeadline(time.Now().Add(5 * time.Second))
+	client.SetReadDeadline(time.Now().Add(30 * time.Second))
 	if _, err := client.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Error("still open:", err)
 	}

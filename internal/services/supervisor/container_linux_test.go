@@ -531,13 +531,14 @@ func TestContainersEndWithoutAHandler(t *testing.T) {
 			h := newHost(t)
 			h.apply(roost.Service{Command: command})
 			askTogether(t, 4, h.address())
-			begin := time.Now()
 			if err := h.Stop(t.Context(), "shop"); err != nil {
 				t.Fatal(err)
 			}
 			h.untilState("stopped")
-			if took := time.Since(begin); took > 9*time.Second { // then it is killed
-				t.Errorf("it took %v", took)
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if log := strings.Join(h.logged, "\n"); strings.Contains(log, "so it was killed") {
+				t.Errorf("the container ran until the stop timeout:\n%s", log)
 			}
 		})
 	}

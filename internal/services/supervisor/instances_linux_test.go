@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -35,11 +36,23 @@ func (h *host) turns() []int {
 	return sizes
 }
 
+// untilAnswered waits until n more requests have finished. Its deadline only guards against a hang.
+func (h *host) untilAnswered(answered *atomic.Int64, n int64) {
+	h.t.Helper()
+	want := answered.Load() + n
+	for end := time.Now().Add(patience); answered.Load() < want; <-time.After(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			h.t.Fatalf("%d of %d requests are still unanswered", want-answered.Load(), n)
+		}
+	}
+}
+
 func TestInstancesFollowTheLoad(t *testing.T) {
 	h := newHost(t)
 	h.apply(roost.Service{Command: slowServer(), Max: 4})
 	address := h.address()
-	steady := knock(t, 1, address)
+	var steadyAnswers, loadAnswers atomic.Int64
+	steady := knockCounting(t, 1, address, &steadyAnswers)
 	h.untilInstances(1)
 	h.turns()
 	n := *ramps
@@ -49,10 +62,10 @@ func TestInstancesFollowTheLoad(t *testing.T) {
 	var ups, downs []time.Duration
 	for range n {
 		began := time.Now()
-		load := knock(t, 12, address)
+		load := knockCounting(t, 12, address, &loadAnswers)
 		h.untilInstances(4)
 		ups = append(ups, time.Since(began))
-		<-time.After(time.Second) // in which it stays
+		h.untilAnswered(&loadAnswers, 200) // 20 ms each on four instances: longer than the scaler waits before it shrinks
 		if got := h.turns(); !slices.Equal(got, []int{1, 2, 3, 4}) {
 			t.Errorf("on the way up there were %v instances", got)
 		}
@@ -60,7 +73,7 @@ func TestInstancesFollowTheLoad(t *testing.T) {
 		began = time.Now()
 		h.untilInstances(1)
 		downs = append(downs, time.Since(began))
-		<-time.After(2 * time.Second)
+		h.untilAnswered(&steadyAnswers, 100) // outlasts the scaler's backoff for growing again
 		if got := h.turns(); !slices.IsSortedFunc(got, func(a, b int) int { return b - a }) {
 			t.Errorf("on the way down there were %v instances", got)
 		}
@@ -172,14 +185,17 @@ func TestAnInstanceHangs(t *testing.T) {
 	h.untilAllListen(3)
 	askTogether(t, 30, address)
 	done := h.queue(90, pids[1])
-	for inARow := 0; inARow < 30; inARow++ {
+	for inARow, end := 0, time.Now().Add(2*patience); inARow < 30; inARow++ {
+		if time.Now().After(end) { // only guards against a hang
+			t.Fatal("the stopped instance still gets connections")
+		}
 		c, err := net.Dial("tcp", address)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: shop\r\n\r\n")
-		c.SetDeadline(time.Now().Add(time.Second))
+		c.SetDeadline(time.Now().Add(time.Second)) // a late answer only restarts the count
 		if _, err := c.Read(make([]byte, 1)); err != nil {
 			inARow = 0
 		}

@@ -111,9 +111,13 @@ func (h *host) used() (sum time.Duration) {
 
 // knock lets clients ask without a pause, each time on a new connection, until stop is called.
 func knock(t *testing.T, clients int, address string) (stop func() int64) {
+	return knockCounting(t, clients, address, new(atomic.Int64))
+}
+
+// knockCounting is knock with a counter of finished requests that the caller can watch.
+func knockCounting(t *testing.T, clients int, address string, asked *atomic.Int64) (stop func() int64) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
-	var asked atomic.Int64
 	for range clients {
 		all.Go(func() {
 			for ctx.Err() == nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost"
@@ -84,9 +85,8 @@ func TestEtcdHangs(t *testing.T) {
 	e.Pause()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	begin := time.Now()
-	if err := d.Save(ctx, pins(1, 1), pins(2, 1)); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) > time.Second {
-		t.Errorf("after %v: %v", time.Since(begin), err)
+	if err := d.Save(ctx, pins(1, 1), pins(2, 1)); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Save returned %v, want the context's error", err)
 	}
 	_, err := d.Peek(t.Context())
 	fails(t, err, store.Unavailable, "answer")
@@ -94,6 +94,22 @@ func TestEtcdHangs(t *testing.T) {
 	if e := back(t, d); e.Rev != 1 {
 		t.Errorf("it is at revision %d", e.Rev)
 	}
+}
+
+func TestCallReturnsAtTheCallersDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const deadline = firstTimeout / 10
+		ctx, cancel := context.WithTimeout(t.Context(), deadline)
+		defer cancel()
+		begin := time.Now()
+		err := new(database).call(ctx, "save", func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		if took := time.Since(begin); !errors.Is(err, context.DeadlineExceeded) || took != deadline {
+			t.Errorf("call returned %v after %v, want a timeout after %v", err, took, deadline)
+		}
+	})
 }
 
 func TestAClusterLosesMembers(t *testing.T) {

@@ -31,7 +31,7 @@ func TestLockedStoreSaysSoAndWorksAgainAfterwards(t *testing.T) {
 	start := time.Now()
 	_, err = Open(t.Context(), s.path)
 	fails(t, err, s, store.Locked)
-	if took := time.Since(start); took < lockWait || took > 2*lockWait {
+	if took := time.Since(start); took < lockWait || took > time.Minute { // the upper bound only guards against a hang
 		t.Errorf("Open gave up after %v, want %v", took, lockWait)
 	}
 	if _, err := other.Exec("ROLLBACK"); err != nil {

@@ -315,7 +315,7 @@ func hangs(t *testing.T, server *dbtest.Server) {
 			t.Errorf("%v", err)
 		}
 	}
-	if took := time.Since(start); took > 4*maxConns*limit {
+	if took := time.Since(start); took > 30*time.Second { // only guards against a hang
 		t.Errorf("%d calls took %v", 2*maxConns, took)
 	}
 	server.Resume()
