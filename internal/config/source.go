@@ -10,14 +10,11 @@ import (
 	"strings"
 
 	"roost"
+	"roost/internal/format/sourcekind"
 )
 
 // maxSources bounds the sources of a pool: each is asked by itself.
 const maxSources = 64
-
-// sourceForms are the kinds of sources, and an example of each.
-var sourceForms = [][2]string{{"dns", "dns:api.internal:8080"}, {"srv", "srv:_http._tcp.api.internal"}, {"docker", "docker:app=api"},
-	{"consul", "consul:api"}, {"kubernetes", "kubernetes:default/api:http"}}
 
 // readSource reads an entry of nodes that names a source. It reports whether the text is one, right or wrong.
 func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
@@ -27,38 +24,25 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 	if !ok {
 		return false
 	}
-	var schemes []string
-	for _, f := range sourceForms {
-		schemes = append(schemes, f[0])
-	}
-	i := slices.Index(schemes, lowerASCII(scheme))
-	if i < 0 {
-		meant := nearest(scheme, schemes)
-		switch lowerASCII(scheme) {
-		case "k8s", "kube":
-			meant = "kubernetes"
-		case "podman":
-			meant = "docker"
-		}
-		if meant != "" {
-			d.fail(v, CodeUnknown, fmt.Sprintf("write %q", clip(meant+":"+rest)), "%s is not a source of nodes; there are %s", quoted(scheme), strings.Join(schemes, ", "))
-		}
-		return meant != ""
+	kind, ok := sourcekind.Lookup(lowerASCII(scheme))
+	if !ok {
+		return d.suggestSource(v, scheme, rest)
 	}
 	if !d.checkLookalikes(v, text) {
 		return true
 	}
-	s := roost.NodeSource{Scheme: schemes[i]}
-	off, fix, why := len(scheme)+1, fmt.Sprintf("write for example %q", sourceForms[i][1]), ""
-	if s.Scheme != "docker" && s.Scheme != "kubernetes" { // a label may have any character
+	s := roost.NodeSource{Scheme: kind.Scheme}
+	off, fix, why := len(scheme)+1, "", ""
+	if len(kind.QueryKeys) > 0 {
 		var query string
 		rest, query, _ = strings.Cut(rest, "?")
-		if s.Query, fix, why = sourceQuery(s.Scheme, query); why != "" {
+		s.Query, fix, why = sourceQuery(kind.QueryKeys, query)
+		if why != "" {
 			d.fail(v.atOffset(v.off+off+len(rest)+1), CodeValue, fix, "%s", why)
 			return true
 		}
-		fix = fmt.Sprintf("write for example %q", sourceForms[i][1])
 	}
+	fix = fmt.Sprintf("write for example %q", kind.Example)
 	switch s.Scheme {
 	case "dns":
 		s.Name, s.Port, _ = strings.Cut(rest, ":")
@@ -125,6 +109,26 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 	return true
 }
 
+// suggestSource reports an error and returns true if an unknown scheme is a misspelling or a synonym of a known one.
+func (d *decoder) suggestSource(v value, scheme, rest string) bool {
+	var schemes []string
+	var meant string
+	for kind := range sourcekind.All() {
+		schemes = append(schemes, kind.Scheme)
+		if slices.Contains(kind.Synonyms, lowerASCII(scheme)) {
+			meant = kind.Scheme
+		}
+	}
+	if meant == "" {
+		meant = nearest(scheme, schemes)
+	}
+	if meant == "" {
+		return false
+	}
+	d.fail(v, CodeUnknown, fmt.Sprintf("write %q", clip(meant+":"+rest)), "%s is not a source of nodes; there are %s", quoted(scheme), strings.Join(schemes, ", "))
+	return true
+}
+
 // cutSource cuts what may be a source. What was an address before there were sources still is one, such as consul:8500.
 func cutSource(text string) (scheme, rest string, ok bool) {
 	scheme, rest, ok = strings.Cut(text, ":")
@@ -138,18 +142,17 @@ func cutSource(text string) (scheme, rest string, ok bool) {
 // refuseSource reports whether the address of a node is a source, which has no other settings.
 func (d *decoder) refuseSource(v value, text string) bool {
 	scheme, _, ok := cutSource(text)
-	if ok = ok && slices.ContainsFunc(sourceForms, func(f [2]string) bool { return f[0] == scheme }); ok {
+	if ok {
+		_, ok = sourcekind.Lookup(scheme)
+	}
+	if ok {
 		d.fail(v, CodeValue, fmt.Sprintf("write %q in the list, without a block", clip(text)), "this is a source of nodes, and no node")
 	}
 	return ok
 }
 
 // sourceQuery reads what stands behind the question mark of a source.
-func sourceQuery(scheme, query string) (canonical, fix, why string) {
-	known := []string{"server"}
-	if scheme == "consul" {
-		known = []string{"dc", "tag", "ns", "partition"}
-	}
+func sourceQuery(known []string, query string) (canonical, fix, why string) {
 	asked, err := url.ParseQuery(query)
 	if err != nil {
 		return "", "", fmt.Sprintf("%s can't be read: %v", quoted(query), err)

@@ -1,11 +1,13 @@
 package config
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
 
 	"roost"
+	"roost/internal/format/sourcekind"
 )
 
 func TestSourcesStandBesideNodes(t *testing.T) {
@@ -39,5 +41,14 @@ func TestHostsThatAreCalledLikeSourcesStayHosts(t *testing.T) {
 	}
 	if text := strings.Join(got, " "); text != "consul:8500 dns:53 docker:2375 kubernetes:80 [d5::1]:80 docker:2376 srv1:80 k8s:80" || len(cfg.Pools[0].Sources) > 0 {
 		t.Errorf("%s, sources %v", text, cfg.Pools[0].Sources)
+	}
+}
+
+func TestEverySourceKindParsesItsExample(t *testing.T) {
+	for kind := range sourcekind.All() {
+		sources := read(t, fmt.Sprintf("pools: { api: { nodes: [ %q ] } }", kind.Example)).Pools[0].Sources
+		if len(sources) != 1 || sources[0].Scheme != kind.Scheme || sources[0].String() != kind.Example {
+			t.Errorf("%s: example %q was parsed as %#v", kind.Scheme, kind.Example, sources)
+		}
 	}
 }

@@ -9,6 +9,7 @@ package discover
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -44,7 +45,7 @@ type Options struct {
 	// Reach returns the host at which other balancers reach this machine, "" if there are none, and whether that is known yet.
 	Reach func() (host string, known bool)
 	// Open makes a source. nil: those of this package.
-	Open func(roost.NodeSource) Source
+	Open func(roost.NodeSource) (Source, error)
 }
 
 // Sources are those that the pools of one balancer name.
@@ -80,16 +81,19 @@ func New(o Options) *Sources {
 	return s
 }
 
-func (s *Sources) open(conf roost.NodeSource) Source {
+// open returns the client for a source. It must handle every kind in package sourcekind.
+func (s *Sources) open(conf roost.NodeSource) (Source, error) {
 	switch conf.Scheme {
+	case "dns", "srv":
+		return dns.New(conf), nil
 	case "docker":
-		return docker.New(conf, s.o.Reach)
+		return docker.New(conf, s.o.Reach), nil
 	case "consul":
-		return consul.New(conf)
+		return consul.New(conf), nil
 	case "kubernetes":
-		return kubernetes.New(conf)
+		return kubernetes.New(conf), nil
 	}
-	return dns.New(conf)
+	return nil, fmt.Errorf("open node source: unknown scheme %q", conf.Scheme)
 }
 
 // firstAnswer is how long to wait for new sources.

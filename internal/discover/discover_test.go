@@ -15,6 +15,7 @@ import (
 
 	"roost"
 	"roost/internal/discover/nodelist"
+	"roost/internal/format/sourcekind"
 )
 
 // told is a source that says what a test tells it, and answers when it is asked.
@@ -79,7 +80,7 @@ func newBalancer(t *testing.T, state string) *balancer {
 	b := &balancer{t: t, told: map[string]*told{}, listed: map[string]string{}, lock: make(chan struct{}, 1)}
 	ctx, stop := context.WithCancel(t.Context())
 	b.sources = New(Options{State: state, Log: slog.New(slog.NewTextHandler(&b.log, nil)), List: b.list,
-		Open: func(conf roost.NodeSource) Source { return b.source(conf.String()) },
+		Open: func(conf roost.NodeSource) (Source, error) { return b.source(conf.String()), nil },
 		Go: func(_ string, f func(context.Context) error) func() {
 			ctx, stop := context.WithCancel(ctx)
 			b.wg.Go(func() { f(ctx) })
@@ -340,7 +341,7 @@ func (s busy) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 func TestOnlyTheLatestAnswerWaitsForTheBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
-		b.sources.o.Open = func(roost.NodeSource) Source { return busy{100} }
+		b.sources.o.Open = func(roost.NodeSource) (Source, error) { return busy{100}, nil }
 		b.sources.o.List = func(ctx context.Context, l roost.Listing) error {
 			time.Sleep(time.Second)
 			return b.list(ctx, l)
@@ -349,4 +350,26 @@ func TestOnlyTheLatestAnswerWaitsForTheBalancer(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		b.expect("after a second of changes", "a:1", "configured", "a:100")
 	})
+}
+
+func TestEverySourceKindCanBeOpened(t *testing.T) {
+	s := New(Options{})
+	for kind := range sourcekind.All() {
+		source, err := s.open(roost.NodeSource{Scheme: kind.Scheme, Name: "api"})
+		if source == nil || err != nil {
+			t.Errorf("open %s: source %v, error %v", kind.Scheme, source, err)
+		}
+	}
+}
+
+func TestUnknownSchemeIsReportedInTheStatus(t *testing.T) {
+	b := newBalancer(t, "")
+	b.sources.o.Open = b.sources.open
+	b.tryToConfigure(map[string]string{"api": "api"}, true) // uses the scheme "test"
+	pools := []roost.PoolStatus{{ID: "api"}}
+	b.sources.Describe(pools)
+	if got := pools[0].Sources; len(got) != 1 || !strings.Contains(got[0].Problem, `unknown scheme "test"`) {
+		t.Errorf("sources = %+v, want one with an unknown scheme", got)
+	}
+	b.tryToConfigure(nil, true) // removing the source must not block
 }

@@ -52,7 +52,11 @@ func newFollower(all *Sources, pool roost.PoolID, conf roost.NodeSource) *follow
 // run asks the source until ctx ends.
 func (f *follower) run(ctx context.Context) error {
 	defer close(f.ended)
-	source := f.all.o.Open(f.conf)
+	source, err := f.all.o.Open(f.conf)
+	if err != nil {
+		f.failed(err)
+		return nil // the status and the log report the error; returning it would stop the balancer
+	}
 	for pause := firstPause; ; {
 		began := time.Now()
 		err, again := f.follow(ctx, source)

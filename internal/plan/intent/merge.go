@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"roost"
+	"roost/internal/format/sourcekind"
 )
 
 // maxNotes bounds the notes of one pool: nobody reads more than fifty, and a table of 60,000 broken
@@ -162,12 +163,15 @@ func strength(kind string) int {
 		return strengthTable
 	case "agent":
 		return strengthAgent
-	case "docker", "consul", "kubernetes":
-		return strengthRegistry
-	case "dns", "srv":
-		return strengthDNS
 	}
-	return strengthOther
+	source, ok := sourcekind.Lookup(scheme)
+	switch {
+	case !ok:
+		return strengthOther
+	case source.Registry:
+		return strengthRegistry
+	}
+	return strengthDNS
 }
 
 // listedNodes are the nodes of all sources, the strongest first, in an order that depends only on what they list.
@@ -177,9 +181,10 @@ func listedNodes(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing) []
 		all = append(all, listedNode{n, strengthConfiguration, true})
 	}
 	add := func(s roost.Source, nodes []roost.Node) {
+		rank := strength(s.Kind)
 		for _, n := range nodes {
 			n.Sources = []roost.Source{s}
-			all = append(all, listedNode{n, strength(s.Kind), false})
+			all = append(all, listedNode{n, rank, false})
 		}
 	}
 	if !conf.Announced { // any member can send edits, also one without the service's token
