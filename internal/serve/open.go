@@ -174,16 +174,12 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	b.metrics = admin.NewMetrics(sources)
 	o.Metrics = b.metrics
 	b.admin = admin.New(o)
+	b.announced = announced.New(b.log)
 	b.control = control.New(control.Options{Snapshot: &b.snapshot, Log: b.log, Now: time.Now, Origin: origin, Version: b.o.Version,
 		Targets: b.prober.Set, Urge: b.prober.Urge, Keep: b.storage.Keep, Propose: b.storage.Propose,
 		Tell: b.peers.Tell, ReportLoad: b.peers.ReportLoad, Fetch: b.peers.Fetch,
 		Listeners: b.metrics.Configure, Condition: b.condition, Census: b.census,
-		Announced: func(all []roost.Announcer) { b.announced.Take(all) }})
-	b.announced = announced.New(announced.Options{Log: b.log, Configure: b.control.Configure, Save: func(ctx context.Context) {
-		if b.acceptsChanges() == nil { // else they were saved when the end or the upgrade began
-			b.peers.Save(ctx)
-		}
-	}})
+		Announced: b.announced.Take})
 	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Heard: b.o.Heard, Rendered: b.o.Rendered})
 	return b.peers.Open(b.support.ctx, b.control)
 }

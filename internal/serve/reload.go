@@ -171,15 +171,6 @@ func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
 	return ms
 }
 
-// configure has control serve cfg, with what its services and sources list.
-func (b *Balancer) configure(was, cfg *roost.Config) error {
-	b.startTracing(cfg) // before any snapshot samples requests
-	listed, settle := b.sources.Follow(b.support.ctx, cfg.Pools)
-	err := b.announced.Configure(b.support.ctx, cfg, append(b.services.Nodes(was, cfg), listed...)...)
-	settle(err == nil)
-	return err
-}
-
 // logReload says everywhere how a reload went.
 func (b *Balancer) logReload(by string, r api.Reload) {
 	b.inUse.mu.Lock()

@@ -38,7 +38,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 	b.stopControl = func() { b.sources.Stop(); unprobe(); unfollow(); uncontrol(); <-decided }
 	if !b.peers.Alone() {
 		b.stopGossip = b.support.start("gossip", b.peers.Run)
-		b.support.start("announced services", b.announced.Run)
+		b.support.start("announced services", b.followAnnouncements)
 		b.support.start("peers", b.peers.SaveFiles)
 	}
 	b.support.start("view", b.view.Run)
@@ -75,7 +75,7 @@ func (b *Balancer) start() error {
 	if b.o.Parent != nil {
 		err := b.applyServices(b.pending)
 		if err == nil { // there may be more of them
-			err = b.announced.Configure(b.support.ctx, b.pending.cfg, b.services.Nodes(&roost.Config{}, b.pending.cfg)...)
+			err = b.publishConfig(b.pending.cfg, b.services.Nodes(&roost.Config{}, b.pending.cfg))
 		}
 		if err != nil {
 			b.log.Error("services stay as they were before the upgrade, until they can change", "error", err)

@@ -6,7 +6,7 @@
 // drain deadline. A change or reload happens whole or not at all; a store that fails stops changes, never traffic.
 //
 // Trap: the packages that serve joins do not know each other; what connects two of them belongs here and nowhere
-// else. Whatever changes what is served takes changeLock first.
+// else. Whatever changes what is served takes changeLock first, except announcements: see configure.go.
 package serve
 
 import (
@@ -124,7 +124,7 @@ type Balancer struct {
 	peers       *peers.Peers
 	relay       *relay.Relay // for other balancers
 	services    *services.Services
-	announced   *announced.Services // every configuration goes through it to control
+	announced   *announced.Services
 	sources     *discover.Sources
 	rendered    *deploy.Files
 	older       upgrade.OlderProcesses
@@ -139,6 +139,8 @@ type Balancer struct {
 	changeLock changeLock // guards what edits and inUse say. Whoever writes the rest of inUse holds it, too
 	edits      edits
 	inUse      inUse
+
+	publishMu sync.Mutex // orders the configurations passed to control (see configure.go); never take changeLock while holding it
 }
 
 // lifecycle is how a balancer starts and ends.

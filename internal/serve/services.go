@@ -24,7 +24,7 @@ func (b *Balancer) moveInstances(ctx context.Context) error {
 	}
 	defer b.unlockChanges()
 	cfg := b.config()
-	return b.announced.Configure(b.support.ctx, cfg, b.services.Nodes(cfg, cfg)...)
+	return b.publishConfig(cfg, b.services.Nodes(cfg, cfg))
 }
 
 // applyServices has the supervisor run the services of next. Sockets move along with their addresses, from the engine to a service and
