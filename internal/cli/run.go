@@ -98,8 +98,8 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
 	}
-	defer outliveReaders()()
-	boundMemory()
+	defer serve.IgnoreSIGPIPE()()
+	serve.LimitMemory()
 	listening := make(chan struct{})
 	o := serve.Options{Version: version(), LogTo: plainLog{cmd.ErrOrStderr()}, TemporaryState: true}
 	o.Listening = func([]roost.ListenerStatus) {
@@ -136,7 +136,7 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 				fmt.Fprintln(cmd.ErrOrStderr(), "roost: the program may still finish, for 20 s at most; press Ctrl-C again to kill it")
 			}
 		})()
-		err = steer(ctx, b, signals)
+		err = b.RunWithSignals(ctx, signals)
 		close(ended)
 		shown.Wait()
 	}

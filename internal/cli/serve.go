@@ -1,13 +1,10 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -46,13 +43,13 @@ func serveCommand() *cobra.Command {
 				return usage("--%s: %v is not a time to wait; write for example 25s", name, d)
 			}
 		}
-		if err := delayDrain(&o, cmd.Flags().Changed("drain-delay")); err != nil {
+		if err := o.ResolveDrainDelay(cmd.Flags().Changed("drain-delay")); err != nil {
 			return usage("--drain-delay: %w", err)
 		}
-		signals := listenToSignals()
+		signals := serve.NotifySignals()
 		defer signal.Stop(signals)
-		defer outliveReaders()()
-		boundMemory()
+		defer serve.IgnoreSIGPIPE()()
+		serve.LimitMemory()
 		parent := upgrade.FromParent()
 		err := s.serve(cmd, o, parent, signals)
 		if err != nil && err.Error() != "" { // else the diagnostics on standard error say it
@@ -81,7 +78,7 @@ func (s *source) serve(cmd *cobra.Command, o serve.Options, parent *upgrade.Pare
 	}
 	b, err := serve.Open(cfg, o)
 	if err == nil {
-		err = steer(cmd.Context(), b, signals)
+		err = b.RunWithSignals(cmd.Context(), signals)
 	}
 	switch {
 	case errors.Is(err, serve.ErrCut):
@@ -90,79 +87,4 @@ func (s *source) serve(cmd *cobra.Command, o serve.Options, parent *upgrade.Pare
 		return &failure{code: exitFail, err: fmt.Errorf("serve: %w", err)}
 	}
 	return nil
-}
-
-// listenToSignals takes the signals that mean something to a balancer; it is called before anything that takes time, because
-// SIGHUP would end the program.
-func listenToSignals() chan os.Signal {
-	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1)
-	return signals
-}
-
-// outliveReaders keeps what serves alive when whoever read its standard output or error has gone: lines are lost then, and
-// traffic goes on. Without it SIGPIPE ends the program, as it should end one that was asked something.
-func outliveReaders() (stop func()) {
-	gone := make(chan os.Signal, 1) // the failed write says it all
-	signal.Notify(gone, syscall.SIGPIPE)
-	return func() { signal.Stop(gone) }
-}
-
-// delayDrain says how the time counts in which a balancer that ends still takes new connections. One that was given is the time that
-// somebody needs, and counts in full, as ours does in Kubernetes, which sends clients on for some seconds, whether or not any came
-// just now. Elsewhere nobody shall wait for clients that do not come.
-func delayDrain(o *serve.Options, given bool) error {
-	if given {
-		if o.DrainDelay < 0 || o.DrainDelay >= o.Drain {
-			return fmt.Errorf("%v must leave some of the %v that a drain may take", o.DrainDelay, o.Drain)
-		}
-		return nil
-	}
-	o.DrainDelay = min(serve.DefaultDrainDelay, o.Drain/2)
-	o.DelayWhileBusy = os.Getenv("KUBERNETES_SERVICE_HOST") == ""
-	return nil
-}
-
-// sameSignal is how far apart a signal can arrive twice: timeout(1) and npm also pass on what the terminal has sent to all.
-const sameSignal = 100 * time.Millisecond
-
-// steer runs b until ctx ends, and does what signals say. The first one that ends the program ends ctx, in main; the second
-// is a hurry, and a third is the system's to handle. After Ctrl-C somebody waits.
-func steer(ctx context.Context, b *serve.Balancer, signals <-chan os.Signal) error {
-	running, ended := context.WithCancel(context.WithoutCancel(ctx))
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		var last os.Signal
-		var came time.Time
-		for ends := 0; ; {
-			var s os.Signal
-			select {
-			case <-running.Done():
-				return
-			case s = <-signals:
-			}
-			switch s {
-			case syscall.SIGHUP:
-				b.Reload(running, serve.BySignal, false)
-			case syscall.SIGUSR1:
-				b.ReopenLogs()
-			default:
-				if s == os.Interrupt {
-					b.SkipDelay()
-				}
-				if s == last && time.Since(came) < sameSignal {
-					continue
-				}
-				last, came = s, time.Now()
-				if ends++; ends == 2 {
-					signal.Reset(os.Interrupt, syscall.SIGTERM)
-					b.Hurry()
-				}
-			}
-		}
-	})
-	err := b.Run(ctx)
-	ended()
-	wg.Wait()
-	return err
 }

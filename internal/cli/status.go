@@ -11,6 +11,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/config"
 	"roost/internal/format/human"
 )
 
@@ -191,7 +192,7 @@ func failedReload(s *roost.Status, now time.Time) []string {
 	}
 	text := line("the reload by %s %s ago failed; the previous configuration is in use", s.Reload.By, human.DurationTwoUnits(now.Sub(s.Reload.At)))
 	for i := range s.Reload.Errors {
-		text += "\n    " + clean(mistake(&s.Reload.Errors[i]))
+		text += "\n    " + clean(config.FormatMistake(&s.Reload.Errors[i]))
 	}
 	return []string{text}
 }
@@ -243,26 +244,6 @@ func nodeProblems(s *roost.Status, now time.Time) (lines []string) {
 		}
 	}
 	return lines
-}
-
-// mistake is a mistake as 'roost check' heads it.
-func mistake(m *roost.Mistake) string {
-	var b strings.Builder
-	if m.File != "" {
-		b.WriteString(m.File + ":")
-		if m.Line > 0 {
-			fmt.Fprintf(&b, "%d:%d:", m.Line, m.Column)
-		}
-		b.WriteString(" ")
-	}
-	if m.Path != "" {
-		b.WriteString(m.Path + ": ")
-	}
-	b.WriteString(m.Message)
-	if m.Fix != "" {
-		b.WriteString("; " + m.Fix)
-	}
-	return b.String()
 }
 
 func showListeners(w io.Writer, s *roost.Status) error {

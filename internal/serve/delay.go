@@ -2,6 +2,8 @@ package serve
 
 import (
 	"context"
+	"fmt"
+	"os"
 	"sync/atomic"
 	"time"
 )
@@ -87,6 +89,21 @@ func (b *Balancer) announceClose() {
 	if err := b.control.Configure(b.support.ctx, &cfg); err != nil {
 		b.log.Warn("clients are not told that their connections will close", "error", err)
 	}
+}
+
+// ResolveDrainDelay validates DrainDelay if the operator gave it, and otherwise sets the default. A given delay always applies in full.
+// So does the default in Kubernetes, which routes clients to a terminating pod for some seconds. Elsewhere the default delay ends as
+// soon as clients stop arriving.
+func (o *Options) ResolveDrainDelay(given bool) error {
+	if given {
+		if o.DrainDelay < 0 || o.DrainDelay >= o.Drain {
+			return fmt.Errorf("%v must leave some of the %v that a drain may take", o.DrainDelay, o.Drain)
+		}
+		return nil
+	}
+	o.DrainDelay = min(DefaultDrainDelay, o.Drain/2)
+	o.DelayWhileBusy = os.Getenv("KUBERNETES_SERVICE_HOST") == ""
+	return nil
 }
 
 // SkipDelay makes a drain, now or later, refuse new connections at once. It is for a balancer that is ended at a terminal.

@@ -1,13 +1,11 @@
-package cli
+package serve
 
 import (
 	"testing"
 	"time"
-
-	"roost/internal/serve"
 )
 
-func TestADrainIsDelayedInFullWhereSomebodyNeedsIt(t *testing.T) {
+func TestResolveDrainDelay(t *testing.T) {
 	for _, x := range []struct {
 		kubernetes   string
 		given        bool
@@ -24,8 +22,8 @@ func TestADrainIsDelayedInFullWhereSomebodyNeedsIt(t *testing.T) {
 		{"", true, -time.Second, 25 * time.Second, -1, false},
 	} {
 		t.Setenv("KUBERNETES_SERVICE_HOST", x.kubernetes)
-		o := serve.Options{Drain: x.drain, DrainDelay: x.delay}
-		err := delayDrain(&o, x.given)
+		o := Options{Drain: x.drain, DrainDelay: x.delay}
+		err := o.ResolveDrainDelay(x.given)
 		if (err != nil) != (x.want < 0) || err == nil && (o.DrainDelay != x.want || o.DelayWhileBusy != x.whileBusy) {
 			t.Errorf("%+v: %v, while busy %v, error %v", x, o.DrainDelay, o.DelayWhileBusy, err)
 		}
