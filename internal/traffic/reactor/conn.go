@@ -31,7 +31,7 @@ type conn struct {
 	bridged         bool  // its socket leads to another balancer, by one of loop.bridges
 	prefetched      uint8 // 1 + the index in loop.prefetched of what was read for it; 0: nothing
 
-	// In the timer wheel (wheel.go).
+	// In the timer wheel (loop_wheel.go).
 	inWheel    bool
 	slot       coarse
 	prev, next int32 // 1 + the index of another connection; 0: none

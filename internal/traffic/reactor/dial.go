@@ -17,9 +17,9 @@ import (
 
 // A node is dialled in this order, for an exchange or a TCP session.
 //
-//	dial          for an exchange; connectTCP (tcp.go) begins with startDial
+//	dial          for an exchange; connectTCP (tunnel_tcp.go) begins with startDial
 //	startDial     set its deadline
-//	continueDial  wait for the connection of another request (waiters.go), go through another balancer (relayed.go), or
+//	continueDial  wait for the connection of another request (dial_waiters.go), go through another balancer (relay.go), or
 //	dialAddress   parse the node's address
 //	resolve       look up its name
 //	dialNext      choose one of its addresses

@@ -20,7 +20,7 @@ const (
 	notWaiting   waitReason = iota
 	waitsOwner              // balancers agree whether its key's owner is dead, or find a way to it; or it is in a backlog. There is no attempt
 	waitsSession            // another request dials the node, and will share the connection
-	waitsRelay              // a connection through another balancer is given back, or may be made (relayed.go)
+	waitsRelay              // a connection through another balancer is given back, or may be made (relay.go)
 )
 
 const (

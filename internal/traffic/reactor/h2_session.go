@@ -9,11 +9,11 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// A session is a connection that speaks HTTP/2, with a client (session_client.go) or with a node (session_node.go). Each of its streams
-// is a connection without a socket, which reads and writes HTTP/1.1 (stream.go).
+// A session is a connection that speaks HTTP/2, with a client (h2_session_client.go) or with a node (h2_session_node.go). Each of its streams
+// is a connection without a socket, which reads and writes HTTP/1.1 (h2_stream.go).
 //
 //	newSession      send our settings
-//	readSession     handle the frames that have come (frames.go)
+//	readSession     handle the frames that have come (h2_frames.go)
 //	runStreams      streams that have got something go on, as after an event of a socket
 //	flushSessions   send the frames that were written meanwhile, and let streams write that waited for room
 //	failSession     the peer broke a rule: tell it which, and end

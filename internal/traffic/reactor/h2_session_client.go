@@ -13,7 +13,7 @@ import (
 // A client's session.
 //
 //	serveSession           the client has sent the preface, or asked for h2 in its TLS handshake
-//	onRequest              it opens a stream, which goes on in readHead (client.go)
+//	onRequest              it opens a stream, which goes on in readHead (http_client.go)
 //	askToLeave             its listener drains
 //	warnClient             the first GOAWAY, which refuses nothing
 //	clientSessionTimeout   the last GOAWAY, once the client has had time; or a head that is late

@@ -13,11 +13,11 @@ import (
 )
 
 // A session with a node. It never sends PING: gRPC servers allow one in 5 minutes, and then close the connection. TCP finds a node that
-// is gone (socket.go).
+// is gone (kernel_socket.go).
 //
 //	getStream          open a stream on a session that has room
-//	startNodeSession   there was none, and one request has dialled for all (waiters.go)
-//	onResponse         a head has come; the stream goes on in readResponse (response.go)
+//	startNodeSession   there was none, and one request has dialled for all (dial_waiters.go)
+//	onResponse         a head has come; the stream goes on in readResponse (http_response.go)
 //	nodeGoesAway       the node takes no more streams
 //	resendRefused      send a request again that the node has not started
 //	putStream          the response is complete

@@ -13,7 +13,7 @@ import (
 // A client's HTTP connection waits for requests, one after the other.
 //
 //	awaitRequest    wait for the first byte of a request
-//	readHead        read the request's head, and start the exchange (exchange.go)
+//	readHead        read the request's head, and start the exchange (http_exchange.go)
 //	nextRequest     the exchange has ended: wait again, or close
 //	startLinger     close, but only after the client has read the response
 //	discardInput    meanwhile, throw away what it still sends

@@ -15,13 +15,13 @@ import (
 // An exchange is one request and its response. These functions run in this order. Each returns to the loop when it must
 // wait.
 //
-//	newExchange      the first byte of a request is there; readHead (client.go) reads the rest of the head
+//	newExchange      the first byte of a request is there; readHead (http_client.go) reads the rest of the head
 //	startExchange    the head is complete
-//	useKey           the key is known, perhaps from the body (message.go); look it up if need be (lookup.go)
+//	useKey           the key is known, perhaps from the body (key_message.go); look it up if need be (key_lookup.go)
 //	attempt          choose a node; called again for each retry
 //	connectNode      take an idle connection, or dial (dial.go)
-//	sendRequest      write the head; upload (upload.go) writes the body as it arrives
-//	readResponse     forward the response (response.go)
+//	sendRequest      write the head; upload (http_upload.go) writes the body as it arrives
+//	readResponse     forward the response (http_response.go)
 //	endAttempt       retry, reply with an error, or finish
 //	endAfterFlush    wait until the client has taken the response
 //	endExchange      log it, and wait for the next request

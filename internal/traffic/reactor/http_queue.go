@@ -10,7 +10,7 @@ import (
 // When every node of a pool is at its limit, requests wait in a queue. Each loop has its own for each pool. They cost
 // nothing while there is room.
 //
-//	enqueue      no node has room (attempt, exchange.go)
+//	enqueue      no node has room (attempt, http_exchange.go)
 //	wakeQueue    an attempt at the pool has ended: let a request go, here or on another loop
 //	admitNext    those first in the queue choose their nodes, as long as there is room
 //	dequeue      it has a node, or its time is over
@@ -79,7 +79,7 @@ func (l *loop) admitNext(pool *roost.PoolLive) {
 	}
 }
 
-// admitted continues where attempt (exchange.go) left off.
+// admitted continues where attempt (http_exchange.go) left off.
 func (l *loop) admitted(ex *exchange, refusal roost.Refusal) {
 	defer l.recoverPanic(ex.client)
 	switch {

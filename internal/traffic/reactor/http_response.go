@@ -14,9 +14,9 @@ import (
 //
 //	readResponse            the node's socket has something to read
 //	readResponseHead        forward a head, or act on it
-//	forwardResponse         forward a piece of the body; spliceResponse (splice.go) forwards long ones without copying
+//	forwardResponse         forward a piece of the body; spliceResponse (conn_splice.go) forwards long ones without copying
 //	setResponseTimeouts     after each piece
-//	endAttempt              the response is complete, or broke off (exchange.go)
+//	endAttempt              the response is complete, or broke off (http_exchange.go)
 
 var (
 	errNoResponse = errors.New("the node closed the connection without an answer")

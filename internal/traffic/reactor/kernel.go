@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// kernel is what a loop asks of the system (epoll_linux.go, poll.go); tests have their own. Only wait waits. An errno of 0 is success, and
+// kernel is what a loop asks of the system (kernel_epoll_linux.go, kernel_poll.go); tests have their own.
+// Only wait waits. An errno of 0 is success, and
 // after EAGAIN an event follows.
 type kernel interface {
 	// wait returns what has become ready, after at most d. hold: the loop is busy, and should be back at once when

@@ -12,7 +12,7 @@ import (
 //
 //	awaitMessage    the head is complete
 //	readMessage     more has come
-//	peekMessage     look for the key, and go on with useKey (exchange.go)
+//	peekMessage     look for the key, and go on with useKey (http_exchange.go)
 //	endKeyWait      there will be none
 
 // keyWait is what an exchange waits for before its first attempt.
@@ -21,7 +21,7 @@ type keyWait uint8
 const (
 	keyKnown keyWait = iota
 	awaitsMessage
-	awaitsLookup // lookup.go
+	awaitsLookup // key_lookup.go
 )
 
 func (l *loop) awaitMessage(ex *exchange, input []byte) {

@@ -21,7 +21,7 @@ import (
 //	assignSockets    Serve begins: each socket goes to a loop, which watches it (addSocket)
 //	accept           connections wait at a socket
 //	admit            count the connection, and choose a loop for it
-//	adopt            on that loop: watch the connection, and set it up (setup.go)
+//	adopt            on that loop: watch the connection, and set it up (listener_setup.go)
 //	drain            no more connections, by Retire, Drain, HandOver or the end of Serve's context
 //	checkListeners   later: close the sockets that drain
 

@@ -14,8 +14,8 @@ import (
 //	awaitFirstBytes   a PROXY header, or what the route of a TCP connection looks at, has not come yet
 //	readFirstBytes    more of it has come
 //	startTLS          the handshake (tls_handshake.go)
-//	routeTCP          of a listener for TCP: find the node (tcp.go)
-//	awaitRequest      of one for HTTP: wait for the first request (client.go)
+//	routeTCP          of a listener for TCP: find the node (tunnel_tcp.go)
+//	awaitRequest      of one for HTTP: wait for the first request (http_client.go)
 
 func (l *loop) setupConn(c *conn) {
 	snapshot := l.engine.opts.Snapshot.Load()

@@ -19,14 +19,14 @@ import (
 //	onEvent          write unsent output, and see whether there is something to read
 //	onReadable       go on by the connection's state
 //	runQueued        onReadable for connections that were left with something to read
-//	flushSessions    frames of HTTP/2 that streams have written (session.go)
+//	flushSessions    frames of HTTP/2 that streams have written (h2_session.go)
 //	sendOutbox       small writes of all connections, by one system call
-//	runTimers        timedOut for connections whose time is over (events.go)
+//	runTimers        timedOut for connections whose time is over (loop_events.go)
 //	checkListeners   listeners that pause or close (listener.go)
-//	housekeeping     now and then (events.go)
-//	runBacklogs      new long connections that wait because of the rate (throttle.go)
-//	releaseSome      when the engine ends: clients that are sent away (release.go)
-//	searchStrays     a part of the search for tunnels that have to move (strays.go)
+//	housekeeping     now and then (loop_events.go)
+//	runBacklogs      new long connections that wait because of the rate (move_throttle.go)
+//	releaseSome      when the engine ends: clients that are sent away (move_release.go)
+//	searchStrays     a part of the search for tunnels that have to move (move_strays.go)
 
 // loop is one thread and its connections. Only that thread uses it, except for the inbox and the counters.
 //

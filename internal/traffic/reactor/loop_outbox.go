@@ -3,7 +3,7 @@ package reactor
 import "syscall"
 
 // When a turn has several events, small writes that end a message wait in the outbox until the turn is over. Then they
-// go out by one system call (ring.go), which costs as much as parsing a request. For all other code it is as if the
+// go out by one system call (kernel_ring_linux.go), which costs as much as parsing a request. For all other code it is as if the
 // socket had not taken the output yet (writeBlocked).
 //
 //	writeBatched    write that may wait

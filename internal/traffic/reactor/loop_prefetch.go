@@ -2,7 +2,7 @@ package reactor
 
 import "syscall"
 
-// When a turn has several events, small messages are read for many connections by one system call (ring.go), before the
+// When a turn has several events, small messages are read for many connections by one system call (kernel_ring_linux.go), before the
 // first is handled. Each connection finds its bytes when it reads (recvSocket).
 
 const (

@@ -14,7 +14,7 @@ import (
 // The client of a tunnel is sent away in this order. Bytes go on in both directions until dismiss, and to the node after it.
 //
 //	moveTunnel, releaseTunnel   begin
-//	moveAnswered                the user's callback has said what to do (redirect_ask.go)
+//	moveAnswered                the user's callback has said what to do (move_redirect_ask.go)
 //	continueMove                every moveTick: wait for a quiet moment between messages, and later for both sides to close
 //	mustStop, stopAfter         there is no such moment: take the end of a message in what was just read
 //	dismiss                     write the last words, and close that direction

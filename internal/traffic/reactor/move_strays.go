@@ -17,7 +17,7 @@ import (
 //	beginSearch    list the nodes that have tunnels
 //	searchNode     count them, and queue the strays
 //	endSearch      publish the counts
-//	moveStrays     send the queued ones away, at the rate (stray_queue.go)
+//	moveStrays     send the queued ones away, at the rate (move_stray_queue.go)
 
 const (
 	// searchShare is the work of one turn, in tunnels that are at home: some 20 ns each. What costs more counts as several.

@@ -18,7 +18,7 @@ import (
 //
 //	dialRelayed   wait, or
 //	askRelay      have a goroutine ask the other balancer
-//	relayDone     it has answered: go on with a socket pair (bridge.go), or wait for room
+//	relayDone     it has answered: go on with a socket pair (relay_bridge.go), or wait for room
 //	makeRoom      close an idle connection through that balancer
 const (
 	// maxRelayDials is how many connections through one balancer are made at once. Each loop has its share, and at least one.

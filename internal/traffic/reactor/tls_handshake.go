@@ -25,7 +25,7 @@ import (
 //	handshakeWaits     it needs more: send what it has written, and
 //	feedHandshake      give it the client's next records
 //	handshakeEnded     it is done, or has failed
-//	handshakeDone      all of it was sent: continue with setupConn (setup.go)
+//	handshakeDone      all of it was sent: continue with setupConn (listener_setup.go)
 
 // handshake is the state of one. While the goroutine computes, all of it but waiting belongs to the goroutine, and
 // otherwise to the loop.

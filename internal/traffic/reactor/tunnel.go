@@ -9,7 +9,7 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// A tunnel connects a client and a node whose bytes go both ways unread: of a TCP listener (tcp.go), or after a
+// A tunnel connects a client and a node whose bytes go both ways unread: of a TCP listener (tunnel_tcp.go), or after a
 // protocol upgrade.
 //
 //	upgrade           an exchange becomes a tunnel
@@ -19,8 +19,8 @@ import (
 //	endIfDone         both sides have closed in order
 //	tunnelBroke       a connection broke
 //	tunnelTimeout     a deadline is over
-//	shutdownTunnel    the node was cut (evict.go): ask both sides to end
-//	moveTunnel        its key has another owner (redirect.go)
+//	shutdownTunnel    the node was cut (node_evict.go): ask both sides to end
+//	moveTunnel        its key has another owner (move_redirect.go)
 //	cutTunnel         end it now
 //	endTunnel         close both connections, and log it
 

@@ -12,7 +12,7 @@ import (
 // A connection of a TCP listener becomes a tunnel in this order.
 //
 //	routeTCP        find route, key and pool, from the first bytes if the route looks at them
-//	startTCP        the key is known; look it up if need be (lookup.go)
+//	startTCP        the key is known; look it up if need be (key_lookup.go)
 //	connectTCP      choose a node and dial (dial.go); called again for each retry
 //	tcpConnected    send the first bytes, and start the tunnel (tunnel.go)
 //	tcpFailed       retry, or
