@@ -326,7 +326,7 @@ func (l *loop) dialFailed(d *dialing, f roost.Fault, err error) {
 // endDial makes sure that nothing goes on with a dial. It does no harm if there is none.
 func (l *loop) endDial(d *dialing) {
 	if d.backlog != nil {
-		l.leaveBacklog(d)
+		l.throttle.leave(d, l.mono)
 	} else if d.waits == waitsOwner {
 		l.countParked(d, -1)
 	}

@@ -24,7 +24,7 @@ import (
 //	runTimers        timedOut for connections whose time is over (loop_events.go)
 //	checkListeners   listeners that pause or close (listener.go)
 //	housekeeping     now and then (loop_events.go)
-//	runBacklogs      new long connections that wait because of the rate (move_throttle.go)
+//	throttle.run     new long connections that wait because of the rate (move_throttle.go)
 //	releaseSome      when the engine ends: clients that are sent away (move_release.go)
 //	searchStrays     a part of the search for tunnels that have to move (move_strays.go)
 
@@ -155,7 +155,7 @@ func newLoop(e *Engine, id int, k kernel) *loop {
 		prefetchBuf: make([]byte, maxPrefetched*prefetchSize), idleConns: idleByNode{}, queues: map[*roost.PoolLive][]*exchange{},
 		tunnels: map[*roost.Live]*tunnelList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
 	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[roost.MemberID]*relayPeer{}, map[int32]*bridge{}
-	l.throttle.backlogs = map[*roost.Live]*backlog{}
+	l.throttle = newThrottle(l)
 	l.ending = ending{until: never, admitUntil: never, nodes: map[*roost.Live]*departures{}}
 	l.readClock()
 	l.wheel.at = l.mono >> slotBits
@@ -175,9 +175,7 @@ func (l *loop) run() {
 
 // turn waits once, and handles all that came.
 func (l *loop) turn() {
-	if l.throttle.waiting > 0 {
-		l.wakeBy(l.throttle.due)
-	}
+	l.wakeBy(l.throttle.nextRun())
 	if len(l.waiters)+l.parked > 0 {
 		l.wakeBy(l.lastHousekeeping + int64(queueCheckEvery))
 	}
@@ -223,7 +221,7 @@ func (l *loop) turn() {
 	l.runTimers()
 	l.checkListeners()
 	l.housekeeping()
-	l.runBacklogs()
+	l.throttle.run(l.mono, l.ending.admitUntil)
 	l.releaseSome()
 	l.searchStrays()
 	l.keepTunnelsWarm()

@@ -46,7 +46,9 @@ func (e *Engine) planRelease(limit time.Duration, atOnce bool) {
 		l.post(func(l *loop) {
 			r := &l.ending
 			r.until, r.atOnce, r.last = min(r.until, l.mono+int64(span)), r.atOnce || atOnce, l.mono
-			if r.admitUntil, l.throttle.due = r.until, 0; r.atOnce {
+			l.throttle.reschedule()
+			r.admitUntil = r.until
+			if r.atOnce {
 				r.admitUntil = l.mono // they would be sent away as soon as they are connected
 			}
 		})

@@ -11,11 +11,11 @@ import (
 // New long connections above a node's rate wait in its backlog. Like those that wait for owners they have no attempt meanwhile, and
 // choose again afterwards.
 //
-//	throttleTCP, throttleExchange   go on, or
-//	joinBacklog                     wait
-//	runBacklogs                     the oldest try again (runWaiter), or have waited for too long
+//	throttleTCP, throttleExchange   go on (throttle.admit), or
+//	throttle.join                   wait
+//	throttle.run                    the oldest try again (runWaiter), or have waited for too long
 //	dropIfClosed                    the client has given up
-//	leaveBacklog                    after any of these (endDial)
+//	throttle.leave                  after any of these (endDial)
 
 const (
 	// maxThrottleWait is below the 10 s after which the least patient MQTT clients give up.
@@ -24,12 +24,23 @@ const (
 	maxBacklogSteps = 256
 )
 
-// throttle is what a loop keeps to limit new connections to nodes.
+// throttleHost is the part of the loop that a throttle uses. Both methods take the dial out of its backlog.
+type throttleHost interface {
+	runWaiter(*dialing) // choose a node again
+	turnAway(*dialing)  // close the client
+}
+
+// throttle limits the rate of one loop's new long connections to each node. Times are those of the loop's monotonic clock.
 type throttle struct {
+	host     throttleHost
 	backlogs map[*roost.Live]*backlog
 	waiting  int   // in all of them
 	due      int64 // none has anything to do before
 	lastJoin int64
+}
+
+func newThrottle(host throttleHost) throttle {
+	return throttle{host: host, backlogs: map[*roost.Live]*backlog{}}
 }
 
 // backlog is a heap with the oldest first: who comes over from another node keeps its age.
@@ -40,55 +51,36 @@ type backlog struct {
 	pool  *roost.PoolLive
 }
 
-// throttleTCP and throttleExchange report whether the client has to wait for the node of its attempt, or was closed.
-func (l *loop) throttleTCP(t *tunnel) bool {
-	tcp := t.session
-	if !tcp.settings.Moves.LimitsNew || l.withinRate(&tcp.dialing, tcp.Pool.Pace.Rate) {
-		return false
-	}
-	tcp.Withdraw()
-	l.joinBacklog(&tcp.dialing, tcp.Pool.Pace.Rate)
-	return true
-}
-
-func (l *loop) throttleExchange(ex *exchange, input []byte) bool {
-	if !ex.Settings().Moves.LimitsNew || !ex.AsksUpgrade() || l.withinRate(ex.ownDial(), ex.Pool.Pace.Rate) {
-		return false
-	}
-	l.saveInput(ex.client, input)
-	ex.Withdraw()
-	l.joinBacklog(&ex.dialing, ex.Pool.Pace.Rate)
-	return true
-}
-
-func (l *loop) withinRate(d *dialing, rate int) bool {
+// admit reports whether d may connect to its node now, and if so counts it against the rate. A rate of 0 is unlimited.
+func (th *throttle) admit(d *dialing, rate int, now int64) bool {
 	if rate == 0 {
 		return true
 	}
 	live := d.attempt.Live
 	p := newPacer(&live.NextConn, rate)
-	if b := l.throttle.backlogs[live]; b != nil {
+	if b := th.backlogs[live]; b != nil {
 		if b.pacer = p; d.throttledAt == 0 || b.dials[0].throttledAt < d.throttledAt {
 			return false
 		}
 	}
-	return l.byAge(p, d).take(l.mono)
+	return byAge(p, d, now).take(now)
 }
 
 // byAge lets a client go the earlier the longer it has waited. That keeps a rough order between loops.
-func (l *loop) byAge(p pacer, d *dialing) pacer {
+func byAge(p pacer, d *dialing, now int64) pacer {
 	left := int64(maxThrottleWait)
 	if d.throttledAt != 0 {
-		left = max(0, left-(l.mono-d.throttledAt))
+		left = max(0, left-(now-d.throttledAt))
 	}
 	p.early -= p.early / 3 * left / int64(maxThrottleWait)
 	return p
 }
 
-func (l *loop) joinBacklog(d *dialing, rate int) {
-	th, live := &l.throttle, d.attempt.Live
+// join puts d in the backlog of its node. It turns the client away if that has closed or too many are waiting.
+func (th *throttle) join(d *dialing, rate int, now int64) {
+	live := d.attempt.Live
 	if d.client.hup || d.client.eof || th.waiting == maxParkedTunnels {
-		l.turnAway(d)
+		th.host.turnAway(d)
 		return
 	}
 	b := th.backlogs[live]
@@ -97,7 +89,7 @@ func (l *loop) joinBacklog(d *dialing, rate int) {
 		th.backlogs[live] = b
 	}
 	if d.throttledAt == 0 {
-		th.lastJoin = max(l.mono, th.lastJoin+1) // no two are of the same age
+		th.lastJoin = max(now, th.lastJoin+1) // no two are of the same age
 		d.throttledAt = th.lastJoin
 	}
 	d.waits, d.backlog, d.parkedAt = waitsOwner, b, 0
@@ -108,9 +100,20 @@ func (l *loop) joinBacklog(d *dialing, rate int) {
 	b.pool.Throttled.Add(1)
 }
 
-func (l *loop) runBacklogs() {
-	th := &l.throttle
-	if th.waiting == 0 || l.mono < th.due {
+// nextRun returns the time at which run next has work to do.
+func (th *throttle) nextRun() int64 {
+	if th.waiting == 0 {
+		return never
+	}
+	return th.due
+}
+
+// reschedule makes the next run look at every backlog.
+func (th *throttle) reschedule() { th.due = 0 }
+
+// run retries the dials that are due, and turns away those that have waited too long or are still waiting at admitUntil.
+func (th *throttle) run(now, admitUntil int64) {
+	if th.waiting == 0 || now < th.due {
 		return
 	}
 	th.due = never
@@ -118,52 +121,30 @@ func (l *loop) runBacklogs() {
 	for _, b := range th.backlogs {
 		for ; len(b.dials) > 0; steps++ {
 			d := b.dials[0]
-			deadline := min(d.throttledAt+int64(maxThrottleWait), l.ending.admitUntil)
-			if due := min(deadline, l.byAge(b.pacer, d).readyAt()); l.mono < due || steps == maxBacklogSteps {
+			deadline := min(d.throttledAt+int64(maxThrottleWait), admitUntil)
+			if due := min(deadline, byAge(b.pacer, d, now).readyAt()); now < due || steps == maxBacklogSteps {
 				th.due = min(th.due, due)
 				break
 			}
-			if l.mono >= deadline {
-				l.turnAway(d)
+			if now >= deadline {
+				th.host.turnAway(d)
 			} else {
-				l.runWaiter(d)
+				th.host.runWaiter(d)
 			}
 		}
 	}
 }
 
-// dropIfClosed takes a client in a backlog that has closed its side for gone. Else impatient clients could use up the whole rate.
-func (l *loop) dropIfClosed(c *conn) bool {
-	d := dialingOf(c)
-	if d == nil || d.backlog == nil {
-		return false
-	}
-	l.turnAway(d)
-	return true
-}
-
-// turnAway says nothing to the client: after an error some never come back.
-func (l *loop) turnAway(d *dialing) {
-	defer l.recoverPanic(d.client)
-	l.endDial(d)
-	why := proxy.LocalReply{Status: 503, Code: "rate_limited"}
-	if d.tunnel != nil {
-		l.rejectTCP(d.client, d.tunnel.session, why)
-		return
-	}
-	d.exchange.Record.Reason = why.Code
-	l.abortResponse(d.exchange)
-}
-
-func (l *loop) leaveBacklog(d *dialing) {
+// leave removes d from its backlog and records how long it waited.
+func (th *throttle) leave(d *dialing, now int64) {
 	b := d.backlog
 	if heap.Remove(b, d.place); len(b.dials) == 0 {
-		delete(l.throttle.backlogs, b.node)
+		delete(th.backlogs, b.node)
 	}
 	d.backlog = nil
-	l.throttle.waiting--
+	th.waiting--
 	b.pool.Throttled.Add(-1)
-	if waited := max(0, l.mono-d.throttledAt); d.tunnel != nil {
+	if waited := max(0, now-d.throttledAt); d.tunnel != nil {
 		d.tunnel.session.Record.Queued = waited
 	} else {
 		d.exchange.Record.Queued = waited
@@ -188,4 +169,48 @@ func (b *backlog) Pop() any {
 	d := b.dials[last]
 	b.dials[last], b.dials = nil, b.dials[:last]
 	return d
+}
+
+// throttleTCP and throttleExchange report whether the client has to wait for the node of its attempt, or was closed.
+func (l *loop) throttleTCP(t *tunnel) bool {
+	tcp := t.session
+	if !tcp.settings.Moves.LimitsNew || l.throttle.admit(&tcp.dialing, tcp.Pool.Pace.Rate, l.mono) {
+		return false
+	}
+	tcp.Withdraw()
+	l.throttle.join(&tcp.dialing, tcp.Pool.Pace.Rate, l.mono)
+	return true
+}
+
+func (l *loop) throttleExchange(ex *exchange, input []byte) bool {
+	if !ex.Settings().Moves.LimitsNew || !ex.AsksUpgrade() || l.throttle.admit(ex.ownDial(), ex.Pool.Pace.Rate, l.mono) {
+		return false
+	}
+	l.saveInput(ex.client, input)
+	ex.Withdraw()
+	l.throttle.join(&ex.dialing, ex.Pool.Pace.Rate, l.mono)
+	return true
+}
+
+// dropIfClosed takes a client in a backlog that has closed its side for gone. Else impatient clients could use up the whole rate.
+func (l *loop) dropIfClosed(c *conn) bool {
+	d := dialingOf(c)
+	if d == nil || d.backlog == nil {
+		return false
+	}
+	l.turnAway(d)
+	return true
+}
+
+// turnAway says nothing to the client: after an error some never come back.
+func (l *loop) turnAway(d *dialing) {
+	defer l.recoverPanic(d.client)
+	l.endDial(d)
+	why := proxy.LocalReply{Status: 503, Code: "rate_limited"}
+	if d.tunnel != nil {
+		l.rejectTCP(d.client, d.tunnel.session, why)
+		return
+	}
+	d.exchange.Record.Reason = why.Code
+	l.abortResponse(d.exchange)
 }
