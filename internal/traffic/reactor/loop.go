@@ -26,7 +26,7 @@ import (
 //	housekeeping     now and then (loop_events.go)
 //	throttle.run     new long connections that wait because of the rate (move_throttle.go)
 //	releaseSome      when the engine ends: clients that are sent away (move_release.go)
-//	searchStrays     a part of the search for tunnels that have to move (move_strays.go)
+//	strays.run       a part of the search for tunnels that have to move (move_strays.go)
 
 // loop is one thread and its connections. Only that thread uses it, except for the inbox and the counters.
 //
@@ -103,7 +103,7 @@ type loop struct {
 
 	throttle  throttle
 	ending    ending
-	strays    straySearch
+	strays    *straySearch
 	redirects redirects
 
 	lastHousekeeping, lastSweep, lastEviction int64
@@ -156,6 +156,7 @@ func newLoop(e *Engine, id int, k kernel) *loop {
 		tunnels: map[*roost.Live]*tunnelList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
 	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[roost.MemberID]*relayPeer{}, map[int32]*bridge{}
 	l.throttle = newThrottle(l)
+	l.strays = newStraySearch(l, &l.slab, l.tunnels)
 	l.ending = ending{until: never, admitUntil: never, nodes: map[*roost.Live]*departures{}}
 	l.readClock()
 	l.wheel.at = l.mono >> slotBits
@@ -223,7 +224,7 @@ func (l *loop) turn() {
 	l.housekeeping()
 	l.throttle.run(l.mono, l.ending.admitUntil)
 	l.releaseSome()
-	l.searchStrays()
+	l.strays.run(l.engine.opts.Snapshot.Load(), l.mono)
 	l.keepTunnelsWarm()
 	for len(l.dirtySessions)+len(l.wokenStreams)+len(l.outbox) > 0 {
 		l.flushSessions()

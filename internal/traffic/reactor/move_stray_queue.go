@@ -61,8 +61,8 @@ func (q *strayQueue) add(s stray) {
 	q.buckets[q.to-1] = q.buckets[q.to-1][1:]
 }
 
-// moveStrays reports whether the queue is done with. Its strays were found by an earlier snapshot, so each is judged again.
-func (l *loop) moveStrays(q *strayQueue, snapshot *roost.Snapshot, share *int) bool {
+// moveQueued reports whether the queue is done with. Its strays were found by an earlier snapshot, so each is judged again.
+func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now int64, share *int) bool {
 	i := slices.IndexFunc(snapshot.Pools, func(p roost.PoolView) bool { return p.Live == q.pool })
 	if i < 0 || snapshot.Pools[i].Settings.Moves.Rate == 0 || snapshot.Pools[i].Table.Hash != q.hash {
 		return true
@@ -71,27 +71,27 @@ func (l *loop) moveStrays(q *strayQueue, snapshot *roost.Snapshot, share *int) b
 	if pool.Pace.Paused {
 		return false
 	}
-	if l.mono < q.nextPass {
-		l.wakeBy(q.nextPass)
+	if now < q.nextPass {
+		s.host.wakeBy(q.nextPass)
 		return false
 	}
 	for ; q.from < q.to; q.from, q.next = q.from+1, 0 {
 		for ; q.next < len(q.buckets[q.from]); q.next++ {
 			if *share -= hashCost; *share < 0 {
-				l.wakeBy(l.mono)
+				s.host.wakeBy(now)
 				return false
 			}
-			s := q.buckets[q.from][q.next]
-			node := l.slab.find(s.node)
+			queued := q.buckets[q.from][q.next]
+			node := s.slab.find(queued.node)
 			if node == nil || node.tunnel.leaving() {
 				continue
 			}
-			if owner, urgency := pick.Stray(pool, s.key, s.at); urgency >= pick.MovePaced && pool.Nodes[owner].Live != node.tunnel.Live {
-				if q.atRate[owner] || !l.mayMoveTo(pool.Nodes[owner].Live, pool) {
+			if owner, urgency := pick.Stray(pool, queued.key, queued.at); urgency >= pick.MovePaced && pool.Nodes[owner].Live != node.tunnel.Live {
+				if q.atRate[owner] || !mayMoveTo(pool.Nodes[owner].Live, pool, now) {
 					q.atRate[owner] = true
 					continue
 				}
-				*share -= l.moveStray(node.tunnel, pool, owner)
+				*share -= s.host.moveStray(node.tunnel, pool, owner)
 			}
 		}
 	}
@@ -99,15 +99,15 @@ func (l *loop) moveStrays(q *strayQueue, snapshot *roost.Snapshot, share *int) b
 		return true
 	}
 	clear(q.atRate)
-	q.from, q.nextPass = 0, l.mono+int64(passEvery)
-	l.wakeBy(q.nextPass)
+	q.from, q.nextPass = 0, now+int64(passEvery)
+	s.host.wakeBy(q.nextPass)
 	return false
 }
 
 // mayMoveTo takes a place in this balancer's part of the rate. The leader sets the pace, and one of its steps passes at once. This is
 // for what it can't cut into steps: a large group, a node that was removed, a healed split.
-func (l *loop) mayMoveTo(node *roost.Live, pool *roost.PoolView) bool {
+func mayMoveTo(node *roost.Live, pool *roost.PoolView, now int64) bool {
 	p := newPacer(&node.NextMove, max(1, pool.Pace.Rate))
 	p.early = p.interval * int64(pool.Settings.Moves.Rate) / 2
-	return p.take(l.mono)
+	return p.take(now)
 }

@@ -13,11 +13,11 @@ import (
 // A stray is a tunnel that is not at the owner of its key. When tunnels or the snapshot have changed, a loop goes through the tunnels of
 // pools with moves, a part in each turn.
 //
-//	searchStrays   called in every turn
-//	beginSearch    list the nodes that have tunnels
-//	searchNode     count them, and queue the strays
-//	endSearch      publish the counts
-//	moveStrays     send the queued ones away, at the rate (move_stray_queue.go)
+//	run          called in every turn
+//	begin        list the nodes that have tunnels
+//	searchNode   count them, and queue the strays
+//	end          publish the counts
+//	moveQueued   send the queued ones away, at the rate (move_stray_queue.go)
 
 const (
 	// searchShare is the work of one turn, in tunnels that are at home: some 20 ns each. What costs more counts as several.
@@ -33,7 +33,18 @@ const (
 	noKey roost.KeyHash = 1
 )
 
+// strayHost is the part of the loop that a straySearch uses.
+type strayHost interface {
+	wakeBy(t int64)
+	moveStray(t *tunnel, pool *roost.PoolView, owner roost.NodeRef) (cost int)
+}
+
+// straySearch counts one loop's tunnels and finds those that have to move. Times are those of the loop's monotonic clock.
 type straySearch struct {
+	host  strayHost
+	slab  *slab                       // the loop's connections; only read
+	lists map[*roost.Live]*tunnelList // the loop's tunnels; the search fills in their keys
+
 	snapshot *roost.Snapshot // of the search under way, or of the last one
 	pools    []*poolSearch
 	nodes    []nodeSearch // that are left
@@ -43,6 +54,10 @@ type straySearch struct {
 
 	queues []*strayQueue
 	counts atomic.Pointer[[]roost.Census] // for other goroutines
+}
+
+func newStraySearch(host strayHost, conns *slab, lists map[*roost.Live]*tunnelList) *straySearch {
+	return &straySearch{host: host, slab: conns, lists: lists}
 }
 
 type poolSearch struct {
@@ -61,44 +76,43 @@ type nodeSearch struct {
 // tunnelsChanged asks for two searches: the second one finds large groups.
 func (s *straySearch) tunnelsChanged() { s.stale = 2 }
 
-func (l *loop) searchStrays() {
-	s := &l.strays
-	if len(l.tunnels) == 0 && s.stale == 0 && len(s.nodes) == 0 {
+// run does one turn's share of the work: it moves queued strays, and continues the search or begins one if that is due.
+func (s *straySearch) run(snapshot *roost.Snapshot, now int64) {
+	if len(s.lists) == 0 && s.stale == 0 && len(s.nodes) == 0 {
 		s.snapshot = nil
 		return
 	}
-	snapshot, share := l.engine.opts.Snapshot.Load(), searchShare
-	s.queues = slices.DeleteFunc(s.queues, func(q *strayQueue) bool { return l.moveStrays(q, snapshot, &share) })
+	share := searchShare
+	s.queues = slices.DeleteFunc(s.queues, func(q *strayQueue) bool { return s.moveQueued(q, snapshot, now, &share) })
 	if len(s.nodes) == 0 {
-		rested, rest := time.Duration(l.mono-s.endedAt), searchEvery+time.Duration(s.tunnels)*searchRest
+		rested, rest := time.Duration(now-s.endedAt), searchEvery+time.Duration(s.tunnels)*searchRest
 		if due := s.stale > 0 && rested >= rest || snapshot != s.snapshot && rested >= rest/4; !due {
 			return
 		}
-		l.beginSearch(snapshot)
+		s.begin(snapshot)
 	}
 	for len(s.nodes) > 0 {
-		if !l.searchNode(&s.nodes[0], &share) {
-			l.wakeBy(l.mono)
+		if !s.searchNode(&s.nodes[0], &share) {
+			s.host.wakeBy(now)
 			return
 		}
 		s.nodes = s.nodes[1:]
 	}
-	l.endSearch()
+	s.end(now)
 }
 
-func (l *loop) beginSearch(snapshot *roost.Snapshot) {
-	s := &l.strays
+func (s *straySearch) begin(snapshot *roost.Snapshot) {
 	s.snapshot, s.tunnels, s.stale = snapshot, 0, max(0, s.stale-1)
 	for i := range snapshot.Pools {
 		if view := &snapshot.Pools[i]; view.Settings.Moves.Rate > 0 {
-			l.beginPool(view)
+			s.beginPool(view)
 		}
 	}
 }
 
-func (l *loop) beginPool(view *roost.PoolView) {
-	s, refs := &l.strays, map[*roost.Live]roost.NodeRef{}
-	for live, list := range l.tunnels {
+func (s *straySearch) beginPool(view *roost.PoolView) {
+	refs := map[*roost.Live]roost.NodeRef{}
+	for live, list := range s.lists {
 		if list.pool == view.ID {
 			refs[live] = roost.NoNode // the table of the other side of a split may not have the node at all
 		}
@@ -109,13 +123,13 @@ func (l *loop) beginPool(view *roost.PoolView) {
 	pool := &poolSearch{view: view, counter: census.Begin(view.Table, s.lastCount(view.ID))}
 	s.pools = append(s.pools, pool)
 	for ref := range view.Nodes {
-		if n := &view.Nodes[ref]; l.tunnels[n.Live] != nil {
+		if n := &view.Nodes[ref]; s.lists[n.Live] != nil {
 			refs[n.Live] = roost.NodeRef(ref)
-			pool.counter.AddNode(n.ID, len(l.tunnels[n.Live].conns))
+			pool.counter.AddNode(n.ID, len(s.lists[n.Live].conns))
 		}
 	}
 	for live, ref := range refs {
-		list := l.tunnels[live]
+		list := s.lists[live]
 		if len(list.keys) == 0 || list.hash != view.Table.Hash {
 			list.keys, list.hash = make([]roost.KeyHash, len(list.conns)), view.Table.Hash
 		}
@@ -124,17 +138,24 @@ func (l *loop) beginPool(view *roost.PoolView) {
 	}
 }
 
-func (s *straySearch) lastCount(pool roost.PoolID) roost.Census {
+// lastCounts returns the result of the last complete search. Any goroutine may call it.
+func (s *straySearch) lastCounts() []roost.Census {
 	if counts := s.counts.Load(); counts != nil {
-		if i := slices.IndexFunc(*counts, func(c roost.Census) bool { return c.Pool == pool }); i >= 0 {
-			return (*counts)[i]
-		}
+		return *counts
+	}
+	return nil
+}
+
+func (s *straySearch) lastCount(pool roost.PoolID) roost.Census {
+	counts := s.lastCounts()
+	if i := slices.IndexFunc(counts, func(c roost.Census) bool { return c.Pool == pool }); i >= 0 {
+		return counts[i]
 	}
 	return roost.Census{}
 }
 
 // searchNode reports whether it got through before the turn's share was used up.
-func (l *loop) searchNode(n *nodeSearch, share *int) bool {
+func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 	list, pool := n.list, n.pool
 	for ; *share > 0; *share-- {
 		if n.left = min(n.left, len(list.keys)) - 1; n.left < 0 {
@@ -144,7 +165,7 @@ func (l *loop) searchNode(n *nodeSearch, share *int) bool {
 		if *key == 0 {
 			*share -= hashCost
 			*key = noKey
-			if text := l.slab.at(index).tunnel.Key(); text != "" {
+			if text := s.slab.at(index).tunnel.Key(); text != "" {
 				*key = list.hash.Sum([]byte(text))
 			}
 		}
@@ -155,7 +176,7 @@ func (l *loop) searchNode(n *nodeSearch, share *int) bool {
 		pool.counter.Add(*key, urgency != pick.AtHome)
 		switch urgency {
 		case pick.MoveNow:
-			*share -= l.moveStray(l.slab.at(index).tunnel, pool.view, owner)
+			*share -= s.host.moveStray(s.slab.at(index).tunnel, pool.view, owner)
 		case pick.MovePaced, pick.MoveLater:
 			*share -= strayCost
 			if pool.queue == nil {
@@ -163,15 +184,14 @@ func (l *loop) searchNode(n *nodeSearch, share *int) bool {
 			}
 			if pool.queue.wants(*key) {
 				*share -= hashCost
-				pool.queue.add(stray{l.slab.at(index).token(), *key, n.ref})
+				pool.queue.add(stray{s.slab.at(index).token(), *key, n.ref})
 			}
 		}
 	}
 	return false
 }
 
-func (l *loop) endSearch() {
-	s := &l.strays
+func (s *straySearch) end(now int64) {
 	s.queues = nil
 	if len(s.pools) == 0 {
 		s.counts.Store(nil)
@@ -180,12 +200,12 @@ func (l *loop) endSearch() {
 		for i, pool := range s.pools {
 			if counts[i] = pool.counter.End(); pool.queue != nil {
 				s.queues = append(s.queues, pool.queue)
-				l.wakeBy(l.mono)
+				s.host.wakeBy(now)
 			}
 		}
 		s.counts.Store(&counts)
 	}
-	s.pools, s.nodes, s.endedAt = nil, nil, l.mono
+	s.pools, s.nodes, s.endedAt = nil, nil, now
 }
 
 // moveStray returns what that has cost.
@@ -203,9 +223,7 @@ func (l *loop) moveStray(t *tunnel, pool *roost.PoolView, owner roost.NodeRef) i
 func (e *Engine) Census() []roost.Census {
 	var all []roost.Census
 	for _, l := range e.loops {
-		if counts := l.strays.counts.Load(); counts != nil {
-			all = append(all, *counts...)
-		}
+		all = append(all, l.strays.lastCounts()...)
 	}
 	if snapshot := e.opts.Snapshot.Load(); snapshot != nil {
 		for i := range snapshot.Pools {

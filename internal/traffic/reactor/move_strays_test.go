@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,7 +36,8 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 		b.Run(fmt.Sprint(percent, "% strays"), func(b *testing.B) {
 			in := place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 1, Owner: roost.Available}}
 			pool := roost.PoolView{ID: "fleet", Live: &roost.PoolLive{}, Pace: roost.Pace{Rate: 500, Paused: true}}
-			l := &loop{engine: &Engine{opts: Options{Snapshot: &atomic.Pointer[roost.Snapshot]{}}}, tunnels: map[*roost.Live]*tunnelList{}}
+			l := &loop{tunnels: map[*roost.Live]*tunnelList{}}
+			l.strays = newStraySearch(l, &l.slab, l.tunnels)
 			for i := range 10 {
 				n := roost.NodeView{ID: roost.NodeID(fmt.Sprint("n", i)), Live: &roost.Live{}}
 				in.Nodes, pool.Nodes = append(in.Nodes, roost.Node{ID: n.ID, Weight: roost.WeightOne}), append(pool.Nodes, n)
@@ -48,7 +48,7 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 				b.Fatal(err)
 			}
 			pool.Table, pool.Settings.Moves.Rate = table, 500
-			l.engine.opts.Snapshot.Store(&roost.Snapshot{Pools: []roost.PoolView{pool}})
+			snapshot := &roost.Snapshot{Pools: []roost.PoolView{pool}}
 			for i := range 1_000_000 {
 				k := in.Hash.Sum(fmt.Append(nil, i%50_000))
 				at := table.Owner(nil, k)
@@ -63,7 +63,7 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 				l.mono += int64(time.Minute)
 				l.strays.tunnelsChanged()
 				began := time.Now()
-				l.searchStrays()
+				l.strays.run(snapshot, l.mono)
 				turns = append(turns, time.Since(began))
 			}
 			if got := l.strays.lastCount("fleet"); got.Pool != "" && got.Strays != percent*10_000 {
