@@ -455,3 +455,6 @@ func (l *loop) release(c *conn) {
 	}
 	l.slab.free(c)
 }
+
+// socketAddr returns the address of our side of the socket.
+func (l *loop) socketAddr(c *conn) netip.AddrPort { return l.kernel.localAddr(c.fd) }

@@ -104,7 +104,7 @@ type loop struct {
 	throttle  throttle
 	ending    ending
 	strays    *straySearch
-	redirects redirects
+	redirects redirector
 
 	lastHousekeeping, lastSweep, lastEviction int64
 
@@ -157,6 +157,7 @@ func newLoop(e *Engine, id int, k kernel) *loop {
 	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[roost.MemberID]*relayPeer{}, map[int32]*bridge{}
 	l.throttle = newThrottle(l)
 	l.strays = newStraySearch(l, &l.slab, l.tunnels)
+	l.redirects = newRedirector(l, e)
 	l.ending = ending{until: never, admitUntil: never, nodes: map[*roost.Live]*departures{}}
 	l.readClock()
 	l.wheel.at = l.mono >> slotBits
@@ -243,6 +244,9 @@ func (l *loop) readClock() {
 	t := l.engine.opts.Now()
 	l.now, l.mono = t.UnixNano(), int64(t.Sub(l.engine.started))
 }
+
+// clock returns the monotonic time as of the last readClock.
+func (l *loop) clock() int64 { return l.mono }
 
 // wakeBy makes the next wait end at t or before.
 func (l *loop) wakeBy(t int64) { l.wakeAt = min(l.wakeAt, t) }
@@ -400,6 +404,18 @@ func (l *loop) post(f func(*loop)) bool {
 		l.kernel.wake()
 	}
 	return true
+}
+
+// deliver is post for a result that belongs to a connection. open reports whether the connection still exists; if so, a panic in f
+// ends only that connection.
+func (l *loop) deliver(to token, f func(open bool)) {
+	l.post(func(l *loop) {
+		c := l.slab.find(to)
+		if c != nil {
+			defer l.recoverPanic(c)
+		}
+		f(c != nil)
+	})
 }
 
 func (l *loop) runInbox() {

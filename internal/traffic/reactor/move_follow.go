@@ -10,30 +10,30 @@ import (
 
 // A tunnel that may have to move follows the messages that go through it, to know where one ends.
 
-func (l *loop) followTCP(t *tunnel, first []byte) {
-	if l.startFollowing(t, &t.session.settings) {
-		l.follow(t, t.client, first)
+func (r *redirector) followTCP(t *tunnel, first []byte) {
+	if r.startFollowing(t, &t.session.settings) {
+		r.follow(t, t.client, first)
 	}
 }
 
-// followUpgrade takes what the node has sent after its response.
-func (l *loop) followUpgrade(t *tunnel, ex *exchange, protocol string, input []byte) {
-	if !l.startFollowing(t, ex.Settings()) {
+// followUpgrade takes the bytes that the client sent after its request, and the node after its response.
+func (r *redirector) followUpgrade(t *tunnel, pool *roost.PoolSettings, protocol string, fromClient, fromNode []byte) {
+	if !r.startFollowing(t, pool) {
 		return
 	}
 	if strings.EqualFold(protocol, "websocket") {
 		t.protocol = redirect.WebSocket()
 	}
-	l.follow(t, t.client, l.input(t.client))
-	l.follow(t, t.node, input)
+	r.follow(t, t.client, fromClient)
+	r.follow(t, t.node, fromNode)
 }
 
-func (l *loop) startFollowing(t *tunnel, pool *roost.PoolSettings) bool {
+func (r *redirector) startFollowing(t *tunnel, pool *roost.PoolSettings) bool {
 	how := t.Route().Redirect
 	if how == nil && pool.Moves.Rate == 0 {
 		return false
 	}
-	l.redirects.prepare()
+	r.prepare()
 	if t.flags |= followed; how != nil {
 		t.flags |= keepsFirst
 	}
@@ -52,17 +52,17 @@ func (t *tunnel) needsBytes(from *conn) bool {
 	return t.is(followed) && t.protocol.Follows(from.side())
 }
 
-func (l *loop) framingOf(t *tunnel) redirect.Framing {
+func (r *redirector) framingOf(t *tunnel) redirect.Framing {
 	f := redirect.Framing{Protocol: t.protocol}
 	if t.is(midMessage) {
-		f.Partial = l.redirects.partial[t]
+		f.Partial = r.partial[t]
 	}
 	return f
 }
 
 // follow returns where the last message ends that ends in b; 0: none does.
-func (l *loop) follow(t *tunnel, from *conn, b []byte) (end int) {
-	r, f := &l.redirects, l.framingOf(t)
+func (r *redirector) follow(t *tunnel, from *conn, b []byte) (end int) {
+	f := r.framingOf(t)
 	end = f.Scan(from.side(), b)
 	if t.protocol = f.Protocol; f.Partial != (redirect.Partial{}) {
 		r.partial[t] = f.Partial
@@ -75,20 +75,20 @@ func (l *loop) follow(t *tunnel, from *conn, b []byte) (end int) {
 		first := r.first[t]
 		first = append(first, b[:min(len(b), redirect.MaxFirst-len(first))]...)
 		if r.first[t] = first; f.Introduced() || len(first) == redirect.MaxFirst {
-			l.endFirst(t, first)
+			r.endFirst(t, first)
 		}
 	}
 	return end
 }
 
 // endFirst keeps what a move will need of a client's first bytes.
-func (l *loop) endFirst(t *tunnel, first []byte) {
+func (r *redirector) endFirst(t *tunnel, first []byte) {
 	t.flags &^= keepsFirst
 	if limit := packetLimit(t.protocol, first); limit > 0 && limit < redirect.MaxReference {
-		l.redirects.limits[t] = limit
+		r.limits[t] = limit
 	}
 	if t.Route().Redirect.Ask == "" {
-		delete(l.redirects.first, t)
+		delete(r.first, t)
 	}
 }
 
@@ -97,10 +97,10 @@ func packetLimit(p redirect.Protocol, first []byte) uint32 {
 	return connect.MaxPacket
 }
 
-func (l *loop) unfollow(t *tunnel) {
+func (r *redirector) unfollow(t *tunnel) {
 	if t.is(followed) {
-		delete(l.redirects.partial, t)
-		delete(l.redirects.first, t)
-		delete(l.redirects.limits, t)
+		delete(r.partial, t)
+		delete(r.first, t)
+		delete(r.limits, t)
 	}
 }

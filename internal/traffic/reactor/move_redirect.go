@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -20,8 +21,25 @@ import (
 //	dismiss                     write the last words, and close that direction
 //	endMove                     the tunnel ends
 
-// redirects is what a loop keeps to tell clients their nodes.
-type redirects struct {
+// redirectHost is the part of the loop that a redirector uses: its clock and timers, and writing to and closing connections.
+type redirectHost interface {
+	askHost
+	arm(c *conn, d time.Duration)
+	socketAddr(c *conn) netip.AddrPort
+	write(c *conn, a, b []byte) syscall.Errno
+	closeWrite(c *conn)
+	close(c *conn)
+	abort(c *conn)
+	endTunnel(t *tunnel, aborted bool, cause string, end func(*conn))
+	tunnelBroke(t *tunnel, c *conn, errno syscall.Errno)
+}
+
+// redirector sends one loop's clients to their nodes. It tracks the message boundaries of tunnels (move_follow.go), chooses the
+// redirect message, and closes a tunnel between two messages.
+type redirector struct {
+	host     redirectHost
+	snapshot *atomic.Pointer[roost.Snapshot]
+
 	partial map[*tunnel]redirect.Partial // of those that are inside a message
 	first   map[*tunnel][]byte           // what clients began with, for callbacks
 	limits  map[*tunnel]uint32           // of MQTT clients that take only small packets
@@ -29,7 +47,11 @@ type redirects struct {
 	asker   asker
 }
 
-func (r *redirects) prepare() {
+func newRedirector(host redirectHost, e *Engine) redirector {
+	return redirector{host: host, snapshot: e.opts.Snapshot, asker: asker{host: host, engine: e}}
+}
+
+func (r *redirector) prepare() {
 	if r.moves == nil {
 		r.partial, r.first, r.moves = map[*tunnel]redirect.Partial{}, map[*tunnel][]byte{}, map[*tunnel]*move{}
 		r.limits = map[*tunnel]uint32{}
@@ -74,51 +96,51 @@ const (
 const causeMidMessage = "it had to move inside a message"
 
 // moveTunnel sends the client away, because another node owns its key.
-func (l *loop) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRef) {
+func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRef) {
 	if t.leaving() {
 		return
 	}
-	m := l.startMove(t)
+	m := r.startMove(t)
 	at := slices.IndexFunc(pool.Nodes, func(n roost.NodeView) bool { return n.Live == t.Live })
 	m.to, m.nodeDead = pool.Nodes[to].ID, at >= 0 && pool.Liveness.IsDead(roost.NodeRef(at))
-	how := t.Redirect(l.engine.opts.Snapshot.Load())
-	switch notice := l.noticeFor(t.client, how, t.Key(), &pool.Nodes[to], t.Route().Port); {
+	how := t.Redirect(r.snapshot.Load())
+	switch notice := r.noticeFor(t.client, how, t.Key(), &pool.Nodes[to], t.Route().Port); {
 	case notice == nil || !t.is(followed):
 	case how.Ask == "":
 		m.notice, m.text = notice, how.Text
 	default:
 		m.phase = asking
-		question := notice.Question(t.protocol, pool.ID, t.Node(), l.redirects.first[t])
-		l.ask(how, question, t.client, func(a redirect.Answer, failure string) { l.moveAnswered(t, a, failure) })
+		question := notice.Question(t.protocol, pool.ID, t.Node(), r.first[t])
+		r.asker.ask(how, question, t.client, func(a redirect.Answer, failure string) { r.moveAnswered(t, a, failure) })
 		return
 	}
 	if m.nodeDead {
-		l.dismissNow(t)
+		r.dismissNow(t)
 	}
 }
 
 // releaseTunnel sends the client away, because this balancer ends.
-func (l *loop) releaseTunnel(t *tunnel) {
+func (r *redirector) releaseTunnel(t *tunnel) {
 	if !t.leaving() {
-		l.startMove(t)
+		r.startMove(t)
 	}
 }
 
 // leaving reports whether the client was sent away, or is about to be.
 func (t *tunnel) leaving() bool { return t.endingSince != 0 || t.is(moving) }
 
-func (l *loop) startMove(t *tunnel) *move {
-	m := &move{since: l.mono, bytes: t.bytesIn + t.bytesOut}
-	l.redirects.prepare()
-	l.redirects.moves[t] = m
+func (r *redirector) startMove(t *tunnel) *move {
+	m := &move{since: r.host.clock(), bytes: t.bytesIn + t.bytesOut}
+	r.prepare()
+	r.moves[t] = m
 	t.flags |= moving
-	l.arm(t.node, 0)
-	l.arm(t.client, moveTick)
+	r.host.arm(t.node, 0)
+	r.host.arm(t.client, moveTick)
 	return m
 }
 
 // noticeFor returns nil if the client is not to be told a node, or can't be told this one.
-func (l *loop) noticeFor(c *conn, how *roost.Redirect, key string, node *roost.NodeView, port string) *redirect.Notice {
+func (r *redirector) noticeFor(c *conn, how *roost.Redirect, key string, node *roost.NodeView, port string) *redirect.Notice {
 	if c = c.socket(); how == nil || c == nil {
 		return nil
 	}
@@ -127,55 +149,66 @@ func (l *loop) noticeFor(c *conn, how *roost.Redirect, key string, node *roost.N
 		return nil
 	}
 	notice := &redirect.Notice{Key: key, To: to, Balancer: how.Balancer}
-	if own := cmp.Or(c.peer().To, l.kernel.localAddr(c.fd)); how.Balancer == "" && own.IsValid() {
+	if own := cmp.Or(c.peer().To, r.host.socketAddr(c)); how.Balancer == "" && own.IsValid() {
 		notice.Balancer = netip.AddrPortFrom(own.Addr().Unmap().WithZone(""), own.Port()).String()
 	}
 	return notice
 }
 
-func (l *loop) moveAnswered(t *tunnel, a redirect.Answer, failure string) {
-	m := l.redirects.moves[t]
+func (r *redirector) moveAnswered(t *tunnel, a redirect.Answer, failure string) {
+	m := r.moves[t]
 	if m.phase != asking { // the node was cut meanwhile
 		return
 	}
-	m.phase, m.since, m.message, m.cause = settling, l.mono, a.Message, failure
+	m.phase, m.since, m.message, m.cause = settling, r.host.clock(), a.Message, failure
 	if m.nodeDead {
-		l.dismissNow(t)
+		r.dismissNow(t)
 	} else if a.NodeTells {
 		m.phase = nodeTells
 	}
 }
 
-func (l *loop) continueMove(t *tunnel) {
-	m, f := l.redirects.moves[t], l.framingOf(t)
-	waited, blocked := time.Duration(l.mono-m.since), t.client.writeBlocked() || t.node.writeBlocked()
+// awaitCallback is called when the tunnel's node is cut. It reports true, once, if the tunnel should stay for another round of
+// evictions because its callback has not answered yet.
+func (r *redirector) awaitCallback(t *tunnel) bool {
+	m := r.moves[t]
+	if m == nil || m.phase != asking || m.nodeDead {
+		return false
+	}
+	m.nodeDead = true
+	return true
+}
+
+func (r *redirector) continueMove(t *tunnel) {
+	m, f := r.moves[t], r.framingOf(t)
+	waited, blocked := time.Duration(r.host.clock()-m.since), t.client.writeBlocked() || t.node.writeBlocked()
 	quiet := m.bytes == t.bytesIn+t.bytesOut && !blocked
 	m.bytes = t.bytesIn + t.bytesOut
-	l.arm(t.client, moveTick)
+	r.host.arm(t.client, moveTick)
 	switch m.phase {
 	case nodeTells:
 		if waited >= nodeTellsWait {
-			m.phase, m.since, m.cause = settling, l.mono, "its node was to tell it, and it stayed"
+			m.phase, m.since, m.cause = settling, r.host.clock(), "its node was to tell it, and it stayed"
 		}
 	case settling:
 		between := f.Between(redirect.Node) && !t.node.hasUnread()
-		if waited >= moveDeadline || between && (quiet && f.Between(redirect.Client) || f.Framed(redirect.Node) && l.mustStop(t, t.node)) {
-			l.dismissNow(t)
+		if waited >= moveDeadline || between && (quiet && f.Between(redirect.Client) || f.Framed(redirect.Node) && r.mustStop(t, t.node)) {
+			r.dismissNow(t)
 		}
 	case dismissed:
 		switch {
 		case waited >= flushWait && blocked:
-			l.endTunnel(t, true, causeSlow, l.abort)
+			r.host.endTunnel(t, true, causeSlow, r.host.abort)
 		case m.nodeDead && t.client.eof && !t.client.writeBlocked():
-			l.endTunnel(t, false, "", l.abort)
+			r.host.endTunnel(t, false, "", r.host.abort)
 		case waited >= 2*leaveWait && !blocked:
-			end := l.close
+			end := r.host.close
 			if !t.node.writeClosed && !f.Between(redirect.Client) {
-				end, m.cause = l.abort, causeMidMessage
+				end, m.cause = r.host.abort, causeMidMessage
 			}
-			l.endTunnel(t, false, "", end)
+			r.host.endTunnel(t, false, "", end)
 		case waited >= leaveWait && quiet && f.Between(redirect.Client):
-			l.closeWrite(t.node)
+			r.host.closeWrite(t.node)
 		}
 	}
 }
@@ -183,71 +216,71 @@ func (l *loop) continueMove(t *tunnel) {
 func (c *conn) hasUnread() bool { return c.canRead && !c.eof }
 
 // mustStop reports whether the next end of a message is the end of what a side may send.
-func (l *loop) mustStop(t *tunnel, from *conn) bool {
-	m, f := l.redirects.moves[t], l.framingOf(t)
-	waited := time.Duration(l.mono - m.since)
+func (r *redirector) mustStop(t *tunnel, from *conn) bool {
+	m, f := r.moves[t], r.framingOf(t)
+	waited := time.Duration(r.host.clock() - m.since)
 	if !from.toNode {
 		return m.phase == dismissed && waited >= leaveWait
 	}
 	return m.phase == settling && (waited >= bothWait || waited >= quietWait && f.Between(redirect.Client))
 }
 
-func (l *loop) stopAfter(t *tunnel, to *conn, last []byte) syscall.Errno {
-	if errno := l.write(to, last, nil); errno != 0 {
+func (r *redirector) stopAfter(t *tunnel, to *conn, last []byte) syscall.Errno {
+	if errno := r.host.write(to, last, nil); errno != 0 {
 		return errno
 	}
 	if to == t.client {
-		return l.dismiss(t)
+		return r.dismiss(t)
 	}
-	l.closeWrite(to)
+	r.host.closeWrite(to)
 	return 0
 }
 
 // dismissNow reports whether the tunnel still exists. Inside a message it is reset, so that a part is not taken for the whole.
-func (l *loop) dismissNow(t *tunnel) bool {
-	m, f := l.redirects.moves[t], l.framingOf(t)
+func (r *redirector) dismissNow(t *tunnel) bool {
+	m, f := r.moves[t], r.framingOf(t)
 	if m.phase == dismissed {
 		return true
 	}
 	if !t.client.writeClosed && (!f.Between(redirect.Node) || !f.Framed(redirect.Node) && t.node.hasUnread()) {
-		l.endTunnel(t, true, causeMidMessage, l.abort)
+		r.host.endTunnel(t, true, causeMidMessage, r.host.abort)
 		return false
 	}
-	if errno := l.dismiss(t); errno != 0 {
-		l.tunnelBroke(t, t.client, errno)
+	if errno := r.dismiss(t); errno != 0 {
+		r.host.tunnelBroke(t, t.client, errno)
 		return false
 	}
 	return true
 }
 
-func (l *loop) dismiss(t *tunnel) (errno syscall.Errno) {
-	m := l.redirects.moves[t]
-	m.phase, m.since = dismissed, l.mono
+func (r *redirector) dismiss(t *tunnel) (errno syscall.Errno) {
+	m := r.moves[t]
+	m.phase, m.since = dismissed, r.host.clock()
 	words := t.protocol.Close(m.message)
 	if m.notice != nil {
-		m.notice.MaxPacket = l.redirects.limits[t]
+		m.notice.MaxPacket = r.limits[t]
 		words, _ = m.notice.Words(t.protocol, m.text)
 	}
 	if len(words) > 0 && !t.client.writeClosed {
 		t.bytesOut += int64(len(words))
-		errno = l.write(t.client, words, nil)
+		errno = r.host.write(t.client, words, nil)
 	}
-	l.closeWrite(t.client)
+	r.host.closeWrite(t.client)
 	return errno
 }
 
 // endMove completes the record. Once the client has all its bytes it does not matter how the two sides close: many reset.
-func (l *loop) endMove(t *tunnel, r *roost.Record) {
+func (r *redirector) endMove(t *tunnel, record *roost.Record) {
 	if !t.is(moving) {
 		return
 	}
-	m := l.redirects.moves[t]
-	delete(l.redirects.moves, t)
+	m := r.moves[t]
+	delete(r.moves, t)
 	if m.phase >= nodeTells && !t.client.writeBlocked() {
-		r.Aborted, r.Cause = false, ""
+		record.Aborted, record.Cause = false, ""
 		if m.phase == dismissed {
-			l.close(t.client) // a reset could overtake the last words
+			r.host.close(t.client) // a reset could overtake the last words
 		}
 	}
-	r.Moved, r.MovedTo, r.Cause = true, m.to, cmp.Or(r.Cause, m.cause)
+	record.Moved, record.MovedTo, record.Cause = true, m.to, cmp.Or(record.Cause, m.cause)
 }

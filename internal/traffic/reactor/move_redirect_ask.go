@@ -14,8 +14,16 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
+// askHost is the part of the loop that an asker uses.
+type askHost interface {
+	clock() int64
+	deliver(to token, f func(open bool))
+}
+
 // asker calls the user's callbacks for one loop, on goroutines beside it.
 type asker struct {
+	host      askHost
+	engine    *Engine
 	client    *http.Client
 	calls     int
 	quietTill int64 // no failure is logged until then
@@ -31,10 +39,10 @@ const (
 var errTooManyAsks = errors.New("too many calls are under way")
 
 // ask calls done on the loop, unless the client's connection was closed. After a failure, which is text for the log, the answer is zero.
-func (l *loop) ask(how *roost.Redirect, question []byte, client *conn, done func(a redirect.Answer, failure string)) {
-	a, e, asked := &l.redirects.asker, l.engine, client.token()
+func (a *asker) ask(how *roost.Redirect, question []byte, client *conn, done func(answer redirect.Answer, failure string)) {
+	e, asked := a.engine, client.token()
 	if a.calls == maxAsks {
-		done(redirect.Answer{}, l.askFailure(errTooManyAsks))
+		done(redirect.Answer{}, a.failure(errTooManyAsks))
 		return
 	}
 	if a.client == nil {
@@ -43,11 +51,10 @@ func (l *loop) ask(how *roost.Redirect, question []byte, client *conn, done func
 	a.calls++
 	e.background.Go(func() {
 		answer, err := a.call(e.ctx, how, question)
-		l.post(func(l *loop) {
+		a.host.deliver(asked, func(open bool) {
 			a.calls--
-			if c := l.slab.find(asked); c != nil {
-				defer l.recoverPanic(c)
-				done(answer, l.askFailure(err))
+			if open {
+				done(answer, a.failure(err))
 			}
 		})
 	})
@@ -88,16 +95,17 @@ func (a *asker) call(ctx context.Context, how *roost.Redirect, question []byte) 
 	return redirect.ReadAnswer(res.StatusCode, body)
 }
 
-func (l *loop) askFailure(err error) string {
+// failure returns the text of err for the access log, and logs a warning at most once in askWarnEvery.
+func (a *asker) failure(err error) string {
 	if err == nil {
 		return ""
 	}
 	if withURL := (*url.Error)(nil); errors.As(err, &withURL) { // which may hold a token
 		err = withURL.Err
 	}
-	if a := &l.redirects.asker; l.mono >= a.quietTill {
-		a.quietTill = l.mono + int64(askWarnEvery)
-		l.engine.opts.Log.Warn("the callback of redirect_to_node failed, and clients are not told their nodes", "error", err)
+	if now := a.host.clock(); now >= a.quietTill {
+		a.quietTill = now + int64(askWarnEvery)
+		a.engine.opts.Log.Warn("the callback of redirect_to_node failed, and clients are not told their nodes", "error", err)
 	}
 	return "the callback: " + err.Error()
 }

@@ -65,8 +65,8 @@ func (l *loop) introduced(t *tunnel) {
 	tcp := t.session
 	t.flags &^= awaitsFirst
 	l.arm(t.client, 0)
-	notice := l.startNotice(t.client, &tcp.Record, &tcp.Pool.Nodes[tcp.Attempt.Node])
-	l.chooseWords(&tcp.dialing, &tcp.Record, notice, redirect.Protocol{}, func(words []byte, tell bool) {
+	notice := l.redirects.startNotice(t.client, &tcp.Record, &tcp.Pool.Nodes[tcp.Attempt.Node])
+	l.redirects.chooseWords(&tcp.dialing, &tcp.Record, notice, redirect.Protocol{}, l.input(t.client), func(words []byte, tell bool) {
 		if tcp.Carried = !tell; tell {
 			l.tellTCP(t, words)
 		} else if !l.throttleTCP(t) {
@@ -81,7 +81,7 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	if how == nil || !how.AtStart || ex.Carried {
 		return false
 	}
-	notice := l.startNotice(ex.client, &ex.Record, &ex.Pool.Nodes[ex.Attempt.Node])
+	notice := l.redirects.startNotice(ex.client, &ex.Record, &ex.Pool.Nodes[ex.Attempt.Node])
 	inFrames := ex.Switched || ex.OpensWebSocket() && (how.Text != "" || how.Ask != "" || ex.HasOrigin()) // browsers follow no 307 here
 	if notice == nil || !inFrames && !ex.MayRedirect() {
 		return false
@@ -92,7 +92,7 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 		l.tellExchange(ex, ex.AppendNodeRedirect(l.writeBuf[:0], notice.To.Address, l.now))
 		return true
 	}
-	l.chooseWords(ex.ownDial(), &ex.Record, notice, redirect.WebSocket(), func(words []byte, tell bool) {
+	l.redirects.chooseWords(ex.ownDial(), &ex.Record, notice, redirect.WebSocket(), l.input(ex.client), func(words []byte, tell bool) {
 		if ex.Carried = !tell; !tell {
 			l.connectNode(ex, l.input(ex.client))
 			return
@@ -110,8 +110,8 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	return true
 }
 
-func (l *loop) startNotice(c *conn, r *roost.Record, node *roost.NodeView) *redirect.Notice {
-	notice := l.noticeFor(c, r.Route.Redirect, string(r.Key), node, r.Route.Port)
+func (r *redirector) startNotice(c *conn, record *roost.Record, node *roost.NodeView) *redirect.Notice {
+	notice := r.noticeFor(c, record.Route.Redirect, string(record.Key), node, record.Route.Port)
 	if notice != nil {
 		notice.AtStart = true
 	}
@@ -119,8 +119,9 @@ func (l *loop) startNotice(c *conn, r *roost.Record, node *roost.NodeView) *redi
 }
 
 // chooseWords calls done, unless the attempt ends before. Without tell the client is to be carried.
-func (l *loop) chooseWords(d *dialing, r *roost.Record, notice *redirect.Notice, p redirect.Protocol, done func(words []byte, tell bool)) {
-	how, first, pending := r.Route.Redirect, l.input(d.client), pendingDial{d, d.id}
+func (r *redirector) chooseWords(d *dialing, record *roost.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
+	done func(words []byte, tell bool)) {
+	how, pending := record.Route.Redirect, pendingDial{d, d.id}
 	switch p = framingAfter(p, first).Protocol; {
 	case notice == nil:
 		done(nil, false)
@@ -128,7 +129,7 @@ func (l *loop) chooseWords(d *dialing, r *roost.Record, notice *redirect.Notice,
 		notice.MaxPacket = packetLimit(p, first)
 		done(notice.Words(p, how.Text))
 	default:
-		l.ask(how, notice.Question(p, r.Pool, "", first), d.client, func(a redirect.Answer, failure string) {
+		r.asker.ask(how, notice.Question(p, record.Pool, "", first), d.client, func(a redirect.Answer, failure string) {
 			if !pending.isOver() {
 				done(p.Close(a.Message), failure == "" && !a.NodeTells)
 			}

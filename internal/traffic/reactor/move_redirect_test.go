@@ -35,7 +35,7 @@ func newMover(t *testing.T, fromClient, fromNode string) mover {
 }
 
 func (m mover) tunnel() *tunnel { return m.conn(m.c).tunnel }
-func (m mover) move()           { m.loop.moveTunnel(m.tunnel(), &m.snap.Load().Pools[0], 1) }
+func (m mover) move()           { m.loop.redirects.moveTunnel(m.tunnel(), &m.snap.Load().Pools[0], 1) }
 
 func (m mover) has(want string) {
 	m.t.Helper()
@@ -156,8 +156,8 @@ func TestNobodyWaitsAtANodeThatIsDeadOrCut(t *testing.T) {
 
 func TestAClientThatItsNodeWasToTellMayNotStay(t *testing.T) {
 	m := newMover(t, "a\n", "")
-	m.loop.startMove(m.tunnel()).phase = asking
-	m.loop.moveAnswered(m.tunnel(), redirect.Answer{NodeTells: true}, "")
+	m.loop.redirects.startMove(m.tunnel()).phase = asking
+	m.loop.redirects.moveAnswered(m.tunnel(), redirect.Answer{NodeTells: true}, "")
 	m.run(nodeTellsWait-time.Second, nil)
 	m.n.receive([]byte("please go\n"))
 	m.endsAs(false, "its node was to tell it, and it stayed")
@@ -177,7 +177,7 @@ func TestAReloadChangesTheWordsAndCallsHaveALimit(t *testing.T) {
 
 func TestAReleasedClientIsToldNoNode(t *testing.T) {
 	m := newMover(t, "\x00", "\x01")
-	m.loop.releaseTunnel(m.tunnel())
+	m.loop.redirects.releaseTunnel(m.tunnel())
 	m.endsAs(false, "")
 	m.has("\x01")
 }
@@ -209,7 +209,7 @@ func TestAWebSocketOverHTTP2IsTold(t *testing.T) {
 		if s.settle(); !atStart {
 			s.node(0).receive([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"))
 			s.settle()
-			s.loop.moveTunnel(s.conn(s.node(0)).tunnel, &s.snap.Load().Pools[0], 0)
+			s.loop.redirects.moveTunnel(s.conn(s.node(0)).tunnel, &s.snap.Load().Pools[0], 0)
 		}
 		s.run(2*time.Second, nil)
 		s.expect(ws, "200", []byte("\x81\x02go\x88\x02\x03\xf4"))
@@ -247,7 +247,7 @@ func TestAServerReferenceFitsTheClientsLargestPacket(t *testing.T) {
 				if len(s.loop.redirects.first) > 0 {
 					t.Error("the CONNECT is kept without a callback")
 				}
-				s.loop.moveTunnel(s.conn(c).tunnel, &s.snap.Load().Pools[0], 0)
+				s.loop.redirects.moveTunnel(s.conn(c).tunnel, &s.snap.Load().Pools[0], 0)
 			}
 			if s.run(2*time.Second, nil); len(c.out) > int(limit) || !strings.HasSuffix(string(c.out), want) {
 				t.Errorf("at start %v, limit %d: %q", atStart, limit, c.out)
@@ -264,7 +264,7 @@ func TestTheProtocolOfAnUpgradeIsTheOneThatTheNodeTook(t *testing.T) {
 	c := s.client(1000, strings.Replace(deviceHello, "websocket", "other, websocket", 1))
 	s.node(0).receive([]byte("HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"))
 	s.turns(3)
-	s.loop.releaseTunnel(s.conn(c).tunnel)
+	s.loop.redirects.releaseTunnel(s.conn(c).tunnel)
 	if s.run(2*time.Second, nil); !strings.HasSuffix(string(c.out), "\x88\x02\x03\xf4") {
 		t.Errorf("%q", c.out)
 	}
@@ -298,7 +298,7 @@ func TestACallbackHasOneRoundWhenTheNodeIsCut(t *testing.T) {
 		c := s.client(100, "a\n")
 		s.changePool(func(p *roost.PoolView) { p.Table.Roster[0].Closed, p.Nodes[0].Cut = true, true })
 		if s.loop.evict(s.snap.Load()); want != "" {
-			s.loop.moveAnswered(s.conn(c).tunnel, redirect.Answer{Message: []byte(want)}, "")
+			s.loop.redirects.moveAnswered(s.conn(c).tunnel, redirect.Answer{Message: []byte(want)}, "")
 		}
 		if s.run(time.Second, nil); string(c.out) != want || !c.closed {
 			t.Errorf("%q, closed %v", c.out, c.closed)

@@ -138,5 +138,5 @@ func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float
 
 func (l *loop) releaseOne(t *tunnel) {
 	defer l.recoverPanic(t.client)
-	l.releaseTunnel(t)
+	l.redirects.releaseTunnel(t)
 }

@@ -215,7 +215,7 @@ func (l *loop) moveStray(t *tunnel, pool *roost.PoolView, owner roost.NodeRef) i
 	}
 	defer l.recoverPanic(t.client)
 	pool.Live.Moved.Add(1)
-	l.moveTunnel(t, pool, owner)
+	l.redirects.moveTunnel(t, pool, owner)
 	return moveCost
 }
 

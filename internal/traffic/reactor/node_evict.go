@@ -66,9 +66,7 @@ func (l *loop) evictOne(t *tunnel, pool *roost.PoolView, lost bool) {
 			l.moveStray(t, pool, owner)
 		}
 	}
-	if m := l.redirects.moves[t]; m != nil && m.phase == asking && !m.nodeDead {
-		m.nodeDead = true // the callback has until the next round
-	} else if t.Live != nil { // else the move has ended it
+	if !l.redirects.awaitCallback(t) && t.Live != nil { // without Live, the move has ended the tunnel
 		l.shutdownTunnel(t)
 	}
 }

@@ -71,7 +71,7 @@ func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 	if ex.Trace != nil {
 		l.engine.opts.Trace(ex.Finish(l.now), ex.Trace)
 	}
-	l.followUpgrade(t, ex, protocol, input)
+	l.redirects.followUpgrade(t, ex.Settings(), protocol, l.input(t.client), input)
 	client.tunnel, node.tunnel, node.exchange = t, t, nil
 	client.state, node.state = tunneling, tunneling
 	client.bulk, node.bulk = false, false
@@ -196,8 +196,8 @@ func (l *loop) forwardTunnel(from, to *conn) (n int, readErrno, writeErrno sysca
 	}
 	from.bulk = n >= bulkFrom
 	if t.needsBytes(from) {
-		if end := l.follow(t, from, l.readBuf[:n]); end > 0 && t.is(moving) && l.mustStop(t, from) {
-			return end, 0, l.stopAfter(t, to, l.readBuf[:end])
+		if end := l.redirects.follow(t, from, l.readBuf[:n]); end > 0 && t.is(moving) && l.redirects.mustStop(t, from) {
+			return end, 0, l.redirects.stopAfter(t, to, l.readBuf[:end])
 		}
 	}
 	if from.canRead {
@@ -281,7 +281,7 @@ func (l *loop) tunnelTimeout(c *conn) {
 	case t.endingSince != 0:
 		l.endTunnel(t, true, causeCut, l.abort)
 	case t.is(moving):
-		l.continueMove(t)
+		l.redirects.continueMove(t)
 	case c.writeBlocked() && l.waitsItsTurn(c, time.Duration(t.sendTimeout.nanos())):
 		l.setTunnelTimeout(t, c)
 	case c.writeBlocked():
@@ -297,7 +297,7 @@ const cutGrace = 300 * time.Millisecond
 // shutdownTunnel tells both sides that no more will come, so that they end in order. What they still send is thrown
 // away.
 func (l *loop) shutdownTunnel(t *tunnel) {
-	if t.is(moving) && !l.dismissNow(t) {
+	if t.is(moving) && !l.redirects.dismissNow(t) {
 		return
 	}
 	t.endingSince = coarsely(l.mono)
@@ -327,8 +327,8 @@ func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn))
 	l.untrackTunnel(t)
 	t.Finish(&l.tunnelRecord, t.bytesIn, t.bytesOut, l.now)
 	l.tunnelRecord.Aborted, l.tunnelRecord.Cause = aborted, cause
-	l.endMove(t, &l.tunnelRecord)
-	l.unfollow(t)
+	l.redirects.endMove(t, &l.tunnelRecord)
+	l.redirects.unfollow(t)
 	end(t.client)
 	end(t.node)
 	l.engine.opts.Record(&l.tunnelRecord)

@@ -129,7 +129,7 @@ func (l *loop) tcpConnected(t *tunnel) {
 	tcp.End(roost.StageDone, roost.NoFault, nil, l.now)
 	l.engine.opts.Warm.Observe(&tcp.Attempt, &tcp.Record, l.random(), l.now)
 	tcp.StartTunnel(&t.Tunnel)
-	l.followTCP(t, first)
+	l.redirects.followTCP(t, first)
 	t.bytesIn = int64(len(first))
 	l.freeInput(client)
 	pool := tcp.Attempt.Pool
