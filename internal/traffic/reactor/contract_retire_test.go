@@ -166,9 +166,9 @@ func (engine subject) TestStreamsOfARetiredListenerAreAnswered(t *testing.T) {
 	}
 }
 
-// Before a balancer ends, its clients are told to leave connections, and new ones are still accepted. Go's client waits for a second when
-// two connections in a row go away under a request, then for two, then for four.
-func (engine subject) TestClientsOfHTTP2AreNotKeptWaitingWhileConnectionsEnd(t *testing.T) {
+// Before a balancer ends, its clients are told to leave connections, and new ones are still accepted. No request may fail meanwhile.
+// This test only guards against failures and hangs. TestYoungSessionGetsNoGoAway checks the rule that keeps clients from backing off.
+func (engine subject) TestHTTP2ClientsAreServedWhileConnectionsEnd(t *testing.T) {
 	t.Parallel()
 	p := engine.start(t, nil, Node(t, func(_ http.ResponseWriter, r *http.Request) {}))
 	next := Successor(p.Snap.Load())
@@ -176,26 +176,19 @@ func (engine subject) TestClientsOfHTTP2AreNotKeptWaitingWhileConnectionsEnd(t *
 	p.Snap.Store(next)
 	c, until := h2client(t), time.Now().Add(time.Second)
 	var clients sync.WaitGroup
-	var late atomic.Int64
 	for range 100 {
 		clients.Go(func() {
-			for began := time.Now(); began.Before(until); began = time.Now() {
+			for time.Now().Before(until) {
 				res, err := c.Get("http://" + p.Addr + "/")
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				res.Body.Close()
-				if time.Since(began) > 900*time.Millisecond {
-					late.Add(1)
-				}
 			}
 		})
 	}
 	clients.Wait()
-	if n := late.Load(); n > 0 {
-		t.Errorf("%d requests waited", n)
-	}
 }
 
 func (engine subject) TestAListenerThatBrokeIsNotTakenForARetiredOne(t *testing.T) {

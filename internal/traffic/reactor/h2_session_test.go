@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -361,4 +362,28 @@ func TestABatchedWriteToAFullSocketIsSentLater(t *testing.T) {
 		t.Error("the client of HTTP/1.1 has no response")
 	}
 	s.expect(st, "200", nil)
+}
+
+// Go's client backs off for a second when two connections in a row go away under a request. So a session on a retired listener
+// must serve requests for a while before its GOAWAY.
+func TestYoungSessionGetsNoGoAway(t *testing.T) {
+	s := newSessionLoop(t, h2Nodes)
+	retired := *s.snap.Load()
+	retired.Listeners = slices.Clone(retired.Listeners)
+	retired.Listeners[0].Retired = true
+	s.snap.Store(&retired)
+	c := s.connect()
+	for _, path := range []string{"/first", "/second", "/third"} {
+		st := c.request("POST", path).finish(nil)
+		s.atNode(path).respond(nil)
+		s.expect(st, "200", nil)
+		if len(c.goAways) > 0 {
+			t.Fatalf("GOAWAY with %s, within 200 ms of the session's start", path)
+		}
+		s.pass(100 * time.Millisecond)
+	}
+	s.pass(maxWarnDelay + 2*slotTime)
+	if len(c.goAways) == 0 {
+		t.Error("no GOAWAY after minSessionAge and maxWarnDelay")
+	}
 }

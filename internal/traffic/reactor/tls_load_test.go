@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"os"
@@ -45,44 +46,82 @@ func (k *ticking) wait(events []event, d time.Duration, hold bool) (int, syscall
 	return k.kernel.wait(events, min(d, tick), hold)
 }
 
-// A loop has the processor again in time although 1,000 clients shake hands in each second: as many handshakes compute beside
-// it as have room, whoever waits for them.
-func TestHandshakesDoNotMakeALoopLate(t *testing.T) {
-	// Alone on two processors it is below 1 ms. Sixteen busy goroutines beside the loop make it 130 to 180 ms.
-	lateness(t, 1, "SHAKE", 40*time.Millisecond)
+// This test only guards against hangs and failed requests. BenchmarkLatenessBesideHandshakes measures the delay.
+func TestLoopServesAFloodOfHandshakes(t *testing.T) { runLoad(t, 1, "SHAKE") }
+
+// This test only guards against hangs and failed requests. BenchmarkLatenessBesideHandshakesHTTP2AndGC measures the delay.
+func TestLoopsServeHandshakesAndHTTP2DuringGC(t *testing.T) {
+	skipLoadIfShort(t)
+	collectOften(t)
+	runLoad(t, 2, "SHAKE_AND_H2")
 }
 
-// The same with all that a process does beside its loops: handshakes, 2,000 requests per second in HTTP/2, and collections of a
-// heapInUse that takes long to mark.
-func TestLoopsAreInTimeBesideHandshakesHTTP2AndTheCollector(t *testing.T) {
+// BenchmarkLatenessBesideHandshakes measures how late a loop gets the processor back while 1,000 clients a second do handshakes.
+// Alone on two processors the 99th percentile is below 1 ms. Sixteen busy goroutines beside the loop make it 130 to 180 ms.
+func BenchmarkLatenessBesideHandshakes(b *testing.B) {
+	benchmarkLateness(b, 1, "SHAKE", 40*time.Millisecond)
+}
+
+// BenchmarkLatenessBesideHandshakesHTTP2AndGC adds 2,000 HTTP/2 requests a second, and collections of a heap that is slow to mark.
+// On two processors it is 3 to 7 ms, and with 64 handshakes at once, not one, 10. Sixteen busy goroutines make it 110 to 125.
+func BenchmarkLatenessBesideHandshakesHTTP2AndGC(b *testing.B) {
+	collectOften(b)
+	benchmarkLateness(b, 2, "SHAKE_AND_H2", 60*time.Millisecond)
+}
+
+// benchmarkLateness reports the worst of its runs, and fails if that is over budget. It needs an otherwise idle machine.
+func benchmarkLateness(b *testing.B, loops int, clients string, budget time.Duration) {
+	var worst time.Duration
+	fewest := int64(math.MaxInt64)
+	for b.Loop() {
+		p99, handshakes := runLoad(b, loops, clients)
+		worst, fewest = max(worst, p99), min(fewest, handshakes)
+	}
+	b.ReportMetric(worst.Seconds()*1000, "p99-late-ms")
+	b.ReportMetric(float64(fewest)/loadSeconds, "handshakes/s")
+	if worst > budget {
+		b.Errorf("a loop was late by %v (p99); the budget is %v", worst, budget)
+	}
+	if fewest < loadRate*loadSeconds/4 { // a starved loop does an eighth
+		b.Errorf("only %d handshakes", fewest)
+	}
+}
+
+// collectOften runs the garbage collector over a million live objects every 50 ms, until the test ends.
+func collectOften(t testing.TB) {
 	marked := make([]*[8]*byte, 1<<20)
 	for i := range marked {
 		marked[i] = &[8]*byte{}
 	}
-	over, collects := make(chan bool), sync.WaitGroup{}
-	collects.Go(func() {
-		for every := time.NewTicker(50 * time.Millisecond); ; {
+	var collector sync.WaitGroup
+	collector.Go(func() {
+		defer runtime.KeepAlive(marked)
+		every := time.NewTicker(50 * time.Millisecond)
+		defer every.Stop()
+		for {
 			select {
-			case <-over:
-				every.Stop()
+			case <-t.Context().Done():
 				return
 			case <-every.C:
 				runtime.GC()
 			}
 		}
 	})
-	defer func() { close(over); collects.Wait(); runtime.KeepAlive(marked) }()
-	// On two processors it is 3 to 7 ms, and with 64 handshakes at once, not one, 10. Sixteen busy goroutines make it 110 to 125.
-	lateness(t, 2, "SHAKE_AND_H2", 60*time.Millisecond)
+	t.Cleanup(collector.Wait)
 }
 
-// lateness runs clients, which are those of the load test by that name, and fails if one of the loops is later than most (p99).
-// There is one more place for what runs beside the loops, as a balancer has it.
-func lateness(t *testing.T, loops int, clients string, most time.Duration) {
+func skipLoadIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("takes two seconds of two processors")
 	}
+}
+
+// runLoad serves the clients that the environment variable of that name selects in TestClientsOfTheLoadTest. It returns the 99th
+// percentile of the delay of the slowest loop, and the number of handshakes. As in a balancer, there is one more processor than loops.
+func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, handshakes int64) {
+	t.Helper()
+	skipLoadIfShort(t)
 	var ks []*ticking
 	d := openTLS(t, echo, func(d *tlsProxy, _ *roost.Snapshot) {
 		d.loops, d.permits = loops, make(chan struct{}, 1)
@@ -98,27 +137,27 @@ func lateness(t *testing.T, loops int, clients string, most time.Duration) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	done := int64(0)
 	for i, s := range d.e.Loops() {
-		done += s.Shaken
+		handshakes += s.Shaken
 		ks[i].mu.Lock()
 		late := slices.Sorted(slices.Values(ks[i].late))
 		ks[i].mu.Unlock()
-		p50, p99, max := late[len(late)/2], late[len(late)*99/100], late[len(late)-1]
-		t.Logf("loop %d was late by %v (p50), %v (p99), %v at most", i, p50, p99, max)
-		if p99 > most {
-			t.Errorf("loop %d was late by %v (p99)", i, p99)
-		}
+		p50, p99, most := late[len(late)/2], late[len(late)*99/100], late[len(late)-1]
+		t.Logf("loop %d was late by %v (p50), %v (p99), %v at most", i, p50, p99, most)
+		worstP99 = max(worstP99, p99)
 	}
-	t.Logf("%d handshakes; %s", done, out)
-	if done < loadRate*loadSeconds/4 { // a starved loop does an eighth
-		t.Errorf("only %d handshakes", done)
+	t.Logf("%d handshakes; %s", handshakes, out)
+	if handshakes == 0 {
+		t.Error("no handshake was completed")
 	}
+	return worstP99, handshakes
 }
 
 const (
 	loadRate    = 1000 // handshakes per second
 	loadSeconds = 2
+	// hangTimeout ends a request that hangs. It is not a bound on speed.
+	hangTimeout = time.Minute
 )
 
 // TestClientsOfTheLoadTest is the load of the tests above: another process, as clients are.
@@ -136,7 +175,7 @@ func TestClientsOfTheLoadTest(t *testing.T) {
 				return err
 			}
 			defer c.Close()
-			c.SetDeadline(time.Now().Add(10 * time.Second))
+			c.SetDeadline(time.Now().Add(hangTimeout))
 			s := tls.Client(c, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}})
 			io.WriteString(s, get)
 			return isOK(http.ReadResponse(bufio.NewReader(s), nil))
@@ -145,7 +184,7 @@ func TestClientsOfTheLoadTest(t *testing.T) {
 	if both != "" {
 		tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true}
 		defer tr.CloseIdleConnections()
-		c := &http.Client{Transport: tr, Timeout: 10 * time.Second}
+		c := &http.Client{Transport: tr, Timeout: hangTimeout}
 		var n atomic.Int64
 		loads.Go(func() {
 			atFixedRate(t, 2, func() error {
