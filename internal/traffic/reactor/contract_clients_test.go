@@ -228,6 +228,7 @@ func (engine subject) TestEventsAreNotHeldBack(t *testing.T) {
 }
 
 func (engine subject) TestASlowReaderSlowsTheNodeDown(t *testing.T) {
+	t.Parallel()
 	var sent sync.WaitGroup
 	const size = 64 << 20
 	var wrote int64
@@ -260,6 +261,7 @@ func (engine subject) TestASlowReaderSlowsTheNodeDown(t *testing.T) {
 }
 
 func (engine subject) TestLimitsAnswerPrecisely(t *testing.T) {
+	t.Parallel()
 	echo := Node(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
 	stuck := RawNode(t, func(c net.Conn, _ int) { io.Copy(io.Discard, c) })
 	short := 30 * time.Millisecond
@@ -342,6 +344,7 @@ func (engine subject) TestAClientThatStopsReadingIsCutOff(t *testing.T) {
 }
 
 func (engine subject) TestAnIdleConnectionIsClosedWithoutAWord(t *testing.T) {
+	t.Parallel()
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {})
 	p := engine.start(t, func(s *Setup) { s.Listener.IdleTimeout = 20 * time.Millisecond }, n)
 	_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))

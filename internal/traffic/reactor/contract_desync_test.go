@@ -113,6 +113,7 @@ func (engine subject) TestABodyThatIsNotHeldIsNotSentAgainAfterARefusedStream(t 
 }
 
 func (engine subject) TestANodeThatStopsReadingTheBodyAndNeverAnswersTimesOut(t *testing.T) {
+	t.Parallel()
 	done := make(chan struct{})
 	n := RawNode(t, func(c net.Conn, _ int) { <-done })
 	p := engine.start(t, func(s *Setup) {
@@ -149,6 +150,7 @@ func (p *proxy) h2raw(settings ...http2.Setting) (*net.TCPConn, *http2.Framer) {
 }
 
 func (engine subject) TestAnHTTP2ClientThatGivesNoWindowLosesItsStream(t *testing.T) {
+	t.Parallel()
 	for size, fault := range map[int]roost.Fault{100: roost.NoFault, 1 << 20: roost.FaultClientSlow} {
 		n := Node(t, func(w http.ResponseWriter, r *http.Request) { w.Write(make([]byte, size)) })
 		p := engine.start(t, func(s *Setup) { s.Listener.SendTimeout = 100 * time.Millisecond }, n)

@@ -324,6 +324,7 @@ func (engine subject) TestManyStreamsAtOnce(t *testing.T) {
 }
 
 func (engine subject) TestStreamsOfADrainingBalancerAreAnswered(t *testing.T) {
+	t.Parallel()
 	began, finish := make(chan bool), make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		began <- true

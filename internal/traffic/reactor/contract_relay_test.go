@@ -206,6 +206,7 @@ func (engine subject) TestABodyIsSentAgainThroughAnotherBalancer(t *testing.T) {
 
 // Nobody else may serve the key, and for a moment nobody knows what becomes of it.
 func (engine subject) TestAKeyWaitsWhileItsOwnerIsInDoubt(t *testing.T) {
+	t.Parallel()
 	node := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%s %d", r.Method, len(b))

@@ -73,6 +73,7 @@ var reloads = []struct {
 // (2) a snapshot is published that takes away or changes something of what it uses, (3) it goes on, and is answered as if
 // nothing had happened; (4) the next request on its connection meets what is new.
 func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
+	t.Parallel()
 	get := func(path string) string { return CRLF("GET "+path+" HTTP/1.1", "Host: h") }
 	steps := []struct {
 		name  string
@@ -200,6 +201,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 
 // The same for streams, by either protocol to the node.
 func (engine subject) TestAStreamGoesOnOverAReload(t *testing.T) {
+	t.Parallel()
 	for _, back := range []roost.NodeProtocol{roost.ProtocolHTTP1, roost.ProtocolH2C} {
 		for _, reload := range reloads {
 			t.Run(fmt.Sprint(reload.name, ", protocol ", back), func(t *testing.T) {

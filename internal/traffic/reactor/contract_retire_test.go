@@ -145,6 +145,7 @@ func (engine subject) TestARetiredListenerFinishesWhatItHasAndNothingElseEnds(t 
 }
 
 func (engine subject) TestStreamsOfARetiredListenerAreAnswered(t *testing.T) {
+	t.Parallel()
 	n := &Halting{At: make(chan bool), On: make(chan bool)}
 	p := engine.start(t, nil, Node(t, n.ServeHTTP))
 	id, ln := p.Second(), ListenOn(t, "tcp")

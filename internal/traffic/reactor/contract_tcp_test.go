@@ -175,6 +175,7 @@ func (engine subject) TestKeysAreMadeOfFirstBytesHoweverTheyCome(t *testing.T) {
 }
 
 func (engine subject) TestWhatCannotBePlacedIsClosedWithAReason(t *testing.T) {
+	t.Parallel()
 	short := func(s *Setup) { s.Listener.HeadTimeout = 50 * time.Millisecond }
 	for _, c := range []struct {
 		key, host, send string
@@ -402,6 +403,7 @@ func (engine subject) TestRawConnectionsBeyondTheLimitAreClosed(t *testing.T) {
 }
 
 func (engine subject) TestRawConnectionsToACutNodeEnd(t *testing.T) {
+	t.Parallel()
 	p := engine.startRaw(t, "client_ip", "", nil, echo(t))
 	_, br := p.Send("x")
 	br.ReadByte()
@@ -419,6 +421,7 @@ func (engine subject) TestRawConnectionsToACutNodeEnd(t *testing.T) {
 }
 
 func (engine subject) TestARetiredListenerLetsRawConnectionsLiveAndEndsThoseThatSaidNothing(t *testing.T) {
+	t.Parallel()
 	p := engine.startRaw(t, "bytes[0:1]", "", nil, echo(t))
 	c, br := p.Send("x")
 	br.ReadByte()

@@ -112,6 +112,7 @@ func (engine subject) TestAConnectionUnderTLSIsUsedAgain(t *testing.T) {
 }
 
 func (engine subject) TestANodeWithoutGoodTLSIsLeftForTheNext(t *testing.T) {
+	t.Parallel()
 	ca := pkitest.New(t, "ca")
 	hello := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }
 	old := func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }

@@ -25,6 +25,7 @@ var sessionSeeds = flag.Int("session-seeds", 40, "how many seeds TestRandomSessi
 // The seed decides sizes, windows, priorities, and where bytes are split. With an even one nothing breaks, and each request must be served.
 // With an odd one streams are reset and connections break: then a body is exact or does not end. No timeout hides a lost wake-up.
 func TestRandomSessions(t *testing.T) {
+	t.Parallel()
 	skipIfRaced(t)
 	text := numbered(1 << 19)
 	for seed := range *sessionSeeds {

@@ -143,6 +143,7 @@ func TestTheLeastRateIsThatOfTheSessionsSocket(t *testing.T) {
 }
 
 func TestWindowsGrowToTheirLimitWhileTheyHoldStreamsBack(t *testing.T) {
+	t.Parallel()
 	skipIfRaced(t)
 	const roundTrip = 100 * time.Millisecond
 	body := make([]byte, maxStreamWindow)

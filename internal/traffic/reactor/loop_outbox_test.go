@@ -226,6 +226,7 @@ func TestAnAnswerThatWasReadEarlyComesToAClientThatIsBlockedMeanwhile(t *testing
 }
 
 func TestASmallAnswerDoesNotWaitForLargeOnes(t *testing.T) {
+	t.Parallel()
 	s := newTestLoop(t, func(set *setup) { set.pool.IdleConns, set.pool.HeadTimeout = 100, time.Hour }, oneNode)
 	s.nodeWindow = 1 << 30
 	const many = 20

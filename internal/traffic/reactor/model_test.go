@@ -39,6 +39,7 @@ var (
 //   - A node gets whole requests, or sees that they were cut short.
 //   - Every connection ends in bounded time, and leaves nothing behind: no descriptor, buffer, pipe or count.
 func TestTheLoopOnAKernelThatDoesWhatItLikes(t *testing.T) {
+	t.Parallel()
 	if *seed != 0 {
 		model(t, *seed, true)
 		return

@@ -64,6 +64,7 @@ func busiestSecond(times []time.Time) (most int) {
 }
 
 func TestStormIsServedAtTheRate(t *testing.T) {
+	t.Parallel()
 	for _, rate := range []int{1, 7, 40, 500} {
 		inStorms(t, rate, func(t *testing.T, s stormLoop) {
 			s.clients(3*rate, deviceHello)
@@ -138,6 +139,7 @@ func TestStormLimitsNeitherRequestsNorPoolsThatDoNotAsk(t *testing.T) {
 }
 
 func TestStormOfThousandsWaitsForTheSuccessor(t *testing.T) {
+	t.Parallel()
 	inStorms(t, 0, func(t *testing.T, s stormLoop) {
 		s.live().HoldUntil.Store(never)
 		s.clients(3000, deviceHello)

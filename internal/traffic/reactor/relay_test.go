@@ -108,6 +108,7 @@ func (m *relaySite) pass(d time.Duration) {
 }
 
 func TestWhoIsCutOffIsServedThroughAnotherBalancer(t *testing.T) {
+	t.Parallel()
 	const ms, closes = time.Millisecond, "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
 	for name, c := range map[string]struct {
 		nodes, room      int

@@ -345,6 +345,7 @@ func (k *narrow) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 
 // Each KeyUpdate asks for another as an answer. Who sends on and on and takes no answer is not read any more.
 func TestAFloodOfKeyUpdatesIsHeldBack(t *testing.T) {
+	t.Parallel()
 	sink := node(t, func(c *net.TCPConn, _ int) { io.Copy(io.Discard, c) })
 	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
 		d.set.Protocol = roost.ServesTCP

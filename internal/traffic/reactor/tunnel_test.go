@@ -136,6 +136,7 @@ type zeros struct{}
 func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
 func TestTunnelsToANodeThatIsCutEnd(t *testing.T) {
+	t.Parallel()
 	for _, polite := range []bool{true, false} {
 		p := startProxy(t, nil, upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) {
 			io.Copy(io.Discard, br)
