@@ -12,9 +12,12 @@ import (
 	"testing"
 )
 
+// defaultSeeds is how many seeds an ordinary run plays. Every planted fault must be caught by one of them.
+const defaultSeeds = 300
+
 var (
 	seed  = flag.Uint64("seed", 0, "play this seed alone, and print what happened")
-	seeds = flag.Uint64("seeds", 300, "how many seeds are played")
+	seeds = flag.Uint64("seeds", defaultSeeds, "how many seeds are played")
 	from  = flag.Uint64("from", 1, "the first of them")
 	first = flag.Bool("first", false, "end with the first seed that fails")
 )
