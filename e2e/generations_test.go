@@ -15,6 +15,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"roost/e2e/releasetest"
 	"roost/internal/machine/porttest"
 )
 
@@ -129,9 +130,14 @@ func talkTo(t *testing.T, addr string) net.Conn {
 }
 
 // TestTheReleasedVersionStandsAnywhereAmongUpgrades has it as the first process, and between two of this version, which goes back and
-// forth. It knows nothing of what others have open, and drops nothing.
+// forth. No connection is dropped. The first release does not count the connections of other processes; later ones do.
 func TestTheReleasedVersionStandsAnywhereAmongUpgrades(t *testing.T) {
-	old := releasedBinary(t)
+	forReleases(t, []string{releasetest.First}, func(t *testing.T, old string) { testReleaseAmongUpgrades(t, old, []int{1, 2, 1, 1, 2}) })
+	forReleases(t, releasetest.All()[1:], func(t *testing.T, old string) { testReleaseAmongUpgrades(t, old, []int{2, 3, 4, 5, 6}) })
+}
+
+// testReleaseAmongUpgrades expects counted[i] connections after upgrade i.
+func testReleaseAmongUpgrades(t *testing.T, old string, counted []int) {
 	bin, admin := filepath.Join(shortDir(t), "roost"), porttest.Free(t)
 	install(t, old, bin)
 	b := launchBinary(t, bin, 1, shortDir(t), admin, "--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(lounges(t, 1)...))
@@ -151,7 +157,7 @@ func TestTheReleasedVersionStandsAnywhereAmongUpgrades(t *testing.T) {
 		})
 		replaced = next
 		c.join(t, 1)
-		want := []int{1, 2, 1, 1, 2}[i] // the latest, and those before it up to the released version
+		want := counted[i]
 		eventually(t, patience, func() string {
 			if n := b.nodeStatus(t, "n1").Connections; n != int64(want) {
 				return fmt.Sprintf("after upgrade %d %d connections are counted, want %d", i, n, want)

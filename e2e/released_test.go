@@ -5,45 +5,31 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"roost"
+	"roost/e2e/releasetest"
 	"roost/internal/admin/api"
 	"roost/internal/machine/porttest"
 )
 
-// released is the commit whose users were promised that what they stored, wrote and run goes on working.
-const released = "2c95dba"
-
-// releasedBinary is that version, built from the history of this checkout.
-func releasedBinary(t testing.TB) string {
-	t.Helper()
-	if _, _, code := command(t, patience, "..", program(t, "git"), "cat-file", "-e", released+"^{commit}"); code != 0 {
-		t.Skipf("SKIP: this checkout has no commit %s: it is shallow, or no checkout at all", released)
+// forReleases runs a subtest with the binary of each release.
+func forReleases(t *testing.T, commits []string, test func(t *testing.T, old string)) {
+	for _, commit := range commits {
+		t.Run(commit, func(t *testing.T) { test(t, releasedBinary(t, commit)) })
 	}
-	bin, err := buildReleased()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return bin
 }
 
-var buildReleased = sync.OnceValues(func() (string, error) {
-	src, bin := filepath.Join(binDir, "released"), filepath.Join(binDir, "roost-released")
-	ctx, cancel := context.WithTimeout(context.Background(), buildTime)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "sh", "-ec", `mkdir "$1"; git archive "$0" | tar -x -C "$1"; cd "$1"; go build -trimpath -o "$2" ./cmd/roost`, released, src, bin)
-	cmd.Dir = ".."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w\n%s", released, err, out)
-	}
-	return bin, os.RemoveAll(src)
-})
+// releasedBinary builds a release from the git history, once for all test processes of a run.
+func releasedBinary(t *testing.T, commit string) string {
+	t.Helper()
+	return shared(t, "roost-"+commit, func(path string) {
+		build := online("CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", path, "./cmd/roost")
+		mustRun(t, releasetest.Source(t, commit), "env", build...)
+	})
+}
 
 // by runs a verb of some version's command line at the balancer.
 func (b *balancer) by(t testing.TB, bin string, args ...string) string {
@@ -74,7 +60,11 @@ func (b *balancer) kept(t testing.TB) string {
 }
 
 func TestWhatTheReleasedVersionStoredOpensWhole(t *testing.T) {
-	old := releasedBinary(t)
+	t.Parallel()
+	forReleases(t, releasetest.All(), testStateOfRelease)
+}
+
+func testStateOfRelease(t *testing.T, old string) {
 	nodes := echoes(t, 4)
 	state, admin := shortDir(t), porttest.Free(t)
 	args := []string{"--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(nodes[:3]...)}
@@ -114,7 +104,10 @@ func TestWhatTheReleasedVersionStoredOpensWhole(t *testing.T) {
 }
 
 func TestTheReleasedVersionIsUpgradedWhileItServes(t *testing.T) {
-	old := releasedBinary(t)
+	forReleases(t, releasetest.All(), testUpgradeFromRelease)
+}
+
+func testUpgradeFromRelease(t *testing.T, old string) {
 	nodes := echoes(t, 3)
 	bin, admin := filepath.Join(shortDir(t), "roost"), porttest.Free(t)
 	install(t, old, bin)
@@ -143,7 +136,11 @@ func TestTheReleasedVersionIsUpgradedWhileItServes(t *testing.T) {
 }
 
 func TestTheReleasedVersionAndThisOneAreOneCluster(t *testing.T) {
-	old := releasedBinary(t)
+	t.Parallel()
+	forReleases(t, releasetest.All(), testClusterWithRelease)
+}
+
+func testClusterWithRelease(t *testing.T, old string) {
 	nodes := echoes(t, 3)
 	ms := newMembers(t, "sqlite", nodeList(nodes...))
 	ms[1].bin = old
