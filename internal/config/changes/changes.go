@@ -163,7 +163,11 @@ func parts(c *roost.Config) []part {
 		for _, t := range r.Tokens {
 			tokens = append(tokens, t.Fingerprint())
 		}
-		ps = append(ps, part{"announced " + strings.Join(r.Domains, ", "), append(settings("listeners", r.Listeners, "token", tokens), pooled(&r.Pool)[0].settings...)})
+		var pins []string
+		for _, pin := range r.Pool.Intent.Pins {
+			pins = append(pins, fmt.Sprintf("%q:%v/%d", pin.Key, pin.Nodes, pin.Homes))
+		}
+		ps = append(ps, part{"announced " + strings.Join(r.Domains, ", "), append(settings("listeners", r.Listeners, "token", tokens, "pool.pins", pins), pooled(&r.Pool)[0].settings...)})
 	}
 	for i := range c.Services {
 		s := &c.Services[i]
@@ -252,7 +256,19 @@ func matched(r *roost.Route, listeners []string) []setting {
 		hosts = append([]string{m.Host}, m.Hosts...)
 	}
 	return settings("listeners", listeners, "match.host", hosts, "match.path", m.Text, "match.methods", m.Methods, "match.headers", fields,
-		"key", strings.Join(keys, ", "), "on_missing_key", r.OnMissing, "pool", r.PoolID)
+		"key", strings.Join(keys, ", "), "key.verify", verifiers(r), "on_missing_key", r.OnMissing, "pool", r.PoolID)
+}
+
+// verifiers returns the fingerprints of the public keys and secrets that verify a route's JWTs.
+func verifiers(r *roost.Route) (fingerprints []string) {
+	for i := range r.Keys {
+		for _, op := range r.Keys[i].Ops {
+			if keys, ok := op.Verify.(interface{ Fingerprint() string }); ok {
+				fingerprints = append(fingerprints, keys.Fingerprint())
+			}
+		}
+	}
+	return slices.Compact(fingerprints)
 }
 
 func keyText(k *roost.KeyProgram) string {
@@ -315,6 +331,10 @@ func newer(s setting) string {
 	return s.value
 }
 
+// isMissingInReleases reports whether released versions accept a setting but leave it out of their digest. Adding it would make a
+// cluster of mixed versions report different configurations.
+func isMissingInReleases(s setting) bool { return s.name == "key.verify" || s.name == "pool.pins" }
+
 // isLocal reports whether a setting is each balancer's own.
 func isLocal(s setting) bool {
 	return slices.Contains([]string{"listeners", "source", "key.look_up.file", "redirect_to_node.balancer", "secrets in URLs"}, s.name)
@@ -329,7 +349,7 @@ func Service(c *roost.Config) roost.Digest {
 		}
 		if strings.HasPrefix(p.name, "cluster") || strings.HasPrefix(p.name, "route ") || strings.HasPrefix(p.name, "pool ") || strings.HasPrefix(p.name, "announced ") {
 			for _, s := range p.settings {
-				if value := newer(s); value != "" && !isLocal(s) {
+				if value := newer(s); value != "" && !isLocal(s) && !isMissingInReleases(s) {
 					fmt.Fprintf(h, "%q %q %q\n", p.name, s.name, value)
 				}
 			}

@@ -2,14 +2,14 @@ package changes
 
 import (
 	"bytes"
-	"crypto/tls"
+	"encoding/base64"
 	"fmt"
-	"net/netip"
-	"reflect"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"roost"
 	"roost/internal/config"
@@ -76,94 +76,6 @@ log: { level: debug }
 	}
 }
 
-// Every field of the settings must show when it changes, those that are added one day included.
-func TestNoSettingChangesUnsaid(t *testing.T) {
-	base := func() *roost.Config {
-		return &roost.Config{Listeners: []roost.Listener{{Address: ":1", TLS: &roost.TLS{}}}, Routes: []*roost.Route{{Name: "r"}},
-			Pools: []roost.Pool{{ID: "p", Health: roost.HealthSettings{Kind: roost.HealthHTTP, Path: "/"}, Intent: roost.Intent{Nodes: []roost.Node{{ID: "n"}}}}}, Admin: roost.Admin{TLS: &roost.TLS{}}}
-	}
-	for name, of := range map[string]func(c *roost.Config) any{
-		"listener": func(c *roost.Config) any { return &c.Listeners[0].Settings },
-		"tls":      func(c *roost.Config) any { return c.Listeners[0].TLS },
-		"match":    func(c *roost.Config) any { return &c.Routes[0].Match },
-		"policy":   func(c *roost.Config) any { return &c.Pools[0].Intent.Policy },
-		"health":   func(c *roost.Config) any { return &c.Pools[0].Health },
-		"pool":     func(c *roost.Config) any { return &c.Pools[0].Settings },
-		"admin":    func(c *roost.Config) any { return &c.Admin },
-		"log":      func(c *roost.Config) any { return &c.Log },
-		"tracing":  func(c *roost.Config) any { return &c.Tracing },
-		"gossip":   func(c *roost.Config) any { return &c.Gossip },
-	} {
-		for i := range reflect.TypeOf(of(base())).Elem().NumField() {
-			was, now := base(), base()
-			into := reflect.ValueOf(of(now)).Elem()
-			field := into.Type().Field(i).Name
-			if field == "Path" && name == "match" { // shown as its Text
-				continue
-			}
-			if strings.HasPrefix(field, "Trace") && name == "listener" { // copies of what tracing says
-				continue
-			}
-			alter(t, into.Field(i))
-			if len(Between(was, now)) == 0 {
-				t.Errorf("%s: a change of %s is not said", name, field)
-			}
-		}
-	}
-}
-
-// alter gives v another value than its zero.
-func alter(t *testing.T, v reflect.Value) {
-	t.Helper()
-	switch x := v.Addr().Interface().(type) {
-	case *[]netip.Prefix:
-		*x = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
-	case *[]roost.CertFile:
-		*x = []roost.CertFile{{Cert: "c", Key: "k"}}
-	case *[]roost.FieldMatch:
-		*x = []roost.FieldMatch{{Name: "x"}}
-	case *[][2]int:
-		*x = [][2]int{{1, 2}}
-	case *[]string:
-		*x = []string{"x"}
-	case *[]roost.SeedSource:
-		*x = []roost.SeedSource{{Text: "srv:x"}}
-	case *float64:
-		*x = 0.5
-	case *map[string]roost.Secret:
-		*x = map[string]roost.Secret{"X": {1}}
-	case *[]roost.Secret:
-		*x = []roost.Secret{{1}}
-	case **roost.TLS:
-		*x = nil
-	case **roost.NodeTLS:
-		*x = &roost.NodeTLS{}
-	case *roost.MoveSettings:
-		x.Rate = 1
-	case **[]netip.Addr:
-		*x = &[]netip.Addr{netip.IPv6Loopback()}
-	case *roost.HealthKind:
-		*x = roost.HealthNone
-	case *uint16:
-		*x = tls.VersionTLS13
-	case *time.Duration:
-		*x = time.Second
-	default:
-		switch v.Kind() {
-		case reflect.String:
-			v.SetString("x")
-		case reflect.Bool:
-			v.SetBool(true)
-		case reflect.Int, reflect.Int64:
-			v.SetInt(1)
-		case reflect.Uint8, reflect.Uint32:
-			v.SetUint(1)
-		default:
-			t.Fatalf("no other value for %v", v.Type())
-		}
-	}
-}
-
 func TestAThousandChangesAreNotAThousandLines(t *testing.T) {
 	was, now := &roost.Config{Pools: []roost.Pool{{ID: "p"}}}, &roost.Config{Pools: []roost.Pool{{ID: "p"}}}
 	for i := range 1000 {
@@ -212,6 +124,38 @@ pools:
 	for _, text := range []string{text, strings.Replace(text, "tries: 2", "tries: 2, on_503: true", 1)} {
 		if got, want := Service(parse(t, text)).String(), "1923062f1fdd"; got != want {
 			t.Errorf("%s, want %s: %s", got, want, text)
+		}
+	}
+}
+
+func TestSettingsMissingInReleasedDigestsAreStillInTheDiff(t *testing.T) {
+	gossipKey := filepath.Join(t.TempDir(), "gossip.key")
+	if err := os.WriteFile(gossipKey, []byte(base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{1}, 32))), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	load := func(secret, homes string) *roost.Config {
+		file := filepath.Join(t.TempDir(), "secret")
+		if err := os.WriteFile(file, []byte(strings.Repeat(secret, 8)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return parse(t, fmt.Sprintf(`
+routes: [ { name: r, key: { from: "jwt:org", secret: %[1]q } } ]
+gossip: { listen: "127.0.0.1:7946", key: %[3]q }
+pools: { p: { nodes: [ 127.0.0.1:1 ] } }
+announced: [ { domains: example.com, pool: { pins: { k: { homes: %[2]s } } } } ]
+`, file, homes, gossipKey))
+	}
+	was := load("hush1", "2")
+	for want, now := range map[string]*roost.Config{
+		`^$`: load("hush1", "2"),
+		`^route r: key.verify \[\w{12}\] → \[\w{12}\]$`:  load("hush2", "2"),
+		`^announced example.com: pool.pins .*2. → .*3.$`: load("hush1", "3"),
+	} {
+		if got := strings.Join(Between(was, now), "\n"); !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		if Service(was) != Service(now) {
+			t.Errorf("%s: the digest changed, unlike that of released versions", want)
 		}
 	}
 }

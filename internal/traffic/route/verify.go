@@ -4,11 +4,14 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rsa"
+	"crypto/x509"
 	"encoding/base64"
 	"fmt"
 	"strconv"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"roost"
 )
 
 const (
@@ -64,6 +67,19 @@ func NewKeys(keys []VerifyKey) (*Keys, error) {
 		ks.keys = append(ks.keys, verifyKey{k, methods})
 	}
 	return ks, nil
+}
+
+// Fingerprint identifies the keys without revealing a secret among them.
+func (ks *Keys) Fingerprint() string {
+	var all roost.Secret
+	for _, k := range ks.keys {
+		material, secret := k.Material.([]byte)
+		if !secret {
+			material, _ = x509.MarshalPKIXPublicKey(k.Material) // NewKeys takes only types that can be marshalled
+		}
+		all = fmt.Appendf(all, "%q %q %x\n", k.ID, k.Alg, material)
+	}
+	return all.Fingerprint()
 }
 
 // methods are the algorithms of a key's type (RFC 7518, 3.1; RFC 8037, 3.1).
