@@ -59,6 +59,13 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 		return
 	}
 	h.line("frontend %s from roost\n\t%s", name, bind)
+	declineListenerSettings(&h.writer, l, "\t")
+	if l.Settings.MaxBody > 0 {
+		h.note("\t", "listener %s: limits.body is not applied", l.Name)
+	}
+	if len(l.Settings.Upgrades) == 0 {
+		h.note("\t", "listener %s allows no upgrades, but HAProxy passes them on", l.Name)
+	}
 	if l.Settings.MaxConns > 0 {
 		h.line("\tmaxconn %d", l.Settings.MaxConns)
 	}
@@ -308,6 +315,7 @@ func (h *haproxy) backend(i int) {
 			server += fmt.Sprintf(" sni str(%s) check-sni %s", t.ServerName, t.ServerName)
 		}
 	}
+	declinePoolSettings(&h.writer, p, "\t")
 	nodes := nodesOf(&h.writer, p, "\t", 256)
 	if len(nodes) == 0 {
 		h.note("\t", "pool %s has no servers, and is answered by 503: it has no nodes here", p.ID)

@@ -82,6 +82,7 @@ func (n *nginx) upstream(i int) {
 		w.note("", "pool %s is left out, and answered by 503: %s", p.ID, n.unable[i])
 		return
 	}
+	declinePoolSettings(w, p, "")
 	if len(p.Intent.Pins) > 0 {
 		w.note("", "pool %s: its pins are not in here", p.ID)
 	}
@@ -120,6 +121,7 @@ func (n *nginx) listener(l *roost.Listener) {
 		w.note("", "listener %s is left out: %s", l.Name, why)
 		return
 	}
+	declineListenerSettings(w, l, "")
 	locations := make([]string, len(l.Routes))
 	for i, r := range l.Routes {
 		locations[i] = n.location(r, l.Routes[i+1:])

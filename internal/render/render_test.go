@@ -276,6 +276,7 @@ func TestNodes(t *testing.T) {
 		{ID: "held", Addr: "10.0.0.3:80", Weight: 1000, Holds: []roost.Hold{{Kind: roost.Draining}}},
 		{ID: "metadata", Addr: "169.254.169.254:80", Weight: 1000},
 	}}}}, Listeners: []roost.Listener{{Name: "web", Address: "127.0.0.1:8080", Routes: []*roost.Route{{Pool: 0}}}}}
+	cfg.Listeners[0].Settings.Upgrades = []string{"websocket"} // the default
 	for program, want := range map[string]string{
 		"nginx":   `server 10.0.0.2:80 weight=3 .*\n\tserver \[2001:db8::1\]:80 weight=1 .*\n}`,
 		"haproxy": `server b 10.0.0.2:80 id \d+ weight 3 .*\n\tserver v6 \[2001:db8::1\]:80 id \d+ weight 1 .*\n$`,

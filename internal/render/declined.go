@@ -1,0 +1,35 @@
+package render
+
+import (
+	"crypto/tls"
+	"slices"
+
+	"roost"
+)
+
+// declineListenerSettings notes the settings of a listener that are not at their default, and that neither program's file has.
+func declineListenerSettings(w *writer, l *roost.Listener, indent string) {
+	s := &l.Settings
+	for _, setting := range []struct {
+		name string
+		set  bool
+	}{
+		{"forwarded", s.Forwarded != roost.ForwardX},
+		{"via", s.Via != ""},
+		{"http2: only", s.HTTP2Only},
+		{"debug_header", s.DebugHeader},
+		{"tls.ticket_keys", l.TLS != nil && len(l.TLS.TicketKeys) > 0},
+		{"ocsp", l.TLS != nil && slices.ContainsFunc(l.TLS.Certificates, func(c roost.CertFile) bool { return c.OCSP != "" })},
+	} {
+		if setting.set {
+			w.note(indent, "listener %s: %s is not applied", l.Name, setting.name)
+		}
+	}
+}
+
+// declinePoolSettings does the same for a pool.
+func declinePoolSettings(w *writer, p *roost.Pool, indent string) {
+	if t := p.Settings.TLS; t != nil && t.MinVersion > tls.VersionTLS12 {
+		w.note(indent, "pool %s: tls.min_version is not applied", p.ID)
+	}
+}
