@@ -94,11 +94,7 @@ func explainFile(cmd *cobra.Command, s *source, q api.Request) (*api.Explanation
 	if err != nil {
 		return nil, usage("%w", err)
 	}
-	for i := range cfg.Pools {
-		if p := &cfg.Pools[i]; p.ID == a.Pool && len(p.Sources) > 0 {
-			a.Notes = append(a.Notes, fmt.Sprintf("nodes from %s are not known here; a running balancer knows them", p.Sources[0]))
-		}
-	}
+	explain.AddConfigNotes(a, cfg)
 	return a, nil
 }
 

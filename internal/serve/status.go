@@ -132,6 +132,7 @@ func (b *Balancer) Explain(q api.Request) (api.Explanation, error) {
 	if err != nil {
 		return api.Explanation{}, err
 	}
+	explain.AddConfigNotes(e, b.config())
 	return *e, nil
 }
 

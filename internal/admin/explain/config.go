@@ -1,0 +1,27 @@
+package explain
+
+import (
+	"fmt"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+// AddConfigNotes adds notes on the settings that limit an explanation, and that a snapshot does not contain.
+func AddConfigNotes(a *api.Explanation, cfg *roost.Config) {
+	for i := range cfg.Listeners {
+		switch l := &cfg.Listeners[i]; {
+		case l.Name != a.Listener:
+		case l.Service != "":
+			// This replaces the note about a 404, which clients of a service do not get.
+			a.Notes = []string{fmt.Sprintf("the program of service %s accepts this listener's connections, so no route applies", l.Service)}
+		case l.ServedBy != "":
+			a.Notes = append(a.Notes, fmt.Sprintf("%s serves this listener and may choose another node; this is what Roost would do", l.ServedBy))
+		}
+	}
+	for i := range cfg.Pools {
+		if p := &cfg.Pools[i]; !a.Live && p.ID == a.Pool && len(p.Sources) > 0 {
+			a.Notes = append(a.Notes, fmt.Sprintf("nodes from %s are not known here; a running balancer knows them", p.Sources[0]))
+		}
+	}
+}
