@@ -9,8 +9,6 @@ package serve
 // publishMu is held from adding the announced services until control has applied the result. Control therefore receives updates in the
 // order in which they were computed, and an announcement cannot restore the configuration from before a reload. Announcements do not
 // take changeLock, so they never wait for an operator's change or for the store.
-//
-// Only announceClose bypasses this path, while the balancer shuts down.
 
 import (
 	"context"
@@ -56,10 +54,28 @@ func (b *Balancer) publishAnnouncements(ctx context.Context) error {
 	return b.publish(ctx, update, nil)
 }
 
+// withdrawListeners publishes the configuration in use, and all later ones, without listeners.
+func (b *Balancer) withdrawListeners() error {
+	b.publishMu.Lock()
+	defer b.publishMu.Unlock()
+	b.withdrawn = true
+	update, ok := b.announced.Refresh()
+	if !ok {
+		return nil
+	}
+	update.Changed = true
+	return b.publish(b.support.ctx, update, nil)
+}
+
 // publish passes an update and listed to control in one step, and commits the update if control accepts it. The caller holds publishMu.
 func (b *Balancer) publish(ctx context.Context, update announced.Update, listed []roost.Listing) error {
 	if update.Changed || len(listed) > 0 {
-		if err := b.control.Configure(ctx, update.Config, slices.Concat(listed, update.Listings)...); err != nil {
+		cfg := update.Config
+		if b.withdrawn {
+			cfg = new(*cfg)
+			cfg.Listeners = nil
+		}
+		if err := b.control.Configure(ctx, cfg, slices.Concat(listed, update.Listings)...); err != nil {
 			return err
 		}
 	}

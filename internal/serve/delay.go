@@ -84,9 +84,7 @@ func (b *Balancer) delayDrain(ctx context.Context, began time.Time) {
 // announceClose has answers tell clients that their connection closes (in HTTP/2 by GOAWAY), while new ones are still accepted. For that,
 // control has all listeners leave the configuration, and the engine, which accepts from them, is told nothing.
 func (b *Balancer) announceClose() {
-	cfg := *b.config()
-	cfg.Listeners = nil
-	if err := b.control.Configure(b.support.ctx, &cfg); err != nil {
+	if err := b.withdrawListeners(); err != nil {
 		b.log.Warn("clients are not told that their connections will close", "error", err)
 	}
 }

@@ -141,6 +141,7 @@ type Balancer struct {
 	inUse      inUse
 
 	publishMu sync.Mutex // orders the configurations passed to control (see configure.go); never take changeLock while holding it
+	withdrawn bool       // the drain delay is in its last part, so control gets no listeners; guarded by publishMu
 }
 
 // lifecycle is how a balancer starts and ends.
