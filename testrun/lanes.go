@@ -27,6 +27,7 @@ var (
 	// slowTests and slowPackages start first, so that a suite does not end by waiting for one of them.
 	slowTests = []string{
 		"TestARelease",
+		"TestTheReleasedVersionStandsAnywhereAmongUpgrades",
 		"TestASplitNetworkIsServedAndHeals",
 		"TestNoRequestFailsWhateverASourceDoes",
 		"TestAStoreThatIsAwayStopsChangesAndNothingElse",

@@ -5,7 +5,7 @@
 // decides only the usual case, that this key was at this node seconds ago. It queues the rest for [Tracker.Collect], which alone has
 // the maps.
 //
-//	Observe   on the request path: sample.go, recent.go, queue.go
+//	Observe   on the request path: sample.go, recent.go, package queue
 //	Collect   several times a second: pool.go, moves.go, busiest.go
 //	Report    for those who watch
 //
