@@ -7,6 +7,7 @@ import (
 )
 
 func TestAnAgentRefusesFlagsThatWouldDoNothing(t *testing.T) {
+	t.Parallel()
 	for flags, want := range map[string]string{
 		"--domains a.test --port 1 --pool shop":     "--pool is about --nodes",
 		"--nodes 127.0.0.1:1 --health /":            "--health is about the service of --domains",
@@ -28,6 +29,7 @@ func TestAnAgentRefusesFlagsThatWouldDoNothing(t *testing.T) {
 }
 
 func TestAnAgentsNodesNeedNoPortBesideNamedOnes(t *testing.T) {
+	t.Parallel()
 	nodes, err := nodesWithPorts("10.0.0.1, B.test*2,c=10.0.0.3,[2001:db8::1],e.test:80,", "web=6,mqtt=7")
 	got := ""
 	for _, n := range nodes {

@@ -9,6 +9,7 @@ import (
 )
 
 func TestStatusSaysWhatCameHome(t *testing.T) {
+	t.Parallel()
 	for want, c := range map[string]roost.CameHome{"  99.9 %": {Share: 0.9999}, "  about 57.0 %": {Share: 0.57, About: true}} {
 		var b strings.Builder
 		showStatus(&b, &roost.Status{Pools: []roost.PoolStatus{{ID: "fn", CameHome: &c}}}, time.Now())

@@ -9,6 +9,7 @@ import (
 )
 
 func TestTheManualHasEveryFlagOfServe(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("../../docs/CONFIGURATION.md")
 	if err != nil {
 		t.Fatal(err)

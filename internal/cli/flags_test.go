@@ -8,6 +8,7 @@ import (
 )
 
 func TestEveryListOfNodesIsHeardAndOtherRepeatedFlagsAreNamed(t *testing.T) {
+	t.Parallel()
 	got := call(t.Context(), "explain", "--nodes", "a:1, b:2,", "--nodes", "c:3", "--homes", "1", "--homes", "3", "--key", "path", "--key", "path", "/x")
 	if got.code != exitOK || got.err != "roost: warning: --homes is given more than once; the last one counts\n" {
 		t.Errorf("%s", got)
@@ -20,6 +21,7 @@ func TestEveryListOfNodesIsHeardAndOtherRepeatedFlagsAreNamed(t *testing.T) {
 }
 
 func TestFlagsAreSpelledAsSettings(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ args, want string }{
 		{"serve|--drain|25", "write for example 25s"},
 		{"serve|--drain|0 s", "--drain: 0s is not a time to wait"},
@@ -39,6 +41,7 @@ func TestFlagsAreSpelledAsSettings(t *testing.T) {
 }
 
 func TestCheckShowsWhatAFileIsTakenFor(t *testing.T) {
+	t.Parallel()
 	name := filepath.Join(t.TempDir(), "roost.yaml")
 	if err := os.WriteFile(name, []byte("pools: { fn: { nodes: 'http://A:80/, b:80' } }\nstate: No\nadmin: false\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 )
 
 func TestHelpsAreTheSameAsBefore(t *testing.T) {
+	t.Parallel()
 	var asked []string
 	var ask func(cmd *cobra.Command)
 	ask = func(cmd *cobra.Command) {
@@ -46,6 +47,7 @@ func TestHelpsAreTheSameAsBefore(t *testing.T) {
 }
 
 func TestEveryCommandSaysWhatItIsForInALine(t *testing.T) {
+	t.Parallel()
 	var look func(cmd *cobra.Command)
 	look = func(cmd *cobra.Command) {
 		if cmd.HasParent() && (cmd.Short == "" || len(cmd.Short) > 80 || strings.HasSuffix(cmd.Short, ".")) {
@@ -68,6 +70,7 @@ func TestEveryCommandSaysWhatItIsForInALine(t *testing.T) {
 }
 
 func TestCompletionIsOfferedToEveryShell(t *testing.T) {
+	t.Parallel()
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		got := call(t.Context(), "completion", shell)
 		if got.code != exitOK || len(got.out) < 1000 || !strings.Contains(got.out, "__complete") {
@@ -77,6 +80,7 @@ func TestCompletionIsOfferedToEveryShell(t *testing.T) {
 }
 
 func TestCompletionAsksTheBalancerAndIsSilentWithout(t *testing.T) {
+	t.Parallel()
 	rec, _ := waits(1)
 	s := healthy()
 	rec["GET /pools/fn/pins"] = []any{map[string]any{"key": "billing/report"}, map[string]any{"key": "two\nlines"}}

@@ -34,6 +34,7 @@ func split() roost.MembersStatus {
 }
 
 func TestCommandsSayHowTheClusterIs(t *testing.T) {
+	t.Parallel()
 	ring := api.Keyring{Members: 3, Keys: []api.GossipKey{{Fingerprint: "0f3a5c7e9b1d", Members: 3, Using: 3}, {Fingerprint: "1b2c3d4e5f60", Members: 2}}}
 	missed := ring
 	missed.Missed = []roost.MemberID{"lb3"}
@@ -77,6 +78,7 @@ func TestCommandsSayHowTheClusterIs(t *testing.T) {
 }
 
 func TestAKeyIsMadeWithoutABalancerAndReadAgain(t *testing.T) {
+	t.Parallel()
 	one, two := call(t.Context(), "keygen"), call(t.Context(), "keygen")
 	keys, err := config.GossipKeys([]byte(one.out + two.out))
 	if one.code != exitOK || one.err != "" || err != nil || len(keys) != 2 || bytes.Equal(keys[0], keys[1]) {
@@ -85,6 +87,7 @@ func TestAKeyIsMadeWithoutABalancerAndReadAgain(t *testing.T) {
 }
 
 func TestAKeyGoesToTheBalancerOnce(t *testing.T) {
+	t.Parallel()
 	key := call(t.Context(), "keygen").out
 	dir := t.TempDir()
 	for text, want := range map[string]string{"": "has no key", "hush\n": "a key of 3 bytes in line 1", key + key: "has 2 keys"} {
@@ -100,6 +103,7 @@ func TestAKeyGoesToTheBalancerOnce(t *testing.T) {
 }
 
 func TestAStatusTellsWhatMembersDifferIn(t *testing.T) {
+	t.Parallel()
 	s := healthy()
 	s.Members = split()
 	lines := strings.Join(problems(s, time.Now()), "\n")

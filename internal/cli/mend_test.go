@@ -14,6 +14,7 @@ import (
 
 // One of two balancers has a node that was added while its clock was an hour ahead.
 func TestChangesThatOthersRefuseReachThemWhenTheyAreMended(t *testing.T) {
+	t.Parallel()
 	dir, err := os.MkdirTemp("", "r") // t.TempDir is too long for a socket's path
 	if err != nil {
 		t.Fatal(err)

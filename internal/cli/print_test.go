@@ -101,6 +101,7 @@ const usualWidth = 100
 
 // A terminal gets lines that fit, and another program whole ones.
 func TestTablesFitTheTerminal(t *testing.T) {
+	t.Parallel()
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		t.Skip(err)
@@ -200,6 +201,7 @@ func forgotten() *roost.Status {
 }
 
 func TestCommandsPrintWhatABalancerSays(t *testing.T) {
+	t.Parallel()
 	at := time.Date(2026, 11, 20, 12, 0, 3, 0, time.UTC)
 	changed := api.Changed{Revision: 5, Pool: "fn", Epoch: "1.1.5-abcdef01"}
 	mistakes := troubled().Reload.Errors[:2]
@@ -317,6 +319,7 @@ func waits(looks ...int64) (rec recorded, looked *atomic.Int64) {
 }
 
 func TestAWaitSaysWhatItWaitsForAndEndsWithTheLast(t *testing.T) {
+	t.Parallel()
 	rec, _ := waits(4, 4, -1, 2, 1, 0)
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...)
 	want := "waiting for 4 requests and 2 connections\nwaiting for the balancer, which does not answer now\n" +
@@ -327,6 +330,7 @@ func TestAWaitSaysWhatItWaitsForAndEndsWithTheLast(t *testing.T) {
 }
 
 func TestAWaitThatIsNotOverInTimeSaysWhatIsLeft(t *testing.T) {
+	t.Parallel()
 	rec, _ := waits(1204)
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait", "--timeout", "250ms")...)
 	want := "roost: not done after 250ms; still waiting for 1,204 requests and 602 connections; a stays draining: undo with 'roost nodes undrain a'\n"
@@ -336,6 +340,7 @@ func TestAWaitThatIsNotOverInTimeSaysWhatIsLeft(t *testing.T) {
 }
 
 func TestAWaitThatIsInterruptedSaysThatTheDrainGoesOn(t *testing.T) {
+	t.Parallel()
 	rec, looked := waits(3)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -354,6 +359,7 @@ func TestAWaitThatIsInterruptedSaysThatTheDrainGoesOn(t *testing.T) {
 }
 
 func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
+	t.Parallel()
 	rec, _ := waits(1)
 	n := healthy().Pools[0].Nodes[0]
 	rec["GET /pools/fn/nodes/a"] = n // up
@@ -382,6 +388,7 @@ func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
 }
 
 func TestEventsAreFollowedUntilCtrlC(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	rec := recorded{"GET /events": []api.Event{{ID: 1, Time: time.Unix(0, 0), Level: "info", Message: "node is well"}}}
@@ -431,6 +438,7 @@ func TestABalancerIsFoundByFlagsThenByTheEnvironmentThenWhereServePutsIt(t *test
 }
 
 func TestWeightClipAndClean(t *testing.T) {
+	t.Parallel()
 	for want, got := range map[string]string{
 		"0.5": weight(0.5), "1000": weight(1000), "ab…": clip("abcdef", 3), "ä\ufffd b": clean("ä\x00\nb"),
 	} {

@@ -17,6 +17,7 @@ func inTurn(answers ...any) func() any {
 }
 
 func TestMovesAreShown(t *testing.T) {
+	t.Parallel()
 	s := healthy()
 	p := &s.Pools[0]
 	p.Minority = true
@@ -33,6 +34,7 @@ func TestMovesAreShown(t *testing.T) {
 }
 
 func TestOrdinaryMovesAreNoProblem(t *testing.T) {
+	t.Parallel()
 	s := healthy()
 	s.Pools[0].Moves = &roost.MovesStatus{Rebalance: "running", Waiting: 3, Paused: true, Nodes: []roost.NodeLoad{{ID: "a", Memory: 0.5}}}
 	if wrong, said := problems(s, time.Now()), remarks(s, time.Now()); len(wrong) != 0 || len(said) != 2 {
@@ -41,6 +43,7 @@ func TestOrdinaryMovesAreNoProblem(t *testing.T) {
 }
 
 func TestARebalanceIsAwaitedUntilNoGroupIsSplit(t *testing.T) {
+	t.Parallel()
 	moves := func(state string, strays int) api.PoolMoves {
 		return api.PoolMoves{Pool: "fn", MovesStatus: roost.MovesStatus{Rebalance: state, Strays: strays, SplitGroups: min(strays, 1)}}
 	}
@@ -57,6 +60,7 @@ func TestARebalanceIsAwaitedUntilNoGroupIsSplit(t *testing.T) {
 }
 
 func TestADrainIsAwaitedOnAllBalancers(t *testing.T) {
+	t.Parallel()
 	pool := func(open, owns int) roost.PoolStatus {
 		return roost.PoolStatus{Moves: &roost.MovesStatus{Nodes: []roost.NodeLoad{{ID: "b", Open: 9}, {ID: "a", Open: open, Connections: owns}}}}
 	}

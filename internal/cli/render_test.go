@@ -9,6 +9,7 @@ import (
 )
 
 func TestRenderTakesTheNodesInForce(t *testing.T) {
+	t.Parallel()
 	status := func(id, addr, duty string, weight float64) roost.NodeStatus {
 		return roost.NodeStatus{ID: roost.NodeID(id), Address: addr, Duty: duty, Weight: weight}
 	}

@@ -8,6 +8,7 @@ import (
 )
 
 func TestTheLogOfRunIsPlain(t *testing.T) {
+	t.Parallel()
 	var b strings.Builder
 	log := slog.New(slog.NewTextHandler(plainLog{&b}, nil))
 	log.Warn(`shop: listens on port 3001, not 3000; set "port: 3001"`)

@@ -120,6 +120,7 @@ func TestSignalsReloadReopenTheLogAndCutADrainShort(t *testing.T) {
 }
 
 func TestABalancerOutlivesWhoeverReadItsLog(t *testing.T) {
+	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -28,6 +28,7 @@ func in(state string, starts int, problem string) func(*roost.ServiceStatus) {
 }
 
 func TestServicesAreShownWorstFirst(t *testing.T) {
+	t.Parallel()
 	all := []roost.ServiceStatus{
 		shop(),
 		shop(func(s *roost.ServiceStatus) {
@@ -59,6 +60,7 @@ func TestServicesAreShownWorstFirst(t *testing.T) {
 
 // A wish ends when it came true, or says why it does not.
 func TestWishesOfServices(t *testing.T) {
+	t.Parallel()
 	running, frozen, stopped, starting := in("running", 1, ""), in("frozen", 1, ""), in("stopped", 1, ""), in("starting", 2, "")
 	const old, problem = "listens on no port", `listens on port 3001, not 3000; set "port: 3001"`
 	for _, c := range []struct {
@@ -87,7 +89,11 @@ func TestWishesOfServices(t *testing.T) {
 			return s
 		}
 		rec := recorded{"GET /services/shop": next, "POST /services/shop/" + c.verb: next}
-		got := call(t.Context(), asking(rec.serve(t), "services", c.verb, "shop", "--timeout", "100ms")...)
+		timeout := "1m" // only guards against a hang
+		if c.code == exitWait {
+			timeout = "100ms"
+		}
+		got := call(t.Context(), asking(rec.serve(t), "services", c.verb, "shop", "--timeout", timeout)...)
 		if got.code != c.code || got.out+got.err != c.want {
 			t.Errorf("%s: %swant exit %d: %s", c.verb, got, c.code, c.want)
 		}
@@ -95,6 +101,7 @@ func TestWishesOfServices(t *testing.T) {
 }
 
 func TestAServiceThatIsNotThere(t *testing.T) {
+	t.Parallel()
 	gone := api.Problem{Status: 404, Code: roost.CodeNoService, Detail: `there is no service "shop"`}
 	rec := recorded{"GET /services/shop": gone, "GET /services/shop/logs?lines=50&follow=false": gone}
 	for _, verb := range []string{"wake", "logs"} {
@@ -105,6 +112,7 @@ func TestAServiceThatIsNotThere(t *testing.T) {
 }
 
 func TestTheOutputOfAServiceIsShownAsItIs(t *testing.T) {
+	t.Parallel()
 	rec := recorded{"GET /services/shop/logs?lines=50&follow=false": output("\x1b[1mready\x1b[0m\n"), "GET /services/shop/logs?lines=0&follow=true": output("more\n")}
 	socket := rec.serve(t)
 	if got := call(t.Context(), asking(socket, "services", "logs", "shop")...); got.code != exitOK || got.out != "\x1b[1mready\x1b[0m\n" {
@@ -128,6 +136,7 @@ func TestTheOutputOfAServiceIsShownAsItIs(t *testing.T) {
 }
 
 func TestNamesOfServicesAreCompleted(t *testing.T) {
+	t.Parallel()
 	socket := recorded{"GET /services": []roost.ServiceStatus{shop()}}.serve(t)
 	for args, want := range map[string]string{"wake": "shop\trunning\n:4\n", "logs": "shop\trunning\n:4\n", "stop shop": ":4\n"} {
 		words := append([]string{"__complete", "services", "--socket", socket}, append(strings.Fields(args), "")...)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestStatusSaysSinceWhenASourceDoesNotAnswer(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	since := now.Add(-3 * time.Minute)
 	s := healthy()

@@ -9,6 +9,7 @@ import (
 )
 
 func TestStatusGoesOnSayingWhichFilesCannotBeUsed(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	s := healthy()
 	s.StaleFiles = []roost.StaleFile{

@@ -8,6 +8,7 @@ import (
 )
 
 func TestWebPrintsTheWayFromAnotherMachine(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ url, address, want string }{
 		{"http://127.0.0.1:7071/ui#S", "127.0.0.1:7071", "ssh -N -L 7071:127.0.0.1:7071 me@lb1\n\nThe login"},
 		{"http://[::1]:7070/ui#S", "[::1]:7070", "ssh -N -L '7070:[::1]:7070' me@lb1\n\nThe link is then:\n\n  http://127.0.0.1:7070/ui#S\n"},

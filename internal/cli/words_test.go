@@ -30,6 +30,7 @@ func noOldWords(t *testing.T, where, text string) {
 }
 
 func TestNoHelpHasAnOldWord(t *testing.T) {
+	t.Parallel()
 	var ask func(cmd *cobra.Command)
 	ask = func(cmd *cobra.Command) {
 		got := call(t.Context(), append(strings.Fields(cmd.CommandPath())[1:], "--help")...)
@@ -46,6 +47,7 @@ func TestNoHelpHasAnOldWord(t *testing.T) {
 
 // Other tests hold these files to what the program prints.
 func TestNoTableHasAnOldWord(t *testing.T) {
+	t.Parallel()
 	for _, pattern := range []string{"testdata/golden/*.txt", "../admin/explain/testdata/*.golden",
 		"demo/testdata/*.golden", "top/testdata/*.txt", "../../docs/CONFIGURATION.md"} {
 		files, _ := filepath.Glob(pattern)
@@ -65,6 +67,7 @@ func TestNoTableHasAnOldWord(t *testing.T) {
 }
 
 func TestAnOlderBalancerIsShownInTheNewWords(t *testing.T) {
+	t.Parallel()
 	for verdict, health := range map[string]string{"unproven": "checking", "well": "healthy", "ailing": "degraded", "dead": "unhealthy"} {
 		pool := roost.PoolStatus{ID: "fn", Nodes: []roost.NodeStatus{{ID: "a", Verdict: verdict, Duty: "draining"}}}
 		socket := recorded{"GET /status": roost.Status{Pools: []roost.PoolStatus{pool}}, "GET /pools/fn": pool,
@@ -88,6 +91,7 @@ func TestAnOlderBalancerIsShownInTheNewWords(t *testing.T) {
 // testdata/released-fields.txt lists what jsonFields found in the golden files of the last release. Lines are added at a
 // release, and never removed: scripts rely on them.
 func TestJSONOnlyGainsFields(t *testing.T) {
+	t.Parallel()
 	released, err := os.ReadFile("testdata/released-fields.txt")
 	if err != nil || len(released) == 0 {
 		t.Fatal("no released fields: ", err)

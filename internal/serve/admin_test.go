@@ -60,6 +60,7 @@ func certificate(t *testing.T, name string) (cert, key string, roots *x509.CertP
 }
 
 func TestTLSIsTurnedOnChangedAndTurnedOffWhileTheSocketStays(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	cert, key, roots := certificate(t, "one")
 	cert2, key2, roots2 := certificate(t, "two")
@@ -187,6 +188,7 @@ func (o *operator) do(method, path, body string, into any) int {
 }
 
 func TestTheAdminListenerMovesAndTheReloadThatMovesItIsAnsweredWhereItWasAsked(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := state(t)
 	was, now := porttest.Free(t), porttest.Free(t)
@@ -248,6 +250,7 @@ func TestTheAdminListenerMovesAndTheReloadThatMovesItIsAnsweredWhereItWasAsked(t
 }
 
 func TestTheAdminListenerTurnsToTLSWhereItIs(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	cert, key, roots := certificate(t, "admin")
 	dir, addr := state(t), porttest.Free(t)
@@ -272,6 +275,7 @@ func TestTheAdminListenerTurnsToTLSWhereItIs(t *testing.T) {
 }
 
 func TestTwoBalancersCannotShareOneState(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := state(t)
 	conf := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nstate: %s\nstore: memory\nadmin: { listen: off }\n", node, dir)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestWhatCommandsBeatIsToldAsTheFileSaysIt(t *testing.T) {
+	t.Parallel()
 	file := func(homes, weight, pin string) string {
 		return `listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { pool: fn, key: path } ]
@@ -48,6 +49,7 @@ pools: { fn: { homes: ` + homes + `, nodes: [ "a=127.0.0.1:1*` + weight + `", "b
 }
 
 func TestWhatWaitsForTheNextStartIsTold(t *testing.T) {
+	t.Parallel()
 	text := "listeners: { web: { address: \"127.0.0.1:0\" } }\nroutes: [ { pool: fn, key: path } ]\npools: { fn: { nodes: [ \"127.0.0.1:1\" ] } }\n"
 	lb := start(t, text, testOptions{})
 	lb.write(text + "loops: 3\n")

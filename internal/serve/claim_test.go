@@ -12,6 +12,7 @@ import (
 
 // The next balancer need not wait for connections that end, whatever this one was about to do.
 func TestABalancerThatEndsLetsGoOfItsDatabase(t *testing.T) {
+	t.Parallel()
 	node, release := echo(t, "n")
 	dir := state(t)
 	program := &upgrade.Options{Path: "/bin/sh", Args: []string{"-c", "exec sleep 60"}} // never ready

@@ -27,6 +27,7 @@ func drainLate(t *testing.T, o Options) (lb *testBalancer, ended chan error) {
 }
 
 func TestADelayedDrainServesEverythingUntilSomebodyWaits(t *testing.T) {
+	t.Parallel()
 	lb, ended := drainLate(t, Options{DrainDelay: patience - 1})
 	if err := lb.ready(); err == nil {
 		t.Error("it says that it should get traffic")
@@ -54,6 +55,7 @@ func TestADelayedDrainServesEverythingUntilSomebodyWaits(t *testing.T) {
 
 // Clients move to new connections while those are still accepted.
 func TestAnswersSayThatConnectionsCloseBeforeNewOnesAreRefused(t *testing.T) {
+	t.Parallel()
 	lb, ended := drainLate(t, Options{DrainDelay: 2 * time.Second})
 	web := lb.addr("web")
 	kept := dial(t, web)
@@ -72,6 +74,7 @@ func TestAnswersSayThatConnectionsCloseBeforeNewOnesAreRefused(t *testing.T) {
 }
 
 func TestADrainIsNotDelayedForClientsWhoDoNotCome(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ "+node+" ] } }\n",
 		testOptions{Options: Options{Drain: 2 * time.Hour, DrainDelay: time.Hour, DelayWhileBusy: true}})
@@ -86,6 +89,7 @@ func TestADrainIsNotDelayedForClientsWhoDoNotCome(t *testing.T) {
 
 // What it waits for besides is part of the delay, so that requests in flight have the rest of the drain.
 func TestAChangeUnderWayProlongsNoDelay(t *testing.T) {
+	t.Parallel()
 	const delay = time.Second
 	lb := start(t, fmt.Sprintf(onePool, "127.0.0.1:1"), testOptions{Options: Options{DrainDelay: delay}})
 	if err := lb.lockChanges(t.Context()); err != nil {
@@ -107,6 +111,7 @@ func TestAChangeUnderWayProlongsNoDelay(t *testing.T) {
 }
 
 func TestAHurryEndsTheDelayOfADrain(t *testing.T) {
+	t.Parallel()
 	lb, ended := drainLate(t, Options{DrainDelay: patience - 1})
 	lb.Hurry()
 	if err := <-ended; err != nil && !strings.Contains(err.Error(), "cut off") {
@@ -115,6 +120,7 @@ func TestAHurryEndsTheDelayOfADrain(t *testing.T) {
 }
 
 func TestClientsAreExpectedAsLongAsTheyCome(t *testing.T) {
+	t.Parallel()
 	var e arrivals
 	start := time.Unix(1000, 0)
 	for _, x := range []struct {
@@ -141,6 +147,7 @@ func TestClientsAreExpectedAsLongAsTheyCome(t *testing.T) {
 
 // In HTTP/2 many requests are on their way at any moment, and a client cannot send again what it read from somewhere.
 func TestNoStreamIsLostWhileItsConnectionEnds(t *testing.T) {
+	t.Parallel()
 	lb, ended := drainLate(t, Options{DrainDelay: patience / 2})
 	lb.announceClose() // its last part begins
 	var protocols http.Protocols

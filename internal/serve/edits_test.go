@@ -147,6 +147,7 @@ func nodeAt(id, addr string) roost.Node {
 const onePool = "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n"
 
 func TestAChangeIsServedAndStoredWhenItIsAnswered(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	b, _ := echo(t, "b")
 	s := newFaultyStore()
@@ -177,6 +178,7 @@ func TestAChangeIsServedAndStoredWhenItIsAnswered(t *testing.T) {
 }
 
 func TestAChangeMadeOnAnOldRevisionIsRefused(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{})
 	rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
@@ -193,6 +195,7 @@ func TestAChangeMadeOnAnOldRevisionIsRefused(t *testing.T) {
 }
 
 func TestWhatAnotherProcessPutIntoTheStoreIsTakenAndTheChangeRefused(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	s := newFaultyStore()
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{store: s})
@@ -225,6 +228,7 @@ func (m *mute) Save(ctx context.Context, before, after *roost.Edits) error {
 }
 
 func TestAChangeThatOnlySeemedToFailIsServedWithoutARestart(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, a), testOptions{store: &mute{faultyStore: newFaultyStore()},
 		before: checksOften})
@@ -245,6 +249,7 @@ func TestAChangeThatOnlySeemedToFailIsServedWithoutARestart(t *testing.T) {
 func checksOften(b *Balancer) { b.storage.(*persist.Local).CheckEvery = 10 * time.Millisecond }
 
 func TestAStoreThatFailsStopsChangesAndNoTrafficAndHealsByItself(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	for _, kind := range []store.Kind{store.Full, store.Locked} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -280,6 +285,7 @@ func TestAStoreThatFailsStopsChangesAndNoTrafficAndHealsByItself(t *testing.T) {
 }
 
 func TestAStoreThatCannotBeReadEndsTheStart(t *testing.T) {
+	t.Parallel()
 	lb := &testBalancer{t: t, file: t.TempDir() + "/roost.yaml"}
 	lb.write(fmt.Sprintf(onePool, "127.0.0.1:1"))
 	s := newFaultyStore()
@@ -306,6 +312,7 @@ func (lb *testBalancer) homes(pool roost.PoolID) map[string]string {
 }
 
 func TestARestartAfterAnyHistoryMovesNoKeyAndForgetsNoChange(t *testing.T) {
+	t.Parallel()
 	s := newFaultyStore()
 	conf := "listeners: { web: { address: \"127.0.0.1:0\" } }\n" + // no probes: deaths would be left out of the homes
 		"pools: { fn: { nodes: [ n0=127.0.0.1:1, n1=127.0.0.1:2, n2=127.0.0.1:3 ], health: { probe: none } } }\n"
@@ -360,6 +367,7 @@ func TestARestartAfterAnyHistoryMovesNoKeyAndForgetsNoChange(t *testing.T) {
 }
 
 func TestATableThatCannotBeReadCostsAWarningAndNoStart(t *testing.T) {
+	t.Parallel()
 	s := newFaultyStore()
 	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: 1}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}}}
 	if err := s.Publish(t.Context(), store.Lease{}, m, map[roost.Digest][]byte{{1}: []byte("nonsense")}); err != nil {
@@ -373,6 +381,7 @@ func TestATableThatCannotBeReadCostsAWarningAndNoStart(t *testing.T) {
 }
 
 func TestADrainCutsWhatIsStillOpenAtItsDeadline(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	b, _ := echo(t, "b")
 	lb := start(t, fmt.Sprintf(onePool, "a="+a+", b="+b), testOptions{})
@@ -395,6 +404,7 @@ func TestADrainCutsWhatIsStillOpenAtItsDeadline(t *testing.T) {
 }
 
 func TestANodeThatIsTakenDownLosesItsTunnelsAndFinishesItsRequests(t *testing.T) {
+	t.Parallel()
 	a, release := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, "a="+a), testOptions{})
 	tunnel, busy := dial(t, lb.addr("web")), dial(t, lb.addr("web"))
@@ -417,6 +427,7 @@ func TestANodeThatIsTakenDownLosesItsTunnelsAndFinishesItsRequests(t *testing.T)
 }
 
 func TestChangesReloadsAndRequestsAtTheSameTimeDisturbEachOtherNot(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, "a="+a), testOptions{})
 	addr := lb.addr("web")
@@ -452,6 +463,7 @@ func TestChangesReloadsAndRequestsAtTheSameTimeDisturbEachOtherNot(t *testing.T)
 }
 
 func TestAListingIsFoldedInAndKnownToLaterChanges(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	first := roost.Listing{Source: roost.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []roost.Node{nodeAt(a, a)}}
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [] } }\n", testOptions{Options: Options{Listed: []roost.Listing{first}}})
@@ -473,6 +485,7 @@ func TestAListingIsFoldedInAndKnownToLaterChanges(t *testing.T) {
 }
 
 func TestWhatControlRefusesIsTakenBackFromTheStore(t *testing.T) {
+	t.Parallel()
 	s := newFaultyStore()
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ 127.0.0.1:1 ] } }\n", testOptions{store: s})
 	lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
@@ -494,6 +507,7 @@ func TestWhatControlRefusesIsTakenBackFromTheStore(t *testing.T) {
 // TestARestoredStoreIsGivenItsLastRevisionAgain has a shared store forget a change that another balancer had not heard of. Under a later
 // revision each of them could store its own, and take the other's for that.
 func TestARestoredStoreIsGivenItsLastRevisionAgain(t *testing.T) {
+	t.Parallel()
 	s := sharedStore{newFaultyStore()}
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ 127.0.0.1:1, 127.0.0.1:2 ] } }\n", testOptions{store: s})
 	lb.change(roost.SetHomes{Pool: "fn", Homes: 1})
@@ -513,6 +527,7 @@ func TestARestoredStoreIsGivenItsLastRevisionAgain(t *testing.T) {
 
 // TestWhatWasHeardDuringAChangeIsLookedAtAfterIt is another balancer's change in a shared store.
 func TestWhatWasHeardDuringAChangeIsLookedAtAfterIt(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var looks atomic.Int64
 		b := &Balancer{changeLock: make(changeLock, 1), storage: persist.New(sharedStore{newFaultyStore()}, nil, persist.Options{Tables: &tablecache.Cache{}, Log: slog.New(slog.DiscardHandler),
@@ -535,6 +550,7 @@ func TestWhatWasHeardDuringAChangeIsLookedAtAfterIt(t *testing.T) {
 }
 
 func TestWhatWasMendedIsTold(t *testing.T) {
+	t.Parallel()
 	old, now := roost.Stamp{Wall: 1}, roost.Stamp{Wall: 2}
 	before, after := &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: 2}, &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: 1}
 	for _, k := range []roost.EditKey{{Kind: "node", Pool: "fn", Name: "a"}, {Kind: "weight", Pool: "fn", Name: "a"}, {Kind: "hold", Pool: "fn", Name: "a"},

@@ -14,6 +14,7 @@ import (
 func loops(text string) string { return "loops: 2\n" + text }
 
 func TestAConnectionCountsOnceHoweverManyStreamsItHad(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	addr := porttest.Free(t)
 	lb := start(t, loops(fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\n", addr, node)), testOptions{})
@@ -45,6 +46,7 @@ func TestAConnectionCountsOnceHoweverManyStreamsItHad(t *testing.T) {
 
 // A listener of another address may take the sockets of the one before along, and is then served by the same loops.
 func TestLoopsServeASocketThatGoesFromOneListenerToTheNext(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	precise := porttest.Free(t)
 	wide := precise[strings.LastIndex(precise, ":"):]

@@ -8,6 +8,7 @@ import (
 
 // The number of loops is fixed for the process, so a reload that changes it is done, and says when it counts.
 func TestAChangeOfLoopsIsForTheNextProcess(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	text := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node)
 	lb := start(t, text+"loops: 1\n", testOptions{})
@@ -49,6 +50,7 @@ func TestWhoJoinsOthersIsToldToUpgrade(t *testing.T) {
 }
 
 func TestTheEngineSettingHasNoEffect(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	text := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nloops: 2\n", node)
 	for _, engine := range []string{"auto", "reactor", "std"} {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestAnOlderProcessSendsItsClientsToANodeThatItNeverKnew(t *testing.T) {
+	t.Parallel()
 	first, _ := echo(t, "a")
 	second, _ := echo(t, "b")
 	dir, web := state(t), porttest.Free(t)

@@ -54,6 +54,7 @@ func (r *previewRig) drainGets(status int, c *apiclient.Client) {
 }
 
 func TestADryRunCountsTheKeysThatThenMove(t *testing.T) {
+	t.Parallel()
 	r := newPreviewRig(t)
 	conn := dial(t, r.addr("web"))
 	nodes := func() (all [100]roost.NodeID) {
@@ -79,6 +80,7 @@ func TestADryRunCountsTheKeysThatThenMove(t *testing.T) {
 }
 
 func TestADryRunChangesNothingAndIsRefusedLikeTheChange(t *testing.T) {
+	t.Parallel()
 	r := newPreviewRig(t)
 	spare, _ := echo(t, "d")
 	for _, c := range []struct {
@@ -132,6 +134,7 @@ func TestADryRunChangesNothingAndIsRefusedLikeTheChange(t *testing.T) {
 }
 
 func TestTheETagOfADryRunFailsOnceTheOutcomeDiffers(t *testing.T) {
+	t.Parallel()
 	r := newPreviewRig(t)
 	spare, _ := echo(t, "d")
 	for _, meanwhile := range []func(){

@@ -27,6 +27,7 @@ func (lb *testBalancer) reloaded() api.Reload {
 }
 
 func TestConnectionsLiveThroughAReloadThatRenamesAndReordersTheirListener(t *testing.T) {
+	t.Parallel()
 	node, release := echo(t, "n")
 	a, b := porttest.Free(t), porttest.Free(t)
 	lb := start(t, fmt.Sprintf(`
@@ -70,6 +71,7 @@ pools: { renamed: { nodes: [ %s ] } }
 }
 
 func TestARemovedListenerRefusesNewConnectionsAndFinishesItsOwn(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	a, b := porttest.Free(t), porttest.Free(t)
 	both := fmt.Sprintf(`
@@ -116,6 +118,7 @@ pools: { fn: { nodes: [ %s ] } }
 }
 
 func TestABroaderAddressReplacesANarrowerOneOfTheSamePort(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	a := porttest.Free(t)
 	_, port, _ := net.SplitHostPort(a)
@@ -138,6 +141,7 @@ func TestABroaderAddressReplacesANarrowerOneOfTheSamePort(t *testing.T) {
 }
 
 func TestABadFileChangesNothingAndIsToldEverywhereWithItsPlaces(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
 	before := lb.Status()
@@ -171,6 +175,7 @@ func TestABadFileChangesNothingAndIsToldEverywhereWithItsPlaces(t *testing.T) {
 }
 
 func TestAReloadThatCannotBeDoneLeavesNothingBehind(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -199,6 +204,7 @@ func TestAReloadThatCannotBeDoneLeavesNothingBehind(t *testing.T) {
 }
 
 func TestWhatNeedsARestartIsRefusedWithTheReason(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
 	lb.write(fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nstate: %s\nadmin: off\n", node, t.TempDir()))
@@ -210,6 +216,7 @@ func TestWhatNeedsARestartIsRefusedWithTheReason(t *testing.T) {
 }
 
 func TestADryReloadSaysWhatWouldChangeAndChangesNothing(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	conf := "listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\n"
 	a, b := porttest.Free(t), porttest.Free(t)
@@ -228,6 +235,7 @@ func TestADryReloadSaysWhatWouldChangeAndChangesNothing(t *testing.T) {
 }
 
 func TestAConfigurationFromFlagsHasNothingToReload(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node),
 		testOptions{before: func(b *Balancer) { b.o.Load = nil }})
@@ -237,6 +245,7 @@ func TestAConfigurationFromFlagsHasNothingToReload(t *testing.T) {
 }
 
 func TestTheAccessLogMovesToAnotherFileWithoutLosingLines(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := t.TempDir()
 	conf := func(file string) string {
@@ -263,6 +272,7 @@ func TestTheAccessLogMovesToAnotherFileWithoutLosingLines(t *testing.T) {
 }
 
 func TestLevelAndFormatOfTheLogFollowAReload(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	conf := "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nlog: { level: %s, format: %s }\n"
 	lb := start(t, fmt.Sprintf(conf, node, "info", "text"), testOptions{})
@@ -278,6 +288,7 @@ func TestLevelAndFormatOfTheLogFollowAReload(t *testing.T) {
 }
 
 func TestAFileThatChangesIsReloadedAndOneThatIsOnlyTouchedIsNot(t *testing.T) {
+	t.Parallel()
 	one, _ := echo(t, "one")
 	two, _ := echo(t, "two")
 	conf := func(node string) string {
@@ -302,6 +313,7 @@ func TestAFileThatChangesIsReloadedAndOneThatIsOnlyTouchedIsNot(t *testing.T) {
 }
 
 func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
+	t.Parallel()
 	node, release := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
 	conn := dial(t, lb.addr("web"))
@@ -328,6 +340,7 @@ func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
 }
 
 func TestARefusedStoreIsNamedWithoutItsPassword(t *testing.T) {
+	t.Parallel()
 	a, b := &roost.Config{Store: "postgres://roost:hush@db/roost"}, &roost.Config{Store: "postgres://roost:hush-hush@db/roost"}
 	c := &roost.Config{Store: "mysql://roost:hush@db/roost"}
 	for now, want := range map[*roost.Config]string{b: "the password", c: "to mysql://roost@db/roost"} {
@@ -338,6 +351,7 @@ func TestARefusedStoreIsNamedWithoutItsPassword(t *testing.T) {
 }
 
 func TestAConfigurationThatArrivesBeforeItsFilesIsTakenOnceTheyAreThere(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	conf := func(more string) string {
 		return fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" %s } }\npools: { fn: { nodes: [ %s ] } }\n", more, node)

@@ -79,6 +79,7 @@ func get(t *testing.T, url string) string {
 }
 
 func TestTenCallsOfAnIdleFunctionReachOneNode(t *testing.T) {
+	t.Parallel()
 	var calls [5]atomic.Int64
 	var nodes []string
 	for i := range calls {
@@ -105,6 +106,7 @@ func TestTenCallsOfAnIdleFunctionReachOneNode(t *testing.T) {
 }
 
 func TestAnAcceptedRequestIsAnsweredWhileTheBalancerDrainsAndLaterConnectsAreRefused(t *testing.T) {
+	t.Parallel()
 	arrived, release := make(chan struct{}), make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		close(arrived)
@@ -135,6 +137,7 @@ func TestAnAcceptedRequestIsAnsweredWhileTheBalancerDrainsAndLaterConnectsAreRef
 }
 
 func TestEveryProblemOfAStartIsReportedAtOnceAndNothingStaysOpen(t *testing.T) {
+	t.Parallel()
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -62,6 +62,7 @@ func (lb *testBalancer) awaitShop(state string) roost.ServiceStatus {
 }
 
 func TestKeysKeepTheirInstance(t *testing.T) {
+	t.Parallel()
 	text := byKey(t, "0-4")
 	lb := start(t, text, testOptions{})
 	// Two keys of different instances, and what they met.
@@ -115,6 +116,7 @@ func TestKeysKeepTheirInstance(t *testing.T) {
 }
 
 func TestSomeInstancesAlwaysRun(t *testing.T) {
+	t.Parallel()
 	lb := start(t, byKey(t, "2-3"), testOptions{})
 	lb.await("two run", func(s roost.Status) bool {
 		return len(s.Services) == 1 && s.Services[0].State == "running" && s.Services[0].Instances == 2
@@ -125,6 +127,7 @@ func TestSomeInstancesAlwaysRun(t *testing.T) {
 }
 
 func TestAnInstanceThatCannotStartIsAnsweredFor(t *testing.T) {
+	t.Parallel()
 	text := strings.Replace(byKey(t, "0-2"), "require('http')", "require('express')", 1)
 	lb := start(t, text, testOptions{})
 	for _, method := range []string{"GET", "POST"} {
@@ -146,6 +149,7 @@ func TestAnInstanceThatCannotStartIsAnsweredFor(t *testing.T) {
 
 // A pool gets instances in place of nodes by a reload, and nodes again, under clients.
 func TestReloadsMoveAPoolToAServiceAndBackUnderClients(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "pool")
 	byService := strings.Replace(byKey(t, "0-2"), "127.0.0.1:0", porttest.Free(t), 1)
 	byNodes := strings.Replace(byService, "shop: { service: shop }", fmt.Sprintf("shop: { nodes: [ %q ] }", backend), 1)
@@ -164,6 +168,7 @@ func TestReloadsMoveAPoolToAServiceAndBackUnderClients(t *testing.T) {
 }
 
 func TestAStartInVainLeavesNoSupervisor(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "taken")
 	dir := state(t)
 	file := filepath.Join(t.TempDir(), "roost.yaml")
@@ -183,6 +188,7 @@ func TestAStartInVainLeavesNoSupervisor(t *testing.T) {
 
 // Without a state directory nobody else could find the supervisor.
 func TestAnUpgradeWithoutStateKeepsServices(t *testing.T) {
+	t.Parallel()
 	web := porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%s", web, nodejs(t)))
 	if body := getOnce(t, web); body != "page" {
@@ -214,6 +220,7 @@ func TestAnUpgradeWithoutStateKeepsServices(t *testing.T) {
 
 // An upgrade changes who serves two addresses, and the supervisor can't do so yet.
 func TestServicesFollowAnUpgradeLater(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "pool")
 	one, two, taken := porttest.Free(t), porttest.Free(t), porttest.Free(t)
 	dir, service := state(t), nodejs(t)
@@ -242,6 +249,7 @@ func TestServicesFollowAnUpgradeLater(t *testing.T) {
 }
 
 func TestAReloadTakesBackWhatAServiceNeverGotAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "pool")
 	conf := "listeners: { one: { address: %q } }\npools: { fn: { nodes: [ %q ] } }\n"
 	lb := start(t, fmt.Sprintf(conf, porttest.Free(t), backend), testOptions{before: func(b *Balancer) {
@@ -262,6 +270,7 @@ func TestAReloadTakesBackWhatAServiceNeverGotAfterAnUpgrade(t *testing.T) {
 
 // ":80" overlaps "127.0.0.1:80", whoever had the one and gets the other.
 func TestReloadsMoveOverlappingAddressesUnderClients(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "pool")
 	service := python(t)
 	narrow := porttest.Free(t)

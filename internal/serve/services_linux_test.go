@@ -112,8 +112,10 @@ func (lb *testBalancer) awaitService(what string, ok func(supervisor.Status) boo
 }
 
 func TestAServiceStartsWithItsFirstConnectionAndEndsWithTheBalancer(t *testing.T) {
+	t.Parallel()
 	for name, service := range map[string]func(*testing.T) string{"python": python, "node.js": nodejs} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			lb := start(t, `listeners: { web: { address: "127.0.0.1:0", service: shop } }`+"\n"+service(t), testOptions{})
 			if s := lb.awaitService("it is known", func(supervisor.Status) bool { return true }); s.State != "stopped" {
 				t.Errorf("nobody has connected, and it is %s", s.State)
@@ -170,6 +172,7 @@ func knock(t *testing.T, url string, well func(status int, body string) bool) (s
 }
 
 func TestReloadsMoveAnAddressToAServiceAndBackUnderClients(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "pool")
 	web := porttest.Free(t)
 	service := python(t)
@@ -191,6 +194,7 @@ func TestReloadsMoveAnAddressToAServiceAndBackUnderClients(t *testing.T) {
 
 // A client had connected to the engine, and asks when its address goes to a service.
 func TestAClientThatAsksLateIsAnsweredWhenItsAddressMoves(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "pool")
 	web := porttest.Free(t)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %q ] } }\n", web, backend), testOptions{})
@@ -204,6 +208,7 @@ func TestAClientThatAsksLateIsAnsweredWhenItsAddressMoves(t *testing.T) {
 }
 
 func TestAReloadThatServicesRefuseChangesNothing(t *testing.T) {
+	t.Parallel()
 	backend, _ := echo(t, "pool")
 	web, taken := porttest.Free(t), porttest.Free(t)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %q ] } }\n", web, backend), testOptions{})
@@ -223,6 +228,7 @@ func TestAReloadThatServicesRefuseChangesNothing(t *testing.T) {
 }
 
 func TestAProgramThatCannotStartIsAnsweredFor(t *testing.T) {
+	t.Parallel()
 	lb := start(t, `listeners: { web: { address: "127.0.0.1:0", service: shop } }`+"\n"+pages(t, "python3", "-c", "raise ValueError('no luck')"), testOptions{})
 	resp, err := http.Get("http://" + lb.addr("web") + "/x")
 	if err != nil {
@@ -282,6 +288,7 @@ func killSupervisor(t *testing.T, dir string) {
 }
 
 func TestAnotherSupervisorTakesThePlaceOfOneThatIsKilled(t *testing.T) {
+	t.Parallel()
 	dir, web := state(t), porttest.Free(t)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%sstate: %s\nadmin: { listen: off }\n", web, nodejs(t), dir), testOptions{})
 	if body := getOnce(t, web); body != "page" {
@@ -296,6 +303,7 @@ func TestAnotherSupervisorTakesThePlaceOfOneThatIsKilled(t *testing.T) {
 }
 
 func TestBalancersWithoutStateHaveTheirOwnServices(t *testing.T) {
+	t.Parallel()
 	dir := state(t)
 	var webs []string
 	for _, name := range []string{"a", "b"} {
@@ -312,6 +320,7 @@ func TestBalancersWithoutStateHaveTheirOwnServices(t *testing.T) {
 
 // The second balancer in a state directory warns, and goes on. It has no business with the services of the first.
 func TestServicesBelongToOneBalancer(t *testing.T) {
+	t.Parallel()
 	dir, web := state(t), porttest.Free(t)
 	service := python(t)
 	text := func(web, name string) string {
@@ -334,6 +343,7 @@ func TestServicesBelongToOneBalancer(t *testing.T) {
 
 // A service manager runs the supervisor in a unit of its own, and starts it again. One of ours would have the limits of the balancer's unit.
 func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
+	t.Parallel()
 	dir, web := state(t), porttest.Free(t)
 	socket := filepath.Join(dir, "services.sock")
 	unit := func() *exec.Cmd {
@@ -374,6 +384,7 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 
 // The balancer is killed. Its service goes on, and wakes; the next balancer has it, upgrades, and ends it.
 func TestServicesOutliveTheirBalancer(t *testing.T) {
+	t.Parallel()
 	dir, web := state(t), porttest.Free(t)
 	text := fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%sstate: %s\nadmin: { listen: off }\n", web, python(t), dir)
 	file := filepath.Join(t.TempDir(), "roost.yaml")

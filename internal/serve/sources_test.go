@@ -66,6 +66,7 @@ func (z *zone) ServeDNS(w dns.ResponseWriter, r *dns.Msg) {
 }
 
 func TestNodesComeFromDNSWhileTrafficGoesOn(t *testing.T) {
+	t.Parallel()
 	z := newZone(t)
 	a, _ := echo(t, "a")
 	b, _ := echo(t, "b")
@@ -121,6 +122,7 @@ func TestNodesComeFromDNSWhileTrafficGoesOn(t *testing.T) {
 
 // Control refuses what package config can't know, such as too many nodes.
 func TestSourcesGoOnWhenAReloadIsRefused(t *testing.T) {
+	t.Parallel()
 	z := newZone(t)
 	z.set(map[string]string{"a": "127.0.0.1:1"})
 	conf := "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { api: { nodes: [ %q ] } }\n"
@@ -142,6 +144,7 @@ func TestSourcesGoOnWhenAReloadIsRefused(t *testing.T) {
 }
 
 func TestARestartServesWhatSourcesListedBefore(t *testing.T) {
+	t.Parallel()
 	z := newZone(t)
 	a, _ := echo(t, "a")
 	z.set(map[string]string{"a": a})

@@ -10,6 +10,7 @@ import (
 )
 
 func TestARenewedCertificateThatCannotBeUsedIsToldUntilItIsMended(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := t.TempDir()
 	ca := pkitest.New(t, "ca")

@@ -9,6 +9,7 @@ import (
 )
 
 func TestPinsSayWhatTheyWereAskedForAndByWhom(t *testing.T) {
+	t.Parallel()
 	placed := []roost.NodeID{"x"}
 	pins := []api.Pin{{Key: "a", Nodes: placed}, {Key: "b", Nodes: placed}, {Key: "c", Nodes: placed}}
 	explainPins(pins, []roost.PinIntent{{Key: "a", Nodes: []roost.NodeID{"n"}}, {Key: "b", Homes: 2}, {Key: "left out", Homes: 3}}, "file")

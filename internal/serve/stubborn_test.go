@@ -78,6 +78,7 @@ func TestAnAdminRequestThatDoesNotFinishEndsNoBalancer(t *testing.T) {
 }
 
 func TestAListenerThatIsRetiredAsSoonAsItIsServedIsClosed(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
 	for i := range roost.ListenerID(20) {
@@ -96,6 +97,7 @@ func TestAListenerThatIsRetiredAsSoonAsItIsServedIsClosed(t *testing.T) {
 }
 
 func TestSignalsBeforeTheStartIsOverDoNoHarm(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	signalled := make(chan api.Reload, 1)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{before: func(b *Balancer) {
@@ -116,6 +118,7 @@ func TestSignalsBeforeTheStartIsOverDoNoHarm(t *testing.T) {
 }
 
 func TestWhoWaitsDuringAnUpgradeGoesOnWhenItFailedAndIsToldWhenItDidNot(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
 	upgrading := func() {

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -32,6 +33,8 @@ func TestMain(m *testing.M) {
 	if file := os.Getenv(childRole); file != "" {
 		os.Exit(childMain(file))
 	}
+	// Each event loop holds a P while it waits, and reserveProcs only provides for one balancer. Parallel tests run many.
+	runtime.GOMAXPROCS(min(8*runtime.NumCPU(), 256))
 	os.Exit(m.Run())
 }
 
@@ -183,6 +186,7 @@ func TestAnUpgradeRefusesNoConnectionAndLeavesOpenOnesWhereTheyAre(t *testing.T)
 
 // Whoever asked before the sockets went to the new process is still answered by the old one. The race detector looks on.
 func TestAProcessThatIsReplacedStillAnswersWhoLooks(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	dir, web := state(t), porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\nstate: %s\nadmin: { listen: off }\n", web, node, dir))
@@ -209,6 +213,7 @@ func TestAProcessThatIsReplacedStillAnswersWhoLooks(t *testing.T) {
 }
 
 func TestWhoeverComesAfterAnUpgradeIsServedByTheNewProcess(t *testing.T) {
+	t.Parallel()
 	dir := state(t)
 	program := &upgrade.Options{Path: os.Args[0], Args: []string{}}
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ 127.0.0.1:1 ] } }\nstate: %s\nadmin: { listen: off }\n", porttest.Free(t), dir),
@@ -228,6 +233,7 @@ func TestWhoeverComesAfterAnUpgradeIsServedByTheNewProcess(t *testing.T) {
 }
 
 func TestAnUpgradeThatFailsChangesNothingAndSaysWhy(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := state(t)
 	conf := fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\nstate: %s\nadmin: { listen: off }\n", porttest.Free(t), node, dir)
@@ -258,6 +264,7 @@ func TestAnUpgradeThatFailsChangesNothingAndSaysWhy(t *testing.T) {
 }
 
 func TestAnUpgradeThatWouldForgetChangesIsRefused(t *testing.T) {
+	t.Parallel()
 	lb := upgradable(t, fmt.Sprintf(onePool, "127.0.0.1:1"))
 	lb.change(roost.SetHomes{Pool: "fn", Homes: 2})
 	if _, err := lb.Upgrade(t.Context()); err == nil || !strings.Contains(err.Error(), "memory") {
@@ -269,6 +276,7 @@ func TestAnUpgradeThatWouldForgetChangesIsRefused(t *testing.T) {
 }
 
 func TestABalancerWithoutAProgramSaysSo(t *testing.T) {
+	t.Parallel()
 	lb := start(t, fmt.Sprintf(onePool, "127.0.0.1:1"), testOptions{})
 	if _, err := lb.Upgrade(t.Context()); err == nil {
 		t.Error("it was upgraded")
@@ -276,6 +284,7 @@ func TestABalancerWithoutAProgramSaysSo(t *testing.T) {
 }
 
 func TestInheritedSocketsAreServedAndThoseThatNobodyWantsAreNamedAndClosed(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	var sockets []listen.Socket
 	for range 2 {
@@ -316,6 +325,7 @@ func TestInheritedSocketsAreServedAndThoseThatNobodyWantsAreNamedAndClosed(t *te
 }
 
 func TestANewProcessThatEndsAsItShouldIsNoAlarm(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	web := porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ], health: { probe: none } } }\n", web, node))

@@ -20,6 +20,7 @@ import (
 )
 
 func TestWhatIsOpenBeforeAnUpgradeIsCountedAndEndedAfterIt(t *testing.T) {
+	t.Parallel()
 	node, release := echo(t, "n")
 	dir, web := state(t), porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ n=%s ], health: { probe: none } } }\nstate: %s\nadmin: { listen: off }\n", web, node, dir))
@@ -71,6 +72,7 @@ func (r *read) Published(ctx context.Context, has func(roost.Digest) bool) (*roo
 
 // Tables go on changing for as long as the WebSockets of an older process last, and are nothing to it.
 func TestAnOlderProcessLeavesTheSharedStoreAlone(t *testing.T) {
+	t.Parallel()
 	node, _ := echo(t, "n")
 	s := &read{sharedStore: sharedStore{newFaultyStore()}}
 	program := &upgrade.Options{Path: os.Args[0], Args: []string{}}

@@ -53,6 +53,7 @@ func awaitView(lb *testBalancer, operator *apiclient.Client, what string, ok fun
 }
 
 func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
+	// Not parallel: 400 requests must fit into the view's window of ten seconds.
 	const keys = 200
 	a, _ := echo(t, "a")
 	b, _ := echo(t, "b")
@@ -88,7 +89,7 @@ func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
 	if v := round(); v.Totals.CameHome != nil || v.Totals.Rate == 0 || v.Totals.P99 == 0 {
 		t.Errorf("after each key's first request: %+v", v.Totals)
 	}
-	began := time.Now() // the next two rounds take milliseconds, and the share covers ten seconds
+	began := time.Now()
 	had := round().Nodes[2].Warm
 	victim.Close()
 	shares := []*roost.CameHome{round().Totals.CameHome, lb.Status().Pools[0].CameHome}
@@ -110,6 +111,7 @@ func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
 }
 
 func TestRequestsThatFindNoNodeAreInTheView(t *testing.T) {
+	t.Parallel()
 	lb, operator, _ := startViewed(t, "{ nodes: [] }")
 	dial(t, lb.addr("web")).get("/")
 	awaitView(lb, operator, "the refusal", func(v *api.View) bool {
@@ -118,6 +120,7 @@ func TestRequestsThatFindNoNodeAreInTheView(t *testing.T) {
 }
 
 func TestAStreamOfViewsEndsWithTheBalancer(t *testing.T) {
+	t.Parallel()
 	a, _ := echo(t, "a")
 	lb, operator, _ := startViewed(t, "{ nodes: [ "+a+" ] }")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -86,6 +86,7 @@ func serve(t *testing.T, a *agent, conf roost.NodeSource, env map[string]string)
 }
 
 func TestInstancesFollowConsul(t *testing.T) {
+	t.Parallel()
 	a := &agent{index: 7, instances: list(on("10.0.0.2", 80, ""), on("", 80, ""))}
 	s, server := serve(t, a, roost.NodeSource{Scheme: "consul", Name: "api", Query: "dc=eu&tag=v2"}, map[string]string{"CONSUL_HTTP_TOKEN": "secret", "CONSUL_NAMESPACE": "team"})
 	f := discovertest.Follow(t, s)
@@ -117,6 +118,7 @@ func TestInstancesFollowConsul(t *testing.T) {
 
 // When a token gets more rights, a blocking query ends with other instances and the same index.
 func TestAnAnswerCountsWithTheSameIndex(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", "7")
 		if r.FormValue("index") == "" {
@@ -132,6 +134,7 @@ func TestAnAnswerCountsWithTheSameIndex(t *testing.T) {
 }
 
 func TestChecksAndWeightsCount(t *testing.T) {
+	t.Parallel()
 	check := func(id, status string) string {
 		return fmt.Sprintf(`,"Checks":[{"CheckID":%q,"Status":%q}]`, id, status)
 	}
@@ -154,6 +157,7 @@ func TestChecksAndWeightsCount(t *testing.T) {
 }
 
 func TestTheVariablesOfConsulsClientCount(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("\ufefffrom a file\r\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -110,6 +110,7 @@ func entries(a nodelist.Answer) string {
 }
 
 func TestAddressesOfANameAreNodes(t *testing.T) {
+	t.Parallel()
 	s := serve(t, map[string][]string{
 		"A api.internal.":    {"api.internal. 60 CNAME web.internal.", "web.internal. 300 A 10.0.0.2", "web.internal. 300 A 10.0.0.1"},
 		"AAAA api.internal.": {"api.internal. 60 CNAME web.internal.", "web.internal. 20 AAAA 2001:db8::1"},
@@ -130,6 +131,7 @@ func TestAddressesOfANameAreNodes(t *testing.T) {
 }
 
 func TestTargetsOfAServiceAreNodes(t *testing.T) {
+	t.Parallel()
 	s := serve(t, map[string][]string{
 		"SRV _http._tcp.api.internal.": {"_http._tcp.api.internal. 30 SRV 1 50 8080 B.internal.", "_http._tcp.api.internal. 30 SRV 1 100 80 a.internal.", "_http._tcp.api.internal. 30 SRV 2 100 80 spare.internal."},
 		"SRV equal.internal.":          {"equal.internal. 5 SRV 0 33 80 a.internal.", "equal.internal. 5 SRV 0 33 81 a.internal.", "equal.internal. 5 SRV 0 33 80 two.internal."},
@@ -153,6 +155,7 @@ func TestTargetsOfAServiceAreNodes(t *testing.T) {
 }
 
 func TestAnAnswerThatUDPCutsShortIsAskedForByTCP(t *testing.T) {
+	t.Parallel()
 	const many = 200
 	var records []string
 	for i := range many {
@@ -184,6 +187,7 @@ func TestAnAnswerThatUDPCutsShortIsAskedForByTCP(t *testing.T) {
 
 // Consul does so unless its enable_truncate is set, and with other records each time.
 func TestAnAnswerThatIsCutShortWithoutAWordIsAskedForByTCP(t *testing.T) {
+	t.Parallel()
 	var records []string
 	for i := range 50 {
 		records = append(records, fmt.Sprintf("api.service.consul. 0 SRV 1 1 80 0a0000%02x.addr.eu.consul.", i), fmt.Sprintf("0a0000%02x.addr.eu.consul. 0 A 10.0.0.%d", i, i))
@@ -218,6 +222,7 @@ func TestAnAnswerThatIsCutShortWithoutAWordIsAskedForByTCP(t *testing.T) {
 }
 
 func TestServersThatFailAreNoAnswer(t *testing.T) {
+	t.Parallel()
 	s := serve(t, map[string][]string{"A api.internal.": {"api.internal. 60 A 10.0.0.1"}, "AAAA api.internal.": {"api.internal. 60 AAAA 2001:db8::1"}})
 	source := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
 	refuse := func(kinds ...uint16) func(dns.ResponseWriter, *dns.Msg) bool {
@@ -263,6 +268,7 @@ func TestServersThatFailAreNoAnswer(t *testing.T) {
 
 // The first answer should come before a start goes on without it.
 func TestAResolverThatIsSilentAboutIPv6CostsOneTry(t *testing.T) {
+	t.Parallel()
 	s := serve(t, map[string][]string{"A api.internal.": {"api.internal. 60 A 10.0.0.1"}})
 	s.set(func() {
 		s.fault = func(_ dns.ResponseWriter, r *dns.Msg) bool { return r.Question[0].Qtype == dns.TypeAAAA }
@@ -281,6 +287,7 @@ func TestAResolverThatIsSilentAboutIPv6CostsOneTry(t *testing.T) {
 }
 
 func TestTheSystemsServersAndSearchListCount(t *testing.T) {
+	t.Parallel()
 	s := serve(t, map[string][]string{"A api.default.svc.": {"api.default.svc. 60 A 10.0.0.1"}})
 	host, port, _ := net.SplitHostPort(s.address)
 	source := New(roost.NodeSource{Scheme: "dns", Name: "api", Port: "80"})
@@ -294,6 +301,7 @@ func TestTheSystemsServersAndSearchListCount(t *testing.T) {
 }
 
 func TestANameIsLookedUpAgainWhenItsAnswerExpires(t *testing.T) {
+	t.Parallel()
 	s := serve(t, map[string][]string{"A api.internal.": {"api.internal. 1 A 10.0.0.1"}})
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
@@ -312,6 +320,7 @@ func TestANameIsLookedUpAgainWhenItsAnswerExpires(t *testing.T) {
 
 // A reload that leaves a source out waits for its end.
 func TestALookUpEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	s := serve(t, nil)
 	ctx, stop := context.WithCancel(t.Context())
 	s.set(func() {
@@ -345,6 +354,7 @@ func TestALookUpEndsWithItsContext(t *testing.T) {
 
 // Some firewalls cut datagrams, and leave their header as it is.
 func TestADatagramThatIsCutAnywhereIsAskedForByTCP(t *testing.T) {
+	t.Parallel()
 	const want = "10.0.0.1:80*1000 10.0.0.2:80*1000"
 	records := []string{"api.internal. 5 A 10.0.0.1", "api.internal. 5 A 10.0.0.2"}
 	s := serve(t, map[string][]string{"A api.internal.": records})

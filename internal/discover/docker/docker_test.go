@@ -123,6 +123,7 @@ func list(all ...string) string { return "[" + strings.Join(all, ",") + "]" }
 const port80 = `{"PrivatePort":80,"Type":"tcp"}`
 
 func TestContainersFollowEvents(t *testing.T) {
+	t.Parallel()
 	d := &daemon{containers: list(in("api-2", "172.17.0.3", "Up", port80), in("api-1", "172.17.0.2", "Up 2 minutes (healthy)", port80))}
 	s, restart := serve(t, d, roost.NodeSource{Scheme: "docker", Name: "app=api"})
 	f := discovertest.Follow(t, s)
@@ -150,6 +151,7 @@ func TestContainersFollowEvents(t *testing.T) {
 }
 
 func TestContainersAreListedAgainWithoutEvents(t *testing.T) {
+	t.Parallel()
 	d := &daemon{containers: list(in("api-1", "172.17.0.2", "Up", port80)), mute: true}
 	s, _ := serve(t, d, roost.NodeSource{Scheme: "docker", Name: "app=api"})
 	s.again = time.Second
@@ -161,6 +163,7 @@ func TestContainersAreListedAgainWithoutEvents(t *testing.T) {
 
 // Containers that crash and restart make events all the time.
 func TestManyEventsMakeFewLists(t *testing.T) {
+	t.Parallel()
 	d := &daemon{containers: list(in("api-1", "172.17.0.2", "Up", port80))}
 	s, _ := serve(t, d, roost.NodeSource{Scheme: "docker", Name: "app=api"})
 	ctx, stop := context.WithCancel(t.Context())
@@ -178,6 +181,7 @@ func TestManyEventsMakeFewLists(t *testing.T) {
 }
 
 func TestContainersAreReachedWhereTheyCanBe(t *testing.T) {
+	t.Parallel()
 	published := `{"IP":"0.0.0.0","PrivatePort":80,"PublicPort":32768,"Type":"tcp"},{"IP":"::","PrivatePort":80,"PublicPort":32768,"Type":"tcp"}`
 	local := `{"IP":"127.0.0.1","PrivatePort":80,"PublicPort":8080,"Type":"tcp"}`
 	onHost := `{"Names":["/api"],"NetworkSettings":{"Networks":{"host":{"IPAddress":""}}}}`
@@ -209,6 +213,7 @@ func TestContainersAreReachedWhereTheyCanBe(t *testing.T) {
 }
 
 func TestTheVariablesOfDockersClientCount(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		env               map[string]string
 		url, socket, host string

@@ -169,6 +169,7 @@ func serve(t *testing.T, c *cluster, conf roost.NodeSource) (*Source, *httptest.
 }
 
 func TestPodsFollowTheirSlices(t *testing.T) {
+	t.Parallel()
 	c := newCluster()
 	c.set("api-1", endpoints("IPv4", http8080+","+metrics, pod("10.0.0.2", `"ready":true`), pod("10.0.0.1", "")))
 	s, _ := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "default/api", Port: "http"})
@@ -186,6 +187,7 @@ func TestPodsFollowTheirSlices(t *testing.T) {
 }
 
 func TestAListThatIsGoneIsMadeAnew(t *testing.T) {
+	t.Parallel()
 	for _, mute := range []bool{false, true} {
 		c := newCluster()
 		c.mute = mute
@@ -205,6 +207,7 @@ func TestAListThatIsGoneIsMadeAnew(t *testing.T) {
 }
 
 func TestAServerThatHangsIsNotTrusted(t *testing.T) {
+	t.Parallel()
 	c := newCluster()
 	c.hangs = true
 	c.set("api-1", endpoints("IPv4", http8080, pod("10.0.0.1", "")))
@@ -217,6 +220,7 @@ func TestAServerThatHangsIsNotTrusted(t *testing.T) {
 }
 
 func TestWhatKubernetesRefusesIsExplained(t *testing.T) {
+	t.Parallel()
 	c := newCluster()
 	c.status = http.StatusForbidden
 	s, server := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "api"})
@@ -229,6 +233,7 @@ func TestWhatKubernetesRefusesIsExplained(t *testing.T) {
 }
 
 func TestSlicesBecomeNodes(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ port, slices, want string }{
 		{"", endpoints("IPv4", http8080+`,{"name":"dns","port":53,"protocol":"UDP"}`, pod("10.0.0.1", "")), "10.0.0.1:8080"},
 		{"8080", endpoints("IPv4", http8080+","+metrics, pod("10.0.0.1", "")), "10.0.0.1:8080"},
@@ -267,6 +272,7 @@ func TestSlicesBecomeNodes(t *testing.T) {
 }
 
 func TestKubeconfigSaysWhereTheClusterIs(t *testing.T) {
+	t.Parallel()
 	c := newCluster()
 	c.set("api-1", endpoints("IPv4", http8080, pod("10.0.0.1", "")))
 	inPod, server := serve(t, c, roost.NodeSource{Scheme: "kubernetes", Name: "api"})

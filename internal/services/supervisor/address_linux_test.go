@@ -10,6 +10,7 @@ import (
 )
 
 func TestConnectionsAreSpread(t *testing.T) {
+	t.Parallel()
 	for _, host := range []string{"127.0.0.1:0", ":0"} {
 		var f forwards
 		a, err := newAddress(host, &f)
@@ -90,6 +91,7 @@ func TestConnectionsAreSpread(t *testing.T) {
 
 // Another address takes over while a program starts that has a socket already.
 func TestASocketIsEmptiedOnce(t *testing.T) {
+	t.Parallel()
 	var f forwards
 	a, err := newAddress("127.0.0.1:0", &f)
 	if err == nil {
@@ -114,6 +116,7 @@ func TestASocketIsEmptiedOnce(t *testing.T) {
 }
 
 func TestWhereClientsGoFromAnAddress(t *testing.T) {
+	t.Parallel()
 	ports := byPort(map[roost.ServiceID]string{"a": ":80", "b": "10.0.0.1:81", "c": "[::1]:82", "d": ownKey + "d 127.0.0.1:0", "e": ownKey + "e "})
 	for key, want := range map[string]string{
 		":80":                    "",

@@ -99,6 +99,7 @@ func openShared(t *testing.T, n int) (files []Listener, address string) {
 
 // A reload moves an address between engine and service, again and again. Clients don't notice.
 func TestAnAddressMovesBetweenEngineAndService(t *testing.T) {
+	t.Parallel()
 	for name, instances := range map[string]int{"one instance": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) { testMoves(t, instances) })
 	}
@@ -133,6 +134,7 @@ func testMoves(t *testing.T, instances int) {
 }
 
 func TestOutput(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: []string{"sh", "-c", "for i in 1 2 3; do echo line $i; done; echo error >&2; read x < /dev/null; exec sleep 1000"}})
 	h.Wake(t.Context(), "shop")
@@ -162,6 +164,7 @@ func TestOutput(t *testing.T) {
 }
 
 func TestOutputFilesTurnOver(t *testing.T) {
+	t.Parallel()
 	o, err := newOutput(t.TempDir(), "shop")
 	if err != nil {
 		t.Fatal(err)
@@ -186,6 +189,7 @@ func TestOutputFilesTurnOver(t *testing.T) {
 
 // A supervisor that was killed leaves programs. The next one ends them, and has the address.
 func TestASupervisorIsKilled(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	files, address := openShared(t, 1)
 	closeAll(files)
@@ -242,6 +246,7 @@ func (h *host) kill() {
 
 // "roost run" may be killed.
 func TestWhatAClientGaveUpIsNotApplied(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer()})
 	pid := h.pid()
@@ -288,6 +293,7 @@ func TestASupervisorThatIsLeftAloneEnds(t *testing.T) {
 }
 
 func TestASecondSupervisor(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	err := Run(t.Context(), h.o)
 	if !errors.Is(err, ErrRunning) {
@@ -300,6 +306,7 @@ func TestASecondSupervisor(t *testing.T) {
 }
 
 func TestUsers(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can start programs of other users")
 	}
@@ -316,6 +323,7 @@ func TestUsers(t *testing.T) {
 }
 
 func TestOtherUsersGetNoAnswer(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can be another user")
 	}
@@ -334,6 +342,7 @@ func TestOtherUsersGetNoAnswer(t *testing.T) {
 
 // What a balancer of another version sends is understood, or refused clearly. These lines never change.
 func TestOtherVersions(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	nc, err := net.Dial("unix", h.o.Socket)
 	if err != nil {

@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost"
+	"roost/internal/machine/porttest"
 	"roost/internal/services/launch"
 )
 
@@ -204,8 +205,10 @@ var containers = map[string]func(*testing.T) []string{
 }
 
 func TestContainersAnswerWhatWaited(t *testing.T) {
+	t.Parallel()
 	for name, run := range containers {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			command := run(t)
 			h := newHost(t)
 			h.apply(roost.Service{Command: command})
@@ -224,11 +227,13 @@ func TestContainersAnswerWhatWaited(t *testing.T) {
 }
 
 func TestContainersFreezeAndWake(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
 	for name, run := range containers {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			command := run(t)
 			h := newHost(t)
 			h.apply(roost.Service{Command: command, Freeze: 100 * time.Millisecond})
@@ -267,6 +272,7 @@ func TestContainersFreezeAndWake(t *testing.T) {
 
 // The engine's command is killed, or leaves its container, and nothing must go on with the old listener.
 func TestAContainerWithoutItsCommandEnds(t *testing.T) {
+	t.Parallel()
 	command := containers["docker"](t)
 	h := newHost(t)
 	h.apply(roost.Service{Command: command})
@@ -303,6 +309,7 @@ func killNamed(t *testing.T, name, word string) {
 }
 
 func TestANewVersionTakesOverContainers(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
@@ -336,13 +343,9 @@ func TestANewVersionTakesOverContainers(t *testing.T) {
 
 // A container goes on when the supervisor is killed. The next one ends it.
 func TestContainersOfAKilledSupervisorEnd(t *testing.T) {
+	t.Parallel()
 	command := containers["docker"](t)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := free.Addr().String()
-	free.Close()
+	address := porttest.Free(t)
 	h := newHost(t)
 	h.apply(roost.Service{Command: command, Freeze: 100 * time.Millisecond, Listeners: []string{address}})
 	askTogether(t, 4, address)
@@ -356,6 +359,7 @@ func TestContainersOfAKilledSupervisorEnd(t *testing.T) {
 
 // What Docker and Podman say themselves is found in their words.
 func TestContainersThatCannotStart(t *testing.T) {
+	t.Parallel()
 	services, words := []roost.Service{}, map[roost.ServiceID]string{}
 	add := func(id roost.ServiceID, want string, command ...string) {
 		services = append(services, roost.Service{ID: id, Command: command})
@@ -391,6 +395,7 @@ func TestContainersThatCannotStart(t *testing.T) {
 
 // The runtime does not wait for us, so "run --detach" may have ended before we hear of its container.
 func TestAContainerIsFoundThatWeHearOfAfterItsCommandHasEnded(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
@@ -417,6 +422,7 @@ func TestAContainerIsFoundThatWeHearOfAfterItsCommandHasEnded(t *testing.T) {
 }
 
 func TestACommandWithAProfileOfItsOwn(t *testing.T) {
+	t.Parallel()
 	profile := filepath.Join(t.TempDir(), "profile.json")
 	write(t, profile, `{"defaultAction": "SCMP_ACT_ALLOW"}`)
 	command := append(docker(t), "--security-opt", "seccomp="+profile, "shop", "serve", "3000")
@@ -432,6 +438,7 @@ func TestACommandWithAProfileOfItsOwn(t *testing.T) {
 }
 
 func TestWhereOptionsOfARunBelong(t *testing.T) {
+	t.Parallel()
 	for command, want := range map[string]int{
 		"docker run my/app":                                  2,
 		"/usr/bin/docker run --rm my/app run":                2,
@@ -451,6 +458,7 @@ func TestWhereOptionsOfARunBelong(t *testing.T) {
 
 // Docker's own command reads the profile, and sends its text to the daemon, which isn't needed for that.
 func TestWhatDockerIsAsked(t *testing.T) {
+	t.Parallel()
 	path, err := exec.LookPath("docker")
 	if err != nil {
 		t.Skip(err)
@@ -521,12 +529,14 @@ func TestWhatDockerIsAsked(t *testing.T) {
 
 // The kernel keeps SIGTERM from a container's first process if that has no handler, as Python and node.js have none.
 func TestContainersEndWithoutAHandler(t *testing.T) {
+	t.Parallel()
 	python := command(t, "/usr/bin/python3", "-m", "http.server", "3000") // which containers see, too
 	for name, words := range map[string][]string{
 		"alone":      append([]string{"--server", python[0], "shop"}, python[1:]...),
 		"in a shell": {"--server", "/usr/bin/sh", "shop", "-c", strings.Join(python, " ") + "; true"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			command := append(docker(t), words...)
 			h := newHost(t)
 			h.apply(roost.Service{Command: command})
@@ -546,6 +556,7 @@ func TestContainersEndWithoutAHandler(t *testing.T) {
 
 // Root's supervisor starts a container of another user, who may reach its socket for that, and must gain nothing by it.
 func TestContainersOfOtherUsers(t *testing.T) {
+	// Not parallel: a fork in another test could hold the new binary open for writing (ETXTBSY).
 	if os.Geteuid() != 0 {
 		t.Skip("only root can start programs of other users")
 	}
@@ -568,6 +579,7 @@ func TestContainersOfOtherUsers(t *testing.T) {
 
 // A start that is cut short leaves no container, whose name the next one would find taken.
 func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}

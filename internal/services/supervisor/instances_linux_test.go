@@ -48,6 +48,7 @@ func (h *host) untilAnswered(answered *atomic.Int64, n int64) {
 }
 
 func TestInstancesFollowTheLoad(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: slowServer(), Max: 4})
 	address := h.address()
@@ -111,6 +112,7 @@ func (h *host) untilReplaced(n int, old []int) (pids []int) {
 
 // Whatever happens to several instances, each client is answered.
 func TestInstancesComeAndGo(t *testing.T) {
+	t.Parallel()
 	path, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -162,6 +164,7 @@ func TestInstancesComeAndGo(t *testing.T) {
 
 // An instance dies. Clients that it has not accepted are answered by others, and it is replaced.
 func TestAnInstanceDies(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
 	pids := h.untilReplaced(3, nil)
@@ -178,6 +181,7 @@ func TestAnInstanceDies(t *testing.T) {
 
 // A program that hangs keeps only the clients that had reached it.
 func TestAnInstanceHangs(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
 	pids := h.untilReplaced(3, nil)
@@ -206,6 +210,7 @@ func TestAnInstanceHangs(t *testing.T) {
 
 // Some programs can run only once. The first instance goes on.
 func TestASecondInstanceCannotStart(t *testing.T) {
+	t.Parallel()
 	path, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -224,6 +229,7 @@ func TestASecondInstanceCannotStart(t *testing.T) {
 
 // Who is no longer needed keeps its open connections, and may freeze with them.
 func TestInstancesThatAreNotNeededKeepTheirConnections(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	service := roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3}
 	h.apply(service)
@@ -290,11 +296,13 @@ func (h *host) untilFrozen(n int) {
 }
 
 func TestSeveralContainers(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
 	for name, run := range containers {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			command := run(t)
 			h := newHost(t)
 			h.apply(roost.Service{Command: command, Min: 3, Max: 3})

@@ -39,6 +39,7 @@ func (h *host) marked(id roost.ServiceID) []string {
 }
 
 func TestAFrozenProgramWakesForConnectionsAndBytes(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: node(t), Freeze: 200 * time.Millisecond})
 	address := h.address()
@@ -137,6 +138,7 @@ func knockCounting(t *testing.T, clients int, address string, asked *atomic.Int6
 }
 
 func TestStopsAndStartsUnderClientsThatKnockWithoutAPause(t *testing.T) {
+	t.Parallel()
 	stops := 300
 	if testing.Short() {
 		stops = 20
@@ -194,6 +196,7 @@ func (h *host) queue(clients, pid int) (done func()) {
 
 // What a program has not accepted is answered by the next instance.
 func TestKilledPrograms(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop")})
 	address := h.address()
@@ -228,6 +231,7 @@ func TestKilledPrograms(t *testing.T) {
 
 // A service leaves the configuration, its program dies, and its address is nobody's. Who still waits there is not kept waiting.
 func TestNobodyIsLeftToAnswer(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	files, address := openShared(t, 1)
 	closeAll(files)
@@ -261,6 +265,7 @@ func TestNobodyIsLeftToAnswer(t *testing.T) {
 }
 
 func TestTwoServices(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}

@@ -8,6 +8,7 @@ import (
 )
 
 func TestOutputIsWrittenAgainAfterItCouldNotBe(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 // Root opened port 80 and gave it to a supervisor that could not open it, so there is no second socket for the time in which a program ends.
 // Clients begin again a second later.
 func TestAnAddressThatCannotBeOpenedTwice(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can hold back new connections")
 	}

@@ -16,6 +16,7 @@ import (
 
 // What is wrong is said in words that tell what to do.
 func TestProgramsThatCannotStart(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "plain"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -60,6 +61,7 @@ func TestProgramsThatCannotStart(t *testing.T) {
 
 // The engine answers meanwhile, and gives the listener back when the program runs.
 func TestTheEngineAnswersForAProgramThatCannotStart(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: []string{"false"}})
 	address := h.address()
@@ -120,6 +122,7 @@ func TestAKernelWithoutNotifications(t *testing.T) {
 }
 
 func TestWishesThatCannotBe(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	used, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

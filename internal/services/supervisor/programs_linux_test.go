@@ -12,6 +12,7 @@ import (
 
 // Nothing runs, and clients come.
 func TestWaitingConnectionsAreAnswered(t *testing.T) {
+	t.Parallel()
 	for name, command := range map[string]func(*testing.T, string) []string{
 		"Go":           func(*testing.T, string) []string { return goServer() },
 		"node":         func(t *testing.T, _ string) []string { return node(t) },
@@ -21,6 +22,7 @@ func TestWaitingConnectionsAreAnswered(t *testing.T) {
 		"nginx":        nginx,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			if testing.Short() && name != "Go" && name != "python, IPv4" {
 				t.Skip("slow")
 			}
@@ -71,6 +73,7 @@ http {
 
 // An address without a host is both families, for programs that bind them together, one by one, or only one of them.
 func TestBothFamilies(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
@@ -80,6 +83,7 @@ func TestBothFamilies(t *testing.T) {
 		"nginx":        nginx,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			h := newHost(t)
 			dir := t.TempDir()
 			h.apply(roost.Service{Command: command(t, dir), Dir: dir, Listeners: []string{":0"}})

@@ -16,6 +16,7 @@ import (
 
 // The process is replaced while clients ask, with an open connection, and in each state. What a program binds afterwards is answered.
 func TestANewVersionTakesOver(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer()}, roost.Service{ID: "frozen", Command: node(t), Freeze: 100 * time.Millisecond, Listeners: []string{"[::1]:0"}},
 		roost.Service{ID: "stopped", Command: goServer()})
@@ -66,6 +67,7 @@ func TestANewVersionTakesOver(t *testing.T) {
 }
 
 func TestWhatCannotTakeOverDoesNot(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer()})
 	text := filepath.Join(h.o.State, "text")
@@ -83,6 +85,7 @@ func TestWhatCannotTakeOverDoesNot(t *testing.T) {
 
 // A connection that reached no program by itself goes on, too.
 func TestForwardedConnectionsOutliveTheProcess(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop")})
 	askTogether(t, 1, h.address())
@@ -118,6 +121,7 @@ func TestForwardedConnectionsOutliveTheProcess(t *testing.T) {
 
 // A program no longer binds IPv6, and the process is replaced, or the program stops, before that is sure. No client may wait there for ever.
 func TestAFamilyIsGivenUp(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
@@ -136,6 +140,7 @@ signal.pause()`)
 		"restart": func(h *host) error { return h.Restart(t.Context(), "shop") },
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			h := newHost(t)
 			h.apply(roost.Service{Command: both, Listeners: []string{":0"}})
 			_, port, err := net.SplitHostPort(h.address())
@@ -161,6 +166,7 @@ signal.pause()`)
 // The supervisor answers while it asks the new binary. A service with further instances comes meanwhile, so it has to ask again, and then the
 // last connection of a service that was removed ends. The next process must not keep that one, or it would never end.
 func TestServicesChangeWhileANewVersionIsAsked(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer()})
 	c, err := net.Dial("tcp", h.address())

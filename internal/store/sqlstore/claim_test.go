@@ -10,6 +10,7 @@ import (
 )
 
 func TestADatabaseIsClaimedByOne(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	path, link := filepath.Join(dir, "new", "roost.db"), filepath.Join(dir, "link.db")
 	first, _, err := ClaimFile(t.Context(), path, "the first")
@@ -44,6 +45,7 @@ func TestADatabaseIsClaimedByOne(t *testing.T) {
 }
 
 func TestWhereNothingCanBeWrittenNothingIsClaimed(t *testing.T) {
+	t.Parallel()
 	if _, _, err := ClaimFile(t.Context(), "/proc/roost.db", "x"); err == nil || errors.Is(err, store.Locked) {
 		t.Errorf("%v", err)
 	}

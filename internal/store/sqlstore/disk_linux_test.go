@@ -14,6 +14,7 @@ import (
 
 // A file system of one's own needs a mount namespace; without root, inside a user namespace.
 func TestDiskThatIsFullOrReadOnly(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("SQLSTORE_TEST_DISK") != "" {
 		onItsOwnDisk(t)
 		return

@@ -17,6 +17,7 @@ import (
 )
 
 func TestLockedStoreSaysSoAndWorksAgainAfterwards(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
 	other := raw(t, s.path)
@@ -43,6 +44,7 @@ func TestLockedStoreSaysSoAndWorksAgainAfterwards(t *testing.T) {
 }
 
 func TestReaderElsewhereHoldsUpOnlySaves(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
 	other := raw(t, s.path)
@@ -58,6 +60,7 @@ func TestReaderElsewhereHoldsUpOnlySaves(t *testing.T) {
 }
 
 func TestSaveWaitsForALockThatIsLetGo(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	s.wait = time.Minute
 	other := raw(t, s.path)
@@ -76,6 +79,7 @@ func TestSaveWaitsForALockThatIsLetGo(t *testing.T) {
 }
 
 func TestWaitingForALockEndsWithTheContext(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	s.wait = time.Hour
 	other := raw(t, s.path)
@@ -101,6 +105,7 @@ func TestWaitingForALockEndsWithTheContext(t *testing.T) {
 
 // A disk that hangs cannot be asked to stop.
 func TestCallsEndWithTheirContextsWhileTheDiskHangs(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	hang, begun := make(chan struct{}), make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -128,6 +133,7 @@ func TestCallsEndWithTheirContextsWhileTheDiskHangs(t *testing.T) {
 }
 
 func TestSaveThatIsBrokenOffIsWholeOrNotAtAll(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	s.wait = lockWait // what is broken off is undone beside the next call, which waits for its lock
 	const n = 400
@@ -165,6 +171,7 @@ func TestSaveThatIsBrokenOffIsWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestFullStoreSaysSoAndLosesNothing(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
 	info, err := os.Stat(s.path)
@@ -236,6 +243,7 @@ func copyFile(from, to string) error {
 }
 
 func TestDamagedFileDoesNotOpen(t *testing.T) {
+	t.Parallel()
 	for name, damage := range damages(t) {
 		s := fresh(t)
 		save(t, s, 1)
@@ -262,6 +270,7 @@ func TestDamagedFileDoesNotOpen(t *testing.T) {
 }
 
 func TestDamageUnderAnOpenStoreIsSeenAtOnceAndRepairToo(t *testing.T) {
+	t.Parallel()
 	for name, damage := range damages(t) {
 		s := fresh(t)
 		save(t, s, 1)
@@ -294,6 +303,7 @@ func TestDamageUnderAnOpenStoreIsSeenAtOnceAndRepairToo(t *testing.T) {
 }
 
 func TestNewerSchemaIsRefusedAtOpenAndLater(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
 	other := raw(t, s.path)
@@ -317,6 +327,7 @@ func TestNewerSchemaIsRefusedAtOpenAndLater(t *testing.T) {
 }
 
 func TestRecordsOfANewerVersionAreRefusedAndStay(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		kind, id, value string
 		want            store.Kind
@@ -354,6 +365,7 @@ func TestRecordsOfANewerVersionAreRefusedAndStay(t *testing.T) {
 }
 
 func TestFileThatIsGoneOrAnotherIsNotTakenForTheStore(t *testing.T) {
+	t.Parallel()
 	s, stranger := fresh(t), fresh(t)
 	save(t, s, 1)
 	backup := s.path + ".backup"
@@ -402,6 +414,7 @@ func TestFileThatIsGoneOrAnotherIsNotTakenForTheStore(t *testing.T) {
 }
 
 func TestPlaceThatCannotHoldAStore(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {

@@ -32,6 +32,7 @@ func inTime(t *testing.T, call func(context.Context) error) error {
 }
 
 func TestThePrimaryIsFollowedAfterAFailOver(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts two servers")
 	}
@@ -69,6 +70,7 @@ func TestThePrimaryIsFollowedAfterAFailOver(t *testing.T) {
 }
 
 func TestAClusterOfGaleraKeepsTheContract(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts two servers")
 	}

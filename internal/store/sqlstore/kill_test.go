@@ -50,6 +50,7 @@ func saveForEver(path string) {
 
 // A process that is killed at any moment leaves all that was acknowledged, and of what was not all or nothing.
 func TestKillInTheMiddleOfSavesLosesNothing(t *testing.T) {
+	t.Parallel()
 	rounds := 30
 	if testing.Short() {
 		rounds = 8

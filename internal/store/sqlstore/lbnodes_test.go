@@ -37,6 +37,7 @@ func lists(t *testing.T, l *LbNodes, want ...string) {
 }
 
 func TestLbNodesAreAddedOnceAndRemoved(t *testing.T) {
+	t.Parallel()
 	for _, url := range []string{"sqlite3://:memory:", "sqlite3://" + filepath.Join(t.TempDir(), "data", "lb", "a %41#.db")} {
 		l := openLb(t, url)
 		lists(t, l)
@@ -70,6 +71,7 @@ func TestLbNodesAreAddedOnceAndRemoved(t *testing.T) {
 }
 
 func TestLbNodesInMemoryAreSeparateAndOutliveBrokenCalls(t *testing.T) {
+	t.Parallel()
 	a, b := openLb(t, "sqlite3://:memory:"), openLb(t, "sqlite3://:memory:")
 	if err := a.Add(t.Context(), "a:1"); err != nil {
 		t.Fatal(err)
@@ -94,6 +96,7 @@ func TestLbNodesInMemoryAreSeparateAndOutliveBrokenCalls(t *testing.T) {
 
 // fn's server keeps its own tables in the same file, and writes while balancers do.
 func TestLbNodesShareTheFileWithFnsServer(t *testing.T) {
+	t.Parallel()
 	for _, journal := range []string{"DELETE", "WAL"} {
 		path := filepath.Join(t.TempDir(), "fn.db")
 		fn := raw(t, path)
@@ -145,6 +148,7 @@ func TestLbNodesShareTheFileWithFnsServer(t *testing.T) {
 }
 
 func TestLbNodesListEachAddressOnce(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lb.db")
 	other := raw(t, path)
 	if _, err := other.Exec("CREATE TABLE lb_nodes (address text); INSERT INTO lb_nodes VALUES ('a:1'), ('a:1')"); err != nil {
@@ -154,6 +158,7 @@ func TestLbNodesListEachAddressOnce(t *testing.T) {
 }
 
 func TestLbNodesListIsBounded(t *testing.T) {
+	t.Parallel()
 	l := openLb(t, "sqlite3://:memory:")
 	const count = "WITH RECURSIVE c (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i < ?) INSERT INTO lb_nodes SELECT 'n:' || i FROM c"
 	if err := l.change(t.Context(), "fill", count, roost.MaxNodes); err != nil {
@@ -171,6 +176,7 @@ func TestLbNodesListIsBounded(t *testing.T) {
 }
 
 func TestLbNodesFailAsAStoreDoes(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lb.db")
 	l := openLb(t, "sqlite3://"+path)
 	other := raw(t, path)
@@ -198,6 +204,7 @@ func TestLbNodesFailAsAStoreDoes(t *testing.T) {
 }
 
 func TestLbNodesOfOtherDatabases(t *testing.T) {
+	t.Parallel()
 	for url, want := range map[string]string{
 		"postgres://fn:secret@db:x/fn":                  "write postgres://",
 		"postgres://fn:secret@db/fn?sslmode=maybe":      "write postgres://",

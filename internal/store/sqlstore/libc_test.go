@@ -11,6 +11,7 @@ import (
 // SQLite was translated against one version of its C library; any other breaks it in ways that no test finds
 // (https://gitlab.com/cznic/sqlite/-/issues/177).
 func TestCLibraryIsTheOneThatSQLiteWasTranslatedFor(t *testing.T) {
+	t.Parallel()
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Version}} {{.GoMod}}", "modernc.org/libc", "modernc.org/sqlite").Output()
 	if err != nil {
 		t.Skipf("go list -m: %v", err)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestWithoutTheRightToWriteItIsReadOnly(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() == 0 {
 		t.Skip("root may write to everything")
 	}

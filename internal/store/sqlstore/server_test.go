@@ -46,6 +46,7 @@ func says(t testing.TB, err error, kind store.Kind, words ...string) {
 
 // One server of each kind serves all tests: the last ones stop it.
 func TestServers(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("databases take a minute: make long")
 	}

@@ -121,10 +121,12 @@ func published(ctx context.Context, s store.Store) ([]byte, error) {
 }
 
 func TestSQLiteKeepsTheContract(t *testing.T) {
+	t.Parallel()
 	storetest.Run(t, func(t *testing.T) store.Store { return fresh(t) })
 }
 
 func TestWhatWasSavedOutlivesTheStore(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
 	if err := publish(t.Context(), s, []byte("table")); err != nil {
@@ -144,6 +146,7 @@ func TestWhatWasSavedOutlivesTheStore(t *testing.T) {
 }
 
 func TestItsOwnerAloneMayReadIt(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state", "roost")
 	s := open(t, filepath.Join(dir, "a %41?#&;.db")) // no part of a path is taken for anything else
 	mode := func(path string) fs.FileMode {
@@ -175,6 +178,7 @@ func TestItsOwnerAloneMayReadIt(t *testing.T) {
 }
 
 func TestItSyncsAllAndLeavesNoLogBesideIt(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	other := raw(t, s.path)
 	if _, err := other.Exec("PRAGMA journal_mode = WAL"); err != nil {
@@ -218,6 +222,7 @@ func findOne(t *testing.T, url string) roost.StoreID {
 }
 
 func TestAllThatOpenANewStoreFindOne(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "roost.db")
 	findOne(t, path)
 	if entries, err := os.ReadDir(filepath.Dir(path)); err != nil || len(entries) != 1 {
@@ -226,6 +231,7 @@ func TestAllThatOpenANewStoreFindOne(t *testing.T) {
 }
 
 func TestMigrationTakesAllMissingStepsOrNone(t *testing.T) {
+	t.Parallel()
 	s := fresh(t)
 	migrateBy := func(steps ...[]string) error {
 		return s.do(t.Context(), write, "migrate", func(ctx context.Context, tx querier) error {
