@@ -101,8 +101,8 @@ func TestAChangeUnderWayProlongsNoDelay(t *testing.T) {
 	time.Sleep(delay)
 	lb.unlockChanges()
 	lb.log.await(at, "new connections are refused")
-	// A delay that still had time left would have withdrawn the listeners from the snapshot, in announceClose.
-	if len(lb.snapshot.Load().Listeners) == 0 {
+	// A delay that still had time left would have retired the listener, in announceClose.
+	if lb.snapshot.Load().Listeners[0].Retired {
 		t.Error("the delay started again after the change")
 	}
 	if err := <-ended; err != nil {
