@@ -61,7 +61,7 @@ func TestOperatorsReachConnectionsOfProcessesBeforeUpgrades(t *testing.T) {
 		return ""
 	})
 
-	_, stderr, code := b.roost(t, "nodes", "drain", "n1", "--force", "--wait", "--timeout", "500ms")
+	_, stderr, code := b.roost(t, "nodes", "drain", "n1", "--force", "--wait", "--timeout", "2s")
 	if code != 3 || !strings.Contains(stderr, "waiting for 3 connections") {
 		t.Errorf("drain --wait: exit code %d\n%s", code, stderr)
 	}

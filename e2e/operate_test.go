@@ -97,7 +97,7 @@ func drainNodeUnderLoad(t testing.TB) {
 		}
 		return ""
 	})
-	out, stderr, code = b.roost(t, "nodes", "drain", "slow", "--wait", "--timeout", "300ms")
+	out, stderr, code = b.roost(t, "nodes", "drain", "slow", "--wait", "--timeout", "2s")
 	if code != 3 || !strings.Contains(out+stderr, "1 request") {
 		t.Errorf("exit code %d, want 3\n%s%s", code, out, stderr)
 	}

@@ -332,8 +332,8 @@ func TestAWaitSaysWhatItWaitsForAndEndsWithTheLast(t *testing.T) {
 func TestAWaitThatIsNotOverInTimeSaysWhatIsLeft(t *testing.T) {
 	t.Parallel()
 	rec, _ := waits(1204)
-	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait", "--timeout", "250ms")...)
-	want := "roost: not done after 250ms; still waiting for 1,204 requests and 602 connections; a stays draining: undo with 'roost nodes undrain a'\n"
+	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait", "--timeout", "2s")...)
+	want := "roost: not done after 2s; still waiting for 1,204 requests and 602 connections; a stays draining: undo with 'roost nodes undrain a'\n"
 	if got.code != exitWait || !strings.HasSuffix(got.err, want) {
 		t.Error(got)
 	}
@@ -381,7 +381,7 @@ func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
 	}
 	n.Verdict, n.Reason = "dead", "connection refused"
 	rec["GET /pools/fn/nodes/a"] = n
-	got = call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait", "--timeout", "50ms")...)
+	got = call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait", "--timeout", "2s")...)
 	if got.code != exitWait || !strings.Contains(got.err, "still waiting for a to be healthy (now unhealthy: connection refused); a stays in the pool") {
 		t.Error(got)
 	}

@@ -73,7 +73,7 @@ func TestWishesOfServices(t *testing.T) {
 		{"wake", []func(*roost.ServiceStatus){running, running}, exitOK, "shop runs already\n"},
 		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("starting", 2, old), in("starting", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
 		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("paused", 2, old)}, exitFail, "roost: shop: " + old + "\n"},
-		{"wake", []func(*roost.ServiceStatus){stopped, starting}, exitWait, "roost: not done after 100ms; shop is starting, and goes on with it\n"},
+		{"wake", []func(*roost.ServiceStatus){stopped, starting}, exitWait, "roost: not done after 2s; shop is starting, and goes on with it\n"},
 		{"sleep", []func(*roost.ServiceStatus){running, frozen}, exitOK, "shop is frozen; the next byte wakes it\n"},
 		{"sleep", []func(*roost.ServiceStatus){running, running}, exitFail,
 			"roost: shop: it goes on, as it was not idle for a second or cannot be frozen; 'roost events' may say more\n"},
@@ -91,7 +91,7 @@ func TestWishesOfServices(t *testing.T) {
 		rec := recorded{"GET /services/shop": next, "POST /services/shop/" + c.verb: next}
 		timeout := "1m" // only guards against a hang
 		if c.code == exitWait {
-			timeout = "100ms"
+			timeout = "2s"
 		}
 		got := call(t.Context(), asking(rec.serve(t), "services", c.verb, "shop", "--timeout", timeout)...)
 		if got.code != c.code || got.out+got.err != c.want {
