@@ -134,6 +134,7 @@ func TestASecondCtrlCKillsAProgramThatHangs(t *testing.T) {
 	s := runService(t, everybodysRoost(t), os.Geteuid(), 3000, "node", "-e", nodeProgram+`process.on("SIGTERM", () => console.log("not now"))`)
 	s.ask(t)
 	s.client.CloseIdleConnections()
+	began := time.Now()
 	s.signal(t, syscall.SIGINT)
 	s.stdout.await(t, 1, "SIGTERM", func(line string) bool { return line == "not now" })
 	s.stderr.await(t, 1, "what to do", func(line string) bool { return strings.HasSuffix(line, "press Ctrl-C again to kill it") })
@@ -141,8 +142,9 @@ func TestASecondCtrlCKillsAProgramThatHangs(t *testing.T) {
 	if code := s.wait(t, patience); code != 0 {
 		t.Errorf("exit %d", code)
 	}
-	if log := s.stderr.tail(maxLines); strings.Contains(log, "after SIGTERM, so it was killed") {
-		t.Errorf("the stop timeout killed the program, not the second Ctrl-C:\n%s", log)
+	// Only the time tells the outcomes apart: the kill takes milliseconds, and the stop timeout is ten seconds.
+	if took := time.Since(began); took >= 10*time.Second {
+		t.Errorf("the program ended after %v, by the stop timeout and not by the second Ctrl-C", took)
 	}
 	if left := s.left(t); left != "" {
 		t.Error(left)
