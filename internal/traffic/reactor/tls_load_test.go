@@ -3,21 +3,12 @@
 package reactor
 
 import (
-	"bufio"
-	"cmp"
-	"context"
-	"crypto/tls"
-	"errors"
-	"io"
 	"math"
-	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -47,26 +38,26 @@ func (k *ticking) wait(events []event, d time.Duration, hold bool) (int, syscall
 }
 
 // This test only guards against hangs and failed requests. BenchmarkLatenessBesideHandshakes measures the delay.
-func TestLoopServesAFloodOfHandshakes(t *testing.T) { runLoad(t, 1, "SHAKE") }
+func TestLoopServesAFloodOfHandshakes(t *testing.T) { runLoad(t, 1, handshakesOnly) }
 
 // This test only guards against hangs and failed requests. BenchmarkLatenessBesideHandshakesHTTP2AndGC measures the delay.
 func TestLoopsServeHandshakesAndHTTP2DuringGC(t *testing.T) {
 	skipLoadIfShort(t)
 	collectOften(t)
-	runLoad(t, 2, "SHAKE_AND_H2")
+	runLoad(t, 2, handshakesAndHTTP2)
 }
 
 // BenchmarkLatenessBesideHandshakes measures how late a loop gets the processor back while 1,000 clients a second do handshakes.
 // Alone on two processors the 99th percentile is below 1 ms. Sixteen busy goroutines beside the loop make it 130 to 180 ms.
 func BenchmarkLatenessBesideHandshakes(b *testing.B) {
-	benchmarkLateness(b, 1, "SHAKE", 40*time.Millisecond)
+	benchmarkLateness(b, 1, handshakesOnly, 40*time.Millisecond)
 }
 
 // BenchmarkLatenessBesideHandshakesHTTP2AndGC adds 2,000 HTTP/2 requests a second, and collections of a heap that is slow to mark.
 // On two processors it is 3 to 7 ms, and with 64 handshakes at once, not one, 10. Sixteen busy goroutines make it 110 to 125.
 func BenchmarkLatenessBesideHandshakesHTTP2AndGC(b *testing.B) {
 	collectOften(b)
-	benchmarkLateness(b, 2, "SHAKE_AND_H2", 60*time.Millisecond)
+	benchmarkLateness(b, 2, handshakesAndHTTP2, 60*time.Millisecond)
 }
 
 // benchmarkLateness reports the worst of its runs, and fails if that is over budget. It needs an otherwise idle machine.
@@ -117,7 +108,7 @@ func skipLoadIfShort(t testing.TB) {
 	}
 }
 
-// runLoad serves the clients that the environment variable of that name selects in TestClientsOfTheLoadTest. It returns the 99th
+// runLoad serves the load of one kind of clients, which run in another process. It returns the 99th
 // percentile of the delay of the slowest loop, and the number of handshakes. As in a balancer, there is one more processor than loops.
 func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, handshakes int64) {
 	t.Helper()
@@ -131,8 +122,7 @@ func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, h
 		}
 	})
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(loops + 1))
-	client := exec.Command(os.Args[0], "-test.run=^TestClientsOfTheLoadTest$", "-test.v")
-	client.Env = append(os.Environ(), clients+"="+d.addr)
+	client := exec.Command(os.Args[0], loadCommand, clients, d.addr)
 	out, err := client.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -146,91 +136,9 @@ func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, h
 		t.Logf("loop %d was late by %v (p50), %v (p99), %v at most", i, p50, p99, most)
 		worstP99 = max(worstP99, p99)
 	}
-	t.Logf("%d handshakes; %s", handshakes, out)
+	t.Logf("%d handshakes", handshakes)
 	if handshakes == 0 {
 		t.Error("no handshake was completed")
 	}
 	return worstP99, handshakes
-}
-
-const (
-	loadRate    = 1000 // handshakes per second
-	loadSeconds = 2
-	// hangTimeout ends a request that hangs. It is not a bound on speed.
-	hangTimeout = time.Minute
-)
-
-// TestClientsOfTheLoadTest is the load of the tests above: another process, as clients are.
-func TestClientsOfTheLoadTest(t *testing.T) {
-	shake, both := os.Getenv("SHAKE"), os.Getenv("SHAKE_AND_H2")
-	if shake == "" && both == "" {
-		t.Skip("it is not called by a test")
-	}
-	addr := cmp.Or(shake, both)
-	var loads sync.WaitGroup
-	loads.Go(func() {
-		atFixedRate(t, 1, func() error {
-			c, err := net.Dial("tcp", addr)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			c.SetDeadline(time.Now().Add(hangTimeout))
-			s := tls.Client(c, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}})
-			io.WriteString(s, get)
-			return isOK(http.ReadResponse(bufio.NewReader(s), nil))
-		})
-	})
-	if both != "" {
-		tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true}
-		defer tr.CloseIdleConnections()
-		c := &http.Client{Transport: tr, Timeout: hangTimeout}
-		var n atomic.Int64
-		loads.Go(func() {
-			atFixedRate(t, 2, func() error {
-				n.Add(1)
-				res, err := c.Get("https://" + addr + "/k")
-				if err == nil {
-					_, err = io.Copy(io.Discard, res.Body)
-					res.Body.Close()
-				}
-				if err == nil && res.ProtoMajor != 2 {
-					err = errors.New(res.Proto)
-				}
-				return isOK(res, err)
-			})
-		})
-		defer func() { t.Logf("%d requests in HTTP/2", n.Load()) }()
-	}
-	loads.Wait()
-}
-
-// atFixedRate does something times loadRate times per second, 64 of it at once at most.
-func atFixedRate(t *testing.T, times int, do func() error) {
-	ctx, cancel := context.WithTimeout(context.Background(), loadSeconds*time.Second)
-	defer cancel()
-	var all sync.WaitGroup
-	places := make(chan bool, 64)
-	pace := time.NewTicker(time.Second / loadRate)
-	defer pace.Stop()
-	for ctx.Err() == nil {
-		<-pace.C
-		for range times {
-			places <- true
-			all.Go(func() {
-				defer func() { <-places }()
-				if err := do(); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-	}
-	all.Wait()
-}
-
-func isOK(res *http.Response, err error) error {
-	if err == nil && res.StatusCode != http.StatusOK {
-		err = errors.New(res.Status)
-	}
-	return err
 }
