@@ -71,7 +71,9 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start a supervisor: %w", err)
 	}
+	ended := make(chan struct{})
 	go func() { // ends with the supervisor, or with us
+		defer close(ended)
 		c.Wait()
 		if beside != nil {
 			os.Remove(beside.Name())
@@ -82,6 +84,8 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	text, _ := io.ReadAll(said)
 	switch {
 	case ctx.Err() != nil:
+		c.Process.Kill() // it has no services yet, and no client that would end it later
+		<-ended
 		return nil, context.Cause(ctx)
 	case string(text) == ready, strings.Contains(string(text), ErrRunning.Error()):
 		return Dial(o.Socket)
