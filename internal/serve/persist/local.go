@@ -68,7 +68,8 @@ func (l *Local) check() {
 		}
 		return err
 	})
-	if err != nil || !waits { // else the write below tells
+	// Only a write proves that a fault has ended. A read alone would clear one that began after failing was read.
+	if err != nil || failing && !waits {
 		l.note(err)
 	}
 	if err != nil {
