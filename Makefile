@@ -17,9 +17,10 @@ NAME =
 TRACES =
 ARGS =
 
-# The flags of a release, so that builds, linters and tests share one set of compiled packages.
+# The flags of a release, so that builds, linters and tests share one set of compiled packages. They are linked without debug
+# information, so the compiler need not write it.
 export CGO_ENABLED = 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 
 .PHONY: help
 help: ## list the targets

@@ -138,7 +138,7 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 	source := checkout(t)
 	goCommand := func(dir string, env []string, args ...string) (output string, code int) {
 		t.Helper()
-		out, errs, code := command(t, buildTime, dir, "env", online(slices.Concat([]string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}, env, []string{"go"}, args)...)...)
+		out, errs, code := command(t, buildTime, dir, "env", online(slices.Concat([]string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false"}, env, []string{"go"}, args)...)...)
 		return out + errs, code
 	}
 	must := func(dir string, env []string, args ...string) string {
@@ -158,9 +158,9 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 		t.Errorf("not formatted:\n%s", got)
 	}
 
-	must(source, nil, "test", "-run", "^TestArchitecture$", ".")
+	must(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "arch_test.go")
 	breach := files(source).write(t, "internal/traffic/pick/breach.go", []byte(`package pick; import _ "`+name+`/internal/plan/place"`))
-	if out, code := goCommand(source, nil, "test", "-run", "^TestArchitecture$", "."); code == 0 || !strings.Contains(out, "traffic/pick may not import plan/place") {
+	if out, code := goCommand(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "arch_test.go"); code == 0 || !strings.Contains(out, "traffic/pick may not import plan/place") {
 		t.Errorf("a breach is not found:\n%s", out)
 	}
 	os.Remove(breach)
@@ -177,7 +177,7 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 	mustRun(t, source, "env", online("make", "release", "ONLY=goproxy")...)
 	cache, home := strings.TrimSpace(must(source, nil, "env", "GOMODCACHE")), t.TempDir()
 	must(home, []string{"GOPROXY=file://" + source + "/bin/release/goproxy,file://" + cache + "/cache/download", "GOSUMDB=off", "GOBIN=" + home, "GOMODCACHE=" + home + "/cache"},
-		"install", "-modcacherw", "-ldflags=-w", "-gcflags="+name+"/...=-N -l", name+"/cmd/roost@latest")
+		"install", "-modcacherw", "-ldflags=-w", "-gcflags="+name+"/...=-N -l -dwarf=false", name+"/cmd/roost@latest")
 	if got := mustRun(t, home, "./roost", "--version"); got != "roost version v1.2.3\n" {
 		t.Errorf("%q", got)
 	}

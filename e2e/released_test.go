@@ -26,7 +26,8 @@ func forReleases(t *testing.T, commits []string, test func(t *testing.T, old str
 func releasedBinary(t *testing.T, commit string) string {
 	t.Helper()
 	return shared(t, "roost-"+commit, func(path string) {
-		build := online("CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", path, "./cmd/roost")
+		build := online("CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", path,
+			"-gcflags=roost/...=-N -l -dwarf=false", "./cmd/roost") // unoptimized, which compiles faster
 		mustRun(t, releasetest.Source(t, commit), "env", build...)
 	})
 }

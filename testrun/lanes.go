@@ -36,4 +36,9 @@ var (
 		"TestTheModuleCanBeRenamed",
 	}
 	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim"}
+
+	// sequentialPackages share no memory between goroutines, and are slow under the race detector, so the race suite leaves them out.
+	// Tests of the packages that call them concurrently, such as serve and control, still run their code with it.
+	sequentialPackages = []string{"./bench/replay", "./sim", "./internal/config", "./internal/render", "./internal/plan/intent",
+		"./internal/plan/place", "./internal/services/lifecycle", "./internal/traffic/h1"}
 )

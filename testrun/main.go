@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"regexp"
 	"runtime"
 	"syscall"
 	"time"
@@ -20,7 +21,7 @@ import (
 const suites = `
   unit    unit and contract tests, with -short
   smoke   one end-to-end test of each feature
-  long    the packages that do more without -short
+  long    the tests that -short skips or shortens
   race    unit and contract tests under the race detector
   e2e     the end-to-end tests that smoke leaves out
 `
@@ -29,9 +30,9 @@ func main() {
 	if len(os.Args) > 2 && (os.Args[1] == guardFlag || os.Args[1] == isolateFlag) {
 		os.Exit(guard(os.Args[2:], os.Args[1] == isolateFlag))
 	}
-	r := &runner{report: newReport(os.Stdout)}
+	r := &runner{only: new(regexp.Regexp), report: newReport(os.Stdout)}
 	flag.IntVar(&r.jobs, "j", 2*runtime.GOMAXPROCS(0), "the number of packages or end-to-end tests that run at once")
-	flag.StringVar(&r.only, "run", "", "run only the tests that match this `regexp`")
+	flag.TextVar(r.only, "run", regexp.MustCompile(""), "run only the top-level tests that match this `regexp`")
 	flag.Usage = func() {
 		fmt.Fprintf(os.Stderr, "usage: go run ./testrun [flags] SUITE...\n%s\n", suites)
 		flag.PrintDefaults()

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -50,30 +47,5 @@ func TestCommandThatFailsWithoutEventsIsAnError(t *testing.T) {
 	err := newReport(&strings.Builder{}).follow(exec.Command("sh", "-c", "printf 'no %s' module >&2; exit 1"))
 	if err == nil || !strings.Contains(err.Error(), "no module") {
 		t.Errorf("got %v", err)
-	}
-}
-
-func TestListedNamesExist(t *testing.T) {
-	t.Chdir("..")
-	files, _ := filepath.Glob("e2e/*_test.go")
-	var source strings.Builder
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		source.Write(text)
-	}
-	for _, name := range slices.Concat(smokeTests, aloneTests, slowTests) {
-		if !strings.Contains(source.String(), "\nfunc "+name+"(") {
-			t.Errorf("e2e has no test %s", name)
-		}
-	}
-	dirs, err := packages("")
-	if missing := without(slowPackages, dirs); err != nil || len(missing) > 0 {
-		t.Errorf("no such packages: %v %v", missing, err)
-	}
-	if !slices.Contains(dirs, "./.") || slices.Contains(dirs, "./e2e") {
-		t.Errorf("want the root package and not e2e: %v", dirs)
 	}
 }

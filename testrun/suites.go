@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -18,12 +17,15 @@ import (
 // hangLimit ends a test binary that hangs.
 const hangLimit = "20m"
 
+// raceExclusion leaves SQLite, which is translated from C, without instrumentation. .ci/compile has the same flag.
+const raceExclusion = "-gcflags=modernc.org/...=-race=false -dwarf=false"
+
 // runner runs suites. A failed test goes into the report; an error means that the tests could not be run.
 type runner struct {
 	jobs   int
-	only   string // a -run pattern
-	self   string // this program, which guards each test binary
-	dir    string // for the programs that end-to-end tests share
+	only   *regexp.Regexp // the tests to run
+	self   string         // this program, which guards each test binary
+	dir    string         // for the programs that end-to-end tests share
 	report *report
 }
 
@@ -44,49 +46,19 @@ func lines(cmd *exec.Cmd) ([]string, error) {
 	return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' }), nil
 }
 
-// packages returns the folders whose test files contain the text, except e2e. The slow ones come first.
-func packages(text string) (dirs []string, err error) {
-	err = filepath.WalkDir(".", func(path string, d os.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && path != ".":
-			if _, err := os.Stat(filepath.Join(path, "go.mod")); err == nil || d.Name() == "testdata" || d.Name()[0] == '.' {
-				return filepath.SkipDir
-			}
-		case strings.HasSuffix(path, "_test.go"):
-			source, err := os.ReadFile(path)
-			if dir := "./" + filepath.Dir(path); bytes.Contains(source, []byte(text)) && !slices.Contains(dirs, dir) {
-				dirs = append(dirs, dir)
-			}
-			return err
-		}
-		return nil
-	})
-	return first(slowPackages, without(dirs, []string{"./e2e"})), err
-}
-
-// first returns all with the members of some in front.
-func first(some, all []string) []string {
-	return append(within(some, all), without(all, some)...)
-}
-
-func within(list, other []string) []string {
-	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return !slices.Contains(other, s) })
-}
-
-func without(list, other []string) []string {
-	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(other, s) })
+// chosen returns the tests that the -run flag selects.
+func (r *runner) chosen(tests []string) []string {
+	return slices.DeleteFunc(tests, func(name string) bool { return !r.only.MatchString(name) })
 }
 
 // goTest prepares go test for packages. make lint runs vet.
 func (r *runner) goTest(ctx context.Context, args ...string) *exec.Cmd {
-	return command(ctx, "go", append([]string{"test", "-json", "-vet=off", "-timeout", hangLimit, "-run", r.only,
+	return command(ctx, "go", append([]string{"test", "-json", "-vet=off", "-timeout", hangLimit, "-run", r.only.String(),
 		"-p", strconv.Itoa(r.jobs), "-parallel", strconv.Itoa(r.jobs), "-exec", "'" + r.self + "' " + guardFlag}, args...)...)
 }
 
 func (r *runner) unit(ctx context.Context) error {
-	dirs, err := packages("")
+	dirs, err := packages()
 	if err != nil {
 		return err
 	}
@@ -94,22 +66,34 @@ func (r *runner) unit(ctx context.Context) error {
 }
 
 func (r *runner) race(ctx context.Context) error {
-	dirs, err := packages("")
+	dirs, err := packages()
 	if err != nil {
 		return err
 	}
-	cmd := r.goTest(ctx, append([]string{"-race", "-short"}, dirs...)...)
+	cmd := r.goTest(ctx, append([]string{"-race", "-short", raceExclusion}, without(dirs, sequentialPackages)...)...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
 	return r.report.follow(cmd)
 }
 
 func (r *runner) long(ctx context.Context) error {
-	dirs, err := packages("testing." + "Short()")
+	all, err := packages()
 	if err != nil {
 		return err
 	}
-	if err := r.report.follow(r.goTest(ctx, dirs...)); err != nil {
-		return err
+	var dirs, tests []string
+	for _, dir := range all {
+		long, err := longTests(dir)
+		if err != nil {
+			return err
+		}
+		if long = r.chosen(long); len(long) > 0 {
+			dirs, tests = append(dirs, dir), append(tests, long...)
+		}
+	}
+	if len(dirs) > 0 {
+		if err := r.report.follow(r.goTest(ctx, append([]string{"-run", matching(tests)}, dirs...)...)); err != nil {
+			return err
+		}
 	}
 	release := r.goTest(ctx, ".") // a module of its own
 	release.Dir = "packaging/release"
@@ -135,17 +119,13 @@ func (r *runner) shards(ctx context.Context, choose func(all []string) []string)
 	if err != nil {
 		return err
 	}
-	only, err := regexp.Compile(r.only)
-	if err != nil {
-		return err
-	}
-	tests = slices.DeleteFunc(choose(tests), func(name string) bool { return !only.MatchString(name) })
+	tests = r.chosen(choose(tests))
 	if len(tests) == 0 {
 		return nil
 	}
 	shard := func(mode, label string, tests ...string) error {
 		cmd := command(ctx, "go", "tool", "test2json", "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
-			"-test.timeout", hangLimit, "-test.run", "^("+strings.Join(tests, "|")+")$", "-programs", r.dir)
+			"-test.timeout", hangLimit, "-test.run", matching(tests), "-programs", r.dir)
 		cmd.Dir = "e2e"
 		return r.report.follow(cmd)
 	}

@@ -18,7 +18,8 @@ func (r *release) binary(p platform) string { return filepath.Join(r.work, "roos
 
 // goFor runs the go command without those settings of the machine that would change a binary.
 func (r *release) goFor(p platform, args ...string) (string, error) {
-	return r.run([]string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOFLAGS=-trimpath -buildvcs=false", "GOWORK=off",
+	return r.run([]string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off",
+		"GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false",
 		"GOEXPERIMENT=", "GOFIPS140=off", "TZ=UTC", "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.time.Unix(), 10)}, "go", args...)
 }
 

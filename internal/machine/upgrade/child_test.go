@@ -54,11 +54,11 @@ var roles = map[string]func(*Parent) error{
 	"panics": func(*Parent) error { panic("a broken invariant") },
 	"hangs": func(*Parent) error {
 		signal.Ignore(syscall.SIGTERM, syscall.SIGINT)
-		select {}
+		return hang()
 	},
 	"babbles": func(p *Parent) error {
 		p.report.WriteString("ready to go\n")
-		select {}
+		return hang()
 	},
 	"is ready and dies": func(p *Parent) error {
 		p.answer.Close() // before it can be answered
@@ -189,4 +189,10 @@ func (s *server) upgrade(env ...string) (int, error) {
 	handover.Taken()
 	s.close()
 	return c.PID, nil
+}
+
+// hang blocks until the process is killed. An empty select would end it as a deadlock in a build without cgo.
+func hang() error {
+	<-time.After(time.Hour)
+	return errors.New("not killed")
 }

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// sources returns the text of all files that match a pattern below the top folder.
+func sources(t *testing.T, pattern string) string {
+	t.Helper()
+	files, _ := filepath.Glob(filepath.Join("..", pattern))
+	var all strings.Builder
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all.Write(text)
+	}
+	return all.String()
+}
+
+func TestListedNamesExist(t *testing.T) {
+	e2e := sources(t, "e2e/*_test.go")
+	for _, name := range slices.Concat(smokeTests, aloneTests, slowTests) {
+		if !strings.Contains(e2e, "\nfunc "+name+"(") {
+			t.Errorf("e2e has no test %s", name)
+		}
+	}
+	t.Chdir("..")
+	dirs, err := packages()
+	if missing := without(slices.Concat(slowPackages, sequentialPackages), dirs); err != nil || len(missing) > 0 {
+		t.Errorf("no such packages: %v %v", missing, err)
+	}
+	if !slices.Contains(dirs, "./.") || slices.Contains(dirs, "./e2e") {
+		t.Errorf("want the root package and not e2e: %v", dirs)
+	}
+}
+
+func TestSequentialPackagesStartNoGoroutine(t *testing.T) {
+	starts := regexp.MustCompile(`(?m)^\s*go (func|[\w.]+\()|\.Go\(|AfterFunc\(`)
+	for _, dir := range sequentialPackages {
+		// These run independent cases side by side, or wait for one with a timeout.
+		allowed := map[string]int{"./internal/config": 1, "./sim": 1, "./bench/replay": 1}[dir]
+		if found := starts.FindAllString(sources(t, dir+"/*.go"), -1); len(found) != allowed {
+			t.Errorf("%s starts goroutines in %d places, want %d; remove it from sequentialPackages", dir, len(found), allowed)
+		}
+	}
+}
+
+func TestLongTestsFollowsHelpersAndVariables(t *testing.T) {
+	dir := t.TempDir()
+	const source = `package p
+func TestDirect(t *T) { if testing.Short() {} }
+func TestByHelper(t *T) { outer() }
+func TestByMethod(t *T) { x.size() }
+func FuzzByVariable(f *F) { use(cases) }
+func TestQuick(t *T) { other() }
+func outer() { inner() }
+func inner() { testing.Short(); outer() }
+func other() {}
+func (x X) size() { inner() }
+var cases = map[string]func(){"a": inner}
+`
+	for extra, want := range map[string]string{
+		"":                                "TestDirect TestByHelper TestByMethod FuzzByVariable",
+		"func TestMain(m *M) { inner() }": "TestDirect TestByHelper TestByMethod FuzzByVariable TestQuick TestMain",
+	} {
+		if err := os.WriteFile(filepath.Join(dir, "p_test.go"), []byte(source+extra), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := longTests(dir); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("got %v, %v; want %s", got, err, want)
+		}
+	}
+}
