@@ -64,10 +64,7 @@ func layer(program []byte, at time.Time) (packed []byte, diffID string, err erro
 		return nil, "", fmt.Errorf("pack the layer: %w", err)
 	}
 	var small bytes.Buffer
-	z, err := gzip.NewWriterLevel(&small, gzip.BestCompression)
-	if err != nil {
-		return nil, "", err
-	}
+	z := gzip.NewWriter(&small)
 	if _, err := z.Write(text.Bytes()); err != nil {
 		return nil, "", fmt.Errorf("compress the layer: %w", err)
 	}
