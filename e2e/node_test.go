@@ -155,9 +155,15 @@ func startProcessOn(t testing.TB, name string, ln net.Listener) *process {
 func nodeMain(name string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ln, err := net.FileListener(os.NewFile(3, "listener"))
+	var ln net.Listener
+	var err error
+	if len(os.Args) > 1 { // a service binds its own address
+		ln, err = net.Listen("tcp", os.Args[1])
+	} else {
+		ln, err = net.FileListener(os.NewFile(3, "listener"))
+	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "inherit the listener:", err)
+		fmt.Fprintln(os.Stderr, "listen:", err)
 		return 1
 	}
 	s := newServer(echo(name))

@@ -222,9 +222,13 @@ func TestASupervisorOfItsOwnKeepsServicesWithoutABalancer(t *testing.T) {
 		t.Fatalf("%q %v", said[:n], err)
 	}
 
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
 	file := filepath.Join(dir, "roost.yaml")
-	config := fmt.Sprintf(`{ listeners: { web: { address: %q, service: files } }, admin: "off", services: { files: { command: [ %q, -m, http.server, "8000" ], port: 8000, idle: { freeze: 1s } } } }`,
-		address, program(t, "python3"))
+	config := fmt.Sprintf(`{ listeners: { web: { address: %q, service: files } }, admin: "off", services: { files: { command: [ env, %s=files, %q, "127.0.0.1:8000" ], port: 8000, idle: { freeze: 1s } } } }`,
+		address, nodeEnv, self)
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ var (
 		"TestSocketsOfOneRoomMeetOnOneNode",                                // rooms
 		"TestASupervisorOfItsOwnKeepsServicesWithoutABalancer",             // services
 		"TestAnnouncedServicesOutliveTheBalancerAndItsFile",                // announcements
-		"TestBalancersWithDifferentStoresSaySo",                            // gossip
+		"TestANewProcessKnowsNodesOfAgentsAtOnce",                          // gossip
 		"TestWhatOperatorsSetSurvivesAKill",                                // the store
 		"TestAdminShowsWhatHappens",                                        // the API and metrics
 		"TestTopLeavesTheTerminalAsItWas",                                  // roost top

@@ -352,6 +352,7 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}
+		t.Cleanup(func() { c.Process.Signal(syscall.SIGTERM); c.Wait() })
 		for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
 			if _, err := supervisor.Dial(socket); err == nil {
 				return c
@@ -371,8 +372,7 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 	lb.await("its services say so", func(s roost.Status) bool {
 		return len(s.Services) == 1 && strings.Contains(s.Services[0].Problem, "supervisor")
 	})
-	second := unit()
-	defer func() { second.Process.Signal(syscall.SIGTERM); second.Wait() }()
+	unit()
 	lb.awaitService("it is there again", func(s supervisor.Status) bool { return s.Problem == "" })
 	if body := getOnce(t, web); body != "page" {
 		t.Errorf("got %q", body)

@@ -129,6 +129,12 @@ func (engine subject) TestWhoBrokeOffInLineIsNotServed(t *testing.T) {
 	}
 	c.SetLinger(0)
 	c.Close()
+	for end := time.Now().Add(time.Minute); pool.Live.Waiting.Load() != 0; <-time.After(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Error("the closed request still waits")
+			break
+		}
+	}
 	close(release)
 	ReadAnswer(t, first, "GET")
 	_, last := p.Send(CRLF("GET /last HTTP/1.1", "Host: h"))
