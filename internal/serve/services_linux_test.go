@@ -294,8 +294,10 @@ func TestAnotherSupervisorTakesThePlaceOfOneThatIsKilled(t *testing.T) {
 	if body := getOnce(t, web); body != "page" {
 		t.Errorf("got %q", body)
 	}
+	killed := lb.services.Client()
 	killSupervisor(t, dir)
 	lb.log.await(0, "the supervisor of services has ended; another one starts")
+	lb.await("another supervisor runs", func(roost.Status) bool { return lb.services.Client() != killed })
 	lb.awaitService("it is there again", func(s supervisor.Status) bool { return s.Problem == "" })
 	if body := getOnce(t, web); body != "page" {
 		t.Errorf("got %q", body)
