@@ -73,16 +73,21 @@ func (r *release) collectLicences() error {
 	if err != nil {
 		return err
 	}
+	paths := slices.Sorted(maps.Keys(versions))
+	modules := slices.Clone(paths)
+	modules[slices.Index(modules, stdlib)] = "golang.org/x/sys" // it has the same licence, and some systems keep Go's own elsewhere
+	listed, err := r.goHere(append([]string{"list", "-m", "-f={{.Path}} {{.Dir}}"}, modules...)...)
+	if err != nil {
+		return err
+	}
+	dirs := map[string]string{}
+	for line := range strings.SplitSeq(listed, "\n") {
+		module, dir, _ := strings.Cut(line, " ")
+		dirs[module] = dir
+	}
 	var all []byte
-	for _, path := range slices.Sorted(maps.Keys(versions)) {
-		where := path
-		if path == stdlib { // it has the same licence, and some systems keep Go's own elsewhere
-			where = "golang.org/x/sys"
-		}
-		dir, err := r.goHere("list", "-m", "-f={{.Dir}}", where)
-		if err != nil {
-			return err
-		}
+	for i, path := range paths {
+		dir := dirs[modules[i]]
 		entries, err := os.ReadDir(dir)
 		if err != nil {
 			return err
