@@ -289,8 +289,13 @@ func served(t testing.TB, l *load, was homes, gone string) {
 	t.Logf("%d calls, by why: %v", len(calls), why)
 }
 
-// clusterRate is the load on a cluster, in calls per second.
-const clusterRate = 2000
+// clusterRate is the load on a cluster, in calls per second. The rate of a benchmark takes more than a core, and tests share theirs.
+func clusterRate(t testing.TB) int {
+	if isBenchmark(t) {
+		return 2000
+	}
+	return 500
+}
 
 // pin tries a change that moves no key that is watched, and returns the status, and the code of the problem if there is one.
 func (m *member) pin(t testing.TB, key, node string) (status int, code string) {

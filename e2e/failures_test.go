@@ -29,7 +29,7 @@ func TestNobodyMissesAKilledBalancer(t *testing.T) {
 func BenchmarkFailoverByGossip(b *testing.B) { benchmark(b, killGossipLeader) }
 
 func killGossipLeader(t testing.TB) {
-	const rate = clusterRate
+	rate := clusterRate(t)
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 10)...))
 	boot(t, ms...)
 	leader := agree(t, ms)
@@ -69,7 +69,7 @@ func BenchmarkFailoverByLease(b *testing.B) { benchmark(b, killLeaseHolder) }
 
 func killLeaseHolder(t testing.TB) {
 	db := dbtest.Start(t, dbtest.PostgreSQL)
-	const rate = clusterRate
+	rate := clusterRate(t)
 	ms := newMembers(t, db.Database(), nodeList(echoes(t, 10)...))
 	boot(t, ms...)
 	leader := agree(t, ms)
@@ -169,7 +169,7 @@ func TestAStoreThatIsAwayStopsChangesAndNothingElse(t *testing.T) {
 }
 
 func awayFor(t *testing.T, seconds int, url string, end, restart func()) {
-	const rate = clusterRate
+	rate := clusterRate(t)
 	ms := newMembers(t, url, nodeList(echoes(t, 10)...))
 	boot(t, ms...)
 	agree(t, ms)

@@ -26,7 +26,7 @@ func BenchmarkHealedSplit(b *testing.B) {
 
 // splitAndHeal starts one cluster, and calls run for each shape of split.
 func splitAndHeal(t testing.TB, run func(name string, split func(testing.TB))) {
-	const rate = clusterRate
+	rate := clusterRate(t)
 	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{"n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9", "n10"}
 	s := newSite(t, append(append([]string{"client"}, balancers...), nodes...)...)
 	ms := membersOn(t, s, balancers, nodes)

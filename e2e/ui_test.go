@@ -31,6 +31,17 @@ func (p *tab) firstNumbers(link string) (ms float64) {
 	return ms
 }
 
+func BenchmarkFirstNumbersOfThePage(b *testing.B) {
+	benchmark(b, func(t testing.TB) {
+		lb, client := serve(t, "--nodes", nodeList(echoes(t, 3)...)), newClient(t, false)
+		p := startChromium(t).newPage(t)
+		for i := range 100 {
+			get(t, client, lb.url(fmt.Sprint("/tenant-", i%10)))
+		}
+		measure(t, "first-numbers-ms", p.firstNumbers(lb.loginLink(t).URL), 2000)
+	})
+}
+
 func TestThePageShowsAndChanges(t *testing.T) {
 	c, nodes, doomed := startChromium(t), echoes(t, 3), startProcess(t, "n3", "127.0.0.1:0")
 	b := serveConfig(t, 1, fmt.Sprintf(`
@@ -66,14 +77,8 @@ pools:
 		p.press("Enter")
 		p.awaitText("#loginError", "not this balancer's token")
 		p.checkLooks("login")
-		eventually(t, browserPatience, func() string { // a busy machine gets more tries
-			traffic(t)
-			ms := p.firstNumbers(b.loginLink(t).URL)
-			if t.Logf("first numbers after %.0f ms", ms); ms > 2000 {
-				return "the first numbers take more than two seconds"
-			}
-			return ""
-		})
+		traffic(t)
+		p.firstNumbers(b.loginLink(t).URL) // BenchmarkFirstNumbersOfThePage checks the time
 		p.awaitText("#unit", "^10 keys; a dot is a key")
 		p.awaitText("#keys", `a\\u202eb`)
 		p.awaitColour("home", true)

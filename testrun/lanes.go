@@ -22,13 +22,14 @@ var (
 		"TestAFifthNodeTakesAFifthOf6000Devices",
 		"TestThe3000DevicesOfADeadNodeAreServedAgain",
 		"TestSlowClientsDisturbNobody",
+		"TestASplitNetworkIsServedAndHeals",
+		"TestSilentNodeDoesBoundedDamage",
 	}
 
 	// slowTests and slowPackages start first, so that a suite does not end by waiting for one of them.
 	slowTests = []string{
 		"TestARelease",
 		"TestTheReleasedVersionStandsAnywhereAmongUpgrades",
-		"TestASplitNetworkIsServedAndHeals",
 		"TestNoRequestFailsWhateverASourceDoes",
 		"TestAStoreThatIsAwayStopsChangesAndNothingElse",
 		"TestALeaderThatWasStoppedWritesNothingLate",
