@@ -49,10 +49,6 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	b.inUse.mu.Lock() // requests that came in by them may still look
 	b.inUse.admin = nil
 	b.inUse.mu.Unlock()
-	close(b.replaced)
-	if b.stopGossip != nil {
-		b.stopGossip() // the new process waits for the port
-	}
 	b.support.start("new process", func(ctx context.Context) error {
 		select {
 		case <-child.Ended():
@@ -65,6 +61,10 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 		}
 		return nil
 	})
+	close(b.replaced) // Run may end now, so no goroutine may be started after this
+	if b.stopGossip != nil {
+		b.stopGossip() // the new process waits for the port
+	}
 	awaitClosed(b.allListeners()) // by Run. Clients that connect after the answer get the new process
 	b.log.Info("upgraded: the new process serves, this one ends with its last connection", "version", child.Version, "pid", child.PID, "connections", left)
 	return api.Upgrade{Version: child.Version, PID: child.PID, Left: left}, nil
