@@ -20,6 +20,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"roost/internal/admin/api"
+	"roost/internal/machine/porttest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden parts of the scripts")
@@ -68,17 +69,20 @@ func setup(e *testscript.Env) error {
 	e.Setenv("STATE_DIRECTORY", state)
 	e.Setenv("ROOST_SOCKET", filepath.Join(state, "roost.sock"))
 	e.Setenv("OTHER_STATE", filepath.Join(state, "other"))
-	for _, name := range []string{"BUSY", "TAKEN", "ADMIN", "FREE", "SPARE", "GOSSIP", "OTHER"} {
+	for _, name := range []string{"ADMIN", "FREE", "SPARE", "GOSSIP", "OTHER"} {
+		addr, err := porttest.Reserve()
+		if err != nil {
+			return err
+		}
+		e.Setenv(name, addr)
+	}
+	for _, name := range []string{"BUSY", "TAKEN"} {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return err
 		}
 		e.Setenv(name, ln.Addr().String())
-		if name == "BUSY" || name == "TAKEN" {
-			e.Defer(func() { ln.Close() })
-		} else {
-			defer ln.Close()
-		}
+		e.Defer(func() { ln.Close() })
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ package porttest
 import (
 	"io"
 	"net"
+	"net/netip"
 	"testing"
 )
 
@@ -11,21 +12,36 @@ import (
 // asks for any port. A server that names it gets it, with SO_REUSEADDR.
 func Free(t testing.TB) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := Reserve()
 	if err != nil {
 		t.Fatal(err)
+	}
+	return addr
+}
+
+// FreePort returns the port of an address from Free.
+func FreePort(t testing.TB) int {
+	t.Helper()
+	return int(netip.MustParseAddrPort(Free(t)).Port())
+}
+
+// Reserve is Free for callers without a testing.TB.
+func Reserve() (string, error) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
 	}
 	defer ln.Close()
 	client, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
-		t.Fatal(err)
+		return "", err
 	}
 	defer client.Close()
 	server, err := ln.Accept()
 	if err != nil {
-		t.Fatal(err)
+		return "", err
 	}
 	server.Close() // the side that closes first waits
 	io.Copy(io.Discard, client)
-	return ln.Addr().String()
+	return ln.Addr().String(), nil
 }

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"roost/internal/machine/porttest"
 )
 
 // limit ends a test that waits for a process in vain.
@@ -349,12 +351,7 @@ func (g *generation) end() {
 // first starts the first generation on a port and a unix socket.
 func first(t *testing.T) (tcp, socket string) {
 	t.Helper()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	tcp = free.Addr().String()
-	free.Close()
+	tcp = porttest.Free(t)
 	dir, err := os.MkdirTemp("", "roost")
 	if err != nil {
 		t.Fatal(err)

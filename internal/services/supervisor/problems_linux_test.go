@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/porttest"
 )
 
 // What is wrong is said in words that tell what to do.
@@ -101,12 +102,7 @@ func TestTheEngineAnswersForAProgramThatCannotStart(t *testing.T) {
 func TestAKernelWithoutNotifications(t *testing.T) {
 	t.Setenv(oldKernel, "yes")
 	h := newHost(t)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := free.Addr().(*net.TCPAddr).Port
-	free.Close()
+	port := porttest.FreePort(t)
 	h.apply(roost.Service{Command: []string{"/proc/self/exe", "serve", fmt.Sprint(port)}, Port: uint16(port), Stop: time.Second})
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)

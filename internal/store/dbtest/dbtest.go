@@ -11,7 +11,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"os/exec"
@@ -26,6 +25,8 @@ import (
 
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
+
+	"roost/internal/machine/porttest"
 )
 
 // Kinds of servers.
@@ -95,7 +96,7 @@ func create(t testing.TB, kind string, options ...string) *Server {
 			t.Fatal(err)
 		}
 	}
-	s.Port = freePort(t)
+	s.Port = porttest.FreePort(t)
 	return s
 }
 
@@ -135,15 +136,6 @@ func other() *syscall.Credential {
 		}
 	}
 	return nil
-}
-
-func freePort(t testing.TB) int {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	return ln.Addr().(*net.TCPAddr).Port
 }
 
 func (s *Server) command(ctx context.Context, name string, args ...string) *exec.Cmd {

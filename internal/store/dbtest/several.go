@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"roost/internal/machine/porttest"
 )
 
 // Standby starts a hot standby of a server of PostgreSQL: it has all that the primary has, and takes no writes.
@@ -42,7 +44,7 @@ func Galera(t testing.TB) [2]*Server {
 	var both [2]*Server
 	members := ""
 	for i := range both {
-		port, state, later := freePort(t), freePort(t), freePort(t)
+		port, state, later := porttest.FreePort(t), porttest.FreePort(t), porttest.FreePort(t)
 		at := fmt.Sprint("127.0.0.1:", port)
 		both[i] = Start(t, MariaDB, "--wsrep-on=ON", "--wsrep-provider="+provider, "--wsrep-cluster-address=gcomm://"+members, "--binlog-format=ROW",
 			"--innodb-autoinc-lock-mode=2", "--wsrep-node-address="+at, "--wsrep-sst-method=rsync", fmt.Sprint("--wsrep-sst-receive-address=127.0.0.1:", state),

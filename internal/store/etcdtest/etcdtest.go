@@ -9,7 +9,6 @@ package etcdtest
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -20,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/machine/porttest"
 	"roost/internal/store/dbtest"
 )
 
@@ -66,7 +66,10 @@ func StartCluster(t testing.TB, n int, args ...string) []*Server {
 		}
 	}
 	dir := t.TempDir()
-	addrs := free(t, 3*n)
+	addrs := make([]string, 3*n)
+	for i := range addrs {
+		addrs[i] = porttest.Free(t)
+	}
 	all, cluster := make([]*Server, n), make([]string, n)
 	for i := range n {
 		name, client, peer, health := fmt.Sprint("m", i), addrs[3*i], "http://"+addrs[3*i+1], "http://"+addrs[3*i+2]
@@ -85,21 +88,6 @@ func StartCluster(t testing.TB, n int, args ...string) []*Server {
 		s.Wait()
 	}
 	return all
-}
-
-// free returns addresses that were free a moment ago.
-func free(t testing.TB, n int) []string {
-	t.Helper()
-	addrs := make([]string, n)
-	for i := range addrs {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close() // not before all are found: they would be the same
-		addrs[i] = l.Addr().String()
-	}
-	return addrs
 }
 
 // URL is what a store opens. It names the other members too that it is given.
