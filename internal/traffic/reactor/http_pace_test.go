@@ -70,7 +70,7 @@ func TestTheTimeOfAResponseBeginsWithTheEndOfTheRequest(t *testing.T) {
 func TestARequestBodyThatDripsIsTooSlow(t *testing.T) {
 	for _, head := range []string{smallPut, chunkedPut} {
 		s := newTestLoop(t, leastRate, oneNode)
-		if r := s.endsAfter(paceGrace, s.client(1<<20, head).drip(strings.Repeat(oneChunk, 4))); r.Reason != "body_too_slow" {
+		if r := s.endsAfter(paceGrace, s.client(1<<20, head).drip(strings.Repeat(oneChunk, 4))); r.Reason != "body_too_slow" || r.Status != 408 || r.Fault != roost.FaultClientSlow {
 			t.Errorf("%q: %+v", head, r)
 		}
 	}
