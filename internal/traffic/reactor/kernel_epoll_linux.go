@@ -15,6 +15,7 @@ import (
 // epoll is the kernel of a real loop. Its system calls are raw: none but wait waits, so telling Go's scheduler of them
 // would only cost time.
 type epoll struct {
+	socketOptions
 	fd     int32
 	wakeFD int32 // an eventfd that wakes wait
 	ring   *ring // nil: there is none for us
@@ -30,7 +31,7 @@ func openEpoll() (*epoll, error) {
 		unix.Close(ep)
 		return nil, err
 	}
-	s := &epoll{int32(ep), int32(bell), openRing()}
+	s := &epoll{fd: int32(ep), wakeFD: int32(bell), ring: openRing()}
 	if errno := s.ctl(unix.EPOLL_CTL_ADD, s.wakeFD, unix.EPOLLIN|unix.EPOLLET, token{index: tokenWake}); errno != 0 {
 		s.release()
 		return nil, errno

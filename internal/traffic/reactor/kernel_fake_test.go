@@ -233,6 +233,10 @@ func (k *fakeKernel) dial(to *target) (int32, syscall.Errno) {
 	return f.fd, 0
 }
 
+func (k *fakeKernel) setOptions(fd int32) { k.at(fd) }
+
+func (k *fakeKernel) limitUnsent(fd int32) { k.at(fd) }
+
 func (k *fakeKernel) localAddr(int32) netip.AddrPort { return netip.AddrPort{} }
 
 // unacked is true now and then, whatever the node does: what the kernel says may be out of date.

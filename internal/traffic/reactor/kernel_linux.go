@@ -13,6 +13,7 @@ const (
 	ipBindNoPort = unix.IP_BIND_ADDRESS_NO_PORT
 
 	tcpKeepIdle, tcpKeepInterval, tcpKeepCount = unix.TCP_KEEPIDLE, unix.TCP_KEEPINTVL, unix.TCP_KEEPCNT
+	tcpUnsentLimit                             = unix.TCP_NOTSENT_LOWAT
 	// tcpUnackedLimit ends a connection when what was sent is not acknowledged for so long. unackedSecond is a second in its unit.
 	tcpUnackedLimit, unackedSecond = unix.TCP_USER_TIMEOUT, 1000
 )

@@ -1,4 +1,4 @@
 package reactor
 
 // OpenBSD has no such options for a socket.
-const tcpKeepIdle, tcpKeepInterval, tcpKeepCount, tcpUnackedLimit, unackedSecond = 0, 0, 0, 0, 0
+const tcpKeepIdle, tcpKeepInterval, tcpKeepCount, tcpUnackedLimit, unackedSecond, tcpUnsentLimit = 0, 0, 0, 0, 0, 0

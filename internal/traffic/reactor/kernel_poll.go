@@ -18,6 +18,7 @@ import (
 // It relies on no more than macOS gives (poll_nocancel and poll_callback in XNU's sys_generic.c). There POLLHUP says that a direction
 // which was asked for has ended, and hides POLLOUT; and of a socket for which nothing was asked nothing is said.
 type poll struct {
+	socketOptions
 	sockets []polled
 	index   map[int32]int // in sockets, by descriptor
 	asked   []unix.PollFd

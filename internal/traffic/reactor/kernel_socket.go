@@ -20,6 +20,19 @@ func setTCPOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepInterval, keepIdle)
 }
 
+// maxKernelUnsent bounds the bytes that wait in the socket of a client's HTTP/2 session, beside those in flight. The kernel would take
+// megabytes of a download, and each later response would wait behind them.
+const maxKernelUnsent = 128 << 10
+
+// socketOptions is the part of a kernel that is the same on all systems.
+type socketOptions struct{}
+
+func (socketOptions) setOptions(fd int32) { setTCPOptions(int(fd)) }
+
+func (socketOptions) limitUnsent(fd int32) {
+	setsockopt(int(fd), unix.IPPROTO_TCP, tcpUnsentLimit, maxKernelUnsent)
+}
+
 func (to *target) setOptions(fd int) {
 	if to.path != "" {
 		return

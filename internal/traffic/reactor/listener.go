@@ -52,6 +52,7 @@ type listenSocket struct {
 	acceptUntil int64         // not 0: it drains, and accepts what the kernel has queued until then
 	pausedUntil int64         // not 0: it doesn't accept until then, for want of descriptors or memory
 	pause       time.Duration // the last one; each is longer
+	inherits    bool          // its queue was seen empty, so all connections in it have the options that assignSockets set
 }
 
 const (
@@ -210,9 +211,13 @@ func (l *loop) accept(i int) bool {
 		switch errno {
 		case 0:
 			s.pause = 0
+			if !s.inherits {
+				l.kernel.setOptions(fd)
+			}
 			l.admit(s.listener, fd, from)
 		case syscall.EINTR, syscall.ECONNABORTED, syscall.EPROTO, syscall.EPERM:
 		case syscall.EAGAIN:
+			s.inherits = true
 			return false
 		default:
 			// No descriptors or memory. epoll would report the waiting connections again and again.
