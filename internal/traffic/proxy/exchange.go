@@ -25,6 +25,10 @@ type Exchange struct {
 	Replayable  bool   // all of the request so far can be sent again
 	Uploading   bool   // the request's body is not complete yet. A 101 goes to HandleResponse only after the whole request was sent
 
+	// DeclaredLength is the Content-Length of a response that came in HTTP/2, and is in chunks only to make room for trailers. The
+	// engine sets it before AppendResponse, and Choose clears it.
+	DeclaredLength int64
+
 	// Close: the client's connection ends with this exchange. Engines may set it before AppendResponse.
 	Close bool
 
@@ -248,7 +252,7 @@ func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
 	refused := x.choose(rnd, now)
 	if refused == roost.NotRefused {
 		x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, 0, false, false
-		x.headAt, x.status, x.report = 0, 0, report{}
+		x.headAt, x.status, x.report, x.DeclaredLength = 0, 0, report{}, 0
 		if x.Trace != nil {
 			x.beginAttemptSpan(now)
 		}

@@ -156,6 +156,9 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64
 	switch {
 	case x.ResBody.Chunked:
 		dst = append(dst, "Transfer-Encoding: chunked\r\n"...)
+		if x.DeclaredLength > 0 && x.peer.HTTP2 && !x.GRPC() { // HTTP/2 can have both a length and trailers; a call may end early
+			dst = appendLength(dst, x.DeclaredLength)
+		}
 	case h.Length >= 0 && h.Status != 204 && h.Status != 101: // RFC 9110, 8.6; HEAD and 304 say what GET would get
 		dst = appendLength(dst, h.Length)
 	}

@@ -1,6 +1,8 @@
 package reactor
 
 import (
+	"time"
+
 	"roost/internal/traffic/h2"
 )
 
@@ -84,10 +86,8 @@ func (l *loop) handleFrame(s *session, f *h2.Frame) error {
 }
 
 func (l *loop) onData(s *session, f *h2.Frame) error {
-	if s.recvWindow -= int32(f.Size); s.recvWindow < sessionWindow/2 {
-		out := l.framesOf(s, controlRoom)
-		out.b, s.recvWindow = h2.AppendWindowUpdate(out.b, 0, int(sessionWindow-s.recvWindow)), sessionWindow
-	}
+	s.recvWindow -= int32(f.Size)
+	l.openSessionWindow(s)
 	st, _ := s.find(f.Stream)
 	n, ends := int64(len(f.Payload)), f.Flags&h2.EndStream != 0
 	switch {
@@ -113,6 +113,18 @@ func (l *loop) onData(s *session, f *h2.Frame) error {
 		l.openWindow(st) // nobody will read the padding
 	}
 	return nil
+}
+
+// openSessionWindow gives back the connection's window when half of it is used, or when the peer sends and has received nothing for
+// maxSilence. Chromium pings a silent connection, and closes it if the reply takes 10 s; on a slow line the ping waits longer than that
+// behind its own uploads.
+func (l *loop) openSessionWindow(s *session) {
+	const maxSilence, minUpdate = time.Second, 4 << 10
+	used := sessionWindow - s.recvWindow
+	if used > sessionWindow/2 || used >= minUpdate && s.frames == nil && l.mono-s.lastProgress >= int64(maxSilence) {
+		out := l.framesOf(s, controlRoom)
+		out.b, s.recvWindow = h2.AppendWindowUpdate(out.b, 0, int(used)), sessionWindow
+	}
 }
 
 const errWrongLength = h2.Malformed("the body is not as long as its head says")

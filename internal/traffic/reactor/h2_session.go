@@ -39,6 +39,9 @@ type session struct {
 	shrinkTable bool    // see h2.Output
 	writes      int32   // by all streams; it wraps around
 	dataSent    int64   // by all streams
+	fairCredit  int64   // bytes owed to the streams that priorities hold back (h2_schedule.go)
+
+	dataReceived int64 // for all streams
 
 	needsPreface  bool
 	hasSettings   bool
@@ -225,44 +228,6 @@ func (l *loop) flushSession(s *session) {
 		c.idleSince = coarsely(l.mono) // see discardInput
 		l.startLinger(c)
 	}
-}
-
-// resumeStreams lets the streams write that waited for room, the most urgent first.
-func (l *loop) resumeStreams(s *session) {
-	var last *conn
-	for s.room() > 0 {
-		var next *stream
-		s.anyBlocked = false
-		for _, st := range s.streams {
-			if st.conn.writeBlocked() {
-				if s.anyBlocked = true; st.sendWindow > 0 && (next == nil || st.goesBefore(next)) {
-					next = st
-				}
-			}
-		}
-		switch {
-		case next == nil:
-			return
-		case last != nil && !last.closed && (last.stream.urgency < next.urgency || !next.urgency.Incremental()):
-			l.refillStream(last)
-			last = nil
-		default:
-			last = next.conn
-			l.onEvent(last, evOut)
-		}
-	}
-}
-
-// refillStream forwards more of a client's response at once. By the next turn less urgent ones would have taken the room.
-func (l *loop) refillStream(client *conn) {
-	if ex := client.exchange; ex != nil && ex.node != nil && ex.inResponseBody {
-		l.runOne(ex.node)
-	}
-}
-
-// goesBefore reports whether a stream may write before an older one (RFC 9218, 10).
-func (st *stream) goesBefore(older *stream) bool {
-	return st.urgency < older.urgency || st.urgency == older.urgency && st.urgency.Incremental() && st.lastWrite-older.lastWrite < 0
 }
 
 // armSession sets the session's next deadline.

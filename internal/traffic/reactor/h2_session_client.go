@@ -3,6 +3,7 @@ package reactor
 import (
 	"cmp"
 	"slices"
+	"syscall"
 	"time"
 
 	"roost"
@@ -45,6 +46,7 @@ func (l *loop) serveSession(c *conn, input []byte) {
 	if slices.Contains(settings.Upgrades, "websocket") {
 		ours = append(ours, h2.Setting{ID: h2.EnableConnectProtocol, Value: 1})
 	}
+	l.kernel.limitUnsent(c.fd)
 	s := l.newSession(c, ours...)
 	s.needsPreface, s.idleTimeout, s.sendTimeout = true, settings.IdleTimeout, settings.SendTimeout
 	if c.listener.draining() {
@@ -128,6 +130,8 @@ func (s *session) leaveDeadline() int64 {
 
 func (l *loop) clientSessionTimeout(s *session) {
 	switch {
+	case l.mono >= l.headDeadline(s) && s.needsPreface && s.conn.input == nil: // browsers open spare connections
+		l.closeSession(s, syscall.ETIMEDOUT)
 	case l.mono >= l.headDeadline(s):
 		l.failSession(s, h2.Error{Code: h2.EnhanceYourCalm, Text: "the preface or a field block did not come in time"})
 	case l.mono < s.leaveDeadline():

@@ -95,6 +95,9 @@ func (l *loop) onResponse(st *stream) error {
 	if err != nil {
 		return l.refuseStream(st.session, st.sender.Stream, h2.ProtocolError, err)
 	}
+	if ex := st.conn.exchange; ex != nil {
+		ex.DeclaredLength = head.Length
+	}
 	l.takeHead(st, &head)
 	return nil
 }

@@ -190,11 +190,11 @@ func TestPrioritiesDecideWhoGetsTheWindow(t *testing.T) {
 		first, second, update string
 		least, most           int // percent that the first gets
 	}{
-		{"u=5", "u=1", "", 0, 0},
-		{"u=1, i", "u=2, i", "", 100, 100},
-		{"u=3", "u=3", "", 100, 100},
+		{"u=5", "u=1", "", 15, 35},
+		{"u=1, i", "u=2, i", "", 65, 85},
+		{"u=3", "u=3", "", 65, 85},
 		{"i", "i", "", 35, 65},
-		{"u=1", "u=2", "u=7", 0, 0},
+		{"u=1", "u=2", "u=7", 15, 35},
 	} {
 		s := newSessionLoop(t, nil)
 		c := s.connect(windowOf(1 << 20))

@@ -21,27 +21,29 @@ type stream struct {
 	session *session
 	conn    *conn
 	err     error // why it broke. It is then not among its session's streams
-	woken   bool  // in loop.wokenStreams
 
 	// What the peer sends.
-	text       *buffer // not read yet
-	length     int64   // that is left of the body; -1: not known
-	chunk      int32   // the size of the chunk at the end of text
-	chunked    bool
-	heads      uint8 // of a node
-	hasHead    bool  // the final one
-	ended      bool
-	early      bool  // it was opened before the node's settings came
-	recvWindow int32 // what it may still send
-	window     int32 // what it may send while nothing is unread
-	openedAt   int64 // the window, for the last time
+	text         *buffer // not read yet
+	length       int64   // that is left of the body; -1: not known
+	openedAt     int64   // the window, for the last time
+	receivedMark int64   // session.dataReceived at the last call of receivedMeanwhile, plus the stream's own bytes since
+	recvWindow   int32   // what it may still send
+	window       int32   // what it may send while nothing is unread
+	chunk        int32   // the size of the chunk at the end of text
+	chunked      bool
+	heads        uint8 // of a node
+	hasHead      bool  // the final one
+	ended        bool
 
 	// What we send.
 	sender     h2.Sender
 	sendWindow int64
-	urgency    h2.Urgency
-	lastWrite  int32 // its number among session.writes
 	lastTurn   int64 // session.dataSent after its last wait. All that was sent since counts for the client's pace
+	lastWrite  int32 // its number among session.writes
+	urgency    h2.Urgency
+
+	woken bool // in loop.wokenStreams
+	early bool // it was opened before the node's settings came
 }
 
 // noSocket is the descriptor of a stream.
@@ -67,7 +69,7 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 	c := l.slab.take()
 	c.fd, c.stream, c.toNode, c.served, c.created = noSocket, st, s.conn.toNode, true, l.mono
 	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: streamWindow, window: streamWindow, urgency: h2.DefaultUrgency}
-	s.streams, st.lastTurn = append(s.streams, st), s.dataSent
+	s.streams, st.lastTurn, st.receivedMark = append(s.streams, st), s.dataSent, s.dataReceived
 	return st
 }
 
@@ -88,6 +90,8 @@ func (l *loop) takeData(st *stream, data []byte) {
 	if st.length >= 0 {
 		st.length -= int64(len(data))
 	}
+	st.session.dataReceived += int64(len(data))
+	st.receivedMark += int64(len(data))
 	text := l.textOf(st, len(chunkLine)+len(data)+len("\r\n"))
 	if !st.chunked {
 		text.b = append(text.b, data...)
@@ -251,11 +255,6 @@ func (c *conn) readSize() int {
 		return min(readBufSize, c.stream.room()+h2.MaxFrame)
 	}
 	return readBufSize
-}
-
-// waitsItsTurn reports whether c is a stream that is blocked only because others of its session were sent within d.
-func (l *loop) waitsItsTurn(c *conn, d time.Duration) bool {
-	return c.isStream() && c.stream.sendWindow > 0 && l.mono-c.stream.session.lastData < int64(d)
 }
 
 // shutdownStream is shutdownWrite.

@@ -167,11 +167,21 @@ func (l *loop) upload(client *conn, gone bool) {
 // uploadTooSlow counts n bytes of the request's body, and ends the exchange if the client is too slow. Once the node
 // responds, the client may pause: the two may be talking to each other.
 func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
-	if !ex.uploadPace.Moved(int64(n), l.mono) || ex.inResponseBody {
+	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.mono) || ex.inResponseBody {
 		return false
 	}
 	l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, proxy.ErrTooSlow)
 	return true
+}
+
+// uploadTimeout handles a client that has sent none of its body for the body timeout.
+func (l *loop) uploadTimeout(ex *exchange) {
+	if others := ex.client.receivedMeanwhile(); others > 0 && !ex.uploadPace.Moved(others, l.mono) {
+		ex.uploadPace.Wait(l.mono)
+		l.arm(ex.client, ex.limits.body)
+		return
+	}
+	l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errBodySlow)
 }
 
 // stopUpload handles a node that takes no more of the request. It may have responded before it closed the connection,

@@ -186,7 +186,7 @@ func (l *loop) clientTimeout(ex *exchange) {
 	case ex.inResponseBody && silence < ex.limits.body:
 		l.arm(ex.client, ex.limits.body-silence) // while both sides stream, one may be silent
 	case !ex.upload.complete:
-		l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errBodySlow)
+		l.uploadTimeout(ex)
 	}
 }
 

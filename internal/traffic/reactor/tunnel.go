@@ -127,7 +127,11 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 		return
 	}
 	if gone && c.isStream() { // nothing is left to read, and it counts against no limit any more
-		l.tunnelBroke(t, c, syscall.ECONNRESET)
+		if t.endedByNode() {
+			l.endTunnel(t, false, "", l.close)
+		} else {
+			l.tunnelBroke(t, c, syscall.ECONNRESET)
+		}
 		return
 	}
 	for range readBudget {
@@ -213,11 +217,22 @@ func (l *loop) setTunnelTimeout(t *tunnel, c *conn) {
 	case t.leaving(): // shutdownTunnel or the move has set it
 	case c.writeBlocked():
 		l.arm(c, time.Duration(t.sendTimeout.nanos()))
+	case c == t.client && t.endedByNode():
+		l.arm(c, streamCloseGrace)
 	case other.eof && !c.eof && !other.writeBlocked(): // while other is blocked c isn't read, so it may not be silent
 		l.arm(c, time.Duration(t.halfClosedTimeout.nanos()))
 	default:
 		l.arm(c, 0)
 	}
+}
+
+// streamCloseGrace is how long a client's stream may be silent after its node has closed: time for a WebSocket's close frame.
+const streamCloseGrace = time.Second
+
+// endedByNode reports whether the client is an HTTP/2 stream, the node has closed, and both have taken everything. The tunnel is then
+// complete without the client's END_STREAM, which Firefox never sends. Waiting for it would use up the session's streams.
+func (t *tunnel) endedByNode() bool {
+	return t.client.isStream() && t.node.eof && t.endingSince == 0 && !t.client.writeBlocked() && !t.node.writeBlocked()
 }
 
 // tunnelFlushed reads the other side again. It reports whether the tunnel still exists.
@@ -286,6 +301,8 @@ func (l *loop) tunnelTimeout(c *conn) {
 		l.setTunnelTimeout(t, c)
 	case c.writeBlocked():
 		l.endTunnel(t, true, causeSlow, l.abort)
+	case t.endedByNode():
+		l.endTunnel(t, false, "", l.close)
 	default:
 		l.endTunnel(t, true, causeSilent, l.abort)
 	}
