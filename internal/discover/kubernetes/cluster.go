@@ -141,7 +141,7 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 		if err != nil {
 			return server, "", fmt.Errorf("read the client-certificate in %s: %w", file, err)
 		}
-		server.TLS.Certificates = []tls.Certificate{pair}
+		pki.SetClientCertificate(server.TLS, pair)
 	}
 	if secret := cmp.Or(who.Token, string(token)); secret != "" {
 		server.Header = bearer(secret)

@@ -174,7 +174,7 @@ func TLSFiles(ca, cert, key string) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		conf.Certificates = []tls.Certificate{pair}
+		pki.SetClientCertificate(conf, pair)
 	}
 	return conf, nil
 }

@@ -31,9 +31,15 @@ func NodeConfig(t *roost.NodeTLS) (*tls.Config, error) {
 		if err := errors.Join(err1, err2); err != nil {
 			return nil, fmt.Errorf("read certificate for nodes: %w", err)
 		}
-		conf.Certificates = []tls.Certificate{own}
+		SetClientCertificate(conf, own)
 	}
 	return conf, nil
+}
+
+// SetClientCertificate makes a client send cert whenever a server requests one. With conf.Certificates, crypto/tls would withhold it
+// from a server that names only the root authority, although that server accepts it.
+func SetClientCertificate(conf *tls.Config, cert tls.Certificate) {
+	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 }
 
 // ForNode is conf for the node at addr (host:port or unix:/path), with which protocol is spoken (ALPN, RFC 7301); "" offers

@@ -300,3 +300,21 @@ func FuzzSPIFFE(f *testing.F) {
 		}
 	})
 }
+
+// A node may name only its root in the handshake, and still know the intermediate authority that signed our certificate.
+func TestClientCertificateIsSentWhicheverAuthoritiesTheNodeNames(t *testing.T) {
+	root, intermediate := pkitest.New(t, "root"), pkitest.New(t, "intermediate")
+	ours, node := intermediate.Issue(t, nil, "proxy"), config(root.Issue(t, nil, "node"))
+	var received []*x509.Certificate
+	node.ClientAuth, node.ClientCAs = tls.RequestClientCert, root.Pool()
+	node.VerifyConnection = func(s tls.ConnectionState) error {
+		received = s.PeerCertificates
+		return nil
+	}
+	if _, err := handshake(t, node, &roost.NodeTLS{CA: root.PEM, Cert: ours.PEM, Key: ours.KeyPEM}, "node:443"); err != nil {
+		t.Fatal(err)
+	}
+	if len(received) != 1 || !received[0].Equal(ours.Cert) {
+		t.Errorf("the node received %d certificates", len(received))
+	}
+}
