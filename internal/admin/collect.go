@@ -45,7 +45,7 @@ var (
 	connectFailuresDesc = newDesc("node_connect_failures_total", "Connections to the node that failed.", "pool", "node")
 	resetsDesc          = newDesc("node_connection_resets_total", "Connections to the node that were reset or closed before a whole response head.", "pool", "node")
 	brokenDesc          = newDesc("node_broken_total", "The former name of roost_node_connection_resets_total.", "pool", "node")
-	errorsDesc          = newDesc("node_errors_total", "Responses of the node with a status of 500 or more.", "pool", "node")
+	errorsDesc          = newDesc("node_errors_total", "Responses of the node with a status of 5xx, except 501 and 505.", "pool", "node")
 
 	nodeDutyDesc = newDesc("node_duty", "1 for the node's admin state: up, joining, draining or down.", "pool", "node", "duty")
 

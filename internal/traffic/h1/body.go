@@ -25,10 +25,13 @@ const (
 
 // Limits of a chunked body. None of them bounds its payload.
 const (
-	// MaxTrailer is how many bytes a trailer section may have, its empty line included. Whoever calls Next must be able
+	// MaxTrailer is how many bytes a request's trailer section may have, its empty line included. Whoever calls Next must be able
 	// to hold as many: a trailer line is taken whole.
 	MaxTrailer       = 8 << 10
 	MaxTrailerFields = 64
+	// Responses may have as much in trailers as in a head: gRPC puts error details there, such as stack traces.
+	MaxResponseTrailer       = 64 << 10
+	MaxResponseTrailerFields = 255
 
 	// maxChunkExt bounds the extensions of one chunk. Nothing in use needs more than a signature's length.
 	maxChunkExt = 256
@@ -44,6 +47,7 @@ type Body struct {
 	Framing Framing
 	Field   Field // of the last TrailerField event
 
+	response     bool
 	part         part
 	reason       Reason // of the refusal, when there was one
 	digits       uint8  // of the chunk size at hand
@@ -92,7 +96,9 @@ func ResponseBody(h *Head, method Method) Body {
 	case !h.Chunked && h.Length < 0:
 		return Body{Framing: ByClose}
 	}
-	return RequestBody(h)
+	b := RequestBody(h)
+	b.response = true
+	return b
 }
 
 // Next takes the next piece of in. It consumed in[:used]; payload, when the event is Data, is a part of it and not empty.
@@ -241,7 +247,11 @@ func (b *Body) countExtension() Reason {
 
 // trailerLine takes the line of the trailer section that begins at in[i:].
 func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
-	room := MaxTrailer - b.trailerBytes
+	maxBytes, maxFields := MaxTrailer, uint8(MaxTrailerFields)
+	if b.response {
+		maxBytes, maxFields = MaxResponseTrailer, MaxResponseTrailerFields
+	}
+	room := maxBytes - b.trailerBytes
 	line := in[i:min(len(in), i+room)]
 	if b.reader.scan > len(line) {
 		return NeedMore, i, nil, 0 // not given again what was left
@@ -257,7 +267,7 @@ func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
 	case f.Name.Len() == 0:
 		b.part = ended
 		return End, i + used, nil, 0
-	case b.fields == MaxTrailerFields:
+	case b.fields == maxFields:
 		return NeedMore, i, nil, ErrTooManyFields
 	}
 	b.fields++

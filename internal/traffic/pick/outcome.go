@@ -24,6 +24,11 @@ const HoldFor = time.Second
 // its head, with StageHead: StepDone then says to pass it on.
 func Finish(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, replay roost.Replay, t *roost.Tried, now int64) roost.Step {
 	countOutcome(p, a, o, now)
+	return FinishExcused(p, a, o, replay, t)
+}
+
+// FinishExcused is Finish for a failure that the client brought about. It does not count for the node's health.
+func FinishExcused(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, replay roost.Replay, t *roost.Tried) roost.Step {
 	Release(a)
 	step := nextStep(p, o, replay, t)
 	if step == roost.StepRetry {
@@ -97,6 +102,7 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 		switch {
 		case o.Status < 500, o.Status > 599: // beyond the classes applications mean something of their own
 			addKey(&l.Served, a.Key)
+		case o.Status == 501, o.Status == 505: // the client chose a method or version that the node lacks
 		case !o.Busy && !late:
 			addFailingKey(l, a.Key, l.Errors.Add(1))
 		}

@@ -18,7 +18,8 @@ type Exchange struct {
 	ReqBody Flow
 	ResBody Flow
 
-	// Set by the engine. Choose clears the first two, and Sent.
+	// Set by the engine. Choose clears the first three, and Sent.
+	Excused     bool   // the client brought about the attempt's fault, which must not count against the node
 	Reused      bool   // the connection to the node has carried another exchange
 	ResetStatus uint16 // the status that stands for a reset of this request's HTTP/2 stream; 0: there was none
 	Answered    bool   // part of a final response was sent to the client
@@ -55,6 +56,7 @@ type Exchange struct {
 type flags struct {
 	trusted   bool // the peer's forwarding fields are trusted
 	upgrade   bool // an allowed protocol was asked for
+	grpc      bool
 	earlyData bool
 	continued bool // 100 (Continue) was forwarded
 	expect    bool // Expect: 100-continue goes to the node
@@ -75,6 +77,7 @@ const MaxInterim = 16
 func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
 	x.head, x.text = h, text
+	x.flags.grpc = isGRPC(h, text)
 	x.ReqBody.Body = h1.RequestBody(h)
 	x.ReqBody.Chunked = h.Chunked
 	x.ReqBody.Limit = x.listener.Settings.MaxBody
@@ -251,7 +254,7 @@ func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
 	x.pool.Settings = x.Pool.Settings
 	refused := x.choose(rnd, now)
 	if refused == roost.NotRefused {
-		x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, 0, false, false
+		x.Excused, x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, false, 0, false, false
 		x.headAt, x.status, x.report, x.DeclaredLength = 0, 0, report{}, 0
 		if x.Trace != nil {
 			x.beginAttemptSpan(now)
@@ -286,26 +289,9 @@ func (x *Exchange) HTTP2() bool {
 	case set.SendProxy != 0:
 		return false // a connection with a PROXY header speaks for one client; HTTP/2 ones are shared
 	case set.Protocol == roost.ProtocolH2C:
-		return true
+		return !x.flags.upgrade // HTTP/2 has no Upgrade
 	case set.Protocol == roost.ProtocolHTTP1:
 		return false
 	}
 	return x.GRPC()
 }
-
-// GRPC reports whether the request is a call of gRPC.
-func (x *Exchange) GRPC() bool {
-	if !x.head.TETrailers || !x.head.Seen.Has(h1.ContentType) {
-		return false // gRPC has both
-	}
-	for i := range x.head.Fields {
-		if f := &x.head.Fields[i]; f.ID == h1.ContentType {
-			v := f.Value.In(x.text)
-			return len(v) >= len(grpc) && equalFold(v[:len(grpc)], grpc) &&
-				(len(v) == len(grpc) || strings.IndexByte("+; ", v[len(grpc)]) >= 0)
-		}
-	}
-	return false
-}
-
-const grpc = "application/grpc"

@@ -15,6 +15,7 @@ type Flow struct {
 	Bytes   int64 // so far, without framing
 
 	trailers bool    // the last chunk was written; trailer fields may follow
+	metadata bool    // the trailers are those of a gRPC response, whose names mean nothing to HTTP
 	report   *report // for load reports in trailers; nil: they are like other fields
 }
 
@@ -85,7 +86,10 @@ func (f *Flow) appendTrailer(dst, in []byte) []byte {
 	case f.report != nil && loadFields.Has(id):
 		f.report.add(id, string(value))
 		return dst
-	case !f.Chunked, !h1.TrailerAllowed(string(name), id): // chunks alone have a place for it
+	case !f.Chunked: // chunks alone have a place for it
+		return dst
+	case f.metadata && !hopByHop.Has(id):
+	case !h1.TrailerAllowed(string(name), id):
 		return dst
 	}
 	if !f.trailers {

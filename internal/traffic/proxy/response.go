@@ -29,7 +29,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		return x.interim(h)
 	}
 	x.headAt, x.status = now, h.Status
-	x.ResBody = Flow{Body: h1.ResponseBody(h, x.head.Method), report: &x.report}
+	x.ResBody = Flow{Body: h1.ResponseBody(h, x.head.Method), report: &x.report, metadata: x.GRPC()}
 	x.ResBody.Chunked = x.ResBody.Body.Framing == h1.ByChunks && x.head.Minor > 0
 	x.flags.busy = h.Status == 503 && h.Seen.Has(h1.RetryAfter)
 	if h.Seen&loadFields != 0 {
@@ -254,7 +254,11 @@ func (x *Exchange) end(stage roost.Stage, fault roost.Fault, now int64) roost.St
 	if x.Trace != nil {
 		x.endAttemptSpan(fault, now)
 	}
-	x.step = pick.Finish(x.Pool, &x.Attempt, &o, x.replay(), &x.tried, now)
+	if x.Excused {
+		x.step = pick.FinishExcused(x.Pool, &x.Attempt, &o, x.replay(), &x.tried)
+	} else {
+		x.step = pick.Finish(x.Pool, &x.Attempt, &o, x.replay(), &x.tried, now)
+	}
 	return x.step
 }
 

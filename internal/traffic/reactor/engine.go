@@ -54,8 +54,19 @@ type Engine struct {
 	lookups lookups
 	abuses  [abuseKinds]atomic.Uint64
 
+	abuseWarnings [abuseKinds]warning
+
 	// Panics counts connections that ended because of a bug. Each is logged.
 	Panics atomic.Uint64
+}
+
+// warning limits the rate of a log message that clients can cause.
+type warning struct{ next atomic.Int64 }
+
+// due reports whether the message should be logged now: at most once in ten seconds, over all loops.
+func (w *warning) due(mono int64) bool {
+	next := w.next.Load()
+	return mono >= next && w.next.CompareAndSwap(next, mono+int64(10*time.Second))
 }
 
 // New makes an engine. It does nothing until Run.

@@ -1,6 +1,7 @@
 package reactor
 
 import (
+	"log/slog"
 	"time"
 
 	"roost/internal/traffic/h2"
@@ -45,29 +46,45 @@ const (
 	wasteEvery = 10 * time.Millisecond
 	// wastePerWrite is how many may come for each piece of a response. gRPC clients send a PING for each, to measure the way.
 	wastePerWrite = 2
-	// rapidReset is how young a stream without a response must be for its reset to count. Older ones are bounded by maxClientStreams.
-	rapidReset = 250 * time.Millisecond
+	// A stream that is canceled before its response counts as useless if it is younger than instantReset. Up to minStreamLife it
+	// counts in part (cancelCost). Older ones are bounded by the limit of streams.
+	instantReset  = time.Millisecond
+	minStreamLife = 100 * time.Millisecond
 	// tinyWrite is the least that a window should let through when more waits.
 	tinyWrite = 64
 )
 
-// waste is a leaky bucket of useless frames.
+// waste is a leaky bucket of time: each useless frame adds wasteEvery.
 type waste struct {
-	frames int64
-	leaked int64 // when
+	emptyAt int64 // when it will have leaked out
 }
 
-func (w *waste) forgive(frames int64) { w.frames = max(0, w.frames-frames) }
+func (w *waste) forgive(frames int64) { w.emptyAt -= frames * int64(wasteEvery) }
 
-// wasted counts a useless frame, and returns the error for one too many. Nodes are not counted.
-func (l *loop) wasted(s *session, kind abuse) error {
+// wasted counts a useless frame, and returns the error for one too many.
+func (l *loop) wasted(s *session, kind abuse) error { return l.charge(s, kind, wasteEvery) }
+
+// charge adds cost to a session's waste, and returns an error if that overflows. Nodes are not counted.
+func (l *loop) charge(s *session, kind abuse, cost time.Duration) error {
 	w := &s.waste
-	gone := (l.mono - w.leaked) / int64(wasteEvery)
-	w.frames, w.leaked = max(0, w.frames-gone)+1, w.leaked+gone*int64(wasteEvery)
-	if w.frames > maxWaste && !s.conn.toNode {
+	w.emptyAt = max(w.emptyAt, l.mono) + int64(cost)
+	if w.emptyAt-l.mono > int64(maxWaste*wasteEvery) && !s.conn.toNode {
 		return kind.error()
 	}
 	return nil
+}
+
+// cancelCost returns the waste of a stream that its peer resets now. Calls with short deadlines are ordinary, so the stream only pays
+// for keeping its place among the session's streams until minStreamLife.
+func (l *loop) cancelCost(st *stream) time.Duration {
+	switch age := time.Duration(l.mono - st.conn.created); {
+	case st.conn.toNode || st.sender.Began() || age >= minStreamLife:
+		return 0
+	case age < instantReset:
+		return wasteEvery
+	default:
+		return min(wasteEvery, (minStreamLife-age)/time.Duration(st.session.streamLimit))
+	}
 }
 
 // countAbuse counts a session that ends by its client's fault.
@@ -79,7 +96,11 @@ func (l *loop) countAbuse(c *conn, why h2.Error) {
 		}
 	}
 	l.engine.abuses[kind].Add(1)
-	l.engine.opts.Log.Debug("an HTTP/2 client is sent away", "client", c.clientAddr.addr(), "error", why)
+	level := slog.LevelDebug
+	if l.engine.abuseWarnings[kind].due(l.mono) {
+		level = slog.LevelWarn
+	}
+	l.engine.opts.Log.Log(l.engine.ctx, level, "closed an HTTP/2 connection for abuse", "client", c.clientAddr.addr(), "reason", abuses[kind].name, "error", why)
 }
 
 // Abuses returns how many HTTP/2 connections were ended for what their clients did, by reason.

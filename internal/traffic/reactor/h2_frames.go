@@ -15,6 +15,7 @@ func protocolError(text string) error { return h2.Error{Code: h2.ProtocolError, 
 
 var (
 	errWindowTooLarge error = h2.Error{Code: h2.FlowControlError, Text: "a window is larger than 2 GiB"}
+	errNotHTTP2             = protocolError("the first frame is not SETTINGS; perhaps this is not HTTP/2")
 	errPriorityUpdate       = protocolError("PRIORITY_UPDATE is only for a client's own streams") // RFC 9218, 7.1
 )
 
@@ -33,7 +34,7 @@ func (l *loop) handleFrames(s *session, b []byte) ([]byte, error) {
 		var f h2.Frame
 		n, err := f.Parse(b)
 		if !s.hasSettings && len(b) >= h2.HeaderSize && (f.Type != h2.Settings || f.Flags&h2.Ack != 0) {
-			return nil, protocolError("the first frame is not SETTINGS; perhaps this is not HTTP/2")
+			return nil, errNotHTTP2
 		}
 		if n == 0 || err != nil {
 			return b, err
@@ -183,16 +184,21 @@ type peerReset h2.Code
 
 func (r peerReset) Error() string { return "the stream was reset with " + h2.Code(r).String() }
 
+// mayBeForwarded reports whether a node's reset in the middle of a response means the same to the client. NO_ERROR would claim that the
+// response is complete, and REFUSED_STREAM that the request was not started.
+func (r peerReset) mayBeForwarded() bool {
+	code := h2.Code(r)
+	return code != h2.NoError && code != h2.RefusedStream && code <= h2.EnhanceYourCalm
+}
+
 func (l *loop) onReset(s *session, f *h2.Frame) error {
 	st, _ := s.find(f.Stream)
 	if st == nil {
 		return l.wasted(s, emptyFrames)
 	}
-	rapid := l.mono-st.conn.created < int64(rapidReset) && !st.sender.Began()
-	if l.breakStream(st, peerReset(h2.ReadCode(f.Payload))); rapid {
-		return l.wasted(s, resets)
-	}
-	return nil
+	cost := l.cancelCost(st)
+	l.breakStream(st, peerReset(h2.ReadCode(f.Payload)))
+	return l.charge(s, resets, cost)
 }
 
 // refuseStream resets a stream for what its peer has sent. That counts as if the peer had: it ends the stream just as cheaply
@@ -249,6 +255,7 @@ func (l *loop) onWindowUpdate(s *session, f *h2.Frame) error {
 		if st, _ = s.find(f.Stream); st == nil {
 			return nil
 		}
+		st.accepted = true
 	}
 	switch st.sendWindow += increment; {
 	case increment == 0 && f.Stream == 0:

@@ -47,6 +47,7 @@ type session struct {
 	hasSettings   bool
 	initialWindow int64 // of the peer, for each stream
 	maxStreams    int   // that the peer allows
+	streamLimit   int32 // that we allow a client
 	grown         int32 // how much larger than streamWindow the windows of all streams are together
 	roundTrip     int64 // until our settings were acknowledged; 0: they were not
 

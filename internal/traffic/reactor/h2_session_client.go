@@ -48,6 +48,7 @@ func (l *loop) serveSession(c *conn, input []byte) {
 	}
 	l.kernel.limitUnsent(c.fd)
 	s := l.newSession(c, ours...)
+	s.streamLimit = maxClientStreams
 	s.needsPreface, s.idleTimeout, s.sendTimeout = true, settings.IdleTimeout, settings.SendTimeout
 	if c.listener.draining() {
 		l.askToLeave(s)

@@ -33,7 +33,10 @@ const (
 	stalledAfter = 50 * time.Millisecond
 )
 
-var errGoneAway = errors.New("the node sent GOAWAY before it started the request")
+var (
+	errGoneAway = errors.New("the node sent GOAWAY before it started the request")
+	errDeadline = errors.New("the call's deadline expired")
+)
 
 // getStream returns a new stream to the node, or nil.
 func (l *loop) getStream(conns *idleConns) *conn {
@@ -132,13 +135,18 @@ func (l *loop) resendRefused(ex *exchange) bool {
 }
 
 // explainStream returns what a stream's end means, which to the exchange looked like a broken connection.
-func (ex *exchange) explainStream(st *stream) (roost.Fault, error) {
+func (ex *exchange) explainStream(st *stream, now int64) (roost.Fault, error) {
 	_, malformed := st.err.(h2.Malformed)
 	switch reset, isReset := st.err.(peerReset); {
 	case malformed:
 		return roost.FaultProtocol, st.err
 	case st.unprocessed():
 		ex.Sent, ex.Reused = false, false
+	case isReset && ex.DeadlineExpired(now): // the client's own reset is on its way
+		if ex.client.isStream() {
+			ex.client.stream.resetCode = uint8(h2.Cancel)
+		}
+		return roost.FaultClientGone, errDeadline
 	case isReset && h2.Code(reset) == h2.ProtocolError: // what is 400 in HTTP/1.1 (RFC 9113, 8.1.1)
 		ex.ResetStatus = http.StatusBadRequest
 	case isReset:

@@ -161,3 +161,34 @@ func TestAnUploadGoesOnWhenRepliesToItsNodeWereInItsWay(t *testing.T) {
 		t.Error(node)
 	}
 }
+
+func TestLargeUploadIsResentAfterGoAway(t *testing.T) {
+	s, body := newSessionLoop(t, h2Nodes), numbered(1<<20)
+	c := s.connect()
+	c.request("GET", "/last")
+	last := s.atNode("/last").respond(nil)
+	s.settle()
+	last.peer.stopped = true // its GOAWAY is on the way
+	upload := c.request("POST", "/upload").finish(body)
+	s.settle()
+	last.peer.WriteGoAway(last.id, http2.ErrCodeNo, nil)
+	last.peer.fd.receive(last.peer.out.Bytes())
+	again := s.atNode("/upload").respond(nil)
+	s.expect(upload, "200", nil)
+	if !bytes.Equal(again.body, body) {
+		t.Error(again)
+	}
+}
+
+func TestWebSocketReachesAnHTTP2PoolInHTTP1(t *testing.T) {
+	s := newSessionLoop(t, h2Nodes)
+	c := s.connect()
+	c.request("GET", "/")
+	s.atNode("/").respond(nil)
+	ws, node := s.openWebSocket(c)
+	node.receive([]byte("message"))
+	s.settle()
+	if !bytes.Contains(node.out, []byte("Upgrade: websocket\r\n")) || ws.field(":status") != "200" || string(ws.body) != "message" {
+		t.Errorf("%v\nthe node got %q", ws, node.out)
+	}
+}

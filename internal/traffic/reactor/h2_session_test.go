@@ -71,20 +71,6 @@ func TestAnOddPathOrALargeHeadIsAnsweredAndTheSessionGoesOn(t *testing.T) {
 	s.expect(odd, "200", nil)
 }
 
-func TestAClientHearsAtOnceThatTheNodeOfItsOpenCallDied(t *testing.T) {
-	for _, die := range []func(*fakeFD){(*fakeFD).receiveEOF, (*fakeFD).receiveReset} {
-		s := newSessionLoop(t, nil)
-		c := s.connect()
-		answered, waiting := c.call("/answered"), c.call("/waiting")
-		s.atNode("/answered").head(false, ":status", "200").unsent = []byte("one")
-		s.settle()
-		die(s.node(0))
-		if s.expect(waiting, "502", nil); answered.ended || answered.reset != "INTERNAL_ERROR" || string(answered.body) != "one" {
-			t.Error(answered)
-		}
-	}
-}
-
 func TestBothSidesOfACallMayBeSilent(t *testing.T) {
 	s := newSessionLoop(t, func(set *setup) { set.listener.MinBodyRate = 1000 })
 	call := s.connect().call("/call")

@@ -42,8 +42,11 @@ type stream struct {
 	lastWrite  int32 // its number among session.writes
 	urgency    h2.Urgency
 
-	woken bool // in loop.wokenStreams
-	early bool // it was opened before the node's settings came
+	resetCode uint8 // the h2.Code for a client whose response is not complete at closeStream
+
+	woken    bool // in loop.wokenStreams
+	early    bool // it was opened before the node's settings came
+	accepted bool // the peer has opened its window, so a GOAWAY will not exclude it
 }
 
 // noSocket is the descriptor of a stream.
@@ -68,7 +71,8 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 	}
 	c := l.slab.take()
 	c.fd, c.stream, c.toNode, c.served, c.created = noSocket, st, s.conn.toNode, true, l.mono
-	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: streamWindow, window: streamWindow, urgency: h2.DefaultUrgency}
+	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: streamWindow, window: streamWindow, urgency: h2.DefaultUrgency,
+		resetCode: uint8(h2.InternalError)}
 	s.streams, st.lastTurn, st.receivedMark = append(s.streams, st), s.dataSent, s.dataReceived
 	return st
 }
@@ -297,7 +301,8 @@ func (l *loop) closeStream(c *conn) {
 			l.sendReset(s, id, h2.NoError)
 			s.waste.forgive(1) // its END_STREAM may be on the way
 		default:
-			l.sendReset(s, id, h2.InternalError)
+			l.sendReset(s, id, h2.Code(st.resetCode))
+			s.waste.forgive(1) // its own reset may be on the way
 		}
 		l.removeStream(st)
 	}

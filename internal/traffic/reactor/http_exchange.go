@@ -187,6 +187,9 @@ func (l *loop) connectNode(ex *exchange, input []byte) {
 	}
 	if ex.GRPC() && ex.HTTP2() { // both sides of a call may be silent for ever, as those of a WebSocket
 		ex.Settings().BodyTimeout, ex.limits.body, ex.uploadPace.Rate = 0, 0, 0
+		if ex.client.isStream() { // it may also read slowly; its session still has a timeout for the socket
+			ex.limits.send, ex.downloadPace.Rate = 0, 0
+		}
 	}
 	conns := l.idleConnsOf(&ex.Attempt, ex.Settings().TLS)
 	// A connection with a PROXY header belongs to one client.
@@ -280,8 +283,11 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 			if node.isStream() && l.resendRefused(ex) {
 				return false
 			}
-			fault, err = ex.explainReset(err)
+			fault, err = ex.explainReset(err, l.now)
 			l.checkClient(ex)
+		}
+		if fault != roost.NoFault {
+			ex.Excused = l.causedByClient(ex, fault, err)
 		}
 		ex.node, node.exchange = nil, nil
 		if node.isStream() && (err == errUnacked || fault == roost.FaultTimeout && l.unacked(node, true)) {
@@ -308,7 +314,7 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 	}
 	switch {
 	case ex.Answered && ex.Record.Fault != roost.NoFault:
-		l.abortResponse(ex)
+		l.failResponse(ex, err)
 	case step == roost.StepFail:
 		l.sendLocalReply(ex, ex.Failed())
 	case step == roost.StepRetry:
@@ -324,10 +330,10 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 }
 
 // explainReset returns what is behind a connection to a node that seemed to break with err.
-func (ex *exchange) explainReset(err error) (roost.Fault, error) {
+func (ex *exchange) explainReset(err error, now int64) (roost.Fault, error) {
 	fault := roost.FaultReset
 	if node := ex.node; node.isStream() && node.stream.err != nil {
-		fault, err = ex.explainStream(node.stream)
+		fault, err = ex.explainStream(node.stream, now)
 	} else if node.tls != nil && node.tls.err != nil {
 		err = node.tls.err
 	}
@@ -398,6 +404,24 @@ func (l *loop) endExchange(ex *exchange) {
 	l.record(ex)
 	l.freeExchange(ex)
 	l.nextRequest(client, keepAlive, linger)
+}
+
+// failResponse ends a response whose attempt has failed with err. A gRPC client gets the node's own reset, or else UNAVAILABLE if the
+// node is gone: our reset would be INTERNAL, which clients do not retry.
+func (l *loop) failResponse(ex *exchange, err error) {
+	reset, isReset := err.(peerReset)
+	switch client, fault := ex.client, ex.Record.Fault; {
+	case !client.isStream() || !ex.GRPC():
+	case isReset && reset.mayBeForwarded():
+		client.stream.resetCode = uint8(reset)
+	case fault == roost.FaultReset || fault == roost.FaultTimeout:
+		if out := ex.AppendUnavailable(l.writeBuf[:0]); len(out) > 0 && l.write(client, out, nil) == 0 {
+			ex.Record.Aborted = true
+			l.endAfterFlush(ex, false)
+			return
+		}
+	}
+	l.abortResponse(ex)
 }
 
 // abortResponse ends a response that can't be completed, in a way that the client notices.

@@ -71,6 +71,8 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		switch {
 		case err == h1.ErrHeadTooLarge || err == h1.ErrTooManyFields:
 			return l.failAttempt(ex, roost.StageHead, roost.FaultTooLarge, err)
+		case err != nil && startsWithSettings(b):
+			return l.failAttempt(ex, roost.StageHead, roost.FaultProtocol, errOnlyHTTP2)
 		case err != nil:
 			return l.failAttempt(ex, roost.StageHead, roost.FaultProtocol, err)
 		case done:

@@ -56,7 +56,7 @@ func (u *upload) next(l *loop, ex *exchange, out, input []byte) (_, body []byte,
 	added := out[before:]
 	switch n := len(added) + len(body); {
 	case n == 0:
-	case !u.replayable || len(u.replay)+n > ex.Pool.Settings.ReplayBody:
+	case !u.replayable || len(u.replay)+n > ex.replayLimit():
 		u.replayable = false
 	case len(u.replay) == 0 && len(body) == n && l.lendReadBuf(u, body):
 	default:
@@ -64,6 +64,17 @@ func (u *upload) next(l *loop, ex *exchange, out, input []byte) (_, body []byte,
 	}
 	u.complete = ex.ReqBody.Body.Done()
 	return out, body, used, err
+}
+
+// replayLimit returns how much of the body is kept. An HTTP/2 node's routine GOAWAY may exclude a stream until the node has accepted it.
+// No more than the first window can have been sent by then, so that much is kept for resendRefused.
+func (ex *exchange) replayLimit() int {
+	const usualFirstWindow = 64 << 10
+	limit := ex.Pool.Settings.ReplayBody
+	if node := ex.node; limit > 0 && node.isStream() && !node.stream.accepted && node.stream.session.initialWindow <= readBufSize {
+		return max(limit, usualFirstWindow+readBufSize)
+	}
+	return limit
 }
 
 // lendReadBuf keeps body for a replay without a copy, if it is in the loop's read buffer: the upload keeps that, and

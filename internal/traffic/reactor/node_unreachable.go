@@ -71,7 +71,8 @@ func (l *loop) retryElsewhere(ex *exchange) bool {
 // programs do after a timeout: it gets the response of the current attempt if it is still there, but no node starts
 // work for it again. stale: the connection to the node was closed, so that no node has started.
 func (ex *exchange) canReplay(stale bool) bool {
-	return ex.upload.replayable && (stale || !ex.client.hup || !ex.Sent)
+	u := &ex.upload
+	return u.replayable && (!ex.Sent || len(u.replay) <= ex.Pool.Settings.ReplayBody && (stale || !ex.client.hup))
 }
 
 // checkClient finds out whether the client has closed its side, before a retry: the event that says so may come after the node's.

@@ -1,0 +1,60 @@
+package proxy
+
+import (
+	"strings"
+	"time"
+
+	"roost/internal/traffic/h1"
+)
+
+// GRPC reports whether the request is a gRPC call.
+func (x *Exchange) GRPC() bool { return x.flags.grpc }
+
+func isGRPC(h *h1.Head, text string) bool {
+	const grpc = "application/grpc"
+	if !h.TETrailers || !h.Seen.Has(h1.ContentType) {
+		return false // gRPC has both
+	}
+	for i := range h.Fields {
+		if f := &h.Fields[i]; f.ID == h1.ContentType {
+			v := f.Value.In(text)
+			return len(v) >= len(grpc) && equalFold(v[:len(grpc)], grpc) &&
+				(len(v) == len(grpc) || strings.IndexByte("+; ", v[len(grpc)]) >= 0)
+		}
+	}
+	return false
+}
+
+// DeadlineExpired reports whether the request is a call whose grpc-timeout has run out. The last tenth counts as expired, because
+// servers round the value.
+func (x *Exchange) DeadlineExpired(now int64) bool {
+	if !x.GRPC() {
+		return false
+	}
+	timeout, ok := grpcTimeout(fieldValue(x.head, x.text, "grpc-timeout"))
+	return ok && time.Duration(now-x.Record.Start) >= timeout-timeout/10
+}
+
+// grpcTimeout parses up to eight digits and a unit. It reports false for a value that is invalid or longer than a year.
+func grpcTimeout(value string) (time.Duration, bool) {
+	const year = 365 * 24 * time.Hour
+	if len(value) < 2 || len(value) > 9 {
+		return 0, false
+	}
+	n, ok := number(value[:len(value)-1])
+	unit := strings.IndexByte("numSMH", value[len(value)-1])
+	if !ok || unit < 0 {
+		return 0, false
+	}
+	size := [...]time.Duration{time.Nanosecond, time.Microsecond, time.Millisecond, time.Second, time.Minute, time.Hour}[unit]
+	return time.Duration(n) * size, time.Duration(n) <= year/size
+}
+
+// AppendUnavailable appends trailers that end a call's response with the status UNAVAILABLE, which clients retry. It appends nothing
+// if the response is not that of a call, or has no place for trailers any more.
+func (x *Exchange) AppendUnavailable(dst []byte) []byte {
+	if !x.GRPC() || !x.ResBody.Chunked || x.ResBody.trailers {
+		return dst
+	}
+	return append(h1.AppendLastChunk(dst), "Grpc-Status: 14\r\nGrpc-Message: the connection to the node was lost\r\n\r\n"...)
+}

@@ -1,0 +1,243 @@
+//go:build linux
+
+package reactor
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/net/http2"
+
+	"roost"
+	"roost/internal/traffic/h2"
+)
+
+// failures returns how many attempts count against the health of the first node.
+func (s *testLoop) failures() uint64 {
+	l := s.live()
+	return l.Errors.Load() + l.Broken.Load() + l.ConnectFail.Load()
+}
+
+func (p *framePeer) callWithin(path, timeout string) *peerStream {
+	return p.request("POST", path, "content-type", "application/grpc", "te", "trailers", "grpc-timeout", timeout).finish(nil)
+}
+
+func TestNodeResetAtDeadlineIsTheClientsCancel(t *testing.T) {
+	s := newSessionLoop(t, nil)
+	c := s.connect()
+	late := c.callWithin("/late", "100m")
+	s.pass(100 * time.Millisecond)
+	s.atNode("/late").giveUp(http2.ErrCodeCancel)
+	s.settle()
+	if r := s.last(); late.reset != "CANCEL" || late.heads != nil || r.Fault != roost.FaultClientGone || s.failures() != 0 {
+		t.Errorf("%v\n%+v\n%d failures", late, r, s.failures())
+	}
+
+	early := c.callWithin("/early", "10S")
+	s.atNode("/early").giveUp(http2.ErrCodeCancel)
+	s.expect(early, "502", nil)
+	if s.failures() != 1 {
+		t.Errorf("a reset before the deadline: %d failures, want 1", s.failures())
+	}
+}
+
+func TestClientChoicesDoNotCountAgainstNode(t *testing.T) {
+	const badRequest = "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"
+	settings := h2.AppendSettings(nil)
+	for name, tc := range map[string]struct {
+		change   func(*setup)
+		act      func(*sessionLoop, *framePeer)
+		failures uint64
+	}{
+		"a quiet subscription": {act: func(s *sessionLoop, c *framePeer) { c.call("/").finish(nil) }},
+		"a call to a node that hangs": {failures: 1, act: func(s *sessionLoop, c *framePeer) {
+			c.call("/").finish(nil)
+			c.step(1<<20, 1<<20)
+			s.turns(4)
+			s.node(0).owner = t // no peer is made for it
+		}},
+		"a call to an HTTP/1.1 node": {act: func(s *sessionLoop, c *framePeer) {
+			c.call("/").finish(nil)
+			c.step(1<<20, 1<<20)
+			s.turns(4)
+			s.node(0).owner = t
+			s.node(0).receive([]byte(badRequest))
+		}},
+		"a GET to a gRPC node": {act: func(s *sessionLoop, c *framePeer) {
+			c.request("GET", "/")
+			s.settle()
+			s.node(0).receive(settings)
+		}},
+		"an HTTP/2 node in a pool with protocol http1": {failures: 1, change: func(set *setup) { set.pool.Protocol = roost.ProtocolHTTP1 },
+			act: func(s *sessionLoop, c *framePeer) {
+				c.request("GET", "/")
+				s.settle()
+				s.node(0).receive(settings)
+			}},
+		"a WebSocket to a node without HTTP/1.1": {change: h2Nodes, act: func(s *sessionLoop, c *framePeer) {
+			c.request("CONNECT", "/", ":protocol", "websocket")
+			s.settle()
+			s.node(0).receiveEOF()
+		}},
+		"metadata over the node's limit": {act: func(s *sessionLoop, c *framePeer) {
+			c.call("/").finish(nil)
+			s.atNode("/").giveUp(http2.ErrCodeFrameSize)
+		}},
+		"an upload that pauses until the node closes": {act: func(s *sessionLoop, c *framePeer) {
+			c.request("POST", "/")
+			s.pass(2 * time.Second)
+			s.node(0).receiveEOF()
+		}},
+		"a node that closes after a whole upload": {failures: 1, act: func(s *sessionLoop, c *framePeer) {
+			c.request("POST", "/").finish(nil)
+			s.pass(2 * time.Second)
+			s.node(0).receiveEOF()
+		}},
+		"an unknown method": {act: func(s *sessionLoop, c *framePeer) {
+			c.request("BREW", "/").finish(nil)
+			s.settle()
+			s.node(0).receive([]byte(strings.Replace(badRequest, "400", "501", 1)))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSessionLoop(t, func(set *setup) {
+				set.pool.MaxTries = 1
+				if tc.change != nil {
+					tc.change(set)
+				}
+			})
+			tc.act(s, s.connect())
+			s.pass(6 * time.Second)
+			if r := s.last(); r.Status < 500 || s.failures() != tc.failures {
+				t.Errorf("%d failures, want %d: %+v", s.failures(), tc.failures, r)
+			}
+		})
+	}
+}
+
+func TestShortDeadlinesAreNoRapidResets(t *testing.T) {
+	t.Parallel()
+	skipIfRaced(t)
+	for name, tc := range map[string]struct {
+		deadline  time.Duration
+		calls     int // at once
+		nodeFirst bool
+		abuse     bool
+	}{
+		"400 calls a second":                      {deadline: 100 * time.Millisecond, calls: 40},
+		"1,000 calls a second":                    {deadline: 20 * time.Millisecond, calls: 20},
+		"the node's reset crosses the client's":   {deadline: 100 * time.Millisecond, calls: 40, nodeFirst: true},
+		"all streams, as soon as they are opened": {deadline: 2 * time.Millisecond, calls: 128, abuse: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSessionLoop(t, nil)
+			s.loop.engine.opts.Record = func(*roost.Record) {}
+			c := s.connect()
+			for round := 0; round < 150 && c.goAways == nil; round++ {
+				c.streams = nil
+				for range tc.calls {
+					c.callWithin("/", "1m")
+				}
+				s.pass(tc.deadline)
+				for _, n := range s.nodes {
+					for _, st := range n.streams {
+						if tc.nodeFirst {
+							st.giveUp(http2.ErrCodeCancel)
+						}
+					}
+					n.streams = nil
+				}
+				s.settle()
+				for _, st := range c.streams {
+					st.giveUp(http2.ErrCodeCancel)
+				}
+			}
+			if (c.goAways != nil) != tc.abuse {
+				t.Errorf("GOAWAY: %v", c.goAways)
+			}
+		})
+	}
+}
+
+func TestAbuseIsLoggedAtALimitedRate(t *testing.T) {
+	s := newSessionLoop(t, nil)
+	var log bytes.Buffer
+	s.loop.engine.opts.Log = slog.New(slog.NewTextHandler(&log, nil))
+	for _, pause := range []time.Duration{0, 0, 10 * time.Second} {
+		s.pass(pause)
+		c := s.connect()
+		for range 2 * maxWaste {
+			c.request("GET", "/").giveUp(http2.ErrCodeCancel)
+		}
+		s.settle()
+	}
+	if n := strings.Count(log.String(), "client=192.0.2.1 reason=rapid_resets"); n != 2 {
+		t.Errorf("%d warnings, want 2:\n%s", n, &log)
+	}
+}
+
+func TestCallTrailersArriveWhole(t *testing.T) {
+	s := newSessionLoop(t, nil)
+	trailers := []string{"grpc-status", "3", "grpc-message", strings.Repeat("e", 60_000)}
+	for _, name := range []string{"retry-after", "www-authenticate", "location", "warning", "set-cookie"} {
+		trailers = append(trailers, name, "value of "+name)
+	}
+	call := s.connect().call("/").finish(nil)
+	s.atNode("/").head(false, ":status", "200").finish([]byte("message"), trailers...)
+	s.expect(call, "200", []byte("message"))
+	for i := 0; i < len(trailers); i += 2 {
+		if got := call.field(trailers[i]); got != trailers[i+1] {
+			t.Errorf("%s: %.40q", trailers[i], got)
+		}
+	}
+}
+
+func TestCallMayBeReadSlowly(t *testing.T) {
+	s, body := newSessionLoop(t, func(set *setup) { set.listener.MinBodyRate = 1000 }), numbered(1<<20)
+	call := s.connect().call("/").finish(nil)
+	s.atNode("/").head(false, ":status", "200").finish(body, "grpc-status", "0")
+	call.paused = true
+	s.pass(2 * time.Minute)
+	call.paused = false
+	s.expect(call, "200", body)
+}
+
+func TestCallEndsUnavailableWhenItsNodeDies(t *testing.T) {
+	for _, die := range []func(*fakeFD){(*fakeFD).receiveEOF, (*fakeFD).receiveReset} {
+		s := newSessionLoop(t, nil)
+		c := s.connect()
+		answered, old, waiting := c.call("/answered"), c.call("/old"), c.call("/waiting")
+		s.atNode("/old").head(false, ":status", "200")
+		s.pass(3 * sweepEvery)
+		s.atNode("/answered").head(false, ":status", "200").unsent = []byte("one")
+		s.settle()
+		die(s.node(0))
+		s.expect(waiting, "502", nil) // which clients take for UNAVAILABLE
+		s.expect(answered, "200", []byte("one"))
+		if answered.field("grpc-status") != "14" || old.field("grpc-status") != "14" {
+			t.Errorf("%v\n%v", answered, old)
+		}
+		for _, r := range s.records {
+			if r.Status == 200 && !r.Aborted {
+				t.Errorf("logged as complete: %+v", r)
+			}
+		}
+	}
+}
+
+func TestNodeResetOfACallKeepsItsCode(t *testing.T) {
+	for _, code := range []http2.ErrCode{http2.ErrCodeCancel, http2.ErrCodeInternal, http2.ErrCodeEnhanceYourCalm} {
+		s := newSessionLoop(t, nil)
+		call := s.connect().call("/")
+		node := s.atNode("/").head(false, ":status", "200")
+		s.settle()
+		node.giveUp(code)
+		s.settle()
+		if call.reset != code.String() || call.ended {
+			t.Errorf("%v: %v", code, call)
+		}
+	}
+}
