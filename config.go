@@ -73,6 +73,7 @@ type ListenerSettings struct {
 	Protocol      ListenProtocol
 	ProxyProtocol bool          // each connection begins with a PROXY header, which is believed from Trust alone; from elsewhere it is refused
 	MaxConns      int           // connections at once; further ones are refused with 503 and closed
+	MaxStreams    int           // HTTP/2 streams at once on one connection; 0: 128
 	MaxHead       int           // bytes of a request head
 	MaxFields     int           // fields in a head
 	MaxBody       int64         // bytes of a request body; 0: no limit

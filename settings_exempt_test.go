@@ -97,7 +97,7 @@ func notRendered() []exemption {
 		{reason: "limits of nodes, queues and relays are not rendered", paths: under("Pools.Settings", "MaxInFlight QueueLen QueueTimeout Relay")},
 		{reason: "the programs keep their own rules for retries", paths: under("Pools.Settings", "ReplayBody RetryOn503 RetryOnTimeout")},
 		{reason: "the programs keep their own defaults", paths: "Pools.Settings.IdleTimeout Pools.Health.Burst " +
-			under("Listeners.Settings", "MaxHead MaxFields SendTimeout MinBodyRate")},
+			under("Listeners.Settings", "MaxStreams MaxHead MaxFields SendTimeout MinBodyRate")},
 	}...)
 }
 
@@ -121,7 +121,7 @@ func notInHAProxy() []exemption {
 func notInExplain() []exemption {
 	return append(notPerRequest(), []exemption{
 		{reason: "applies before the request is parsed, where explain starts", paths: "Listeners.Address Listeners.TLS Listeners.TLS.* " +
-			under("Listeners.Settings", "ProxyProtocol HTTP2 HTTP2Only MaxConns MaxHead MaxFields HeadTimeout IdleTimeout")},
+			under("Listeners.Settings", "ProxyProtocol HTTP2 HTTP2Only MaxConns MaxStreams MaxHead MaxFields HeadTimeout IdleTimeout")},
 		{reason: "applies after the node is chosen, where explain ends", paths: under("Listeners.Settings",
 			"MaxBody BodyTimeout SendTimeout MinBodyRate Forwarded Via Upgrades DebugHeader") + " " + under("Pools.Settings",
 			`Protocol SendProxy TLS TLS.* Source AllowLinkLocal ConnectTimeout HeadTimeout BodyTimeout IdleConns IdleTimeout

@@ -118,6 +118,9 @@ type ListenerStatus struct {
 
 	Connections int64 `json:"connections"` // open, from clients
 
+	// StreamLimitReached counts the requests that took the last free stream of an HTTP/2 connection. Further ones wait in the client.
+	StreamLimitReached uint64 `json:"stream_limit_reached,omitempty"`
+
 	ServedBy string `json:"served_by,omitempty"` // the program that listens there in Roost's place
 
 	Certificates []CertStatus `json:"certificates,omitempty"` // the first is the default

@@ -17,6 +17,7 @@ listeners:
       ticket_keys: [ keys/ticket.new, keys/ticket.old ] # the first encrypts, all decrypt
     limits:
       connections: 10000
+      streams: 128 # at once on an HTTP/2 connection
       head: 32KiB
       fields: 100
       body: unlimited

@@ -25,6 +25,7 @@ var (
 	refusalsDesc = newDesc("refusals_total", "Exchanges that ended with an answer of this balancer's own, or with none, by code.",
 		"listener", "reason")
 	connectionsDesc = newDesc("connections_active", "Open connections from clients.", "listener")
+	streamLimitDesc = newDesc("http2_stream_limit_reached_total", "Requests that took the last free stream of an HTTP/2 connection (limits.streams).", "listener")
 	certDesc        = newDesc("cert_expiry_seconds", "When the certificate expires, in seconds since 1970.", "listener", "file")
 
 	poolInFlightDesc = newDesc("pool_in_flight", "Requests sent to nodes of the pool and not ended.", "pool")
@@ -116,6 +117,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	m.collectMembers(ch, &st.Members)
 	collectCerts(ch, st.Listeners)
+	collectStreamLimits(ch, st.Listeners)
 	collectStale(ch, st.StaleFiles)
 	collectRender(ch, st.Render)
 	collectSources(ch, st.Pools)
@@ -244,6 +246,16 @@ func collectCerts(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus)
 				sent[labels] = true
 			}
 		}
+	}
+}
+
+func collectStreamLimits(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus) {
+	reached := map[string]uint64{} // a name is listed twice while its listener moves
+	for _, l := range listeners {
+		reached[l.Name] += l.StreamLimitReached
+	}
+	for name, n := range reached {
+		counter(ch, streamLimitDesc, n, name)
 	}
 }
 

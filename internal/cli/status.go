@@ -257,6 +257,9 @@ func showListeners(w io.Writer, s *roost.Status) error {
 		if l.TLS {
 			tls = "tls"
 		}
+		if l.StreamLimitReached > 0 {
+			state = "open; requests at the HTTP/2 limit (limits.streams): " + human.Thousands(int64(l.StreamLimitReached))
+		}
 		if l.ServedBy != "" {
 			state = "served by " + l.ServedBy
 		}

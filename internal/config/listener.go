@@ -117,7 +117,8 @@ func (d *decoder) readLimits(v value, s *roost.ListenerSettings, maxBody *int64,
 	const day = 24 * time.Hour
 	head := int64(s.MaxHead)
 	d.section(v,
-		d.count("connections", "10000", 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each busy connection needs two file descriptors, and small machines allow 20,000 for a process."),
+		d.count("connections", "10000", 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each needs a file descriptor, and so does each of its requests to an HTTP/1.1 node. Small machines allow 20,000 for a process."),
+		http(d.count("streams", "128", 1, 10000, &s.MaxStreams, "The number of requests at once on one HTTP/2 connection, as in nginx. Clients hold further ones back until one ends, so raise it for gRPC channels with many long calls. `roost status` shows how often it was reached.")),
 		http(d.size("head", "32KiB", 1<<10, 1<<20, false, &head, "The size of a request head. Browsers' cookies and tokens fit into 8 KiB to 16 KiB, and nodes rarely accept more.")),
 		http(d.count("fields", "100", 8, 1000, &s.MaxFields, "The number of header fields in a request. Browsers send 20 to 30, and each takes time.")),
 		http(d.size("body", unlimited, 1, 1<<40, true, maxBody, "The size of a request body. Larger ones get a 413. Unlimited by default, because bodies are streamed and never held as a whole.")),

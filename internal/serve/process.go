@@ -4,6 +4,7 @@ package serve
 
 import (
 	"context"
+	"math"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -24,6 +25,15 @@ func LimitMemory() {
 	if limit := cgroup.Memory(os.DirFS("/")); limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(float64(limit) * heapShare))
 	}
+}
+
+// streamMemory returns how many bytes HTTP/2 streams may hold: a third of the runtime's limit, which is a quarter of the cgroup's or
+// the machine's memory. The rest is for connections, and for garbage until it is collected.
+func streamMemory() int64 {
+	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
+		return limit / 3
+	}
+	return 1 << 30
 }
 
 // NotifySignals returns a channel for the signals that RunWithSignals handles; release it with signal.Stop. Call it before any slow

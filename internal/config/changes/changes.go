@@ -236,7 +236,8 @@ func granted(s *roost.ListenerSettings) []setting {
 	if s.HTTP2Only {
 		http2 = "only"
 	}
-	return settings("protocol", [...]string{"http", "tcp"}[s.Protocol], "proxy_protocol", s.ProxyProtocol, "limits.connections", s.MaxConns, "limits.head", s.MaxHead, "limits.fields", s.MaxFields, "limits.body", s.MaxBody,
+	return settings("protocol", [...]string{"http", "tcp"}[s.Protocol], "proxy_protocol", s.ProxyProtocol, "limits.connections", s.MaxConns, "limits.streams", s.MaxStreams,
+		"limits.head", s.MaxHead, "limits.fields", s.MaxFields, "limits.body", s.MaxBody,
 		"limits.head_timeout", s.HeadTimeout, "limits.idle_timeout", s.IdleTimeout, "limits.body_timeout", s.BodyTimeout,
 		"limits.send_timeout", s.SendTimeout, "limits.min_body_rate", s.MinBodyRate, "trusted_proxies", s.Trust, "forwarded", [...]string{"x", "rfc7239", "both", "off"}[s.Forwarded],
 		"via", s.Via, "http2", http2, "upgrades", s.Upgrades, "debug_header", s.DebugHeader, "redirect", s.RedirectPort)

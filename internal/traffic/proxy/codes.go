@@ -11,7 +11,7 @@ func Codes() []string {
 		"node_protocol", "node_refused", "node_reset", "node_timeout", "node_tls", "node_unreachable", "node_unresolved",
 		"out_of_resources", "owner_unreachable", "peek_timeout", "pool_empty", "pool_full", "proxy_invalid",
 		"proxy_untrusted", "relay_unreachable", "service_unavailable", "tls_hello_invalid", "tls_on_clear_text", "too_many_connections",
-		"lookup_failed", "rate_limited", "too_many_pieces", "upgrade_refused", "websocket_invalid",
+		"lookup_failed", "rate_limited", "too_many_pieces", "upgrade_refused", "websocket_invalid", "http2_malformed", "too_many_streams",
 	}
 	unknown := h1.Reason(0).Code()
 	for r := h1.Reason(1); r.Code() != unknown; r++ {

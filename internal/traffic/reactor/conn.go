@@ -433,6 +433,7 @@ func (l *loop) closeWith(c *conn, closeFD func(int32)) {
 		l.closeStream(c)
 	} else {
 		closeFD(c.fd)
+		l.engine.descriptors.open.Add(-1)
 	}
 	if c.bridged {
 		l.bridges[c.index].release()

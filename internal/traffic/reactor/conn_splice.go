@@ -44,7 +44,7 @@ func (p *pipes) get(l *loop) *pipe {
 		p.free = p.free[:n-1]
 		return q
 	}
-	if p.open >= maxPipes || l.mono < p.retryAt {
+	if p.open >= maxPipes || l.mono < p.retryAt || l.engine.descriptors.scarce() {
 		return nil
 	}
 	made, errno := l.kernel.pipe()
@@ -53,6 +53,7 @@ func (p *pipes) get(l *loop) *pipe {
 		return nil
 	}
 	p.open++
+	l.engine.descriptors.open.Add(2)
 	if made.size < minPipeSize {
 		p.closePipe(l, &made)
 		p.retryAt = l.mono + int64(pipePause)
@@ -73,6 +74,7 @@ func (p *pipes) closePipe(l *loop, q *pipe) {
 	l.kernel.close(q.r)
 	l.kernel.close(q.w)
 	p.open--
+	l.engine.descriptors.open.Add(-2)
 }
 
 // close closes the pipes that are not in use.

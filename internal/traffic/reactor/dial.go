@@ -216,6 +216,10 @@ func (d *dialing) addError(f roost.Fault, err error) {
 }
 
 func (l *loop) connect(d *dialing) {
+	if !l.mayDial(d) {
+		l.dialFailed(d, roost.FaultLocal, errDescriptors)
+		return
+	}
 	fd, errno := l.dialFromAny(&d.target, sourcesOf(d.settings))
 	if errno != 0 && errno != syscall.EINPROGRESS {
 		l.addrFailed(d, errno)
@@ -241,6 +245,7 @@ func (l *loop) connect(d *dialing) {
 // addNode makes a socket the dial's connection. b may be nil. If it returns nil, the dial has failed.
 func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 	node := l.slab.take()
+	l.engine.descriptors.open.Add(1)
 	node.fd, node.toNode, node.state, node.created = fd, true, connecting, l.mono
 	node.exchange, node.tunnel, *d.node = d.exchange, d.tunnel, node
 	if b != nil {

@@ -30,6 +30,10 @@ type Options struct {
 	Relay func(context.Context, *roost.Way) (net.Conn, error)
 	// DrainTime is all of --drain, for advice in the log. A part may have passed when Drain is called.
 	DrainTime time.Duration
+	// Descriptors is the process's limit of open files (descriptors.go); 0: none.
+	Descriptors int
+	// StreamMemory is how many bytes the streams of HTTP/2 clients may hold (h2_memory.go); 0: any number.
+	StreamMemory int64
 }
 
 // Engine serves HTTP and TCP on its loops.
@@ -45,16 +49,19 @@ type Engine struct {
 	background     sync.WaitGroup // goroutines that they started
 	handshakeSlots chan struct{}  // holds an element for each TLS handshake that computes
 
-	mu         sync.Mutex // guards the three below; taken for each listener, never for a connection
-	listeners  map[*listener]struct{}
-	draining   bool
-	connCounts map[roost.ListenerID]*atomic.Int64 // open connections, also of retired listeners
+	mu        sync.Mutex // guards the three below; taken for each listener, never for a connection
+	listeners map[*listener]struct{}
+	draining  bool
+	counts    map[roost.ListenerID]*listenerCounts // also of retired listeners
+
+	descriptors descriptorBudget
 
 	nodeTLS nodeConfigs
 	lookups lookups
 	abuses  [abuseKinds]atomic.Uint64
 
 	abuseWarnings [abuseKinds]warning
+	memoryWarning warning
 
 	// Panics counts connections that ended because of a bug. Each is logged.
 	Panics atomic.Uint64
@@ -92,8 +99,9 @@ func newEngine(opts Options, open func() (kernel, error)) (*Engine, error) {
 	if opts.Record == nil {
 		opts.Record = func(*roost.Record) {}
 	}
-	e := &Engine{opts: opts, started: opts.Now(), listeners: map[*listener]struct{}{}, connCounts: map[roost.ListenerID]*atomic.Int64{},
+	e := &Engine{opts: opts, started: opts.Now(), listeners: map[*listener]struct{}{}, counts: map[roost.ListenerID]*listenerCounts{},
 		handshakeSlots: make(chan struct{}, max(cap(opts.Permits), 1))}
+	e.descriptors.setLimit(opts.Descriptors, opts.Loops)
 	e.nodeTLS.of = map[roost.Digest]*tls.Config{}
 	e.nodeTLS.slots = make(chan struct{}, cap(e.handshakeSlots))
 	e.ctx, e.cancel = context.WithCancel(context.Background())
@@ -176,10 +184,10 @@ func (e *Engine) register(ln *listener) bool {
 		return false
 	}
 	e.listeners[ln] = struct{}{}
-	if e.connCounts[ln.id] == nil {
-		e.connCounts[ln.id] = &atomic.Int64{}
+	if e.counts[ln.id] == nil {
+		e.counts[ln.id] = &listenerCounts{}
 	}
-	ln.connCount = e.connCounts[ln.id]
+	ln.listenerCounts = e.counts[ln.id]
 	return true
 }
 
@@ -240,13 +248,17 @@ func (e *Engine) allListeners() (all []*listener) {
 }
 
 // Connections returns how many client connections a listener has open. It counts those from before it was retired.
-func (e *Engine) Connections(id roost.ListenerID) int64 {
+func (e *Engine) Connections(id roost.ListenerID) int64 { return e.countsOf(id).connCount.Load() }
+
+// StreamLimitReached returns how many of a listener's requests took the last free stream of their HTTP/2 connection.
+func (e *Engine) StreamLimitReached(id roost.ListenerID) uint64 {
+	return e.countsOf(id).streamLimitReached.Load()
+}
+
+func (e *Engine) countsOf(id roost.ListenerID) *listenerCounts {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if n := e.connCounts[id]; n != nil {
-		return n.Load()
-	}
-	return 0
+	return cmp.Or(e.counts[id], &listenerCounts{})
 }
 
 // Loops returns the figures of each loop.

@@ -75,7 +75,7 @@ func TestOrdinaryClientsAreNotTakenForAbusive(t *testing.T) {
 		"leaves a full page every two seconds": func(s *sessionLoop, c *framePeer) {
 			for range 10 {
 				c.streams = nil
-				for range maxClientStreams {
+				for range defaultStreamLimit {
 					c.request("GET", "/")
 				}
 				s.settle()

@@ -42,6 +42,7 @@ type session struct {
 	fairCredit  int64   // bytes owed to the streams that priorities hold back (h2_schedule.go)
 
 	dataReceived int64 // for all streams
+	memory       int64 // of a client's streams, when they were last measured
 
 	needsPreface  bool
 	hasSettings   bool

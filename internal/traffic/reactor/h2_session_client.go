@@ -19,8 +19,12 @@ import (
 //	warnClient             the first GOAWAY, which refuses nothing
 //	clientSessionTimeout   the last GOAWAY, once the client has had time; or a head that is late
 
-// maxClientStreams is how many requests a session may have at once: what nginx allows.
-const maxClientStreams = 128
+// defaultStreamLimit is how many requests a session may have at once if its listener sets no limit.
+const defaultStreamLimit = 128
+
+func streamLimit(s *roost.ListenerSettings) int32 {
+	return int32(cmp.Or(s.MaxStreams, defaultStreamLimit))
+}
 
 // A client is not asked to leave a session younger than minSessionAge. While a listener drains it still accepts, and requests would meet
 // one useless connection after the other: some clients wait before the third (Go's for 1, 2 and 4 s), others give up.
@@ -42,13 +46,13 @@ type leaving struct {
 // serveSession begins a session. input is what the client has sent so far.
 func (l *loop) serveSession(c *conn, input []byte) {
 	settings := c.settings(l.engine.opts.Snapshot.Load())
-	ours := []h2.Setting{{ID: h2.MaxConcurrentStreams, Value: maxClientStreams}, {ID: h2.NoRFC7540Priorities, Value: 1}}
+	ours := []h2.Setting{{ID: h2.MaxConcurrentStreams, Value: uint32(streamLimit(settings))}, {ID: h2.NoRFC7540Priorities, Value: 1}}
 	if slices.Contains(settings.Upgrades, "websocket") {
 		ours = append(ours, h2.Setting{ID: h2.EnableConnectProtocol, Value: 1})
 	}
 	l.kernel.limitUnsent(c.fd)
 	s := l.newSession(c, ours...)
-	s.streamLimit = maxClientStreams
+	s.streamLimit = streamLimit(settings)
 	s.needsPreface, s.idleTimeout, s.sendTimeout = true, settings.IdleTimeout, settings.SendTimeout
 	if c.listener.draining() {
 		l.askToLeave(s)
@@ -63,14 +67,21 @@ func (l *loop) onRequest(s *session, id uint32) error {
 	s.lastStream = id
 	head, err := l.blocks.Request(s.blockEnds, l.random())
 	switch {
-	case id > s.lastTaken || len(s.streams) == maxClientStreams:
-		if s.roundTrip == 0 && l.mono-s.began < int64(time.Second) { // it has not seen our settings yet
-			l.sendReset(s, id, h2.RefusedStream)
-			return nil
-		}
-		return l.refuseStream(s, id, h2.RefusedStream, nil)
+	case id > s.lastTaken:
+		return l.refuseRequest(s, id)
+	case len(s.streams) >= int(s.streamLimit):
+		l.recordRefusal(s, errTooManyStreams)
+		return l.refuseRequest(s, id)
 	case err != nil:
+		l.recordRefusal(s, err)
 		return l.refuseStream(s, id, h2.ProtocolError, err)
+	case l.memory.full && len(s.streams) > 0:
+		l.recordRefusal(s, errStreamMemory)
+		l.warnOfStreamMemory(s)
+		l.sendReset(s, id, h2.RefusedStream)
+		return nil
+	case len(s.streams)+1 == int(s.streamLimit):
+		s.conn.listener.streamLimitReached.Add(1)
 	}
 	st := l.openStream(s, h2.Sender{Stream: id, IsHEAD: head.IsHEAD, Tunnel: head.Tunnel, OurKey: head.OurKey})
 	st.urgency, st.conn.listener = head.Urgency, s.conn.listener
@@ -81,6 +92,10 @@ func (l *loop) onRequest(s *session, id uint32) error {
 		l.askToLeave(s)
 	default: // a reload may have changed them
 		s.idleTimeout, s.sendTimeout = view.Settings.IdleTimeout, view.Settings.SendTimeout
+		if limit := streamLimit(&view.Settings); limit != s.streamLimit {
+			out := l.framesOf(s, controlRoom)
+			out.b, s.streamLimit = h2.AppendSettings(out.b, h2.Setting{ID: h2.MaxConcurrentStreams, Value: uint32(limit)}), limit
+		}
 	}
 	if len(s.streams) >= s.leave.mostStreams {
 		if s.leave.mostStreams = len(s.streams); s.leave.from != 0 && l.mono >= s.leave.from {
@@ -88,6 +103,15 @@ func (l *loop) onRequest(s *session, id uint32) error {
 		}
 	}
 	return nil
+}
+
+// refuseRequest refuses a stream that the client should not have opened.
+func (l *loop) refuseRequest(s *session, id uint32) error {
+	if s.roundTrip == 0 && l.mono-s.began < int64(time.Second) { // it has not seen our settings yet
+		l.sendReset(s, id, h2.RefusedStream)
+		return nil
+	}
+	return l.refuseStream(s, id, h2.RefusedStream, nil)
 }
 
 // askToLeave ends a session in order (RFC 9113, 6.8). Requests that the client sends before it has heard of that are served.

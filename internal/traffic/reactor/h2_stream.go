@@ -40,6 +40,7 @@ type stream struct {
 	sendWindow int64
 	lastTurn   int64 // session.dataSent after its last wait. All that was sent since counts for the client's pace
 	lastWrite  int32 // its number among session.writes
+	index      int32 // of a client's, in streamMemory.streams
 	urgency    h2.Urgency
 
 	resetCode uint8 // the h2.Code for a client whose response is not complete at closeStream
@@ -74,6 +75,9 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: streamWindow, window: streamWindow, urgency: h2.DefaultUrgency,
 		resetCode: uint8(h2.InternalError)}
 	s.streams, st.lastTurn, st.receivedMark = append(s.streams, st), s.dataSent, s.dataReceived
+	if !c.toNode {
+		l.trackStream(st)
+	}
 	return st
 }
 
@@ -139,6 +143,9 @@ func (l *loop) wake(st *stream) {
 
 // runStreams gives each stream that was woken the event that a socket would get.
 func (l *loop) runStreams() {
+	if l.buffers.issued >= l.memory.checkFrom {
+		l.checkStreamMemory()
+	}
 	for i := 0; i < len(l.wokenStreams); i++ {
 		if c := l.slab.find(l.wokenStreams[i]); c != nil {
 			events := uint32(evIn)
@@ -183,7 +190,7 @@ func (l *loop) openWindow(st *stream) {
 		return
 	}
 	// If all that came was read within two round trips, it is the window that holds the stream back.
-	if st.text == nil && l.mono-st.openedAt < 2*max(s.roundTrip, int64(minRoundTrip)) {
+	if st.text == nil && !l.memory.full && l.mono-st.openedAt < 2*max(s.roundTrip, int64(minRoundTrip)) {
 		more := min(st.window, maxStreamWindow-st.window, maxGrown-s.grown)
 		st.window, s.grown, free = st.window+more, s.grown+more, free+more
 	}
@@ -273,8 +280,12 @@ func (l *loop) shutdownStream(st *stream) {
 
 func (l *loop) breakStream(st *stream, why error) {
 	l.removeStream(st)
-	if st.err = why; !st.conn.toNode {
-		l.freeText(st) // nobody waits for the response
+	st.err = why
+	if c := st.conn; !c.toNode {
+		l.freeText(st)                            // nobody waits for the response
+		if c.exchange == nil && c.tunnel == nil { // its request has not been read yet
+			l.recordRefusal(st.session, why)
+		}
 	}
 	l.wake(st)
 }
@@ -307,6 +318,9 @@ func (l *loop) closeStream(c *conn) {
 		l.removeStream(st)
 	}
 	l.freeText(st)
+	if !c.toNode {
+		l.untrackStream(st)
+	}
 	c.stream, c.fd, c.listener, *st = nil, -1, nil, stream{} // a listener counts only the session
 	if len(l.freeStreams) < 2*maxFreeExchanges {
 		l.freeStreams = append(l.freeStreams, st)

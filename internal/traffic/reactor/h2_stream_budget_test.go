@@ -19,7 +19,7 @@ import (
 
 // A silent call of gRPC is two streams, and the exchange between them. Client and node keep nothing for it.
 func TestWhatASilentCallHolds(t *testing.T) {
-	const sessions, calls = 16, 16 * maxClientStreams
+	const sessions, calls = 16, 16 * defaultStreamLimit
 	send := func(c net.Conn, s h2.Sender, head string) {
 		var out h2.Output
 		s.Send(&out, []byte(head+"Content-Type: application/grpc\r\nTransfer-Encoding: chunked\r\n\r\n"))
@@ -60,7 +60,7 @@ func TestWhatASilentCallHolds(t *testing.T) {
 			c.SetDeadline(time.Now().Add(time.Minute))
 			c.Write(h2.AppendSettings([]byte(h2.Preface)))
 			frames := http2.NewFramer(nil, c)
-			for i := range uint32(maxClientStreams) {
+			for i := range uint32(defaultStreamLimit) {
 				send(c, h2.Sender{Stream: 2*i + 1, IsRequest: true}, "POST /shop.Orders/Watch HTTP/1.1\r\nHost: shop\r\nTE: trailers\r\n")
 				if nextHead(frames) == 0 {
 					t.Fatal("no response")

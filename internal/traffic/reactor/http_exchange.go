@@ -441,6 +441,7 @@ func (l *loop) abortResponse(ex *exchange) {
 // record passes the exchange's record to metrics, the access log and tracing.
 func (l *loop) record(ex *exchange) {
 	r := ex.Finish(l.now)
+	explainRefusal(r, ex.client)
 	l.engine.opts.Warm.Observe(&ex.Attempt, r, l.random(), l.now)
 	l.engine.opts.Record(r)
 	if ex.Trace != nil {

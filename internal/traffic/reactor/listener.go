@@ -35,13 +35,19 @@ type listener struct {
 	protocol      roost.ListenProtocol // when it was opened
 	proxyProtocol bool                 // likewise: connections begin with a PROXY header
 
-	connCount *atomic.Int64 // of the listener ID, with those of earlier listeners
-	grace     atomic.Int64  // not 0: it drains, and an idle connection may still bring a request for so many nanoseconds
+	*listenerCounts
+	grace atomic.Int64 // not 0: it drains, and an idle connection may still bring a request for so many nanoseconds
 
 	refs          atomic.Int64 // its connections, and one for Serve while sockets are open
 	openSockets   atomic.Int64
 	socketsClosed chan struct{}
 	empty         chan struct{} // closed with the last of refs
+}
+
+// listenerCounts belong to a listener ID, and so are shared with earlier listeners of that ID.
+type listenerCounts struct {
+	connCount          atomic.Int64 // open connections
+	streamLimitReached atomic.Uint64
 }
 
 // listenSocket is a listening socket of a loop.
@@ -236,9 +242,17 @@ func (l *loop) accept(i int) bool {
 // admit counts a new connection, and gives it to the loop that should have it.
 func (l *loop) admit(ln *listener, fd int32, from netip.AddrPort) {
 	l.stats.accepted.Add(1)
+	fds := &l.engine.descriptors
+	open := fds.open.Load()
+	if open >= fds.forReplies {
+		l.warnOfDescriptors()
+		l.kernel.abort(fd)
+		return
+	}
+	noDescriptor := open >= fds.usable && !l.freeDescriptor()
 	limit := int64(ln.settings(l.engine.opts.Snapshot.Load()).MaxConns)
 	ln.refs.Add(1)
-	if n := ln.connCount.Add(1); limit > 0 && n > limit {
+	if n := ln.connCount.Add(1); limit > 0 && n > limit || noDescriptor {
 		ln.connCount.Add(-1)
 		l.adopt(ln, fd, from, true)
 		return
@@ -275,6 +289,7 @@ func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool
 	defer l.recoverPanic(c)
 	c.fd, c.listener, c.clientAddr, c.clientPort, c.counted = fd, ln, addressOf(from.Addr()), from.Port(), !overLimit
 	l.clientCount.Add(1)
+	l.engine.descriptors.open.Add(1)
 	if errno := l.kernel.watch(fd, c.token()); errno != 0 {
 		l.engine.opts.Log.Warn("cannot watch a connection", "error", errno)
 		l.close(c)

@@ -70,6 +70,7 @@ type loop struct {
 	wokenStreams  []token
 	dirtySessions []*session // that have frames to send, or need another deadline
 	freeStreams   []*stream
+	memory        streamMemory
 
 	waiters    []pendingDial
 	waitersDue bool // one of them may be able to go on
@@ -111,7 +112,7 @@ type loop struct {
 	lastSnapshot *roost.Snapshot // that was searched for nodes out of reach
 	retryUntil   int64           // until then, requests that wait for such nodes are retried
 	keepWarm     keepWarm
-	tunnelRecord roost.Record // of the last tunnel that ended
+	spareRecord  roost.Record // for a tunnel that ends, or a stream that is refused
 	seed         uint64
 
 	mu    sync.Mutex // guards the two below

@@ -8,6 +8,14 @@ type buffer struct {
 
 func (b *buffer) bytes() []byte { return b.b[b.off:] }
 
+// size returns the memory of a buffer, which may be nil.
+func (b *buffer) size() int {
+	if b == nil {
+		return 0
+	}
+	return cap(b.b)
+}
+
 // endsWith reports whether part is the end of b, in the same memory.
 func (b *buffer) endsWith(part []byte) bool {
 	return len(part) <= len(b.b) && &b.b[len(b.b)-1] == &part[len(part)-1]
@@ -32,12 +40,13 @@ func (b *buffer) grow(l *loop, n int) {
 // buffers are a loop's pool of buffers. It keeps a bounded number of them, so that memory comes back after many slow
 // clients.
 type buffers struct {
-	free [len(bufferSizes)][]*buffer
-	lent int
+	free   [len(bufferSizes)][]*buffer
+	lent   int
+	issued int64 // bytes that were ever lent
 }
 
-// bufferSizes are for part of a head; most heads and small bodies; up to a full write buffer.
-var bufferSizes = [...]int{512, 4 << 10, 16 << 10, 64 << 10, 256 << 10}
+// bufferSizes are for part of a head; most heads and small bodies; a read buffer or a window, with framing; a full write buffer.
+var bufferSizes = [...]int{512, 4 << 10, 16 << 10, 64 << 10, 144 << 10, 256 << 10}
 
 // maxFreeBuffers is how many bytes of each size are kept.
 const maxFreeBuffers = 2 << 20
@@ -48,6 +57,7 @@ func (p *buffers) get(n int) *buffer {
 		if n > size {
 			continue
 		}
+		p.issued += int64(size)
 		if k := len(p.free[i]); k > 0 {
 			b := p.free[i][k-1]
 			p.free[i] = p.free[i][:k-1]
@@ -55,6 +65,7 @@ func (p *buffers) get(n int) *buffer {
 		}
 		return &buffer{b: make([]byte, 0, size)}
 	}
+	p.issued += int64(n)
 	return &buffer{b: make([]byte, 0, n)}
 }
 

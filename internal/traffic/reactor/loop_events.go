@@ -258,6 +258,7 @@ func (l *loop) housekeeping() {
 	}
 	l.lastHousekeeping = l.mono
 	l.stats.resting.Store(l.idleCount)
+	l.recheckStreamMemory()
 	l.runWaiters(true)
 	for pool := range l.queues {
 		l.admitNext(pool)

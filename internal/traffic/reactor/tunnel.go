@@ -342,12 +342,13 @@ func (l *loop) cutTunnel(c *conn) {
 // endTunnel closes both connections with end, and records the tunnel.
 func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn)) {
 	l.untrackTunnel(t)
-	t.Finish(&l.tunnelRecord, t.bytesIn, t.bytesOut, l.now)
-	l.tunnelRecord.Aborted, l.tunnelRecord.Cause = aborted, cause
-	l.redirects.endMove(t, &l.tunnelRecord)
+	t.Finish(&l.spareRecord, t.bytesIn, t.bytesOut, l.now)
+	l.spareRecord.Aborted, l.spareRecord.Cause = aborted, cause
+	explainRefusal(&l.spareRecord, t.client)
+	l.redirects.endMove(t, &l.spareRecord)
 	l.redirects.unfollow(t)
 	end(t.client)
 	end(t.node)
-	l.engine.opts.Record(&l.tunnelRecord)
-	l.tunnelRecord = roost.Record{} // it would keep the route in memory
+	l.engine.opts.Record(&l.spareRecord)
+	l.spareRecord = roost.Record{} // it would keep the route in memory
 }

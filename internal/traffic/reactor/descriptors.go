@@ -1,0 +1,74 @@
+package reactor
+
+import (
+	"errors"
+	"math"
+	"sync/atomic"
+)
+
+// descriptorBudget counts the sockets and pipes of all loops, and keeps them below the process's limit. The rest of the process needs some
+// for health checks, the admin API and files.
+type descriptorBudget struct {
+	open atomic.Int64
+
+	// The limits, from low to high.
+	forStreams int64 // from here on, an HTTP/2 connection gets one connection to a node, as an HTTP/1.1 one does
+	usable     int64 // nothing is dialled, and new clients get a 503
+	forReplies int64 // new clients are reset
+
+	warning warning
+}
+
+// descriptorsPerLoop are a loop's own: its epoll instance, eventfd and ring, and a listening socket.
+const descriptorsPerLoop = 4
+
+var errDescriptors = errors.New("too few file descriptors are left")
+
+// setLimit divides the process's limit; 0 is none.
+func (d *descriptorBudget) setLimit(limit, loops int) {
+	if limit == 0 {
+		limit = math.MaxInt32
+	}
+	reserve := min(max(limit/16, 32), 256) + descriptorsPerLoop*loops
+	reserve = min(reserve, limit/2)
+	d.usable = int64(limit - reserve)
+	d.forStreams, d.forReplies = d.usable/4*3, d.usable+int64(reserve/4)
+}
+
+func (d *descriptorBudget) scarce() bool { return d.open.Load() >= d.forStreams }
+
+// mayDial reports whether there is a descriptor for the dial.
+func (l *loop) mayDial(d *dialing) bool {
+	fds := &l.engine.descriptors
+	limit := fds.usable
+	if c := d.client; c.isStream() && !d.http2 && !c.stream.isOldest() {
+		limit = fds.forStreams
+	}
+	return fds.open.Load() < limit || l.freeDescriptor()
+}
+
+// isOldest reports whether the stream is the first of its session's open ones.
+func (st *stream) isOldest() bool { return len(st.session.streams) > 0 && st.session.streams[0] == st }
+
+// freeDescriptor closes an idle connection to a node. If the loop has none, it logs a warning and reports false.
+func (l *loop) freeDescriptor() bool {
+	if l.idleCount > 0 {
+		for _, ports := range l.idleConns {
+			for _, conns := range ports {
+				if len(conns.list) > 0 {
+					l.close(conns.list[0])
+					return true
+				}
+			}
+		}
+	}
+	l.warnOfDescriptors()
+	return false
+}
+
+func (l *loop) warnOfDescriptors() {
+	if e := l.engine; e.descriptors.warning.due(l.mono) {
+		e.opts.Log.Warn("refusing requests for lack of file descriptors; raise the limit (LimitNOFILE, ulimit -n)",
+			"open", e.descriptors.open.Load(), "limit", e.opts.Descriptors)
+	}
+}

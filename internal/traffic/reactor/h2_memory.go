@@ -1,0 +1,150 @@
+package reactor
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"roost/internal/traffic/h2"
+)
+
+// Each stream may fill its windows, and a client can open streams much faster than connections. So the memory of all clients' streams,
+// with their streams or connections to nodes, is bounded by Options.StreamMemory:
+//
+//   - Above 7/8 of the limit, a connection that has a stream gets no further one, and windows do not grow.
+//   - Above the limit, streams with buffered data are reset until 3/4 is left, first those of the connections that hold the most.
+//
+// Reserving windows in advance would need no resets, but would refuse silent calls, which use a sixtieth of theirs.
+//
+// Requests do not count their bytes. A loop measures its streams when it has allocated enough since the last time to get near the limit.
+
+// streamMemory is a loop's part.
+type streamMemory struct {
+	streams   []*stream    // of clients
+	held      atomic.Int64 // by them, when they were last measured
+	full      bool         // all loops together were above 7/8 of the limit
+	checkFrom int64        // the value of buffers.issued at which they are measured again
+	checkedAt int64
+}
+
+const (
+	// silentStream is the memory of a stream without data: its exchange, and the structures for both sides.
+	silentStream = 4 << 10
+	// memoryCheckEvery is how often streams are measured while they hold more than half of the limit, to notice that they have ended.
+	memoryCheckEvery = 500 * time.Millisecond
+)
+
+var errStreamMemory = errors.New("HTTP/2 streams are at their memory limit")
+
+func (l *loop) trackStream(st *stream) {
+	st.index = int32(len(l.memory.streams))
+	l.memory.streams = append(l.memory.streams, st)
+	l.buffers.issued += silentStream
+}
+
+func (l *loop) untrackStream(st *stream) {
+	all := l.memory.streams
+	last := len(all) - 1
+	all[st.index], all[last].index = all[last], st.index
+	all[last] = nil
+	l.memory.streams = all[:last]
+}
+
+// memory returns the bytes that a client's stream holds.
+func (st *stream) memory() int64 {
+	c := st.conn
+	n := silentStream + c.buffered()
+	if ex := c.exchange; ex != nil {
+		n += len(ex.head) + max(len(ex.upload.replay), len(ex.upload.lentBuf)) + ex.message.size() + ex.node.buffered()
+	} else if c.tunnel != nil {
+		n += c.tunnel.node.buffered()
+	}
+	return int64(n)
+}
+
+// buffered returns the size of a connection's buffers. c may be nil.
+func (c *conn) buffered() int {
+	if c == nil {
+		return 0
+	}
+	n := c.input.size() + c.output.size()
+	if c.isStream() {
+		n += c.stream.text.size()
+	}
+	return n
+}
+
+// heldByStreams returns the memory of the streams of all loops, as last measured.
+func (e *Engine) heldByStreams() (n int64) {
+	for _, l := range e.loops {
+		n += l.memory.held.Load()
+	}
+	return n
+}
+
+// recheckStreamMemory is for housekeeping.
+func (l *loop) recheckStreamMemory() {
+	m := &l.memory
+	if l.mono-m.checkedAt >= int64(memoryCheckEvery) && (m.full || l.engine.heldByStreams() > l.engine.opts.StreamMemory/2) {
+		l.checkStreamMemory()
+	}
+}
+
+// checkStreamMemory measures the loop's streams, and resets some if all loops together are above the limit.
+func (l *loop) checkStreamMemory() {
+	m, limit, loops := &l.memory, l.engine.opts.StreamMemory, int64(len(l.engine.loops))
+	if limit == 0 {
+		m.checkFrom = never
+		return
+	}
+	held, most := m.measure()
+	m.held.Store(held)
+	total := l.engine.heldByStreams()
+	if target := limit / 4 * 3; total > limit {
+		m.held.Add(-l.shedStreams(min(total-target, held-target/loops), most)) // a loop may keep its share
+		total = l.engine.heldByStreams()
+	}
+	m.full, m.checkedAt = total > limit/8*7, l.mono
+	m.checkFrom = l.buffers.issued + max((limit/8*7-total)/2, limit/32)/loops
+}
+
+// measure sets the memory of each session. It returns their sum, and the largest.
+func (m *streamMemory) measure() (sum, most int64) {
+	for _, st := range m.streams {
+		st.session.memory = 0
+	}
+	for _, st := range m.streams {
+		if st.err == nil { // else it is about to close
+			n := st.memory()
+			st.session.memory += n
+			sum, most = sum+n, max(most, st.session.memory)
+		}
+	}
+	return sum, most
+}
+
+// shedStreams resets streams until they have freed want bytes, or none has data. most is the memory of the largest session.
+func (l *loop) shedStreams(want, most int64) (freed int64) {
+	for above := most / 2; above >= silentStream && freed < want; above /= 2 {
+		for _, st := range l.memory.streams {
+			s := st.session
+			if st.err != nil || s.memory <= above || freed >= want {
+				continue
+			}
+			if n := st.memory(); n > 2*silentStream {
+				s.memory, freed = s.memory-n, freed+n
+				l.warnOfStreamMemory(s)
+				l.sendReset(s, st.sender.Stream, h2.EnhanceYourCalm)
+				l.breakStream(st, errStreamMemory)
+			}
+		}
+	}
+	return freed
+}
+
+func (l *loop) warnOfStreamMemory(s *session) {
+	if e := l.engine; e.memoryWarning.due(l.mono) {
+		e.opts.Log.Warn("refusing or resetting HTTP/2 streams at their memory limit; give the process more memory",
+			"limit_bytes", e.opts.StreamMemory, "client", s.conn.clientAddr.addr())
+	}
+}

@@ -1,0 +1,48 @@
+package reactor
+
+import (
+	"cmp"
+	"errors"
+
+	"roost"
+	"roost/internal/traffic/h2"
+	"roost/internal/traffic/proxy"
+)
+
+// A stream that we reset gets no response. The access log and the metrics still get a record, with the status that a response would have.
+
+var errTooManyStreams = errors.New("the connection is at its limit of streams")
+
+// refusalOf returns the reply that stands for the error of a client's stream. It is zero unless we have reset the stream.
+func refusalOf(err error) proxy.LocalReply {
+	switch malformed, isMalformed := err.(h2.Malformed); {
+	case isMalformed:
+		return proxy.LocalReply{Status: 400, Code: "http2_malformed", Text: string(malformed)}
+	case err == errTooManyStreams:
+		return proxy.LocalReply{Status: 503, Code: "too_many_streams", Text: err.Error()}
+	case err == errStreamMemory:
+		return proxy.LocalReply{Status: 503, Code: "out_of_resources", Text: err.Error()}
+	}
+	return proxy.LocalReply{}
+}
+
+// recordRefusal records a request that was reset before it had an exchange.
+func (l *loop) recordRefusal(s *session, why error) {
+	reply := refusalOf(why)
+	if reply.Status == 0 {
+		return
+	}
+	l.spareRecord = roost.Record{Start: l.now, Listener: s.conn.listener.id, Client: s.conn.clientAddr.addr(), Proto: "HTTP/2.0",
+		Status: reply.Status, Reason: reply.Code, Cause: reply.Text, Aborted: true}
+	l.engine.opts.Record(&l.spareRecord)
+}
+
+// explainRefusal corrects the record of a stream that we have reset. To its exchange or tunnel, the client seemed to be gone.
+func explainRefusal(r *roost.Record, client *conn) {
+	if !client.isStream() || client.stream.err == nil {
+		return
+	}
+	if reply := refusalOf(client.stream.err); reply.Status != 0 {
+		r.Status, r.Reason, r.Cause = cmp.Or(r.Status, reply.Status), reply.Code, reply.Text
+	}
+}
