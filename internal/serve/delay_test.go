@@ -44,8 +44,8 @@ func TestADelayedDrainServesEverythingUntilSomebodyWaits(t *testing.T) {
 	lb.SkipDelay()
 	lb.SkipDelay() // Ctrl-C twice
 	lb.log.await(0, "new connections are refused")
-	if _, closes := kept.get("/last"); !closes {
-		t.Error("the last answer does not say that the connection closes")
+	for closes := false; !closes; { // the engine drains a moment after that line; get fails if it closes without notice
+		_, closes = kept.get("/last")
 	}
 	kept.Close()
 	if err := <-ended; err != nil {
