@@ -67,7 +67,7 @@ func (engine subject) TestABodyThatIsNotHeldIsNotSentAgainAfterABusyAnswer(t *te
 	}
 }
 
-// A node in HTTP/2 that takes as much of a body as it may unasked and then says that it did not start.
+// The node takes two windows of a body, and then refuses the stream.
 func (engine subject) TestABodyThatIsNotHeldIsNotSentAgainAfterARefusedStream(t *testing.T) {
 	refuses := RawNode(t, func(c net.Conn, _ int) {
 		io.ReadFull(c, make([]byte, len(http2.ClientPreface)))
@@ -80,7 +80,11 @@ func (engine subject) TestABodyThatIsNotHeldIsNotSentAgainAfterARefusedStream(t 
 			}
 			if d, ok := frame.(*http2.DataFrame); ok {
 				got += len(d.Data())
-				if got == 65535 {
+				switch got {
+				case 65535:
+					f.WriteWindowUpdate(0, 65535)
+					f.WriteWindowUpdate(d.StreamID, 65535)
+				case 2 * 65535:
 					f.WriteRSTStream(d.StreamID, http2.ErrCodeRefusedStream)
 				}
 			}

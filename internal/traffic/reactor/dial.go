@@ -115,6 +115,10 @@ func (d *dialing) reuses() bool { return d.conns != nil && d.settings.SendProxy 
 
 // continueDial is called again for a dial that waits.
 func (l *loop) continueDial(d *dialing) {
+	if d.http2 && d.deadline != 0 && d.conns.connectedAt > d.began { // the node accepts connections; other requests have filled them
+		d.deadline += d.conns.connectedAt - d.began
+		d.began = d.conns.connectedAt
+	}
 	switch conns := d.conns; {
 	case d.reuses() && l.reuseNode(d.exchange, conns):
 		l.endDial(d)

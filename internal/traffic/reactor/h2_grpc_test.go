@@ -86,6 +86,13 @@ func TestClientChoicesDoNotCountAgainstNode(t *testing.T) {
 			c.call("/").finish(nil)
 			s.atNode("/").giveUp(http2.ErrCodeFrameSize)
 		}},
+		"a refusal after a canceled call": {act: func(s *sessionLoop, c *framePeer) {
+			canceled := c.call("/canceled")
+			s.settle()
+			canceled.giveUp(http2.ErrCodeCancel)
+			c.call("/").finish(nil)
+			s.atNode("/").giveUp(http2.ErrCodeRefusedStream)
+		}},
 		"an upload that pauses until the node closes": {act: func(s *sessionLoop, c *framePeer) {
 			c.request("POST", "/")
 			s.pass(2 * time.Second)

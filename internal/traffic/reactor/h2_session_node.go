@@ -69,6 +69,7 @@ func (l *loop) startNodeSession(c *conn, settings *roost.PoolSettings) *conn {
 	l.arm(c, 0)
 	s := l.newSession(c, h2.Setting{ID: h2.EnablePush, Value: 0})
 	s.idleTimeout = c.idleConns.idleTimeout(settings)
+	c.idleConns.connectedAt = l.mono
 	first := l.openNodeStream(s)
 	if c.idleConns.sessions = append(c.idleConns.sessions, s); c.idleConns.closed {
 		l.takeNoMore(s)

@@ -192,3 +192,24 @@ func TestWebSocketReachesAnHTTP2PoolInHTTP1(t *testing.T) {
 		t.Errorf("%v\nthe node got %q", ws, node.out)
 	}
 }
+
+func TestWaitingForSessionsThatConnectIsNoConnectTimeout(t *testing.T) {
+	s := newSessionLoop(t, func(set *setup) { h2Nodes(set); set.pool.HeadTimeout = time.Hour })
+	s.nodeSettings = []http2.Setting{{ID: http2.SettingMaxConcurrentStreams, Val: 1}}
+	c := s.connect()
+	c.request("GET", "/first")
+	s.atNode("/first")
+	s.dialsHang = true
+	for range 10 {
+		c.request("GET", "/")
+	}
+	for i := range 10 { // twice the connect timeout
+		s.pass(time.Second)
+		n := s.node(1 + i)
+		n.connecting, n.changed = false, true
+	}
+	s.settle()
+	if len(s.nodes) != 11 || s.failures() != 0 {
+		t.Errorf("%d sessions, %d failures", len(s.nodes), s.failures())
+	}
+}

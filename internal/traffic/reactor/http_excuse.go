@@ -25,6 +25,8 @@ func (l *loop) causedByClient(ex *exchange, fault roost.Fault, err error) bool {
 		return false
 	case err == peerReset(h2.FrameSizeError), err == peerReset(h2.EnhanceYourCalm): // responses to heads that are too large
 		return true
+	case err == peerReset(h2.RefusedStream): // a node counts canceled streams against its limit until it has cleaned up
+		return node.stream.session.lastReset > 0
 	case err == errNoHead: // a subscription may send no head until its first message. Without SETTINGS the node hangs
 		return ex.GRPC() && node.isStream() && node.stream.session.hasSettings
 	case fault == roost.FaultReset && ex.Sent && !u.complete && !u.stopped && !node.writeBlocked() && l.mono-u.lastProgress >= int64(clientPause):

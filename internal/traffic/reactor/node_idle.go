@@ -20,9 +20,10 @@ type idleConns struct {
 	closed bool // the node is gone, or is reached in another way
 
 	// Of HTTP/2.
-	sessions   []*session // that take more streams, idle or not
-	dial       *dialing   // that will bring another
-	maxStreams int        // as the node said last
+	sessions    []*session // that take more streams, idle or not
+	dial        *dialing   // that will bring another
+	maxStreams  int        // as the node said last
+	connectedAt int64      // when the last one began
 
 	// Through another balancer.
 	lastPut int64
