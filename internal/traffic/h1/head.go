@@ -113,6 +113,8 @@ type Head struct {
 	// may be empty: then Origin is empty or begins with '?', and a '/' belongs before it.
 	Origin Span
 	Reason Span // responses
+	// RawUTF8 says that Target has characters beyond ASCII. The head must not be forwarded like that: see AppendEscaped.
+	RawUTF8 bool
 
 	Fields []Field // in order; the slice is reused by the next parse
 

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 // The models below read whole messages with regular expressions and splitting. They are slow, want all bytes at once, give
@@ -31,7 +32,7 @@ func latin(b []byte) string {
 const tchar = "[-!#$%&'*+.^_`|~0-9A-Za-z]"
 
 var (
-	requestLine = regexp.MustCompile("^(" + tchar + "{1,32}) ([!\"$-~]+) HTTP/1\\.([0-9])$")
+	requestLine = regexp.MustCompile("^(" + tchar + "{1,32}) ([!\"$-~\u0080-\u00ff]+) HTTP/1\\.([0-9])$")
 	statusLine  = regexp.MustCompile("^HTTP/1\\.([0-9]) ([1-9][0-9][0-9])(?: ([\t -~\u0080-\u00ff]*))?$")
 	line        = regexp.MustCompile("^(" + tchar + "+):[ \t]*((?:[!-~\u0080-\u00ff](?:[\t -~\u0080-\u00ff]*[!-~\u0080-\u00ff])?)?)[ \t]*$")
 	hostport    = regexp.MustCompile(`^([-0-9A-Za-z._~!$&'()*+;=]+|\[[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f.:]*\])(?::([0-9]{1,5}))?$`)
@@ -233,6 +234,13 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 	}
 	target, port := w.start[1], "80"
 	w.origin = target
+	var raw []byte
+	for _, r := range target {
+		raw = append(raw, byte(r))
+	}
+	if !utf8.Valid(raw) {
+		return w, false
+	}
 	switch m := uri.FindStringSubmatch(target); {
 	case method == "CONNECT":
 		w.form, w.authority, w.origin = AuthorityForm, target, ""

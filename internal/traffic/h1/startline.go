@@ -1,5 +1,7 @@
 package h1
 
+import "unicode/utf8"
+
 // maxMethod is longer than every registered method (UPDATEREDIRECTREF, 17) with room for others.
 const maxMethod = 32
 
@@ -64,9 +66,21 @@ func methodOf(b []byte) Method {
 
 // target reads the request target and the space after it.
 func (p *Parser) target(b []byte, h *Head) (ok bool, _ Reason) {
-	p.scan += spanTarget(b[p.scan:])
-	if p.scan == len(b) {
-		return false, 0
+	for {
+		p.scan += spanTarget(b[p.scan:])
+		rest := b[p.scan:]
+		if !utf8.FullRune(rest) {
+			return false, 0
+		}
+		if rest[0] < utf8.RuneSelf {
+			break
+		}
+		_, size := utf8.DecodeRune(rest)
+		if size == 1 { // not UTF-8, so nobody can tell which characters are meant
+			return false, ErrTargetInvalid
+		}
+		p.scan += size
+		h.RawUTF8 = true
 	}
 	h.Target = Span{h.MethodName.End + 1, uint32(p.scan)}
 	if h.Target.Len() == 0 {

@@ -1,6 +1,9 @@
 package h1
 
-import "strconv"
+import (
+	"strconv"
+	"unicode/utf8"
+)
 
 // AppendChunk appends the framing of a chunk of n bytes: size and CRLF. The payload and another CRLF follow it. n must be
 // positive: a chunk of 0 bytes would end the body, and make a truncated message look complete.
@@ -50,4 +53,19 @@ func (l *Lines) Flush(dst []byte) []byte {
 	dst = append(dst, l.Text[l.from:l.to]...)
 	l.from = l.to
 	return dst
+}
+
+// AppendEscaped appends the request head h, which was parsed from b, with the UTF-8 in its target percent-encoded as browsers do
+// (RFC 3987, 3.1). Raw, it has more than one reading: a node that decodes Latin-1 takes the bytes 0x85 and 0xA0 for spaces.
+func AppendEscaped(dst, b []byte, h *Head) []byte {
+	const digits = "0123456789ABCDEF"
+	dst = append(dst, b[:h.Target.Off]...)
+	for _, c := range b[h.Target.Off:h.Target.End] {
+		if c < utf8.RuneSelf {
+			dst = append(dst, c)
+		} else {
+			dst = append(dst, '%', digits[c>>4], digits[c&0xf])
+		}
+	}
+	return append(dst, b[h.Target.End:h.Size]...)
 }

@@ -65,6 +65,8 @@ type flags struct {
 	unacked   bool // the node's machine acknowledges nothing, and health knows
 	narrowed  bool // after Switched: nodes are offered Subprotocol alone
 	declined  bool // after Switched: the node's response does not fit
+	probed    bool // see AppendProbe
+	sentAhead bool // the client has the first byte of the next status line
 	noBody    bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
 }
 

@@ -54,7 +54,7 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 	if x.Switched {
 		return appendClose(dst, r)
 	}
-	dst = append(dst, "HTTP/1.1 "...)
+	dst = x.appendVersion(dst)
 	dst = strconv.AppendInt(dst, int64(r.Status), 10)
 	dst = append(append(dst, ' '), reasonPhrase(r.Status)...)
 	dst = appendDate(append(dst, "\r\n"...), now)

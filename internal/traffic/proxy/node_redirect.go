@@ -14,7 +14,7 @@ func (x *Exchange) HasOrigin() bool { return fieldValue(x.head, x.text, "origin"
 // AppendNodeRedirect appends the response that sends the request to a host and port.
 func (x *Exchange) AppendNodeRedirect(dst []byte, address string, now int64) []byte {
 	x.Record.Status = 307
-	dst = append(appendDate(append(dst, "HTTP/1.1 307 Temporary Redirect\r\n"...), now), "Location: http"...)
+	dst = append(appendDate(append(x.appendVersion(dst), "307 Temporary Redirect\r\n"...), now), "Location: http"...)
 	if x.Pool.Settings.TLS != nil {
 		dst = append(dst, 's')
 	}

@@ -126,7 +126,7 @@ func (x *Exchange) askedFor(protocol string) bool {
 
 // AppendInterim appends a 1xx head for the client.
 func (x *Exchange) AppendInterim(dst []byte, h *h1.Head, text string) []byte {
-	dst = appendStatus(dst, h, text)
+	dst = x.appendStatus(dst, h, text)
 	dst = x.appendFields(dst, h, text)
 	return append(dst, "\r\n"...)
 }
@@ -137,7 +137,7 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64
 	if x.Switched {
 		return dst
 	}
-	dst = appendStatus(dst, h, text)
+	dst = x.appendStatus(dst, h, text)
 	dst = x.appendFields(dst, h, text)
 	if via := x.listener.Settings.Via; via != "" {
 		version := "1.1"
@@ -194,8 +194,8 @@ func (x *Exchange) appendPersistence(dst []byte) []byte {
 }
 
 // appendStatus appends the status line, always in our version (RFC 9110, 2.5).
-func appendStatus(dst []byte, h *h1.Head, text string) []byte {
-	dst = append(dst, "HTTP/1.1 "...)
+func (x *Exchange) appendStatus(dst []byte, h *h1.Head, text string) []byte {
+	dst = x.appendVersion(dst)
 	dst = strconv.AppendInt(dst, int64(h.Status), 10)
 	dst = append(append(dst, ' '), h.Reason.In(text)...)
 	return append(dst, "\r\n"...)

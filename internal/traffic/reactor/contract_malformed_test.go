@@ -41,7 +41,7 @@ func oddRequests() []oddRequest {
 		{"space in the target", CRLF("GET /a b HTTP/1.1", "Host: h"), 400, "version_invalid", ""},
 		{"NUL in the target", CRLF("GET /a\x00b HTTP/1.1", "Host: h"), 400, "target_invalid", ""},
 		{"fragment in the target", CRLF("GET /a#b HTTP/1.1", "Host: h"), 400, "target_invalid", ""},
-		{"bytes beyond ASCII in the target", CRLF("GET /\xc3\xa9 HTTP/1.1", "Host: h"), 400, "target_invalid", ""},
+		{"bytes in the target that are not UTF-8", CRLF("GET /\xe9 HTTP/1.1", "Host: h"), 400, "target_invalid", ""},
 		{"no slash before the path", CRLF("GET a HTTP/1.1", "Host: h"), 400, "target_invalid", ""},
 		{"brackets in the method", CRLF("G(T / HTTP/1.1", "Host: h"), 400, "method_invalid", ""},
 		{"a method longer than any", CRLF(strings.Repeat("M", 300)+" / HTTP/1.1", "Host: h"), 501, "method_too_long", ""},

@@ -94,10 +94,11 @@ func (l *loop) readHead(c *conn) {
 			l.rejectRequest(ex, ex.RejectHead(ex.snapshot, &ex.peer, &ex.req, err.(h1.Reason), ex.start))
 			return
 		case done:
-			ex.head = append(ex.head[:0], b[:ex.req.Size]...)
+			input := b[ex.req.Size:]
+			ex.keepHead(b)
 			c.bulk = len(b) >= prefetchSize
 			c.served = true
-			l.startExchange(ex, b[ex.req.Size:])
+			l.startExchange(ex, input)
 			return
 		case errno == errEnd && blank(b):
 			l.freeExchange(ex)
@@ -113,6 +114,18 @@ func (l *loop) readHead(c *conn) {
 		}
 	}
 	l.requeue(c)
+}
+
+// keepHead copies the request's head, which was parsed from b. Routes, keys and nodes see a target in UTF-8 percent-encoded.
+func (ex *exchange) keepHead(b []byte) {
+	if !ex.req.RawUTF8 {
+		ex.head = append(ex.head[:0], b[:ex.req.Size]...)
+		return
+	}
+	ex.head = h1.AppendEscaped(ex.head[:0], b, &ex.req)
+	ex.parser.Limits.Head = len(ex.head)
+	ex.parser.Reset(h1.Request)
+	ex.parser.Parse(ex.head, &ex.req) // cannot fail: only the path and query have changed
 }
 
 // blank reports whether b is nothing but the empty line that some clients send after a request (RFC 9112, 2.2).

@@ -256,6 +256,9 @@ func (l *loop) setRequestTimeouts(ex *exchange) {
 		if u.upgrading {
 			l.requeue(node)
 		}
+		if client.hup {
+			l.requeue(client) // for probeClient
+		}
 	default:
 		if !ex.inResponseBody {
 			l.awaitHead(ex)

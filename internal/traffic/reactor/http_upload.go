@@ -211,7 +211,19 @@ func (l *loop) stopUpload(ex *exchange) {
 	l.readResponse(node)
 }
 
-var errGone = errors.New("the client reset the connection")
+// probeClient finds out whether a client that has sent FIN is gone, so that its node can stop working. If so, a reset follows. The node
+// gets the whole request first: some clients send one and close at once.
+func (l *loop) probeClient(c *conn) {
+	ex := c.exchange
+	if c.isStream() || !ex.upload.sent || ex.ending || c.writeBlocked() { // unsent output does the same as a probe
+		return
+	}
+	if probe := ex.AppendProbe(l.writeBuf[:0]); len(probe) > 0 && l.write(c, probe, nil) != 0 {
+		l.clientGone(ex)
+	}
+}
+
+var errGone = errors.New("the client closed or reset the connection")
 
 // clientGone ends an exchange whose client's connection broke.
 func (l *loop) clientGone(ex *exchange) {

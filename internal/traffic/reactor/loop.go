@@ -340,6 +340,9 @@ func (l *loop) onReadable(c *conn, gone bool) {
 	case responding:
 		l.readResponse(c)
 	}
+	if c.hup && c.state == exchanging && !c.closed {
+		l.probeClient(c)
+	}
 }
 
 // requeue has onReadable called in the next turn. Whoever leaves something in a socket must call it: epoll reports it
