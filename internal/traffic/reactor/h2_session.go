@@ -49,7 +49,8 @@ type session struct {
 	initialWindow int64 // of the peer, for each stream
 	maxStreams    int   // that the peer allows
 	streamLimit   int32 // that we allow a client
-	grown         int32 // how much larger than streamWindow the windows of all streams are together
+	firstWindow   int32 // ours, for each stream
+	grown         int32 // how much larger than firstWindow the windows of all streams are together
 	roundTrip     int64 // until our settings were acknowledged; 0: they were not
 
 	began, idleSince, lastProgress int64
@@ -61,9 +62,11 @@ type session struct {
 }
 
 const (
-	// streamWindow is what a stream may send before any of it was forwarded. It doubles while that holds the stream back, up to
+	// clientWindow and nodeWindow are what a stream may send before any of it was forwarded. A client's is smaller, because on a slow
+	// line its other requests wait behind the windows of all its uploads. A window doubles while it holds the stream back, up to
 	// maxStreamWindow: 330 Mbit/s at a round trip of 100 ms. The streams of a session may grow by maxGrown together.
-	streamWindow    = 128 << 10
+	clientWindow    = 64 << 10
+	nodeWindow      = 128 << 10
 	maxStreamWindow = 4 << 20
 	maxGrown        = 16 << 20
 	// sessionWindow is given back as data comes, and not as it is forwarded. So a stream that nobody reads stops no other.
@@ -82,7 +85,7 @@ const (
 )
 
 func (l *loop) newSession(c *conn, settings ...h2.Setting) *session {
-	s := &session{initialWindow: h2.DefaultWindow, maxStreams: math.MaxInt32, lastTaken: h2.MaxStream, began: l.mono, idleSince: l.mono}
+	s := &session{firstWindow: clientWindow, initialWindow: h2.DefaultWindow, maxStreams: math.MaxInt32, lastTaken: h2.MaxStream, began: l.mono, idleSince: l.mono}
 	s.stream = stream{session: s, conn: c, sendWindow: h2.DefaultWindow, recvWindow: sessionWindow}
 	c.stream, c.state = &s.stream, multiplexing
 	if l.frameBuf == nil {
@@ -90,9 +93,10 @@ func (l *loop) newSession(c *conn, settings ...h2.Setting) *session {
 	}
 	out := l.framesOf(s, controlRoom)
 	if c.toNode {
+		s.firstWindow = nodeWindow
 		out.b = append(out.b, h2.Preface...)
 	}
-	out.b = h2.AppendSettings(out.b, append(settings, h2.Setting{ID: h2.InitialWindowSize, Value: streamWindow})...)
+	out.b = h2.AppendSettings(out.b, append(settings, h2.Setting{ID: h2.InitialWindowSize, Value: uint32(s.firstWindow)})...)
 	out.b = h2.AppendWindowUpdate(out.b, 0, sessionWindow-h2.DefaultWindow)
 	l.requeue(c)
 	return s

@@ -30,7 +30,7 @@ func TestAnUploadThatItsNodeDoesNotReadStopsNoOtherStream(t *testing.T) {
 	s.nodeWindow = 1000
 	stuck := c.request("POST", "/stuck").finish(body)
 	s.settle()
-	if held := len(body) - len(stuck.unsent); held > 2*streamWindow+readBufSize {
+	if held := len(body) - len(stuck.unsent); held > 2*clientWindow+readBufSize {
 		t.Errorf("%d bytes are held", held)
 	}
 	s.nodeWindow = 4 << 20
@@ -98,7 +98,7 @@ func TestASlowStreamHoldsOneWindowAndStopsNoOther(t *testing.T) {
 	s.atNode("/never").respond(body)
 	s.atNode("/fast").respond(body)
 	s.expect(fast, "200", body)
-	if held := len(body) - len(source.unsent) - len(slow.body); held > streamWindow+h2.MaxFrame || len(s.nodes) != 1 {
+	if held := len(body) - len(source.unsent) - len(slow.body); held > nodeWindow+h2.MaxFrame || len(s.nodes) != 1 {
 		t.Errorf("%d bytes are held; %d sessions", held, len(s.nodes))
 	}
 	slow.paused = false
@@ -134,9 +134,9 @@ func TestWindowsGrowToTheirLimitWhileTheyHoldStreamsBack(t *testing.T) {
 	const roundTrip = 100 * time.Millisecond
 	body := make([]byte, maxStreamWindow)
 	for _, tc := range []struct{ streams, perTrip, want int }{
-		{1, 10_000, streamWindow},
+		{1, 10_000, clientWindow},
 		{1, maxStreamWindow, maxStreamWindow},
-		{5, maxStreamWindow, 5*streamWindow + maxGrown},
+		{5, maxStreamWindow, 5*clientWindow + maxGrown},
 	} {
 		s := newSessionLoop(t, nil)
 		s.nodeWindow = math.MaxInt
@@ -157,7 +157,7 @@ func TestWindowsGrowToTheirLimitWhileTheyHoldStreamsBack(t *testing.T) {
 				st.unsent = body[:tc.perTrip]
 			}
 			c.step(math.MaxInt, math.MaxInt)
-			if s.pass(roundTrip); windows() >= tc.want && tc.want > streamWindow {
+			if s.pass(roundTrip); windows() >= tc.want && tc.want > clientWindow {
 				after++
 			}
 			for _, n := range s.dialled {

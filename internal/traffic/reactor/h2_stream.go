@@ -72,7 +72,7 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 	}
 	c := l.slab.take()
 	c.fd, c.stream, c.toNode, c.served, c.created = noSocket, st, s.conn.toNode, true, l.mono
-	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: streamWindow, window: streamWindow, urgency: h2.DefaultUrgency,
+	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: s.firstWindow, window: s.firstWindow, urgency: h2.DefaultUrgency,
 		resetCode: uint8(h2.InternalError)}
 	s.streams, st.lastTurn, st.receivedMark = append(s.streams, st), s.dataSent, s.dataReceived
 	if !c.toNode {
@@ -293,7 +293,7 @@ func (l *loop) breakStream(st *stream, why error) {
 func (l *loop) removeStream(st *stream) {
 	s := st.session
 	_, i := s.find(st.sender.Stream)
-	s.streams, s.grown = slices.Delete(s.streams, i, i+1), s.grown-(st.window-streamWindow)
+	s.streams, s.grown = slices.Delete(s.streams, i, i+1), s.grown-(st.window-s.firstWindow)
 	if len(s.streams) == 0 {
 		s.idleSince = l.mono
 		l.markDirty(s)
