@@ -184,7 +184,7 @@ func (b *balancer) resetPeak(t *testing.T) int64 {
 }
 
 // memory reads a line of /proc/PID/status, in bytes.
-func (c *child) memory(t *testing.T, name string) int64 {
+func (c *child) memory(t testing.TB, name string) int64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.cmd.Process.Pid))
 	if err != nil {

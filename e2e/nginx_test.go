@@ -25,30 +25,40 @@ daemon off;
 master_process off;
 pid %[1]s/nginx.pid;
 error_log stderr;
-events { worker_connections 1024; }
+events { worker_connections 4096; }
 http {
 	log_format calls '$request_method $request_uri $status';
 	access_log %[1]s/access.log calls;
 	client_body_temp_path %[1]s; proxy_temp_path %[1]s; fastcgi_temp_path %[1]s; uwsgi_temp_path %[1]s; scgi_temp_path %[1]s;
 	default_type text/plain;
-	server {
-		listen %[2]s;
-		location / { return 200 "hello\n"; }
-	}
+	server { %[2]s }
 }
 `
 
 func startNginx(t testing.TB) *nginx {
 	t.Helper()
+	return startNginxWith(t, `listen ADDRESS; location / { return 200 "hello\n"; }`)
+}
+
+// startNginxWith starts nginx with the contents of a server block, in which ADDRESS stands for a free address.
+func startNginxWith(t testing.TB, server string) *nginx {
+	t.Helper()
+	addr := porttest.Free(t)
+	cmd, log := nginxCommand(t, strings.ReplaceAll(server, "ADDRESS", addr))
+	n := &nginx{child: start(t, cmd), addr: addr, log: log}
+	n.listens(t, addr)
+	return n
+}
+
+// nginxCommand returns the command for an nginx with one server block, and the path of its access log.
+func nginxCommand(t testing.TB, server string) (cmd *exec.Cmd, log string) {
+	t.Helper()
 	path, dir := program(t, "nginx"), t.TempDir()
-	n := &nginx{addr: porttest.Free(t), log: filepath.Join(dir, "access.log")}
 	conf := filepath.Join(dir, "nginx.conf")
-	if err := os.WriteFile(conf, fmt.Appendf(nil, nginxConf, dir, n.addr), 0o600); err != nil {
+	if err := os.WriteFile(conf, fmt.Appendf(nil, nginxConf, dir, server), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.child = start(t, exec.Command(path, "-e", "stderr", "-p", dir, "-c", conf))
-	n.listens(t, n.addr)
-	return n
+	return exec.Command(path, "-e", "stderr", "-p", dir, "-c", conf), filepath.Join(dir, "access.log")
 }
 
 // calls ends the server and returns how often it was asked for each target.

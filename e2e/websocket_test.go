@@ -151,14 +151,20 @@ admin: { listen: "ADMIN" }
 // browse opens a page in Chromium, which looks up no names and takes any certificate. The page's console goes to stderr.
 func browse(t testing.TB, url string) *child {
 	t.Helper()
+	return start(t, browserCommand(t, url, "127.0.0.1"))
+}
+
+// browserCommand returns the command for a Chromium that reaches only one IP address.
+func browserCommand(t testing.TB, url, ip string) *exec.Cmd {
+	t.Helper()
 	path := program(t, "chromium", "chromium-browser", "google-chrome")
 	args := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-		"--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+		"--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE " + ip,
 		"--ignore-certificate-errors", "--enable-logging=stderr", "--user-data-dir=" + profile(t), "--remote-debugging-port=0"}
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox") // it does not start otherwise
 	}
-	return start(t, exec.Command(path, append(args, url)...))
+	return exec.Command(path, append(args, url)...)
 }
 
 func judgePage(t *testing.T, browser *child, h *heard) {

@@ -1,0 +1,132 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+
+	"roost/internal/machine/porttest"
+)
+
+// TestStalledStreamsShutNobodyOut has 200 connections open all their streams and take no response, at a balancer with 1,024 descriptors.
+func TestStalledStreamsShutNobodyOut(t *testing.T) {
+	t.Parallel()
+	stallStreams(t)
+}
+
+func BenchmarkStalledStreams(b *testing.B) { benchmark(b, stallStreams) }
+
+func stallStreams(t testing.TB) {
+	const connections, container = 200, 256 << 20
+	files := t.TempDir()
+	if err := os.WriteFile(filepath.Join(files, "large"), make([]byte, 1<<20), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for _, node := range []struct{ protocol, listen string }{{"http1", ""}, {"h2c", "http2"}} {
+		server := startNginxWith(t, fmt.Sprintf(`listen ADDRESS %s backlog=4096 sndbuf=64k; root %s; open_file_cache max=10; location /small { return 200; } location /healthz { return 200; }`,
+			node.listen, files))
+		admin, config := porttest.Free(t), filepath.Join(t.TempDir(), "roost.yaml")
+		if err := os.WriteFile(config, fmt.Appendf(nil, `
+listeners: { web: { address: "127.0.0.1:0" } }
+pools: { files: { nodes: [ "n1=%s" ], protocol: %s, health: { probe: /healthz, interval: 500ms, fall: 10 } } }
+admin: { listen: %q }
+`, server.addr, node.protocol, admin), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		limited := fmt.Sprintf(`ulimit -n 1024 && GOMEMLIMIT=%d exec "$0" serve -c "$1"`, container/4*3) // as Roost sets it there
+		b := launchCommand(t, exec.Command("sh", "-c", limited, roostBinary(t), config), shortDir(t), admin)
+		b.serving(t, 1)
+
+		healthy := func() string {
+			if n := b.nodeStatus(t, "n1"); n.Health != "healthy" {
+				return fmt.Sprintf("%s: the node is %s: %s", node.protocol, n.Health, n.Reason)
+			}
+			return ""
+		}
+		eventually(t, patience, healthy)
+
+		var stalled sync.WaitGroup
+		var conns []net.Conn
+		for range connections {
+			c, err := net.Dial("tcp", b.addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			conns = append(conns, c)
+		}
+		b.awaitConnections(t, connections)
+		for _, c := range conns {
+			stalled.Go(func() { openAndStall(t, c) })
+		}
+		stalled.Wait()
+
+		healthChecks := func() int { return strings.Count(readText(t, server.log), "/healthz 200") }
+		var slowest time.Duration
+		statuses, requests, before := map[int]int{}, 0, healthChecks()
+		eventually(t, patience, func() string {
+			client, began := newClient(t, true), time.Now()
+			statuses[statusOf(t, client, b.url("/small"))]++
+			slowest = max(slowest, time.Since(began))
+			client.CloseIdleConnections()
+			requests++
+			if requests < 10 || healthChecks() < before+4 {
+				return "the health checks have stopped"
+			}
+			return healthy()
+		})
+		peak := b.memory(t, "VmHWM:")
+		t.Logf("%s: new clients got %v; %d descriptors; at most %d MiB", node.protocol, statuses, descriptors(b), peak>>20)
+		if statuses[http.StatusOK] != requests {
+			t.Errorf("%s: new clients got %v", node.protocol, statuses)
+		}
+		if peak > container {
+			t.Errorf("%s: the balancer took %d MiB", node.protocol, peak>>20)
+		}
+		if n := b.nodeStatus(t, "n1"); n.ConnectFail+n.Broken+n.Errors > 0 {
+			t.Errorf("%s: the stalled clients count against the node: %+v", node.protocol, n)
+		}
+		measureTime(t, node.protocol+"-new-client", slowest, time.Second)
+		b.kill()
+		server.kill()
+	}
+}
+
+// openAndStall opens 128 streams with a window of 0, and returns when each has a head or a reset.
+func openAndStall(t testing.TB, c net.Conn) {
+	const streams = 128
+	c.SetDeadline(time.Now().Add(time.Minute))
+	var block, out bytes.Buffer
+	encoder, frames := hpack.NewEncoder(&block), http2.NewFramer(&out, c)
+	out.WriteString(http2.ClientPreface)
+	frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
+	for i := range uint32(streams) {
+		for _, f := range [][2]string{{":method", "GET"}, {":scheme", "http"}, {":authority", "files"}, {":path", "/large"}} {
+			encoder.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]})
+		}
+		frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: block.Next(block.Len()), EndStream: true, EndHeaders: true})
+	}
+	io.Copy(c, &out)
+	for answered := map[uint32]bool{}; len(answered) < streams; {
+		f, err := frames.ReadFrame()
+		if err != nil {
+			t.Errorf("after %d streams: %v", len(answered), err)
+			return
+		}
+		if h := f.Header(); h.Type == http2.FrameHeaders || h.Type == http2.FrameRSTStream {
+			answered[h.StreamID] = true
+		}
+	}
+}
