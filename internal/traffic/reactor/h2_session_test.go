@@ -134,7 +134,7 @@ func TestWindowsGrowToTheirLimitWhileTheyHoldStreamsBack(t *testing.T) {
 	const roundTrip = 100 * time.Millisecond
 	body := make([]byte, maxStreamWindow)
 	for _, tc := range []struct{ streams, perTrip, want int }{
-		{1, 10_000, clientWindow},
+		{1, clientWindow / 13, clientWindow},
 		{1, maxStreamWindow, maxStreamWindow},
 		{5, maxStreamWindow, 5*clientWindow + maxGrown},
 	} {
