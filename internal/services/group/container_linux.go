@@ -121,7 +121,7 @@ func (g *Group) EndContainer() error {
 		return err
 	}
 	targets, sig := []int{g.leader}, unix.SIGTERM
-	if !minds(g.leader, unix.SIGTERM) {
+	if !inMask(g.leader, unix.SIGTERM, "SigCgt", "SigIgn") {
 		if others := slices.DeleteFunc(pids, func(pid int) bool { return pid == g.leader }); len(others) > 0 {
 			targets = others
 		} else {
@@ -129,25 +129,11 @@ func (g *Group) EndContainer() error {
 		}
 	}
 	for _, pid := range targets {
-		if e := unix.Kill(pid, sig); e != nil && e != unix.ESRCH {
+		if e := SignalProcess(pid, sig); e != nil && e != unix.ESRCH {
 			err = fmt.Errorf("send %v to process %d: %w", unix.SignalName(sig), pid, e)
 		}
 	}
 	return err
-}
-
-// minds reports whether a process handles or ignores a signal.
-func minds(pid int, sig unix.Signal) bool {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	for line := range strings.Lines(string(text)) {
-		name, value, _ := strings.Cut(line, ":")
-		if name == "SigCgt" || name == "SigIgn" {
-			if mask, err := strconv.ParseUint(strings.TrimSpace(value), 16, 64); err == nil && mask>>(sig-1)&1 != 0 {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // ChildAbove returns the child of this process that another one descends from; 0: it does not.

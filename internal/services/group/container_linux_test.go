@@ -31,7 +31,7 @@ func TestProcessesThatOthersStarted(t *testing.T) {
 	if err := g.Thaw(); err != nil {
 		t.Fatal(err)
 	}
-	if minds(c.Process.Pid, unix.SIGTERM) {
+	if inMask(c.Process.Pid, unix.SIGTERM, "SigCgt", "SigIgn") {
 		t.Error("a shell without a trap minds SIGTERM")
 	}
 	if err := g.Kill(); err != nil {

@@ -220,7 +220,7 @@ func (g *Group) Signal(sig syscall.Signal) error {
 func (g *Group) signal(sig syscall.Signal) error {
 	pids, err := g.processes()
 	for _, pid := range pids {
-		if e := unix.Kill(pid, sig); e != nil && e != unix.ESRCH {
+		if e := SignalProcess(pid, sig); e != nil && e != unix.ESRCH {
 			err = errors.Join(err, fmt.Errorf("send %v to process %d: %w", unix.SignalName(sig), pid, e))
 		}
 	}

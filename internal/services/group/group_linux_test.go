@@ -2,6 +2,7 @@ package group
 
 import (
 	"bufio"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -224,6 +225,33 @@ func TestAFrozenGroupNoticesASignalWhenItIsThawed(t *testing.T) {
 		}
 		if c.Wait(); c.ProcessState.ExitCode() != 3 {
 			t.Error(c.ProcessState)
+		}
+	})
+}
+
+// Python runs signal handlers only in its main thread, which sleeps on if the kernel chooses another one.
+func TestMainThreadOfAFrozenProcessGetsTheSignal(t *testing.T) {
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip(err)
+	}
+	const script = `exec python3 -u -c '
+import os, signal, threading
+signal.signal(signal.SIGTERM, lambda *_: os.write(1, b"signal\n"))
+for _ in range(4): threading.Thread(target=threading.Event().wait, daemon=True).start()
+print("ready")
+threading.Event().wait(30)'`
+	each(t, func(t *testing.T, kind Kind) {
+		g, _, out := start(t, kind, script)
+		began := time.Now()
+		until(t, "the main thread sleeps", func() bool {
+			p, _ := readProcess(g.leader)
+			return p.state == 'S'
+		})
+		if err := errors.Join(g.Freeze(), g.Signal(unix.SIGTERM), g.Thaw()); err != nil {
+			t.Fatal(err)
+		}
+		if line, err := out.ReadString('\n'); line != "signal\n" || time.Since(began) > 25*time.Second {
+			t.Fatalf("the handler did not run before the program woke by itself: %q, %v", line, err)
 		}
 	})
 }
