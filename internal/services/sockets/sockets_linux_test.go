@@ -23,7 +23,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve accepts on descriptor 3. It answers each line but "hush", closes after "bye", and connects to where "dial" says, from where it never reads.
+// serve accepts on descriptor 3. It answers each line but "hush", closes after "bye", sends 64 MiB for "download", and connects to
+// the address after "dial", from where it never reads.
 func serve() {
 	ln, err := net.FileListener(os.NewFile(3, "listener"))
 	if err != nil {
@@ -43,6 +44,9 @@ func serve() {
 						panic(err)
 					}
 					others = append(others, o)
+				}
+				if s.Text() == "download" {
+					c.Write(make([]byte, 64<<20))
 				}
 				if s.Text() != "hush" {
 					fmt.Fprintln(c, s.Text())
@@ -288,6 +292,35 @@ func TestAFrozenProgramIsNeeded(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPausedDownloadWakesWhenItsClientReads(t *testing.T) {
+	p := start(t)
+	client := p.dial()
+	fmt.Fprintln(client, "download")
+	until(t, "the download has paused", func() bool {
+		c := p.look()
+		return c.Accepted == 1 && c.Unanswered == 0 && time.Since(c.LastByte) > 500*time.Millisecond
+	})
+	p.stop()
+	w, err := Watch([]syscall.Conn{p.listener}, []int{p.process.Pid})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if w.woken {
+		t.Error("woken while the client reads nothing")
+	}
+	defer time.AfterFunc(30*time.Second, func() { w.Close() }).Stop()
+	read := make(chan struct{})
+	go func() {
+		defer close(read)
+		io.Copy(io.Discard, client)
+	}()
+	if !w.Wait() {
+		t.Error("not woken")
+	}
+	client.Close()
+	<-read
 }
 
 func TestWhatCameBeforeTheFreezeCounts(t *testing.T) {

@@ -19,11 +19,14 @@ type Watcher struct {
 	woken bool
 }
 
-// client marks the events of listeners and accepted connections.
-const client = 1
+// Marks of the sockets whose events count even if they come before Watch returns.
+const (
+	client = 1 << iota // a listener, or an accepted connection
+	writer             // it was full, so EPOLLOUT is news
+)
 
-// Watch begins to wait for a connection at one of the listeners, or for bytes or an end on a socket of one of the processes, which must
-// be frozen or stopped. What clients have sent before counts. What others have does not: many programs leave the end of an idle
+// Watch begins to wait for a connection at one of the listeners, or for bytes, an end or new room on a socket of one of the processes,
+// which must be frozen or stopped. What clients have sent before counts. What others have does not: many programs leave the end of an idle
 // connection to a database unread for ever.
 func Watch(listeners []syscall.Conn, pids []int) (*Watcher, error) {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
@@ -117,11 +120,24 @@ func watchSocket(epoll, fd int, ports map[int]bool) error {
 }
 
 func add(epoll, fd int, mark int32) error {
-	err := unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: mark})
+	events := uint32(unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET)
+	if isFull(fd) { // a paused download or upload goes on when the other side reads again
+		events, mark = events|unix.EPOLLOUT, mark|writer
+	}
+	err := unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: mark})
 	if err == unix.EEXIST { // processes share it
 		return nil
 	}
 	return err
+}
+
+// isFull reports whether a socket has unsent bytes and takes no more.
+func isFull(fd int) bool {
+	if unsent, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ); err != nil || unsent == 0 {
+		return false
+	}
+	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
+	return n <= 0
 }
 
 func port(a unix.Sockaddr, _ error) int {
@@ -143,7 +159,7 @@ func (w *Watcher) take(fd int) (any bool) {
 			continue
 		}
 		for _, e := range events[:max(n, 0)] {
-			any, w.woken = true, w.woken || e.Fd == client
+			any, w.woken = true, w.woken || e.Fd&client != 0 || e.Fd&writer != 0 && e.Events&unix.EPOLLOUT != 0
 		}
 		if n < len(events) {
 			return any
