@@ -164,3 +164,32 @@ func stopped(pid int) bool {
 	}
 	return true
 }
+
+// Orphans returns the processes of a resumed group that another process has started, so that they are not our descendants. Without a
+// control group these are the session of the first process and their descendants, if that process still runs.
+func (g *Group) Orphans() []int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.kind != Signals:
+		pids, _ := processesBelow(g.path)
+		return pids
+	case g.container:
+		pids, _ := g.processes()
+		return pids
+	}
+	all, _ := readProcesses()
+	if !slices.ContainsFunc(all, func(p process) bool { return p.pid == g.leader && g.knows(p) }) {
+		return nil
+	}
+	var pids []int
+	for before := -1; len(pids) > before; {
+		before = len(pids)
+		for _, p := range all {
+			if (p.session == g.leader || slices.Contains(pids, p.parent)) && !slices.Contains(pids, p.pid) {
+				pids = append(pids, p.pid)
+			}
+		}
+	}
+	return pids
+}

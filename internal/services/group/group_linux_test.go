@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -252,6 +253,24 @@ threading.Event().wait(30)'`
 		}
 		if line, err := out.ReadString('\n'); line != "signal\n" || time.Since(began) > 25*time.Second {
 			t.Fatalf("the handler did not run before the program woke by itself: %q, %v", line, err)
+		}
+	})
+}
+
+func TestOrphansAreFoundFromTheSavedGroup(t *testing.T) {
+	each(t, func(t *testing.T, kind Kind) {
+		g, c, _ := start(t, kind, `(sleep 100 &); sleep 100 & echo ready; wait`)
+		saved := g.Saved()
+		resumed, err := Resume(saved)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if pids := resumed.Orphans(); len(pids) != 3 || !slices.Contains(pids, c.Process.Pid) {
+			t.Errorf("orphans of %d: %v", c.Process.Pid, pids)
+		}
+		saved.Known[saved.Leader]++ // another process has its ID now
+		if kind == Signals && len(resumed.Orphans()) > 0 {
+			t.Error("a stranger's processes are taken for orphans")
 		}
 	})
 }

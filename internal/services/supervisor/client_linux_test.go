@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost"
+	"roost/internal/machine/porttest"
 )
 
 // engine answers at some sockets of one address, as the balancer does for other listeners.
@@ -209,6 +210,35 @@ func TestASupervisorIsKilled(t *testing.T) {
 	askTogether(t, 4, address)
 	if after := h.processes("shop"); len(after) != 1 || after[0] == before[0] {
 		t.Error(before, after)
+	}
+}
+
+// nginx, Redis and puma write their titles over their environment.
+func TestOrphansWithoutTheirEnvironmentAreEnded(t *testing.T) {
+	t.Parallel()
+	for _, state := range []string{"running", "frozen"} {
+		h := newHost(t)
+		self, err := os.Executable()
+		if err != nil {
+			t.Fatal(err)
+		}
+		address := porttest.Free(t)
+		service := roost.Service{Command: append([]string{"env", "-u", "ROOST_GROUP", self}, goServer()[1:]...), Listeners: []string{address},
+			Environment: h.marked("shop")}
+		if state == "frozen" {
+			service.Freeze = 100 * time.Millisecond
+		}
+		h.apply(service)
+		askTogether(t, 1, address)
+		h.untilState(state)
+		before := h.processes("shop")
+		h.kill()
+		h.start()
+		if left := h.processes("shop"); len(before) != 1 || len(left) > 0 {
+			t.Fatalf("%s: processes %v before, and %v afterwards", state, before, left)
+		}
+		h.apply(service)
+		askTogether(t, 1, address)
 	}
 }
 

@@ -347,6 +347,7 @@ func (p *program) join(init int, foreign bool) error {
 		return noContainer(p.group.agent.what.Port, "its container runs as another user; run Roost as root, or Docker as the user of Roost")
 	}
 	p.group.container.Store(container)
+	p.group.agent.service.recordProgram(p)
 	if above := group.ChildAbove(init); above != p.process.PID {
 		p.group.monitor.Store(int64(above))
 	}

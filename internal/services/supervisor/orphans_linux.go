@@ -2,10 +2,11 @@ package supervisor
 
 import (
 	"bytes"
+	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -13,52 +14,123 @@ import (
 	"roost/internal/services/group"
 )
 
-// orphanTime is how long programs may take to end that a killed supervisor left behind.
+// A supervisor that is killed leaves its programs behind. They still accept connections, but nobody thaws them, and they cannot bind
+// again. So the next supervisor ends them. It finds them by a file that exists while a program runs.
+
+// orphanTime is how long they may take to end.
 const orphanTime = 2 * time.Second
 
-// endOrphans ends what a supervisor before has left that was killed. They accept connections still, but would fail to listen once more.
+// runningFile is the content of NAME.running.
+type runningFile struct {
+	Boot   string // process IDs and start times are unique only within one boot
+	Groups []group.Saved
+}
+
+func bootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return string(bytes.TrimSpace(id))
+}
+
+func (s *service) runningPath() string {
+	return filepath.Join(s.sup.o.State, fileName(s.id)+".running")
+}
+
+// recordProgram writes the running file, when the program has started and again when its container has.
+func (s *service) recordProgram(p *program) {
+	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}}
+	if container := p.group.container.Load(); container != nil {
+		file.Groups = append(file.Groups, container.Saved())
+	}
+	text, err := json.Marshal(file)
+	if err == nil {
+		err = os.WriteFile(s.runningPath(), text, 0o600)
+	}
+	s.warn("record its processes", err)
+}
+
+// endOrphans ends the programs of a supervisor that was killed.
 func (s *supervisor) endOrphans() {
-	var left []int // process descriptors
-	groups := map[string]*group.Group{}
-	mark := []byte("ROOST_GROUP=" + groupPrefix(s.o))
-	files, _ := filepath.Glob("/proc/[0-9]*/environ")
+	files, _ := filepath.Glob(filepath.Join(s.o.State, "*.running"))
+	groups, pids := s.markedOrphans()
+	for _, g := range recordedGroups(files) {
+		groups, pids = append(groups, g), append(pids, g.Orphans()...)
+	}
+	slices.Sort(pids)
+	pids = slices.Compact(pids)
+	endProcesses(pids, groups)
+	for _, g := range groups {
+		g.Remove()
+	}
 	for _, file := range files {
-		text, _ := os.ReadFile(file)
-		for variable := range bytes.SplitSeq(text, []byte{0}) {
-			if !bytes.HasPrefix(variable, mark) {
-				continue
-			}
-			name := strings.TrimPrefix(string(variable), "ROOST_GROUP=")
-			if groups[name] == nil {
-				if g, err := group.New(name); err == nil {
-					groups[name] = g
-					g.Thaw()
-				}
-			}
-			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-			if g, err := group.Of(pid); err == nil { // a container has a control group of its own
-				g.Thaw()
-			}
-			if fd, err := unix.PidfdOpen(pid, 0); err == nil {
-				left = append(left, fd)
-				unix.PidfdSendSignal(fd, unix.SIGTERM, nil, 0)
-				unix.PidfdSendSignal(fd, unix.SIGCONT, nil, 0)
+		os.Remove(file)
+	}
+	if len(pids) > 0 {
+		s.log(true, "a supervisor was killed; what it had started was ended, and starts again when it is needed")
+	}
+}
+
+func recordedGroups(files []string) (groups []*group.Group) {
+	for _, path := range files {
+		var file runningFile
+		if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &file) != nil || file.Boot != bootID() {
+			continue
+		}
+		for _, saved := range file.Groups {
+			if g, err := group.Resume(saved); err == nil { // else its control group is gone
+				groups = append(groups, g)
 			}
 		}
 	}
+	return groups
+}
+
+// markedOrphans finds processes by their environment, unless they have overwritten it. Programs of earlier releases have no running
+// file, and neither has one that the supervisor was just starting.
+func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
+	const variable = "ROOST_GROUP="
+	mark, names := []byte(variable+groupPrefix(s.o)), map[string]bool{}
+	files, _ := filepath.Glob("/proc/[0-9]*/environ")
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		for entry := range bytes.SplitSeq(text, []byte{0}) {
+			if !bytes.HasPrefix(entry, mark) {
+				continue
+			}
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			pids, names[string(entry[len(variable):])] = append(pids, pid), true
+			if g, err := group.Of(pid); err == nil { // a container has a control group of its own
+				groups = append(groups, g)
+			}
+		}
+	}
+	for name := range names {
+		if g, err := group.New(name); err == nil {
+			groups = append(groups, g)
+		}
+	}
+	return groups, pids
+}
+
+// endProcesses sends SIGTERM, thaws the groups, and sends SIGKILL after orphanTime. It waits until the processes have ended.
+func endProcesses(pids []int, groups []*group.Group) {
+	var fds []int
+	for _, pid := range pids {
+		if fd, err := unix.PidfdOpen(pid, 0); err == nil {
+			fds = append(fds, fd)
+			group.SignalProcess(pid, unix.SIGTERM)
+			unix.PidfdSendSignal(fd, unix.SIGCONT, nil, 0)
+		}
+	}
+	for _, g := range groups {
+		g.Thaw()
+	}
 	end := time.Now().Add(orphanTime)
-	for _, fd := range left {
+	for _, fd := range fds {
 		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 		if n, _ := unix.Poll(poll, int(max(time.Until(end), 0)/time.Millisecond)); n == 0 {
 			unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
 			unix.Poll(poll, int(orphanTime/time.Millisecond))
 		}
 		unix.Close(fd)
-	}
-	for _, g := range groups {
-		g.Remove()
-	}
-	if len(left) > 0 {
-		s.log(true, "a supervisor was killed; what it had started was ended, and starts again when it is needed")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path"
 	"slices"
 	"sync"
@@ -252,6 +253,7 @@ func (s *service) launch(p *program, relayed bool) (err error) {
 		return err
 	}
 	s.warn("hold its processes together", p.group.Add(p.process.PID))
+	s.recordProgram(p)
 	return nil
 }
 
@@ -375,6 +377,7 @@ func (s *service) ended(p *program, e lifecycle.Ended) {
 			p.address.leave(p.taken)
 		}
 		p.group.Remove() // if it can't be, the next instance uses it
+		os.Remove(s.runningPath())
 		s.program = nil
 	}
 	switch {
