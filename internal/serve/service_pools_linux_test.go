@@ -269,9 +269,6 @@ func TestAReloadTakesBackWhatAServiceNeverGotAfterAnUpgrade(t *testing.T) {
 }
 
 // ":80" overlaps "127.0.0.1:80", whoever had the one and gets the other.
-//
-// This test is not parallel. On an overloaded machine it can expose a known fault: clients are reset when a service's address
-// changes several times while its program is starting.
 func TestReloadsMoveOverlappingAddressesUnderClients(t *testing.T) {
 	backend, _ := echo(t, "pool")
 	service := python(t)

@@ -147,6 +147,7 @@ func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 		if port, failed = portOf(int(fd)); failed == nil {
 			f.mu.Lock()
 			defer f.mu.Unlock()
+			delete(f.own, c.own) // of an earlier dial
 			c.own = netip.AddrPortFrom(to.Addr(), uint16(port))
 			f.own[c.own] = c.turns + 1
 		}
@@ -179,9 +180,7 @@ func (c *forward) run(ctx context.Context, f *forwards) bool {
 				return true
 			}
 		}
-		dialer := net.Dialer{Timeout: dialTime, Control: func(_, _ string, raw syscall.RawConn) error { return f.bind(c, raw) }}
-		dialer.SetMultipathTCP(false)
-		conn, err := dialer.DialContext(ctx, "tcp", c.to)
+		conn, err := c.dial(ctx, f)
 		if err != nil {
 			return ctx.Err() != nil
 		}
@@ -202,6 +201,18 @@ func (c *forward) run(ctx context.Context, f *forwards) bool {
 	}
 	both.Wait()
 	return more[0] || more[1]
+}
+
+// dial connects to the target. A later reload may have closed that one, and then the client's own destination has the service again.
+func (c *forward) dial(ctx context.Context, f *forwards) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: dialTime, Control: func(_, _ string, raw syscall.RawConn) error { return f.bind(c, raw) }}
+	dialer.SetMultipathTCP(false)
+	conn, err := dialer.DialContext(ctx, "tcp", c.to)
+	if destination := addressOf(c.ends[0].LocalAddr()).String(); errors.Is(err, unix.ECONNREFUSED) && destination != c.to {
+		c.to = destination
+		return dialer.DialContext(ctx, "tcp", c.to)
+	}
+	return conn, err
 }
 
 // copy brings what one end says to the other. It returns true when it was interrupted.
