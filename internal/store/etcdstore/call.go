@@ -18,7 +18,7 @@ const (
 // after an error perhaps once.
 func (d *database) call(ctx context.Context, doing string, request func(context.Context) error) error {
 	wait := firstTimeout
-	var why error // an answer with an error says more than no answer
+	var why error // the most informative error: etcd's own, then any other, then a timeout
 	for try := 1; ; try++ {
 		once, cancel := context.WithTimeout(ctx, wait)
 		err := request(once)
@@ -32,7 +32,9 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 		} else if !isUnavailable(err) {
 			return d.storeError(ctx, doing, err)
 		}
-		if _, answered := errors.AsType[*failure](err); answered || why == nil {
+		_, answered := errors.AsType[*failure](err)
+		_, hadAnswer := errors.AsType[*failure](why)
+		if answered || why == nil || !hadAnswer && isTimeout(why) {
 			why = err
 		}
 		if try == maxTries {

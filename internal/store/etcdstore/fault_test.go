@@ -255,3 +255,15 @@ func TestWithoutItsGatewayEtcdSaysSo(t *testing.T) {
 	_, err := Open(t.Context(), etcdtest.Start(t, "--enable-grpc-gateway=false").URL())
 	fails(t, err, store.Unavailable, "--enable-grpc-gateway")
 }
+
+func TestTimeoutOfTheFirstTryDoesNotHideALaterError(t *testing.T) {
+	t.Parallel()
+	d, tries := openAt(t, etcdtest.Start(t).URL()), 0
+	err := d.call(t.Context(), "read", func(context.Context) error {
+		if tries++; tries == 1 {
+			return context.DeadlineExceeded
+		}
+		return errors.New("unknown certificate authority")
+	})
+	fails(t, err, store.Unavailable, "certificate")
+}
