@@ -230,7 +230,8 @@ func (h *host) untilLogged(text string) {
 		h.mu.Lock()
 		all, news := strings.Join(h.logged, "\n"), h.news
 		h.mu.Unlock()
-		if strings.Contains(all, text) {
+		file, _ := os.ReadFile(filepath.Join(h.o.State, "supervisor.err")) // also has the lines from before the watch began
+		if strings.Contains(all, text) || strings.Contains(string(file), text) {
 			return
 		}
 		select {
