@@ -98,6 +98,8 @@ func browseOnSlowLink(t testing.TB) {
 		network.run("tc", "-n", h.ns, "class", "add", "dev", "eth0", "parent", "1:", "classid", "1:1", "htb", "rate", rate, "quantum", "1514")
 		network.run("tc", "-n", h.ns, "qdisc", "add", "dev", "eth0", "parent", "1:1", "pfifo", "limit", "50")
 	}
+	// Chromium closes its connections when an address changes, as the link-local one does when duplicate detection ends.
+	network.run("ip", "netns", "exec", browser.ns, "sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6 || true")
 	cert := newCA(t).issue(t, 7, server.ip)
 
 	// visit returns the median time of each kind of small request, in milliseconds, through a proxy from port to port+1.
