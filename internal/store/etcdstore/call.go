@@ -7,17 +7,22 @@ import (
 )
 
 const (
-	// maxTries is how often a request is made. Each goes to the next member, and waits twice as long as the one before: a
-	// member that hangs costs a second, and with the pauses in between an election (1 to 2 s) is waited for.
+	// maxTries is how often a request is made. Each try goes to the next member.
 	maxTries = 3
-	// firstTimeout is how long the first try may take. The last may take four times that: enough for 32 MiB at 100 Mbit/s.
+	// maxTriesInElection applies once a member has answered that there is no leader. Such answers come at once, so only the pauses
+	// add up: to 4.5 s, enough for two rounds of voting.
+	maxTriesInElection = 6
+
+	// The timeout doubles with each try. A member that hangs costs a second, and the longest is enough for 32 MiB at 100 Mbit/s.
 	firstTimeout = time.Second
+	maxTimeout   = 4 * time.Second
+	maxPause     = time.Second
 )
 
 // call makes a request, and makes it again while etcd is away or changes its leader. Thus it may be carried out twice, and
 // after an error perhaps once.
 func (d *database) call(ctx context.Context, doing string, request func(context.Context) error) error {
-	wait := firstTimeout
+	wait, tries := firstTimeout, maxTries
 	var why error // the most informative error: etcd's own, then any other, then a timeout
 	for try := 1; ; try++ {
 		once, cancel := context.WithTimeout(ctx, wait)
@@ -26,7 +31,7 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 		if err == nil {
 			return nil
 		}
-		rest := wait / 2
+		rest := min(wait/2, maxPause)
 		if isTimeout(err) {
 			rest = 0 // it waited already
 		} else if !isUnavailable(err) {
@@ -37,7 +42,10 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 		if answered || why == nil || !hadAnswer && isTimeout(why) {
 			why = err
 		}
-		if try == maxTries {
+		if hasMessage(err, noLeader) {
+			tries = maxTriesInElection
+		}
+		if try == tries {
 			return d.storeError(ctx, doing, why)
 		}
 		pause := time.NewTimer(rest)
@@ -47,6 +55,6 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 			pause.Stop()
 			return d.storeError(ctx, doing, ctx.Err())
 		}
-		wait *= 2
+		wait = min(2*wait, maxTimeout)
 	}
 }
