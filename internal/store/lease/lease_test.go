@@ -60,8 +60,9 @@ func (f *flaky) Lead(ctx context.Context, b store.Bid) (store.Lease, error) {
 		return store.Lease{}, err
 	}
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.mute {
+	mute := f.mute
+	f.mu.Unlock() // the store may sleep, and the bubble's clock stands still while a goroutine waits for a mutex
+	if mute {
 		return store.Lease{}, &store.Error{Kind: store.ReadOnly, Store: "it", Err: errors.New("a standby")}
 	}
 	return f.Store.Lead(ctx, b)
