@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -28,8 +30,9 @@ const (
 		1<<unix.BPF_TCP_CLOSE_WAIT | 1<<unix.BPF_TCP_LAST_ACK | 1<<unix.BPF_TCP_CLOSING | 1<<newSynRecv
 )
 
-// Look tells of one port. Of what was accepted it counts what these processes have, as others may have had the port before them; without
-// processes it counts all. One that is just being accepted may be missing, but not if they are frozen. Where the kernel has no sock_diag, /proc/net/tcp tells less.
+// Look reports the connections at a port. Without processes it counts all accepted ones. With processes it counts only theirs, and also
+// their clients at other ports and at unix sockets. A connection that is just being accepted may be missing, unless the processes are
+// frozen. Where the kernel has no sock_diag, the times are missing.
 func Look(port uint16, processes ...int) (Connections, error) {
 	c, all, err := diagnose(port)
 	if err != nil {
@@ -38,30 +41,44 @@ func Look(port uint16, processes ...int) (Connections, error) {
 			return c, fmt.Errorf("look at the connections of port %d: %w", port, errors.Join(err, e))
 		}
 	}
+	latest, ports := accepted{silence: math.MaxInt64}, []uint16{port}
+	uploads := false
 	// Their sockets come after the connections: what they accept meanwhile was still waiting when it was counted.
-	var theirs map[uint32]bool
-	if len(processes) > 0 && len(all) > 0 {
-		theirs = socketsOf(processes)
-	}
-	silence := time.Duration(math.MaxInt64)
-	c.Accepted = 0
-	for _, a := range all {
-		if theirs != nil && !theirs[a.inode] {
-			continue
+	if theirs := socketsOf(processes); theirs != nil {
+		crowded := len(all) >= mostConnections
+		all = slices.DeleteFunc(all, func(a accepted) bool { return theirs[a.inode] == holder{} })
+		for _, a := range all {
+			delete(theirs, a.inode)
 		}
-		c.Accepted++
-		silence = min(silence, a.silence)
+		if !crowded {
+			rest := inspect(theirs, port, processes)
+			all, ports = append(all, rest.clients...), rest.ports
+			c.Uploaded, uploads = rest.uploaded, rest.uploads
+		}
+	}
+	c.Accepted = len(all)
+	for _, a := range all {
+		if a.silence <= latest.silence {
+			latest = a
+		}
 		if a.unanswered {
 			c.Unanswered++
 		}
 	}
 	if c.Accepted == 0 && c.Waiting < mostConnections && err == nil {
-		if silence, err = lastEnd(port); err != nil {
+		if latest, err = lastEnd(ports); err != nil {
 			return c, err
 		}
 	}
-	if silence < math.MaxInt64 {
-		c.LastByte = time.Now().Add(-silence)
+	c.Latest = latest.path
+	if latest.client.IsValid() {
+		c.Latest = latest.client.String()
+	}
+	if uploads {
+		latest.silence = 0
+	}
+	if latest.silence < math.MaxInt64 {
+		c.LastByte = time.Now().Add(-latest.silence)
 	}
 	return c, nil
 }
@@ -69,32 +86,62 @@ func Look(port uint16, processes ...int) (Connections, error) {
 // accepted is a connection that a program has.
 type accepted struct {
 	inode      uint32
+	client     netip.AddrPort
+	path       string // of a unix socket, instead of client
 	silence    time.Duration
 	unanswered bool
 }
 
-// socketsOf returns the inodes of all sockets of some processes; nil if that can't be known.
-func socketsOf(processes []int) map[uint32]bool {
-	inodes := map[uint32]bool{}
-	for _, pid := range processes {
-		path := "/proc/" + strconv.Itoa(pid) + "/fd"
-		dir, err := os.Open(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		} else if err != nil {
-			return nil
-		}
-		names, _ := dir.Readdirnames(-1)
-		dir.Close()
-		for _, name := range names {
-			link, _ := os.Readlink(path + "/" + name)
-			if number, ok := strings.CutPrefix(link, "socket:["); ok {
-				inode, _ := strconv.ParseUint(strings.TrimSuffix(number, "]"), 10, 32)
-				inodes[uint32(inode)] = true
-			}
-		}
+// setTimes fills in the fields that come from TCP_INFO, which may be nil.
+func (a *accepted) setTimes(info *unix.TCPInfo) {
+	switch {
+	case info == nil:
+		a.silence = math.MaxInt64
+	case info.Notsent_bytes > 0: // a download whose client pauses
+		a.silence, a.unanswered = 0, true
+	default:
+		a.silence = time.Duration(min(info.Last_data_recv, info.Last_data_sent)) * time.Millisecond
+		a.unanswered = info.Last_data_recv < info.Last_data_sent || info.Bytes_received > 0 && info.Bytes_sent == 0
 	}
-	return inodes
+}
+
+// Waiters returns the connections that wait at a port, or whose handshake has begun.
+func Waiters(port uint16) (all []Waiter, err error) {
+	err = dumpAll(port, wantedStates, func(answer []byte) bool {
+		var c Connections
+		if c.add(answer[1], binary.NativeEndian.Uint32(answer[68:])); c.Waiting+c.Handshakes > 0 {
+			w := Waiter{IPv4: answer[0] == unix.AF_INET}
+			w.Local, w.Client = addresses(answer)
+			if info := tcpInfo(answer[answerSize:]); info != nil {
+				w.For = time.Duration(info.Last_data_sent) * time.Millisecond // nothing was sent since the handshake
+			}
+			all = append(all, w)
+		}
+		return len(all) < mostConnections
+	})
+	return all, err
+}
+
+// Owns reports whether one of the processes has a connection with this local port.
+func Owns(port uint16, processes []int) (owns bool) {
+	theirs := socketsOf(processes)
+	dumpAll(port, wantedStates, func(answer []byte) bool {
+		owns = theirs[binary.NativeEndian.Uint32(answer[68:])] != holder{}
+		return !owns
+	})
+	return owns
+}
+
+// addresses reads both ends of a connection from an inet_diag_msg.
+func addresses(answer []byte) (local, remote netip.AddrPort) {
+	end := func(port, ip []byte) netip.AddrPort {
+		addr := netip.AddrFrom16([16]byte(ip)).Unmap()
+		if answer[0] == unix.AF_INET {
+			addr = netip.AddrFrom4([4]byte(ip))
+		}
+		return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(port))
+	}
+	return end(answer[4:], answer[8:]), end(answer[6:], answer[24:])
 }
 
 // add counts a connection. One without an inode has no program: it was not accepted yet, or is closed and only its last bytes go out.
@@ -111,61 +158,59 @@ func (c *Connections) add(state uint8, inode uint32) (accepted bool) {
 	return false
 }
 
-func openDiag() (int, error) {
-	return unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
-}
-
 func diagnose(port uint16) (c Connections, all []accepted, err error) {
-	fd, err := openDiag()
-	if err != nil {
-		return c, nil, err
-	}
-	defer unix.Close(fd) // also in the midst of an answer
-	buffer := make([]byte, 32<<10)
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		if err := dump(fd, family, port, wantedStates, buffer, func(answer []byte) bool {
-			state, inode := answer[1], binary.NativeEndian.Uint32(answer[68:])
-			if !c.add(state, inode) {
-				return c.Waiting < mostConnections
-			}
-			a := accepted{inode: inode, silence: math.MaxInt64}
-			if info := tcpInfo(answer[answerSize:]); info != nil {
-				a.silence = time.Duration(min(info.Last_data_recv, info.Last_data_sent)) * time.Millisecond
-				a.unanswered = info.Last_data_recv < info.Last_data_sent || info.Bytes_received > 0 && info.Bytes_sent == 0
-			}
+	err = dumpAll(port, wantedStates, func(answer []byte) bool {
+		if inode := binary.NativeEndian.Uint32(answer[68:]); c.add(answer[1], inode) {
+			a := accepted{inode: inode}
+			_, a.client = addresses(answer)
+			a.setTimes(tcpInfo(answer[answerSize:]))
 			all = append(all, a)
-			return len(all) < mostConnections
-		}); err != nil {
-			return c, nil, err
 		}
-		if len(all)+c.Waiting >= mostConnections {
-			break
-		}
-	}
-	return c, all, nil
+		return len(all) < mostConnections && c.Waiting < mostConnections
+	})
+	return c, all, err
 }
 
-// lastEnd returns how long ago the program closed a connection before its client did. The kernel remembers that for a minute.
-func lastEnd(port uint16) (time.Duration, error) {
+// lastEnd returns the last connection that the program closed before its client did. The kernel remembers those for a minute.
+func lastEnd(ports []uint16) (accepted, error) {
 	const remembered, enough = time.Minute, 1000
-	ago, n := time.Duration(math.MaxInt64), 0
-	fd, err := openDiag()
-	if err != nil {
-		return ago, err
-	}
-	defer unix.Close(fd)
-	buffer := make([]byte, 32<<10)
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		if err := dump(fd, family, port, 1<<unix.BPF_TCP_TIME_WAIT, buffer, func(answer []byte) bool {
+	last := accepted{silence: math.MaxInt64}
+	for _, port := range ports {
+		n := 0
+		err := dumpAll(port, 1<<unix.BPF_TCP_TIME_WAIT, func(answer []byte) bool {
 			left := time.Duration(binary.NativeEndian.Uint32(answer[52:])) * time.Millisecond
-			ago = min(ago, max(remembered-left, 0))
+			if ago := max(remembered-left, 0); ago < last.silence {
+				last.silence = ago
+				_, last.client = addresses(answer)
+			}
 			n++
 			return n < enough
-		}); err != nil || n >= enough {
-			return ago, err
+		})
+		if err != nil {
+			return last, err
 		}
 	}
-	return ago, nil
+	return last, nil
+}
+
+// dumpAll is dump for both families.
+func dumpAll(port uint16, states uint32, take func(answer []byte) bool) error {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd) // also in the midst of an answer
+	buffer, more := make([]byte, 32<<10), true
+	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		err := dump(fd, family, port, states, buffer, func(answer []byte) bool {
+			more = take(answer)
+			return more
+		})
+		if err != nil || !more {
+			return err
+		}
+	}
+	return nil
 }
 
 // dump asks for all connections of a local port in some states, until take has enough. Then nothing more can be asked.

@@ -24,12 +24,17 @@ func TestMain(m *testing.M) {
 }
 
 // serve accepts on descriptor 3. It answers each line but "hush", closes after "bye", sends 64 MiB for "download", and connects to
-// the address after "dial", from where it never reads.
+// the address after "dial", from where it never reads. After "upload" it sends 64 MiB there. After "listen" it also accepts at a
+// network and an address.
 func serve() {
 	ln, err := net.FileListener(os.NewFile(3, "listener"))
 	if err != nil {
 		panic(err)
 	}
+	serveListener(ln)
+}
+
+func serveListener(ln net.Listener) {
 	var others []net.Conn
 	for {
 		c, err := ln.Accept()
@@ -44,6 +49,16 @@ func serve() {
 						panic(err)
 					}
 					others = append(others, o)
+				}
+				if words := strings.Fields(s.Text()); len(words) == 3 && words[0] == "listen" {
+					ln, err := net.Listen(words[1], words[2])
+					if err != nil {
+						panic(err)
+					}
+					go serveListener(ln)
+				}
+				if s.Text() == "upload" {
+					go others[0].Write(make([]byte, 64<<20))
 				}
 				if s.Text() == "download" {
 					c.Write(make([]byte, 64<<20))
@@ -243,7 +258,7 @@ func TestAHandshakeThatIsNotOverCounts(t *testing.T) {
 	defer c.Close()
 	got, err := Look(uint16(port))
 	less, _, err2 := read("/proc/net", uint16(port))
-	got.LastByte = time.Time{} // of another one that had the port
+	got.LastByte, got.Latest = time.Time{}, "" // of another one that had the port
 	if want := (Connections{Handshakes: 1}); got != want || less != want || err != nil || err2 != nil {
 		t.Errorf("%+v %v, /proc/net: %+v %v", got, err, less, err2)
 	}
@@ -298,9 +313,12 @@ func TestPausedDownloadWakesWhenItsClientReads(t *testing.T) {
 	p := start(t)
 	client := p.dial()
 	fmt.Fprintln(client, "download")
-	until(t, "the download has paused", func() bool {
-		c := p.look()
-		return c.Accepted == 1 && c.Unanswered == 0 && time.Since(c.LastByte) > 500*time.Millisecond
+	until(t, "the download has paused", func() (paused bool) {
+		each(socketsOf([]int{p.process.Pid}), func(fd int) {
+			info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+			paused = paused || err == nil && info.Notsent_bytes > 0 && info.Last_data_sent > 500
+		})
+		return paused
 	})
 	p.stop()
 	w, err := Watch([]syscall.Conn{p.listener}, []int{p.process.Pid})

@@ -39,11 +39,11 @@ func Watch(listeners []syscall.Conn, pids []int) (*Watcher, error) {
 		w.Close()
 		return nil, err
 	}
-	ports := map[int]bool{}
+	ports := map[uint16]bool{}
 	for _, l := range listeners {
 		var added error
 		err := control(l, func(s int) {
-			ports[port(unix.Getsockname(s))] = true
+			ports[addrPort(unix.Getsockname(s)).Port()] = true
 			added = add(fd, s, client)
 		})
 		if err = errors.Join(err, added); err != nil {
@@ -63,7 +63,7 @@ func Watch(listeners []syscall.Conn, pids []int) (*Watcher, error) {
 
 // watchProcess adds all sockets of a process. They need not stay open here: a watched file stays watched until its last descriptor is
 // closed anywhere.
-func watchProcess(epoll, pid int, ports map[int]bool) error {
+func watchProcess(epoll, pid int, ports map[uint16]bool) error {
 	process, err := unix.PidfdOpen(pid, 0)
 	if err == unix.ESRCH {
 		return nil
@@ -103,17 +103,19 @@ func watchProcess(epoll, pid int, ports map[int]bool) error {
 	return nil
 }
 
-func watchSocket(epoll, fd int, ports map[int]bool) error {
+func watchSocket(epoll, fd int, ports map[uint16]bool) error {
 	switch domain, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); {
 	case err != nil:
 		return err
+	case isListener(fd):
+		return add(epoll, fd, client)
 	case domain == unix.AF_UNIX:
 		return add(epoll, fd, 0)
 	case domain != unix.AF_INET && domain != unix.AF_INET6: // the kernel's own news
 		return nil
 	}
 	var mark int32
-	if ports[port(unix.Getsockname(fd))] {
+	if ports[addrPort(unix.Getsockname(fd)).Port()] {
 		mark = client
 	}
 	return add(epoll, fd, mark)
@@ -138,16 +140,6 @@ func isFull(fd int) bool {
 	}
 	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
 	return n <= 0
-}
-
-func port(a unix.Sockaddr, _ error) int {
-	switch a := a.(type) {
-	case *unix.SockaddrInet4:
-		return a.Port
-	case *unix.SockaddrInet6:
-		return a.Port
-	}
-	return -1
 }
 
 // take takes all events, and reports whether there was any. It remembers those of clients.

@@ -1,0 +1,165 @@
+package sockets
+
+import (
+	"errors"
+	"io/fs"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// holder is a process and its descriptor of a socket.
+type holder struct{ pid, fd int }
+
+// socketsOf returns the sockets of some processes by inode. It returns nil without processes, or if we may not read their descriptors.
+func socketsOf(processes []int) map[uint32]holder {
+	if len(processes) == 0 {
+		return nil
+	}
+	inodes := map[uint32]holder{}
+	for _, pid := range processes {
+		path := "/proc/" + strconv.Itoa(pid) + "/fd"
+		dir, err := os.Open(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return nil
+		}
+		names, _ := dir.Readdirnames(-1)
+		dir.Close()
+		for _, name := range names {
+			link, _ := os.Readlink(path + "/" + name)
+			if number, ok := strings.CutPrefix(link, "socket:["); ok {
+				inode, _ := strconv.ParseUint(strings.TrimSuffix(number, "]"), 10, 32)
+				fd, _ := strconv.Atoi(name)
+				inodes[uint32(inode)] = holder{pid, fd}
+			}
+		}
+	}
+	return inodes
+}
+
+// each calls f with a duplicate of each socket that is still open. Unlike sock_diag, this reaches into the network of a container.
+func each(sockets map[uint32]holder, f func(fd int)) {
+	byProcess := map[int][]int{}
+	for _, h := range sockets {
+		byProcess[h.pid] = append(byProcess[h.pid], h.fd)
+	}
+	for pid, fds := range byProcess {
+		process, err := unix.PidfdOpen(pid, 0)
+		if err != nil {
+			continue
+		}
+		for _, theirs := range fds {
+			if fd, err := unix.PidfdGetfd(process, theirs, 0); err == nil {
+				f(fd)
+				unix.Close(fd)
+			}
+		}
+		unix.Close(process)
+	}
+}
+
+// activity describes the sockets of a program.
+type activity struct {
+	ports    []uint16 // at which it listens
+	clients  []accepted
+	uploaded uint64 // as in Connections
+	uploads  bool   // one of its own connections has unsent bytes
+}
+
+// inspect finds the clients among the sockets of a program that listens at port and perhaps elsewhere. The program's connections to
+// itself are not clients.
+func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
+	type ends struct{ local, remote netip.AddrPort }
+	found, connections := activity{ports: []uint16{port}}, map[ends]*unix.TCPInfo{}
+	each(sockets, func(fd int) {
+		name, _ := unix.Getsockname(fd)
+		if path, ok := name.(*unix.SockaddrUnix); ok {
+			if isUnixClient(fd, path.Name, processes) { // the kernel keeps no times for it, so it counts as busy
+				found.clients = append(found.clients, accepted{path: path.Name, unanswered: true})
+			}
+			return
+		}
+		local := addrPort(name, nil)
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		switch remote := addrPort(unix.Getpeername(fd)); {
+		case err != nil:
+		case remote.IsValid():
+			connections[ends{local, remote}] = info
+		case isListener(fd) && !slices.Contains(found.ports, local.Port()):
+			found.ports = append(found.ports, local.Port())
+		}
+	})
+	for c, info := range connections {
+		switch {
+		case connections[ends{c.remote, c.local}] != nil:
+		case slices.Contains(found.ports, c.local.Port()):
+			a := accepted{client: c.remote}
+			a.setTimes(info)
+			found.clients = append(found.clients, a)
+		default:
+			found.uploaded += info.Bytes_sent
+			found.uploads = found.uploads || info.Notsent_bytes > 0
+		}
+	}
+	return found
+}
+
+// isUnixClient reports whether a unix socket was accepted from another program. An accepted socket has the name of its listener.
+func isUnixClient(fd int, name string, processes []int) bool {
+	kind, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE)
+	if name == "" || name[0] == '@' || kind == unix.SOCK_DGRAM { // sockets of clients may have an abstract name, too
+		return false
+	}
+	if _, err := unix.Getpeername(fd); err != nil {
+		return false
+	}
+	peer, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	return err == nil && !slices.Contains(processes, int(peer.Pid))
+}
+
+func isListener(fd int) bool {
+	listens, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ACCEPTCONN)
+	return listens != 0
+}
+
+// addrPort converts the result of getsockname or getpeername. It is invalid for other families than IPv4 and IPv6.
+func addrPort(a unix.Sockaddr, _ error) netip.AddrPort {
+	switch a := a.(type) {
+	case *unix.SockaddrInet4:
+		return netip.AddrPortFrom(netip.AddrFrom4(a.Addr), uint16(a.Port))
+	case *unix.SockaddrInet6:
+		return netip.AddrPortFrom(netip.AddrFrom16(a.Addr).Unmap(), uint16(a.Port))
+	}
+	return netip.AddrPort{}
+}
+
+// KeepAlive turns on TCP keep-alive for the clients of a program. The kernel then ends the connection of a client that has vanished,
+// after a minute of silence and another minute of probes.
+func KeepAlive(port uint16, processes ...int) {
+	theirs := socketsOf(processes)
+	ports := inspect(theirs, port, processes).ports
+	each(theirs, func(fd int) {
+		if !addrPort(unix.Getpeername(fd)).IsValid() || !slices.Contains(ports, addrPort(unix.Getsockname(fd)).Port()) {
+			return
+		}
+		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
+		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, 10)
+		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 6)
+		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, 60)
+	})
+}
+
+// Holds reports whether one of the processes has a socket open. It returns true if that cannot be found out.
+func Holds(socket syscall.Conn, processes []int) bool {
+	var stat unix.Stat_t
+	control(socket, func(fd int) { unix.Fstat(fd, &stat) })
+	theirs := socketsOf(processes)
+	return theirs == nil || theirs[uint32(stat.Ino)] != holder{}
+}
