@@ -136,6 +136,15 @@ func (g *Group) EndContainer() error {
 	return err
 }
 
+// KillUnlessHandled kills a container whose first process has no handler for SIGTERM. It is for a process that sends the signal to
+// itself in order to end, as node.js does from its default handler. Outside of a container that would end it.
+func (g *Group) KillUnlessHandled() error {
+	if inMask(g.leader, unix.SIGTERM, "SigCgt", "SigIgn") {
+		return nil
+	}
+	return unix.Kill(g.leader, unix.SIGKILL)
+}
+
 // ChildAbove returns the child of this process that another one descends from; 0: it does not.
 func ChildAbove(pid int) int {
 	for pid > 1 {

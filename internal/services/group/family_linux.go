@@ -183,13 +183,16 @@ func (g *Group) Orphans() []int {
 		return nil
 	}
 	var pids []int
-	for before := -1; len(pids) > before; {
-		before = len(pids)
-		for _, p := range all {
-			if (p.session == g.leader || slices.Contains(pids, p.parent)) && !slices.Contains(pids, p.pid) {
-				pids = append(pids, p.pid)
-			}
+	children := map[int][]int{} // outside of the session
+	for _, p := range all {
+		if p.session == g.leader {
+			pids = append(pids, p.pid)
+		} else {
+			children[p.parent] = append(children[p.parent], p.pid)
 		}
+	}
+	for i := 0; i < len(pids); i++ {
+		pids = append(pids, children[pids[i]]...)
 	}
 	return pids
 }

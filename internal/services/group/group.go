@@ -1,7 +1,7 @@
 // Package group holds all processes of a program together, also those that left their parent: to freeze, thaw, count and end them.
 //
 // It makes a control group below its own, of version 2 or of version 1's freezer. Where it may not, it finds all descendants in /proc
-// and sends them signals. For that this process becomes a subreaper: orphans become its children.
+// and sends them signals. This process becomes a subreaper: orphans become its children, and ReapOrphans collects them.
 //
 // Guarantee: Freeze returns when nothing of the group runs any more, and Kill reaches frozen ones, too.
 //

@@ -107,12 +107,11 @@ func Resume(s Saved) (*Group, error) {
 	if g.container = s.Container; g.container {
 		return g, nil
 	}
-	switch s.Kind {
-	case Signals, Freezer: // a program may have children before Add moves it, and they may leave it
-		if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-			return nil, fmt.Errorf("become the parent of orphans: %w", err)
-		}
-	case Unified:
+	// Without a control group, orphans are found as our children. With one, Yama still lets us inspect only our descendants.
+	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
+		return nil, fmt.Errorf("become the parent of orphans: %w", err)
+	}
+	if s.Kind == Unified {
 		dir, err := os.Open(s.Path)
 		if err != nil {
 			return nil, err

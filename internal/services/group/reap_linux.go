@@ -1,0 +1,52 @@
+package group
+
+import (
+	"os"
+	"os/signal"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// reapTime is how long a child that has ended is left for the code that started it, which wants its exit status.
+const reapTime = 2 * time.Second
+
+// ReapOrphans collects the ended children of this process that no other code waits for, until done is closed.
+func ReapOrphans(done <-chan struct{}) {
+	ended := make(chan os.Signal, 1)
+	signal.Notify(ended, unix.SIGCHLD)
+	defer signal.Stop(ended)
+	for {
+		found := zombies()
+		select {
+		case <-time.After(reapTime):
+		case <-done:
+			return
+		}
+		for _, p := range found {
+			if now, err := readProcess(p.pid); err == nil && now.since == p.since {
+				unix.Wait4(p.pid, nil, unix.WNOHANG, nil)
+			}
+		}
+		select {
+		case <-ended:
+		case <-done:
+			return
+		}
+	}
+}
+
+// zombies returns the children of this process that have ended. It reads /proc only if there is one.
+func zombies() (found []process) {
+	var info unix.Siginfo
+	if unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) != nil || info.Signo == 0 {
+		return nil
+	}
+	all, _ := readProcesses()
+	for _, p := range all {
+		if p.state == 'Z' && p.parent == os.Getpid() {
+			found = append(found, p)
+		}
+	}
+	return found
+}
