@@ -306,6 +306,17 @@ type Service struct {
 	Freeze      time.Duration // after as much silence; 0: never
 	Stop        time.Duration // after as much silence; 0: never
 	Listeners   []string      // addresses whose connections it accepts
+	Ready       Readiness
+	StopTimeout time.Duration // from SIGTERM to SIGKILL; 0: 10 s
+	DependsOn   []ServiceID   // services that stop only after this one when Roost ends
+}
+
+// Readiness lists the checks that a program must pass after it has begun to listen. Its clients wait until then.
+type Readiness struct {
+	Delay    time.Duration
+	HTTP     string   // a path that must return a status from 200 to 399
+	Protocol string   // "postgres", or ""
+	Command  []string // must exit with status 0
 }
 
 // Node is the name of an instance in the pools that use the service, from 1 on. Keys follow it.

@@ -31,16 +31,18 @@ type ServiceStatus struct {
 	State       string     `json:"state"` // stopped, starting, running, frozen, draining, ending, paused
 	Since       time.Time  `json:"since"` // of the state
 	Starts      int        `json:"starts"`
-	Wakes       int        `json:"wakes"`             // starts and thaws
-	Started     *time.Time `json:"started,omitempty"` // its program; never when left out
-	Woken       *time.Time `json:"woken,omitempty"`   // when it last started or thawed
-	WakeSeconds float64    `json:"wake_seconds"`      // how long that took
-	Problem     string     `json:"problem,omitempty"` // what is wrong and what to do
-	Refusing    bool       `json:"refusing"`          // its clients get a 503 now
-	Relayed     string     `json:"relayed,omitempty"` // why its connections go through the balancer
-	Address     string     `json:"address"`           // where it accepts
-	Port        uint16     `json:"port"`              // that its program binds
-	Connections int        `json:"connections"`       // when they were last counted
+	Wakes       int        `json:"wakes"`                // starts and thaws
+	Started     *time.Time `json:"started,omitempty"`    // its program; never when left out
+	Woken       *time.Time `json:"woken,omitempty"`      // when it last started or thawed
+	WakeSeconds float64    `json:"wake_seconds"`         // how long that took
+	Problem     string     `json:"problem,omitempty"`    // what is wrong and what to do
+	Refusing    bool       `json:"refusing"`             // its clients get a 503 now
+	Relayed     string     `json:"relayed,omitempty"`    // why its connections go through the balancer
+	Address     string     `json:"address"`              // where it accepts
+	Port        uint16     `json:"port"`                 // that its program binds
+	Connections int        `json:"connections"`          // when they were last counted
+	WokenBy     string     `json:"woken_by,omitempty"`   // the client that last started or thawed it
+	KeptUpBy    string     `json:"kept_up_by,omitempty"` // what keeps it from stopping
 
 	Instances  int     `json:"instances"`             // that run or are frozen
 	Processes  int     `json:"processes,omitempty"`   // of all instances, as what follows

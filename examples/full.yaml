@@ -156,6 +156,9 @@ services: # programs on this machine; needs Linux
     port: 3000 # the one that the program binds
     instances: 0-4 # more while connections wait; 1: one always runs
     idle: { freeze: 30s, stop: 10m } # or: off, for each or both
+    ready: { http: /healthz, command: [ test, -e, warmed-up ], protocol: none, delay: 1s } # clients wait for all of these
+    stop_timeout: 30s
+    depends_on: [] # services that stop only after this one
 
 state: /var/lib/roost # database, token, socket; or off
 store: sqlite # memory, the path of a database, or a shared one: postgres://roost:${DB_PASSWORD}@db/roost, mysql://, etcd://

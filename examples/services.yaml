@@ -1,4 +1,4 @@
-# Programs on this host that start with their first connection, freeze while they are quiet, and accept connections themselves.
+# Programs on this host that start with their first connection, stop when they are idle, and accept connections themselves.
 # docs/SERVICES.md says how. On a laptop `roost run --listen :8080 --port 3000 -- node server.js` does the same without a file.
 listeners:
   shop: { address: ":8080", service: shop }
@@ -17,7 +17,7 @@ services:
     working_dir: /srv/shop
     environment: { NODE_ENV: production }
     port: 3000 # that the program binds; :8080 takes its place
-    idle: { freeze: 30s, stop: 10m }
+    ready: { http: /healthz } # clients wait until this succeeds
 
   files:
     command: python3 -m http.server 8000

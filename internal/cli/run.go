@@ -29,14 +29,15 @@ func runCommand() *cobra.Command {
 	var listen string
 	cmd := &cobra.Command{
 		Use:   "run [flags] -- PROGRAM [ARGUMENT...]",
-		Short: "Start a program with its first connection, and freeze it while it is idle",
+		Short: "Start a program with its first connection, and stop it when it is idle",
 		Long: "Run listens, and starts the program when the first client connects. The program binds its port as always, and accepts\n" +
-			"connections itself: there is no proxy in front. While it is idle it is frozen and uses no CPU; the next byte wakes it\n" +
-			"within milliseconds. If it stays idle it is stopped, until the next connection.\n\n" +
+			"connections itself: there is no proxy in front. When it has been idle for a while it is stopped, until the next\n" +
+			"connection. With --freeze it is frozen before that, and uses no CPU; the next byte wakes it within milliseconds.\n\n" +
 			"The program needs no change, and Roost no configuration and no privileges. The program's output appears here. Ctrl-C\n" +
 			"stops everything; a second one kills it. In production, 'roost serve' does the same for services in its configuration.",
 		Example: "  roost run --listen :8080 --port 3000 -- node server.js\n" +
 			"  roost run --listen :8080 --port 3000 --env NODE_ENV=production -- npm start\n" +
+			"  roost run --listen :8080 --port 3000 --instances 0-4 --ready-http /healthz -- node server.js\n" +
 			"  roost run --listen 127.0.0.1:8080 --port 8000 --freeze 5s --stop off -- python3 -m http.server 8000",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -49,8 +50,13 @@ func runCommand() *cobra.Command {
 	fs.SetInterspersed(false) // what follows the program is the program's
 	fs.StringVar(&listen, "listen", "", "address to listen on (default :8080)")
 	fs.StringVar(&f.Port, "port", "", "port that the program binds")
-	fs.StringVar(&f.Freeze, "freeze", "", "idle time after which it is frozen, or off (default 30s)")
+	fs.StringVar(&f.Freeze, "freeze", "", "idle time after which it is frozen, or off (default off)")
 	fs.StringVar(&f.Stop, "stop", "", "idle time without open connections after which it is stopped, or off (default 10m)")
+	fs.StringVar(&f.StopTimeout, "stop-timeout", "", "time from SIGTERM to SIGKILL (default 10s)")
+	fs.StringVar(&f.Instances, "instances", "", "number of instances, or a range such as 0-4 that follows the load (default 0-1)")
+	fs.StringVar(&f.ReadyHTTP, "ready-http", "", "hold clients until a GET of this path succeeds")
+	fs.StringVar(&f.ReadyCommand, "ready-command", "", "hold clients until this command succeeds")
+	fs.StringVar(&f.ReadyDelay, "ready-delay", "", "hold clients for this long after the program listens")
 	fs.StringVar(&f.User, "user", "", "run it as user or user:group; needs root")
 	fs.StringVar(&f.Dir, "dir", "", "working directory (default: the current one)")
 	fs.Var((*several)(&f.Env), "env", "environment variable NAME=value, added to yours; repeatable")
@@ -133,7 +139,8 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 			select {
 			case <-ended:
 			case <-time.After(endsSoon):
-				fmt.Fprintln(cmd.ErrOrStderr(), "roost: the program may still finish, for 20 s at most; press Ctrl-C again to kill it")
+				fmt.Fprintf(cmd.ErrOrStderr(), "roost: the program may still finish, for %.0f s at most; press Ctrl-C again to kill it\n",
+					(drainTime + cfg.Services[0].StopTimeout).Seconds())
 			}
 		})()
 		err = b.RunWithSignals(ctx, signals)
@@ -161,6 +168,9 @@ func (p plainLog) Write(line []byte) (int, error) {
 
 // showAgain is how long to wait for another supervisor before its output is asked for.
 const showAgain = 100 * time.Millisecond
+
+// drainTime is how long the supervisor waits for open connections before SIGTERM.
+const drainTime = 10 * time.Second
 
 // endsSoon is how long an end may take without a word.
 const endsSoon = 1500 * time.Millisecond

@@ -63,7 +63,7 @@ func (o *online) listServices(cmd *cobra.Command, c *client.Client, _ []string) 
 	if len(all) > 0 {
 		showServices(&local, all, time.Now())
 	}
-	if lines := append(serviceProblems(all, ""), relayedServices(all, "")...); lines != nil {
+	if lines := slices.Concat(serviceProblems(all, ""), relayedServices(all, ""), awakeServices(all)); lines != nil {
 		fmt.Fprintf(&local, "\n%s\n", strings.Join(lines, "\n"))
 	}
 	parts := slices.DeleteFunc(append([]string{local.String()}, showAnnounced(announced)...), func(part string) bool { return part == "" })
@@ -103,7 +103,25 @@ func serviceProblems(all []roost.ServiceStatus, begin string) (lines []string) {
 func relayedServices(all []roost.ServiceStatus, begin string) (lines []string) {
 	for i := range all {
 		if s := &all[i]; s.Relayed != "" {
-			lines = append(lines, line("%s%s: %s; its connections go through the balancer, which costs more", begin, s.ID, s.Relayed))
+			lines = append(lines, line("%s%s: %s; its connections go through the balancer, so it sees all clients as 127.0.0.1", begin, s.ID, s.Relayed))
+		}
+	}
+	return lines
+}
+
+// awakeServices explains why services have woken, and why they do not stop.
+func awakeServices(all []roost.ServiceStatus) (lines []string) {
+	for i := range all {
+		s := &all[i]
+		var reasons []string
+		if s.WokenBy != "" && s.Instances > 0 {
+			reasons = append(reasons, "woken by "+s.WokenBy)
+		}
+		if s.KeptUpBy != "" {
+			reasons = append(reasons, s.KeptUpBy)
+		}
+		if reasons != nil {
+			lines = append(lines, line("%s: %s", s.ID, strings.Join(reasons, "; ")))
 		}
 	}
 	return lines

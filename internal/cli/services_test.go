@@ -30,7 +30,9 @@ func in(state string, starts int, problem string) func(*roost.ServiceStatus) {
 func TestServicesAreShownWorstFirst(t *testing.T) {
 	t.Parallel()
 	all := []roost.ServiceStatus{
-		shop(),
+		shop(func(s *roost.ServiceStatus) {
+			s.WokenBy, s.KeptUpBy = "192.0.2.7:51234", "a connection from 192.0.2.9:40000 is open"
+		}),
 		shop(func(s *roost.ServiceStatus) {
 			s.ID, s.Relayed = "old", "cannot hand over a listener: this kernel does not tell of what programs bind; it takes Linux 5.9 or later"
 		}),

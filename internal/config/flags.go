@@ -51,6 +51,12 @@ type Flags struct {
 	Env     []string // --env: NAME=value each, beside our own environment
 	Freeze  string   // --freeze: a duration or off
 	Stop    string   // --stop: likewise
+
+	Instances    string // --instances: a number or a range
+	StopTimeout  string // --stop-timeout
+	ReadyHTTP    string // --ready-http
+	ReadyCommand string // --ready-command
+	ReadyDelay   string // --ready-delay
 }
 
 // flagOrigin is where a node comes from when there is no file.
@@ -210,7 +216,10 @@ func (d *decoder) document(f Flags) *yaml.Node {
 		}
 		services = block("--name")
 		entry(services, name, block("--port", "command", command, "port", optional("--port", f.Port), "working_dir", optional("--dir", f.Dir), "user", optional("--user", f.User),
-			"environment", environment, "idle", block("--freeze", "freeze", optional("--freeze", f.Freeze), "stop", optional("--stop", f.Stop))))
+			"environment", environment, "idle", block("--freeze", "freeze", optional("--freeze", f.Freeze), "stop", optional("--stop", f.Stop)),
+			"instances", optional("--instances", f.Instances), "stop_timeout", optional("--stop-timeout", f.StopTimeout),
+			"ready", block("--ready-http", "http", optional("--ready-http", f.ReadyHTTP), "command", optional("--ready-command", f.ReadyCommand),
+				"delay", optional("--ready-delay", f.ReadyDelay))))
 	} else {
 		routes = list("--key", block("--key", "name", text("", "default"), "key", optional("--key", f.Key), "on_missing_key", optional("--on-missing-key", f.OnMissing)))
 		pools = block("--nodes", "default", block("--nodes", "nodes", nodes, "homes", homes, "protocol", optional("--protocol", f.Protocol),

@@ -83,11 +83,7 @@ func (r *renderDraft) read(d *decoder, v value) {
 
 // command declares a command, which is written as that of a service.
 func (d *decoder) command(name string, into *[]string, doc string) setting {
-	return setting{name: name, kind: "list of a program and its arguments, or both as one text", doc: doc, read: func(v value) {
-		var s serviceDraft
-		s.readCommand(d, v)
-		*into = s.conf.Command
-	}}
+	return setting{name: name, kind: "list of a program and its arguments, or both as one text", doc: doc, read: func(v value) { *into = d.commandWords(v) }}
 }
 
 func (r *renderDraft) readFile(d *decoder, v value) {

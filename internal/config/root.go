@@ -55,7 +55,7 @@ func (d *decoder) root(v value) *configDraft {
 		setting{name: "routes", kind: "list of routes", nested: true, read: func(v value) { f.readRoutes(d, v) },
 			doc: "What the key of a request is, and which pool it goes to. The first route that matches wins. With a single pool you can leave routes out: the key is then the whole path, on every listener."},
 		setting{name: "services", kind: "services by name", nested: true, read: func(v value) { f.readServices(d, v) },
-			doc: "Programs on this machine that Roost starts with their first connection, freezes while they are idle, and stops later. They accept connections themselves. This needs Linux."},
+			doc: "Programs on this machine that Roost starts with their first connection, and stops when they are idle. They accept connections themselves. This needs Linux."},
 		setting{name: "announced", kind: "list of rules", nested: true, read: func(v value) { f.readAnnounced(d, v) },
 			doc: "Which names agents may announce; see [ANNOUNCE.md](ANNOUNCE.md). Each announced service gets a route and a pool. Without rules none is served."},
 		setting{name: "pools", kind: "pools by name", nested: true, read: func(v value) { f.readPools(d, v) },

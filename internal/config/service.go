@@ -23,10 +23,11 @@ const (
 
 // serviceDraft is a service as read.
 type serviceDraft struct {
-	at       value // its name
-	conf     roost.Service
-	listener *listenerDraft // nil: none leads to it
-	pooled   bool           // its instances are nodes
+	at        value // its name
+	conf      roost.Service
+	listener  *listenerDraft // nil: none leads to it
+	pooled    bool           // its instances are nodes
+	dependsOn []value        // the items of conf.DependsOn
 }
 
 func (f *configDraft) readServices(d *decoder, v value) {
@@ -47,7 +48,7 @@ func (f *configDraft) readServices(d *decoder, v value) {
 // settings declares those of a service. Where Compose has the same setting, its forms are read too.
 func (s *serviceDraft) settings(d *decoder) []setting {
 	return []setting{
-		setting{name: "command", kind: "list of a program and its arguments, or both as one text", required: true, read: func(v value) { s.readCommand(d, v) },
+		setting{name: "command", kind: "list of a program and its arguments, or both as one text", required: true, read: func(v value) { s.conf.Command = d.commandWords(v) },
 			doc: "What to start, without a shell. A text is split at spaces, and quotes work as in a shell. For `&&`, `|` and the like write `[ sh, -c, \"...\" ]`."},
 		setting{name: "working_dir", kind: "directory", nested: true, read: func(v value) {
 			if s.conf.Dir = d.dir; v.written() {
@@ -71,14 +72,20 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 			doc: "The minimum and maximum number of instances. `0-1` starts it with its first connection. `1` is the same as `1-1`: it always runs. With `0-4` up to four run while connections wait or the CPU is full."},
 		setting{name: "idle", kind: "off, or a block of settings", nested: true, read: func(v value) { s.readIdle(d, v) },
 			doc: "What happens when the program is idle: its connections carry no traffic, and it uses almost no CPU time. `off` keeps it running."},
+		setting{name: "ready", kind: "block of settings", nested: true, read: func(v value) { d.section(v, s.readySettings(d)...) },
+			doc: "Checks for a program that listens before it can serve. Clients wait until all of them have passed. Each connection to such a program then takes a round trip to the supervisor."},
+		d.duration("stop_timeout", "10s", time.Second, time.Hour, &s.conf.StopTimeout, "How long the program may take to end after SIGTERM, before it is killed."),
+		setting{name: "depends_on", kind: "service, or list of services", read: func(v value) { s.readDependsOn(d, v) },
+			doc: "Services that this one uses, such as its database. When Roost ends, they stop only after this one has. They need no order at the start, because connections start them."},
 	}
 }
 
-func (s *serviceDraft) readCommand(d *decoder, v value) {
+// commandWords reads a program and its arguments, from a list or from one text.
+func (d *decoder) commandWords(v value) (command []string) {
 	if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
 		text, ok := d.text(v)
 		if !ok {
-			return
+			return nil
 		}
 		words, off, why := splitWords(text)
 		switch {
@@ -88,12 +95,12 @@ func (s *serviceDraft) readCommand(d *decoder, v value) {
 				fix = ""
 			}
 			d.fail(v.atOffset(off), CodeValue, fix, "%s", why)
-			return
+			return nil
 		case len(words) > maxArguments:
 			d.atMost(v, len(words), maxArguments)
-			return
+			return nil
 		}
-		s.conf.Command = words
+		command = words
 		v.clearEffective()
 		v.setEffectiveList()
 		for _, w := range words {
@@ -103,17 +110,18 @@ func (s *serviceDraft) readCommand(d *decoder, v value) {
 		d.eachItem(v, maxArguments, func(v value) {
 			v.kind = "text"
 			if text, ok := d.text(v); ok {
-				s.conf.Command = append(s.conf.Command, text)
+				command = append(command, text)
 			}
 		})
 	}
 	switch {
 	case d.failedIn(v):
-	case len(s.conf.Command) == 0 || s.conf.Command[0] == "":
+	case len(command) == 0 || command[0] == "":
 		d.fail(v, CodeMissing, "write for example [ node, server.js ]", "the command is empty")
-	case strings.ContainsRune(strings.Join(s.conf.Command, ""), 0):
+	case strings.ContainsRune(strings.Join(command, ""), 0):
 		d.fail(v, CodeValue, "", "no argument of a program can have a zero byte")
 	}
+	return command
 }
 
 // splitWords splits a command as Compose does: at spaces, with the quotes and backslashes of a shell. What only a shell could do is
@@ -292,7 +300,7 @@ func (s *serviceDraft) readIdle(d *decoder, v value) {
 	}
 	const day = 24 * time.Hour
 	d.section(v,
-		d.durationOrOff("freeze", "30s", time.Second, 30*day, &s.conf.Freeze, "The idle time after which the program is frozen: it uses no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds."),
+		d.durationOrOff("freeze", off, time.Second, 30*day, &s.conf.Freeze, "The idle time after which the program is frozen: it uses no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds. Its timers stand still meanwhile, which breaks some programs."),
 		d.durationOrOff("stop", "10m", time.Second, 30*day, &s.conf.Stop, "The idle time after which the program is stopped, if no connection is open. The next connection starts it again."),
 	)
 }
@@ -345,6 +353,7 @@ func (d *decoder) findServices(f *configDraft) {
 	for _, s := range f.services {
 		known = append(known, string(s.conf.ID))
 	}
+	d.checkDependencies(f.services, known)
 	for _, l := range f.listeners {
 		if l.conf.Service == "" {
 			continue

@@ -22,12 +22,13 @@ services:
     environment: { NODE_ENV: production, HOST: ~, KEY: "${HOST}!" }
     port: 3000
     idle: { freeze: off, stop: 1h }
-  jobs: { command: ./jobs --all, port: "81", instances: 1 }
+  jobs: { command: ./jobs --all, port: "81", instances: 1, stop_timeout: 1m, depends_on: shop, ready: { http: /up, command: test -e up, delay: 1s } }
 `)
 	want := []roost.Service{
-		{ID: "jobs", Command: []string{"./jobs", "--all"}, Dir: "/etc/roost", Port: 81, Min: 1, Max: 1, Freeze: 30 * time.Second, Stop: 10 * time.Minute},
+		{ID: "jobs", Command: []string{"./jobs", "--all"}, Dir: "/etc/roost", Port: 81, Min: 1, Max: 1, Stop: 10 * time.Minute,
+			StopTimeout: time.Minute, DependsOn: []roost.ServiceID{"shop"}, Ready: roost.Readiness{Delay: time.Second, HTTP: "/up", Command: []string{"test", "-e", "up"}}},
 		{ID: "shop", Command: []string{"node", "server.js"}, Dir: "/etc/roost/shop", User: "shop:www", Environment: []string{"HOST=10.0.0.7", "KEY=10.0.0.7!", "NODE_ENV=production"},
-			Port: 3000, Max: 1, Stop: time.Hour, Listeners: []string{":80"}},
+			Port: 3000, Max: 1, Stop: time.Hour, StopTimeout: 10 * time.Second, Listeners: []string{":80"}},
 	}
 	if !reflect.DeepEqual(cfg.Services, want) {
 		t.Errorf("got\n%+v\nwant\n%+v", cfg.Services, want)
@@ -53,6 +54,29 @@ pools: { fn: { nodes: [ "a:1" ] } }
 `)
 	if len(cfg.Listeners[0].Routes) != 0 || len(cfg.Listeners[1].Routes) != 1 {
 		t.Errorf("%+v", cfg.Listeners)
+	}
+}
+
+func TestPostgreSQLIsCheckedByDefault(t *testing.T) {
+	for service, want := range map[string]string{
+		"command: /usr/lib/postgresql/17/bin/postgres -D data":        "postgres",
+		"command: postgres, ready: { protocol: none }":                "",
+		"command: podman run postgres":                                "",
+		"command: podman run postgres, ready: { protocol: postgres }": "postgres",
+	} {
+		if got := read(t, "listeners: { db: { address: ':5432', service: db } }\nservices: { db: { port: 5432, "+service+" } }").Services[0].Ready.Protocol; got != want {
+			t.Errorf("%s: %q, want %q", service, got, want)
+		}
+	}
+}
+
+func TestDependenciesMustExistAndHaveNoCycle(t *testing.T) {
+	for name, want := range map[string]string{"shpo": `there is no service "shpo"`, "db": "both before and after", "shop": "both before and after"} {
+		text := "services: { shop: { command: a, port: 1, depends_on: db }, db: { command: b, port: 1, depends_on: [ " + name + " ] } }"
+		cfg, ds := parse("roost.yaml", []byte(text), testWorld(t))
+		if cfg != nil || !slices.ContainsFunc(ds, func(d Diagnostic) bool { return strings.Contains(d.Message, want) }) {
+			t.Errorf("%s: %+v", name, ds)
+		}
 	}
 }
 
@@ -94,7 +118,7 @@ func TestACommandLineMakesAService(t *testing.T) {
 		t.Fatal(ds)
 	}
 	want := []roost.Service{{ID: "node", Command: []string{"/usr/bin/node", "a b", "${HOST}"}, Dir: "/etc/roost", Environment: []string{"A=b=${HOST}"},
-		Port: 3000, Max: 1, Stop: 10 * time.Minute, Listeners: []string{":80"}}}
+		Port: 3000, Max: 1, Stop: 10 * time.Minute, StopTimeout: 10 * time.Second, Listeners: []string{":80"}}}
 	if !reflect.DeepEqual(cfg.Services, want) || len(cfg.Pools) > 0 || len(ds) > 0 {
 		t.Errorf("%+v, %v", cfg.Services, ds)
 	}

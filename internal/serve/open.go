@@ -70,7 +70,8 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 			return nil, fmt.Errorf("make the state directory: %w", err)
 		}
 	}
-	b.services = services.New(cfg, services.Options{Version: o.Version, Log: b.log, Go: b.support.start, Refuse: b.refuse, Moved: b.moveInstances, Temporary: o.TemporaryState})
+	b.services = services.New(cfg, services.Options{Version: o.Version, Log: b.log, Go: b.support.start, Refuse: b.refuse, Moved: b.moveInstances, Temporary: o.TemporaryState,
+		Tolerant: true})
 	b.sources = discover.New(discover.Options{State: cfg.State, Log: b.log, Go: b.support.start, List: b.List,
 		Reach: func() (string, bool) { return b.peers.Reach() }})
 	pending, problems := b.prepare(cfg, func(address string, n int, _ []net.Listener) (net.Listener, error) {

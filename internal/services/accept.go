@@ -61,8 +61,12 @@ func (a *acceptors) follow(ctx context.Context, status supervisor.Status) {
 	}
 	taken, err := a.s.Client().Take(ctx, id)
 	var ln net.Listener
+	late := a.s.forwards.giveBack
+	if does == forward {
+		late = func(c net.Conn) { a.s.forwards.run(c, nil, c.LocalAddr().String()) }
+	}
 	if err == nil {
-		ln, err = newListener(taken, func(c net.Conn) { a.s.forwards.run(c, status.Address) })
+		ln, err = newListener(taken, late)
 	}
 	if err != nil {
 		a.s.o.Log.Warn("nobody answers for a service", "service", id, "error", err)
@@ -81,7 +85,7 @@ func (a *acceptors) follow(ctx context.Context, status supervisor.Status) {
 				if err != nil {
 					return
 				}
-				a.s.forwards.run(c, to)
+				a.s.forwards.run(c, nil, to)
 			}
 		})
 	}

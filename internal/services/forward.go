@@ -4,8 +4,11 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/netip"
 	"sync"
 	"time"
+
+	"roost/internal/services/supervisor"
 )
 
 // forwards are connections that are carried to a program's own port. The bytes are not looked at, as if the program had accepted them.
@@ -21,15 +24,27 @@ type forwards struct {
 // dialTime is how long a program's queue may be full.
 const dialTime = 30 * time.Second
 
-// run forwards a connection, in the background.
-func (f *forwards) run(client net.Conn, to string) {
+// giveBack forwards a connection that was accepted too late to its own destination, where a program now accepts. A client from another
+// host is reset, because the program would take it for a local one.
+func (f *forwards) giveBack(client net.Conn) {
+	to := client.LocalAddr().String()
+	if source, ok := supervisor.SourceFor(client, to); ok {
+		f.run(client, net.TCPAddrFromAddrPort(netip.AddrPortFrom(source, 0)), to)
+		return
+	}
+	client.(*net.TCPConn).SetLinger(0)
+	client.Close()
+}
+
+// run forwards a connection in the background. from is our own address, or nil for any.
+func (f *forwards) run(client net.Conn, from net.Addr, to string) {
 	if !f.add(client) {
 		client.Close()
 		return
 	}
 	f.running.Go(func() {
 		defer f.remove(client)
-		program, err := net.DialTimeout("tcp", to, dialTime)
+		program, err := (&net.Dialer{LocalAddr: from, Timeout: dialTime}).Dial("tcp", to)
 		if err != nil {
 			client.(*net.TCPConn).SetLinger(0) // the client sees a reset, as it would without us
 			return

@@ -76,9 +76,10 @@ func sum(list []roost.ServiceStatus) roost.ServiceStatus {
 			all.Started = s.Started
 		}
 		if s.Woken != nil && (all.Woken == nil || s.Woken.After(*all.Woken)) {
-			all.Woken, all.WakeSeconds = s.Woken, s.WakeSeconds
+			all.Woken, all.WakeSeconds, all.WokenBy = s.Woken, s.WakeSeconds, s.WokenBy
 		}
 		all.Problem, all.Relayed, all.Refusing = cmp.Or(all.Problem, s.Problem), cmp.Or(all.Relayed, s.Relayed), all.Refusing || s.Refusing
+		all.KeptUpBy = cmp.Or(all.KeptUpBy, s.KeptUpBy)
 		all.Starts += s.Starts
 		all.Wakes += s.Wakes
 		all.Connections += s.Connections

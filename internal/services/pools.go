@@ -27,9 +27,10 @@ func serviceOf(id roost.ServiceID) (service roost.ServiceID, instance string) {
 
 // supervised returns the services as the supervisor runs them.
 func supervised(cfg *roost.Config) (all []roost.Service) {
+	instances := map[roost.ServiceID][]roost.ServiceID{}
 	for _, s := range cfg.Services {
 		if !slices.ContainsFunc(cfg.Pools, func(p roost.Pool) bool { return p.Service == s.ID }) {
-			all = append(all, s)
+			all, instances[s.ID] = append(all, s), []roost.ServiceID{s.ID}
 			continue
 		}
 		for i := 1; i <= s.Max; i++ {
@@ -38,8 +39,15 @@ func supervised(cfg *roost.Config) (all []roost.Service) {
 			if i <= s.Min {
 				one.Min = 1
 			}
-			all = append(all, one)
+			all, instances[s.ID] = append(all, one), append(instances[s.ID], one.ID)
 		}
+	}
+	for i := range all {
+		var ids []roost.ServiceID
+		for _, name := range all[i].DependsOn {
+			ids = append(ids, instances[name]...)
+		}
+		all[i].DependsOn = ids
 	}
 	return all
 }

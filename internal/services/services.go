@@ -40,6 +40,8 @@ type Options struct {
 	Refuse func(id roost.ServiceID, ln net.Listener) (stop func())
 	// Moved is called when Nodes has other addresses, because another supervisor runs. It is called again when it fails.
 	Moved func(context.Context) error
+	// Tolerant lets the first Apply succeed although the addresses of some services are in use, if there are several listeners.
+	Tolerant bool
 }
 
 // Services are those of one balancer. Without any, there is no supervisor, and nothing runs.
@@ -50,7 +52,9 @@ type Services struct {
 	inherited   bool          // from the process that this one replaces
 	limit       time.Duration // answerTime, except in tests
 	forwards    forwards
-	telling     sync.Mutex // held while the supervisor is told which services are wanted, so that the last word is the newest
+	pastStart   atomic.Bool   // Apply was called
+	blocking    chan struct{} // signals that blocked is not empty
+	telling     sync.Mutex    // held while the supervisor is told which services are wanted, so that the last word is the newest
 
 	mu      sync.Mutex // guards what follows; never held while the supervisor is asked
 	claimed *os.File   // as claim says; nil: not yet, or no more
@@ -60,6 +64,7 @@ type Services struct {
 	wanted  []roost.Service // as supervised returns them
 	leaving bool            // the supervisor has instances that are no longer wanted
 	states  map[roost.ServiceID]supervisor.Status
+	blocked map[roost.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
 	retry   map[roost.ServiceID]*atomic.Int32
 	unwatch func() // nil: nobody watches
 	watched chan struct{}
@@ -69,7 +74,7 @@ type Services struct {
 //
 // The supervisor's socket is in the state directory, because a service manager removes the one for sockets with the balancer's unit.
 func New(cfg *roost.Config, o Options) *Services {
-	s := &Services{o: o, limit: answerTime, states: map[roost.ServiceID]supervisor.Status{}, retry: map[roost.ServiceID]*atomic.Int32{}}
+	s := &Services{o: o, limit: answerTime, blocking: make(chan struct{}, 1), states: map[roost.ServiceID]supervisor.Status{}, retry: map[roost.ServiceID]*atomic.Int32{}}
 	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
 	os.Unsetenv(dirVariable) // programs need not know
 	os.Unsetenv(temporaryVariable)
@@ -169,7 +174,7 @@ func (s *Services) Holds(address string) bool {
 //
 // Instances that are no longer wanted stay until Finish, because requests still go there.
 func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.Socket, stop func()) (released []listen.Socket, err error) {
-	wanted := supervised(cfg)
+	wanted, atStart := supervised(cfg), !s.pastStart.Swap(true)
 	if len(wanted) == 0 && s.Client() == nil {
 		return nil, nil
 	}
@@ -185,6 +190,7 @@ func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.
 			f.File.Close()
 		}
 	}()
+	var undo []func()
 	for _, g := range given {
 		list, err := listen.Files(g.Listener)
 		if err != nil {
@@ -193,13 +199,22 @@ func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.
 		for _, f := range list {
 			files = append(files, supervisor.Listener{Address: g.Address, File: f})
 		}
+		if len(list) > 1 {
+			undo = append(undo, supervisor.Gather(list[0]))
+		}
 	}
 	stop()
 	ctx, cancel := s.limited(ctx)
 	defer cancel()
 	leaving := s.leavingInstances(wanted)
-	moved, err := client.Apply(ctx, slices.Concat(wanted, leaving), files)
+	s.mu.Lock()
+	blocked, tolerant := s.blocked, s.o.Tolerant && atStart && len(cfg.Listeners) > 1
+	s.mu.Unlock()
+	moved, err := s.applyExcept(ctx, client, slices.Concat(wanted, leaving), files, func(id roost.ServiceID) bool { return tolerant || blocked[id] })
 	if err != nil {
+		for _, f := range undo {
+			f()
+		}
 		moved, files = files, nil
 	}
 	released, lerr := listeners(moved)
@@ -224,7 +239,7 @@ func (s *Services) Finish(ctx context.Context) {
 	ctx, cancel := s.limited(ctx)
 	defer cancel()
 	if leaving {
-		if _, err := s.Client().Apply(ctx, wanted, nil); err != nil {
+		if _, err := s.applyExcept(ctx, s.Client(), wanted, nil, anyService); err != nil {
 			s.o.Log.Warn("instances that left the configuration stay for now", "error", err)
 		}
 	}
@@ -329,6 +344,9 @@ func (s *Services) watch(ctx context.Context) error {
 	defer close(s.watched)
 	a := acceptors{s: s, all: map[roost.ServiceID]acceptor{}}
 	defer a.stop()
+	var retries sync.WaitGroup
+	defer retries.Wait()
+	retries.Go(func() { s.retryBlocked(ctx) })
 	for ctx.Err() == nil {
 		err := s.Client().Watch(ctx, func(e supervisor.Event) {
 			if e.Log != nil {
@@ -389,11 +407,11 @@ func (s *Services) tellAgain(ctx context.Context) error {
 	}
 	ctx, cancel := s.limited(ctx)
 	defer cancel()
-	if _, err = c.Apply(ctx, s.configured(), nil); err != nil {
+	if _, err = s.applyExcept(ctx, c, s.configured(), nil, anyService); err != nil {
 		return err
 	}
 	s.mu.Lock()
-	clear(s.states)
+	maps.DeleteFunc(s.states, func(id roost.ServiceID, _ supervisor.Status) bool { return !s.blocked[id] })
 	s.mu.Unlock()
 	s.look(ctx, c)
 	return nil
@@ -415,6 +433,9 @@ func (s *Services) tell(l *supervisor.Log) {
 func (s *Services) note(status supervisor.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.blocked[status.ID] { // its program at an earlier address may still end
+		return
+	}
 	if status.State == "removed" {
 		delete(s.states, status.ID)
 		return

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"roost"
@@ -32,6 +33,12 @@ func (s *Services) List(ctx context.Context) ([]roost.ServiceStatus, error) {
 		return nil, nil
 	}
 	all, err := client.Status(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all = slices.DeleteFunc(all, func(status supervisor.Status) bool { return s.blocked[status.ID] })
+	for id := range s.blocked {
+		all = append(all, s.states[id])
+	}
 	return sumUp(statuses(all)), err
 }
 
@@ -68,6 +75,12 @@ func (s *Services) Logs(ctx context.Context, id roost.ServiceID, lines int, foll
 
 // missing says why a service cannot be asked.
 func (s *Services) missing(id roost.ServiceID) error {
+	s.mu.Lock()
+	blocked, problem := s.blocked[id], s.states[id].Problem
+	s.mu.Unlock()
+	if blocked {
+		return errors.New(problem)
+	}
 	for _, w := range s.configured() {
 		if name, _ := serviceOf(w.ID); name == id {
 			return errNoSupervisor
@@ -87,7 +100,7 @@ func statuses(all []supervisor.Status) (list []roost.ServiceStatus) {
 		s := &all[i]
 		list = append(list, roost.ServiceStatus{ID: s.ID, State: s.State, Since: s.Since, Starts: s.Starts, Wakes: s.Wakes, Started: at(s.Started),
 			Woken: at(s.Woken), WakeSeconds: s.Took.Seconds(), Problem: s.Problem, Refusing: s.Refusing, Relayed: s.Relayed, Address: s.Address,
-			Port: s.Port, Connections: s.Connections, Instances: s.Instances, Processes: s.Processes, CPUSeconds: s.CPU.Seconds(), Memory: s.Memory})
+			Port: s.Port, WokenBy: s.WokenBy, KeptUpBy: s.KeptUpBy, Connections: s.Connections, Instances: s.Instances, Processes: s.Processes, CPUSeconds: s.CPU.Seconds(), Memory: s.Memory})
 	}
 	return list
 }

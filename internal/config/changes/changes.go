@@ -173,7 +173,9 @@ func parts(c *roost.Config) []part {
 		s := &c.Services[i]
 		environment := sha256.Sum256([]byte(strings.Join(s.Environment, "\x00"))) // it may hold secrets
 		ps = append(ps, part{"service " + string(s.ID), settings("command", s.Command, "working_dir", s.Dir, "user", s.User, "environment", fmt.Sprintf("%x", environment[:4]),
-			"port", s.Port, "instances", fmt.Sprintf("%d-%d", s.Min, s.Max), "idle.freeze", s.Freeze, "idle.stop", s.Stop)})
+			"port", s.Port, "instances", fmt.Sprintf("%d-%d", s.Min, s.Max), "idle.freeze", s.Freeze, "idle.stop", s.Stop,
+			"ready.http", s.Ready.HTTP, "ready.command", s.Ready.Command, "ready.protocol", s.Ready.Protocol, "ready.delay", s.Ready.Delay,
+			"stop_timeout", s.StopTimeout, "depends_on", s.DependsOn)})
 	}
 	for _, r := range c.Render {
 		template := sha256.Sum256([]byte(r.Template))

@@ -15,8 +15,8 @@ import (
 const (
 	// retryEvery is how often the supervisor is asked again for services that it refused, such as those whose port was taken.
 	retryEvery = 5 * time.Second
-	// endLimit is how long programs may take to end with the agent: the supervisor gives them 20 s.
-	endLimit = 25 * time.Second
+	// endMargin is how long a service may take to end beyond its stop timeout: open connections get 10 s first.
+	endMargin = 15 * time.Second
 )
 
 // programs has a supervisor run the services that have a command. Without any there is no supervisor.
@@ -100,7 +100,11 @@ func (p *programs) problems() map[roost.ServiceID]string {
 }
 
 func (p *programs) end() {
-	ctx, cancel := context.WithTimeout(context.Background(), endLimit)
+	limit := endMargin
+	for _, s := range p.running { // they may end one after the other
+		limit += endMargin + s.StopTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	p.services.End(ctx)
 	p.watchers.Wait()

@@ -3,13 +3,10 @@
 package launch
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"strconv"
-	"strings"
+	"net/netip"
 	"sync"
 	"unsafe"
 
@@ -39,21 +36,23 @@ type (
 	}
 )
 
-// calls answers each bind and listen of a program.
+// calls answers the filtered system calls of a program.
 type calls struct {
 	program Program
 	fd      int
 	ended   chan struct{} // closed when no process is left that could call
 
-	mu    sync.Mutex        // held while a call is answered, and from save to resume
-	given map[uint64]Family // listeners that the program got, by their cookies, and what it asked for
+	mu     sync.Mutex            // held while a call is answered, and from save to resume
+	given  map[uint64]Family     // listeners that the program got, by their cookies, and what it asked for
+	bound  map[uint64]netip.Addr // the address for which it got each of them
+	unused map[uint64]bool       // its own sockets, as in Bind.Unused
 }
 
 func serve(fd int, given map[uint64]Family, p Program) *calls {
 	if given == nil {
 		given = map[uint64]Family{}
 	}
-	c := &calls{program: p, fd: fd, given: given, ended: make(chan struct{})}
+	c := &calls{program: p, fd: fd, given: given, bound: map[uint64]netip.Addr{}, unused: map[uint64]bool{}, ended: make(chan struct{})}
 	if fd < 0 { // the program had ended before it was saved
 		close(c.ended)
 		return c
@@ -90,62 +89,65 @@ func (c *calls) next() {
 		return // its thread was ended meanwhile
 	}
 	reply := response{ID: call.ID}
-	if !c.answer(&call) {
+	if !c.answer(&call, &reply) {
 		reply.Flags = unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE
 	}
 	ioctl(c.fd, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply)) // else ended, or interrupted, and then it calls again
 }
 
-// answer reports whether the program goes on as if its call had succeeded. Else the kernel runs the call.
-func (c *calls) answer(call *notification) bool {
-	var port uint16
-	switch {
-	case call.Arch != arch:
-		return false // a container's filter may tell of 32-bit programs, and of more calls
-	case call.Number == unix.SYS_BIND:
-		var err error
-		if port, err = boundPort(call); err != nil {
-			c.failed(call, err)
-			return false
-		}
-	case call.Number != unix.SYS_LISTEN && call.Number != unix.SYS_GETSOCKNAME:
-		return false
+// answer reports whether reply is the result of the call. Otherwise the kernel runs the call.
+func (c *calls) answer(call *notification, reply *response) bool {
+	if call.Arch != arch {
+		return false // a container's filter also reports 32-bit programs
 	}
-	own, err := openFile(int(call.Thread), call.file())
+	switch call.Number {
+	case unix.SYS_BIND:
+		return c.bind(call)
+	case unix.SYS_LISTEN:
+		return c.withSocket(call, c.listen)
+	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
+		return c.accept(call, reply)
+	case unix.SYS_GETSOCKNAME:
+		return c.withSocket(call, func(own tcpSocket) bool { return own.given && writeName(call, own.fd, c.program.Port) == nil })
+	case unix.SYS_SHUTDOWN:
+		return c.withSocket(call, func(own tcpSocket) bool { return own.given })
+	case unix.SYS_KILL, unix.SYS_TKILL, unix.SYS_TGKILL:
+		signal := call.Args[1]
+		if call.Number == unix.SYS_TGKILL {
+			signal = call.Args[2]
+		}
+		if int32(call.Args[0]) == 1 && unix.Signal(int32(signal)) == unix.SIGTERM && c.program.Raised != nil {
+			c.program.Raised()
+		}
+	}
+	return false
+}
+
+// tcpSocket is our duplicate of the socket that a call is about.
+type tcpSocket struct {
+	fd     int
+	cookie uint64
+	family Family
+	given  bool // it is our listener
+}
+
+// withSocket returns the result of f for the socket of a call, or false if that is not a TCP socket.
+func (c *calls) withSocket(call *notification, f func(tcpSocket) bool) bool {
+	fd, err := openFile(int(call.Thread), call.file())
 	if err != nil {
 		c.failed(call, err)
 		return false
 	}
-	defer unix.Close(own)
+	defer unix.Close(fd)
 	if !c.waits(call) {
 		return false // all that we read may be of another thread with the same number
 	}
-
-	cookie, _ := unix.GetsockoptUint64(own, unix.SOL_SOCKET, unix.SO_COOKIE)
-	family, given := c.given[cookie]
-	if !given {
-		family = familyOf(own)
+	own := tcpSocket{fd: fd}
+	own.cookie, _ = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
+	if own.family, own.given = c.given[own.cookie]; !own.given {
+		own.family = familyOf(fd)
 	}
-	switch {
-	case family == 0: // not TCP
-		return false
-	case call.Number == unix.SYS_GETSOCKNAME:
-		return given && c.program.HidePort && writeName(call, own, c.program.Port) == nil
-	case call.Number == unix.SYS_LISTEN && given:
-		c.tell(Bind{Port: c.program.Port, Family: family, Given: true, Listens: true})
-		return true // not run, so that our backlog stays
-	case call.Number == unix.SYS_LISTEN:
-		c.tell(Bind{Port: portOf(own), Family: family, Listens: true})
-		return false
-	case port != c.program.Port || port == 0:
-		c.tell(Bind{Port: port, Family: family})
-		return false
-	case given:
-		return true // the call was interrupted after our answer, and comes again
-	}
-	err = c.give(call, own, family)
-	c.tell(Bind{Port: port, Family: family, Given: err == nil, Problem: err})
-	return err == nil
+	return own.family != 0 && f(own)
 }
 
 // file returns the descriptor that a call is about.
@@ -174,35 +176,6 @@ func (c *calls) failed(call *notification, err error) {
 	}
 }
 
-// give puts our listener in place of the program's own socket.
-func (c *calls) give(call *notification, own int, family Family) error {
-	listener, err := c.program.Listener(family)
-	if err != nil {
-		return err
-	}
-	conn, err := listener.SyscallConn() // Fd would make it blocking
-	if err != nil {
-		return err
-	}
-	var problem error
-	err = conn.Control(func(fd uintptr) {
-		if problem = dress(int(fd), own); problem != nil {
-			return
-		}
-		add := addFile{ID: call.ID, Flags: unix.SECCOMP_ADDFD_FLAG_SETFD, Source: uint32(fd), Target: uint32(call.file())}
-		if closesOnExec(int(call.Thread), call.file()) {
-			add.OfFile = unix.O_CLOEXEC
-		}
-		if problem = ioctl(c.fd, notifyAdd, unsafe.Pointer(&add)); problem != nil {
-			return
-		}
-		if cookie, err := unix.GetsockoptUint64(int(fd), unix.SOL_SOCKET, unix.SO_COOKIE); err == nil {
-			c.given[cookie] = family
-		}
-	})
-	return errors.Join(err, problem)
-}
-
 // save stops answering, and lets our descriptor outlive an execve.
 func (c *calls) save() (fd int, given map[uint64]Family) {
 	c.mu.Lock()
@@ -217,89 +190,6 @@ func (c *calls) resume() {
 		unix.CloseOnExec(c.fd)
 	}
 	c.mu.Unlock()
-}
-
-// boundPort reads the address that a program binds; 0 unless it is one of IPv4 or IPv6.
-func boundPort(call *notification) (uint16, error) {
-	var address [4]byte // family and port stand at the same place in both
-	if call.Args[2] < uint64(len(address)) {
-		return 0, nil
-	}
-	if err := readMemory(int(call.Thread), call.Args[1], address[:]); err != nil {
-		return 0, err
-	}
-	if family := binary.NativeEndian.Uint16(address[:]); family != unix.AF_INET && family != unix.AF_INET6 {
-		return 0, nil
-	}
-	return binary.BigEndian.Uint16(address[2:]), nil
-}
-
-// writeName answers a call of getsockname with another port.
-func writeName(call *notification, socket int, port uint16) error {
-	name := make([]byte, unix.SizeofSockaddrInet6)
-	size := uint32(len(name))
-	if _, _, errno := unix.Syscall(unix.SYS_GETSOCKNAME, uintptr(socket), uintptr(unsafe.Pointer(&name[0])),
-		uintptr(unsafe.Pointer(&size))); errno != 0 {
-		return errno
-	}
-	binary.BigEndian.PutUint16(name[2:], port)
-	room := make([]byte, 4)
-	if err := readMemory(int(call.Thread), call.Args[2], room); err != nil {
-		return err
-	}
-	name = name[:min(size, binary.NativeEndian.Uint32(room))]
-	if len(name) > 0 {
-		if err := writeMemory(int(call.Thread), call.Args[1], name); err != nil {
-			return err
-		}
-	}
-	return writeMemory(int(call.Thread), call.Args[2], binary.NativeEndian.AppendUint32(nil, size))
-}
-
-func readMemory(thread int, address uint64, b []byte) error {
-	return moveMemory(unix.ProcessVMReadv, thread, address, b)
-}
-
-func writeMemory(thread int, address uint64, b []byte) error {
-	return moveMemory(unix.ProcessVMWritev, thread, address, b)
-}
-
-func moveMemory(move func(int, []unix.Iovec, []unix.RemoteIovec, uint) (int, error), thread int, address uint64, b []byte) error {
-	own := unix.Iovec{Base: &b[0]}
-	own.SetLen(len(b))
-	n, err := move(thread, []unix.Iovec{own}, []unix.RemoteIovec{{Base: uintptr(address), Len: len(b)}}, 0)
-	if err == nil && n < len(b) {
-		return unix.EFAULT
-	}
-	return err
-}
-
-// openFile returns a descriptor of our own for a file that a thread has open.
-func openFile(thread, fd int) (int, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
-	if err != nil {
-		return -1, err
-	}
-	_, rest, _ := strings.Cut(string(status), "\nTgid:\t")
-	number, _, _ := strings.Cut(rest, "\n")
-	process, err := strconv.Atoi(number) // pidfd_open takes threads since Linux 6.9 only
-	if err != nil {
-		return -1, err
-	}
-	pidfd, err := unix.PidfdOpen(process, 0)
-	if err != nil {
-		return -1, err
-	}
-	defer unix.Close(pidfd)
-	return unix.PidfdGetfd(pidfd, fd, 0)
-}
-
-func closesOnExec(thread, fd int) bool {
-	info, _ := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%d", thread, fd))
-	_, rest, _ := strings.Cut(string(info), "\nflags:\t")
-	number, _, _ := strings.Cut(rest, "\n")
-	flags, _ := strconv.ParseInt(number, 8, 64)
-	return flags&unix.O_CLOEXEC != 0
 }
 
 func ioctl(fd int, request uintptr, argument unsafe.Pointer) error {

@@ -152,7 +152,8 @@ func supervise([]string) error {
 	if err != nil {
 		return err
 	}
-	fmt.Println(<-bound)
+	b := <-bound
+	fmt.Println(b.Port, b.Family, b.Given, b.Listens, b.Problem)
 	saved := p.Saved()
 	if err := syscall.Kill(p.PID, syscall.SIGUSR1); err != nil {
 		return err
@@ -171,7 +172,7 @@ func resume(arguments []string) error {
 	if err := json.Unmarshal([]byte(arguments[0]), &saved); err != nil {
 		return err
 	}
-	p, err := Resume(saved, Program{Port: port, Listener: inherited, Bound: func(b Bind) { fmt.Println(b) }})
+	p, err := Resume(saved, Program{Port: port, Listener: inherited, Bound: func(b Bind) { fmt.Println(b.Port, b.Family, b.Given, b.Listens, b.Problem) }})
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ package launch
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"syscall"
 )
@@ -35,12 +36,38 @@ type Program struct {
 	// programs bind several times, or once for each family. The file stays the caller's. It has to be of this family, or the program
 	// reads rubbish as its clients' addresses, and of plain TCP, which net.Listen does not make (SetMultipathTCP). Whether it blocks
 	// changes with the program, so poll it before you accept.
-	// With an error the program binds its own socket. A program without Listener gets no filter, and Bound is never told.
+	// With an error other than ErrUnused the program binds its own socket. A program without Listener gets no filter, and Bound is
+	// never called.
 	Listener func(Family) (syscall.Conn, error)
+
+	// Gate, if set, is called for each accept, which costs the program a round trip to us. While the gate is not open, the program
+	// gets no connections from our listener, only those that wait in probes, which may be nil. Gate must not block.
+	Gate func() (open bool, probes syscall.Conn)
+
+	// Shares means that another program accepts from the same listener, so this one must not change its options or shut it down.
+	Shares bool
+
+	// Raised is called when the first process of a container sends SIGTERM to itself, which the kernel ignores.
+	Raised func()
 
 	// Bound is told of each bind and listen of a TCP socket, of other ports too, before the program goes on; nil: nobody is. Like
 	// Listener it is called from a goroutine of the Process, and must not wait for Saved.
 	Bound func(Bind)
+}
+
+// filtered returns the names of the system calls that wait for our answer.
+func (p *Program) filtered() []string {
+	names := []string{"bind", "listen"}
+	if p.HidePort {
+		names = append(names, "getsockname")
+	}
+	if p.Gate != nil {
+		names = append(names, "accept", "accept4")
+	}
+	if p.Shares {
+		names = append(names, "shutdown")
+	}
+	return names
 }
 
 // Family says whose connections a socket takes.
@@ -71,6 +98,14 @@ type Bind struct {
 	Given   bool // it has our listener
 	Listens bool
 	Problem error // why it could not get our listener, or why we can't know
+
+	// Unused is set if the program bound Port at this address and will get no clients there, usually because it has our listener at
+	// another address. Its socket is bound to a free port on loopback instead.
+	Unused netip.Addr
+
+	// Replaced is the socket that our listener replaced, if the program has a network of its own. It listens there at the address
+	// that the program asked for. The receiver must close it.
+	Replaced *os.File
 }
 
 // Exit is how a program ended.
@@ -98,6 +133,9 @@ var (
 	// ErrNoHandover means that no program here, or not this one, can be given a listener. Without Program.Listener it starts.
 	ErrNoHandover = errors.New("cannot hand over a listener")
 )
+
+// ErrUnused is returned by Program.Listener for a family in which no client can arrive. See Bind.Unused.
+var ErrUnused = errors.New("no client can arrive at this socket")
 
 // Saved is a Process in the hands of a new version of us, which takes our place by execve. Descriptors are numbers that stay open.
 type Saved struct {

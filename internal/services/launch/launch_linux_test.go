@@ -138,7 +138,7 @@ func TestAnotherProcessTakesOver(t *testing.T) {
 	cmd := exec.Command("/proc/self/exe", "helper", "supervise")
 	cmd.ExtraFiles = []*os.File{newListener(t, IPv4)}
 	output, err := cmd.CombinedOutput()
-	want := "{3000 IPv4 true false <nil>}\n{3000 IPv4 true false <nil>}\n{3000 IPv4 true true <nil>}\nended with status 0\n"
+	want := "3000 IPv4 true false <nil>\n3000 IPv4 true false <nil>\n3000 IPv4 true true <nil>\nended with status 0\n"
 	if err != nil || string(output) != want {
 		t.Errorf("%v\ngot %swant %s", err, output, want)
 	}

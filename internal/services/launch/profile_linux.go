@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"syscall"
 
 	"github.com/moby/profiles/seccomp"
 )
 
 // Profile returns a seccomp profile for Docker or Podman, whose runtime then sends a Container to the unix socket at path. It forbids what
-// their default profile forbids. Names is for Program.HidePort.
-func Profile(podman bool, path string, names bool) ([]byte, error) {
+// their default profile forbids.
+func Profile(podman bool, path string, p Program) ([]byte, error) {
 	var base []byte
 	var err error
 	if podman {
@@ -30,12 +31,22 @@ func Profile(podman bool, path string, names bool) ([]byte, error) {
 	if err := json.Unmarshal(base, &profile); err != nil {
 		return nil, fmt.Errorf("the default seccomp profile: %w", err)
 	}
-	calls := []any{"bind", "listen"}
-	if names {
-		calls = append(calls, "getsockname")
+	var calls []any
+	for _, name := range p.filtered() {
+		calls = append(calls, name)
+	}
+	kept := []any{map[string]any{"names": slices.Clone(calls), "action": "SCMP_ACT_NOTIFY"}}
+	for _, raise := range []struct { // for Program.Raised; all other signals pass without a notification
+		name            string
+		argument, value int
+	}{{"kill", 0, 1}, {"tkill", 1, int(syscall.SIGTERM)}, {"tgkill", 2, int(syscall.SIGTERM)}} {
+		rule := func(op, action string) any {
+			return map[string]any{"names": []any{raise.name}, "action": action, "args": []any{map[string]any{"index": raise.argument, "value": raise.value, "op": op}}}
+		}
+		calls = append(calls, raise.name)
+		kept = append(kept, rule("SCMP_CMP_EQ", "SCMP_ACT_NOTIFY"), rule("SCMP_CMP_NE", "SCMP_ACT_ALLOW"))
 	}
 	rules, _ := profile["syscalls"].([]any)
-	kept := []any{map[string]any{"names": calls, "action": "SCMP_ACT_NOTIFY"}}
 	for _, rule := range rules {
 		rule, _ := rule.(map[string]any)
 		if all, ok := rule["names"].([]any); ok { // one call can't have two rules

@@ -69,7 +69,7 @@ func Start(p Program) (*Process, error) {
 	var process *os.Process
 	var notifications int
 	onOwnThread(func() {
-		if notifications, err = installFilter(p.HidePort); err != nil {
+		if notifications, err = installFilter(p.filtered()); err != nil {
 			return
 		}
 		if err = keepsRights(path); err == nil {
@@ -191,24 +191,21 @@ const (
 
 var arch = map[string]uint32{"amd64": unix.AUDIT_ARCH_X86_64, "arm64": unix.AUDIT_ARCH_AARCH64}[runtime.GOARCH]
 
-// installFilter makes the kernel tell of bind and listen, and of getsockname if names is set, on this thread and in all processes that
-// come from it. It returns the descriptor that tells.
-func installFilter(names bool) (int, error) {
+// installFilter makes the named calls wait for our answer, on this thread and in all processes that come from it. It returns the
+// descriptor of the notifications.
+func installFilter(names []string) (int, error) {
 	const load, equal, end = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_RET | unix.BPF_K
-	third := uint32(unix.SYS_LISTEN)
-	if names {
-		third = unix.SYS_GETSOCKNAME
-	}
+	numbers := map[string]uint32{"bind": unix.SYS_BIND, "listen": unix.SYS_LISTEN, "getsockname": unix.SYS_GETSOCKNAME,
+		"accept": unix.SYS_ACCEPT, "accept4": unix.SYS_ACCEPT4, "shutdown": unix.SYS_SHUTDOWN}
 	program := []unix.SockFilter{
 		{Code: load, K: 4}, // seccomp_data.arch
-		{Code: equal, K: arch, Jf: 4},
+		{Code: equal, K: arch, Jf: uint8(len(names) + 1)},
 		{Code: load, K: 0}, // seccomp_data.nr
-		{Code: equal, K: unix.SYS_BIND, Jt: 3},
-		{Code: equal, K: unix.SYS_LISTEN, Jt: 2},
-		{Code: equal, K: third, Jt: 1},
-		{Code: end, K: unix.SECCOMP_RET_ALLOW},
-		{Code: end, K: unix.SECCOMP_RET_USER_NOTIF},
 	}
+	for i, name := range names {
+		program = append(program, unix.SockFilter{Code: equal, K: numbers[name], Jt: uint8(len(names) - i)})
+	}
+	program = append(program, unix.SockFilter{Code: end, K: unix.SECCOMP_RET_ALLOW}, unix.SockFilter{Code: end, K: unix.SECCOMP_RET_USER_NOTIF})
 	filter := unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}
 	install := func(flags uintptr) (int, syscall.Errno) {
 		// Without SPEC_ALLOW, kernels before 5.16 turn on mitigations of speculation for a filtered program, which slow it down.

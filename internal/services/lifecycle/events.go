@@ -24,6 +24,11 @@ type (
 		Instance int
 		Port     uint16
 	}
+	// NotReady reports that the program listens on its port, but its readiness check has failed. Listening follows when it passes.
+	NotReady struct {
+		Instance int
+		Why      string
+	}
 	// Ended says that the first process has ended, with how many of the others Left. It comes once more when all have.
 	Ended struct {
 		Instance  int
@@ -37,6 +42,7 @@ type (
 		Instance int
 		Why      string // and what to do
 		Relay    bool   // it can start, but cannot be given a listener
+		Again    bool   // the next start will be done differently, so it follows at once
 	}
 	// Seen answers Look.
 	Seen struct {
@@ -46,6 +52,8 @@ type (
 		Handshakes int           // connections that will be there soon
 		LastByte   int64         // when one went either way on an open connection; 0: never
 		CPU        time.Duration // used by all processes since their start
+		Client     string        // of the most recently used connection; "": unknown
+		Uploaded   uint64        // bytes sent on the open connections that the program has made itself
 	}
 	// Unfrozen says that Freeze could not be done. The Look after it is left out.
 	Unfrozen struct{ Why string }
@@ -68,6 +76,7 @@ func (Wanted) event()    {}
 func (Unwanted) event()  {}
 func (Waiting) event()   {}
 func (Listening) event() {}
+func (NotReady) event()  {}
 func (Ended) event()     {}
 func (Failed) event()    {}
 func (Seen) event()      {}
@@ -97,6 +106,8 @@ type (
 	Divert struct{}
 	// End thaws all processes and sends them SIGTERM. From now on the program gets no listener.
 	End struct{}
+	// KeepAlive lets the kernel check whether the clients of the open connections still exist.
+	KeepAlive struct{}
 	// Kill ends all processes at once.
 	Kill struct{}
 	// Refuse lets the engine accept and answer 503, with Retry-After, or takes the listener back.
@@ -111,13 +122,14 @@ type (
 	}
 )
 
-func (Start) action()  {}
-func (Freeze) action() {}
-func (Thaw) action()   {}
-func (Look) action()   {}
-func (Watch) action()  {}
-func (Divert) action() {}
-func (End) action()    {}
-func (Kill) action()   {}
-func (Refuse) action() {}
-func (Log) action()    {}
+func (Start) action()     {}
+func (Freeze) action()    {}
+func (Thaw) action()      {}
+func (Look) action()      {}
+func (Watch) action()     {}
+func (Divert) action()    {}
+func (End) action()       {}
+func (KeepAlive) action() {}
+func (Kill) action()      {}
+func (Refuse) action()    {}
+func (Log) action()       {}

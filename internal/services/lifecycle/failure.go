@@ -39,6 +39,10 @@ func (m *Machine) late() {
 	switch {
 	case m.Late:
 		return
+	case m.NotReady != "" && m.past(m.Since, listenTime):
+		m.problem(`is not ready after %s: %s`, human.DurationRounded(time.Duration(m.now-m.Since)), m.NotReady)
+	case m.Other != 0 && m.past(m.Since, otherTime) && m.listenerHasItsPort():
+		m.problem(`listens on port %d, not %d; if it found its port in use, give the listener another port; otherwise correct "port"`, m.Other, m.Service.Port)
 	case m.Other != 0 && m.past(m.Since, otherTime):
 		m.problem(`listens on port %d, not %d; set "port: %d"`, m.Other, m.Service.Port, m.Other)
 	case m.Other == 0 && m.past(m.Since, listenTime):
@@ -50,13 +54,26 @@ func (m *Machine) late() {
 	m.refuse(true, maxPause)
 }
 
+// listenerHasItsPort reports whether a program that tests its port by connecting to it reaches our listener.
+func (m *Machine) listenerHasItsPort() bool {
+	return len(m.Service.Listeners) > 0 && strings.HasSuffix(m.Service.Listeners[0], fmt.Sprint(":", m.Service.Port))
+}
+
 func (m *Machine) failed(e Failed) {
 	if e.Instance != m.Instance || m.State != Starting && m.State != Ending {
 		return
 	}
+	if e.Again {
+		if m.State == Starting {
+			m.log(false, "%s", e.Why)
+			m.Then = ThenStart
+		}
+		m.over()
+		return
+	}
 	if e.Relay && m.State == Starting && m.Relayed == "" {
 		m.Relayed = e.Why
-		m.log(true, "%s; its connections go through the balancer, which costs more", e.Why)
+		m.log(true, "%s; its connections go through the balancer, so it sees all clients as 127.0.0.1", e.Why)
 		m.start()
 		return
 	}
@@ -111,7 +128,7 @@ func (m *Machine) verdict(e Ended) Then {
 	}
 	clean := e.Signal == "" && e.Status == 0
 	switch well := m.Listened > 0 && m.past(m.Listened, wellTime); {
-	case m.Listened == 0 && clean && e.Left > 0:
+	case !well && clean && e.Left > 0:
 		m.problem("%s and left %d processes; let its command stay in the foreground", how, e.Left)
 		return m.retry()
 	case well && clean && !m.alwaysRuns():

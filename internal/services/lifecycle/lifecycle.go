@@ -17,6 +17,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -33,13 +34,14 @@ const (
 	listenTime = time.Minute      // after which clients are not kept waiting for a program that does not listen
 	drainTime  = 10 * time.Second // for open connections, before an end that was asked for
 	closeTime  = 7 * time.Second  // for a thawed program to close idle connections; node.js needs 6 s
-	endTime    = 10 * time.Second // from SIGTERM to SIGKILL
+	endTime    = 10 * time.Second // from SIGTERM to SIGKILL, unless the service has a StopTimeout
 	answerTime = 2 * time.Minute  // a client that spoke last may wait as long for an answer that needs only time; a database's reply wakes
 	sleepTime  = time.Second      // of silence is enough when an operator wants sleep
 	synTime    = time.Second      // a handshake takes no longer, or the client sends again and reaches the next instance
 	drainLook  = 50 * time.Millisecond
 	seldomLook = 5 * time.Second
-	busy       = 0.02 // of a CPU: less is an idle runtime's housekeeping
+	busy       = 0.02    // of a CPU: less is an idle runtime's housekeeping
+	uploadRate = 4 << 10 // bytes a second: less is a heartbeat
 )
 
 // State is what a service does now.
@@ -77,6 +79,11 @@ type Machine struct {
 	Looked   int64         // when Seen came last
 	Open     int           // connections then
 	CPU      time.Duration // used until then
+	Uploaded uint64        // as in Seen, then
+	Traffic  int64         // the last sign of a client
+	KeptUpBy string        // what keeps it from stopping, for people; "": nothing
+	Reported int64         // the value of Traffic for which KeptUpBy was logged
+	NotReady string        // why its readiness check failed last
 	Fresh    bool          // frozen, and not yet looked at
 	CloseBy  int64         // thawed to close idle connections until then
 	StopFrom int64         // no stop is tried before
@@ -119,6 +126,10 @@ func (m *Machine) Step(now int64, e Event) []Action {
 		m.waiting()
 	case Listening:
 		m.listening(e)
+	case NotReady:
+		if e.Instance == m.Instance && m.State == Starting {
+			m.Other, m.NotReady = 0, e.Why
+		}
 	case Ended:
 		m.ended(e)
 	case Failed:
@@ -264,6 +275,7 @@ func (m *Machine) start() {
 	m.Instance++
 	m.Listened, m.Looked, m.Open, m.CPU, m.Other, m.CloseBy, m.StopFrom = 0, 0, 0, 0, 0, 0, 0
 	m.Held, m.Fresh, m.Late, m.Stiff = false, false, false, false
+	m.Uploaded, m.KeptUpBy, m.NotReady = 0, "", ""
 	m.Started = m.now
 	m.enter(Starting)
 	m.do(Start{Instance: m.Instance, Relayed: m.Relayed != ""})
@@ -291,6 +303,7 @@ func (m *Machine) listening(e Listening) {
 		return
 	}
 	m.Listened, m.Active, m.Problem = m.now, m.now, ""
+	m.Traffic = m.now
 	m.log(false, "listens after %s", human.DurationRounded(time.Duration(m.now-m.Since)))
 	m.enter(Running)
 	m.refuse(false, 0)
@@ -345,6 +358,8 @@ func (m *Machine) end() {
 	m.do(End{})
 }
 
+func (m *Machine) stopTimeout() time.Duration { return cmp.Or(m.Service.StopTimeout, endTime) }
+
 // tick does what only time brings.
 func (m *Machine) tick() {
 	switch m.State {
@@ -357,11 +372,11 @@ func (m *Machine) tick() {
 			m.do(Look{})
 		}
 	case Ending:
-		if m.past(m.Since, endTime) {
+		if m.past(m.Since, m.stopTimeout()) {
 			if m.Unready && !m.Killed {
-				m.log(true, "had no container yet %s after it was to end, so it was killed; pull the image before", human.DurationRounded(endTime))
+				m.log(true, "had no container yet %s after it was to end, so it was killed; pull the image before", human.DurationRounded(m.stopTimeout()))
 			} else if !m.Killed {
-				m.log(true, "still ran %s after SIGTERM, so it was killed; let it end on SIGTERM", human.DurationRounded(endTime))
+				m.log(true, "still ran %s after SIGTERM, so it was killed; let it end on SIGTERM, or raise stop_timeout", human.DurationRounded(m.stopTimeout()))
 			}
 			m.Killed = true
 			m.enter(Ending) // it is done again if even that takes long
@@ -394,7 +409,7 @@ func (m *Machine) next() int64 {
 	case Draining:
 		return m.now + int64(drainLook)
 	case Ending:
-		return m.Since + int64(endTime)
+		return m.Since + int64(m.stopTimeout())
 	case Paused:
 		return m.Since + int64(m.Pause)
 	}

@@ -1,6 +1,8 @@
 package lifecycle
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"roost/internal/format/human"
@@ -12,8 +14,9 @@ const tickTime = 20 * time.Millisecond
 // seen decides by what the kernel tells of the program's connections.
 func (m *Machine) seen(e Seen) {
 	open, cpu, since := m.Open, m.CPU, max(m.Looked, m.Since)
-	first := m.Looked == 0
-	m.Open, m.CPU, m.Looked = e.Open, e.CPU, m.now
+	first, uploaded := m.Looked == 0, e.Uploaded-min(m.Uploaded, e.Uploaded)
+	m.Open, m.CPU, m.Uploaded, m.Looked = e.Open, e.CPU, e.Uploaded, m.now
+	m.KeptUpBy = describeClients(e)
 	switch m.State {
 	case Running:
 		came := e.Waiting > 0 || e.Handshakes > 0 || e.Open > open
@@ -21,11 +24,23 @@ func (m *Machine) seen(e Seen) {
 			m.closing(e, came)
 			return
 		}
-		works := !first && float64(e.CPU-cpu) > busy*float64(m.now-since)
-		if came || works {
-			m.Active = m.now
+		if came {
+			m.Traffic, m.Active = m.now, m.now
+		} else if e.LastByte > m.Traffic+int64(tickTime) {
+			m.Traffic = e.LastByte
 		}
 		m.Active = max(m.Active, e.LastByte)
+		switch passed := time.Duration(max(m.now-since, 1)); {
+		case first:
+		case float64(e.CPU-cpu) > busy*float64(passed):
+			m.Active = m.now
+			if e.Open == 0 {
+				m.KeptUpBy = fmt.Sprintf("it uses %.0f%% of a CPU", 100*float64(e.CPU-cpu)/float64(passed))
+			}
+		case float64(uploaded) > uploadRate*passed.Seconds():
+			m.Active = m.now
+			m.KeptUpBy = "it sends data over a connection of its own"
+		}
 		m.rest(e)
 	case Frozen:
 		m.asleep(e)
@@ -34,12 +49,33 @@ func (m *Machine) seen(e Seen) {
 	}
 }
 
+func describeClients(e Seen) string {
+	client := cmp.Or(e.Client, "a client")
+	switch {
+	case e.Open > 1:
+		return fmt.Sprintf("%d connections are open, the most recently used one from %s", e.Open, client)
+	case e.Open == 1:
+		return "a connection from " + client + " is open"
+	case e.Client != "":
+		return "its last connection came from " + client
+	}
+	return ""
+}
+
 // rest lets a silent program freeze or stop.
 func (m *Machine) rest(e Seen) {
 	if at := m.stopAt(); at > 0 && m.now >= at && e.Open == 0 {
 		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 		return
+	}
+	overdue := m.stopAt() > 0 && m.past(m.Traffic, m.Service.Stop) && (e.Open > 0 || m.Active == m.now)
+	if overdue && m.Reported != m.Traffic && m.KeptUpBy != "" {
+		m.Reported = m.Traffic
+		m.log(false, "does not stop: %s", m.KeptUpBy)
+		if e.Open > 0 {
+			m.do(KeepAlive{})
+		}
 	}
 	if f := m.freezeAfter(); f > 0 && m.past(m.Active, f) && !m.owes(e) {
 		m.freeze()
@@ -91,7 +127,8 @@ func (m *Machine) closing(e Seen, came bool) {
 		m.finish(ThenStop)
 	case m.now >= m.CloseBy:
 		m.StopFrom = m.now + max(int64(m.Service.Stop), m.now-m.Active) // ever less often
-		m.log(false, "stays frozen in place of stopping: open connections: %d", e.Open)
+		m.log(false, "stays frozen instead of stopping: %s", m.KeptUpBy)
+		m.do(KeepAlive{})
 		m.freeze()
 	}
 }

@@ -46,6 +46,7 @@ type Load struct {
 	Ready   bool          // it listens
 	Waiting int           // connections in its queue
 	CPU     time.Duration // used since the last Step
+	Shares  bool          // it accepts from the first instance's queue, and has none of its own
 }
 
 // Step looks at all instances that take connections, or soon will, and returns why there should be more or fewer. "": there should not, or
@@ -124,12 +125,12 @@ func since(at *int64, is bool, now int64) {
 func Takes(all []Load) []bool {
 	takes, fewest := make([]bool, len(all)), -1
 	for _, l := range all {
-		if l.Ready && (fewest < 0 || l.Waiting < fewest) {
+		if l.Ready && !l.Shares && (fewest < 0 || l.Waiting < fewest) {
 			fewest = l.Waiting
 		}
 	}
 	for i, l := range all {
-		takes[i] = l.Ready && l.Waiting <= 2*fewest+longQueue
+		takes[i] = l.Ready && (l.Shares || l.Waiting <= 2*fewest+longQueue)
 	}
 	return takes
 }

@@ -21,15 +21,16 @@ var update = flag.Bool("update", false, "rewrite the transcripts; read the diff"
 // TestTranscripts replays each file of testdata. A file is blocks of directives, a line of four dashes, and what the machine did; a
 // block ends with an empty line. The directives:
 //
-//	service [FIELD=VALUE]...       the configuration has it: min, freeze, stop, port, command
+//	service [FIELD=VALUE]...       the configuration has it: min, freeze, stop, stop-timeout, port, listener, command
 //	removed [last] [now]           the configuration has it no longer, or Roost ends, or somebody is in a hurry
 //	connection                     one waits in the listener
 //	listens [PORT] [of=INSTANCE]   the program listens
 //	ends [status=N|signal=NAME] [left=N] [of=INSTANCE] [LAST WORDS]
 //	fails [relay=yes] WORDS
 //	cannot-freeze WORDS
+//	not-ready WORDS                its readiness check fails
 //	unready                        its container has not started
-//	kernel [open=N] [unanswered=N] [waiting=N] [handshakes=N] [cpu=+D] [byte]   what the next looks find
+//	kernel [open=N] [unanswered=N] [waiting=N] [handshakes=N] [cpu=+D] [uploaded=+N] [client=ADDRESS] [byte]   what the next looks find
 //	then [FIELD=N]...              what they find after the next one
 //	wake, sleep, stop, restart     an operator's wish
 //	run DURATION                   time passes, with the ticks that the machine wants
@@ -113,7 +114,7 @@ func (s *stage) play(directives string) string {
 		switch words[0] {
 		case "service":
 			svc := roost.Service{ID: "shop", Command: []string{"node", "server.js"}, Port: uint16(num("port", 3000)), Min: num("min", 0), Max: 1,
-				Freeze: dur(fields["freeze"]), Stop: dur(fields["stop"])}
+				Freeze: dur(fields["freeze"]), Stop: dur(fields["stop"]), StopTimeout: dur(fields["stop-timeout"]), Listeners: strings.Fields(fields["listener"])}
 			if c := fields["command"]; c != "" {
 				svc.Command = []string{c}
 			}
@@ -135,6 +136,8 @@ func (s *stage) play(directives string) string {
 			s.step(Failed{Instance: of, Why: strings.Join(rest, " "), Relay: fields["relay"] != ""})
 		case "cannot-freeze":
 			s.step(Unfrozen{Why: strings.Join(rest, " ")})
+		case "not-ready":
+			s.step(NotReady{Instance: of, Why: strings.Join(rest, " ")})
 		case "unready":
 			s.step(Unready{})
 		case "then":
@@ -143,6 +146,7 @@ func (s *stage) play(directives string) string {
 			s.kernel.Open, s.kernel.Unanswered = num("open", s.kernel.Open), num("unanswered", 0)
 			s.kernel.Waiting, s.kernel.Handshakes = num("waiting", 0), num("handshakes", 0)
 			s.kernel.CPU += dur(fields["cpu"])
+			s.kernel.Uploaded, s.kernel.Client = s.kernel.Uploaded+uint64(num("uploaded", 0)), fields["client"]
 			if slices.Contains(rest, "byte") {
 				s.kernel.LastByte = s.now
 			}

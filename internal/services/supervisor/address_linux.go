@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -19,14 +20,13 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// address is where clients connect to a service. New connections come to its front sockets, one for each family that programs here have
-// asked for. A program has the one that was in front when it bound its port. Before it ends, another one takes that place.
+// address is where clients connect to a service. New connections come to its front sockets, one for each family that its program
+// binds. A program has the one that was in front when it bound its port. Before it ends, another one takes that place.
 //
-// Each further instance has sockets of its own beside them. While one instance listens or more, new connections come to its sockets alone, one
-// or the other by chance.
+// A further instance may have separate sockets beside them. New connections then come to one of the running instances' sockets, by chance.
 //
-// What is left in a socket without a program is accepted here and forwarded to the front ones. That is a way for few connections: those
-// that waited for the first program when it is one for IPv4 alone, or for one that died while it was told to end.
+// A socket may be left without a program, for example by one that died while it was told to end. Its local clients are forwarded to
+// the front sockets, and the others are reset.
 type address struct {
 	text     string // of the configuration
 	host     *net.TCPAddr
@@ -36,8 +36,8 @@ type address struct {
 	mu    sync.Mutex                  // guards what follows
 	all   map[launch.Family][]*socket // as the kernel's array has them
 	front map[launch.Family]*socket
-	known map[launch.Family]bool // what the program before asked for
-	heir  string                 // where its clients go now: another address overlaps it. "": nowhere else
+	known []launch.Family // that the last program asked for; nil: unknown
+	heir  string          // where its clients go now: another address overlaps it. "": nowhere else
 }
 
 // synTime is how long a handshake takes at most. After that, clients begin again.
@@ -51,7 +51,7 @@ func newAddress(text string, f *forwards) (*address, error) {
 	if err != nil {
 		return nil, listenError(text, err)
 	}
-	return &address{text: text, host: host, forwards: f, all: map[launch.Family][]*socket{}, front: map[launch.Family]*socket{}, known: map[launch.Family]bool{}}, nil
+	return &address{text: text, host: host, forwards: f, all: map[launch.Family][]*socket{}, front: map[launch.Family]*socket{}}, nil
 }
 
 // isOpen reports whether connections can come.
@@ -73,11 +73,15 @@ func (a *address) isOurs() bool {
 	return false
 }
 
-// open is for a program that nobody knows yet. Most take a socket for both families.
+// open opens the front sockets.
 func (a *address) open() error {
 	isNew := !a.isOurs()
 	first := isNew && !a.beside
-	s, err := openSocket(a.host, launch.IPv6, first)
+	family := launch.IPv6
+	if !a.expects(family) {
+		family = launch.IPv4
+	}
+	s, err := openSocket(a.host, family, first)
 	if errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EADDRNOTAVAIL) { // IPv6 is off
 		s, err = openSocket(a.host, launch.IPv4, first)
 	}
@@ -94,6 +98,7 @@ func (a *address) open() error {
 	}
 	a.add(s)
 	a.spread(s.family)
+	a.openFamilies()
 	return nil
 }
 
@@ -150,6 +155,7 @@ func (a *address) begin() {
 			}
 		}
 	}
+	a.openFamilies()
 }
 
 // String is the address with the port that it got.
@@ -157,6 +163,8 @@ func (a *address) String() string {
 	host, _, _ := net.SplitHostPort(a.text)
 	return net.JoinHostPort(host, strconv.Itoa(a.host.Port))
 }
+
+func (a *address) port() uint16 { return uint16(a.host.Port) }
 
 // add puts a socket in front. a.mu is held, or nobody else knows the address yet.
 func (a *address) add(s *socket) {
@@ -193,88 +201,6 @@ func (a *address) take(sockets []*socket, takes bool) {
 	}
 }
 
-// listener returns the front socket for a program that binds a family.
-//
-// An address with a host has one socket. Programs that bind both families cope with clients of one. Those that bind IPv4 alone don't cope
-// with a socket of IPv6, so an address without a host has one for each family that is asked for.
-func (a *address) listener(family launch.Family) (*socket, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if s := a.front[family]; s != nil {
-		return s, nil
-	}
-	if a.isOther(family) {
-		return nil, errOtherFamily
-	}
-	err := net.ErrClosed
-	if a.isAnywhere() {
-		var s *socket
-		if s, err = openSocket(a.host, family, false); err == nil {
-			a.add(s)
-			return s, nil
-		}
-	}
-	for _, s := range a.front {
-		return s, nil // the wrong one is better than none
-	}
-	return nil, listenError(a.text, err)
-}
-
-// another returns a socket of a further instance, which has taken some.
-func (a *address) another(family launch.Family, taken []*socket) (*socket, error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.isOther(family) {
-		return nil, errOtherFamily
-	}
-	if a.front[family] == nil { // the first one got another family, too
-		for family = range a.front {
-			break
-		}
-	}
-	for _, s := range taken {
-		if s.family == family {
-			return s, nil
-		}
-	}
-	a.spread(family) // or the kernel would choose the new one, too
-	s, err := openSocket(a.host, family, false)
-	if err != nil {
-		return nil, listenError(a.text, err)
-	}
-	a.all[s.family] = append(a.all[s.family], s)
-	return s, nil
-}
-
-// isAnywhere reports whether the address has no host.
-func (a *address) isAnywhere() bool { return a.host.IP == nil || a.host.IP.IsUnspecified() }
-
-// isOther reports whether clients can't reach the address by a family.
-func (a *address) isOther(family launch.Family) bool {
-	return !a.isAnywhere() && a.host.IP.To4() != nil && family == launch.IPv6Only
-}
-
-// errOtherFamily is for a program that also binds IPv6, where it is reached by IPv4 alone.
-var errOtherFamily = errors.New("the address is of the other family")
-
-// settle empties the front sockets that a program did not ask for. It returns true if it may still ask, as the one before did: then it
-// has to be called once more, finally.
-func (a *address) settle(taken []*socket, finally bool) (later bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for family, s := range a.front {
-		switch {
-		case slices.Contains(taken, s):
-		case a.known[family] && !finally:
-			later = true
-		default:
-			delete(a.front, family)
-			a.empty(s)
-		}
-	}
-	return later
-}
-
 // divert puts other sockets in front of those that a program has. Where that can't be done, new connections have to wait in their
 // clients: a port below 1024 that root opened can't be opened once more by us. If pause isn't allowed either, they still reach the program,
 // and keep it from ending for as long as it may drain.
@@ -288,7 +214,7 @@ func (a *address) divert(taken []*socket) {
 		if a.heir != "" {
 			old.left = now()
 			old.pause()
-		} else if a.replace(old) != nil {
+		} else if !a.widen(old) && a.replace(old) != nil {
 			old.pause()
 		}
 	}
@@ -316,33 +242,32 @@ func (a *address) divertFrom(further []*socket) {
 	}
 }
 
-// leave takes back what a program had that has ended.
+// leave takes back the sockets of the first instance's program, which has ended. Clients in a front socket wait for the next program.
 func (a *address) leave(taken []*socket) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	clear(a.known)
-	for _, s := range taken {
-		a.known[s.family] = true
-		s.takes = false
-		if a.front[s.family] == s && slices.ContainsFunc(a.all[s.family], func(s *socket) bool { return s.takes }) {
-			a.replace(s) // other instances take what waits here, and what comes
-		}
-		switch {
-		case a.front[s.family] == s:
-			s.unpause()
-		case !s.released:
-			a.empty(s)
-		}
-	}
-}
-
-// leaveFurther is leave for a further instance.
-func (a *address) leaveFurther(taken []*socket) {
 	a.take(taken, false)
 	a.mu.Lock()
-	defer a.mu.Unlock()
+	var unused []*socket
 	for _, s := range taken {
-		if !s.released {
+		if a.front[s.family] == s {
+			s.unpause()
+		} else {
+			unused = append(unused, s)
+		}
+	}
+	a.mu.Unlock()
+	a.abandon(unused)
+}
+
+// abandon closes sockets that no program will get again.
+func (a *address) abandon(unused []*socket) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, s := range unused {
+		switch {
+		case s.released, s.empties:
+		case a.front[s.family] == nil && len(a.front) > 0:
+			a.drop(s)
+		default:
 			a.empty(s)
 		}
 	}
@@ -404,11 +329,16 @@ func (a *address) empty(s *socket) {
 			<-time.After(synTime / 100)
 		}
 		defer file.Close()
+		resets := 0
+		defer func() { a.forwards.report(a.text, resets) }()
 		for wait := synTime - time.Duration(now()-s.left); ; wait = synTime / 100 {
 			file.SetReadDeadline(time.Now().Add(wait))
 			err := error(nil)
 			for err == nil {
-				err = a.forwards.accept(file, a.target())
+				err = a.forwards.accept(file, func(netip.AddrPort) string { return a.target() })
+				if errors.Is(err, errReset) {
+					resets, err = resets+1, nil
+				}
 			}
 			if a.remove(s) {
 				return
@@ -420,22 +350,23 @@ func (a *address) empty(s *socket) {
 	})
 }
 
-// target is where connections are forwarded to.
+// target returns where connections are forwarded to.
 func (a *address) target() string {
 	a.mu.Lock()
-	heir := a.heir
-	a.mu.Unlock()
-	if heir != "" {
-		return heir
+	defer a.mu.Unlock()
+	return a.lockedTarget()
+}
+
+func (a *address) lockedTarget() string {
+	if a.heir != "" {
+		return a.heir
 	}
 	ip := a.host.IP
-	if ip == nil || ip.IsUnspecified() {
+	if a.isAnywhere() {
 		ip = net.IPv4(127, 0, 0, 1)
-		a.mu.Lock()
 		if len(a.front) == 1 && a.front[launch.IPv6Only] != nil {
 			ip = net.IPv6loopback
 		}
-		a.mu.Unlock()
 	}
 	return (&net.TCPAddr{IP: ip, Port: a.host.Port, Zone: a.host.Zone}).String()
 }
@@ -448,6 +379,12 @@ func (a *address) remove(s *socket) bool {
 	if n, _ := sockets.Queued(s.file); n > 0 || a.drains() && !a.forwards.hurry.Load() {
 		return false
 	}
+	a.unlist(s)
+	return true
+}
+
+// unlist closes a socket, and mirrors what the kernel then does to its array. a.mu is held.
+func (a *address) unlist(s *socket) {
 	list := a.all[s.family]
 	i, last := slices.Index(list, s), len(list)-1
 	list[i] = list[last]
@@ -460,7 +397,6 @@ func (a *address) remove(s *socket) bool {
 	if len(list) > 1 {
 		a.spread(s.family)
 	}
-	return true
 }
 
 // drains reports whether a program has a socket that is no longer in front. a.mu is held.

@@ -20,11 +20,11 @@ func TestConnectionsAreSpread(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first, err := a.listener(launch.IPv4)
+		first, err := a.listener(launch.IPv4, false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.settle([]*socket{first}, true)
+		a.settle([]*socket{first}, nil)
 		all := [][]*socket{{first}, nil, nil}
 		for i := 1; i < 3; i++ {
 			s, err := a.another(launch.IPv4, nil)
@@ -100,7 +100,7 @@ func TestASocketIsEmptiedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := a.listener(launch.IPv4)
+	s, err := a.listener(launch.IPv4, false)
 	if err != nil {
 		t.Fatal(err)
 	}

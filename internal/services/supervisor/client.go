@@ -177,6 +177,8 @@ func (r reply) err() error {
 	switch {
 	case r.Unknown:
 		return fmt.Errorf("%w%s", ErrUnknown, strings.TrimPrefix(r.Error, ErrUnknown.Error()))
+	case r.Address != nil:
+		return r.Address
 	case r.Error != "":
 		return errors.New(r.Error)
 	}

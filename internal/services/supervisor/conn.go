@@ -32,6 +32,8 @@ type (
 		Services  []Status `json:"services,omitempty"`
 		Addresses []string `json:"addresses,omitempty"`
 
+		Address *AddressError `json:"address_error,omitempty"` // beside Error
+
 		WithBalancer bool `json:"with_balancer,omitempty"`
 	}
 )

@@ -106,10 +106,10 @@ func (p *processes) Remove() error {
 // agent gets the kernel's notifications of a container from its runtime: those of the program, and of each one that "docker exec" or a
 // health check starts there.
 type agent struct {
-	service *service
-	program *program
-	what    launch.Program // for all of them
-	path    string         // of the socket where the runtime finds us. The seccomp profile that tells it so is beside it
+	instance *instance
+	program  *program
+	what     launch.Program // for all of them
+	path     string         // of the socket where the runtime finds us. The seccomp profile that tells it so is beside it
 
 	listener  *net.UnixListener
 	accepting chan struct{}     // closed when accept has ended
@@ -147,7 +147,7 @@ func hasProfile(options []string) bool {
 }
 
 // contain prepares the start of a container. Other programs stay as they are.
-func (s *service) contain(p *program, what *launch.Program) error {
+func (i *instance) contain(p *program, what *launch.Program) error {
 	at := runWords(what.Command)
 	if at == 0 {
 		return nil
@@ -164,8 +164,8 @@ func (s *service) contain(p *program, what *launch.Program) error {
 	if hasProfile(what.Command[at:]) {
 		return noContainer(what.Port, `its command chooses a seccomp profile; leave "--security-opt seccomp" out`)
 	}
-	a := &agent{service: s, program: p, what: *what}
-	dir := filepath.Dir(s.sup.o.Socket)
+	a := &agent{instance: i, program: p, what: *what}
+	dir := filepath.Dir(i.service.sup.o.Socket)
 	if what.Credential != nil {
 		dir = "/run" // the user can't enter ours
 	}
@@ -198,7 +198,7 @@ func dockerVariables() (found []string) {
 }
 
 func (a *agent) open() (err error) {
-	profile, err := launch.Profile(path.Base(a.what.Command[0]) == "podman", a.path, a.what.HidePort)
+	profile, err := launch.Profile(path.Base(a.what.Command[0]) == "podman", a.path, a.what)
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (a *agent) accept() {
 		if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) { // the latter is hold's
 			return
 		} else if err != nil { // too many files are open
-			a.service.warn("hear of its container", err)
+			a.instance.warn("hear of its container", err)
 			<-time.After(time.Second)
 			continue
 		}
@@ -249,7 +249,7 @@ func (a *agent) accept() {
 		if errors.Is(err, io.EOF) { // catchUp
 			continue
 		} else if err != nil {
-			a.service.warn("hear of its container", err)
+			a.instance.warn("hear of its container", err)
 			continue
 		}
 		a.take(c, foreign)
@@ -299,11 +299,11 @@ func isRootless(pid int, user uint32) bool {
 
 // take serves a container, or a program that was started in it later.
 func (a *agent) take(c launch.Container, foreign bool) {
-	s, p := a.service, a.program
+	i, p := a.instance, a.program
 	welcome := false
-	s.do(func() {
+	i.service.do(func() {
 		switch {
-		case s.program != p:
+		case i.program != p:
 		case p.group.container.Load() != nil:
 			welcome = true
 		case p.told && !foreign: // it was to end meanwhile
@@ -311,7 +311,7 @@ func (a *agent) take(c launch.Container, foreign bool) {
 		default:
 			if err := p.join(c.PID, foreign); err != nil {
 				p.problem = err.Error()
-				s.warn("end it", p.group.Group.Signal(unix.SIGTERM)) // which the command passes on
+				i.warn("end it", p.group.Group.Signal(unix.SIGTERM)) // which the command passes on
 				return
 			}
 			welcome = true
@@ -323,7 +323,7 @@ func (a *agent) take(c launch.Container, foreign bool) {
 	}
 	process, err := launch.Adopt(c.PID, c.Notifications, a.what)
 	if err != nil {
-		s.warn("serve its container", err)
+		i.warn("serve its container", err)
 		return
 	}
 	a.served = slices.DeleteFunc(a.served, func(p *launch.Process) bool {
@@ -347,7 +347,7 @@ func (p *program) join(init int, foreign bool) error {
 		return noContainer(p.group.agent.what.Port, "its container runs as another user; run Roost as root, or Docker as the user of Roost")
 	}
 	p.group.container.Store(container)
-	p.group.agent.service.recordProgram(p)
+	p.group.agent.instance.recordProgram(p)
 	if above := group.ChildAbove(init); above != p.process.PID {
 		p.group.monitor.Store(int64(above))
 	}
@@ -381,7 +381,7 @@ func (a *agent) release() {
 
 func (a *agent) begin() {
 	a.accepting = make(chan struct{})
-	a.service.running.Go(a.accept)
+	a.instance.service.running.Go(a.accept)
 }
 
 // savedContainer is what savedProgram lacks of a container.
@@ -406,37 +406,39 @@ func (p *processes) save(number func(syscall.Conn) int) *savedContainer {
 }
 
 // resumeProcesses goes on with those of a program.
-func (s *service) resumeProcesses(p *program, own group.Saved, saved *savedContainer) (*processes, error) {
+func (i *instance) resumeProcesses(p *program, own group.Saved, saved *savedContainer) error {
 	g, err := group.Resume(own)
 	if err != nil || saved == nil {
-		return &processes{Group: g}, err
+		p.group = &processes{Group: g}
+		return err
 	}
-	a := &agent{service: s, program: p, what: s.describe(p, false), path: saved.Path}
+	a := &agent{instance: i, program: p, what: i.describe(p, false), path: saved.Path}
 	unix.CloseOnExec(saved.Listener)
 	file := os.NewFile(uintptr(saved.Listener), "container")
 	defer file.Close()
 	listener, err := net.FileListener(file)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	a.listener = listener.(*net.UnixListener)
 	a.listener.SetUnlinkOnClose(false)
 	all := &processes{Group: g, docker: true, agent: a}
+	p.group = all
 	all.monitor.Store(saved.Monitor)
 	if saved.Group != nil {
 		container, err := group.Resume(*saved.Group)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		all.container.Store(container)
 	}
 	for _, from := range saved.Served {
 		process, err := launch.Resume(from, a.what)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		a.served = append(a.served, process)
 	}
 	a.begin()
-	return all, nil
+	return nil
 }

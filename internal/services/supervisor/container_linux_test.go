@@ -531,9 +531,11 @@ func TestWhatDockerIsAsked(t *testing.T) {
 func TestContainersEndWithoutAHandler(t *testing.T) {
 	t.Parallel()
 	python := command(t, "/usr/bin/python3", "-m", "http.server", "3000") // which containers see, too
+	nodePath := command(t, "/usr/bin/node")[0]
 	for name, words := range map[string][]string{
 		"alone":      append([]string{"--server", python[0], "shop"}, python[1:]...),
 		"in a shell": {"--server", "/usr/bin/sh", "shop", "-c", strings.Join(python, " ") + "; true"},
+		"node.js, whose handler raises the signal again": append([]string{"--server", nodePath, "shop"}, node(t)[1:]...),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -610,8 +612,8 @@ func TestARuntimeIsHeardWhenFilesAreFreeAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	s := newService(&supervisor{o: Options{Log: slog.New(slog.NewTextHandler(t.Output(), nil))}}, "shop", nil)
-	a := &agent{service: s, what: launch.Program{Command: []string{"docker"}}, path: filepath.Join(dir, "c")}
+	s := newService(&supervisor{o: Options{State: dir, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}}, "shop", nil)
+	a := &agent{instance: s.first, what: launch.Program{Command: []string{"docker"}}, path: filepath.Join(dir, "c")}
 	if err := a.open(); err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package supervisor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -15,8 +16,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forwards are the connections that a service's program can't accept by itself.
+// forwards are the connections that a service's program can't accept by itself. Only clients on this host are forwarded, from their own
+// address. A client from another host would look like a local one to the program, and pass its access rules, so it is reset instead.
 type forwards struct {
+	log func(warn bool, text string) // nil: resets are not logged
+
 	running  sync.WaitGroup
 	emptying sync.WaitGroup // listeners
 	hurry    atomic.Bool    // emptying has to end now
@@ -43,8 +47,10 @@ const (
 	turnTime = 50 * time.Millisecond // before a connection that came back is forwarded again
 )
 
-// accept waits for a connection until the socket's deadline, and forwards it.
-func (f *forwards) accept(listener *os.File, to string) error {
+var errReset = errors.New("the connection cannot be forwarded")
+
+// accept waits for a connection until the socket's deadline, and passes it to add.
+func (f *forwards) accept(listener *os.File, target func(client netip.AddrPort) string) error {
 	raw, err := listener.SyscallConn()
 	if err != nil {
 		return err
@@ -56,13 +62,7 @@ func (f *forwards) accept(listener *os.File, to string) error {
 		n, _, err := unix.Accept4(int(fd), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 		switch err {
 		case nil:
-			if client, err := connOf(n); err == nil {
-				if turns := f.turns(client); turns < maxTurns {
-					f.run(&forward{to: to, turns: turns, ends: [2]*net.TCPConn{client}})
-				} else { // nobody else listens any more
-					client.Close()
-				}
-			}
+			failed = f.add(n, target)
 		case unix.EAGAIN:
 			return false
 		case unix.EINTR, unix.ECONNABORTED:
@@ -72,6 +72,35 @@ func (f *forwards) accept(listener *os.File, to string) error {
 		return true
 	})
 	return errors.Join(err, failed)
+}
+
+// add forwards an accepted connection. It returns errReset if the client is not local, or if target returns "".
+func (f *forwards) add(fd int, target func(client netip.AddrPort) string) error {
+	client, err := connOf(fd)
+	if err != nil {
+		return err
+	}
+	if client.RemoteAddr() == nil { // it has gone already
+		return client.Close()
+	}
+	to := target(addressOf(client.RemoteAddr()))
+	if _, ok := SourceFor(client, to); !ok {
+		client.SetLinger(0)
+		client.Close()
+		return errReset
+	}
+	if turns := f.turns(client); turns < maxTurns {
+		f.run(&forward{to: to, turns: turns, ends: [2]*net.TCPConn{client}})
+		return nil
+	}
+	return client.Close() // nobody else listens any more
+}
+
+// report logs the clients of an address that were reset.
+func (f *forwards) report(address string, resets int) {
+	if resets > 0 && f.log != nil {
+		f.log(true, fmt.Sprintf("%s: reset %d waiting clients from other hosts, because the program could not be given their socket", address, resets))
+	}
 }
 
 // connOf makes a connection of a descriptor.
@@ -90,11 +119,6 @@ func (f *forwards) turns(client *net.TCPConn) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.own[addressOf(client.RemoteAddr())]
-}
-
-func addressOf(a net.Addr) netip.AddrPort {
-	at := a.(*net.TCPAddr).AddrPort()
-	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 }
 
 func (f *forwards) run(c *forward) {
@@ -130,15 +154,18 @@ func (f *forwards) run(c *forward) {
 
 // bind chooses our address of a connection to a program before it is made, so that we know it when it comes back to us.
 func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
-	to, err := netip.ParseAddrPort(c.to)
-	if err != nil || to.Addr().Zone() != "" {
-		return err
+	source, ok := SourceFor(c.ends[0], c.to)
+	if !ok {
+		return errReset
+	}
+	if source.Zone() != "" { // the kernel chooses the same address
+		return nil
 	}
 	var failed error
-	err = raw.Control(func(fd uintptr) {
-		var name unix.Sockaddr = &unix.SockaddrInet6{Addr: to.Addr().As16()}
-		if to.Addr().Is4() {
-			name = &unix.SockaddrInet4{Addr: to.Addr().As4()}
+	err := raw.Control(func(fd uintptr) {
+		var name unix.Sockaddr = &unix.SockaddrInet6{Addr: source.As16()}
+		if source.Is4() {
+			name = &unix.SockaddrInet4{Addr: source.As4()}
 		}
 		if failed = unix.Bind(int(fd), name); failed != nil {
 			return
@@ -148,7 +175,7 @@ func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			delete(f.own, c.own) // of an earlier dial
-			c.own = netip.AddrPortFrom(to.Addr(), uint16(port))
+			c.own = netip.AddrPortFrom(source, uint16(port))
 			f.own[c.own] = c.turns + 1
 		}
 	})

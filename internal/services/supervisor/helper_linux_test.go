@@ -53,7 +53,7 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 	case "serve":
-		fmt.Println(http.ListenAndServe(":"+os.Args[2], http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") })))
+		fmt.Println(http.ListenAndServe(":"+os.Args[2], http.HandlerFunc(serveRequest)))
 		os.Exit(1)
 	case "slow": // one connection at a time, each for 20 ms
 		ln, err := net.Listen("tcp", ":"+os.Args[2])
@@ -62,7 +62,7 @@ func TestMain(m *testing.M) {
 			if c, err = ln.Accept(); err == nil {
 				http.ReadRequest(bufio.NewReader(c))
 				time.Sleep(20 * time.Millisecond)
-				io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: close\r\n\r\nhello")
+				fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: 10\r\nConnection: close\r\n\r\n%10d", os.Getpid())
 				c.Close()
 			}
 		}
@@ -73,6 +73,46 @@ func TestMain(m *testing.M) {
 	default:
 		os.Exit(m.Run())
 	}
+}
+
+// serveRequest is the handler of goServer.
+func serveRequest(w http.ResponseWriter, r *http.Request) {
+	switch r.URL.Path {
+	case "/client":
+		host, _, _ := net.SplitHostPort(r.RemoteAddr)
+		io.WriteString(w, host)
+	case "/name":
+		io.WriteString(w, os.Getenv("NAME"))
+	case "/self":
+		name, err := get("127.0.0.1", "127.0.0.1:"+os.Args[2], "/name")
+		if err != nil {
+			name = err.Error()
+		}
+		io.WriteString(w, name)
+	case "/ready":
+		if _, err := os.Stat("ready"); err != nil {
+			fmt.Println("not ready")
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	default:
+		io.WriteString(w, "hello")
+	}
+}
+
+// get requests a path from a source address, and returns the body of a 200 response.
+func get(source, address, path string) (string, error) {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
+	client := http.Client{Timeout: patience, Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}}
+	resp, err := client.Get("http://" + address + path)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if resp.StatusCode != http.StatusOK {
+		err = errors.New(resp.Status)
+	}
+	return string(body), err
 }
 
 // aloneFor in the environment is a supervisor's Options.Alone.

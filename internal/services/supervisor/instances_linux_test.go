@@ -86,6 +86,21 @@ func TestInstancesFollowTheLoad(t *testing.T) {
 	}
 }
 
+func TestWaitingClientsAreSpreadOverNewInstances(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	service := roost.Service{Command: slowServer(), Environment: h.marked("shop"), Min: 1, Max: 2}
+	h.apply(service)
+	h.untilState("running")
+	first := h.processes("shop")[0]
+	served := h.queue(20, first) // the first instance accepts none of them
+	served()
+	syscall.Kill(first, syscall.SIGCONT)
+	stop := knock(t, 1, h.address())
+	h.untilInstances(1)
+	stop()
+}
+
 // untilAllListen waits for the first start of n instances.
 func (h *host) untilAllListen(n int) {
 	h.t.Helper()

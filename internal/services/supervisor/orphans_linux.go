@@ -31,26 +31,32 @@ func bootID() string {
 	return string(bytes.TrimSpace(id))
 }
 
-func (s *service) runningPath() string {
-	return filepath.Join(s.sup.o.State, fileName(s.id)+".running")
+func (i *instance) runningPath() string {
+	return filepath.Join(i.service.sup.o.State, fileName(i.id)+".running")
 }
 
 // recordProgram writes the running file, when the program has started and again when its container has.
-func (s *service) recordProgram(p *program) {
+func (i *instance) recordProgram(p *program) {
 	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}}
 	if container := p.group.container.Load(); container != nil {
 		file.Groups = append(file.Groups, container.Saved())
 	}
 	text, err := json.Marshal(file)
 	if err == nil {
-		err = os.WriteFile(s.runningPath(), text, 0o600)
+		err = os.WriteFile(i.runningPath(), text, 0o600)
 	}
-	s.warn("record its processes", err)
+	i.warn("record its processes", err)
 }
 
 // endOrphans ends the programs of a supervisor that was killed.
 func (s *supervisor) endOrphans() {
-	files, _ := filepath.Glob(filepath.Join(s.o.State, "*.running"))
+	var files []string
+	entries, _ := os.ReadDir(s.o.State)
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) == ".running" {
+			files = append(files, filepath.Join(s.o.State, e.Name()))
+		}
+	}
 	groups, pids := s.markedOrphans()
 	for _, g := range recordedGroups(files) {
 		groups, pids = append(groups, g), append(pids, g.Orphans()...)

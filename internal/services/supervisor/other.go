@@ -5,6 +5,7 @@ package supervisor
 import (
 	"context"
 	"errors"
+	"os"
 
 	"roost"
 )
@@ -19,3 +20,6 @@ func Check(roost.Service) error { return nil }
 
 // Start fails here.
 func Start(context.Context, Options, ...string) (*Client, error) { return nil, errLinux }
+
+// Gather does nothing here.
+func Gather(*os.File) (undo func()) { return func() {} }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -40,7 +41,24 @@ func newOutput(dir string, id roost.ServiceID) (*output, error) {
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC); err != nil {
 		return nil, err
 	}
-	return openOutput(dir, id, fds, nil)
+	return openOutput(dir, id, fds, readTail(logPath(dir, id)))
+}
+
+func logPath(dir string, id roost.ServiceID) string { return filepath.Join(dir, fileName(id)+".log") }
+
+// readTail returns the last whole lines of a log that an earlier supervisor has written.
+func readTail(path string) []byte {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	_, err = f.Seek(-tailSize, io.SeekEnd) // fails if the file is shorter
+	text, _ := io.ReadAll(io.LimitReader(f, tailSize))
+	if err == nil {
+		_, text, _ = bytes.Cut(text, []byte("\n"))
+	}
+	return text
 }
 
 // openOutput goes on with a pipe.
@@ -48,7 +66,7 @@ func openOutput(dir string, id roost.ServiceID, pipe [2]int, tail []byte) (*outp
 	unix.CloseOnExec(pipe[0])
 	unix.CloseOnExec(pipe[1])
 	unix.SetNonblock(pipe[0], true)
-	o := &output{path: filepath.Join(dir, fileName(id)+".log"), read: os.NewFile(uintptr(pipe[0]), "output"),
+	o := &output{path: logPath(dir, id), read: os.NewFile(uintptr(pipe[0]), "output"),
 		write: os.NewFile(uintptr(pipe[1]), "output"), done: make(chan struct{}), tail: tail, readers: map[chan []byte]struct{}{}}
 	var err error
 	if o.raw, err = o.read.SyscallConn(); err == nil {

@@ -36,3 +36,16 @@ func TestOutputIsWrittenAgainAfterItCouldNotBe(t *testing.T) {
 		t.Errorf("%q %v", text, err)
 	}
 }
+
+func TestOutputOutlivesTheSupervisor(t *testing.T) {
+	dir := t.TempDir()
+	write(t, logPath(dir, "shop"), strings.Repeat("x", 2*tailSize)+"\none\ntwo\n")
+	o, err := newOutput(dir, "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer o.close()
+	if got := string(o.lines(10)); got != "one\ntwo\n" || o.words() != "" {
+		t.Errorf("lines %.100q, last words %.100q", got, o.words())
+	}
+}

@@ -97,3 +97,16 @@ func pauseFiles(listeners []*os.File) {
 		}
 	}
 }
+
+// Gather sends all new connections to the first of the engine's sockets at one address, which is the one that a program will get. Call
+// it before the engine stops accepting, and call undo if the engine keeps the sockets.
+func Gather(first *os.File) (undo func()) {
+	with := func(f func(*socket) error) {
+		if d, err := newDescriptor(first); err == nil {
+			f(&socket{file: d})
+			d.Close()
+		}
+	}
+	with(func(s *socket) error { return s.choose(0) })
+	return func() { with((*socket).chooseAny) }
+}

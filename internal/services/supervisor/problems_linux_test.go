@@ -26,7 +26,7 @@ func TestProgramsThatCannotStart(t *testing.T) {
 	if os.Geteuid() == 0 {
 		user, userProblem = "nobodyy", `there is no user "nobodyy" here`
 	}
-	h := newHost(t)
+	h, other := newHost(t), fmt.Sprint(porttest.FreePort(t))
 	var services []roost.Service
 	words := map[roost.ServiceID]string{}
 	for id, test := range map[roost.ServiceID]struct {
@@ -40,7 +40,7 @@ func TestProgramsThatCannotStart(t *testing.T) {
 		"missing":   {roost.Service{Command: []string{"/no/server"}}, `command not found: /no/server`},
 		"forbidden": {roost.Service{Command: []string{"./plain"}, Dir: dir}, `not allowed: user [a-z0-9]+ may not execute DIR/plain; allow it with chmod \+x`},
 		"user":      {roost.Service{Command: []string{"true"}, User: user}, userProblem},
-		"port":      {roost.Service{Command: goServer(), Port: 3001}, `listens on port 3000, not 3001; set "port: 3000"`},
+		"port":      {roost.Service{Command: []string{"/proc/self/exe", "serve", other}}, `listens on port ` + other + `, not 3000; set "port: ` + other + `"`},
 	} {
 		test.ID = id
 		services = append(services, test.Service)

@@ -19,18 +19,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost"
+	"roost/internal/services/group"
 	"roost/internal/services/lifecycle"
 )
 
 // supervisor is the process.
 type supervisor struct {
-	o        Options
-	start    time.Time // of the clock that now reads
-	lock     *os.File  // of the state directory, which is nobody else's
-	listener *net.UnixListener
-	forwards forwards
-	running  sync.WaitGroup
-	over     chan struct{} // closed when all services have ended for good
+	o         Options
+	start     time.Time // of the clock that now reads
+	lock      *os.File  // of the state directory, which is nobody else's
+	listener  *net.UnixListener
+	forwards  forwards
+	selfCalls selfCalls
+	running   sync.WaitGroup
+	over      chan struct{} // closed when all services have ended for good
 
 	// calls is held by whoever answers a call, and alone by who changes what services there are, or replaces the process.
 	calls     sync.RWMutex
@@ -57,6 +59,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if asked() {
 		return nil
 	}
+	s.forwards.log, s.selfCalls.forwards = s.log, &s.forwards
 	caller, err := s.resume()
 	if err != nil {
 		return fmt.Errorf("take over from the supervisor before: %w", err)
@@ -76,6 +79,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 
 	s.running.Go(s.accept)
+	s.running.Go(func() { group.ReapOrphans(s.over) })
 	if caller != nil {
 		s.running.Go(func() { s.serve(caller, &reply{Version: o.Version}) })
 	}
@@ -93,6 +97,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	s.listener.Close()
 	s.unwatchAll()
 	s.running.Wait()
+	s.selfCalls.running.Wait()
 	s.forwards.emptying.Wait()
 	s.forwards.interrupt()
 	if forgotten { // nobody else cleans up
@@ -226,49 +231,57 @@ func (s *supervisor) removed(v *service) {
 		s.calls.Lock()
 		defer s.calls.Unlock()
 		gone := false
-		if !v.do(func() { gone = v.machine.State == lifecycle.Removed && len(v.others.all) == 0 }) || !gone {
+		if !v.do(func() { gone = v.first.machine.State == lifecycle.Removed && len(v.others) == 0 }) || !gone {
 			return
 		}
 		delete(s.services, v.id)
 		v.close()
-		s.finish()
+		if s.ending {
+			s.endNext()
+		}
 	})
-}
-
-func (v *service) close() {
-	close(v.quit)
-	v.running.Wait()
-	if v.first == nil {
-		v.output.close()
-	}
 }
 
 // end ends all services.
 func (s *supervisor) end() {
 	s.calls.Lock()
 	defer s.calls.Unlock()
-	if s.ending {
-		return
+	if !s.ending {
+		s.ending = true
+		s.endNext()
 	}
-	s.ending = true
-	s.leave(slices.Collect(maps.Keys(s.keys)), true)
-	closeAll(s.release(nil)) // from now on, clients are refused
-	s.finish()
+}
+
+// endNext ends the services that no remaining one depends on. The others keep their addresses meanwhile. s.calls is held.
+func (s *supervisor) endNext() {
+	needed := map[roost.ServiceID]bool{}
+	for _, v := range s.services {
+		v.do(func() {
+			for _, id := range v.first.machine.Service.DependsOn {
+				needed[id] = true
+			}
+		})
+	}
+	next := slices.DeleteFunc(slices.Collect(maps.Keys(s.keys)), func(id roost.ServiceID) bool { return needed[id] })
+	if len(next) == 0 && len(s.keys) == len(s.services) { // they depend on each other
+		next = slices.Collect(maps.Keys(s.keys))
+	}
+	s.leave(next, true)
+	closeAll(s.release(s.keys)) // from now on, their clients are refused
+	if len(s.services) == 0 {
+		close(s.over)
+	}
 }
 
 // kill cuts short what end waits for.
 func (s *supervisor) kill() {
-	s.calls.RLock()
-	defer s.calls.RUnlock()
+	s.calls.Lock()
+	defer s.calls.Unlock()
+	clear(s.keys)
 	for _, v := range s.services {
 		v.do(func() { v.step(lifecycle.Unwanted{Last: true, Now: true}) })
 	}
-}
-
-func (s *supervisor) finish() {
-	if s.ending && len(s.services) == 0 {
-		close(s.over)
-	}
+	closeAll(s.release(nil))
 }
 
 // apply says which services are wanted. It changes nothing if it fails, or if the client has given up meanwhile: that one counts on it.
@@ -312,7 +325,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 		if s.addresses[key] == nil || !s.addresses[key].isOpen() {
 			a, err := s.openAddress(key, w, files)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", w.ID, err)
+				return nil, &AddressError{w.ID, err.Error()}
 			}
 			fresh[key] = a
 		}
@@ -404,6 +417,10 @@ func (s *supervisor) openAddress(key string, w roost.Service, given map[string][
 			return nil, err
 		}
 	}
+	a.mu.Lock()
+	a.known = loadTraits(s.o.State, w.ID).Families
+	a.mu.Unlock()
+	s.selfCalls.yield(a.port())
 	if len(given[key]) > 0 {
 		return a, a.adopt(given[key])
 	}

@@ -136,6 +136,7 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 	closeAll(given)
 	if err != nil {
 		a.Error, a.Unknown = err.Error(), errors.Is(err, ErrUnknown)
+		a.Address, _ = errors.AsType[*AddressError](err)
 	}
 	a.Addresses = addresses(with)
 	return c.send(a, with) == nil

@@ -1,12 +1,13 @@
 // Package supervisor keeps services running while balancers come and go. It is a process of its own, asked over a unix socket, and has
 // what can't be given back: listeners, the kernel's notifications, and children. A new version takes its place by execve.
 //
-//	Client ── unix socket ──▶ supervisor ──▶ service: a goroutine that does what its lifecycle.Machine decides
+//	Client ── unix socket ──▶ supervisor ──▶ service: a goroutine that does what the lifecycle.Machine of each instance decides
 //	                              │             │ start, freeze, thaw, end
 //	                              ▼             ▼
 //	                           address ──────▶ program
 //
-// Guarantee: whoever has connected to an address of a service is answered by its program, this instance or the next one.
+// Guarantee: a client that has connected to a service's address is served by its program, this instance or the next one, which sees the
+// client's own address. Where both cannot hold, the client is reset and that is logged.
 //
 // Trap: when the supervisor is killed, programs go on with what they have, but nobody starts them again, and they can't listen any more.
 // The next supervisor ends them.
@@ -38,10 +39,11 @@ type Status struct {
 	State       string          `json:"state"`
 	Since       time.Time       `json:"since"` // of State
 	Starts      int             `json:"starts"`
-	Started     time.Time       `json:"started,omitzero"` // of this instance; zero: never
-	Woken       time.Time       `json:"woken,omitzero"`   // when it last started or thawed
-	Wakes       int             `json:"wakes"`            // how often it started or thawed
-	Took        time.Duration   `json:"took,omitempty"`   // from Woken until it ran
+	Started     time.Time       `json:"started,omitzero"`   // of this instance; zero: never
+	Woken       time.Time       `json:"woken,omitzero"`     // when it last started or thawed
+	Wakes       int             `json:"wakes"`              // how often it started or thawed
+	Took        time.Duration   `json:"took,omitempty"`     // from Woken until it ran
+	WokenBy     string          `json:"woken_by,omitempty"` // the client that caused that
 	Problem     string          `json:"problem,omitempty"`
 	Refusing    bool            `json:"refusing,omitempty"` // the engine answers with 503, and Retry
 	Retry       time.Duration   `json:"retry,omitempty"`
@@ -52,6 +54,7 @@ type Status struct {
 	Instances   int             `json:"instances"`         // that run or are frozen
 
 	// Only Client.Status has these, of all instances together.
+	KeptUpBy  string        `json:"kept_up_by,omitempty"`
 	Processes int           `json:"processes,omitempty"`
 	CPU       time.Duration `json:"cpu,omitempty"`
 	Memory    int64         `json:"memory,omitempty"`
@@ -74,3 +77,11 @@ var (
 	ErrRunning    = errors.New("a supervisor already runs")
 	ErrUnknown    = errors.New("no such service")
 )
+
+// AddressError is the error of Client.Apply if the address of one service cannot be opened.
+type AddressError struct {
+	Service roost.ServiceID
+	Text    string
+}
+
+func (e *AddressError) Error() string { return string(e.Service) + ": " + e.Text }

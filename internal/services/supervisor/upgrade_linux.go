@@ -25,12 +25,13 @@ import (
 )
 
 const (
-	stateVariable = "ROOST_SUPERVISOR_STATE" // the descriptor of a file in memory with a state
-	askVariable   = "ROOST_SUPERVISOR_ASK"   // a stateFormat: can this binary go on with it?
-	stateFormat   = 2                        // grows when an older version couldn't go on
-	aloneFormat   = 1                        // of a state in which no service has further instances
-	yes           = "roost can take over\n"
-	askTime       = 10 * time.Second
+	stateVariable  = "ROOST_SUPERVISOR_STATE" // the descriptor of a file in memory with a state
+	askVariable    = "ROOST_SUPERVISOR_ASK"   // a stateFormat: can this binary go on with it?
+	stateFormat    = 3                        // grows when an older version couldn't go on
+	separateFormat = 2                        // of a state in which no program has a gate
+	aloneFormat    = 1                        // of a state in which no service has further instances
+	yes            = "roost can take over\n"
+	askTime        = 10 * time.Second
 )
 
 // state is a supervisor on its way through execve. Descriptors are numbers that stay open. Fields may be added.
@@ -40,6 +41,11 @@ type (
 		Addresses              []savedAddress
 		Services               []savedService
 		Forwards               []savedForward
+		SelfCalls              []savedSelfListener
+	}
+	savedSelfListener struct {
+		FD   int
+		Port uint16
 	}
 	savedAddress struct {
 		Key, Text string
@@ -67,16 +73,22 @@ type (
 		Program *savedProgram
 		Scale   lifecycle.Scale
 		Others  []savedService // further instances, which have no output of their own
+		Shares  bool           // a further instance has a sharedQueue
 	}
 	savedProgram struct {
-		Number, Address      int
-		Container            *savedContainer
-		Process              launch.Saved
-		Group                group.Saved
-		Taken                []int
-		Given, Listens, Told bool
-		Problem              string
-		Used                 time.Duration
+		Number, Address        int
+		Container              *savedContainer
+		Process                launch.Saved
+		Group                  group.Saved
+		Taken                  []int
+		Given, Listens, Told   bool
+		Problem                string
+		Used                   time.Duration
+		Ready                  roost.Readiness
+		HidePort               *bool // nil: as namesNode returns
+		Gated, GateOpen, Again bool
+		Notice                 string
+		SelfCalls              []int // listeners in its container
 	}
 )
 
@@ -109,9 +121,6 @@ func (s *supervisor) upgrade(c *conn, path string) error {
 	}()
 	for _, v := range s.services {
 		held = append(held, v.hold())
-		for _, x := range v.others.all { // v does not change them now
-			held = append(held, x.hold())
-		}
 		v.output.mu.Lock() // what is in the pipe is left for the next process
 		held = append(held, v.output.mu.Unlock)
 	}
@@ -156,7 +165,10 @@ func (s *supervisor) format() int {
 	format := aloneFormat
 	for _, v := range s.services {
 		v.do(func() {
-			if v.machine.Service.Max > 1 || len(v.others.all) > 0 {
+			if v.first.machine.Service.Max > 1 || len(v.others) > 0 {
+				format = max(format, separateFormat)
+			}
+			if slices.ContainsFunc(v.programs(), func(p *program) bool { return p.gate != nil }) {
 				format = stateFormat
 			}
 		})
@@ -187,25 +199,34 @@ func asked() bool {
 	return os.Getenv(askVariable) != ""
 }
 
-// hold stops a service between two steps, until release is called. Its program runs on, but its calls of bind and listen wait.
+func (s *service) programs() (all []*program) {
+	for _, i := range s.instances() {
+		if i.program != nil {
+			all = append(all, i.program)
+		}
+	}
+	return all
+}
+
+// hold stops a service between two steps, until release is called. Its programs run on, but their filtered calls wait.
 func (s *service) hold() (release func()) {
 	for {
-		var p *program
-		s.do(func() { p = s.program })
-		if p != nil {
+		var programs []*program
+		s.do(func() { programs = s.programs() })
+		for _, p := range programs {
 			p.group.agent.hold()
 			p.saved = p.process.Saved() // meanwhile run answers what the program asks
 		}
 		same, resume := make(chan bool), make(chan struct{})
 		s.running.Go(func() {
 			s.do(func() {
-				same <- s.program == p
+				same <- slices.Equal(s.programs(), programs)
 				<-resume
 			})
 		})
 		release = func() {
 			close(resume)
-			if p != nil {
+			for _, p := range programs {
 				p.process.Continue()
 				p.group.agent.release()
 			}
@@ -232,7 +253,10 @@ func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
 			return i
 		}
 		places[a] = len(saved.Addresses)
-		to := savedAddress{Text: a.text, Port: a.host.Port, Known: a.known}
+		to := savedAddress{Text: a.text, Port: a.host.Port, Known: map[launch.Family]bool{}}
+		for _, family := range a.known {
+			to.Known[family] = true
+		}
 		for _, list := range a.all {
 			for _, l := range list {
 				entry := savedSocket{FD: -1, Family: l.family, Left: l.left, Cookie: l.cookie, Front: a.front[l.family] == l, Released: l.released, Takes: l.takes}
@@ -249,28 +273,35 @@ func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
 		i := place(a)
 		saved.Addresses[i].Key = key
 	}
-	instance := func(v *service) savedService {
-		to := savedService{ID: v.id, Address: place(v.address), Machine: v.machine, Status: v.status}
-		if p := v.program; p != nil {
+	saveInstance := func(i *instance) savedService {
+		to := savedService{ID: i.id, Address: place(i.service.address), Machine: i.machine, Shares: i.shares()}
+		if p := i.program; p != nil {
 			to.Program = &savedProgram{Number: p.number, Address: place(p.address), Process: p.saved, Group: p.group.Saved(),
-				Given: p.given, Listens: p.listens, Told: p.told, Problem: p.problem, Used: p.used}
+				Given: p.given, Listens: p.listens, Told: p.told, Problem: p.problem, Used: p.used, Ready: p.ready, HidePort: &p.hidePort,
+				Gated: p.gate != nil, GateOpen: p.gate != nil && p.gate.open.Load(), Again: p.again, Notice: p.notice}
 			for _, l := range p.taken {
-				if !l.released {
+				if !l.released && !l.empties {
 					to.Program.Taken = append(to.Program.Taken, number(l.file))
 				}
+			}
+			for _, l := range s.selfCalls.all(p) {
+				to.Program.SelfCalls = append(to.Program.SelfCalls, number(l.file))
 			}
 			to.Program.Container = p.group.save(number)
 		}
 		return to
 	}
 	for id, v := range s.services {
-		to := instance(v)
-		to.Key, to.Scale = s.keys[id], v.others.scale
+		to := saveInstance(v.first)
+		to.Key, to.Scale, to.Status = s.keys[id], v.scale, v.status
 		to.Output, to.Tail, to.Last = [2]int{number(v.output.read), number(v.output.write)}, v.output.tail, v.output.last
-		for _, x := range v.others.all {
-			to.Others = append(to.Others, instance(x))
+		for _, i := range v.others {
+			to.Others = append(to.Others, saveInstance(i))
 		}
 		saved.Services = append(saved.Services, to)
+	}
+	for _, l := range s.selfCalls.all(nil) {
+		saved.SelfCalls = append(saved.SelfCalls, savedSelfListener{number(l.file), l.port})
 	}
 	for _, f := range forwards {
 		saved.Forwards = append(saved.Forwards, f.save(keep))
@@ -295,13 +326,9 @@ func (s *supervisor) resume() (*conn, error) {
 	if err := json.NewDecoder(file).Decode(&saved); err != nil {
 		return nil, err
 	}
-	open := func(fd int, name string) *os.File {
-		unix.CloseOnExec(fd)
-		return os.NewFile(uintptr(fd), name)
-	}
 
-	s.lock = open(saved.Lock, "state directory")
-	listens := open(saved.Listener, "supervisor")
+	s.lock = inherit(saved.Lock, "state directory")
+	listens := inherit(saved.Listener, "supervisor")
 	listener, err := net.FileListener(listens)
 	if err != nil {
 		return nil, err
@@ -318,7 +345,7 @@ func (s *supervisor) resume() (*conn, error) {
 			return nil, err
 		}
 		a.host.Port = from.Port
-		maps.Copy(a.known, from.Known)
+		a.known = slices.Sorted(maps.Keys(from.Known))
 		for _, f := range from.Sockets {
 			l := &socket{family: f.Family, left: f.Left, cookie: f.Cookie, released: f.Released, takes: f.Takes}
 			if f.FD >= 0 {
@@ -339,68 +366,110 @@ func (s *supervisor) resume() (*conn, error) {
 	for _, f := range saved.Forwards {
 		s.forwards.resume(f)
 	}
-	var all []*service
-	instance := func(from savedService, o *output, first *service) (v *service, err error) {
-		v = newService(s, from.ID, o)
-		v.machine, v.status, v.address, v.first = from.Machine, from.Status, places[from.Address], first
-		all = append(all, v)
-		if f := from.Program; f != nil {
-			p := &program{number: f.Number, address: places[f.Address], ended: make(chan struct{}), given: f.Given, listens: f.Listens, told: f.Told, problem: f.Problem, used: f.Used}
-			for _, fd := range f.Taken {
-				p.taken = append(p.taken, taken[fd])
-			}
-			if p.group, err = v.resumeProcesses(p, f.Group, f.Container); err != nil {
-				return nil, err
-			}
-			if p.process, err = launch.Resume(f.Process, v.describe(p, v.machine.Relayed != "")); err != nil {
-				return nil, err
-			}
-			v.program = p
-			v.attend(p, v.machine.Relayed != "" && v.machine.State == lifecycle.Starting)
-			if p.listens && first == nil { // perhaps for less than a second
-				v.running.Go(func() { v.settle(p) })
-			}
-		}
-		return v, nil
-	}
 	for _, from := range saved.Services {
-		o, err := openOutput(s.o.State, from.ID, from.Output, from.Tail)
-		if err != nil {
+		if err := s.resumeService(from, places, taken); err != nil {
 			return nil, err
-		}
-		o.last = from.Last
-		v, err := instance(from, o, nil)
-		if err != nil {
-			return nil, err
-		}
-		s.services[from.ID], s.states[from.ID] = v, from.Status
-		if from.Key != "" {
-			s.keys[from.ID] = from.Key
-		}
-		v.others.scale = from.Scale
-		for _, other := range from.Others {
-			x, err := instance(other, o, v)
-			if err != nil {
-				return nil, err
-			}
-			v.others.all = append(v.others.all, x)
 		}
 	}
-	slices.Reverse(all) // the first instances ask the others
-	for _, v := range all {
+	for _, l := range saved.SelfCalls {
+		s.selfCalls.resume(selfListener{file: inherit(l.FD, "listener"), port: l.Port})
+	}
+	s.calls.RLock() // a service may end at once
+	defer s.calls.RUnlock()
+	for _, v := range s.services {
 		v.running.Go(v.run)
 		v.do(func() {
-			if v.machine.State == lifecycle.Stopped || v.machine.State == lifecycle.Frozen {
-				if e := v.watch(); e != nil {
-					v.step(e)
-				}
+			for _, i := range v.instances() {
+				i.goOn()
 			}
-			v.changed() // the version before may have known less, or had no time to forget it
+			v.changed = true // the version before may have known less, or had no time to forget it
 		})
 	}
-	connection, err := net.FileConn(open(saved.Caller, "client"))
+	connection, err := net.FileConn(inherit(saved.Caller, "client"))
 	if err != nil {
 		return nil, nil // it has gone
 	}
 	return &conn{UnixConn: connection.(*net.UnixConn)}, nil
+}
+
+// inherit makes a file of a descriptor that has outlived execve.
+func inherit(fd int, name string) *os.File {
+	unix.CloseOnExec(fd)
+	return os.NewFile(uintptr(fd), name)
+}
+
+// resumeService restores a service, with the addresses in their saved order and the sockets by descriptor.
+func (s *supervisor) resumeService(from savedService, places []*address, taken map[int]*socket) error {
+	o, err := openOutput(s.o.State, from.ID, from.Output, from.Tail)
+	if err != nil {
+		return err
+	}
+	o.mu.Lock() // the program may have written more already
+	o.last += from.Last
+	o.mu.Unlock()
+	v := newService(s, from.ID, o)
+	v.address, v.scale, v.status = places[from.Address], from.Scale, from.Status
+	v.first.wakes = wakes{count: v.status.Wakes, last: v.status.Woken, took: v.status.Took, client: v.status.WokenBy}
+	v.first.retry = v.status.Retry
+	s.services[from.ID], s.states[from.ID] = v, from.Status
+	if from.Key != "" {
+		s.keys[from.ID] = from.Key
+	}
+	err = v.first.resume(from, places, taken)
+	for _, other := range from.Others {
+		i := &instance{id: other.ID, service: v, queue: separateQueue{}}
+		if other.Shares {
+			i.queue = sharedQueue{}
+		}
+		v.others = append(v.others, i)
+		err = errors.Join(err, i.resume(other, places, taken))
+	}
+	return err
+}
+
+func (i *instance) resume(from savedService, places []*address, taken map[int]*socket) (err error) {
+	i.machine = from.Machine
+	f := from.Program
+	if f == nil {
+		return nil
+	}
+	p := &program{number: f.Number, address: places[f.Address], ended: make(chan struct{}), given: f.Given, listens: f.Listens, told: f.Told,
+		problem: f.Problem, used: f.Used, ready: f.Ready, again: f.Again, notice: f.Notice, asked: map[*socket]launch.Family{}}
+	if f.HidePort != nil {
+		p.hidePort = *f.HidePort
+	} else {
+		p.hidePort = namesNode(i.machine.Service.Command)
+	}
+	if f.Gated {
+		p.gate = new(gate)
+		p.gate.open.Store(f.GateOpen)
+	}
+	for _, fd := range f.Taken {
+		p.taken = append(p.taken, taken[fd])
+	}
+	if err := i.resumeProcesses(p, f.Group, f.Container); err != nil {
+		return err
+	}
+	for _, fd := range f.SelfCalls {
+		i.service.sup.selfCalls.addContainer(p, inherit(fd, "listener"))
+	}
+	relayed := i.machine.Relayed != ""
+	if p.process, err = launch.Resume(f.Process, i.describe(p, relayed)); err != nil {
+		return err
+	}
+	i.program = p
+	i.attend(p, relayed && i.machine.State == lifecycle.Starting)
+	return nil
+}
+
+// goOn starts again what was waiting for the instance before execve.
+func (i *instance) goOn() {
+	if p := i.program; p != nil && p.listens {
+		i.listening(p)
+	}
+	if i.machine.State == lifecycle.Stopped || i.machine.State == lifecycle.Frozen {
+		if e := i.watch(); e != nil {
+			i.step(e)
+		}
+	}
 }

@@ -1,0 +1,70 @@
+package supervisor
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+
+	"roost"
+)
+
+// checkServer runs the readiness checks that connect to the program.
+func checkServer(ctx context.Context, r roost.Readiness, port int) error {
+	address := fmt.Sprint("127.0.0.1:", port)
+	if r.HTTP != "" {
+		if err := checkHTTP(ctx, address, r.HTTP); err != nil {
+			return fmt.Errorf("GET %s: %w", r.HTTP, err)
+		}
+	}
+	if r.Protocol == "postgres" {
+		return checkPostgres(ctx, address)
+	}
+	return nil
+}
+
+func checkHTTP(ctx context.Context, address, path string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+	if err != nil {
+		return err
+	}
+	req.Host = "localhost"
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	resp.Body.Close()
+	if resp.StatusCode < 200 || resp.StatusCode > 399 {
+		return fmt.Errorf("status %d", resp.StatusCode)
+	}
+	return nil
+}
+
+// checkPostgres works like pg_isready: each reply to a startup message counts, except the error cannot_connect_now.
+func checkPostgres(ctx context.Context, address string) error {
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	const startup = "\x00\x03\x00\x00user\x00postgres\x00application_name\x00roost readiness check\x00\x00"
+	if _, err := c.Write(append(binary.BigEndian.AppendUint32(nil, 4+uint32(len(startup))), startup...)); err != nil {
+		return err
+	}
+	kind := make([]byte, 1)
+	if _, err := io.ReadFull(c, kind); err != nil {
+		return fmt.Errorf("read PostgreSQL's reply: %w", err)
+	}
+	if kind[0] != 'E' {
+		return nil
+	}
+	if fields, _ := io.ReadAll(io.LimitReader(c, 4<<10)); bytes.Contains(fields, []byte("C57P03\x00")) { // it closes after an error
+		return errors.New("PostgreSQL does not accept connections yet")
+	}
+	return nil
+}

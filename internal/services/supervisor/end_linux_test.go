@@ -1,0 +1,54 @@
+package supervisor
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/machine/porttest"
+)
+
+// The application needs its database after SIGTERM, and then ignores the signal.
+func TestAServiceEndsBeforeTheOnesItDependsOn(t *testing.T) {
+	t.Parallel()
+	dir, database := t.TempDir(), porttest.Free(t)
+	app := command(t, "python3", "-c", `import signal, socket, sys, time, urllib.request
+def save(*_): open("saved", "wb").write(urllib.request.urlopen("http://" + sys.argv[1]).read())
+signal.signal(signal.SIGTERM, save)
+s = socket.create_server(("", 3000))
+time.sleep(1000)`, database)
+	h := newHost(t)
+	h.apply(roost.Service{Command: app, Dir: dir, Min: 1, DependsOn: []roost.ServiceID{"db"}, StopTimeout: 3 * time.Second},
+		roost.Service{ID: "db", Command: goServer(), Listeners: []string{database}})
+	h.untilState("running")
+	askTogether(t, 1, database)
+	if err := h.End(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if saved, err := os.ReadFile(filepath.Join(dir, "saved")); string(saved) != "hello" {
+		t.Errorf("after SIGTERM the application got %q, %v", saved, err)
+	}
+	h.untilLogged("shop: still ran 3 s after SIGTERM")
+}
+
+func TestOrphansOfAProgramAreCollected(t *testing.T) {
+	t.Parallel()
+	dir, h := t.TempDir(), newHost(t)
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.apply(roost.Service{Command: []string{"sh", "-c", `(sleep 0.1 & echo $! >orphan); exec "$0" serve 3000`, self}, Dir: dir, Min: 1})
+	h.untilState("running")
+	pid, err := os.ReadFile(filepath.Join(dir, "orphan"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	waitFor(t, "the orphan is collected", func() bool {
+		_, err := os.Stat("/proc/" + strings.TrimSpace(string(pid)))
+		return err != nil
+	})
+}

@@ -1,0 +1,229 @@
+package supervisor
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"roost/internal/services/launch"
+	"roost/internal/services/sockets"
+)
+
+// A program reads its clients' addresses correctly only from a socket of the family that it has asked for, and no client can be moved
+// from one socket to another. So an address without a host starts with two sockets: one for IPv4, and a dual-stack one, which gets only
+// IPv6 clients while the other exists. Once the families of the program are known, only its own are opened.
+//
+//	the program binds    it gets
+//	IPv4                 the IPv4 socket
+//	IPv4 and IPv6        both sockets
+//	dual-stack           the dual-stack socket; but the IPv4 one if clients from other hosts already wait there
+
+// isAnywhere reports whether the address has no host.
+func (a *address) isAnywhere() bool { return a.host.IP == nil || a.host.IP.IsUnspecified() }
+
+// isDualStack reports whether a program with these families accepts IPv4 clients from an IPv6 socket.
+func isDualStack(families []launch.Family) bool {
+	return slices.Contains(families, launch.IPv6) && !slices.Contains(families, launch.IPv4)
+}
+
+// expects reports whether the next program will probably take a socket.
+func (a *address) expects(family launch.Family) bool {
+	if family == launch.IPv4 {
+		return !isDualStack(a.known)
+	}
+	return !slices.Equal(a.known, []launch.Family{launch.IPv4})
+}
+
+// openFamilies opens the front sockets that are expected and missing. Without IPv6, or without the right to open a low port again,
+// there are fewer. a.mu is held.
+func (a *address) openFamilies() {
+	if !a.isAnywhere() {
+		return
+	}
+	for _, family := range []launch.Family{launch.IPv6, launch.IPv4} {
+		if a.expects(family) && a.frontOf(family) == nil {
+			a.openFront(family)
+		}
+	}
+}
+
+// openFront returns nil if the socket cannot be opened. a.mu is held.
+func (a *address) openFront(family launch.Family) *socket {
+	s, err := openSocket(a.host, family, false)
+	if err != nil {
+		return nil
+	}
+	a.add(s)
+	a.spread(s.family)
+	return s
+}
+
+// frontOf returns the front socket of a family, or nil. Both kinds of IPv6 count as one. a.mu is held.
+func (a *address) frontOf(family launch.Family) *socket {
+	if s := a.front[family]; s != nil || family == launch.IPv4 {
+		return s
+	}
+	if s := a.front[launch.IPv6]; s != nil {
+		return s
+	}
+	return a.front[launch.IPv6Only]
+}
+
+// closest returns the front socket of a family, or else any. Most programs cope with that. a.mu is held.
+func (a *address) closest(family launch.Family) (*socket, error) {
+	if s := a.frontOf(family); s != nil {
+		return s, nil
+	}
+	if family == launch.IPv6Only && a.front[launch.IPv4] != nil { // the program binds IPv4 separately
+		return nil, launch.ErrUnused
+	}
+	for _, s := range a.front {
+		return s, nil
+	}
+	return nil, listenError(a.text, net.ErrClosed)
+}
+
+// listener returns the front socket for the first instance's program, which binds a family. hasIPv4 is set if it has
+// bound IPv4 separately.
+func (a *address) listener(family launch.Family, hasIPv4 bool) (*socket, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.isAnywhere() || len(a.front) == 0 {
+		return a.closest(family)
+	}
+	v4 := a.front[launch.IPv4]
+	replacesIPv4 := family == launch.IPv6 && v4 != nil && !hasIPv4
+	if replacesIPv4 && a.hasRemoteIPv4Clients() {
+		return v4, nil
+	}
+	if a.frontOf(family) == nil {
+		a.openFront(min(family, launch.IPv6)) // IPv6Only is served by a dual-stack socket
+	}
+	if replacesIPv4 && a.front[launch.IPv6] != nil {
+		a.drop(v4)
+	}
+	return a.closest(family)
+}
+
+func (a *address) hasRemoteIPv4Clients() bool {
+	waiters, err := sockets.Waiters(a.port())
+	return err != nil || slices.ContainsFunc(waiters, func(w sockets.Waiter) bool { return w.IPv4 && !sockets.IsLocal(w.Client.Addr(), w.Local.Addr()) })
+}
+
+// shared returns the front socket for a further instance that shares the first one's queue.
+func (a *address) shared(family launch.Family) (*socket, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.closest(family)
+}
+
+// another returns a separate socket for a further instance, which has taken some.
+func (a *address) another(family launch.Family, taken []*socket) (*socket, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	front, err := a.closest(family)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range taken {
+		if s.family == front.family {
+			return s, nil
+		}
+	}
+	a.spread(front.family) // or the kernel would choose the new one, too
+	s, err := openSocket(a.host, front.family, false)
+	if err != nil {
+		return nil, listenError(a.text, err)
+	}
+	a.all[s.family] = append(a.all[s.family], s)
+	return s, nil
+}
+
+// settleTime returns how long a program that has begun to listen may take to bind its other family. Clients of that family wait as
+// long, so it is short unless the last program has bound both.
+func (a *address) settleTime(taken []*socket) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.known) > 1 && len(taken) < len(a.front) {
+		return time.Second
+	}
+	return 100 * time.Millisecond
+}
+
+// settle closes the front sockets that a program has not taken, and remembers the families that it has asked for, if they are given.
+// It reports whether a dual-stack program got the IPv4 socket.
+func (a *address) settle(taken []*socket, asked []launch.Family) (narrowed bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(asked) > 0 {
+		a.known = asked
+	}
+	if !slices.ContainsFunc(taken, func(s *socket) bool { return a.front[s.family] == s }) {
+		return false // the address was given away
+	}
+	for _, s := range a.front {
+		if !slices.Contains(taken, s) {
+			a.drop(s)
+		}
+	}
+	return isDualStack(asked) && a.front[launch.IPv4] != nil
+}
+
+// widen replaces the IPv4 socket of a dual-stack program that is about to end, and reports whether it did. IPv4 clients reach the new
+// socket only when the old ones are closed; until then they retry. a.mu is held.
+func (a *address) widen(old *socket) bool {
+	if old.family != launch.IPv4 || !a.isAnywhere() || !isDualStack(a.known) || a.front[launch.IPv6] == nil && a.openFront(launch.IPv6) == nil {
+		return false
+	}
+	delete(a.front, launch.IPv4)
+	old.left, old.takes = now(), false
+	for _, s := range a.all[launch.IPv4] {
+		if !s.released {
+			s.pause()
+		}
+	}
+	return true
+}
+
+// drop closes a socket at once that no program has, and forwards its local clients. Unlike empty, it does not wait for handshakes,
+// because the socket would hide the others from its family's clients meanwhile. a.mu is held.
+func (a *address) drop(s *socket) {
+	if a.front[s.family] == s {
+		delete(a.front, s.family)
+	}
+	s.empties = true
+	s.pause()
+	var waiting []int
+	s.control(func(fd int) error {
+		unix.SetNonblock(fd, true)
+		for {
+			n, _, err := unix.Accept4(fd, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
+			if err == nil {
+				waiting = append(waiting, n)
+			} else if err != unix.EINTR && err != unix.ECONNABORTED {
+				return nil
+			}
+		}
+	})
+	a.unlist(s)
+	to, resets := a.lockedTarget(), 0
+	for _, fd := range waiting {
+		if errors.Is(a.forwards.add(fd, func(netip.AddrPort) string { return to }), errReset) {
+			resets++
+		}
+	}
+	a.forwards.report(a.text, resets)
+}
+
+// hasGlobalIPv6 reports whether other hosts may reach this one by IPv6.
+func hasGlobalIPv6() bool {
+	all, err := net.InterfaceAddrs()
+	return err != nil || slices.ContainsFunc(all, func(a net.Addr) bool {
+		n, ok := a.(*net.IPNet)
+		return ok && n.IP.To4() == nil && n.IP.IsGlobalUnicast()
+	})
+}

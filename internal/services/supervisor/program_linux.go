@@ -1,0 +1,319 @@
+package supervisor
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"roost"
+	"roost/internal/services/group"
+	"roost/internal/services/launch"
+	"roost/internal/services/lifecycle"
+	"roost/internal/services/sockets"
+)
+
+// program is one run of a service's command.
+type program struct {
+	number   int
+	address  *address
+	group    *processes
+	process  *launch.Process
+	ready    roost.Readiness           // as configured at its start
+	hidePort bool                      // as in launch.Program
+	gate     *gate                     // nil: its calls of accept are not filtered
+	saved    launch.Saved              // while the service is on hold
+	ended    chan struct{}             // closed when no process is left
+	taken    []*socket                 // of address: it has them, or will soon
+	asked    map[*socket]launch.Family // the family for which it got each of them; empty after an upgrade
+	given    bool                      // it has one of the sockets
+	listens  bool
+	told     bool          // SIGTERM was sent
+	used     time.Duration // CPU time, when load asked
+	still    bool          // frozen for the time of a step
+	problem  string        // why it was killed at its start
+	again    bool          // the next start will not have that problem
+	notice   string        // a limitation that operators should know of while it runs
+}
+
+func (i *instance) start(a lifecycle.Start) lifecycle.Event {
+	s, of := i.service, &i.machine.Service
+	p := &program{number: a.Instance, address: s.address, ended: make(chan struct{}), asked: map[*socket]launch.Family{}}
+	if a.Relayed {
+		s.sup.selfCalls.yield(of.Port)
+	} else {
+		p.hidePort = of.Port != p.address.port() && (s.traits.NodeCluster || namesNode(of.Command))
+		if hasChecks(of.Ready) || i.shares() {
+			p.gate = new(gate)
+		}
+	}
+	p.ready = of.Ready
+	if err := i.launch(p, a.Relayed); err != nil {
+		if p.group != nil {
+			p.group.Remove()
+		}
+		return lifecycle.Failed{Instance: a.Instance, Why: err.Error(), Relay: i == s.first && errors.Is(err, launch.ErrNoHandover)}
+	}
+	i.program = p
+	i.attend(p, a.Relayed)
+	return nil
+}
+
+// killTime is how long a killed process may take to end.
+const killTime = 5 * time.Second
+
+func (i *instance) launch(p *program, relayed bool) (err error) {
+	s := i.service
+	credential, environment, err := identity(i.machine.Service)
+	if err != nil {
+		return err
+	}
+	own, err := group.New(s.sup.groupName(i.id))
+	if err != nil {
+		return err
+	}
+	p.group = &processes{Group: own}
+	if left, _ := p.group.Processes(); len(left) > 0 { // of a supervisor that was killed
+		p.group.Kill()
+		if !p.group.Wait(killTime) {
+			return fmt.Errorf("%d processes of an earlier instance can't be ended; they may wait for a disk", len(left))
+		}
+	}
+	s.output.begin(credential)
+	what := i.describe(p, relayed)
+	what.Credential, what.Environment, what.Output, what.Group = credential, append(environment, p.group.Environment()), s.output.write, p.group.Dir()
+	if err := i.contain(p, &what); err != nil {
+		return err
+	}
+	if p.process, err = launch.Start(what); err != nil {
+		return err
+	}
+	i.warn("hold its processes together", p.group.Add(p.process.PID))
+	i.recordProgram(p)
+	return nil
+}
+
+// describe returns a program as launch needs it, also one that already runs.
+func (i *instance) describe(p *program, relayed bool) launch.Program {
+	of := i.machine.Service
+	what := launch.Program{Command: of.Command, Dir: of.Dir, Port: of.Port, HidePort: p.hidePort, Shares: i.shares()}
+	if relayed {
+		return what
+	}
+	what.Listener = func(f launch.Family) (file syscall.Conn, err error) {
+		err = errEnding
+		i.service.do(func() { file, err = i.listener(p, f) })
+		return file, err
+	}
+	what.Bound = func(b launch.Bind) {
+		if b.Problem != nil || b.Listens || b.Given || b.Unused.IsValid() {
+			i.service.do(func() { i.bound(p, b) })
+		}
+	}
+	what.Raised = func() {
+		if container := p.group.container.Load(); container != nil {
+			i.warn("end its container", container.KillUnlessHandled())
+		}
+	}
+	if p.gate != nil {
+		what.Gate = p.gate.state
+	}
+	return what
+}
+
+var errEnding = errors.New("the program is told to end")
+
+// listener is called when the program binds its port.
+func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
+	if state := i.machine.State; state == lifecycle.Draining || state == lifecycle.Ending || p.again {
+		return nil, errEnding
+	}
+	if s := i.service; !p.given && i.machine.Service.Port != p.address.port() {
+		cluster := hasNodeWorkers(p)
+		s.learn(traits{Families: s.traits.Families, NodeCluster: cluster})
+		if cluster && !p.hidePort { // the filter of a running program cannot be changed
+			p.problem, p.again = "uses the cluster module of node.js, so it is started again with support for that", true
+			i.warn("kill it", p.group.Kill())
+			return nil, errEnding
+		}
+	}
+	taken, err := i.queue.socket(p, f)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(p.taken, taken) {
+		p.taken = append(p.taken, taken)
+	}
+	p.asked[taken] = f
+	return taken.file, nil
+}
+
+// held returns the sockets that a program still has open, and the families for which it got them. Some programs bind their port once
+// only to see whether it is free.
+func (p *program) held() (open []*socket, families []launch.Family) {
+	if len(p.taken) == 0 {
+		return nil, nil
+	}
+	processes, _ := p.group.Processes()
+	for _, s := range p.taken {
+		if !s.released && !sockets.Holds(s.file, processes) {
+			continue
+		}
+		open = append(open, s)
+		if family, ok := p.asked[s]; ok {
+			families = append(families, family)
+		}
+	}
+	slices.Sort(families)
+	return open, families
+}
+
+// bound is called before a bind or listen of the program returns. So it accepts nothing before the machine knows that it listens.
+func (i *instance) bound(p *program, b launch.Bind) {
+	p.given = p.given || b.Given
+	if b.Replaced != nil {
+		i.service.sup.selfCalls.addContainer(p, b.Replaced)
+	}
+	switch {
+	case errors.Is(b.Problem, errEnding):
+	case b.Problem != nil:
+		if !p.given && p.problem == "" {
+			p.problem = b.Problem.Error()
+			i.warn("kill it", p.group.Kill())
+		}
+	case b.Unused.IsValid():
+		i.log(false, fmt.Sprintf("gets no clients at its socket for %s; it is reached at %s alone", b.Unused, p.address))
+	case b.Listens && b.Given && p.listens:
+		i.settleSoon(p)
+	case !b.Listens || p.listens || !b.Given && b.Port == i.machine.Service.Port:
+	case !b.Given:
+		i.step(lifecycle.Listening{Instance: p.number, Port: b.Port})
+	case p.told: // it would accept, and then end
+		i.warn("kill it", p.group.Kill())
+	default:
+		p.listens = true
+		if port := i.machine.Service.Port; i == i.service.first && port != p.address.port() && isApache(p) {
+			i.log(true, fmt.Sprintf("Apache sees port %d on its connections, so it skips <VirtualHost *:%d>; write <VirtualHost *>, or let it listen on %[1]d",
+				p.address.port(), port))
+		}
+		i.listening(p)
+	}
+}
+
+// listening follows the program's first listen, and is repeated after an upgrade of the supervisor.
+func (i *instance) listening(p *program) {
+	s := i.service
+	if port := i.machine.Service.Port; port != p.address.port() {
+		if err := s.sup.selfCalls.add(p, port); err != nil {
+			i.log(false, fmt.Sprintf("cannot call itself at localhost:%d, only at %s: %v", port, p.address, err))
+		}
+	}
+	i.settleSoon(p)
+	if i.machine.State == lifecycle.Starting {
+		i.awaitReady(p)
+	}
+}
+
+// settleSoon calls settle when the program has had time to bind its other family.
+func (i *instance) settleSoon(p *program) {
+	if i != i.service.first || !p.address.isAnywhere() {
+		return
+	}
+	wait := p.address.settleTime(p.taken)
+	i.service.running.Go(func() {
+		select {
+		case <-time.After(wait):
+			i.service.do(func() { i.settle(p) })
+		case <-p.ended:
+		}
+	})
+}
+
+// settle closes the sockets of the families that the program does not use.
+func (i *instance) settle(p *program) {
+	if i.program != p || i.machine.State == lifecycle.Draining || i.machine.State == lifecycle.Ending {
+		return
+	}
+	s := i.service
+	open, families := p.held()
+	if len(open) == 0 {
+		return
+	}
+	if len(families) > 0 {
+		s.learn(traits{Families: families, NodeCluster: s.traits.NodeCluster})
+	}
+	narrowed := p.address.settle(open, families)
+	p.taken = open
+	if narrowed && p.notice == "" {
+		const text = "refuses IPv6 clients until its next start, because IPv4 clients were already waiting at its first one; restart it to serve both"
+		matters := hasGlobalIPv6()
+		if matters {
+			p.notice, s.changed = text, true
+		}
+		i.log(matters, text)
+	}
+}
+
+// attend waits for what a program does.
+func (i *instance) attend(p *program, relayed bool) {
+	i.service.running.Go(func() { i.await(p) })
+	if relayed {
+		port := i.machine.Service.Port
+		i.service.running.Go(func() { i.seek(p, port) })
+	}
+}
+
+func (i *instance) await(p *program) {
+	s := i.service
+	exit := p.process.Wait()
+	e := lifecycle.Ended{Instance: p.number, Status: exit.Status, LastWords: lifecycle.LastWords(s.output.words())}
+	if exit.Signal != 0 {
+		e.Signal = unix.SignalName(exit.Signal)
+	}
+	if p.group.awaitsContainer() { // "run --detach" may end before we have heard of it
+		p.group.agent.catchUp()
+	}
+	if left, _ := p.group.Processes(); len(left) > 0 {
+		e.Left = len(left)
+		s.do(func() { i.ended(p, e) })
+		e.Left = 0
+	}
+	p.group.Wait(-1) // also for one that is not listed any more, but has not quite ended
+	s.do(func() { i.ended(p, e) })
+}
+
+func (i *instance) ended(p *program, e lifecycle.Ended) {
+	if e.Left > 0 {
+		if p.problem == "" {
+			i.step(e)
+		}
+		return
+	}
+	close(p.ended)
+	i.service.sup.selfCalls.remove(p)
+	p.group.Remove() // if it can't be, the next instance uses it
+	os.Remove(i.runningPath())
+	i.program, i.service.changed = nil, true
+	if p.problem == "" {
+		i.step(e)
+	} else {
+		i.step(lifecycle.Failed{Instance: p.number, Why: p.problem, Again: p.again, Relay: i == i.service.first})
+	}
+	i.queue.leave(p, i.program)
+}
+
+// seek waits until a program that has no listener of ours listens. The kernel does not report that, so it asks ever less often.
+func (i *instance) seek(p *program, port uint16) {
+	for pause := 10 * time.Millisecond; !listens(port); pause = min(2*pause, time.Second) {
+		select {
+		case <-time.After(pause):
+		case <-p.ended:
+			return
+		}
+	}
+	i.service.do(func() { i.awaitReady(p) })
+}

@@ -1,0 +1,211 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"roost"
+	"roost/internal/services/launch"
+	"roost/internal/services/lifecycle"
+	"roost/internal/services/sockets"
+)
+
+// gate decides whether a program's calls of accept get clients. It starts closed. While it is closed the clients stay in the listener's
+// queue, and the program gets the connections of readiness checks from a private socket.
+type gate struct {
+	open   atomic.Bool
+	probes atomic.Pointer[probeSocket] // nil: no check runs
+}
+
+type probeSocket struct {
+	*socket
+	port int // on 127.0.0.1
+}
+
+// state is for launch.Program.Gate.
+func (g *gate) state() (open bool, probes syscall.Conn) {
+	if s := g.probes.Load(); s != nil {
+		probes = s.file
+	}
+	return g.open.Load(), probes
+}
+
+// admit opens or closes the program's gate, if it has one.
+func (p *program) admit(open bool) {
+	if p.gate == nil || p.gate.open.Swap(open) || !open {
+		return
+	}
+	for _, s := range p.taken {
+		if n, _ := sockets.Queued(s.file); n > 0 {
+			p.address.knock()
+		}
+	}
+}
+
+// knock makes an empty connection to the address. A program that has found its gate closed may call accept again only for a new client.
+func (a *address) knock() {
+	if c, err := net.DialTimeout("tcp", a.target(), knockTime); err == nil {
+		c.Close()
+	}
+}
+
+const (
+	knockTime = 20 * time.Millisecond // before the first knock for a probe that the program has not accepted
+	checkTime = 5 * time.Second       // for one check
+)
+
+func hasChecks(r roost.Readiness) bool {
+	return r.Delay > 0 || r.HTTP != "" || r.Protocol != "" || len(r.Command) > 0
+}
+
+// awaitReady reports to the machine that the program listens, once its checks have passed.
+func (i *instance) awaitReady(p *program) {
+	of := i.machine.Service
+	ready := func() {
+		i.step(lifecycle.Listening{Instance: p.number, Port: of.Port})
+		if i.program == p && i.machine.State == lifecycle.Running {
+			p.admit(true)
+		}
+	}
+	if !hasChecks(p.ready) {
+		ready()
+		return
+	}
+	i.service.running.Go(func() {
+		ctx, cancel := context.WithCancel(context.Background())
+		var helpers sync.WaitGroup
+		defer helpers.Wait()
+		defer cancel()
+		helpers.Go(func() {
+			select {
+			case <-p.ended:
+				cancel()
+			case <-ctx.Done():
+			}
+		})
+		port := int(of.Port) // of a relayed program
+		if p.gate != nil {
+			probes, err := openProbeSocket()
+			if err != nil {
+				i.warn("skip its readiness checks", err)
+				i.service.do(ready)
+				return
+			}
+			p.gate.probes.Store(probes)
+			defer probes.close()
+			defer p.gate.probes.Store(nil)
+			helpers.Go(func() { knockForProbes(ctx, probes, p.address) })
+			port = probes.port
+		}
+		if i.checkUntilReady(ctx, p, of, port) {
+			i.service.do(ready)
+		}
+	})
+}
+
+func openProbeSocket() (*probeSocket, error) {
+	s, err := openSocket(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, launch.IPv4, true)
+	if err != nil {
+		return nil, err
+	}
+	port, err := s.port()
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+	return &probeSocket{s, port}, nil
+}
+
+// knockForProbes makes the program call accept while a probe waits, because the program watches only its listener.
+func knockForProbes(ctx context.Context, probes *probeSocket, a *address) {
+	for wait := knockTime; sleep(ctx, wait); {
+		if n, _ := sockets.Queued(probes.file); n == 0 {
+			wait = knockTime
+		} else {
+			a.knock()
+			wait = min(2*wait, checkTime)
+		}
+	}
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// checkUntilReady repeats the checks, ever less often. It returns false if ctx ends first.
+func (i *instance) checkUntilReady(ctx context.Context, p *program, of roost.Service, port int) bool {
+	report := func(why string) {
+		i.service.do(func() { i.step(lifecycle.NotReady{Instance: p.number, Why: why}) })
+	}
+	report("its checks have not finished")
+	if !sleep(ctx, p.ready.Delay) {
+		return false
+	}
+	for begun := time.Now(); ; {
+		once, cancel := context.WithTimeout(ctx, checkTime)
+		err := checkServer(once, p.ready, port)
+		if err == nil && len(p.ready.Command) > 0 {
+			err = i.checkCommand(once, of, p.ready.Command, port)
+		}
+		cancel()
+		if err == nil {
+			return true
+		}
+		report(err.Error())
+		if !sleep(ctx, min(max(time.Since(begun)/10, 10*time.Millisecond), 2*time.Second)) {
+			return false
+		}
+	}
+}
+
+// checkCommand runs a command as the service's user. ROOST_PORT tells it where it reaches the program.
+func (i *instance) checkCommand(ctx context.Context, of roost.Service, command []string, port int) error {
+	credential, environment, err := identity(of)
+	if err != nil {
+		return err
+	}
+	fd, err := unix.MemfdCreate("ready", unix.MFD_CLOEXEC)
+	if err != nil {
+		return err
+	}
+	output := os.NewFile(uintptr(fd), "output")
+	defer output.Close()
+	var process *launch.Process
+	err = errors.New("the service is gone")
+	i.service.do(func() { // not during an upgrade, when it would inherit our descriptors
+		process, err = launch.Start(launch.Program{Command: command, Dir: of.Dir, Credential: credential, Output: output,
+			Environment: with(environment, []string{fmt.Sprint("ROOST_PORT=", port)})})
+	})
+	if err != nil {
+		return err
+	}
+	stop := context.AfterFunc(ctx, func() { unix.Kill(-process.PID, unix.SIGKILL) })
+	exit := process.Wait()
+	if !stop() {
+		return fmt.Errorf("%s did not end within %v", command[0], checkTime)
+	}
+	if exit.Status == 0 {
+		return nil
+	}
+	text, _ := io.ReadAll(io.NewSectionReader(output, 0, 4<<10))
+	if words := lifecycle.LastWords(string(text)); words != "" {
+		return fmt.Errorf("%s %v: %s", command[0], exit, words)
+	}
+	return fmt.Errorf("%s %v", command[0], exit)
+}

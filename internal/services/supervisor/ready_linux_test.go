@@ -1,0 +1,83 @@
+package supervisor
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+)
+
+// untilWritten waits until the programs of "shop" have written a text n times.
+func (h *host) untilWritten(text string, n int) {
+	h.t.Helper()
+	waitFor(h.t, "the program writes "+text, func() bool {
+		log, _ := os.ReadFile(logPath(h.o.State, "shop"))
+		return strings.Count(string(log), text) >= n
+	})
+}
+
+// Each server fails /ready until the file "ready" exists. They wait for clients in three ways.
+func TestClientsWaitUntilTheProgramIsReady(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	byHTTP := roost.Readiness{HTTP: "/ready"}
+	for name, service := range map[string]func(*testing.T) roost.Service{
+		"edge-triggered": func(*testing.T) roost.Service { return roost.Service{Command: goServer(), Ready: byHTTP} },
+		"level-triggered": func(t *testing.T) roost.Service {
+			return roost.Service{Ready: byHTTP, Command: command(t, "node", "-e", `require("http").createServer((q, a) => {
+				if (!require("fs").existsSync("ready")) { console.log("not ready"); a.statusCode = 503 }
+				a.end() }).listen(3000)`)}
+		},
+		"blocking": func(t *testing.T) roost.Service {
+			return roost.Service{Ready: byHTTP, Command: command(t, "python3", "-u", "-c", `import os, socket
+s = socket.create_server(("", 3000))
+while True:
+    c = s.accept()[0]
+    if c.recv(4096):
+        ready = os.path.exists("ready")
+        if not ready: print("not ready")
+        c.sendall(b"HTTP/1.0 %d \r\n\r\n" % (200 if ready else 503))
+    c.close()`)}
+		},
+		"command": func(t *testing.T) roost.Service {
+			command(t, "curl")
+			return roost.Service{Command: goServer(), Ready: roost.Readiness{Command: []string{"sh", "-c", "curl -fs http://127.0.0.1:$ROOST_PORT/ready"}}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h, of := newHost(t), service(t)
+			of.Dir = t.TempDir()
+			h.apply(of)
+			address, result := h.address(), make(chan error, 1)
+			go func() {
+				_, err := get("127.0.0.1", address, "/ready")
+				result <- err
+			}()
+			h.untilWritten("not ready", 2)
+			if err := h.Upgrade(t.Context(), self); err != nil {
+				t.Fatal(err)
+			}
+			h.untilWritten("not ready", 5)
+			write(t, filepath.Join(of.Dir, "ready"), "")
+			if err := <-result; err != nil {
+				t.Error("the client did not wait:", err)
+			}
+			askTogether(t, 10, address)
+		})
+	}
+}
+
+func TestFurtherInstancesBecomeReady(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	h.apply(roost.Service{Command: goServer(), Min: 3, Max: 3, Ready: roost.Readiness{Delay: time.Millisecond, HTTP: "/"}})
+	h.untilAllListen(3)
+	askTogether(t, 30, h.address())
+}

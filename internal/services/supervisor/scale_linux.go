@@ -1,0 +1,167 @@
+package supervisor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"roost"
+	"roost/internal/services/lifecycle"
+	"roost/internal/services/sockets"
+)
+
+// The first instance of a service lives as if it were alone. The others follow lifecycle.Scale:
+//
+//	resize    looks at all instances, and carries out the decision
+//	more      starts another one, which gets connections once it listens
+//	rest      keeps new connections from one, which ends when it is silent
+
+const (
+	restTime    = 100 * time.Millisecond // of silence, before an instance ends that gets no more connections
+	backlogTime = 50 * time.Millisecond  // clients that have waited as long need an instance that shares their queue
+	lookShare   = 50                     // looking takes at most 1/50 of the time. Without control groups all of /proc is read
+)
+
+// resize lets more or fewer instances take connections, if it is time for that.
+func (s *service) resize() {
+	first := &s.first.machine
+	of := first.Service
+	if first.Relayed != "" { // the next one would find its port taken
+		of.Min, of.Max = 0, 1
+	}
+	s.others = slices.DeleteFunc(s.others, func(i *instance) bool {
+		return i.machine.State == lifecycle.Stopped || i.machine.State == lifecycle.Removed
+	})
+	active := s.active()
+	if len(active) == 1 && (of.Max <= 1 || first.State != lifecycle.Running) {
+		s.scale = lifecycle.Scale{}
+		return
+	}
+	begun := now()
+	var loads []lifecycle.Load
+	for _, i := range active {
+		loads = append(loads, i.load())
+	}
+	took := now() - begun
+	why := s.scale.Step(begun, of, time.Duration(max(first.Listened-first.Started, 0)), loads)
+	want := s.scale.Want
+	if why != "" {
+		s.sup.log(false, fmt.Sprintf("%s: %s; instances: %d", s.id, why, want))
+	}
+	for n, takes := range lifecycle.Takes(loads) {
+		if i := active[n]; n >= want {
+			i.rest(of.Freeze)
+		} else if i.machine.State == lifecycle.Running {
+			i.queue.admit(i.program, takes)
+		}
+	}
+	for range want - len(active) {
+		s.more(hasChecks(of.Ready) || loads[0].Waiting > 0 && s.hasBacklog())
+	}
+	s.scale.Next = max(s.scale.Next, now()+lookShare*took)
+}
+
+// active returns the instances that take connections, or soon will: the first one, the others that run, and then the rest.
+func (s *service) active() []*instance {
+	running, late := []*instance{s.first}, []*instance(nil)
+	for _, i := range s.others {
+		switch {
+		case i.rests():
+		case i.machine.State == lifecycle.Running:
+			running = append(running, i)
+		default:
+			late = append(late, i)
+		}
+	}
+	return append(running, late...)
+}
+
+// load reports what an instance has done since the last call.
+func (i *instance) load() (l lifecycle.Load) {
+	p := i.program
+	if p == nil || i.machine.State != lifecycle.Running {
+		return l
+	}
+	l.Ready, l.Shares = true, i.shares()
+	for _, t := range i.queue.own(p) {
+		n, _ := sockets.Queued(t.file)
+		l.Waiting += n
+	}
+	used := p.group.CPU()
+	l.CPU, p.used = used-p.used, used
+	return l
+}
+
+func (s *service) hasBacklog() bool {
+	waiters, _ := sockets.Waiters(s.address.port())
+	return slices.ContainsFunc(waiters, func(w sockets.Waiter) bool { return w.For >= backlogTime })
+}
+
+// more lets a resting instance go on, or starts another one. If shares is set, that instance shares the first one's queue.
+func (s *service) more(shares bool) {
+	of := s.first.machine.Service
+	for _, i := range s.others {
+		if state := i.machine.State; i.rests() && i.shares() == shares && (state == lifecycle.Running || state == lifecycle.Frozen) {
+			i.step(lifecycle.Wanted{Service: i.needed(of)})
+			return
+		}
+	}
+	i := &instance{service: s, queue: separateQueue{}}
+	if shares {
+		i.queue = sharedQueue{}
+	}
+	for n := 2; i.id == "" || slices.ContainsFunc(s.others, func(other *instance) bool { return other.id == i.id }); n++ {
+		i.id = roost.ServiceID(fmt.Sprintf("%s#%d", s.id, n))
+	}
+	s.others = append(s.others, i)
+	i.step(lifecycle.Wanted{Service: i.needed(of)})
+}
+
+// needed returns the configuration of a further instance while the load needs it.
+func (i *instance) needed(of roost.Service) roost.Service {
+	of.ID, of.Min, of.Max, of.Freeze, of.Stop = i.id, 1, 1, 0, 0
+	if !i.shares() { // resize decides when it gets clients, and no probe could reach it
+		of.Ready = roost.Readiness{}
+	}
+	return of
+}
+
+// rests reports whether a further instance is no longer needed.
+func (i *instance) rests() bool { return i.machine.Gone || i.machine.Service.Min == 0 }
+
+// rest lets a further instance end. Connections may be open for long: then it freezes meanwhile, as the first one would.
+func (i *instance) rest(freeze time.Duration) {
+	if i.machine.State != lifecycle.Running {
+		i.step(lifecycle.Unwanted{})
+		return
+	}
+	i.queue.admit(i.program, false)
+	of := i.machine.Service
+	of.Min, of.Freeze, of.Stop = 0, freeze, restTime
+	i.step(lifecycle.Waiting{}) // its silence begins now
+	i.step(lifecycle.Wanted{Service: of})
+}
+
+// follow applies an event that is meant for the whole service to a further instance.
+func (i *instance) follow(e lifecycle.Event) {
+	switch e := e.(type) {
+	case lifecycle.Wanted:
+		if !i.rests() {
+			i.step(lifecycle.Wanted{Service: i.needed(e.Service)})
+		} else if of := e.Service; !i.machine.Gone {
+			of.ID, of.Min, of.Stop = i.id, 0, restTime
+			i.step(lifecycle.Wanted{Service: of})
+			if i.machine.State == lifecycle.Draining { // it changed
+				i.step(lifecycle.Unwanted{})
+			}
+		}
+	case lifecycle.Unwanted:
+		i.step(e)
+	case lifecycle.Asked:
+		if e == lifecycle.Restart && !i.rests() {
+			i.step(e)
+		} else if e == lifecycle.Restart || e == lifecycle.Stop {
+			i.step(lifecycle.Unwanted{})
+		}
+	}
+}

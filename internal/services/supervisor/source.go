@@ -1,0 +1,30 @@
+package supervisor
+
+import (
+	"net"
+	"net/netip"
+
+	"roost/internal/services/sockets"
+)
+
+// SourceFor returns the address from which a client's connection may be forwarded to target: the client's own, or the loopback address
+// of the other family. It returns false for a client on another host, whose address we cannot use.
+func SourceFor(client net.Conn, target string) (netip.Addr, bool) {
+	to, err := netip.ParseAddrPort(target)
+	from := addressOf(client.RemoteAddr()).Addr()
+	switch {
+	case err != nil || !from.IsValid() || !sockets.IsLocal(from, addressOf(client.LocalAddr()).Addr()):
+		return netip.Addr{}, false
+	case from.Is4() == to.Addr().Is4():
+		return from, true
+	case from.Is4():
+		return netip.IPv6Loopback(), from.IsLoopback()
+	}
+	return netip.AddrFrom4([4]byte{127, 0, 0, 1}), from.IsLoopback()
+}
+
+func addressOf(a net.Addr) netip.AddrPort {
+	tcp, _ := a.(*net.TCPAddr)
+	at := tcp.AddrPort()
+	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
+}

@@ -1,0 +1,90 @@
+package supervisor
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/services/launch"
+)
+
+// traits are facts about a program that are needed before it starts, but show only while it runs. They are kept in NAME.traits.
+type traits struct {
+	Families    []launch.Family // for which it binds its port; nil: unknown
+	NodeCluster bool            // it needs launch.Program.HidePort
+}
+
+func traitsPath(state string, id roost.ServiceID) string {
+	return filepath.Join(state, fileName(id)+".traits")
+}
+
+func loadTraits(state string, id roost.ServiceID) (t traits) {
+	if text, err := os.ReadFile(traitsPath(state, id)); err != nil || json.Unmarshal(text, &t) != nil {
+		return traits{}
+	}
+	return t
+}
+
+func (s *service) learn(t traits) {
+	if slices.Equal(t.Families, s.traits.Families) && t.NodeCluster == s.traits.NodeCluster {
+		return
+	}
+	s.traits = t
+	text, err := json.Marshal(t)
+	if err == nil {
+		err = os.WriteFile(traitsPath(s.sup.o.State, s.id), text, 0o600)
+	}
+	s.first.warn("record its traits", err)
+}
+
+// namesNode reports whether a command runs node.js directly. That saves a program with the cluster module its second start.
+func namesNode(command []string) bool {
+	return slices.ContainsFunc(command, func(word string) bool {
+		return slices.Contains([]string{"node", "nodejs", "npm", "npx", "yarn", "pnpm", "pm2-runtime"}, path.Base(word))
+	})
+}
+
+// procFiles returns one file in /proc of each process of a program.
+func procFiles(p *program, name string) (all [][]byte) {
+	pids, _ := p.group.Processes()
+	for _, pid := range pids {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, name))
+		all = append(all, text)
+	}
+	return all
+}
+
+// hasNodeWorkers reports whether a program uses the cluster module of node.js. Its workers exist by the time its port is bound, and
+// refuse a listener that has another port than theirs.
+func hasNodeWorkers(p *program) bool {
+	return slices.ContainsFunc(procFiles(p, "environ"), func(text []byte) bool { return bytes.Contains(text, []byte("NODE_UNIQUE_ID=")) })
+}
+
+func isApache(p *program) bool {
+	return slices.ContainsFunc(procFiles(p, "comm"), func(name []byte) bool { return string(name) == "apache2\n" || string(name) == "httpd\n" })
+}
+
+// watchdog returns the name of a server whose main process kills workers that miss their heartbeat, if the program has one. After a
+// thaw such a server kills the worker that serves the waking client. Short thaws in between do not help: a worker may need a second of
+// running time for one heartbeat.
+func watchdog(p *program) string {
+	lines := procFiles(p, "cmdline")
+	if len(lines) < 2 {
+		return ""
+	}
+	for _, line := range lines {
+		words := strings.FieldsFunc(string(line), func(r rune) bool { return r == 0 || r == ' ' || r == ':' })
+		for _, word := range words[:min(len(words), 3)] { // as in "python3 -m gunicorn"
+			if name := path.Base(word); slices.Contains([]string{"gunicorn", "uvicorn", "puma", "unicorn", "pitchfork"}, name) {
+				return name
+			}
+		}
+	}
+	return ""
+}
