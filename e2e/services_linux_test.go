@@ -164,21 +164,7 @@ func TestRoostRunGoesOnWithAnotherSupervisor(t *testing.T) {
 	if len(sockets) != 1 {
 		t.Fatalf("supervisors at %v", sockets)
 	}
-	c, err := net.Dial("unix", sockets[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	raw, err := c.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw.Control(func(fd uintptr) {
-		supervisor, err := syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
-		if err != nil || syscall.Kill(int(supervisor.Pid), syscall.SIGKILL) != nil {
-			t.Error("the supervisor is not killed", err)
-		}
-	})
+	killSupervisor(t, sockets[0])
 	s.stderr.await(t, 1, "another supervisor", func(line string) bool { return strings.Contains(line, "another one starts") })
 	eventually(t, patience, func() string {
 		out, errs, _ := s.roost(t, "services")

@@ -35,6 +35,7 @@ var (
 		"TestALeaderThatWasStoppedWritesNothingLate",
 		"TestScrimplbIsSwappedOneMachineAfterTheOther",
 		"TestTheModuleCanBeRenamed",
+		"TestRealProgramsRunAsServices",
 	}
 	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim"}
 
