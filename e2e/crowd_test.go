@@ -2,10 +2,14 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,8 +36,9 @@ type talker struct {
 const (
 	// talkEvery is how often a WebSocket sends a message, and waits for it to come back.
 	talkEvery = time.Second
-	// idleAtMost is less than the balancer leaves an idle connection of a listener that it closes (500 ms), which is how a
-	// client stays clear of the race in which its request crosses the close.
+	// idleGrace is how long a listener that closes keeps an idle connection. Later, a request may cross the close.
+	idleGrace = 500 * time.Millisecond
+	// idleAtMost keeps clients clear of that race, unless the machine stalls.
 	idleAtMost = 300 * time.Millisecond
 )
 
@@ -74,6 +79,15 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 	c.join(t, n)
 	kept, fresh := newClient(t, false), newClient(t, false)
 	kept.Transport.(*http.Transport).IdleConnTimeout = idleAtMost
+	kept.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		timed := &timedConn{Conn: conn}
+		timed.wrote.Store(new(time.Now()))
+		return timed, nil
+	}
 	fresh.Transport.(*http.Transport).DisableKeepAlives = true
 	c.load = startLoad(t, rate, func(ctx context.Context, k *call) {
 		client := kept
@@ -84,9 +98,32 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 		if k.n%3 == 0 {
 			body = []byte("some words")
 		}
+		var previous time.Time // of the request before on the first connection that the call got
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+			if conn, ok := got.Conn.(*timedConn); ok && previous.IsZero() {
+				previous = *conn.wrote.Load()
+			}
+		}})
 		exchange(ctx, client, url(fmt.Sprintf("/r/f%d?ms=%d", k.n%200, k.n%30)), body, k)
+		closed := k.connections > 1 || k.status == 0 && !errors.Is(k.err, context.DeadlineExceeded)
+		if closed && !previous.IsZero() && time.Since(previous) >= idleGrace {
+			t.Logf("repeating a call that a stall delayed beyond the grace time: %v", k)
+			k.connections, k.err = 0, nil
+			exchange(ctx, fresh, url(fmt.Sprintf("/r/f%d", k.n%200)), body, k)
+		}
 	})
 	return c
+}
+
+// timedConn records when it was last written to.
+type timedConn struct {
+	net.Conn
+	wrote atomic.Pointer[time.Time]
+}
+
+func (c *timedConn) Write(p []byte) (int, error) {
+	c.wrote.Store(new(time.Now()))
+	return c.Conn.Write(p)
 }
 
 // join opens n more WebSockets.
