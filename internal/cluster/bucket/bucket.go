@@ -20,6 +20,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -41,8 +42,12 @@ const (
 // Object is one object of a bucket. It may be used by several goroutines, and keeps no connection open.
 type Object struct {
 	at      roost.BucketObject
-	client  *minio.Core
 	options minio.Options
+	client  atomic.Pointer[minio.Core]
+	// anyRegion asks the store for the region. It replaces client if the environment's region is not the bucket's. nil: it is not needed.
+	anyRegion *minio.Core
+	// bareETag is set once the store has refused a right ETag in quotes, as Ceph and DigitalOcean Spaces do.
+	bareETag atomic.Bool
 }
 
 // New sends nothing yet. Credentials come from the environment, from ~/.aws, or from the role of the pod, container or machine.
@@ -54,11 +59,17 @@ func New(at roost.BucketObject) (*Object, error) {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, DisableCompression: true, TLSHandshakeTimeout: callLimit}
 	options := minio.Options{Creds: credentials.New(&chain{}), Secure: endpoint.Scheme == "https",
 		Region: at.Region, Transport: transport, MaxRetries: 2} // the second request goes to the region that the first was told
+	o := &Object{at: at, options: options}
 	client, err := minio.NewCore(endpoint.Host, &options)
+	if err == nil && at.Region == "" && environmentRegion() != "" {
+		o.anyRegion, options.Region = client, environmentRegion()
+		client, err = minio.NewCore(endpoint.Host, &options)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", at, err)
 	}
-	return &Object{at, client, options}, nil
+	o.client.Store(client)
+	return o, nil
 }
 
 // Read returns nil, and no error, if the bucket has no such object.
@@ -74,16 +85,21 @@ func (o *Object) Read(ctx context.Context) ([]byte, error) {
 func (o *Object) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
+	refused := "" // the ETag of the last write
 	for attempt := 1; ; attempt++ {
-		old, unchanged, err := o.get(ctx)
+		old, etag, err := o.get(ctx)
 		if err != nil {
 			return o.explain("read", err)
 		}
+		if etag != "" && etag == refused { // no other writer was the reason
+			o.bareETag.Store(!o.bareETag.Load())
+		}
+		refused = etag
 		body, err := change(old)
 		if err != nil || bytes.Equal(body, old) {
 			return err
 		}
-		err = o.put(ctx, body, unchanged)
+		err = o.put(ctx, body, o.unchanged(old != nil, etag))
 		if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented { // it has no conditional writes
 			err = o.put(ctx, body, minio.PutObjectOptions{})
 		}
@@ -104,33 +120,48 @@ func (o *Object) Public(ctx context.Context) bool {
 	defer cancel()
 	options := o.options
 	options.Creds = credentials.NewStatic("", "", "", credentials.SignatureAnonymous)
-	options.Region, _ = o.client.GetBucketLocation(ctx, o.at.Bucket) // without one it is asked for again
-	client, err := minio.New(o.client.EndpointURL().Host, &options)
+	options.Region, _ = o.client.Load().GetBucketLocation(ctx, o.at.Bucket) // without one it is asked for again
+	client, err := minio.New(o.client.Load().EndpointURL().Host, &options)
 	if err == nil {
 		_, err = client.StatObject(ctx, o.at.Bucket, o.at.Key, minio.StatObjectOptions{})
 	}
 	return err == nil
 }
 
-// get returns the object, and the condition that it is still the same.
-func (o *Object) get(ctx context.Context) (body []byte, unchanged minio.PutObjectOptions, err error) {
-	r, info, _, err := o.client.GetObject(ctx, o.at.Bucket, o.at.Key, minio.GetObjectOptions{})
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		unchanged.SetMatchETagExcept("*")
-		return nil, unchanged, nil
-	}
-	if err != nil {
-		return nil, unchanged, err
+// get returns the object and its ETag. The body is nil if there is no such object.
+func (o *Object) get(ctx context.Context) (body []byte, etag string, err error) {
+	client := o.client.Load()
+	r, info, _, err := client.GetObject(ctx, o.at.Bucket, o.at.Key, minio.GetObjectOptions{})
+	switch response := minio.ToErrorResponse(err); {
+	case response.Code == minio.NoSuchKey:
+		return nil, "", nil
+	case o.anyRegion != nil && client != o.anyRegion && (response.StatusCode == http.StatusMovedPermanently || response.StatusCode == http.StatusBadRequest):
+		o.client.Store(o.anyRegion)
+		return o.get(ctx)
+	case err != nil:
+		return nil, "", err
 	}
 	defer r.Close()
 	if body, err = io.ReadAll(io.LimitReader(r, MaxSize+1)); err != nil {
-		return nil, unchanged, err
+		return nil, "", err
 	}
 	if len(body) > MaxSize {
-		return nil, unchanged, errTooLarge
+		return nil, "", errTooLarge
 	}
-	unchanged.SetMatchETag(info.ETag)
-	return body, unchanged, nil
+	return body, info.ETag, nil
+}
+
+// unchanged returns the condition that the object is still as get found it.
+func (o *Object) unchanged(exists bool, etag string) (options minio.PutObjectOptions) {
+	if !exists {
+		options.SetMatchETagExcept("*")
+		return options
+	}
+	options.SetMatchETag(etag)
+	if o.bareETag.Load() {
+		options.Header()["If-Match"][0] = etag // minio always adds quotes, but Header shares this slice with options
+	}
+	return options
 }
 
 var errTooLarge = fmt.Errorf("it is larger than %d bytes", MaxSize)
@@ -142,7 +173,7 @@ func (o *Object) put(ctx context.Context, body []byte, options minio.PutObjectOp
 	options.DisableContentSha256 = true // the body is signed as a whole, and not in chunks
 	short, long := md5.Sum(body), sha256.Sum256(body)
 	// A Buffer can't seek, so minio does not repeat the write. For that v7.4.1 rewinds a body which net/http may still be reading.
-	_, err := o.client.PutObject(ctx, o.at.Bucket, o.at.Key, bytes.NewBuffer(body), int64(len(body)),
+	_, err := o.client.Load().PutObject(ctx, o.at.Bucket, o.at.Key, bytes.NewBuffer(body), int64(len(body)),
 		base64.StdEncoding.EncodeToString(short[:]), hex.EncodeToString(long[:]), options)
 	return err
 }
@@ -158,7 +189,7 @@ func (o *Object) explain(verb string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		err = fmt.Errorf("%s does not answer: %w", o.client.EndpointURL().Host, context.DeadlineExceeded)
+		err = fmt.Errorf("%s does not answer: %w", o.client.Load().EndpointURL().Host, context.DeadlineExceeded)
 	case r.Code == minio.AccessDenied && verb == "read":
 		err = errors.New("access is denied: it takes s3:GetObject, and s3:ListBucket while there is no such object")
 	case r.Code == minio.AccessDenied:

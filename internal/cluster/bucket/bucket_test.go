@@ -8,7 +8,9 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -69,6 +71,22 @@ func TestAStoreThatRefusesConditionsIsWrittenWithout(t *testing.T) {
 	}
 }
 
+func TestStoreThatRefusesQuotedETagsIsWrittenConditionally(t *testing.T) {
+	s := buckettest.New(t)
+	s.Set(buckettest.Faults{BareETags: true})
+	o := open(t, s.At("k"))
+	for _, want := range []string{"x", "xx", "xxx"} {
+		if err := o.Update(t.Context(), addX); err != nil || string(s.Get("k")) != want {
+			t.Fatalf("got %q, %v; want %s", s.Get("k"), err, want)
+		}
+	}
+	interfere := sync.OnceFunc(func() { s.Put("k", []byte("other")) })
+	err := o.Update(t.Context(), func(old []byte) ([]byte, error) { interfere(); return addX(old) })
+	if err != nil || string(s.Get("k")) != "otherx" {
+		t.Errorf("after a concurrent write: %q, %v", s.Get("k"), err)
+	}
+}
+
 func TestErrorsNameTheirCause(t *testing.T) {
 	s := buckettest.New(t)
 	s.Put("large", make([]byte, bucket.MaxSize+1))
@@ -125,6 +143,41 @@ func TestCredentialsComeFromEnvironmentFileOrRole(t *testing.T) {
 		got, err := open(t, roost.BucketObject{Bucket: "abc", Key: "k", Region: "eu-west-3", Endpoint: mock.URL}).Read(t.Context())
 		if !strings.Contains(fmt.Sprint(string(got), err), step[2]) {
 			t.Errorf("%q: %s, %v", step, got, err)
+		}
+	}
+}
+
+func TestRegionAndRoleComeFromAWSSettings(t *testing.T) {
+	buckettest.New(t)
+	mock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		signature := r.Header.Get("Authorization")
+		switch {
+		case r.Method == http.MethodPost && r.FormValue("RoleArn") == "arn:aws:iam::1:role/lb" && strings.Contains(signature, "Credential=base/"):
+			fmt.Fprint(w, `<AssumeRoleResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleResult><Credentials><AccessKeyId>assumed</AccessKeyId>
+				<SecretAccessKey>s</SecretAccessKey><Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>`)
+		case r.Method == http.MethodPost, r.URL.Query().Has("location"):
+			w.WriteHeader(http.StatusForbidden)
+		default:
+			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+			fmt.Fprint(w, signature)
+		}
+	}))
+	defer mock.Close()
+	file := filepath.Join(t.TempDir(), "config")
+	err := os.WriteFile(file, []byte("[profile base]\naws_access_key_id = base\naws_secret_access_key = s\n"+
+		"[profile lb]\nrole_arn = arn:aws:iam::1:role/lb\nsource_profile = base\n[profile loose]\nrole_arn = arn:aws:iam::1:role/lb\n"), 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_CONFIG_FILE", file)
+	t.Setenv("AWS_ENDPOINT_URL_STS", mock.URL)
+	t.Setenv("AWS_ACCESS_KEY_ID", "")
+	t.Setenv("AWS_REGION", "eu-north-1")
+	for profile, want := range map[string]string{"lb": "Credential=assumed/[0-9]+/eu-north-1/s3/", "loose": "profile loose has a role_arn"} {
+		t.Setenv("AWS_PROFILE", profile)
+		got, err := open(t, roost.BucketObject{Bucket: "abc", Key: "k", Endpoint: mock.URL}).Read(t.Context())
+		if !regexp.MustCompile(want).MatchString(fmt.Sprint(string(got), err)) {
+			t.Errorf("profile %s: %s, %v", profile, got, err)
 		}
 	}
 }

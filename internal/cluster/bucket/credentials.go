@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -34,6 +35,9 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 			c.found = p
 			return v, nil
 		}
+		if _, isRole := p.(*assumedRole); isRole { // other credentials would have other rights
+			return credentials.Value{}, err
+		}
 		if _, isFile := p.(*credentials.FileAWSCredentials); isFile && err != nil && !errors.Is(err, fs.ErrNotExist) {
 			why += "; the profile in ~/.aws can't be used" // err may quote a line with a secret
 		} else if !isFile && err != nil {
@@ -44,7 +48,15 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 }
 
 func providers() []credentials.Provider {
-	all := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}
+	all := []credentials.Provider{&credentials.EnvAWS{}, profileProvider(cmp.Or(os.Getenv("AWS_PROFILE"), "default"), 0)}
+	if role := machineRole(); role != nil {
+		return append(all, role)
+	}
+	return all
+}
+
+// machineRole returns nil if the metadata service is turned off.
+func machineRole() credentials.Provider {
 	transport := &http.Transport{DisableKeepAlives: true}
 	role := &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: roleLimit}}
 	switch {
@@ -52,9 +64,9 @@ func providers() []credentials.Provider {
 		transport.Proxy = http.ProxyFromEnvironment // the other services are on this machine's link
 	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "", os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
 	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
-		return all
+		return nil
 	default:
 		role.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
 	}
-	return append(all, role)
+	return role
 }

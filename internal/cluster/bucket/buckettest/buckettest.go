@@ -31,6 +31,7 @@ type Faults struct {
 	FailWrites       float64 // the share of writes that get 500; half of those have happened all the same
 	IgnoreConditions bool
 	RefuseConditions bool // with 501
+	BareETags        bool // an If-Match with quotes gets 412, as from Ceph
 }
 
 // Server runs on loopback until its test ends.
@@ -69,7 +70,7 @@ func Start(t testing.TB) *Server {
 // Env leads a client here, and keeps it from AWS, from the user's credentials and from the metadata service.
 func (s *Server) Env() []string {
 	return []string{"AWS_ENDPOINT_URL_S3=" + s.URL, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_SESSION_TOKEN=",
-		"AWS_ACCESS_KEY=", "AWS_SECRET_KEY=", "AWS_PROFILE=", "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull, "AWS_CONFIG_FILE=" + os.DevNull,
+		"AWS_REGION=", "AWS_DEFAULT_REGION=", "AWS_ENDPOINT_URL_STS=" + s.URL, "AWS_ACCESS_KEY=", "AWS_SECRET_KEY=", "AWS_PROFILE=", "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull, "AWS_CONFIG_FILE=" + os.DevNull,
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_SERVICE_ENDPOINT=" + s.URL, "AWS_WEB_IDENTITY_TOKEN_FILE=",
 		"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=", "AWS_CONTAINER_CREDENTIALS_FULL_URI="}
 }
@@ -136,6 +137,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 	case write && f.RefuseConditions && r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "":
 		w.WriteHeader(http.StatusNotImplemented)
+	case write && f.BareETags && strings.HasPrefix(r.Header.Get("If-Match"), `"`):
+		w.WriteHeader(http.StatusPreconditionFailed)
 	case write && rand.Float64() < f.FailWrites:
 		if s.Failed.Add(1)%2 == 0 {
 			s.s3.ServeHTTP(httptest.NewRecorder(), r)

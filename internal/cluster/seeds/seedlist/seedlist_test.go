@@ -19,7 +19,7 @@ func TestListsAreReadAsPeopleSaveThem(t *testing.T) {
 			t.Errorf("%q: %q, %q", text, got, notes)
 		}
 	}
-	for _, wrong := range []string{"a:0", "a:65536", "a 7946", "10.0.0.256", "0.0.0.0", "http://a", "error: no such tag", "a\x1bb", ":7"} {
+	for _, wrong := range []string{"a:0", "a:65536", "a 7946", "10.0.0.256", "0.0.0.0", "http://a", "error: no such tag", "a\x1bb", ":7", "IP", "None", "null"} {
 		got, notes := Parse([]byte("one\n" + wrong + "\ntwo"))
 		if len(got) != 2 || len(notes) != 1 || !strings.HasPrefix(notes[0], "line 2 ") {
 			t.Errorf("%q: %q, %q", wrong, got, notes)

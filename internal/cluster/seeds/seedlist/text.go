@@ -63,9 +63,18 @@ func parseAddress(word string) (string, bool) {
 	}
 	host, port, hasPort := strings.Cut(strings.ToLower(word), ":")
 	if !hasPort {
+		if isPlaceholder(host) {
+			return "", false
+		}
 		port = strconv.Itoa(defaultPort)
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	isName := len(host) <= 254 && strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789.-_") == "" && strings.Trim(host, "0123456789.-_") != ""
 	return fmt.Sprintf("%s:%d", host, n), isName && err == nil && n != 0
+}
+
+// isPlaceholder reports whether a word is the head of a column, or a command's word for a missing value. With a port it is a host.
+func isPlaceholder(word string) bool {
+	return slices.Contains([]string{"ip", "ips", "ipv4", "ipv6", "address", "addresses", "host", "hosts", "hostname", "name", "internal_ip",
+		"external_ip", "internal-ip", "external-ip", "none", "null", "nil", "undefined"}, word)
 }
