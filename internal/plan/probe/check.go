@@ -243,10 +243,11 @@ func dial(ctx context.Context, t *roost.Target) (net.Conn, error) {
 	if err != nil || t.Settings.SendProxy == 0 {
 		return c, err
 	}
-	self := proxyproto.Header{Local: true}
-	header := proxyproto.AppendV1(nil, &self)
-	if t.Settings.SendProxy == 2 {
-		header = proxyproto.AppendV2(nil, &self)
+	header := proxyproto.AppendV2(nil, &proxyproto.Header{Local: true})
+	if t.Settings.SendProxy == 1 { // many servers refuse UNKNOWN, so it names the probe's own connection, as HAProxy does
+		from, _ := netip.ParseAddrPort(c.LocalAddr().String())
+		to, _ := netip.ParseAddrPort(c.RemoteAddr().String())
+		header = proxyproto.AppendV1(nil, &proxyproto.Header{Src: from, Dst: to})
 	}
 	if _, err := c.Write(header); err != nil { // into the empty buffer of a new connection, so that it never waits
 		c.Close()

@@ -82,19 +82,13 @@ func TestNodesAreProbedInTheProtocolOfTheirPool(t *testing.T) {
 	}
 }
 
-// proxied is a listener whose connections begin with a line that is not HTTP's.
-type proxied struct {
-	net.Listener
-	line string
-}
+// proxied is a listener whose connections begin with a PROXY header.
+type proxied struct{ net.Listener }
 
 func (p proxied) Accept() (net.Conn, error) {
 	c, err := p.Listener.Accept()
-	if err == nil {
-		got := make([]byte, len(p.line))
-		if io.ReadFull(c, got); string(got) != p.line {
-			c.Close()
-		}
+	if err == nil && !readOwnHeader(c) {
+		c.Close()
 	}
 	return c, err
 }
@@ -104,7 +98,7 @@ func TestAPROXYHeaderStandsBeforeHTTP2(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tg := httpTarget(serveHTTP(t, proxied{ln, "PROXY UNKNOWN\r\n"}, nil, func(http.ResponseWriter, *http.Request) {}, onlyHTTP2))
+	tg := httpTarget(serveHTTP(t, proxied{ln}, nil, func(http.ResponseWriter, *http.Request) {}, onlyHTTP2))
 	tg.Settings.Protocol, tg.Settings.SendProxy = roost.ProtocolH2C, 1
 	want(t, reason(t, tg), "well")
 }

@@ -55,19 +55,20 @@ func TestEachProbeIsAClientOfItsOwnAlsoBehindPROXYAndTLS(t *testing.T) {
 	heard := make(chan string, 2)
 	tg := mqttTarget(node(t, func(c net.Conn) {
 		defer c.Close()
-		header := make([]byte, len("PROXY UNKNOWN\r\n"))
-		io.ReadFull(c, header)
+		if !readOwnHeader(c) {
+			t.Error("wrong PROXY header")
+		}
 		secure := tls.Server(c, conf)
 		connect := answerConnect(secure, "\x20\x02\x00\x00")
 		rest, _ := io.ReadAll(secure)
-		heard <- string(header) + connect + string(rest)
+		heard <- connect + string(rest)
 	}))
 	tg.Settings.SendProxy, tg.Settings.TLS = 1, &roost.NodeTLS{CA: ca.PEM}
 	want(t, reason(t, tg), "well")
 	want(t, reason(t, tg), "well")
 	first, second := <-heard, <-heard
 	connect, disconnected := strings.CutSuffix(first, "\xe0\x00")
-	form := regexp.MustCompile(`^PROXY UNKNOWN\r\n\x10\x23\x00\x04MQTT\x04\x02..\x00\x17[0-9a-zA-Z]{23}$`)
+	form := regexp.MustCompile(`^\x10\x23\x00\x04MQTT\x04\x02..\x00\x17[0-9a-zA-Z]{23}$`)
 	if first == second || !disconnected || !form.MatchString(connect) {
 		t.Errorf("the broker heard %q and %q", first, second)
 	}
