@@ -73,9 +73,10 @@ type AnnouncedStatus struct {
 	Domains  []string        `json:"domains,omitempty"` // that are served
 	Nodes    []AnnouncedNode `json:"nodes,omitempty"`
 	LeftOut  []LeftOut       `json:"left_out,omitempty"`
+	Warnings []string        `json:"warnings,omitempty"` // such as a domain without a certificate
 }
 
-// AnnouncedNode is one node of an AnnouncedStatus, as its agent sees it.
+// AnnouncedNode is one node of an AnnouncedStatus. It is down if its agent or the balancer finds it so.
 type AnnouncedNode struct {
 	Address string   `json:"address"` // also its name in the pool
 	From    MemberID `json:"from"`

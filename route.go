@@ -13,6 +13,8 @@ type Route struct {
 	OnMissing OnMissing
 	Port      string    // of the nodes, by name; "": their own address
 	Redirect  *Redirect // nil: a client whose group moves is closed
+
+	DefaultKey bool // it is for an announced service that names no key
 }
 
 // Reads reports whether a key of the route has a part from that source.

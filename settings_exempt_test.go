@@ -25,7 +25,7 @@ const bothPools = "Pools Announced.Pool"
 func notSettings() []exemption {
 	return []exemption{
 		{reason: "describes the configuration as a whole", paths: "Digest Service Effective Files"},
-		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced"},
+		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced Routes.DefaultKey"},
 		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.Hello Pools.UsedPorts"},
 		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
 		{reason: "only agents, services and the API set it", paths: under("Pools.Intent.Nodes", "Host Sleeps Sources Sources.* Holds Holds.Cause Holds.Deadline Holds.Since.*")},

@@ -57,13 +57,17 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		name:   "the file for nginx",
 		fix:    fix,
 		exempt: notInNginx(),
-		output: func(_, cfg *roost.Config) (string, error) { return string(render.Nginx(cfg, nil).Text), nil },
+		output: func(_, cfg *roost.Config) (string, error) {
+			return string(render.Nginx(cfg, render.Machine{}).Text), nil
+		},
 	}.check(t)
 	consumer{
 		name:   "the file for HAProxy",
 		fix:    fix,
 		exempt: notInHAProxy(),
-		output: func(_, cfg *roost.Config) (string, error) { return string(render.HAProxy(cfg).Text), nil },
+		output: func(_, cfg *roost.Config) (string, error) {
+			return string(render.HAProxy(cfg, render.Machine{}).Text), nil
+		},
 	}.check(t)
 }
 

@@ -148,5 +148,34 @@ func TestAnAgentStartsAServiceWithItsFirstRequest(t *testing.T) {
 	if code := a.wait(t, patience); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
-	awaitAnswer(t, client, "files.example.com", http.StatusNotFound)
+	awaitAnswer(t, client, "files.example.com", http.StatusServiceUnavailable)
+}
+
+func TestAgentAnnouncesTheAddressThatReachesTheBalancer(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "lb1", "app1", "app2", "client")
+	m := membersOn(t, s, []string{"lb1"}, []string{"client"})[0]
+	m.more = `announced: [ { domains: "*.example.com" } ]`
+	boot(t, m)
+	ip := func(host, args string) {
+		s.run(append([]string{"ip", "-n", s.hosts[host].ns}, strings.Fields(args)...)...)
+	}
+	ip("app1", "addr add 203.0.113.2/24 dev eth0")
+	ip("app1", "route add default via 203.0.113.1")
+
+	// The balancer reaches app2 at an address that is on none of its interfaces.
+	const outside = "198.51.100.2"
+	ip("lb1", "route add "+outside+" via "+s.hosts["app2"].ip)
+	s.run("ip", "netns", "exec", s.hosts["app2"].ns, "nft",
+		"add table ip nat; add chain ip nat in { type nat hook prerouting priority -100; }; add rule ip nat in ip daddr "+outside+" dnat to "+s.hosts["app2"].ip)
+
+	client := clientOf(t, m.web, s.hosts["client"].dial)
+	for name, c := range map[string]struct{ announced, flag string }{"app1": {s.hosts["app1"].ip, ""}, "app2": {outside, "--advertise=" + outside}} {
+		startProcessOn(t, name, s.hosts[name].listen(t, 3000))
+		startAgent(t, s.hosts[name].command, name, ":7946", m, strings.Fields("--domains "+name+".example.com --port 3000 "+c.flag)...)
+		m.awaitOutput(t, "services", "1 of 1 "+c.announced+":3000 ("+name+")")
+		if resp, _ := get(t, client, "http://"+name+".example.com"); resp.Header.Get("Node") != name {
+			t.Errorf("%s: %s %v", name, resp.Status, resp.Header)
+		}
+	}
 }

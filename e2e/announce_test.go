@@ -216,10 +216,39 @@ func TestOperatorsSeeWhatIsLeftOut(t *testing.T) {
 	awaitAnswer(t, client, "admin.example.net", http.StatusNotFound)
 	awaitAnswer(t, client, "ill.example.com", http.StatusServiceUnavailable)
 
+	awaitLine(t, good.child, "service is served")
+	awaitLine(t, bad.child, `admin.example.net: no rule of \"announced\" allows this name`)
+
 	m.more += "\n  - { domains: admin.example.net }"
 	m.write(t)
 	awaitAnswer(t, client, "admin.example.net", http.StatusOK)
+	bad.put(t, "ill", "")
+	awaitAnswer(t, client, "ill.example.com", http.StatusNotFound)
 	bad.signal(t, syscall.SIGTERM)
 	bad.wait(t, time.Minute)
-	m.awaitOutput(t, "status", "All healthy: 1 balancer, 2 nodes in 2 pools")
+	m.awaitOutput(t, "status", "All healthy: 1 balancer, 3 nodes in 3 pools") // admin's last node stays for a restart of its agent
+}
+
+func TestRestartOfTheOnlyAgentLosesNoRequest(t *testing.T) {
+	t.Parallel()
+	m := newAnnouncedTo(t, "")
+	client, args := clientOf(t, m.web, new(net.Dialer).DialContext), []string{"--domains", "shop.example.com", "--port", portIn(echoes(t, 1)[0])}
+	a := startLocalAgent(t, "app1", m, args...)
+	awaitAnswer(t, client, "shop.example.com", http.StatusOK)
+	l := startLoad(t, 100, func(ctx context.Context, c *call) { exchange(ctx, client, "http://shop.example.com/", nil, c) })
+	a.signal(t, syscall.SIGTERM)
+	a.wait(t, patience)
+	l.begun(t, 100)
+	awaitLine(t, startLocalAgent(t, "app1", m, args...).child, "service is served")
+	for _, c := range l.finish(t) {
+		if c.failed() {
+			t.Fatalf("%v", c)
+		}
+	}
+}
+
+func TestAgentWarnsIfItReachesNoBalancer(t *testing.T) {
+	t.Parallel()
+	a := startLocalAgent(t, "app1", &member{gossip: freePorts(t, 1)[0], key: gossipKey(t)}, "--domains", "shop.example.com", "--port", portIn(echoes(t, 1)[0]))
+	awaitLine(t, a.child, "no balancer is reachable")
 }

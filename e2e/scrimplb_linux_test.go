@@ -72,7 +72,8 @@ func (s *scrimpSite) nginx() []string {
 
 func (s *scrimpSite) startNginx(sites string) {
 	s.write("sites.conf", sites)
-	s.write("nginx.conf", "daemon off; pid nginx.pid; events {} http { access_log off; proxy_set_header X-Own yes; include sites.conf; }")
+	s.write("nginx.conf", `daemon off; pid nginx.pid; events {} http { access_log off; proxy_set_header X-Own yes; include sites.conf;
+		client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp; }`)
 	start(s.t, s.hosts["lb1"].command(s.nginx()[0], s.nginx()[1:]...))
 	eventually(s.t, patience, func() string {
 		if pid, _ := os.ReadFile(s.dir + "/nginx.pid"); len(pid) == 0 {
@@ -171,6 +172,10 @@ func (s *scrimpSite) await(look func(string) string, at string, parts ...string)
 
 func (s *scrimpSite) application(host string, ln net.Listener) {
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/cart" {
+			http.Redirect(w, r, "http://"+r.Host+"/cart/", http.StatusFound)
+			return
+		}
 		fmt.Fprintf(w, "host=%s own=%s on %s%300s", r.Host, r.Header.Get("X-Own"), host, "")
 	})}
 	var wg sync.WaitGroup
@@ -186,7 +191,7 @@ func TestScrimplbIsSwappedOneMachineAfterTheOther(t *testing.T) {
 	for _, host := range backends {
 		s.application(host, s.hosts[host].listen(t, 3000))
 		s.restart(host, s.old, plainApp(host))
-		upstreams = append(upstreams, host+" {", s.hosts[host].ip+":3000;")
+		upstreams = append(upstreams, host+" {", s.hosts[host].ip+":3000")
 		s.await(s.printed, "lb1", upstreams...)
 	}
 	s.restart("lb2", s.old)
@@ -224,14 +229,13 @@ func TestScrimplbIsSwappedOneMachineAfterTheOther(t *testing.T) {
 		s.await(s.printed, "lb2", append(upstreams, host+"-new {")...)
 		s.await(s.get, "https://"+host+"-new.test", "on "+host)
 	}
+	s.restart("app2", s.new, plainApp("app2"), plainApp("app2-again"))
+	s.await(s.get, "https://app2-again.test", "on app2")
+	s.restart("app1", s.old, plainApp("app1")) // the way back
+	s.await(s.get, "https://app1-new.test", "503 ")
 	stop()
 	clients.Wait()
 
-	s.stop("app1")
-	s.await(s.printed, "lb2", "app2 {", "!app1 {")
-	s.await(s.get, "https://app1.test", "503 ")
-	s.restart("app1", s.old, plainApp("app1")) // the way back
-	s.await(s.get, "https://app1.test", "on app1")
 	s.restart("lb2", s.new)
 	s.await(s.printed, "lb2", upstreams...)
 }
@@ -275,6 +279,9 @@ func TestSitesGetWhatScrimplbGaveThem(t *testing.T) {
 	if resp, _, err = do(s.client, "GET", "http://shop.test/a?b", nil); err != nil || resp.StatusCode != 301 || resp.Header.Get("Location") != "https://shop.test/a?b" {
 		t.Errorf("port 80: %v %v", resp, err)
 	}
+	if resp, _, err = do(s.client, "GET", "https://shop.test/cart", nil); err != nil || resp.Header.Get("Location") != "https://shop.test/cart/" {
+		t.Errorf("an application's redirect: %v %v", resp, err)
+	}
 
 	second.Close() // the application dies, and its member lives
 	s.configure("app1", s.new, append(apps, plainApp("later"))...)
@@ -313,7 +320,7 @@ func TestEveryKindOfScrimplbFileStarts(t *testing.T) {
 	run("inline", `{"port": "9000", `+s3+`, "backend-config": {"applications": [`+string(app)+`]}}`)
 	run("directory", `{"bind-address": "::", "port": "9001", "provider": "manual", "provider-config": {"ip": "[`+ip+`]"},
 		"backend-config": {"application-config-dir": "`+s.dir+`/apps"}}`)
-	s.await(s.printed, "ec2", "server "+h.ip+":3000;", "server ["+ip+"]:3000;")
+	s.await(s.printed, "ec2", "server "+h.ip+":3000 ", "server ["+ip+"]:3000 ")
 
 	awaitLine(t, run("bare", `{"lb": true, "port": "9002", "resolver": "dummy"}`), "shows this balancer")
 	dummy := run("prints", `{"lb": true, "port": "9003", "resolver": "dummy", "provider": "dummy", "load-balancer-config": {"generator-stdout": true}}`)

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"roost"
 )
 
 var sourceAway = flag.Duration("source-away", time.Second, "how long the servers of node sources stay away")
@@ -135,6 +137,22 @@ func TestConsulsChecksTokensAndDNSCount(t *testing.T) {
 		b.kill()
 	}
 
+	pools := ""
+	for i := range 250 { // more than the connections that Consul allows
+		pools += fmt.Sprintf("  p%d: { nodes: [ 'consul:api' ] }\n", i)
+	}
+	b = followPools(t, r.host, pools+"routes: [ { pool: p0 } ]", env...)
+	eventually(t, patience, func() string {
+		for _, p := range b.status(t).Pools {
+			if len(p.Nodes) == 0 || p.Sources[0].Problem != "" {
+				return fmt.Sprintf("pool %s: %+v", p.ID, p.Sources[0])
+			}
+		}
+		return ""
+	})
+	r.call(t, "GET", "/v1/agent/self", "")
+	b.kill()
+
 	var many []string // more than fit into a datagram
 	for i := range 100 {
 		many = append(many, fmt.Sprintf("10.78.0.%d", 100+i))
@@ -163,14 +181,25 @@ func TestTheRoleOfTheManualIsEnoughForKubernetes(t *testing.T) {
 	r.list(r.nodes[1:])
 	r.call(t, "PUT", endpointSlices+"/"+r.nodes[1], endpointSlice(r.nodes[1], false))
 	b.awaitListed(t, "one is gone, one is not ready", r.nodes[2:]...)
+
+	r.call(t, "POST", endpointSlices, strings.Replace(endpointSlice(r.nodes[0], true), `"conditions"`, `"targetRef":{"kind":"Pod","name":"api-0"},"conditions"`, 1))
+	b.awaitListed(t, "with a pod of a StatefulSet", slices.Concat(r.nodes[:1], r.nodes[2:])...)
+	if nodes := b.status(t).Pools[0].Nodes; !slices.ContainsFunc(nodes, func(n roost.NodeStatus) bool { return n.ID == "api-0" }) {
+		t.Errorf("no node has the pod's name: %+v", nodes)
+	}
 }
 
 // followSource starts a balancer with the nodes of a source. It has no variables but env, so it finds no server of the developer's.
 func followSource(t *testing.T, h *host, source string, env ...string) *balancer {
 	t.Helper()
+	return followPools(t, h, fmt.Sprintf("  api: { nodes: [ %q ] }", source), env...)
+}
+
+func followPools(t *testing.T, h *host, pools string, env ...string) *balancer {
+	t.Helper()
 	const admin = "127.0.0.1:9000"
 	state := shortDir(t)
-	config := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\nadmin: { listen: %q }\npools: { api: { nodes: [ %q ] } }\n", admin, source)
+	config := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\nadmin: { listen: %q }\npools:\n%s\n", admin, pools)
 	cmd := h.command(roostBinary(t), "serve", "-c", fileWith(t, config))
 	cmd.Env = append([]string{"STATE_DIRECTORY=" + state}, env...)
 	b := &balancer{child: start(t, cmd), addrs: map[string]string{}, admin: admin, state: state, dial: h.dial}

@@ -17,7 +17,7 @@ func (r *router) announcedRoute() {
 }
 
 var (
-	announcedNodesDesc   = newDesc("announced_nodes", "Nodes of an announced service, by what their agents say: up, draining or down.", "service", "state")
+	announcedNodesDesc   = newDesc("announced_nodes", "Nodes of an announced service, by state: up, draining or down.", "service", "state")
 	announcedLeftOutDesc = newDesc("announced_left_out", "Services, domains and files of agents that are left out; 'roost services' says why.")
 )
 

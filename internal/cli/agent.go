@@ -60,6 +60,7 @@ func agentCommand() *cobra.Command {
 	fs.StringVar(&cluster, "cluster", "roost", "name of the cluster")
 	fs.Var((*several)(&f.Join), "join", "a balancer, host[:port], or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists some; repeatable; one is enough")
 	fs.StringVar(&f.Gossip, "gossip", "", "address at which balancers reach the agent (default :7946)")
+	fs.StringVar(&f.Advertise, "advertise", "", "IP address at which balancers reach this machine, such as behind NAT (default the one that leads to --join)")
 	fs.StringVar(&f.Member, "member", "", "the agent's name in the cluster (default the machine's)")
 	fs.StringVar(&f.GossipKey, "gossip-key", "", "file with the key of the cluster, made by 'roost keygen' (default $ROOST_GOSSIP_KEY)")
 	fs.DurationVar(&o.Drain, "drain", agentDrain, "how long the nodes are drained before the agent ends")

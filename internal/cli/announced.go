@@ -20,7 +20,7 @@ func showAnnounced(all []roost.AnnouncedStatus) []string {
 		for _, l := range s.LeftOut {
 			fmt.Fprintf(columns, "%s\t%s\n", clean(l.Name), line("from %s: %s", l.From, l.Reason))
 		}
-		for _, text := range downNodes(s) {
+		for _, text := range serviceFaults(s) {
 			fmt.Fprintln(&down, text)
 		}
 		var nodes []string
@@ -53,11 +53,14 @@ func firstFew(all []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(all[:most-1], ", "), len(all)-most+1)
 }
 
-func downNodes(s *roost.AnnouncedStatus) (lines []string) {
+func serviceFaults(s *roost.AnnouncedStatus) (lines []string) {
 	for _, n := range s.Nodes {
 		if n.State == "down" {
 			lines = append(lines, line("service %s is down on %s: %s", s.ID, n.From, n.Reason))
 		}
+	}
+	for _, warning := range s.Warnings {
+		lines = append(lines, line("service %s: %s", s.ID, warning))
 	}
 	return lines
 }
@@ -69,7 +72,7 @@ func announcedProblems(s *roost.Status, _ time.Time) (lines []string) {
 		if a.State == "down" {
 			lines = append(lines, line("service %s has no node that is up: its clients are refused", a.ID))
 		}
-		lines = append(lines, downNodes(a)...)
+		lines = append(lines, serviceFaults(a)...)
 		for _, l := range a.LeftOut {
 			leftOut = append(leftOut, line("%s from %s is left out: %s", l.Name, l.From, l.Reason))
 		}

@@ -41,11 +41,11 @@ func renderCommand() *cobra.Command {
 func renderText(name string, cfg *roost.Config) (*render.Output, error) {
 	switch i := slices.IndexFunc(cfg.Render, func(r roost.Render) bool { return strings.EqualFold(r.Name, name) }); {
 	case i >= 0:
-		return render.File(&cfg.Render[i], cfg, deploy.Certified(cfg))
+		return render.File(&cfg.Render[i], cfg, deploy.Inspect(cfg, &cfg.Render[i]))
 	case name == roost.Nginx:
-		return render.Nginx(cfg, deploy.Certified(cfg)), nil
+		return render.Nginx(cfg, deploy.Inspect(cfg, &roost.Render{Name: name})), nil
 	case name == roost.HAProxy:
-		return render.HAProxy(cfg), nil
+		return render.HAProxy(cfg, deploy.Inspect(cfg, &roost.Render{Name: name})), nil
 	}
 	return nil, fmt.Errorf("the configuration has no %q under render", name)
 }

@@ -19,7 +19,7 @@ func TestRenderTakesTheNodesInForce(t *testing.T) {
 			status("a", "10.0.0.1:80", "up", 1), status("10.0.0.2:80", "10.0.0.2:80", "up", 0.5), status("c", "10.0.0.3:80", "draining", 1)}}}},
 	}
 	got := call(t.Context(), asking(rec.serve(t), "render", "nginx")...)
-	if got.code != exitOK || !strings.Contains(got.out, "\tserver 10.0.0.2:80 weight=1 max_fails=3 fail_timeout=10s;\n\tserver 10.0.0.1:80 weight=2 ") ||
+	if got.code != exitOK || !strings.Contains(got.out, "\tserver 10.0.0.2:80 weight=5 max_fails=3 fail_timeout=10s;\n\tserver 10.0.0.1:80 weight=10 ") ||
 		got.err != "note: node c is left out: it is draining\n" {
 		t.Error(got)
 	}

@@ -45,16 +45,16 @@ func LoadServices(path string) (_ []AgentService, tokens []string, _ Diagnostics
 
 func parseServices(name string, text []byte, w system) ([]AgentService, []string, Diagnostics) {
 	d := &decoder{system: w, file: name, valuesLeft: maxValues, bytesLeft: maxText, digest: sha256.New()}
-	root := d.load(cleanSaved(text))
-	if root == nil { // one in which all is commented out has no services
-		return nil, nil, slices.DeleteFunc(d.found, func(g Diagnostic) bool { return g.Code == CodeMissing })
+	var documents []value
+	for _, root := range d.loadAll(cleanSaved(text)) {
+		v := value{n: root}
+		if root.Kind == yaml.MappingNode && len(root.Content) == 2 && sameName("services", root.Content[0].Value) { // copied from a balancer's file
+			v = d.value(root.Content[1], "services")
+		}
+		documents = append(documents, v)
 	}
 	named := d.noteFiles()
-	v := value{n: root}
-	if root.Kind == yaml.MappingNode && len(root.Content) == 2 && sameName("services", root.Content[0].Value) { // copied from a balancer's file
-		v = d.value(root.Content[1], "services")
-	}
-	all, found := d.agentServices(v)
+	all, found := d.agentServices(documents...)
 	return all, *named, found
 }
 
@@ -97,20 +97,22 @@ func AgentState() string {
 	return ""
 }
 
-func (d *decoder) agentServices(v value) (all []AgentService, _ Diagnostics) {
-	v.kind = "services by name, as in shop: { domains: shop.example.com, port: 3000 }"
-	d.eachEntry(v, "NAME", apps.MaxServices, func(key, v value) {
-		if !d.isName(key, key.n.Value) {
-			return
-		}
-		if v.kind = "a block of settings below the name of a service, as in shop: { domains: shop.example.com, port: 3000 }"; v.n.Kind != yaml.MappingNode {
-			d.wrongKind(v)
-			return
-		}
-		s := d.agentService(v)
-		s.ID = roost.ServiceID(key.n.Value)
-		all = append(all, s)
-	})
+func (d *decoder) agentServices(documents ...value) (all []AgentService, _ Diagnostics) {
+	for _, v := range documents {
+		v.kind = "services by name, as in shop: { domains: shop.example.com, port: 3000 }"
+		d.eachEntry(v, "NAME", apps.MaxServices, func(key, v value) {
+			if len(all) > apps.MaxServices || !d.isName(key, key.n.Value) { // the agent reports that there are too many
+				return
+			}
+			if v.kind = "a block of settings below the name of a service, as in shop: { domains: shop.example.com, port: 3000 }"; v.n.Kind != yaml.MappingNode {
+				d.wrongKind(v)
+				return
+			}
+			s := d.agentService(v)
+			s.ID = roost.ServiceID(key.n.Value)
+			all = append(all, s)
+		})
+	}
 	if d.found.Failed() {
 		all = nil
 	}
@@ -123,12 +125,24 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	var pool poolDraft
 	var key, probe value
 	settings := program.settings(d)
-	settings[0].required = false // the command
+	for i := range settings { // the command and the port; see below
+		settings[i].required = false
+	}
+	protocol := choice(d, "protocol", "http", serviceProtocols(), serviceProtocols(), &s.Protocol, "")
+	readProtocol := protocol.read
+	protocol.read = func(v value) {
+		if v.n.Kind == yaml.ScalarNode && strings.EqualFold(v.n.Value, "https") {
+			d.fail(v, CodeUnknown, `write http if the program speaks plain HTTP and the balancer ends TLS, or tcp if the program has its own certificate`,
+				"the protocol is that between balancer and program, and https is not one of them")
+			return
+		}
+		readProtocol(v)
+	}
 	d.section(v, append(settings,
 		setting{name: "domains", kind: "host or *.host, or a list", read: func(v value) {
 			d.eachDomain(v, apps.MaxDomains, false, func(_ value, domain string) { s.Domains = append(s.Domains, domain) })
 		}},
-		choice(d, "protocol", "http", serviceProtocols(), serviceProtocols(), &s.Protocol, ""),
+		protocol,
 		setting{name: "key", kind: "a key, such as cookie:session", read: func(v value) { s.Key, _ = d.text(v) }}.storeIn(&key),
 		setting{name: "address", kind: "IP address, :port, or both", read: func(v value) { s.Address = d.serviceAddress(v) }},
 		setting{name: "weight", kind: "number", def: "1", read: func(v value) {
@@ -139,6 +153,11 @@ func (d *decoder) agentService(v value) (s AgentService) {
 		setting{name: "token", kind: "file", read: func(v value) { s.Token = d.token(v) }},
 		setting{name: "health", kind: "a block of settings, as in { probe: /healthz }", nested: true, read: func(v value) {
 			var at probeValues
+			if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) { // short for { probe: ... }
+				block := blockNode("probe", v.n)
+				block.Line, block.Column = v.n.Line, v.n.Column
+				v.n = block
+			}
 			d.section(v, append(pool.probeSettings(d, &at), d.duration("timeout", "1s", 10*time.Millisecond, time.Minute, &pool.conf.Health.Timeout, ""))...)
 			pool.checkProbe(d, &at)
 			probe = at.probe
@@ -148,6 +167,9 @@ func (d *decoder) agentService(v value) (s AgentService) {
 		(&routeDraft{}).readKeys(d, key, true)
 	}
 	s.Service, s.Health = program.conf, pool.conf.Health
+	if s.Port = cmp.Or(s.Port, s.Address.Port()); s.Port == 0 && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
+		d.fail(v, CodeMissing, "", `"port" is missing; wanted: the port that the program binds`)
+	}
 	if s.Command == nil && s.Domains == nil && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
 		d.fail(v, CodeMissing, "", `it needs "domains" to be announced, "command" to be started, or both`)
 	}

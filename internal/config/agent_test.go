@@ -16,6 +16,7 @@ func TestAServiceIsTheSameHoweverItIsWritten(t *testing.T) {
 	for _, text := range []string{
 		"shop:\n  domains: [ www.shop.org, shop.org ]\n  port: 3000\n  health: { probe: /healthz }\n",
 		"\ufeffshop:\r\n  Domains: WWW.Shop.org., shop.org, shop.org\r\n  PORT: '3000'\r\n  protocol: HTTP\r\n  health: { probe: /healthz }",
+		"---\nshop: { domains: [ www.shop.org, shop.org ], address: ':3000', health: /healthz }\n---\n",
 		`{"services": {"shop": {"domains": ["www.shop.org", "shop.org"], "port": 3000, "address": "0.0.0.0", "health": {"probe": "/healthz"}}}}`,
 	} {
 		if got, _, diags := parseServices("shop.yaml", []byte(text), realSystem("")); len(diags) > 0 || !reflect.DeepEqual(got, want) {
@@ -27,6 +28,8 @@ func TestAServiceIsTheSameHoweverItIsWritten(t *testing.T) {
 func TestMistakesInFilesOfAgents(t *testing.T) {
 	for text, want := range map[string]string{
 		"a: { port: 1 }":                                       `s.yaml:1:4: a: it needs "domains" to be announced, "command" to be started, or both`,
+		"a:\n  port: 1\n  domains:\n    -a.org":                "cannot begin with a dash",
+		"a: { domains: a.org, port: 1, protocol: https }":      "https is not one of them",
 		"a: { domains: a.org }":                                `"port" is missing`,
 		"port: 3000":                                           "a block of settings below the name of a service",
 		"a: { domain: a.org, port: 1 }":                        `did you mean "domains"`,
@@ -38,6 +41,13 @@ func TestMistakesInFilesOfAgents(t *testing.T) {
 		if got, _, diags := parseServices("s.yaml", []byte(text), realSystem("")); got != nil || len(diags) != 1 || !strings.Contains(diags[0].String(), want) {
 			t.Errorf("%s: %v, want %s", text, diags, want)
 		}
+	}
+}
+
+func TestDocumentsOfAFileAreSeparateServices(t *testing.T) {
+	got, _, diags := parseServices("s.yaml", []byte("a: { domains: a.org, address: 10.0.0.5:3000 }\n---\nb: { domains: b.org, port: 2 }\n"), realSystem(""))
+	if len(diags) > 0 || len(got) != 2 || got[0].Address.String() != "10.0.0.5:3000" || got[1].ID != "b" {
+		t.Errorf("%+v %v", got, diags)
 	}
 }
 

@@ -85,6 +85,8 @@ func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, d
 			take(v, text)
 		case text == "*":
 			d.fail(v, CodePattern, "", "a star stands only in front of a name, as in *.example.com")
+		case strings.HasPrefix(text, "-"):
+			d.fail(v, CodePattern, "in a list, write a space after each dash", "a domain cannot begin with a dash")
 		case err != nil:
 			d.failSyntax(v, CodePattern, err)
 		default:

@@ -226,6 +226,7 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 			return nil, d.found[0].Message
 		}
 		pruneEmpty(r.at.effective)
+		r.rt.DefaultKey = app.Key == ""
 		routes = append(routes, announcedRoute{r.rt, listeners, k.rank, r.at.effective})
 	}
 	return routes, ""

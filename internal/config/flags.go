@@ -33,6 +33,7 @@ type Flags struct {
 	Store     string   // --store: sqlite, memory, a file or a URL
 	Gossip    string   // --gossip: an address or off
 	Member    string   // --member: a name
+	Advertise string   // --advertise: an IP address, with or without port
 	Join      []string // --join: likewise
 	GossipKey string   // --gossip-key: a file
 	Engine    string   // --engine: auto, reactor or std
@@ -201,7 +202,8 @@ func (d *decoder) document(f Flags) *yaml.Node {
 			seeds.Content = append(seeds.Content, text("--join", address))
 		}
 	}
-	gossip := block("--gossip", "listen", optional("--gossip", f.Gossip), "member", optional("--member", f.Member), "join", seeds, "key", optional("--gossip-key", f.GossipKey))
+	gossip := block("--gossip", "listen", optional("--gossip", f.Gossip), "member", optional("--member", f.Member), "advertise", optional("--advertise", f.Advertise),
+		"join", seeds, "key", optional("--gossip-key", f.GossipKey))
 	if len(gossip.Content) == 0 {
 		gossip = nil // an empty block would be a cluster, too
 	}

@@ -55,7 +55,7 @@ func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
 		setting{name: "member", kind: "name", nested: true, read: func(v value) { g.readMember(d, v, conf) },
 			doc: "The name of this balancer in the cluster. It must be unique. The default is the name of the machine, so two balancers on one machine need names. Keep the name over restarts; otherwise the cluster waits ten minutes for the old name to return."},
 		setting{name: "advertise", kind: "IP address, with or without port", read: func(v value) { g.readAdvertise(d, v, conf) },
-			doc: "The address that the other balancers should use, if this one cannot find it out: behind NAT, or in a container whose port is published. The default is the address in `listen`, or the one that the machine sends from."},
+			doc: "The address that the other balancers should use, if this one cannot find it out: behind NAT, or in a container whose port is published. The default is the address in `listen`, or the one from which the machine reaches the others."},
 		setting{name: "join", kind: "hosts, each with or without port, or sources of them", read: func(v value) {
 			g.join = v
 			d.oneOrMore(d.separated(v, maxList), maxList, func(v value) { readSeed(d, v, conf) })

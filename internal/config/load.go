@@ -24,13 +24,8 @@ const (
 
 // load turns the text into the node of its one document. It returns nil when it cannot, and says why.
 func (d *decoder) load(text []byte) *yaml.Node {
-	text = bytes.TrimPrefix(text, []byte("\ufeff")) // some editors write it; it means nothing in UTF-8
-	if !d.checkText(text) {
-		return nil
-	}
-	l, err := yaml.NewLoader(bytes.NewReader(text), yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthValue(maxDepth), loaderlimits.AliasNone())))
-	if err != nil {
-		d.syntax(err)
+	l := d.newLoader(text)
+	if l == nil {
 		return nil
 	}
 	var doc, next yaml.Node
@@ -50,6 +45,37 @@ func (d *decoder) load(text []byte) *yaml.Node {
 		return nil
 	}
 	return doc.Content[0]
+}
+
+// loadAll returns the documents of a file that are not empty, or none after an error.
+func (d *decoder) loadAll(text []byte) (roots []*yaml.Node) {
+	for l := d.newLoader(text); l != nil; {
+		var doc yaml.Node
+		if err := l.Load(&doc); err == io.EOF {
+			return roots
+		} else if err != nil {
+			d.syntax(err)
+			break
+		}
+		if len(doc.Content) == 1 && doc.Content[0].ShortTag() != "!!null" {
+			roots = append(roots, doc.Content[0])
+		}
+	}
+	return nil
+}
+
+// newLoader returns nil after an error.
+func (d *decoder) newLoader(text []byte) *yaml.Loader {
+	text = bytes.TrimPrefix(text, []byte("\ufeff")) // some editors write it; it means nothing in UTF-8
+	if !d.checkText(text) {
+		return nil
+	}
+	l, err := yaml.NewLoader(bytes.NewReader(text), yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthValue(maxDepth), loaderlimits.AliasNone())))
+	if err != nil {
+		d.syntax(err)
+		return nil
+	}
+	return l
 }
 
 // noteFiles notes from now on which files and directories the configuration names and reads, whether they are there or not. They may

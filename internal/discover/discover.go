@@ -44,13 +44,17 @@ type Options struct {
 	List func(context.Context, roost.Listing) error
 	// Reach returns the host at which other balancers reach this machine, "" if there are none, and whether that is known yet.
 	Reach func() (host string, known bool)
+	// Pools returns the pools with the health of their nodes, for FollowHealth.
+	Pools func() []roost.PoolStatus
 	// Open makes a source. nil: those of this package.
 	Open func(roost.NodeSource) (Source, error)
 }
 
 // Sources are those that the pools of one balancer name.
 type Sources struct {
-	o Options
+	o             Options
+	consul        *consul.Limits
+	healthChanged chan struct{}
 
 	saving    sync.Mutex  // one file at a time
 	unsaved   atomic.Bool // something changed since the last one was begun
@@ -64,7 +68,7 @@ const answersName = "sources"
 
 // New returns Sources that follow nothing yet.
 func New(o Options) *Sources {
-	s := &Sources{o: o}
+	s := &Sources{o: o, consul: consul.NewLimits(), healthChanged: make(chan struct{}, 1)}
 	if s.o.Open == nil {
 		s.o.Open = s.open
 	}
@@ -89,7 +93,7 @@ func (s *Sources) open(conf roost.NodeSource) (Source, error) {
 	case "docker":
 		return docker.New(conf, s.o.Reach), nil
 	case "consul":
-		return consul.New(conf), nil
+		return consul.New(conf, s.consul), nil
 	case "kubernetes":
 		return kubernetes.New(conf), nil
 	}

@@ -21,7 +21,7 @@ import (
 // told is a source that says what a test tells it, and answers when it is asked.
 type told struct {
 	mu      sync.Mutex
-	answer  string // addresses; "silent" never answers, "error" fails
+	answer  string // addresses, with a dash if they have ended; "silent" never answers, "error" fails
 	changed chan struct{}
 	asked   int
 }
@@ -49,6 +49,10 @@ func (s *told) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 		default:
 			a := nodelist.Answer{}
 			for _, address := range strings.Fields(answer) {
+				if ended, ok := strings.CutPrefix(address, "-"); ok {
+					a.Ended = append(a.Ended, ended)
+					continue
+				}
 				a.Entries = append(a.Entries, nodelist.Entry{Address: address})
 			}
 			heard(a)
@@ -209,6 +213,18 @@ func TestNodesFollowTheirSource(t *testing.T) {
 		if n := strings.Count(b.log.String(), "\n"); n != 2 {
 			t.Errorf("%d lines in the log:\n%s", n, &b.log)
 		}
+	})
+}
+
+func TestEndedAddressLeavesWithoutASecondLook(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBalancer(t, "")
+		api := b.source("test:api")
+		api.say("a:1 b:1 c:1")
+		b.configure(map[string]string{"api": "api"})
+		b.expect("at first", "a:1 b:1 c:1", "configured")
+		api.say("-a:1")
+		b.expect("one has ended, and two are missing", "b:1 c:1")
 	})
 }
 

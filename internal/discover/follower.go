@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,6 +40,7 @@ type follower struct {
 	nodes  []roost.Node
 	rev    uint64 // Unix nanoseconds of their last change
 	status roost.SourceStatus
+	health healthUser // the source, if it is one
 }
 
 func newFollower(all *Sources, pool roost.PoolID, conf roost.NodeSource) *follower {
@@ -57,6 +59,9 @@ func (f *follower) run(ctx context.Context) error {
 		f.failed(err)
 		return nil // the status and the log report the error; returning it would stop the balancer
 	}
+	f.mu.Lock()
+	f.health, _ = source.(healthUser)
+	f.mu.Unlock()
 	for pause := firstPause; ; {
 		began := time.Now()
 		err, again := f.follow(ctx, source)
@@ -111,6 +116,14 @@ func (f *follower) follow(ctx context.Context, source Source) (err error, again 
 // take lists the nodes of an answer. again is when the source must be asked anew; 0: not before it says something else.
 func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Duration) {
 	nodes := nodelist.Nodes(a)
+	if len(a.Ended) > 0 { // their loss needs no second look
+		ended := map[string]bool{}
+		for _, address := range a.Ended {
+			ended[address] = true
+		}
+		f.accepted = slices.DeleteFunc(slices.Clone(f.accepted), func(n roost.Node) bool { return ended[n.Addr] })
+		f.guard.Accepted = nodelist.IDs(f.accepted)
+	}
 	doubted := !f.guard.Accept(time.Now(), nodelist.IDs(nodes), false)
 	if !doubted {
 		f.accepted = nodes

@@ -18,19 +18,19 @@ const MarkHost = "roost.invalid"
 // markGap stands in a text until its mark is known. No value has these characters.
 const markGap = "<mark>"
 
-// File writes the file that Roost keeps up to date for a program. certified is as for Nginx.
-func File(r *roost.Render, cfg *roost.Config, certified map[string][]string) (*Output, error) {
+// File writes the file that Roost keeps up to date for a program.
+func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
 	own := *cfg
 	own.Listeners = slices.DeleteFunc(slices.Clone(cfg.Listeners), func(l roost.Listener) bool { return !slices.Contains(r.Listeners, l.Name) })
 	switch {
 	case r.TemplateFile != "":
-		return fromTemplate(r, &own)
+		return fromTemplate(r, &own, m)
 	case r.Name == roost.Nginx:
-		out := writeNginx(&own, certified, true)
+		out := writeNginx(&own, m, true)
 		out.setMark(out.Text)
 		return out, nil
 	}
-	out, frame := writeHAProxy(&own, true)
+	out, frame := writeHAProxy(&own, m, true)
 	if r.Socket == "" {
 		frame = out.Text
 	}
@@ -95,8 +95,8 @@ func WithNodes(cfg *roost.Config, pools []roost.PoolStatus) *roost.Config {
 	return &with
 }
 
-// TakeDownDead changes the duty of dead nodes, for programs that do not probe. Where all are dead they are tried anyway, as in Roost,
-// except those with names: one name without an address makes nginx refuse the whole file.
+// TakeDownDead changes the duty of dead nodes: nginx does not probe, and HAProxy forgets its results at each reload. Where all are dead they are tried anyway, as
+// in Roost, except those with names: one name without an address makes nginx refuse the whole file.
 func TakeDownDead(pools []roost.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {

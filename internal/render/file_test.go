@@ -16,7 +16,7 @@ func file(t testing.TB, r roost.Render, cfg *roost.Config) *render.Output {
 	for _, l := range cfg.Listeners {
 		r.Listeners = append(r.Listeners, l.Name)
 	}
-	out, err := render.File(&r, cfg, nil)
+	out, err := render.File(&r, cfg, render.Machine{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,14 +48,14 @@ func checkTemplateValues(t *testing.T, cfg *roost.Config) {
 
 func TestWhatATemplateIsGiven(t *testing.T) {
 	got := file(t, everyValue, withPool(t, `nodes: [ "b=[::1]:81*2", "a=unix:/run/a" ]`)).Text
-	if want := "web,:8080,,8080,0,fn,a.test+b.test,^/x(/|$),fn,fn,false,a,unix:/run/a,,0,1,b,[::1]:81,::1,81,2"; string(got) != want {
+	if want := "web,:8080,,8080,0,fn,a.test+b.test,^/x(/|$),fn,fn,false,a,unix:/run/a,,0,10,b,[::1]:81,::1,81,20"; string(got) != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
 
 func TestTemplatesThatFail(t *testing.T) {
 	for text, want := range map[string]string{"\n{{.Pols}}": "x.tmpl:2", " \n": "is empty", "{{range 100}}" + strings.Repeat("x", 1<<20) + "{{end}}": "more than 64 MiB"} {
-		if _, err := render.File(&roost.Render{TemplateFile: "x.tmpl", Template: text}, &roost.Config{}, nil); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := render.File(&roost.Render{TemplateFile: "x.tmpl", Template: text}, &roost.Config{}, render.Machine{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
@@ -86,7 +86,7 @@ const serversState = `1
 
 func TestServersComeBeforeOthersGo(t *testing.T) {
 	changes, deletions, err := file(t, bySocket, withPool(t, `nodes: [ "a=10.0.0.1:80*2", "z=[::1]:80" ]`)).ServerCommands(serversState)
-	want := []string{"set server roost_fn/a addr 10.0.0.1 port 80", "set server roost_fn/a weight 2", "add server roost_fn/z [::1]:80 id ", "enable health roost_fn/z",
+	want := []string{"set server roost_fn/a addr 10.0.0.1 port 80", "set server roost_fn/a weight 64", "add server roost_fn/z [::1]:80 id ", "enable health roost_fn/z",
 		"set server roost_fn/z state ready", "set server roost_fn/gone state maint"}
 	if err != nil || !slices.EqualFunc(changes, want, strings.HasPrefix) || !slices.Equal(deletions, []string{"del server roost_fn/stopped"}) {
 		t.Errorf("%q, %q, %v", changes, deletions, err)

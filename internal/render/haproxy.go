@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"strings"
 
 	"roost"
@@ -14,20 +15,23 @@ import (
 //
 // A listener is a frontend. Its rules find the first route that matches, as Roost does, remember its number and its key, and then choose
 // the backend, which is a pool.
-func HAProxy(cfg *roost.Config) *Output {
-	out, _ := writeHAProxy(cfg, false)
+func HAProxy(cfg *roost.Config, m Machine) *Output {
+	out, _ := writeHAProxy(cfg, m, false)
 	return out
 }
 
 // writeHAProxy also returns the frame: all of the text that the runtime API cannot change.
-func writeHAProxy(cfg *roost.Config, marked bool) (out *Output, frame []byte) {
+func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame []byte) {
 	out = &Output{Backends: map[string][]Server{}}
 	cfg = splitPorts(cfg)
-	h := &haproxy{out: out, marked: marked, writer: writer{notes: &out.Notes}, cfg: cfg, names: poolNames(cfg)}
+	h := &haproxy{out: out, marked: marked, machine: m, writer: writer{notes: &out.Notes}, cfg: cfg, names: poolNames(cfg)}
 	h.line("# Made by roost render haproxy. The next one takes its place.")
-	h.line("defaults roost\n\tmode http\n\toption redispatch\n\ttimeout connect 2s\n\ttimeout client 30s\n\ttimeout server 60s\n\ttimeout tunnel 1h")
+	h.line("defaults roost\n\tmode http\n\toption redispatch\n\ttimeout connect 2s\n\ttimeout client 30s\n\ttimeout server 60s\n\ttimeout tunnel 24d\n\toption tcpka")
 	frontends := safeNames("roost_", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
 	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
+		if slices.Contains(h.names, frontends[i]) { // HAProxy 3.3 refuses a frontend with the name of a backend
+			frontends[i] += ":in"
+		}
 		h.frontend(frontends[i], &cfg.Listeners[i])
 	}
 	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
@@ -44,21 +48,28 @@ func writeHAProxy(cfg *roost.Config, marked bool) (out *Output, frame []byte) {
 
 type haproxy struct {
 	writer
-	cfg    *roost.Config
-	names  []string
-	out    *Output
-	marked bool
-	fixed  writer // what of the servers belongs to the frame
+	cfg     *roost.Config
+	names   []string
+	out     *Output
+	marked  bool
+	machine Machine
+	fixed   writer // what of the servers belongs to the frame
 }
 
 func (h *haproxy) frontend(name string, l *roost.Listener) {
 	h.line("")
-	bind, why := h.bind(l)
+	addresses, options, why := h.bind(l)
 	if why != "" {
 		h.note("", "listener %s is left out: %s", l.Name, why)
 		return
 	}
-	h.line("frontend %s from roost\n\t%s", name, bind)
+	h.line("frontend %s from roost", name)
+	for _, address := range addresses {
+		h.line("\tbind %s%s", address, options)
+	}
+	if !l.Settings.HTTP2 {
+		h.line("\toption disable-h2-upgrade")
+	}
 	declineListenerSettings(&h.writer, l, "\t")
 	if l.Settings.MaxBody > 0 {
 		h.note("\t", "listener %s: limits.body is not applied", l.Name)
@@ -75,29 +86,14 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 	for _, from := range l.Settings.Trust {
 		h.line("\tacl trusted src -- %s", from)
 	}
-	proto := "\thttp-request set-header X-Forwarded-Proto %s if "
-	untrusted := ""
-	switch {
-	case l.Settings.ProxyProtocol && len(l.Settings.Trust) > 0:
+	if l.Settings.ProxyProtocol {
 		h.line("\ttcp-request connection reject if !trusted")
 		h.line("\ttcp-request connection expect-proxy layer4")
-	case len(l.Settings.Trust) > 0:
-		untrusted = " !trusted"
 	}
 	if h.marked && h.out.addListener(l) {
 		h.line("\thttp-request return status 200 content-type text/plain string %s if { req.hdr(host) -m str %s }", markGap, MarkHost)
 	}
-	if l.Settings.RedirectPort != 0 {
-		h.redirect(l)
-	} else {
-		h.line(proto+"{ ssl_fc }%s", "https", untrusted)
-		h.line(proto+"!{ ssl_fc }%s", "http", untrusted)
-	}
-	if untrusted != "" {
-		h.line("\thttp-request set-src req.hdr_ip(x-forwarded-for,-1) if trusted")
-	}
-	h.line("\thttp-request set-header X-Forwarded-For %%[src]")
-	h.line("\thttp-request set-header X-Forwarded-Host %%[req.hdr(host)]")
+	h.forwarding(l)
 	for i, r := range l.Routes {
 		h.route(i+1, r)
 	}
@@ -107,6 +103,30 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 			h.line("\tuse_backend %s if { var(txn.roost_route) -m int %d }", h.names[r.Pool], i+1)
 		}
 	}
+}
+
+// forwarding writes the rules for the fields that describe the client. Those of a trusted proxy stay.
+func (h *haproxy) forwarding(l *roost.Listener) {
+	trusts, unless := len(l.Settings.Trust) > 0, ""
+	if trusts {
+		unless = " unless trusted"
+	}
+	h.line("\thttp-request del-header ^(x[-_]forwarded[-_].*|x[-_]real[-_]ip|forwarded)$ -m reg%s", unless)
+	if l.Settings.RedirectPort != 0 {
+		h.redirect(l)
+	} else {
+		h.line("\thttp-request set-header X-Forwarded-Proto %%[ssl_fc,iif(https,http)] unless { req.fhdr(x-forwarded-proto) -m found }")
+	}
+	h.line("\thttp-request set-header X-Forwarded-Host %%[req.hdr(host)] unless { req.fhdr(x-forwarded-host) -m found }")
+	if !trusts {
+		h.line("\thttp-request set-header X-Forwarded-For %%[src]")
+		return
+	}
+	h.line("\tacl has_for req.fhdr(x-forwarded-for) -m found")
+	h.line("\thttp-request set-var(txn.roost_client) req.hdr_ip(x-forwarded-for,-1)")
+	h.line("\thttp-request set-header X-Forwarded-For %%[req.fhdr(x-forwarded-for,-1)],%%[src] if has_for")
+	h.line("\thttp-request set-header X-Forwarded-For %%[src] unless has_for")
+	h.line("\thttp-request set-src var(txn.roost_client) if { var(txn.roost_client) -m found }")
 }
 
 // redirect sends a listener's clients to HTTPS.
@@ -122,32 +142,35 @@ func (h *haproxy) redirect(l *roost.Listener) {
 	h.line("\thttp-request set-header X-Forwarded-Proto https")
 }
 
-func (h *haproxy) bind(l *roost.Listener) (text, why string) {
+// bind returns the addresses of a listener and the options that each has, or why it is left out.
+func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string) {
 	e, ok := parseEndpoint(l.Address)
 	switch {
 	case l.Service != "":
-		return "", "its program accepts connections by itself"
+		return nil, "", "its program accepts connections by itself"
 	case l.Settings.Protocol == roost.ServesTCP:
-		return "", "it is of TCP, and only HTTP is written here"
+		return nil, "", "it is of TCP, and only HTTP is written here"
 	case !ok:
-		return "", "its address cannot be written here"
+		return nil, "", "its address cannot be written here"
 	case l.Settings.ProxyProtocol && len(l.Settings.Trust) == 0:
-		return "", "it believes PROXY headers of nobody"
+		return nil, "", "it believes PROXY headers of nobody"
 	case e.path != "":
-		text = "bind unix@" + e.path
-	case e.host == "":
-		text = fmt.Sprintf("bind [::]:%d v4v6", e.port)
+		addresses = []string{"unix@" + e.path}
+	case e.host == "" && h.machine.NoIPv6:
+		addresses = []string{fmt.Sprintf("0.0.0.0:%d", e.port)}
+	case e.host == "": // with one socket for both, IPv4 clients would have addresses such as ::ffff:192.0.2.1
+		addresses = []string{fmt.Sprintf("0.0.0.0:%d", e.port), fmt.Sprintf("[::]:%d v6only", e.port)}
 	default:
-		text = "bind " + e.String()
+		addresses = []string{e.String()}
 	}
 	t := l.TLS
 	if t == nil {
-		return text, ""
+		return addresses, text, ""
 	}
 	text += " ssl"
 	for _, c := range t.Certificates {
 		if !isPath(c.Cert) || !isPath(c.Key) {
-			return "", "the names of its certificates cannot be written here"
+			return nil, "", "the names of its certificates cannot be written here"
 		}
 		text += " crt " + c.Cert
 		if c.Key != c.Cert && c.Key != c.Cert+".key" {
@@ -161,14 +184,16 @@ func (h *haproxy) bind(l *roost.Listener) (text, why string) {
 	}
 	if l.Settings.HTTP2 {
 		text += " alpn h2,http/1.1"
+	} else {
+		text += " alpn http/1.1" // HAProxy 2.8 and later offer h2 by default
 	}
 	if t.ClientAuth != roost.ClientAuthOff {
 		if len(t.ClientCA) != 1 || !isPath(t.ClientCA[0]) {
-			return "", "HAProxy takes one file with the authorities of clients"
+			return nil, "", "HAProxy takes one file with the authorities of clients"
 		}
 		text += " ca-file " + t.ClientCA[0] + " verify " + map[bool]string{true: "required", false: "optional"}[t.ClientAuth == roost.ClientAuthRequired]
 	}
-	return text, ""
+	return addresses, text, ""
 }
 
 // route writes the rules that find a route and its key.
@@ -316,7 +341,7 @@ func (h *haproxy) backend(i int) {
 		}
 	}
 	declinePoolSettings(&h.writer, p, "\t")
-	nodes := nodesOf(&h.writer, p, "\t", 256)
+	nodes := nodesOf(&h.writer, p, "\t", haproxyScale())
 	if len(nodes) == 0 {
 		h.note("\t", "pool %s has no servers, and is answered by 503: it has no nodes here", p.ID)
 	}
@@ -329,7 +354,9 @@ func (h *haproxy) backend(i int) {
 	h.line("\ttimeout connect %s", duration(p.Settings.ConnectTimeout))
 	h.line("\ttimeout server %s", duration(max(p.Settings.HeadTimeout, p.Settings.BodyTimeout)))
 	if p.Settings.Protocol == roost.ProtocolH2C {
-		server += " proto h2"
+		if server += " proto h2"; p.Settings.TLS != nil {
+			server += " alpn h2 check-alpn h2"
+		}
 	}
 	if p.Settings.SendProxy != 0 {
 		server += map[bool]string{true: " send-proxy", false: " send-proxy-v2"}[p.Settings.SendProxy == 1]

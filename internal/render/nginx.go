@@ -16,15 +16,15 @@ import (
 // nginx looks for the server by host first, and then for the location by path. In Roost the first route that matches wins. So each host
 // has a server with all routes that take it, in order, as regular expressions: nginx tries those in order too.
 //
-// It also finds certificates by server, and not by the names in them. certified has these names, by the file of the certificate.
-func Nginx(cfg *roost.Config, certified map[string][]string) *Output {
-	return writeNginx(cfg, certified, false)
+// It also finds certificates by server, and not by the names in them.
+func Nginx(cfg *roost.Config, m Machine) *Output {
+	return writeNginx(cfg, m, false)
 }
 
-func writeNginx(cfg *roost.Config, certified map[string][]string, marked bool) *Output {
+func writeNginx(cfg *roost.Config, m Machine, marked bool) *Output {
 	out := &Output{}
 	cfg = splitPorts(cfg)
-	n := &nginx{out: out, marked: marked, cfg: cfg, certified: certified, names: poolNames(cfg), unable: make([]string, len(cfg.Pools)), segments: map[int]bool{}}
+	n := &nginx{out: out, marked: marked, cfg: cfg, machine: m, names: poolNames(cfg), unable: make([]string, len(cfg.Pools)), segments: map[int]bool{}}
 	for _, w := range []*writer{&n.head, &n.upstreams, &n.servers} {
 		w.notes = &out.Notes
 	}
@@ -47,13 +47,14 @@ func writeNginx(cfg *roost.Config, certified map[string][]string, marked bool) *
 type nginx struct {
 	cfg                      *roost.Config
 	head, upstreams, servers writer
-	certified                map[string][]string
+	machine                  Machine
 	names                    []string
 	unable                   []string // by pool: why it has no upstream
 	segments                 map[int]bool
 	out                      *Output
 	marked                   bool
-	redirects                int // listeners that have variables for it
+	trusting                 int  // listeners with trusted proxies so far; each has variables with its number
+	redirects                bool // the variables that all their redirects share are written
 }
 
 func (n *nginx) upstream(i int) {
@@ -76,7 +77,7 @@ func (n *nginx) upstream(i int) {
 		w.note("", "pool %s is left out, and answered by 503: %s", p.ID, n.unable[i])
 		return
 	}
-	nodes := nodesOf(w, p, "", 100)
+	nodes := nodesOf(w, p, "", nginxScale())
 	if len(nodes) == 0 {
 		n.unable[i] = "it has no nodes here"
 		w.note("", "pool %s is left out, and answered by 503: %s", p.ID, n.unable[i])
@@ -122,9 +123,10 @@ func (n *nginx) listener(l *roost.Listener) {
 		return
 	}
 	declineListenerSettings(w, l, "")
+	head += n.proxySettings(l)
 	locations := make([]string, len(l.Routes))
 	for i, r := range l.Routes {
-		locations[i] = n.location(r, l.Routes[i+1:])
+		locations[i] = n.location(l, i, r)
 	}
 	var certs []roost.CertFile
 	var certified []string
@@ -133,11 +135,11 @@ func (n *nginx) listener(l *roost.Listener) {
 	}
 	if len(certs) > 1 {
 		for _, c := range certs {
-			certified = append(certified, n.certified[c.Cert]...)
+			certified = append(certified, n.machine.Certified[c.Cert]...)
 		}
 	}
 	certOf := func(host string) int {
-		return max(0, slices.IndexFunc(certs, func(c roost.CertFile) bool { return isCertified(n.certified[c.Cert], host) }))
+		return max(0, slices.IndexFunc(certs, func(c roost.CertFile) bool { return isCertified(n.machine.Certified[c.Cert], host) }))
 	}
 	begin := func(cert int) {
 		w.line("server {")
@@ -188,20 +190,13 @@ func (n *nginx) redirect(l *roost.Listener) string {
 		return directive
 	}
 	w := &n.servers
-	if n.redirects++; n.redirects == 1 {
+	if !n.redirects {
+		n.redirects = true
 		w.line("map $http_forwarded $roost_forwarded { default 0; ~*%s 1; }", forwardedIsHTTPS)
 		w.line("map $http_x_forwarded_proto $roost_https { default $roost_forwarded; ~*%s 1; }", protoIsHTTPS)
 	}
-	peer := "$realip_remote_addr"
-	if l.Settings.ProxyProtocol {
-		peer = "$remote_addr" // who sends the PROXY header passes on whatever fields its client wrote
-	}
-	w.line("geo %s $roost_trusted_%d {\n\tdefault 0;", peer, n.redirects)
-	for _, from := range l.Settings.Trust {
-		w.line("\t%s 1;", from)
-	}
-	w.line("}\nmap $roost_trusted_%d$roost_https $roost_redirect_%[1]d { default 1; 11 0; }", n.redirects)
-	return fmt.Sprintf("if ($roost_redirect_%d) { %s }", n.redirects, directive)
+	w.line("map $roost_trusted_%d$roost_https $roost_redirect_%[1]d { default 1; 11 0; }", n.trusting)
+	return fmt.Sprintf("if ($roost_redirect_%d) { %s }", n.trusting, directive)
 }
 
 // listen writes what all servers of a listener begin with.
@@ -220,7 +215,7 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 	more := ""
 	if l.TLS != nil {
 		more = " ssl"
-		if l.Settings.HTTP2 {
+		if l.Settings.HTTP2 && n.machine.Nginx < nginxHTTP2 {
 			more += " http2"
 		}
 	}
@@ -232,9 +227,14 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 		line("listen unix:%s%s", e.path, more)
 	case e.host == "":
 		line("listen %d%s", e.port, more)
-		line("listen [::]:%d%s", e.port, more)
+		if !n.machine.NoIPv6 {
+			line("listen [::]:%d%s", e.port, more)
+		}
 	default:
 		line("listen %s%s", e, more)
+	}
+	if n.machine.Nginx >= nginxHTTP2 {
+		line("http2 %s", map[bool]string{true: "on", false: "off"}[l.Settings.HTTP2])
 	}
 	if t := l.TLS; t != nil {
 		for _, c := range t.Certificates {
@@ -261,26 +261,12 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 		line("real_ip_recursive on")
 	}
 	line("client_max_body_size %d", l.Settings.MaxBody)
-	line("proxy_http_version 1.1")
-	line("proxy_set_header Host $http_host")
-	line("proxy_set_header X-Forwarded-For $remote_addr")
-	if l.Settings.RedirectPort != 0 {
-		line("proxy_set_header X-Forwarded-Proto https") // nothing else gets through
-	} else {
-		line("proxy_set_header X-Forwarded-Proto $scheme")
-	}
-	line("proxy_set_header X-Forwarded-Host $http_host")
-	if len(l.Settings.Upgrades) > 0 {
-		line("proxy_set_header Upgrade $http_upgrade")
-		line("proxy_set_header Connection $roost_connection")
-	} else {
-		line("proxy_set_header Connection \"\"")
-	}
 	return b.String(), ""
 }
 
 // location writes a route; "": nginx cannot tell its requests from those of the routes after it.
-func (n *nginx) location(r *roost.Route, after []*roost.Route) string {
+func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
+	after := l.Routes[index+1:]
 	if len(r.Match.Methods) > 0 || len(r.Match.Fields) > 0 {
 		if !samePool(r, after) {
 			n.servers.note("", "route %s is left out: nginx finds routes by host and path alone. Its requests go to the routes after it", r.Name)
@@ -314,7 +300,21 @@ func (n *nginx) location(r *roost.Route, after []*roost.Route) string {
 	if reject {
 		b.line("\t\tif ($roost_key = \"\") { return 400; }")
 	}
-	p, scheme := &n.cfg.Pools[r.Pool], "http"
+	settings := &n.cfg.Pools[r.Pool].Settings
+	if len(l.Settings.Upgrades) > 0 { // nginx has one timeout for responses and for WebSockets, so those need a location of their own
+		b.line("\t\tif ($http_upgrade) { error_page 418 = @roost_upgrade_%d; return 418; }", index)
+	}
+	n.proxyPass(b, r.Pool, max(settings.HeadTimeout, settings.BodyTimeout))
+	if len(l.Settings.Upgrades) > 0 {
+		b.line("\tlocation @roost_upgrade_%d {", index)
+		n.proxyPass(b, r.Pool, 0)
+	}
+	return b.String()
+}
+
+// proxyPass ends a location. A timeout of 0 is none.
+func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, timeout time.Duration) {
+	p, scheme := &n.cfg.Pools[pool], "http"
 	if t := p.Settings.TLS; t != nil {
 		scheme = "https"
 		b.line("\t\tproxy_ssl_server_name on;")
@@ -322,12 +322,11 @@ func (n *nginx) location(r *roost.Route, after []*roost.Route) string {
 			b.line("\t\tproxy_ssl_name %s;", t.ServerName)
 		}
 	}
-	b.line("\t\tproxy_pass %s://%s;", scheme, n.names[r.Pool])
+	b.line("\t\tproxy_pass %s://%s;", scheme, n.names[pool])
 	b.line("\t\tproxy_connect_timeout %s;", duration(p.Settings.ConnectTimeout))
-	b.line("\t\tproxy_read_timeout %s;", duration(max(p.Settings.HeadTimeout, p.Settings.BodyTimeout)))
+	b.line("\t\tproxy_read_timeout %s;", duration(timeout))
 	b.line("\t\tproxy_next_upstream_tries %d;", max(p.Settings.MaxTries, 1))
 	b.line("\t}")
-	return b.String()
 }
 
 // samePool reports whether all requests that r refuses for their method or fields go to its pool anyway. Then it may take them: they
@@ -390,93 +389,4 @@ func segmentRegexp(i int) string {
 		return "~/([^/]+)" + strings.Repeat("/[^/]*", -i-1) + "$"
 	}
 	return "~^" + strings.Repeat("/[^/]*", i) + "/([^/]+)"
-}
-
-// server is a set of hosts that the same routes take.
-type server struct {
-	hosts  []string // none: all others
-	routes []int
-	cert   int
-}
-
-func isCertified(names []string, host string) bool {
-	_, parent, _ := strings.Cut(host, ".")
-	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, host) || strings.EqualFold(name, "*."+parent) })
-}
-
-// serversOf sorts routes by host. The first server is for all hosts that no other one has. Those in certified have a server in any case.
-func serversOf(w *writer, routes []*roost.Route, certified []string, certOf func(host string) int) []server {
-	at := map[string][]int{}
-	for _, host := range certified {
-		if host = strings.ToLower(host); isHost(host) {
-			at[host] = nil
-		}
-	}
-	for i, r := range routes {
-		if r.Match.HostCount() == 0 {
-			at[""] = append(at[""], i)
-		}
-		for j := range r.Match.HostCount() {
-			host := strings.ToLower(r.Match.HostAt(j))
-			if isHost(host) && host != MarkHost {
-				at[host] = append(at[host], i)
-			} else {
-				w.note("", "route %s: its host %s cannot be written here", r.Name, host)
-			}
-		}
-	}
-	servers, same := []server{{routes: at[""]}}, map[string]int{}
-	hosts, byRegexp := orderHosts(slices.Sorted(maps.Keys(at)))
-	for _, host := range hosts {
-		if host == "" {
-			continue
-		}
-		takes := slices.Concat(at[""], at[host])
-		for _, rest, more := strings.Cut(strings.TrimPrefix(host, "*."), "."); more; _, rest, more = strings.Cut(rest, ".") {
-			takes = append(takes, at["*."+rest]...)
-		}
-		slices.Sort(takes)
-		takes = slices.Compact(takes)
-		cert := certOf(host)
-		if byRegexp[host] {
-			expr := "~^" + strings.NewReplacer(".", "[.]", "*", ".+").Replace(host) + "$"
-			servers = append(servers, server{hosts: []string{expr}, routes: takes, cert: cert})
-			continue
-		}
-		key := fmt.Sprint(cert, takes)
-		if _, ok := same[key]; !ok {
-			same[key] = len(servers)
-			servers = append(servers, server{routes: takes, cert: cert})
-		}
-		s := &servers[same[key]]
-		s.hosts = append(s.hosts, host)
-	}
-	return servers
-}
-
-// maxHashedHost is what fits into nginx's table of names by default. The file cannot raise server_names_hash_bucket_size: that is an
-// error if another file sets it too.
-const maxHashedHost = 40
-
-// orderHosts finds the hosts that must be regular expressions: long ones, and wildcards that would win over those. nginx tries them
-// last, and in order, so the narrower ones come first.
-func orderHosts(hosts []string) (ordered []string, byRegexp map[string]bool) {
-	byRegexp = map[string]bool{}
-	for _, host := range hosts {
-		if len(host) <= maxHashedHost {
-			continue
-		}
-		byRegexp[host] = true
-		for _, rest, more := strings.Cut(host, "."); more; _, rest, more = strings.Cut(rest, ".") {
-			byRegexp["*."+rest] = true
-		}
-	}
-	rank := func(host string) int {
-		if !byRegexp[host] {
-			return 0
-		}
-		return len(strings.TrimPrefix(host, "*"))
-	}
-	slices.SortStableFunc(hosts, func(a, b string) int { return rank(b) - rank(a) })
-	return hosts, byRegexp
 }

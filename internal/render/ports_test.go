@@ -31,10 +31,10 @@ pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
 			}
 		}
 	}
-	if s := render.HAProxy(cfg).Backends["roost_p.api"][0]; !strings.HasSuffix(s.Options, " port 9") {
+	if s := render.HAProxy(cfg, render.Machine{}).Backends["roost_p.api"][0]; !strings.HasSuffix(s.Options, " port 9") {
 		t.Errorf("another port is probed than in Roost: %+v", s)
 	}
-	out, err := render.File(&roost.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}{{range .Pool.Nodes}} {{.Port}}{{end}};{{end}}"}, cfg, nil)
+	out, err := render.File(&roost.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}{{range .Pool.Nodes}} {{.Port}}{{end}};{{end}}"}, cfg, render.Machine{})
 	if want := "a 81;b 80 80;c 9 9;"; err != nil || string(out.Text) != want {
 		t.Errorf("got %+v, %v, want %s", out, err, want)
 	}

@@ -32,6 +32,22 @@ type Output struct {
 	Backends  map[string][]Server // of HAProxy
 }
 
+// Machine describes the machine on which the program runs. The zero value suits most.
+type Machine struct {
+	Certified map[string][]string // the names in each certificate, by its file
+	NoIPv6    bool                // its kernel has none
+	Nginx     int                 // the version of nginx, such as 1025001 for 1.25.1; 0: unknown
+}
+
+// nginxHTTP2 is the version from which on nginx wants "http2 on" instead of "listen ... http2".
+const nginxHTTP2 = 1025001
+
+// forwardingFields are believed by applications, beside X-Forwarded-For, -Proto and -Host. Only trusted proxies may send them. Roost and
+// HAProxy remove all of X-Forwarded-*, but nginx needs each name.
+func forwardingFields() []string {
+	return []string{"Forwarded", "X-Real-IP", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Scheme", "X-Forwarded-Server", "X-Forwarded-Ssl"}
+}
+
 // writer collects the text and its notes.
 type writer struct {
 	bytes.Buffer
@@ -142,7 +158,7 @@ type node struct {
 }
 
 // nodesOf returns the nodes that get traffic, by name.
-func nodesOf(w *writer, p *roost.Pool, indent string, maxWeight uint64) []node {
+func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node {
 	for _, s := range p.Sources {
 		w.note(indent, "the nodes of %s come and go, and are not in here", s)
 	}
@@ -177,29 +193,35 @@ func nodesOf(w *writer, p *roost.Pool, indent string, maxWeight uint64) []node {
 			nodes, weights = append(nodes, node{endpoint: e, id: n.ID, probed: int(probed)}), append(weights, uint64(max(n.Weight, 1)))
 		}
 	}
-	for i, weight := range wholeWeights(weights, maxWeight) {
+	for i, weight := range scale.apply(weights) {
 		nodes[i].weight = weight
 	}
 	return nodes
 }
 
-// wholeWeights returns the smallest whole numbers in the same proportion, rounded where one would be above limit: both programs
-// take memory for each unit.
-func wholeWeights(weights []uint64, limit uint64) []int {
-	var divisor, most uint64
-	for _, w := range weights {
-		most = max(most, w)
-		for a := w; a != 0; {
-			divisor, a = a, divisor%a
-		}
+// weightScale turns weights into whole numbers. Both programs put points on their hash ring for each unit, so a node's number must not
+// depend on the weights of the others, or one change would move most keys.
+type weightScale struct{ one, most float64 }
+
+// These give a node of weight 1 enough points for an even spread: 1,600 in nginx and 512 in HAProxy.
+func nginxScale() weightScale   { return weightScale{one: 10, most: 100} }
+func haproxyScale() weightScale { return weightScale{one: 32, most: 256} }
+
+// apply doubles or halves the scale only if the heaviest node would have too few or too many units.
+func (s weightScale) apply(weights []uint64) []int {
+	if len(weights) == 0 {
+		return nil
+	}
+	factor, heaviest := s.one/roost.WeightOne, float64(slices.Max(weights))
+	for heaviest*factor > s.most {
+		factor /= 2
+	}
+	for heaviest*factor < s.one/4 {
+		factor *= 2
 	}
 	whole := make([]int, len(weights))
 	for i, w := range weights {
-		if most/divisor <= limit {
-			whole[i] = int(w / divisor)
-		} else {
-			whole[i] = int(max(1, (w*limit+most/2)/most))
-		}
+		whole[i] = max(1, int(math.Round(float64(w)*factor)))
 	}
 	return whole
 }
@@ -213,10 +235,11 @@ func nodeNames(nodes []node) []string {
 	return safeNames("", len(nodes), func(i int) string { return plain.Replace(string(nodes[i].id)) })
 }
 
-// hasKeys reports whether any request comes to a pool with a key.
+// hasKeys reports whether any request comes to a pool with a key. The default key of announced services does not count: unlike Roost, the
+// programs do not spread a hot key, and many services have a single path.
 func hasKeys(cfg *roost.Config, pool int) bool {
 	return slices.ContainsFunc(cfg.Routes, func(r *roost.Route) bool {
-		return int(r.Pool) == pool && (len(r.Keys) > 0 || r.OnMissing == roost.MissingClientIP)
+		return int(r.Pool) == pool && !(r.DefaultKey && cfg.Pools[pool].Announced) && (len(r.Keys) > 0 || r.OnMissing == roost.MissingClientIP)
 	})
 }
 

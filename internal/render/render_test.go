@@ -25,7 +25,7 @@ import (
 var update = flag.Bool("update", false, "write the golden files")
 
 var programs = map[string]func(*roost.Config) *render.Output{
-	"haproxy": render.HAProxy,
+	"haproxy": func(cfg *roost.Config) *render.Output { return render.HAProxy(cfg, render.Machine{}) },
 	"nginx": func(cfg *roost.Config) *render.Output {
 		certified := map[string][]string{}
 		for _, l := range cfg.Listeners {
@@ -35,7 +35,7 @@ var programs = map[string]func(*roost.Config) *render.Output{
 				}
 			}
 		}
-		return render.Nginx(cfg, certified)
+		return render.Nginx(cfg, render.Machine{Certified: certified})
 	},
 }
 
@@ -278,8 +278,8 @@ func TestNodes(t *testing.T) {
 	}}}}, Listeners: []roost.Listener{{Name: "web", Address: "127.0.0.1:8080", Routes: []*roost.Route{{Pool: 0}}}}}
 	cfg.Listeners[0].Settings.Upgrades = []string{"websocket"} // the default
 	for program, want := range map[string]string{
-		"nginx":   `server 10.0.0.2:80 weight=3 .*\n\tserver \[2001:db8::1\]:80 weight=1 .*\n}`,
-		"haproxy": `server b 10.0.0.2:80 id \d+ weight 3 .*\n\tserver v6 \[2001:db8::1\]:80 id \d+ weight 1 .*\n$`,
+		"nginx":   `server 10.0.0.2:80 weight=15 .*\n\tserver \[2001:db8::1\]:80 weight=5 .*\n}`,
+		"haproxy": `server b 10.0.0.2:80 id \d+ weight 48 .*\n\tserver v6 \[2001:db8::1\]:80 id \d+ weight 16 .*\n$`,
 	} {
 		out := programs[program](cfg)
 		if !regexp.MustCompile(want).Match(out.Text) || len(out.Notes) != 2 {

@@ -21,6 +21,8 @@ type (
 		Routes    []*templateRoute
 		Pools     []*templatePool
 		Mark      string
+		IPv6      bool
+		Nginx     int
 	}
 	templateListener struct {
 		Name string
@@ -60,14 +62,16 @@ func ParseTemplate(r *roost.Render) (*template.Template, error) {
 	return template.New(r.TemplateFile).Funcs(template.FuncMap{"join": strings.Join}).Parse(r.Template)
 }
 
-func fromTemplate(r *roost.Render, cfg *roost.Config) (*Output, error) {
+func fromTemplate(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
 	t, err := ParseTemplate(r)
 	if err != nil {
 		return nil, err
 	}
 	out := &Output{}
 	var text boundedBuffer
-	if err := t.Execute(&text, newTemplateData(&writer{notes: &out.Notes}, splitPorts(cfg))); err != nil {
+	data := newTemplateData(&writer{notes: &out.Notes}, splitPorts(cfg))
+	data.IPv6, data.Nginx = !m.NoIPv6, m.Nginx
+	if err := t.Execute(&text, data); err != nil {
 		return nil, err
 	}
 	out.Text = text.buffer.Bytes()
@@ -96,7 +100,7 @@ func newTemplateData(w *writer, cfg *roost.Config) *templateData {
 	names := safeNames("", len(pools), func(i int) string { return string(cfg.Pools[i].ID) })
 	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
 		pools[i] = &templatePool{Name: names[i], TLS: cfg.Pools[i].Settings.TLS != nil}
-		nodes := nodesOf(w, &cfg.Pools[i], "", 100)
+		nodes := nodesOf(w, &cfg.Pools[i], "", nginxScale())
 		for j, name := range nodeNames(nodes) {
 			pools[i].Nodes = append(pools[i].Nodes, templateNode{name, nodes[j].forTemplate(), nodes[j].weight})
 		}

@@ -90,6 +90,7 @@ func (b *Balancer) followAnnouncements(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-b.announced.Changed():
+		case <-b.announced.Expired():
 		}
 		if err := b.publishAnnouncements(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrEnded) {
 			b.log.Error("announced services stay as they are", "error", err)

@@ -73,7 +73,7 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	b.services = services.New(cfg, services.Options{Version: o.Version, Log: b.log, Go: b.support.start, Refuse: b.refuse, Moved: b.moveInstances, Temporary: o.TemporaryState,
 		Tolerant: true})
 	b.sources = discover.New(discover.Options{State: cfg.State, Log: b.log, Go: b.support.start, List: b.List,
-		Reach: func() (string, bool) { return b.peers.Reach() }})
+		Reach: func() (string, bool) { return b.peers.Reach() }, Pools: func() []roost.PoolStatus { return b.control.Status().Pools }})
 	pending, problems := b.prepare(cfg, func(address string, n int, _ []net.Listener) (net.Listener, error) {
 		return o.Inherited.Open(address, n)
 	})
@@ -156,6 +156,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		return err
 	}
 	others.Stream = b.relay.Take
+	others.Announced = func() []roost.AnnouncedStatus { return b.Status().Announced }
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
 	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r roost.ProbeResult) { b.control.Probed(r) }})
@@ -180,7 +181,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Targets: b.prober.Set, Urge: b.prober.Urge, Keep: b.storage.Keep, Propose: b.storage.Propose,
 		Tell: b.peers.Tell, ReportLoad: b.peers.ReportLoad, Fetch: b.peers.Fetch,
 		Listeners: b.metrics.Configure, Condition: b.condition, Census: b.census,
-		Announced: b.announced.Take})
+		Announced: b.announced.Take, Published: b.sources.HealthMayHaveChanged})
 	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Heard: b.o.Heard, Rendered: b.o.Rendered})
 	return b.peers.Open(b.support.ctx, b.control)
 }

@@ -87,6 +87,7 @@ func (b *Balancer) start() error {
 		}
 	}
 	b.support.start("event loops", b.engine.Run)
+	b.support.start("health for node sources", b.sources.FollowHealth)
 	b.older.Lead(upgrade.InForce{Snapshot: &b.snapshot, Status: b.control.Status, Tables: tableCodec()})
 	b.o.Inherited.Own()
 	b.install(b.pending)

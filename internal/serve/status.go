@@ -29,7 +29,8 @@ func (b *Balancer) Status() roost.Status {
 	b.older.AddMoves(s.Pools)
 	b.sources.Describe(s.Pools)
 	b.view.Describe(s.Pools)
-	s.Services, s.Announced, s.Render = b.services.Known(), b.announced.Status(), b.rendered.Status()
+	b.announced.Describe(&s)
+	s.Services, s.Render = b.services.Known(), b.rendered.Status()
 	if cluster := b.peers.Cluster(); cluster != nil { // control knows its own name alone
 		s.Members.Members = slices.Clone(s.Members.Members)
 		for i := range s.Members.Members {

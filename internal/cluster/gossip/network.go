@@ -91,11 +91,28 @@ func (o *Options) toReach() []string {
 	return o.Others
 }
 
-// ownAddress finds the address others most likely reach this machine by: the one the system would send from, to anywhere or to them,
+// BehindNAT returns this machine's own address if the advertised one is on none of its interfaces. Otherwise the result is invalid.
+func BehindNAT(o *Options) netip.Addr {
+	advertised, err := netip.ParseAddr(o.Advertise)
+	if err != nil {
+		at, _ := netip.ParseAddrPort(o.Advertise)
+		advertised = at.Addr()
+	}
+	if !advertised.IsValid() || advertised.IsLoopback() || sendsFrom(advertised.String()) == advertised {
+		return netip.Addr{}
+	}
+	own, _ := ownAddress(o.toReach(), sendsFrom, net.InterfaceAddrs)
+	return own
+}
+
+// maxRouted is how many other members ownAddress tries. Each name that does not resolve may cost a second.
+const maxRouted = 4
+
+// ownAddress finds the address others most likely reach this machine by: the one the system would send from, to them or else to anywhere,
 // else one of an interface, private ones first. With neither there is only loopback, which is none for members on other machines.
 func ownAddress(others []string, sendsFrom func(far string) netip.Addr, list func() ([]net.Addr, error)) (netip.Addr, error) {
 	apart := Elsewhere(others)
-	for _, far := range append([]string{"192.0.2.1:9", "[2001:db8::1]:9"}, others...) { // reserved for documentation: RFC 5737, RFC 3849
+	for _, far := range append(slices.Clone(others[:min(len(others), maxRouted)]), "192.0.2.1:9", "[2001:db8::1]:9") { // reserved for documentation: RFC 5737, RFC 3849
 		if ip := sendsFrom(far); ip.IsGlobalUnicast() {
 			return ip, nil
 		}
@@ -131,10 +148,13 @@ func sendsFrom(far string) netip.Addr {
 	if _, _, err := net.SplitHostPort(far); err != nil {
 		far = net.JoinHostPort(far, "9") // any port will do
 	}
-	c, err := net.DialTimeout("udp", far, time.Second)
-	if err != nil {
-		return netip.Addr{}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	for _, network := range []string{"udp4", "udp6"} { // many programs listen on IPv4 alone
+		if c, err := new(net.Dialer).DialContext(ctx, network, far); err == nil {
+			defer c.Close()
+			return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+		}
 	}
-	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+	return netip.Addr{}
 }

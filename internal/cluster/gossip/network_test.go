@@ -56,6 +56,15 @@ func TestTheAddressThatOthersAreTold(t *testing.T) {
 	}
 }
 
+func TestRouteToTheSeedsWinsOverTheDefaultRoute(t *testing.T) {
+	from := func(far string) netip.Addr {
+		return netip.MustParseAddr(map[bool]string{true: "10.0.0.5", false: "203.0.113.7"}[far == "10.0.0.9:7946"])
+	}
+	if ip, err := ownAddress([]string{"10.0.0.9:7946"}, from, nil); ip.String() != "10.0.0.5" {
+		t.Errorf("got %s, %v; want the private address", ip, err)
+	}
+}
+
 func TestWhoMayBeOnAnotherMachine(t *testing.T) {
 	for address, want := range map[string]bool{"127.0.0.1:7946": false, "[::1]:7946": false, "localhost:7946": false, "localhost": false, "db": true, "10.0.0.2:7946": true, "lb2:7946": true} {
 		if got := Elsewhere([]string{"127.0.0.1:1", address}); got != want {

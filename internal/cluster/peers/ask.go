@@ -230,8 +230,8 @@ func (p *Peers) ask(ctx context.Context, whom roost.MemberID, q wire.Question) (
 	return p.Cluster().Ask(ctx, whom, q.Encode())
 }
 
-// answer answers another balancer.
-func (p *Peers) answer(ctx context.Context, _ roost.MemberID, question []byte) ([]byte, error) {
+// answer answers another member.
+func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte) ([]byte, error) {
 	q, err := wire.DecodeQuestion(question)
 	switch {
 	case err != nil:
@@ -246,10 +246,24 @@ func (p *Peers) answer(ctx context.Context, _ roost.MemberID, question []byte) (
 		return replica.Encode(e)
 	case q.Keys:
 		return json.Marshal(p.fingerprints())
+	case q.Announced && p.o.Announced != nil:
+		return json.Marshal(announcedBy(from, p.o.Announced()))
 	case q.Forget != "":
 		return nil, p.control.Handle(ctx, control.MemberForgotten{Member: q.Forget})
 	}
 	return nil, errors.New("this version does not know what is asked")
+}
+
+// announcedBy returns the parts of the services that come from one agent.
+func announcedBy(agent roost.MemberID, all []roost.AnnouncedStatus) (own []roost.AnnouncedStatus) {
+	for _, s := range all {
+		s.Nodes = slices.DeleteFunc(slices.Clone(s.Nodes), func(n roost.AnnouncedNode) bool { return n.From != agent })
+		s.LeftOut = slices.DeleteFunc(slices.Clone(s.LeftOut), func(l roost.LeftOut) bool { return l.From != agent })
+		if len(s.Nodes)+len(s.LeftOut) > 0 {
+			own = append(own, s)
+		}
+	}
+	return own
 }
 
 // answerTables sends the tables in force that are not in have. Of a table whose earlier version is there, it sends only what changed.

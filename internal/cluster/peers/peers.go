@@ -45,9 +45,10 @@ type Options struct {
 	Log       *slog.Logger
 	Stream    func(roost.MemberID, net.Conn) // takes connections that others open
 
-	Edits func() *roost.Edits                       // of this balancer; nil: none are in force yet
-	Merge func(context.Context, *roost.Edits) error // takes those of another balancer; nil: all find them in Store
-	Found func(rev uint64)                          // is told the revision that another balancer has
+	Edits     func() *roost.Edits                       // of this balancer; nil: none are in force yet
+	Merge     func(context.Context, *roost.Edits) error // takes those of another balancer; nil: all find them in Store
+	Announced func() []roost.AnnouncedStatus            // for agents that ask for theirs
+	Found     func(rev uint64)                          // is told the revision that another balancer has
 	// Store is where balancers that share it find each other, and the key of their gossip unless they are given one. nil: they share none.
 	Store store.Store
 }

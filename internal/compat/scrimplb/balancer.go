@@ -19,6 +19,7 @@ import (
 	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/apps"
 	"roost/internal/render"
+	"roost/internal/render/deploy"
 )
 
 const (
@@ -197,7 +198,7 @@ func (b *Balancer) print() {
 	if b.member.file.Generator == roost.Nginx {
 		cfg, pools := b.loaded.Load(), b.o.Status().Pools
 		render.TakeDownDead(pools)
-		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), nil)
+		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), deploy.Inspect(cfg, &cfg.Render[0]))
 		if err != nil {
 			b.member.log.Error("nginx's configuration can't be printed", "error", err)
 			return

@@ -38,7 +38,7 @@ func nginxFile(t testing.TB, f *File, state string, peers ...peer) (text, leftOu
 	for i := range cfg.Pools {
 		cfg.Pools[i].Intent.Nodes = served.Nodes[roost.ServiceID(cfg.Pools[i].ID)]
 	}
-	out, err := render.File(&cfg.Render[0], cfg, nil)
+	out, err := render.File(&cfg.Render[0], cfg, render.Machine{})
 	if err != nil || len(out.Notes) > 0 {
 		t.Fatal(err, out)
 	}
@@ -61,7 +61,7 @@ func TestWhatBrokeScrimplbsFileIsServedOrNamed(t *testing.T) {
 	peers := []peer{backend(1, app("shop"), admin), backend(2, moved), backend(3, secure, app("thief", "shop.example.com"), app("www", "www.*", "www.test"))}
 	peers[1].addr = netip.MustParseAddrPort("[fd02::11]:9999")
 	text, leftOut := nginxFile(t, &File{}, shortDir(t), peers...)
-	contains(t, text, "upstream scrimplb-443-shop {\n\tserver 10.0.0.1:3000;\n\tserver [fd02::11]:3001;\n}", "upstream scrimplb-8443-shop {", "server_name www.test;")
+	contains(t, text, "upstream scrimplb-443-shop {\n\tserver 10.0.0.1:3000 weight=10;\n\tserver [fd02::11]:3001 weight=10;\n}", "upstream scrimplb-8443-shop {", "server_name www.test;")
 	contains(t, leftOut, "443-shop app3 speaks https; app1 and app2 say http", "shop.example.com app3 service 443-shop has this name", "www.* app3 of nginx's patterns")
 	slices.Reverse(peers)
 	if again, _ := nginxFile(t, &File{}, shortDir(t), peers...); again != text {
@@ -118,7 +118,7 @@ func pack(text string) []byte {
 
 var (
 	// announcedLine is all that an announcement may add to the lines of a file.
-	announcedLine = regexp.MustCompile(`^\s*(upstream scrimplb-[\w.-]+ \{|(server [\d.:]+|listen (\[::\]:)?\d+ ssl http2|return 200 [\w-]+|` +
+	announcedLine = regexp.MustCompile(`^\s*(upstream scrimplb-[\w.-]+ \{|(server [\d.:]+ weight=10|proxy_redirect https?://[\w.-]+/ /|listen (\[::\]:)?\d+ ssl http2|return 200 [\w-]+|` +
 		`server_name ([\w.-]+|~\.|~\^(\.\+)?\\Q[\w.-]+\\E\$)|set \$proxy_host [\w.-]+|proxy_pass https?://scrimplb-[\w.-]+);)\n$`)
 	good = backend(1, Application{"good", "443", "3000", "http", []string{"good.invalid"}})
 )
@@ -197,5 +197,26 @@ func TestNginxTakesWhateverIsGossiped(t *testing.T) {
 	}
 	if t.Logf("%d of %d applications were served", served, 6*files); served < files {
 		t.Error("too few got as far as nginx")
+	}
+}
+
+func TestFileSuitsTheVersionOfNginx(t *testing.T) {
+	f, o := &File{}, &Options{State: shortDir(t)}
+	write(t, o.templateFile(), string(f.template()))
+	served := decide([]peer{good}, anyPort)
+	cfg, err := parseConfiguration(configuration(f, o, served))
+	if err != nil || cfg.Engine == "std" { // which the balancer would warn of
+		t.Fatalf("%+v, %v", cfg, err)
+	}
+	cfg.Pools[0].Intent.Nodes = served.Nodes["443-good"]
+	for version, want := range map[int][]string{
+		1022001: {"listen 443 ssl http2;", "set $proxy_host good;"},
+		1029004: {"listen 443 ssl;", "http2 on;", "proxy_set_header Host good;"},
+	} {
+		out, err := render.File(&cfg.Render[0], cfg, render.Machine{Nginx: version})
+		if err != nil {
+			t.Fatal(err)
+		}
+		contains(t, string(out.Text), want...)
 	}
 }

@@ -63,7 +63,7 @@ func configuration(f *File, o *Options, served *outcome) []byte {
 			nginx[name] = command
 		}
 	}
-	root := m{"listeners": listeners, "render": m{roost.Nginx: nginx}, "state": o.State, "admin": m{"listen": "off"}, "gossip": "off", "engine": "std"}
+	root := m{"listeners": listeners, "render": m{roost.Nginx: nginx}, "state": o.State, "admin": m{"listen": "off"}, "gossip": "off"}
 	if len(routes) > 0 {
 		root["routes"], root["pools"] = routes, pools
 	}

@@ -25,8 +25,6 @@ const (
 	visitEvery = 30 * time.Second
 	// maxJoins is how many addresses are tried at a time.
 	maxJoins = 64
-	// announceTimeout bounds the wait for balancers to hear of a change, and so the end of a backend.
-	announceTimeout = 2 * time.Second
 )
 
 // clearText is what operators are told while there is no key.
@@ -100,20 +98,15 @@ func (m *Member) Close() {
 	m.list.Shutdown() // logs its own errors
 }
 
-// Run finds the others until ctx ends. Then a backend takes its applications back.
+// Run finds the others until ctx ends.
 //
-// It does not leave in memberlist's way. Version 0.1.0 can't read that a member has left, so the old program would not object to that if
-// it were started here again.
+// Like the old program, it neither leaves nor takes its applications back, so a restart costs no request. Balancers check the
+// applications themselves, and drop them when the member stays silent.
 func (m *Member) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.seeds.run(ctx, m.alone) })
 	wg.Go(func() { m.seek(ctx) })
 	<-ctx.Done()
-	if !m.file.LB {
-		limit := time.AfterFunc(announceTimeout, m.hangUp)
-		m.Announce(nil) // nothing always fits
-		limit.Stop()
-	}
 	m.hangUp()
 	wg.Wait()
 }

@@ -53,14 +53,16 @@ func serves(m *Member, n int) func() bool {
 	return func() bool { return len(decide(m.roster.list(keepLost), anyPort).Applications) == n }
 }
 
-func TestABackendFindsItsBalancerInTheBucketAndSaysGoodbye(t *testing.T) {
+func TestBackendFindsItsBalancerInTheBucketAndStaysListedAfterItsEnd(t *testing.T) {
 	bucket := buckettest.New(t)
 	lb := listen(t, "lb", File{LB: true})
 	bucket.Put("seeds", fmt.Appendf(nil, `{"seeds":[{"address":"","port":"9999"},{"address":"127.0.0.1","port":"%d"}]}`, lb.list.LocalNode().Port))
 	stop := run(t, listen(t, "app", File{Provider: "s3", Bucket: buckettest.Bucket, Region: "eu-west-1", Key: "seeds", Applications: []Application{app("shop")}}))
 	await(t, "shop is served", serves(lb, 1))
 	stop()
-	await(t, "shop is taken back", func() bool { return len(lb.roster.list(seekLost)[0].Applications) == 0 })
+	if !serves(lb, 1)() {
+		t.Error("shop was taken back, so a restart would cost requests")
+	}
 }
 
 func TestWithAKeyOnlyThoseWhoHaveItAreHeard(t *testing.T) {

@@ -43,7 +43,8 @@ type Options struct {
 
 // Run announces until ctx ends, and then has everything drained.
 func Run(ctx context.Context, o Options) error {
-	cluster, err := join(ctx, &o, o.State)
+	outcomes := newOutcomes(o.Log)
+	cluster, local, err := join(ctx, &o, outcomes.setMembers)
 	switch {
 	case err != nil:
 		return fmt.Errorf("agent: %w", err)
@@ -61,8 +62,21 @@ func Run(ctx context.Context, o Options) error {
 	files := make(chan reading)
 	parts.Go(func() { watchFiles(running, &o, files) })
 	self, _ := netip.ParseAddrPort(cluster.Self().Addr) // gossip tells others only IP addresses
-	a := &announcer{o: &o, host: self.Addr(), programs: programs, check: probe.New(probe.Options{Version: o.Version}).Check,
-		tell: func(say control.Announcements) error { return cluster.Tell(wire.Encode(say)) }}
+	a := &announcer{o: &o, host: self.Addr(), local: local, programs: programs, check: probe.New(probe.Options{Version: o.Version}).Check}
+	a.tell = func(say control.Announcements) error {
+		var up []roost.ServiceID
+		for _, s := range say.Services {
+			if s.Down == "" && s.Mistake == "" && s.Draining == 0 {
+				up = append(up, s.Service)
+			}
+		}
+		replace(outcomes.announced, up)
+		return cluster.Tell(wire.Encode(say))
+	}
+	outcomes.ask = func(ctx context.Context, balancer roost.MemberID) ([]byte, error) {
+		return cluster.Ask(ctx, balancer, wire.Question{Announced: true}.Encode())
+	}
+	parts.Go(func() { outcomes.run(running) })
 	parts.Go(func() { a.run(running, files, ctx.Done()) })
 	parts.Go(func() {
 		reportMemory(running, &o, func(r []roost.MemoryReport) error { return cluster.Tell(wire.Encode(r)) })

@@ -30,6 +30,7 @@ const (
 type announcer struct {
 	o        *Options
 	host     netip.Addr // at which balancers reach this machine
+	local    netip.Addr // this machine's own address, if host is that of a NAT
 	programs *programs
 	check    func(context.Context, *roost.Target) (reason string, ok bool)
 	tell     func(control.Announcements) error
@@ -164,7 +165,8 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 		default:
 			s.probing = true
 			// Not by loopback: a program that listens only there is of no use to balancers.
-			target, wasDown := &roost.Target{Addr: a.address(s), Settings: s.Health}, s.down != ""
+			at := netip.AddrPortFrom(cmp.Or(s.Address.Addr(), a.local, a.host), s.Address.Port())
+			target, wasDown := &roost.Target{Addr: at.String(), Settings: s.Health}, s.down != ""
 			probes.Go(func() {
 				down, ok := a.confirm(ctx, target, wasDown)
 				select {
@@ -203,7 +205,7 @@ func (a *announcer) judge(s *service, down string) {
 		a.o.Log.Warn("service is down", "service", string(s.ID), "address", a.address(s), "reason", down)
 		return
 	}
-	a.o.Log.Info("service is announced", "service", string(s.ID), "address", a.address(s), "domains", s.Domains)
+	a.o.Log.Info("service is up", "service", string(s.ID), "address", a.address(s), "domains", s.Domains)
 }
 
 // displaces reports whether balancers would give s a domain that old still serves while it drains.

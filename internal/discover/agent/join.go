@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"time"
 
 	"roost"
@@ -13,8 +14,8 @@ import (
 )
 
 // join makes the agent a member, which looks for the others once it runs. The cluster is nil when ctx ended before.
-// What a bucket says is kept in stateDir, unless that is "".
-func join(ctx context.Context, o *Options, stateDir string) (*gossip.Cluster, error) {
+// local is valid behind NAT, where the advertised address is not this machine's own.
+func join(ctx context.Context, o *Options, members func([]roost.Member)) (_ *gossip.Cluster, local netip.Addr, _ error) {
 	g := &o.Gossip
 	member := gossip.Options{Self: roost.Member{ID: g.Member, Roles: roost.Agent, Version: o.Version}, Cluster: o.Cluster,
 		Bind: g.Listen, Advertise: g.Advertise, Others: g.Join, Seeds: func(context.Context) []string { return g.Join }, Log: o.Log}
@@ -24,13 +25,15 @@ func join(ctx context.Context, o *Options, stateDir string) (*gossip.Cluster, er
 	}
 	joined := false
 	member.Members = func(all []roost.Member) {
+		members(all)
 		if !joined && len(all) > 1 && o.Lighten != nil {
 			joined = true
 			o.Lighten() // only now the start is over
 		}
 	}
-	seeds.Attach(&member, g.Seeds, stateDir).AfterBucket = o.Lighten // HTTPS brings megabytes of the program into memory
-	return joinCluster(ctx, o.Log, func() (*gossip.Cluster, error) { return gossip.New(member) })
+	seeds.Attach(&member, g.Seeds, o.State).AfterBucket = o.Lighten // HTTPS brings megabytes of the program into memory
+	cluster, err := joinCluster(ctx, o.Log, func() (*gossip.Cluster, error) { return gossip.New(member) })
+	return cluster, gossip.BehindNAT(&member), err
 }
 
 // joinRetry is how long to wait before looking for an address again.

@@ -13,6 +13,7 @@ import (
 	"reflect"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"roost"
 	"roost/internal/config"
@@ -23,7 +24,7 @@ import (
 // The caller must serialize each sequence of Extend or Refresh and the Commit that follows. The other methods are safe for concurrent use.
 type Services struct {
 	log        *slog.Logger
-	announcers atomic.Pointer[[]roost.Announcer]
+	announcers atomic.Pointer[announcers]
 	changed    chan struct{} // has an element when announcers is new
 	served     atomic.Pointer[served]
 }
@@ -31,8 +32,9 @@ type Services struct {
 // served is a configuration together with its announced services.
 type served struct {
 	*config.Extended
-	base *config.Base
-	cfg  *roost.Config
+	base  *config.Base
+	cfg   *roost.Config
+	until time.Time // when the services of ended agents change; zero: there are none
 }
 
 // Update is a configuration with the announced services added. It has no effect on Services until it is committed.
@@ -47,15 +49,15 @@ type Update struct {
 // New returns Services without a configuration.
 func New(log *slog.Logger) *Services {
 	s := &Services{log: log, changed: make(chan struct{}, 1)}
-	s.announcers.Store(new([]roost.Announcer))
+	s.announcers.Store(new(announcers))
 	none := &roost.Config{}
 	s.served.Store(&served{Extended: config.NewBase(none).Extend(nil), cfg: none})
 	return s
 }
 
-// Take replaces the current announcements and signals Changed. It does not block.
+// Take replaces the current announcements and signals Changed. It does not block, and must not be called concurrently.
 func (s *Services) Take(all []roost.Announcer) {
-	s.announcers.Store(&all)
+	s.announcers.Store(s.announcers.Load().next(all, time.Now()))
 	select {
 	case s.changed <- struct{}{}:
 	default:
@@ -64,6 +66,14 @@ func (s *Services) Take(all []roost.Announcer) {
 
 // Changed returns a channel that receives a value after one or more calls of Take.
 func (s *Services) Changed() <-chan struct{} { return s.changed }
+
+// Expired returns a channel that receives a value when the last commit is outdated by time alone.
+func (s *Services) Expired() <-chan time.Time {
+	if until := s.served.Load().until; !until.IsZero() {
+		return time.After(time.Until(until))
+	}
+	return nil
+}
 
 // Extend adds the announced services that cfg allows to cfg. The update is always marked as changed.
 func (s *Services) Extend(cfg *roost.Config) Update { return s.extend(config.NewBase(cfg)) }
@@ -79,7 +89,10 @@ func (s *Services) Refresh() (Update, bool) {
 
 func (s *Services) extend(base *config.Base) Update {
 	was := s.served.Load()
-	next := &served{base.Extend(*s.announcers.Load()), base, was.cfg}
+	announcers := s.announcers.Load()
+	all, until := announcers.at(time.Now())
+	next := &served{base.Extend(all), base, was.cfg, until}
+	next.Status = announcers.withoutOldRejections(next.Status)
 	if base != was.base || !reflect.DeepEqual(next.Applications, was.Applications) {
 		next.cfg = next.Config()
 	}
@@ -126,9 +139,6 @@ func (s *Services) logChanges(was, now []roost.AnnouncedStatus) {
 		}
 	}
 }
-
-// Status returns the services by name, also those that are left out. The caller must not change it.
-func (s *Services) Status() []roost.AnnouncedStatus { return s.served.Load().Status }
 
 // Config returns the configuration that is served.
 func (s *Services) Config() *roost.Config { return s.served.Load().cfg }

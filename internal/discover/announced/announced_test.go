@@ -1,9 +1,14 @@
 package announced
 
 import (
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"roost"
 	"roost/internal/config"
 )
 
@@ -30,5 +35,90 @@ func TestUpdateTakesEffectOnlyWhenCommitted(t *testing.T) {
 	}
 	if !s.Extend(cfg).Changed {
 		t.Error("reloading the same configuration does not reach control")
+	}
+}
+
+// serving returns Services whose balancer allows all names, and a function that describes them after the latest announcements.
+func serving(t *testing.T) (*Services, func() string) {
+	t.Setenv("ROOST_GOSSIP_KEY", "0123456789abcdefghijklmnopqrstuvwxyzABCDEFE=")
+	cfg, diags := config.Parse("roost.yaml", []byte(`{ gossip: { member: lb }, announced: [ { domains: "*" } ] }`))
+	if diags.Failed() {
+		t.Fatal(diags)
+	}
+	s := New(slog.New(slog.DiscardHandler))
+	s.Commit(s.Extend(cfg))
+	return s, func() string {
+		update, _ := s.Refresh()
+		s.Commit(update)
+		var status roost.Status
+		s.Describe(&status)
+		var all []string
+		for _, a := range status.Announced {
+			all = append(all, fmt.Sprint(a.ID, " ", a.State))
+		}
+		return strings.Join(all, ", ")
+	}
+}
+
+func announcer(member roost.MemberID, service roost.ServiceID, heard bool) roost.Announcer {
+	return roost.Announcer{Member: roost.Member{ID: member, Addr: "10.0.0.1:7946"}, Heard: heard,
+		Services: []roost.Announcement{{Service: service, Domains: []string{string(service) + ".test"}, Protocol: "http", Addr: "10.0.0.1:3000", Weight: roost.WeightOne}}}
+}
+
+func TestAddressOfASilentAgentLeavesWhenAnotherServiceHasIt(t *testing.T) {
+	s, describe := serving(t)
+	s.Take([]roost.Announcer{announcer("old", "shop", false)})
+	if got := describe(); got != "shop served" {
+		t.Errorf("while the agent is only silent: %s", got)
+	}
+	s.Take([]roost.Announcer{announcer("old", "shop", false), announcer("new", "blog", true)})
+	if got := describe(); got != "blog served, shop down" {
+		t.Errorf("after the address was taken: %s", got)
+	}
+	s.Take([]roost.Announcer{announcer("old", "shop", true), announcer("new", "blog", true)})
+	if got := describe(); got != "blog served, shop served" {
+		t.Errorf("with two living agents for one program: %s", got)
+	}
+}
+
+func TestServiceOutlivesItsLastAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, describe := serving(t)
+		ending := announcer("app1", "shop", true)
+		rejected := ending.Services[0]
+		rejected.Service, rejected.Protocol = "odd", "gopher"
+		ending.Services = append(ending.Services, rejected)
+		ending.Services[0].Draining, ending.Services[1].Draining = 1, 1
+		s.Take([]roost.Announcer{ending})
+		s.Take(nil)
+		began := time.Now()
+		for _, step := range []struct {
+			want  string
+			until time.Duration
+		}{{"shop served", keepNodes}, {"shop down", keepNames}} {
+			got := describe()
+			if until := (<-s.Expired()).Sub(began); got != step.want || until != step.until {
+				t.Errorf("%s until %v, want %+v", got, until, step)
+			}
+		}
+		if got := describe(); got != "" || s.Expired() != nil {
+			t.Errorf("in the end: %s", got)
+		}
+	})
+}
+
+func TestStatusHasHealthChecksAndMissingCertificates(t *testing.T) {
+	s, describe := serving(t)
+	s.Take([]roost.Announcer{announcer("app1", "shop", false)})
+	describe()
+	for name, warnings := range map[string]int{"*.test": 0, "SHOP.test": 0, "blog.test": 1} {
+		status := roost.Status{
+			Pools:     []roost.PoolStatus{{ID: "shop", Nodes: []roost.NodeStatus{{Address: "10.0.0.1:3000", Verdict: roost.Dead.String()}}}},
+			Listeners: []roost.ListenerStatus{{Name: s.Config().Listeners[0].Name, Certificates: []roost.CertStatus{{Names: []string{name}}}}},
+		}
+		s.Describe(&status)
+		if a := status.Announced[0]; a.State != "down" || a.Nodes[0].State != "down" || len(a.Warnings) != warnings {
+			t.Errorf("with a certificate for %s: %+v", name, a)
+		}
 	}
 }

@@ -26,16 +26,33 @@ const (
 	answerTime = 10 * time.Second
 	// gap is the least time between two answers: the index of a busy cluster moves all the time.
 	gap = 200 * time.Millisecond
+
+	// An agent allows 200 connections from one address, and other programs need some too. So only maxBlocking sources keep one open. The
+	// others ask every pollEvery, maxPolling at a time.
+	maxBlocking = 64
+	maxPolling  = 8
+	pollEvery   = 5 * time.Second
 )
+
+// Limits bound the connections of all sources that share them.
+type Limits struct{ blocking, polling chan struct{} }
+
+// NewLimits returns the limits for one process.
+func NewLimits() *Limits {
+	return &Limits{make(chan struct{}, maxBlocking), make(chan struct{}, maxPolling)}
+}
 
 // Source is a service.
 type Source struct {
-	conf roost.NodeSource
-	env  func(name string) string
+	conf   roost.NodeSource
+	env    func(name string) string
+	limits *Limits
 }
 
 // New returns a source that asks the agent of CONSUL_HTTP_ADDR, or the one on this machine.
-func New(conf roost.NodeSource) *Source { return &Source{conf: conf, env: os.Getenv} }
+func New(conf roost.NodeSource, limits *Limits) *Source {
+	return &Source{conf: conf, env: os.Getenv, limits: limits}
+}
 
 // Follow asks for the instances of the service whenever they change.
 func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
@@ -54,6 +71,46 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 			query.Set(name, value)
 		}
 	}
+	for {
+		select {
+		case s.limits.blocking <- struct{}{}:
+			defer func() { <-s.limits.blocking }()
+			return s.block(ctx, server, client, query, heard)
+		default:
+		}
+		select {
+		case s.limits.polling <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		all, _, err := s.ask(ctx, server, client, query, answerTime)
+		client.Close()
+		<-s.limits.polling
+		if err != nil {
+			return err
+		}
+		heard(s.answer(all))
+		select {
+		case <-time.After(pollEvery):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (s *Source) ask(ctx context.Context, server rest.Server, client *rest.Client, query url.Values, limit time.Duration) (all []instance, index uint64, err error) {
+	header, err := client.Get(ctx, "/v1/health/service/"+url.PathEscape(s.conf.Name)+"?"+query.Encode(), limit, &all)
+	if err != nil {
+		return nil, 0, explain(server, err)
+	}
+	if index, err = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64); err != nil {
+		return nil, 0, fmt.Errorf("ask Consul at %s: the answer has no X-Consul-Index; does Consul listen there? See CONSUL_HTTP_ADDR", server.URL)
+	}
+	return all, index, nil
+}
+
+// block follows the service by blocking queries.
+func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Client, query url.Values, heard func(nodelist.Answer)) error {
 	var index uint64
 	for {
 		limit := answerTime
@@ -62,14 +119,9 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 			query.Set("wait", wait.String())
 			limit += wait + wait/16
 		}
-		var all []instance
-		header, err := client.Get(ctx, "/v1/health/service/"+url.PathEscape(s.conf.Name)+"?"+query.Encode(), limit, &all)
+		all, next, err := s.ask(ctx, server, client, query, limit)
 		if err != nil {
-			return explain(server, err)
-		}
-		next, err := strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64)
-		if err != nil {
-			return fmt.Errorf("ask Consul at %s: the answer has no X-Consul-Index; does Consul listen there? See CONSUL_HTTP_ADDR", server.URL)
+			return err
 		}
 		if next < index { // a server was restored, and counts anew
 			next = 0

@@ -3,6 +3,7 @@ package consul
 import (
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -75,7 +76,7 @@ func serve(t *testing.T, a *agent, conf roost.NodeSource, env map[string]string)
 	a.changed = make(chan struct{})
 	server := httptest.NewServer(a)
 	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
-	s := New(conf)
+	s := New(conf, NewLimits())
 	s.env = func(name string) string {
 		if name == "CONSUL_HTTP_ADDR" {
 			return server.Listener.Addr().String()
@@ -128,7 +129,7 @@ func TestAnAnswerCountsWithTheSameIndex(t *testing.T) {
 		fmt.Fprint(w, list(on("10.0.0.1", 80, "")))
 	}))
 	t.Cleanup(server.Close)
-	s := New(roost.NodeSource{Scheme: "consul", Name: "api"})
+	s := New(roost.NodeSource{Scheme: "consul", Name: "api"}, NewLimits())
 	s.env = func(name string) string { return map[string]string{"CONSUL_HTTP_ADDR": server.URL}[name] }
 	discovertest.Follow(t, s).Await("with the rights", "10.0.0.1:80")
 }
@@ -150,7 +151,7 @@ func TestChecksAndWeightsCount(t *testing.T) {
 		if err := json.Unmarshal([]byte(test.instances), &all); err != nil {
 			t.Fatal(err)
 		}
-		if got := discovertest.Text(New(roost.NodeSource{Name: "api"}).answer(all)); got != test.want {
+		if got := discovertest.Text(New(roost.NodeSource{Name: "api"}, NewLimits()).answer(all)); got != test.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", test.instances, got, test.want)
 		}
 	}
@@ -174,7 +175,7 @@ func TestTheVariablesOfConsulsClientCount(t *testing.T) {
 		{map[string]string{"CONSUL_HTTP_ADDR": "ftp://a"}, "", "", "", "begins with ftp://"},
 		{map[string]string{"CONSUL_CACERT": file}, "http://127.0.0.1:8500", "", "", "has no certificate"},
 	} {
-		s := New(roost.NodeSource{})
+		s := New(roost.NodeSource{}, NewLimits())
 		s.env = func(name string) string { return test.env[name] }
 		server, err := s.agent()
 		if err != nil || test.fault != "" {
@@ -186,5 +187,35 @@ func TestTheVariablesOfConsulsClientCount(t *testing.T) {
 		if server.URL != test.url || server.Socket != test.socket || server.Header.Get("X-Consul-Token") != test.token {
 			t.Errorf("%v: %+v", test.env, server)
 		}
+	}
+}
+
+func TestManySourcesStayBelowTheConnectionLimitOfTheAgent(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	open, most := 0, 0
+	server := httptest.NewUnstartedServer(&agent{index: 7, instances: list(on("10.0.0.2", 80, "")), changed: make(chan struct{})})
+	server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		mu.Lock()
+		defer mu.Unlock()
+		open += map[http.ConnState]int{http.StateNew: 1, http.StateClosed: -1}[state]
+		most = max(most, open)
+	}
+	server.Start()
+	t.Cleanup(server.Close)
+	limits := NewLimits()
+	var all []*discovertest.Followed
+	for range 300 {
+		s := New(roost.NodeSource{Scheme: "consul", Name: "api"}, limits)
+		s.env = func(name string) string { return map[string]string{"CONSUL_HTTP_ADDR": server.URL}[name] }
+		all = append(all, discovertest.Follow(t, s))
+	}
+	for _, f := range all {
+		f.Await("at first", "10.0.0.2:80")
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if most >= 200 {
+		t.Errorf("%d connections at a time", most)
 	}
 }

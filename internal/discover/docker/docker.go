@@ -4,6 +4,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,6 +41,9 @@ type Source struct {
 	reach func() (host string, known bool)
 	nets  func() []netip.Prefix
 	again time.Duration // listAgain
+
+	sibling bool // the daemon is reached through a container in one of our networks, so it runs on this machine
+	exits   exits
 }
 
 // New returns a source that asks the daemon of DOCKER_HOST, or the one of this machine. reach returns the host at which other balancers
@@ -67,6 +71,9 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 	}
 	client := rest.New(server)
 	defer client.Close()
+	if s.sibling = host != "" && s.isSibling(ctx, client, host); s.sibling {
+		host = ""
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	changed, ended := make(chan struct{}, 1), make(chan error, 1)
 	signal := func() {
@@ -104,6 +111,31 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 	}
 }
 
+// isSibling reports whether the daemon's host is one of its own containers, such as a proxy for its socket, in one of our networks.
+func (s *Source) isSibling(ctx context.Context, client *rest.Client, host string) bool {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	nets := s.nets()
+	ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool {
+		return !slices.ContainsFunc(nets, func(p netip.Prefix) bool { return p.Contains(ip.Unmap()) })
+	})
+	var all []container
+	if len(ips) > 0 {
+		client.Get(ctx, "/containers/json", listTimeout, &all) // if this fails, so does the next list
+	}
+	for _, c := range all {
+		for _, n := range c.NetworkSettings.Networks {
+			if slices.ContainsFunc(ips, func(ip netip.Addr) bool {
+				return ip.Unmap().String() == n.IPAddress || ip.String() == n.GlobalIPv6Address
+			}) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // watch signals changes until ctx ends or the daemon fails.
 func (s *Source) watch(ctx context.Context, client *rest.Client, changed func()) error {
 	path := "/events?" + filters(map[string][]string{"type": {"container"}, "label": {s.conf.Name}})
@@ -112,9 +144,15 @@ func (s *Source) watch(ctx context.Context, client *rest.Client, changed func())
 		began, open := time.Now(), false
 		opened := func() { open = true; changed() }
 		err := client.Stream(ctx, path, s.again, opened, func(event json.RawMessage) error { // what happened before it opened is in the next list
-			var e struct{ Action, Status string } // old versions have the second
+			var e struct {
+				Action, Status string // old versions have the second
+				Actor          struct{ ID string }
+			}
 			if err := json.Unmarshal(event, &e); err != nil {
 				return err
+			}
+			if action := cmp.Or(e.Action, e.Status); action == "die" || action == "died" {
+				s.exits.died(e.Actor.ID)
 			}
 			if e.Action == "exec_died" && time.Until(healthStored) < healthDelay { // Docker says exec_die
 				healthStored = time.Now().Add(2 * healthDelay) // one list for all checks of a second
@@ -253,7 +291,7 @@ func (s *Source) answer(all []container, host, reach string) (a nodelist.Answer)
 	if len(all) == 0 {
 		a.Notes = []string{fmt.Sprintf("no container with the label %s runs", s.conf.Name)}
 	}
-	nets := s.nets()
+	nets, addresses := s.nets(), map[string]string{}
 	for _, c := range all {
 		address, why := s.address(&c, host, reach, nets)
 		if why != "" {
@@ -264,8 +302,9 @@ func (s *Source) answer(all []container, host, reach string) (a nodelist.Answer)
 		if reach == "" { // else another machine may have a container with that name
 			e.Name = nodelist.Name(c.name())
 		}
-		a.Entries = append(a.Entries, e)
+		a.Entries, addresses[c.ID] = append(a.Entries, e), address
 	}
+	a.Ended = s.exits.listed(addresses, time.Now())
 	return a
 }
 
@@ -285,7 +324,7 @@ func (s *Source) address(c *container, host, reach string, nets []netip.Prefix) 
 	}
 	_, onHost := c.NetworkSettings.Networks["host"]
 	if host == "" && reach == "" {
-		if onHost {
+		if onHost && !s.sibling {
 			return nodelist.Address("127.0.0.1", number), ""
 		}
 		var own []string
@@ -298,6 +337,9 @@ func (s *Source) address(c *container, host, reach string, nets []netip.Prefix) 
 		}
 		if len(own) > 0 {
 			return slices.Min(own), "" // always the same one
+		}
+		if s.sibling { // our loopback is not the host's
+			return "", "Roost's container is in none of its networks; add both to one, as with 'docker network connect'"
 		}
 	}
 	outside := host

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +19,7 @@ import (
 	"roost"
 	"roost/internal/discover/discovertest"
 	"roost/internal/discover/nodelist"
+	"roost/internal/discover/rest"
 )
 
 // daemon is Docker's API on a unix socket.
@@ -239,5 +241,47 @@ func TestTheVariablesOfDockersClientCount(t *testing.T) {
 		if server.URL != test.url || server.Socket != test.socket || host != test.host {
 			t.Errorf("%v: %+v, host %s", test.env, server, host)
 		}
+	}
+}
+
+func TestContainersAreReachedDirectlyThroughAProxyInASiblingContainer(t *testing.T) {
+	t.Parallel()
+	ln, err := net.Listen("tcp", "127.0.0.2:0")
+	if err != nil {
+		t.Skip("this system has a single loopback address")
+	}
+	proxy := `{"NetworkSettings":{"Networks":{"app":{"IPAddress":"127.0.0.2"}}}}`
+	d := &daemon{containers: list(proxy), asked: map[string]bool{}}
+	server := &httptest.Server{Listener: ln, Config: &http.Server{Handler: d}}
+	server.Start()
+	defer server.Close()
+	client := rest.New(rest.Server{URL: server.URL})
+	defer client.Close()
+	s := New(roost.NodeSource{Scheme: "docker", Name: "app"}, nil)
+	s.nets = func() []netip.Prefix { return []netip.Prefix{netip.MustParsePrefix("127.0.0.0/24")} }
+	if s.isSibling(t.Context(), client, "127.0.0.3") {
+		t.Error("another machine in our network counts as a container")
+	}
+	if s.sibling = s.isSibling(t.Context(), client, "127.0.0.2"); !s.sibling {
+		t.Fatal("the proxy does not count as a container")
+	}
+	var all []container
+	published := `{"IP":"0.0.0.0","PrivatePort":80,"PublicPort":32768,"Type":"tcp"}`
+	if err := json.Unmarshal([]byte(list(in("near", "127.0.0.4", "", port80), in("far", "10.88.0.2", "", published))), &all); err != nil {
+		t.Fatal(err)
+	}
+	if got := discovertest.Text(s.answer(all, "", "")); !strings.HasPrefix(got, "near=127.0.0.4:80 container far is left out") || !strings.Contains(got, "network connect") {
+		t.Error(got)
+	}
+}
+
+func TestAddressOfAContainerEndsWithItsEventUnlessAnotherHasIt(t *testing.T) {
+	var e exits
+	now := time.Unix(1, 0)
+	e.listed(map[string]string{"a": "10.0.0.1:80", "b": "10.0.0.2:80", "c": "10.0.0.3:80"}, now)
+	e.died("a")
+	e.died("b")
+	if got := e.listed(map[string]string{"d": "10.0.0.2:80"}, now); !slices.Equal(got, []string{"10.0.0.1:80"}) {
+		t.Errorf("ended: %q; c is only missing, and d has the address of b", got)
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -90,17 +92,53 @@ func find[T any](all []named[T], name string) (entry named[T]) {
 	return entry
 }
 
+// readKubeconfig merges files as kubectl does: the first one that has an entry wins, and missing files are skipped. Paths in them
+// become absolute.
+func readKubeconfig(files []string) (merged kubeconfig, err error) {
+	var missing error
+	found := false
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if errors.Is(err, fs.ErrNotExist) {
+			missing = cmp.Or(missing, err)
+			continue
+		}
+		var c kubeconfig
+		if err == nil {
+			err = yaml.Unmarshal(text, &c)
+		}
+		if err != nil {
+			return merged, fmt.Errorf("read %s: %w", file, err)
+		}
+		resolve := func(paths ...*string) {
+			for _, path := range paths {
+				if *path != "" && !filepath.IsAbs(*path) {
+					*path = filepath.Join(filepath.Dir(file), *path)
+				}
+			}
+		}
+		for i := range c.Clusters {
+			resolve(&c.Clusters[i].Cluster.CA)
+		}
+		for i := range c.Users {
+			u := &c.Users[i].User
+			resolve(&u.TokenFile, &u.Cert, &u.Key)
+		}
+		found, merged.Current = true, cmp.Or(merged.Current, c.Current)
+		merged.Contexts, merged.Clusters, merged.Users = append(merged.Contexts, c.Contexts...), append(merged.Clusters, c.Clusters...), append(merged.Users, c.Users...)
+	}
+	if !found {
+		return merged, fmt.Errorf("find Kubernetes: %w; run Roost in a pod, or set KUBECONFIG", missing)
+	}
+	return merged, nil
+}
+
 // kubeconfig finds the API of the current context.
 func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) {
-	file, _, _ := strings.Cut(s.env("KUBECONFIG"), string(filepath.ListSeparator))
-	file = cmp.Or(file, filepath.Join(s.env("HOME"), ".kube/config"))
-	text, err := os.ReadFile(file)
+	file := cmp.Or(s.env("KUBECONFIG"), filepath.Join(s.env("HOME"), ".kube/config"))
+	c, err := readKubeconfig(filepath.SplitList(file))
 	if err != nil {
-		return server, "", fmt.Errorf("find Kubernetes: %w; run Roost in a pod, or set KUBECONFIG", err)
-	}
-	var c kubeconfig
-	if err := yaml.Unmarshal(text, &c); err != nil {
-		return server, "", fmt.Errorf("read %s: %w", file, err)
+		return server, "", err
 	}
 	in := find(c.Contexts, c.Current).Context
 	at, who := find(c.Clusters, in.Cluster).Cluster, find(c.Users, in.User).User
@@ -118,9 +156,6 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 		switch {
 		case data != "":
 			found, failed = base64.StdEncoding.DecodeString(data)
-		case name != "" && !filepath.IsAbs(name):
-			name = filepath.Join(filepath.Dir(file), name)
-			fallthrough
 		case name != "":
 			found, failed = os.ReadFile(name)
 		}

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,9 +57,12 @@ type slice struct {
 	} `json:"metadata"`
 	AddressType string `json:"addressType"`
 	Endpoints   []struct {
-		Addresses  []string `json:"addresses"`
-		Hostname   string   `json:"hostname"`
-		Zone       string   `json:"zone"`
+		Addresses []string `json:"addresses"`
+		Hostname  string   `json:"hostname"`
+		Zone      string   `json:"zone"`
+		TargetRef struct {
+			Name string `json:"name"`
+		} `json:"targetRef"`
 		Conditions struct {
 			Ready       *bool `json:"ready"` // nil: yes
 			Serving     *bool `json:"serving"`
@@ -73,6 +77,9 @@ type port struct {
 	Port     int    `json:"port"`
 	Protocol string `json:"protocol"`
 }
+
+// statefulPod matches the names that pods keep when they are replaced. Those of Deployments end in five random characters.
+var statefulPod = regexp.MustCompile(`-[0-9]{1,4}$`)
 
 // errGone says that the server has forgotten what happened since the last list.
 var errGone = errors.New("the list is too old")
@@ -211,11 +218,19 @@ func (s *Source) answer(all map[string]slice) (a nodelist.Answer) {
 				return condition == nil && otherwise || condition != nil && *condition
 			}
 			ready := says(e.Conditions.Ready, true)
-			if len(e.Addresses) == 0 || says(e.Conditions.Terminating, false) && !says(e.Conditions.Serving, ready) {
+			if len(e.Addresses) == 0 {
 				continue
 			}
-			// The first address stands for all. Pods of a StatefulSet have a name, which they keep.
-			a.Entries = append(a.Entries, nodelist.Entry{Address: nodelist.Address(e.Addresses[0], number), Name: nodelist.Name(e.Hostname), Zone: nodelist.Name(e.Zone), Unready: !ready})
+			address := nodelist.Address(e.Addresses[0], number) // the first one stands for all
+			if says(e.Conditions.Terminating, false) && !says(e.Conditions.Serving, ready) {
+				a.Ended = append(a.Ended, address)
+				continue
+			}
+			name := e.Hostname // a StatefulSet's pods have it only in the Service that governs the set
+			if name == "" && statefulPod.MatchString(e.TargetRef.Name) {
+				name = e.TargetRef.Name
+			}
+			a.Entries = append(a.Entries, nodelist.Entry{Address: address, Name: nodelist.Name(name), Zone: nodelist.Name(e.Zone), Unready: !ready})
 		}
 	}
 	if len(a.Entries)+len(a.Notes) == 0 {

@@ -247,6 +247,8 @@ func TestSlicesBecomeNodes(t *testing.T) {
 		{"", endpoints("IPv4", http8080, `{"addresses":["10.0.0.1"],"hostname":"api-0","zone":"eu-1"}`), "api-0=10.0.0.1:8080@eu-1"},
 		{"", endpoints("IPv4", http8080, `{"addresses":["10.0.0.1"],"hostname":"api"}`, `{"addresses":["10.0.0.2"],"hostname":"api"}`), "10.0.0.1:8080 10.0.0.2:8080"}, // a Deployment can set it
 		{"", endpoints("IPv4", http8080, `{"addresses":["10.0.0.1"],"hostname":"api-0"}`, `{"addresses":["10.0.0.2"],"hostname":"api-0","conditions":{"ready":false}}`), "api-0=10.0.0.1:8080"},
+		{"", endpoints("IPv4", http8080, `{"addresses":["10.0.0.1"],"targetRef":{"name":"db-12"}}`, `{"addresses":["10.0.0.2"],"targetRef":{"name":"api-7d4b9-x2v8k"}}`),
+			"10.0.0.2:8080 db-12=10.0.0.1:8080"}, // a StatefulSet behind an ordinary Service, and a Deployment
 		{"", endpoints("IPv6", http8080, pod("2001:db8::1", "")), "[2001:db8::1]:8080"},
 	} {
 		var sl slice
@@ -310,4 +312,25 @@ users: [ { name: roost, user: %s } ]
 	write("{ tokenFile: token }")
 	discovertest.Follow(t, s).Await("with a token", "10.0.0.1:8080")
 	c.expect(t, "/namespaces/web/")
+}
+
+func TestFilesInKubeconfigAreMerged(t *testing.T) {
+	t.Parallel()
+	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")
+	for file, text := range map[string]string{
+		first: "current-context: eu\nclusters: [ { name: main, cluster: { server: 'http://first' } } ]",
+		second: `{ current-context: us, contexts: [ { name: eu, context: { cluster: main, user: roost, namespace: web } } ],
+  clusters: [ { name: main, cluster: { server: 'http://second' } } ], users: [ { name: roost, user: { token: secret } } ] }`,
+	} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := New(roost.NodeSource{Scheme: "kubernetes", Name: "api"})
+	s.env = func(name string) string {
+		return map[string]string{"KUBECONFIG": first + ":" + first + ".missing:" + second}[name]
+	}
+	if server, namespace, err := s.kubeconfig(); server.URL != "http://first" || namespace != "web" || err != nil {
+		t.Errorf("server %s, namespace %s, %v", server.URL, namespace, err)
+	}
 }

@@ -8,6 +8,8 @@ package nodelist
 
 import (
 	"cmp"
+	"fmt"
+	"hash/crc32"
 	"math"
 	"net/netip"
 	"slices"
@@ -23,6 +25,8 @@ type Answer struct {
 	Entries []Entry
 	Expires time.Duration // until then, asking again brings the same answer from a cache
 	Notes   []string      // what people should know, such as entries that can't be used and why
+	// Ended are addresses that the source knows to be given up, unlike one that is only missing. Another program may get them at once.
+	Ended []string
 }
 
 // Entry is one node as a source has it.
@@ -45,13 +49,17 @@ func Address(host string, port int) string {
 // maxName is how long a node's name can be (package intent).
 const maxName = 63
 
-// Name returns a host name as the name of a node, or "" if it can't be one. Then the address is.
+// Name returns a host name as the name of a node, or "" if it can't be one. Then the address is. The end of a long name is replaced by
+// a checksum.
 func Name(host string) string {
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
 	isWord := func(r rune) bool { return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' }
 	other := strings.ContainsFunc(name, func(r rune) bool { return !isWord(r) && !strings.ContainsRune("-_.", r) })
-	if name == "" || len(name) > maxName || other || !isWord(rune(name[0])) {
+	if name == "" || other || !isWord(rune(name[0])) {
 		return ""
+	}
+	if len(name) > maxName {
+		return fmt.Sprintf("%s-%08x", name[:maxName-9], crc32.ChecksumIEEE([]byte(name)))
 	}
 	return name
 }

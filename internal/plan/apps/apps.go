@@ -78,10 +78,11 @@ type offer struct {
 }
 
 type decision struct {
-	rules   *Rules
-	checker Checker
-	status  map[roost.ServiceID]*roost.AnnouncedStatus
-	owners  map[ownedName]roost.ServiceID
+	rules     *Rules
+	checker   Checker
+	status    map[roost.ServiceID]*roost.AnnouncedStatus
+	owners    map[ownedName]roost.ServiceID
+	atAddress map[string][]roost.ServiceID // as the agents that are heard announce them
 }
 
 // ownedName belongs to one service. HTTP and raw connections come in on different listeners, so each has its own names.
@@ -92,9 +93,14 @@ type ownedName struct {
 
 // Decide returns what is served of the announcements.
 func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
-	d := decision{rules, checker, map[roost.ServiceID]*roost.AnnouncedStatus{}, map[ownedName]roost.ServiceID{}}
+	d := decision{rules, checker, map[roost.ServiceID]*roost.AnnouncedStatus{}, map[ownedName]roost.ServiceID{}, map[string][]roost.ServiceID{}}
 	offers := map[roost.ServiceID][]offer{}
 	for i := range all {
+		for j := range all[i].Services {
+			if a := &all[i].Services[j]; all[i].Heard {
+				d.atAddress[a.Addr] = append(d.atAddress[a.Addr], a.Service)
+			}
+		}
 		for _, o := range d.check(&all[i]) {
 			offers[o.Service] = append(offers[o.Service], o)
 		}
@@ -213,7 +219,7 @@ func (d *decision) nodes(g group) (nodes []roost.Node) {
 		return cmp.Or(cmp.Compare(a.Addr, b.Addr), trueFirst(a.from.Heard, b.from.Heard), compareAge(a, b))
 	})
 	g = slices.CompactFunc(g, func(a, b offer) bool { return a.Addr == b.Addr })
-	anyStays := slices.ContainsFunc(g, func(o offer) bool { return o.Down == "" && o.Draining == 0 })
+	anyStays := slices.ContainsFunc(g, func(o offer) bool { return o.Down == "" && o.Draining == 0 && d.takenOver(o) == "" })
 	s := d.statusOf(g[0].Service)
 	for _, o := range g {
 		status := roost.AnnouncedNode{Address: o.Addr, From: o.from.Member.ID, State: "up"}
@@ -224,14 +230,24 @@ func (d *decision) nodes(g group) (nodes []roost.Node) {
 				n.Holds = []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: uint64(o.Draining), By: status.From}}}
 			}
 		}
-		if o.Down != "" {
-			status.State, status.Reason = "down", shown(o.Down)
+		if down := cmp.Or(o.Down, d.takenOver(o)); down != "" {
+			status.State, status.Reason = "down", shown(down)
 		} else {
 			s.State, nodes = "served", append(nodes, n)
 		}
 		s.Nodes = append(s.Nodes, status)
 	}
 	return nodes
+}
+
+// takenOver returns a reason if the address of a silent agent's service now belongs to another service, or "". Health checks cannot
+// notice that, because the other service passes them.
+func (d *decision) takenOver(o offer) string {
+	now := d.atAddress[o.Addr]
+	if len(now) == 0 || slices.Contains(now, o.Service) {
+		return ""
+	}
+	return fmt.Sprintf("its agent is silent, and its address now belongs to service %s", slices.Min(now))
 }
 
 func (d *decision) statusOf(id roost.ServiceID) *roost.AnnouncedStatus {

@@ -52,6 +52,8 @@ type Options struct {
 	Listeners func([]roost.ListenerView)
 	// Announced gets all that members announce, when it changes. What was saved comes with the first event.
 	Announced func([]roost.Announcer)
+	// Published is called after each new snapshot.
+	Published func()
 	// Condition is called with every tick.
 	Condition func() Condition
 	// Census is called twice a second, for the event Counted.
@@ -247,6 +249,9 @@ func (l *Loop) perform(actions []Action) (err error) {
 			}
 		case Publish:
 			l.opts.Snapshot.Store(a.Snapshot)
+			if l.opts.Published != nil {
+				l.opts.Published()
+			}
 		case Show:
 			l.facts.Store(a.Facts)
 		case Keep:

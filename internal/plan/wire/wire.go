@@ -89,6 +89,8 @@ type Question struct {
 	Edits  bool           `json:"Edits,omitempty"`  // its edits, as package replica encodes them
 	Keys   bool           `json:"Keys,omitempty"`   // fingerprints of its gossip keys, in JSON; it encrypts with the first
 	Forget roost.MemberID `json:"Forget,omitempty"` // to strike off a voter that will not return; the answer is empty
+
+	Announced bool `json:"Announced,omitempty"` // the services of the agent that asks: a slice of roost.AnnouncedStatus, in JSON
 }
 
 // Tables says which tables the asker has already.

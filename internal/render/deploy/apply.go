@@ -12,7 +12,7 @@ import (
 
 // apply brings the wanted text into force, or leaves the program with the one before.
 func (t *target) apply(ctx context.Context) {
-	mayReload := time.Since(t.reloadedAt) >= t.conf.Interval
+	mayReload := t.pace.allows(t.wanted.Mark, t.conf.Interval, time.Now())
 	if !mayReload && (t.applied == nil || t.applied.Mark != t.wanted.Mark || t.status.Problem != "") {
 		return
 	}
@@ -57,7 +57,7 @@ func (t *target) isLoaded(ctx context.Context, p *program) bool {
 
 // reload has the program read the file on trial, and reports whether it serves by it.
 func (t *target) reload(ctx context.Context, p *program) bool {
-	defer func() { t.reloadedAt = time.Now() }()
+	defer func() { t.pace.last = time.Now() }()
 	if err := t.file.beginReload(); err != nil {
 		t.takeBack(err)
 		return false
@@ -75,6 +75,7 @@ func (t *target) reload(ctx context.Context, p *program) bool {
 	t.status.Reloads++
 	err := p.awaitAnswer(ctx, t.wanted)
 	if err == nil {
+		t.pace.reloaded(t.wanted.Mark, time.Now())
 		return true
 	}
 	undone := t.file.restore()

@@ -9,13 +9,11 @@ package deploy
 import (
 	"context"
 	"log/slog"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"roost"
-	"roost/internal/format/pki"
 )
 
 // Options are what Files is given. The functions are called from several goroutines.
@@ -101,24 +99,4 @@ func (f *Files) Status() (all []roost.RenderStatus) {
 		all = append(all, *t.shown.Load())
 	}
 	return all
-}
-
-// Certified reads the names in all certificates, by file. What cannot be read has none.
-func Certified(cfg *roost.Config) map[string][]string {
-	names := map[string][]string{}
-	for i := range cfg.Listeners {
-		if cfg.Listeners[i].TLS == nil {
-			continue
-		}
-		for _, c := range cfg.Listeners[i].TLS.Certificates {
-			text, err := os.ReadFile(c.Cert)
-			if err != nil {
-				continue
-			}
-			if chain, err := pki.Certificates(text); err == nil && len(chain) > 0 {
-				names[c.Cert] = chain[0].DNSNames
-			}
-		}
-	}
-	return names
 }

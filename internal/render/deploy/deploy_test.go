@@ -80,7 +80,7 @@ func TestReloadsAreRare(t *testing.T) {
 	f.expect("a", roost.RenderInForce, "a", "a")
 	f.expect("b", roost.RenderPending, "a", "a")
 	f.expect("a", roost.RenderInForce, "a", "a")
-	f.reloadedAt = f.reloadedAt.Add(-time.Hour)
+	f.pace.last = f.pace.last.Add(-time.Hour)
 	f.expect("c", roost.RenderInForce, "c", "c")
 	before := f.status.Reloads
 	f.start()
@@ -179,5 +179,31 @@ func TestOneProcessWritesAFileAndTheNextRestoresIt(t *testing.T) {
 	}
 	if f.start(); !holds(f.path, []byte("old")) {
 		t.Error("the old file is not back")
+	}
+}
+
+// HAProxy starts with all servers up after each reload.
+func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
+	f := newFixture(t)
+	f.setting.Name, f.setting.TemplateFile = roost.HAProxy, ""
+	f.config.Routes, f.setting.Listeners = []*roost.Route{{PoolID: "fn"}}, []string{"web"}
+	f.config.Listeners = []roost.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
+	f.start()
+	f.known.Pools[0].Nodes = []roost.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Verdict: roost.Dead.String()}}
+	f.look()
+	if text := string(f.wanted.Text); !strings.Contains(text, "127.0.0.1:1") || strings.Contains(text, "127.0.0.1:2") {
+		t.Errorf("the file is:\n%s", text)
+	}
+}
+
+func TestInspectReadsTheVersionOfNginx(t *testing.T) {
+	f := newFixture(t)
+	f.setting.Name, f.setting.Test = roost.Nginx, []string{f.write("nginx", "#!/bin/sh\necho nginx version: nginx/1.25.1 '(Ubuntu)' >&2\n"), "-t"}
+	if got := Inspect(&f.config, f.setting).Nginx; got != 1025001 {
+		t.Errorf("version %d", got)
+	}
+	f.setting.Test = []string{"docker", "exec", "web", "nginx", "-t"}
+	if got := Inspect(&f.config, f.setting).Nginx; got != 0 {
+		t.Errorf("version %d of an nginx in a container", got)
 	}
 }

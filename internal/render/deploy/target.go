@@ -41,7 +41,7 @@ type target struct {
 	applied *render.Output // what the program serves by; nil: not known
 
 	mayEmptyAt time.Time // zero: nobody was heard
-	reloadedAt time.Time
+	pace       pace
 	auditedAt  time.Time
 	retryAt    time.Time
 	retryPause time.Duration
@@ -109,15 +109,13 @@ func (t *target) look() bool {
 	}
 	t.conf = cfg.Render[i]
 	t.hear(cfg, &status)
-	if t.name != roost.HAProxy || t.conf.TemplateFile != "" {
-		render.TakeDownDead(status.Pools)
-	}
+	render.TakeDownDead(status.Pools)
 	inForce := render.WithNodes(cfg, status.Pools)
 	if cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes) {
 		return false
 	}
 	t.cfg, t.pools, t.retryAt = cfg, inForce.Pools, time.Time{}
-	out, err := render.File(&t.conf, inForce, Certified(cfg))
+	out, err := render.File(&t.conf, inForce, Inspect(cfg, &t.conf))
 	if err != nil {
 		t.wanted = nil
 		t.fail(roost.RenderFailed, fmt.Errorf("the file stays as it is: %w", err))

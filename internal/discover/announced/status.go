@@ -1,0 +1,84 @@
+package announced
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"roost"
+)
+
+// Describe sets the announced services in a status, with the results of its health checks and its listeners' certificates.
+func (s *Services) Describe(status *roost.Status) {
+	served := s.served.Load()
+	if len(served.Status) == 0 {
+		return
+	}
+	pools := map[roost.ServiceID]*roost.PoolStatus{}
+	for i := range status.Pools {
+		pools[roost.ServiceID(status.Pools[i].ID)] = &status.Pools[i]
+	}
+	warnings := uncertified(served.cfg, status.Listeners)
+	status.Announced = slices.Clone(served.Status)
+	for i := range status.Announced {
+		a := &status.Announced[i]
+		a.Warnings = warnings[a.ID]
+		if pool := pools[a.ID]; pool != nil && a.State == "served" {
+			markUnhealthy(a, pool)
+		}
+	}
+}
+
+func markUnhealthy(a *roost.AnnouncedStatus, pool *roost.PoolStatus) {
+	reasons := map[string]string{}
+	for i := range pool.Nodes {
+		if n := &pool.Nodes[i]; n.Verdict == roost.Dead.String() {
+			reasons[n.Address] = cmp.Or(n.Reason, "it fails the balancer's health checks")
+		}
+	}
+	if len(reasons) == 0 {
+		return
+	}
+	a.Nodes, a.State = slices.Clone(a.Nodes), "down"
+	for i := range a.Nodes {
+		n := &a.Nodes[i]
+		if reason := reasons[n.Address]; reason != "" && n.State != "down" {
+			n.State, n.Reason = "down", reason
+		}
+		if n.State != "down" {
+			a.State = "served"
+		}
+	}
+}
+
+// maxWarnings bounds those of one service.
+const maxWarnings = 10
+
+// uncertified returns a warning for each announced name that a listener serves with TLS, but without a certificate for it.
+func uncertified(cfg *roost.Config, listeners []roost.ListenerStatus) map[roost.ServiceID][]string {
+	warnings := map[roost.ServiceID][]string{}
+	for _, l := range listeners {
+		at := slices.IndexFunc(cfg.Listeners, func(c roost.Listener) bool { return c.Name == l.Name })
+		if at < 0 || l.Retired || len(l.Certificates) == 0 {
+			continue
+		}
+		names := map[string]bool{}
+		for _, c := range l.Certificates {
+			for _, name := range c.Names {
+				names[strings.ToLower(name)] = true
+			}
+		}
+		for _, r := range cfg.Listeners[at].Routes {
+			id := roost.ServiceID(r.PoolID)
+			for i := range r.Match.HostCount() {
+				host := r.Match.HostAt(i)
+				_, parent, _ := strings.Cut(host, ".")
+				if cfg.Pools[r.Pool].Announced && !names[host] && !names["*."+parent] && len(warnings[id]) < maxWarnings {
+					warnings[id] = append(warnings[id], fmt.Sprintf("listener %s has no certificate for %s", l.Name, host))
+				}
+			}
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,208 @@
+package dns
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+// answers are the records of a name.
+type answers struct {
+	records map[uint16]records // by type
+	extra   []dns.RR           // that came with them
+	unknown bool               // there is no such name
+	expires time.Duration
+}
+
+type records struct {
+	all    []dns.RR
+	failed bool // nobody answered for this type
+}
+
+// missing says what is not there.
+func (a *answers) missing(name, what string) string {
+	if a.unknown {
+		return fmt.Sprintf("DNS has no name %s", name)
+	}
+	return fmt.Sprintf("%s has no %s in DNS", name, what)
+}
+
+// lookUp finds the records of a name, or of the first name that the search list of the system makes of it. A failure is an error only if
+// no type was answered: some resolvers never answer for IPv6.
+func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*answers, error) {
+	conf, err := s.resolvers()
+	if err != nil {
+		return nil, err
+	}
+	conf.Search = slices.DeleteFunc(conf.Search, func(domain string) bool { return domain == "." }) // systemd writes it for an empty list
+	var refused error
+	expires, unknown := latest, true
+	for _, name := range conf.NameList(name) {
+		found := &answers{records: map[uint16]records{}, expires: latest}
+		var failures []error
+		any := false
+		for _, kind := range types {
+			limit := latest
+			if any { // some resolvers never answer for IPv6
+				limit = firstTry
+			}
+			question, cancel := context.WithTimeout(ctx, limit)
+			r, err := ask(question, conf, name, kind)
+			cancel()
+			if err != nil {
+				failures = append(failures, err)
+				found.records[kind], found.expires = records{failed: true}, min(found.expires, latest)
+				continue
+			}
+			var all []dns.RR
+			for _, rr := range r.Answer {
+				if rr.Header().Rrtype == kind {
+					all = append(all, rr)
+				}
+			}
+			found.records[kind], found.extra, any = records{all: all}, r.Extra, any || len(all) > 0
+			unknown = unknown && r.Rcode == dns.RcodeNameError
+			if len(all) == 0 {
+				expires = min(expires, missingTTL(r))
+				continue
+			}
+			for _, rr := range r.Answer { // aliases on the way, too
+				found.expires = min(found.expires, time.Duration(rr.Header().Ttl)*time.Second)
+			}
+		}
+		if len(failures) == len(types) || len(failures) > 0 && !any {
+			err := fmt.Errorf("look up %s: %w", name, errors.Join(failures...))
+			if _, answered := errors.AsType[*refusal](err); !answered {
+				return nil, err
+			}
+			refused = cmp.Or(refused, err) // the system's resolver goes on with the next domain, too
+			continue
+		}
+		if any {
+			found.expires = max(found.expires, soonest)
+			return found, nil
+		}
+	}
+	if refused != nil {
+		return nil, refused
+	}
+	return &answers{unknown: unknown, expires: max(expires, soonest)}, nil
+}
+
+// refusal is an answer such as SERVFAIL or REFUSED.
+type refusal struct {
+	server string
+	code   int
+}
+
+func (r *refusal) Error() string {
+	return fmt.Sprintf("%s answered %s", r.server, dns.RcodeToString[r.code])
+}
+
+// missingTTL is how long resolvers remember that something is not there (RFC 2308).
+func missingTTL(r *dns.Msg) time.Duration {
+	for _, rr := range r.Ns {
+		if soa, ok := rr.(*dns.SOA); ok {
+			return time.Duration(min(soa.Hdr.Ttl, soa.Minttl)) * time.Second
+		}
+	}
+	return latest
+}
+
+// ask asks one server after the other, in two rounds at least, until one knows.
+func ask(ctx context.Context, conf *dns.ClientConfig, name string, kind uint16) (r *dns.Msg, err error) {
+	for round := range max(conf.Attempts, 2) {
+		timeout := time.Duration(conf.Timeout) * time.Second
+		if round == 0 {
+			timeout = min(timeout, firstTry)
+		}
+		for _, server := range conf.Servers {
+			var one error
+			if r, one = exchange(ctx, net.JoinHostPort(server, conf.Port), name, kind, timeout); one == nil {
+				return r, nil
+			}
+			if err = one; ctx.Err() != nil {
+				return nil, err
+			}
+		}
+	}
+	if len(conf.Servers) > 1 {
+		err = fmt.Errorf("none of %d servers answers; the last one: %w", len(conf.Servers), err)
+	}
+	return nil, err
+}
+
+// exchange asks one server.
+func exchange(ctx context.Context, server, name string, kind uint16, timeout time.Duration) (*dns.Msg, error) {
+	question := new(dns.Msg).SetQuestion(name, kind).SetEdns0(maxUDP, false)
+	c := dns.Client{Timeout: timeout}
+	r, err := send(ctx, &c, question, server)
+	if err == nil && r.Rcode == dns.RcodeFormatError { // it may not know EDNS
+		question.Extra = nil
+		r, err = send(ctx, &c, question, server)
+	}
+	// Consul cuts answers short without saying so, and puts others of its records first each time.
+	if err == nil && (r.Truncated || r.Len() > maxUDP/2) {
+		c.Net = "tcp"
+		if whole, failed := send(ctx, &c, question, server); failed == nil || r.Truncated {
+			r, err = whole, failed
+		}
+	}
+	if e, ok := errors.AsType[*net.OpError](err); ok { // its addresses say nothing to people
+		if err = e.Err; e.Timeout() {
+			err = fmt.Errorf("no answer within %v", timeout)
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", server, err)
+	case len(r.Question) != 1 || !strings.EqualFold(r.Question[0].Name, name) || r.Question[0].Qtype != kind:
+		return nil, fmt.Errorf("%s answered another question", server)
+	case r.Truncated:
+		return nil, fmt.Errorf("%s cuts its answer short by TCP, too", server)
+	case r.Rcode != dns.RcodeSuccess && r.Rcode != dns.RcodeNameError:
+		return nil, &refusal{server, r.Rcode}
+	}
+	return r, nil
+}
+
+// send is ExchangeContext, which does not notice when ctx is cancelled while it waits, nor that an answer has fewer records than its header
+// says. An answer that is not whole is returned as truncated.
+func send(ctx context.Context, c *dns.Client, question *dns.Msg, server string) (*dns.Msg, error) {
+	conn, err := c.DialContext(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	conn.UDPSize = maxUDP
+	conn.SetDeadline(time.Now().Add(c.Timeout))
+	if err := conn.WriteMsg(question); err != nil {
+		return nil, err
+	}
+	for {
+		var header dns.Header
+		packed, err := conn.ReadMsgHeader(&header)
+		if err != nil {
+			return nil, err
+		}
+		if header.Id != question.Id {
+			continue
+		}
+		r := new(dns.Msg)
+		if r.Unpack(packed) != nil || len(r.Answer) < int(header.Ancount) {
+			r.Truncated = true
+		}
+		if len(r.Extra) < int(header.Arcount) { // some addresses of a target may be missing, so all are asked for
+			r.Extra = nil
+		}
+		return r, nil
+	}
+}

@@ -1,0 +1,71 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"roost"
+	"roost/internal/format/pki"
+	"roost/internal/render"
+)
+
+// Inspect describes this machine for the file of one program.
+func Inspect(cfg *roost.Config, r *roost.Render) render.Machine {
+	m := render.Machine{Certified: certified(cfg)}
+	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_STREAM, 0)
+	if m.NoIPv6 = errors.Is(err, syscall.EAFNOSUPPORT); err == nil {
+		syscall.Close(fd)
+	}
+	if r.Name == roost.Nginx {
+		m.Nginx = nginxVersion(r)
+	}
+	return m
+}
+
+// nginxVersion asks the nginx that tests the file. It returns 0 if that is not a program on this machine.
+func nginxVersion(r *roost.Render) int {
+	program := "nginx"
+	if test := withoutSudo(r.Test); len(test) > 0 {
+		if program = test[0]; filepath.Base(program) != "nginx" {
+			return 0
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, find(program), "-v")
+	cmd.Dir = r.Dir
+	output, _ := cmd.CombinedOutput() // nginx version: nginx/1.22.1
+	_, number, _ := strings.Cut(string(output), "/")
+	var major, minor, patch int
+	if _, err := fmt.Sscanf(number, "%d.%d.%d", &major, &minor, &patch); err != nil {
+		return 0
+	}
+	return major*1_000_000 + minor*1000 + patch
+}
+
+// certified reads the names in all certificates, by file. A file that cannot be read has none.
+func certified(cfg *roost.Config) map[string][]string {
+	names := map[string][]string{}
+	for i := range cfg.Listeners {
+		if cfg.Listeners[i].TLS == nil {
+			continue
+		}
+		for _, c := range cfg.Listeners[i].TLS.Certificates {
+			text, err := os.ReadFile(c.Cert)
+			if err != nil {
+				continue
+			}
+			if chain, err := pki.Certificates(text); err == nil && len(chain) > 0 {
+				names[c.Cert] = chain[0].DNSNames
+			}
+		}
+	}
+	return names
+}

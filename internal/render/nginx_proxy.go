@@ -1,0 +1,64 @@
+package render
+
+import (
+	"fmt"
+	"strings"
+
+	"roost"
+)
+
+// proxySettings returns the directives for requests to nodes that all servers of a listener have, and writes the variables for them.
+func (n *nginx) proxySettings(l *roost.Listener) string {
+	var b strings.Builder
+	line := func(format string, args ...any) { fmt.Fprintf(&b, "\t"+format+";\n", args...) }
+	line("proxy_http_version 1.1")
+	line("proxy_buffering off")
+	line("proxy_buffer_size 64k") // for the head of a response; nginx checks the next three against it
+	line("proxy_buffers 4 64k")
+	line("proxy_busy_buffers_size 128k")
+	line("proxy_temp_file_write_size 128k")
+	line("proxy_socket_keepalive on")
+	line("proxy_set_header Host $http_host")
+
+	w, trusts := &n.servers, len(l.Settings.Trust) > 0
+	peer := "$remote_addr" // also behind a PROXY header, whose sender passes on whatever fields its client wrote
+	if trusts {
+		if n.trusting++; !l.Settings.ProxyProtocol {
+			peer = "$realip_remote_addr"
+		}
+		w.line("geo %s $roost_trusted_%d {\n\tdefault 0;", peer, n.trusting)
+		for _, from := range l.Settings.Trust {
+			w.line("\t%s 1;", from)
+		}
+		w.line("}")
+	}
+	// set gives a field our own value, or that of a trusted proxy followed by suffix.
+	set := func(field, own, suffix string) {
+		if trusts {
+			name := strings.ToLower(strings.ReplaceAll(field, "-", "_"))
+			variable := fmt.Sprintf("$roost_%s_%d", strings.TrimPrefix(name, "x_forwarded_"), n.trusting)
+			w.line("map $roost_trusted_%d$http_%s %s { default %s; ~^1(?<roost_sent>.+) $roost_sent%s; }", n.trusting, name, variable, own, suffix)
+			own = variable
+		}
+		line("proxy_set_header %s %s", field, own)
+	}
+	set("X-Forwarded-For", peer, ","+peer)
+	if l.Settings.RedirectPort != 0 {
+		line("proxy_set_header X-Forwarded-Proto https") // nothing else gets through
+	} else {
+		set("X-Forwarded-Proto", "$scheme", "")
+	}
+	set("X-Forwarded-Host", "$http_host", "")
+	for _, field := range forwardingFields() {
+		set(field, `""`, "")
+	}
+	w.comment("", "listener %s: nginx passes on other X-Forwarded-* fields than those below, also from clients that are not trusted", l.Name)
+
+	if len(l.Settings.Upgrades) > 0 {
+		line("proxy_set_header Upgrade $http_upgrade")
+		line("proxy_set_header Connection $roost_connection")
+	} else {
+		line(`proxy_set_header Connection ""`)
+	}
+	return b.String()
+}
