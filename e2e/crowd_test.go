@@ -79,15 +79,17 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 	c.join(t, n)
 	kept, fresh := newClient(t, false), newClient(t, false)
 	kept.Transport.(*http.Transport).IdleConnTimeout = idleAtMost
-	kept.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		began := time.Now()
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
 		timed := &timedConn{Conn: conn}
-		timed.wrote.Store(new(time.Now()))
+		timed.wrote.Store(&began)
 		return timed, nil
 	}
+	kept.Transport.(*http.Transport).DialContext, fresh.Transport.(*http.Transport).DialContext = dial, dial
 	fresh.Transport.(*http.Transport).DisableKeepAlives = true
 	c.load = startLoad(t, rate, func(ctx context.Context, k *call) {
 		client := kept
@@ -98,7 +100,7 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 		if k.n%3 == 0 {
 			body = []byte("some words")
 		}
-		var previous time.Time // of the request before on the first connection that the call got
+		var previous time.Time // of the last write, or the dial, on the first connection that the call got
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 			if conn, ok := got.Conn.(*timedConn); ok && previous.IsZero() {
 				previous = *conn.wrote.Load()
@@ -115,7 +117,7 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 	return c
 }
 
-// timedConn records when it was last written to.
+// timedConn records when it was dialled or last written to.
 type timedConn struct {
 	net.Conn
 	wrote atomic.Pointer[time.Time]
