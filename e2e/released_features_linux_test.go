@@ -70,7 +70,6 @@ func smallRooms() (rooms []string) {
 type featureSite struct {
 	members []*member
 	nodes   []string // n1 to n4
-	shop    string   // the announced server
 }
 
 func newFeatureSite(t *testing.T, members ...*member) *featureSite {
@@ -78,7 +77,7 @@ func newFeatureSite(t *testing.T, members ...*member) *featureSite {
 	for _, m := range members {
 		m.config, m.more = featuresConfig+filesService(t, "0-1"), freePorts(t, 1)[0]
 	}
-	return &featureSite{members: members, nodes: lounges(t, 4), shop: newNode(t, echo("shop"))}
+	return &featureSite{members: members, nodes: lounges(t, 4)}
 }
 
 // bootWith starts a member with a binary. The member gets SIGTERM at the end of the test, because its supervisor would survive SIGKILL.
@@ -105,7 +104,7 @@ func (s *featureSite) addNode(t *testing.T, m *member, number int) {
 func (s *featureSite) announce(t *testing.T, bin, name string, to *member) *announcing {
 	t.Helper()
 	a := startAgent(t, func(_ string, args ...string) *exec.Cmd { return exec.Command(bin, args...) }, name+"-agent", "127.0.0.1:0", to)
-	a.put(t, name, "domains: %s.example.com, port: %s", name, portIn(s.shop))
+	a.put(t, name, "domains: %s.example.com, port: %s", name, portIn(newNode(t, echo(name))))
 	for _, m := range s.members {
 		awaitAnswer(t, freshClientOf(t, m), name+".example.com", http.StatusOK)
 	}

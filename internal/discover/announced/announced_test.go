@@ -75,6 +75,12 @@ func TestAddressOfASilentAgentLeavesWhenAnotherServiceHasIt(t *testing.T) {
 	if got := describe(); got != "blog served, shop down" {
 		t.Errorf("after the address was taken: %s", got)
 	}
+	successor := announcer("new", "blog", false)
+	successor.Services[0].Since++
+	s.Take([]roost.Announcer{announcer("old", "shop", false), successor})
+	if got := describe(); got != "blog served, shop down" {
+		t.Errorf("after the new agent fell silent too: %s", got)
+	}
 	s.Take([]roost.Announcer{announcer("old", "shop", true), announcer("new", "blog", true)})
 	if got := describe(); got != "blog served, shop served" {
 		t.Errorf("with two living agents for one program: %s", got)

@@ -82,7 +82,13 @@ type decision struct {
 	checker   Checker
 	status    map[roost.ServiceID]*roost.AnnouncedStatus
 	owners    map[ownedName]roost.ServiceID
-	atAddress map[string][]roost.ServiceID // as the agents that are heard announce them
+	atAddress map[string][]claim
+}
+
+// claim is an announcement of an address, whether or not it is admitted.
+type claim struct {
+	*roost.Announcement
+	from *roost.Announcer
 }
 
 // ownedName belongs to one service. HTTP and raw connections come in on different listeners, so each has its own names.
@@ -93,13 +99,12 @@ type ownedName struct {
 
 // Decide returns what is served of the announcements.
 func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
-	d := decision{rules, checker, map[roost.ServiceID]*roost.AnnouncedStatus{}, map[ownedName]roost.ServiceID{}, map[string][]roost.ServiceID{}}
+	d := decision{rules, checker, map[roost.ServiceID]*roost.AnnouncedStatus{}, map[ownedName]roost.ServiceID{}, map[string][]claim{}}
 	offers := map[roost.ServiceID][]offer{}
 	for i := range all {
 		for j := range all[i].Services {
-			if a := &all[i].Services[j]; all[i].Heard {
-				d.atAddress[a.Addr] = append(d.atAddress[a.Addr], a.Service)
-			}
+			a := &all[i].Services[j]
+			d.atAddress[a.Addr] = append(d.atAddress[a.Addr], claim{a, &all[i]})
 		}
 		for _, o := range d.check(&all[i]) {
 			offers[o.Service] = append(offers[o.Service], o)
@@ -243,11 +248,19 @@ func (d *decision) nodes(g group) (nodes []roost.Node) {
 // takenOver returns a reason if the address of a silent agent's service now belongs to another service, or "". Health checks cannot
 // notice that, because the other service passes them.
 func (d *decision) takenOver(o offer) string {
-	now := d.atAddress[o.Addr]
-	if len(now) == 0 || slices.Contains(now, o.Service) {
+	if o.from.Heard {
 		return ""
 	}
-	return fmt.Sprintf("its agent is silent, and its address now belongs to service %s", slices.Min(now))
+	var later []roost.ServiceID
+	for _, c := range d.atAddress[o.Addr] {
+		if c.from.Member.ID != o.from.Member.ID && (c.from.Heard || c.Since > o.Since) { // the successor may have fallen silent too
+			later = append(later, c.Service)
+		}
+	}
+	if len(later) == 0 || slices.Contains(later, o.Service) {
+		return ""
+	}
+	return fmt.Sprintf("its agent is silent, and its address now belongs to service %s", slices.Min(later))
 }
 
 func (d *decision) statusOf(id roost.ServiceID) *roost.AnnouncedStatus {
