@@ -72,7 +72,7 @@ const (
 type ListenerSettings struct {
 	Protocol      ListenProtocol
 	ProxyProtocol bool          // each connection begins with a PROXY header, which is believed from Trust alone; from elsewhere it is refused
-	MaxConns      int           // connections at once; further ones are refused with 503 and closed
+	MaxConns      int           // connections at once; further ones are refused with 503 and closed. 0: derived from the process's limits
 	MaxStreams    int           // HTTP/2 streams at once on one connection; 0: 128
 	MaxHead       int           // bytes of a request head
 	MaxFields     int           // fields in a head
@@ -82,6 +82,8 @@ type ListenerSettings struct {
 	BodyTimeout   time.Duration // between two reads of a body
 	SendTimeout   time.Duration // a write to the client that makes no progress
 	MinBodyRate   int           // bytes per second, of a request's body and of what the client takes of an answer; 0: any
+	MaxRecord     int           // bytes of data in a TLS record to the client; 0: 16 KiB
+	KeepAlive     time.Duration // silence before TCP probes the client; 0: 15 s; negative: never
 	RedirectPort  uint16        // of HTTPS, where requests in clear text are sent; 0: they are served
 	Trust         []netip.Prefix
 	// Trust lists the networks whose forwarding headers are believed and appended to; from elsewhere they are replaced.
@@ -112,6 +114,8 @@ type TLS struct {
 	MinVersion   uint16 // as in crypto/tls
 	ClientAuth   ClientAuth
 	ClientCA     []string // files of the authorities that sign clients' certificates, PEM
+	ClientCRL    []string // files with lists of revoked client certificates
+	Ciphers      []uint16 // suites of TLS 1.2, as in crypto/tls; none: its defaults
 	TicketKeys   []string
 	// TicketKeys are files of keys for session tickets, as nginx has them; the first encrypts, all decrypt. None: the
 	// listener makes its own, and changes them every day.
@@ -227,6 +231,8 @@ type PoolSettings struct {
 	Relay          RelayUse
 	Moves          MoveSettings
 	Source         *[]netip.Addr // local addresses from which nodes are dialled; nil: the system chooses
+	NoTry          bool          // while no node is healthy, requests are refused instead of tried on the unhealthy ones
+	Fallback       PoolID        // takes new requests while no node is healthy; "": none
 	NoSpread       bool          // hot keys get no more homes, and limits go by this balancer's requests of the moment alone
 }
 

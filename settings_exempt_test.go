@@ -121,7 +121,7 @@ func notInHAProxy() []exemption {
 func notInExplain() []exemption {
 	return append(notPerRequest(), []exemption{
 		{reason: "applies before the request is parsed, where explain starts", paths: "Listeners.Address Listeners.TLS Listeners.TLS.* " +
-			under("Listeners.Settings", "ProxyProtocol HTTP2 HTTP2Only MaxConns MaxStreams MaxHead MaxFields HeadTimeout IdleTimeout")},
+			under("Listeners.Settings", "ProxyProtocol HTTP2 HTTP2Only KeepAlive MaxRecord MaxConns MaxStreams MaxHead MaxFields HeadTimeout IdleTimeout")},
 		{reason: "applies after the node is chosen, where explain ends", paths: under("Listeners.Settings",
 			"MaxBody BodyTimeout SendTimeout MinBodyRate Forwarded Via Upgrades DebugHeader") + " " + under("Pools.Settings",
 			`Protocol SendProxy TLS TLS.* Source AllowLinkLocal ConnectTimeout HeadTimeout BodyTimeout IdleConns IdleTimeout

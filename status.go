@@ -120,6 +120,10 @@ type ListenerStatus struct {
 
 	Connections int64 `json:"connections"` // open, from clients
 
+	ConnectionLimit int64      `json:"connection_limit,omitempty"`
+	Refused         uint64     `json:"refused,omitempty"` // connections, at that limit or for lack of file descriptors
+	LastRefused     *time.Time `json:"last_refused,omitempty"`
+
 	// StreamLimitReached counts the requests that took the last free stream of an HTTP/2 connection. Further ones wait in the client.
 	StreamLimitReached uint64 `json:"stream_limit_reached,omitempty"`
 

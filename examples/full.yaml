@@ -14,18 +14,22 @@ listeners:
       min_version: "1.2"
       client_auth: optional # off, required
       client_ca: certs/clients.pem
+      client_crl: certs/clients.crl
+      ciphers: [ default, AES128-GCM-SHA256 ] # of TLS 1.2
       ticket_keys: [ keys/ticket.new, keys/ticket.old ] # the first encrypts, all decrypt
     limits:
-      connections: 10000
+      connections: 10000 # or auto
       streams: 128 # at once on an HTTP/2 connection
       head: 32KiB
       fields: 100
       body: unlimited
+      tls_record: 16KiB
       head_timeout: 10s
       idle_timeout: 620s
       body_timeout: 30s
       send_timeout: 30s
       min_body_rate: 240 # bytes per second; 0: any rate
+    tcp_keepalive: auto # a duration, or off
     trusted_proxies: [ 10.0.0.0/8, 192.0.2.7 ]
     forwarded: x # x, rfc7239, both, off
     via: off # or a pseudonym, such as roost
@@ -103,6 +107,7 @@ pools:
       - "unix:/run/app.sock"
     homes: 3
     spread: true # hot keys get more homes; no effect with an owner
+    fallback: try # while no node is healthy; or refuse, or another pool
     owner: available # each key lives on a single node; none: requests may go to its next homes
     hold_for: 3s # how long requests wait while the balancers agree whether that node is unhealthy
     relay: auto # reach a node through another balancer if necessary; always, off
@@ -197,4 +202,6 @@ tls:
   min_version: "1.3"
   client_auth: required
   client_ca: [ certs/clients.pem ]
+  client_crl: certs/clients.crl
+  ciphers: default
   ticket_keys: keys/ticket.new

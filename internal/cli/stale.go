@@ -15,6 +15,8 @@ func fileProblems(s *roost.Status, now time.Time) (lines []string) {
 		switch f.Setting {
 		case "client_ca":
 			what, effect = "the client CAs", "the old ones are still used"
+		case "client_crl":
+			what, effect = "the revocation lists", "the old ones are still used"
 		case "ticket_keys":
 			what, effect = "the ticket keys", "the old ones are still used"
 		case "ocsp":

@@ -142,7 +142,7 @@ func all(checks []check, s *roost.Status, now time.Time) (lines []string) {
 // asked for and left out. What is not wrong and yet worth a word is a remark.
 func problems(s *roost.Status, now time.Time) []string {
 	return all([]check{notReady, minorities, renderProblems, emptyPools, silentSources, badServices, announcedProblems, unknownPools,
-		storeFault, apart, seedProblems, failedReload, fileProblems, nodeProblems, moveProblems, oldCertificates, unused}, s, now)
+		storeFault, apart, seedProblems, failedReload, fileProblems, fullListeners, nodeProblems, moveProblems, oldCertificates, unused}, s, now)
 }
 
 func line(format string, args ...any) string { return clean(fmt.Sprintf(format, args...)) }

@@ -20,6 +20,7 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 		d.checkNodes(p)
 	}
 	d.resolve(f)
+	d.checkFallbacks(f)
 	d.findServices(f)
 	d.bind(f)
 	d.resolveAnnounced(f)
@@ -249,6 +250,9 @@ func (d *decoder) checkPools(f *configDraft) {
 		used[r.rt.PoolID] = true
 	}
 	for _, p := range f.pools {
+		used[p.conf.Settings.Fallback] = true
+	}
+	for _, p := range f.pools {
 		if len(p.nodes)+len(p.conf.Sources) == 0 && p.conf.Service == "" {
 			d.warn(p.at, CodeEmptyPool, "", "the pool has no nodes: until the API adds some, its requests get a 503")
 		}
@@ -344,6 +348,9 @@ func (f *configDraft) config(digest roost.Digest) *roost.Config {
 	var whole *roost.HostIndex // of listeners that take all routes
 	for _, l := range f.listeners {
 		l.conf.Routes = l.bound
+		if l.conf.Settings.KeepAlive == 0 && l.servesDevices(cfg.Pools) {
+			l.conf.Settings.KeepAlive = deviceKeepAlive
+		}
 		if len(l.bound) < len(f.routes) {
 			l.conf.ByHost = route.IndexHosts(l.bound)
 		} else {

@@ -43,7 +43,7 @@ func TestTheSmallestFileIsAWholeConfiguration(t *testing.T) {
 	want := &roost.Config{
 		Cluster: "roost",
 		Listeners: []roost.Listener{{Name: "web", Address: ":8080", Routes: []*roost.Route{rt}, Settings: roost.ListenerSettings{
-			MaxConns: 10000, MaxStreams: 128, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: 620 * time.Second,
+			MaxStreams: 128, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: 620 * time.Second,
 			BodyTimeout: 30 * time.Second, SendTimeout: 30 * time.Second, MinBodyRate: 240, HTTP2: true, Upgrades: []string{"websocket"}}}},
 		Routes: []*roost.Route{rt},
 		Pools: []roost.Pool{{ID: "fn",

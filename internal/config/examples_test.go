@@ -47,6 +47,7 @@ func examples(t *testing.T) []string {
 		write("certs/"+host+".ocsp", leaf.Staple(t, pkitest.Good, time.Now().Add(-time.Hour), time.Now().Add(time.Hour)))
 	}
 	write("certs/clients.pem", ca.PEM)
+	write("certs/clients.crl", ca.Revoke(t))
 	write("certs/nodes.pem", ca.PEM)
 	write("keys/ticket.new", []byte(strings.Repeat("0123456789", 8)))
 	write("keys/ticket.old", []byte(strings.Repeat("012345", 8)))

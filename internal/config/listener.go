@@ -1,7 +1,7 @@
 package config
 
 import (
-	"crypto/tls"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -9,7 +9,6 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"roost"
-	"roost/internal/format/pki"
 )
 
 // listenerDraft is a listener as read.
@@ -74,6 +73,11 @@ func (l *listenerDraft) read(d *decoder, v value) {
 		d.toggle("proxy_protocol", "false", &s.ProxyProtocol, "Each connection must begin with a PROXY header (HAProxy's, version 1 or 2), which names the client. Roost accepts it from networks in `trusted_proxies`, and refuses connections from elsewhere. Off by default, because most clients send no such header, and Roost would wait for it.").storeIn(&proxy),
 		{name: "limits", kind: "a block of settings", nested: true, read: func(v value) { d.readLimits(v, s, &maxBody, http) },
 			doc: "Limits on what clients may use, so that no client can use up everything."},
+		orWords(d.duration("tcp_keepalive", auto, time.Second, 9*time.Hour, &s.KeepAlive, "How long a client may be silent before TCP sends it keep-alive packets. After nine without an answer its connection is closed. `auto` is 15 s, and 2 h with `protocol: tcp` in front of a pool with an `owner`: the packets would wake the radios of devices, and cut off those that sleep."), func(word string) {
+			if word == off {
+				s.KeepAlive = -1
+			}
+		}, auto, off),
 		d.networks("trusted_proxies", &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because only you know what is in front of Roost. The old name `trust` still works; setting both is an error.").formerly("trust"),
 		http(choice(d, "forwarded", "x", []string{"x", "rfc7239", "both", "off"}, []roost.Forwarding{roost.ForwardX, roost.ForwardRFC, roost.ForwardBoth, roost.ForwardOff}, &s.Forwarded,
 			"Which headers tell nodes about the client. `x` writes `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`, which most servers read. `rfc7239` writes `Forwarded`. `both` writes all of them. `off` writes none, and passes on those from trusted networks.")),
@@ -96,6 +100,35 @@ func (l *listenerDraft) read(d *decoder, v value) {
 	}
 }
 
+const auto = "auto"
+
+// orWords lets a setting take words beside its values. take may be nil.
+func orWords(s setting, take func(word string), words ...string) setting {
+	read := s.read
+	s.kind, s.words = s.kind+", or "+strings.Join(words, " or "), words
+	s.read = func(v value) {
+		word, ok := findWord(words, trimBlank(v.n.Value))
+		if !ok || v.n.Kind != yaml.ScalarNode {
+			read(v)
+			return
+		}
+		if v.setEffective(word); take != nil {
+			take(word)
+		}
+	}
+	return s
+}
+
+// deviceKeepAlive is the least that RFC 1122 allows as a default, and longer than devices sleep with an open connection.
+const deviceKeepAlive = 2 * time.Hour
+
+// servesDevices reports whether the listener passes raw connections to a pool with an owner.
+func (l *listenerDraft) servesDevices(pools []roost.Pool) bool {
+	return l.conf.Settings.Protocol == roost.ServesTCP && slices.ContainsFunc(l.bound, func(r *roost.Route) bool {
+		return int(r.Pool) < len(pools) && pools[r.Pool].Intent.Policy.Owner != roost.Shared
+	})
+}
+
 // aboutHTTP is a setting that means nothing to a listener of raw connections: it cannot be given there, and is not shown.
 func (l *listenerDraft) aboutHTTP(d *decoder, s setting) setting {
 	read := s.read
@@ -115,20 +148,21 @@ func (l *listenerDraft) aboutHTTP(d *decoder, s setting) setting {
 // readLimits declares what one listener grants its clients.
 func (d *decoder) readLimits(v value, s *roost.ListenerSettings, maxBody *int64, http func(setting) setting) {
 	const day = 24 * time.Hour
-	head := int64(s.MaxHead)
+	head, record := int64(s.MaxHead), int64(0)
 	d.section(v,
-		d.count("connections", "10000", 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each needs a file descriptor, and so does each of its requests to an HTTP/1.1 node. Small machines allow 20,000 for a process."),
+		orWords(d.count("connections", auto, 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each needs a file descriptor, and so does its connection to a node. So `auto` is half of the process's descriptors, as far as each has 16 KiB of a memory limit, and at least 10,000. The log warns at 80 %, and `roost status` reports refusals."), nil, auto),
 		http(d.count("streams", "128", 1, 10000, &s.MaxStreams, "The number of requests at once on one HTTP/2 connection, as in nginx. Clients hold further ones back until one ends, so raise it for gRPC channels with many long calls. `roost status` shows how often it was reached.")),
 		http(d.size("head", "32KiB", 1<<10, 1<<20, false, &head, "The size of a request head. Browsers' cookies and tokens fit into 8 KiB to 16 KiB, and nodes rarely accept more.")),
 		http(d.count("fields", "100", 8, 1000, &s.MaxFields, "The number of header fields in a request. Browsers send 20 to 30, and each takes time.")),
 		http(d.size("body", unlimited, 1, 1<<40, true, maxBody, "The size of a request body. Larger ones get a 413. Unlimited by default, because bodies are streamed and never held as a whole.")),
+		d.size("tls_record", "16KiB", 512, 16<<10, false, &record, "The data in a TLS record to the client. Lower it for devices with small buffers, and leave 100 bytes for the record's own. It does not apply to the handshake, so the certificate chain must fit too."),
 		d.duration("head_timeout", "10s", time.Millisecond, time.Hour, &s.HeadTimeout, "The time for a whole request head, from its first byte to its last. With `protocol: tcp`, the time for the bytes that the key is made of. A head fits into one or two packets: a client that needs longer is attacking, or has lost its network."),
 		http(d.duration("idle_timeout", "620s", time.Millisecond, day, &s.IdleTimeout, "How long a connection may be idle between two requests. The default is longer than balancers in front keep their connections (AWS 60 s, Google 600 s): if both sides close at the same moment, a request is lost. An idle connection costs next to nothing here.")),
 		http(d.duration("body_timeout", "30s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a request body. Mobile networks pause for seconds, and then go on.")),
 		d.duration("send_timeout", "30s", time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. This is `body_timeout` for the other direction."),
 		http(d.count("min_body_rate", "240", 0, 1<<20, &s.MinBodyRate, "The lowest rate, in bytes per second, at which a client must send a request body and read a response. Only time in which Roost waits for the client counts, so event streams may be silent. A client may fall behind by `body_timeout` or `send_timeout` in total. Without a lowest rate, one byte within each timeout would hold a connection forever. IIS also requires 240, and every modem is faster. `0` allows any rate.")),
 	)
-	s.MaxHead = int(head)
+	s.MaxHead, s.MaxRecord = int(head), int(record%(16<<10))
 }
 
 func (l *listenerDraft) readTLS(d *decoder, v value) {
@@ -146,86 +180,6 @@ func (l *listenerDraft) readTLS(d *decoder, v value) {
 		if d.readTLS(v, l.conf.TLS); len(l.conf.TLS.Certificates) == 0 && d.found.count(Error) == before {
 			d.fail(v, CodeMissing, "", "TLS needs certificates: [ { cert: FILE, key: FILE } ]")
 		}
-	}
-}
-
-// readTLS declares the settings of TLS, the same at the top and in a listener.
-func (d *decoder) readTLS(v value, t *roost.TLS) {
-	var auth, ca value
-	d.section(v,
-		setting{name: "certificates", kind: "list of certificates", nested: true, read: func(v value) {
-			d.eachItem(v, maxList, func(v value) { d.readCertificate(v, t) })
-		}, doc: "The certificates to choose from. The client gets the one for the name that it asks for (SNI), or the first if none matches. Files are read again when they change."},
-		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
-			"The oldest version of TLS that clients may use. 1.0 and 1.1 are broken (RFC 8996). `1.3` excludes clients from before 2018."),
-		choice(d, "client_auth", "off", []string{"off", "optional", "required"}, []roost.ClientAuth{roost.ClientAuthOff, roost.ClientAuthOptional, roost.ClientAuthRequired}, &t.ClientAuth,
-			"Whether clients need a certificate. `optional` asks for one, and refuses clients with an invalid one. `required` also refuses clients without one. Keys can then be made from the certificate (`cert:cn`). Off by default, because browsers without a certificate would ask their users for one.").storeIn(&auth),
-		setting{name: "client_ca", kind: "files", read: func(v value) {
-			ca = v
-			d.oneOrMore(v, maxList, func(v value) { d.readAuthorities(v, &t.ClientCA) })
-		}, doc: "The authorities that sign clients' certificates, PEM or DER. Files are read again when they change. If you remove an authority, the clients that it signed are refused, even when they resume an earlier session."},
-		setting{name: "ticket_keys", kind: "files", read: func(v value) {
-			d.oneOrMore(v, pki.MaxTicketKeys, func(v value) { d.readTicketKey(v, t) })
-		}, doc: "Keys for session tickets, 48 or 80 random bytes each, as in nginx (`openssl rand -out ticket.key 80`). The first encrypts, all decrypt. Balancers with the same keys resume each other's sessions. To change keys, add the new one as the second on all balancers, then make it the first, and remove the old one a day later. Without this setting each listener makes its own keys, and changes them every day."},
-	)
-	switch {
-	case d.collect != nil || d.failedIn(auth) || d.failedIn(ca):
-	case t.ClientAuth != roost.ClientAuthOff && len(t.ClientCA) == 0:
-		d.fail(auth, CodeMissing, "write client_ca: FILE", "nothing says whose certificates are good")
-	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCA) > 0:
-		d.fail(ca, CodeConflict, "write client_auth: required, or optional", "clients are not asked for a certificate")
-	}
-}
-
-// readAuthorities reads the name of a file of authorities, and checks what is in it.
-func (d *decoder) readAuthorities(v value, into *[]string) {
-	name := d.fileName(v)
-	if name == "" {
-		return
-	}
-	text, err := d.read(name)
-	if err == nil {
-		_, err = pki.Certificates(text)
-	}
-	if err != nil {
-		d.fail(v, CodeFile, "", "the authorities cannot be used: %v", err)
-	}
-	*into = append(*into, name)
-}
-
-func (d *decoder) readTicketKey(v value, t *roost.TLS) {
-	name := d.fileName(v)
-	if name == "" {
-		return
-	}
-	text, err := d.read(name)
-	if err == nil {
-		_, err = pki.TicketKey(text)
-	}
-	if err != nil {
-		d.fail(v, CodeFile, "", "the ticket key cannot be used: %v", err)
-	}
-	v.addComment("the key in the file is not shown")
-	t.TicketKeys = append(t.TicketKeys, name)
-}
-
-func (d *decoder) readCertificate(v value, t *roost.TLS) {
-	var f roost.CertFile
-	var cert, key, ocsp value
-	v.kind = "a block of settings, as in { cert: FILE, key: FILE }"
-	d.section(v,
-		setting{name: "cert", kind: "file", required: true, read: func(v value) { cert = v; f.Cert = d.fileName(v) },
-			doc: "The certificate and its chain, PEM or DER, in any order. The key may be in the same file."},
-		setting{name: "key", kind: "file", required: true, read: func(v value) { key = v; f.Key = d.fileName(v) },
-			doc: "The private key of the certificate, PEM or DER, not encrypted."},
-		setting{name: "ocsp", kind: "file", read: func(v value) { ocsp = v; f.OCSP = d.fileName(v) },
-			doc: "An OCSP response for the certificate, DER, which is sent to clients that ask for it (OCSP stapling). Roost does not fetch it: let a job do that, for example with `openssl ocsp -respout`. The file is read again when it changes. A response that is too old, or for another certificate, is left out with a warning."},
-	)
-	if f.Cert != "" && f.Key != "" {
-		if !d.leftToOthers(f) {
-			d.checkCertificate(cert, key, ocsp, f)
-		}
-		t.Certificates = append(t.Certificates, f)
 	}
 }
 

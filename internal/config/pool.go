@@ -14,6 +14,7 @@ import (
 
 // poolDraft is a pool as read.
 type poolDraft struct {
+	fallback  value
 	at        value // its name
 	conf      roost.Pool
 	service   value
@@ -93,6 +94,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a source that knows the nodes, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [DISCOVERY.md](DISCOVERY.md)."},
 		d.count("homes", strconv.Itoa(roost.DefaultHomes), 1, roost.MaxHomes, &homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
 		d.toggle("spread", "true", &spread, "Keep the load even when some keys are much larger than others: hot keys get more homes, balancers share the loads of the nodes, and an overloaded node gets a tighter limit; see [LOAD.md](LOAD.md). Switch it off if a key should leave its first home only when that is far above the mean, as with sessions in a server's memory. It has no effect with an `owner`."),
+		p.fallbackSetting(d),
 		ownerSetting(d, &in.Policy.Owner).storeIn(&p.owner),
 		setting{name: "moves", kind: "off, or a block of settings", nested: true, read: func(v value) { p.readMoves(d, v) },
 			doc: "With an `owner`: how raw and upgraded connections follow their key to another node. With `off` they stay where they are, so a group may be on two nodes. That is the default in a pool with `service`."},

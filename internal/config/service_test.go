@@ -33,7 +33,7 @@ services:
 	if !reflect.DeepEqual(cfg.Services, want) {
 		t.Errorf("got\n%+v\nwant\n%+v", cfg.Services, want)
 	}
-	if l := cfg.Listeners[0]; l.Service != "shop" || len(l.Routes) > 0 || l.Settings.MaxConns == 0 {
+	if l := cfg.Listeners[0]; l.Service != "shop" || len(l.Routes) > 0 || l.Settings.MaxHead == 0 {
 		t.Errorf("%+v", l)
 	}
 	effective := string(cfg.Effective)

@@ -18,6 +18,9 @@ func declineListenerSettings(w *writer, l *roost.Listener, indent string) {
 		{"via", s.Via != ""},
 		{"http2: only", s.HTTP2Only},
 		{"debug_header", s.DebugHeader},
+		{"tcp_keepalive", s.KeepAlive != 0},
+		{"limits.tls_record", s.MaxRecord != 0},
+		{"tls.ciphers", l.TLS != nil && len(l.TLS.Ciphers) > 0},
 		{"tls.ticket_keys", l.TLS != nil && len(l.TLS.TicketKeys) > 0},
 		{"ocsp", l.TLS != nil && slices.ContainsFunc(l.TLS.Certificates, func(c roost.CertFile) bool { return c.OCSP != "" })},
 	} {
@@ -31,5 +34,8 @@ func declineListenerSettings(w *writer, l *roost.Listener, indent string) {
 func declinePoolSettings(w *writer, p *roost.Pool, indent string) {
 	if t := p.Settings.TLS; t != nil && t.MinVersion > tls.VersionTLS12 {
 		w.note(indent, "pool %s: tls.min_version is not applied", p.ID)
+	}
+	if p.Settings.NoTry || p.Settings.Fallback != "" {
+		w.note(indent, "pool %s: fallback is not applied", p.ID)
 	}
 }

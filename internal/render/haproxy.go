@@ -191,6 +191,12 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 		if len(t.ClientCA) != 1 || !isPath(t.ClientCA[0]) {
 			return nil, "", "HAProxy takes one file with the authorities of clients"
 		}
+		for i, file := range t.ClientCRL {
+			if i > 0 || !isPath(file) {
+				return nil, "", "HAProxy takes one file with revocation lists"
+			}
+			text += " crl-file " + file
+		}
 		text += " ca-file " + t.ClientCA[0] + " verify " + map[bool]string{true: "required", false: "optional"}[t.ClientAuth == roost.ClientAuthRequired]
 	}
 	return addresses, text, ""

@@ -248,6 +248,12 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 				return "", "nginx takes one file with the authorities of clients"
 			}
 			line("ssl_client_certificate %s", t.ClientCA[0])
+			for i, file := range t.ClientCRL {
+				if i > 0 || !isPath(file) {
+					return "", "nginx takes one file with revocation lists"
+				}
+				line("ssl_crl %s", file)
+			}
 			line("ssl_verify_client %s", map[bool]string{true: "on", false: "optional"}[t.ClientAuth == roost.ClientAuthRequired])
 		}
 	}

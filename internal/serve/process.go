@@ -3,6 +3,7 @@ package serve
 // This file has the process-wide setup that all commands which run a balancer share. Open and Run never call it.
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"os"
@@ -30,10 +31,15 @@ func LimitMemory() {
 // streamMemory returns how many bytes HTTP/2 streams may hold: a third of the runtime's limit, which is a quarter of the cgroup's or
 // the machine's memory. The rest is for connections, and for garbage until it is collected.
 func streamMemory() int64 {
+	return cmp.Or(memoryLimit()/3, 1<<30)
+}
+
+// memoryLimit returns the limit of the Go runtime in bytes, or 0.
+func memoryLimit() int64 {
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
-		return limit / 3
+		return limit
 	}
-	return 1 << 30
+	return 0
 }
 
 // NotifySignals returns a channel for the signals that RunWithSignals handles; release it with signal.Stop. Call it before any slow

@@ -238,7 +238,7 @@ func filesOf(cfg *roost.Config) []string {
 		if t == nil {
 			return
 		}
-		files = slices.Concat(files, t.ClientCA, t.TicketKeys)
+		files = slices.Concat(files, t.ClientCA, t.ClientCRL, t.TicketKeys)
 		for _, c := range t.Certificates {
 			files = append(files, c.Cert, c.Key)
 		}

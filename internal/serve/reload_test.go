@@ -46,7 +46,7 @@ listeners: { second: { address: %q }, first: { address: %q, limits: { connection
 pools: { renamed: { nodes: [ %s ] } }
 `, b, a, other))
 	r := lb.reloaded()
-	for _, want := range []string{"name one → first", "name two → second", "limits.connections 10000 → 50", "pool renamed: added", "pool fn: removed"} {
+	for _, want := range []string{"name one → first", "name two → second", "limits.connections auto → 50", "pool renamed: added", "pool fn: removed"} {
 		if !strings.Contains(strings.Join(r.Changes, "\n"), want) {
 			t.Errorf("the changes do not say %q: %q", want, r.Changes)
 		}

@@ -54,8 +54,8 @@ func (b *Balancer) listenerStatus() []roost.ListenerStatus {
 	ls := make([]roost.ListenerStatus, len(b.inUse.listeners))
 	for i, l := range b.inUse.listeners {
 		ls[i] = roost.ListenerStatus{Name: l.conf.Name, Address: b.services.Address(l.conf.Service, l.address()), Retired: l.retired,
-			Connections: b.engine.Connections(l.id), StreamLimitReached: b.engine.StreamLimitReached(l.id),
 			ServedBy: l.conf.ServedBy, TLS: l.conf.TLS != nil}
+		b.engine.DescribeListener(l.id, &l.conf.Settings, &ls[i])
 		if certs := l.tls.Certs(); certs != nil {
 			ls[i].TLS, ls[i].Certificates = true, certs.Status()
 		}

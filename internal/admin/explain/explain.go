@@ -59,11 +59,19 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 	if rt, err = withGiven(rt, q.Given); err != nil {
 		return nil, err
 	}
-	p := copyPool(&snap.Pools[rt.Pool])
+	p := copyPool(pick.Pool(snap, rt))
 	for i := range p.Nodes {
 		p.Nodes[i].Addr = p.Nodes[i].AddrOf(rt.Port)
 	}
-	a.Route, a.Pool = rt.Name, rt.PoolID
+	a.Route, a.Pool = rt.Name, p.ID
+	switch {
+	case p.ID != rt.PoolID:
+		a.Notes = append(a.Notes, fmt.Sprintf("pool %s has no healthy node, so its fallback takes the request", rt.PoolID))
+	case p.Settings.Fallback != "":
+		a.Notes = append(a.Notes, fmt.Sprintf("while no node is healthy, pool %s takes the request", p.Settings.Fallback))
+	case p.Settings.NoTry:
+		a.Notes = append(a.Notes, "while no node is healthy, the request is refused")
+	}
 	a.Epoch, a.Digest, a.Slots = p.Table.Epoch.String(), p.Table.Digest.String(), p.Table.Slots()
 	now := time.Now()
 	key := findKey(a, rt, r, now.Unix())

@@ -4,6 +4,7 @@ package changes
 import (
 	"cmp"
 	"crypto/sha256"
+	"crypto/tls"
 	"fmt"
 	"maps"
 	"net/url"
@@ -204,7 +205,7 @@ func tracing(t *roost.Tracing) []setting {
 
 func secured(t *roost.TLS) []setting {
 	if t == nil {
-		return settings("tls", "off", "tls.certificates", "", "tls.min_version", "", "tls.client_auth", "", "tls.client_ca", "", "tls.ticket_keys", "")
+		return settings("tls", "off", "tls.certificates", "", "tls.min_version", "", "tls.client_auth", "", "tls.client_ca", "", "tls.client_crl", "", "tls.ciphers", "", "tls.ticket_keys", "")
 	}
 	var files []string
 	for _, f := range t.Certificates {
@@ -214,8 +215,20 @@ func secured(t *roost.TLS) []setting {
 		}
 		files = append(files, text)
 	}
+	var ciphers []string
+	for _, id := range t.Ciphers {
+		ciphers = append(ciphers, tls.CipherSuiteName(id))
+	}
 	return settings("tls", "on", "tls.certificates", strings.Join(files, ", "), "tls.min_version", version(t.MinVersion),
-		"tls.client_auth", [...]string{"off", "optional", "required"}[t.ClientAuth], "tls.client_ca", t.ClientCA, "tls.ticket_keys", t.TicketKeys)
+		"tls.client_auth", [...]string{"off", "optional", "required"}[t.ClientAuth], "tls.client_ca", t.ClientCA,
+		"tls.client_crl", t.ClientCRL, "tls.ciphers", ciphers, "tls.ticket_keys", t.TicketKeys)
+}
+
+func fallback(s *roost.PoolSettings) string {
+	if s.NoTry {
+		return "refuse"
+	}
+	return cmp.Or(string(s.Fallback), "try")
 }
 
 // nodeSecrecy tells one TLS to nodes from another; what its files hold is told by a digest.
@@ -238,7 +251,17 @@ func granted(s *roost.ListenerSettings) []setting {
 	if s.HTTP2Only {
 		http2 = "only"
 	}
-	return settings("protocol", [...]string{"http", "tcp"}[s.Protocol], "proxy_protocol", s.ProxyProtocol, "limits.connections", s.MaxConns, "limits.streams", s.MaxStreams,
+	var connections, keepAlive any = s.MaxConns, s.KeepAlive
+	if s.MaxConns == 0 {
+		connections = "auto"
+	}
+	if s.KeepAlive == 0 {
+		keepAlive = "auto"
+	} else if s.KeepAlive < 0 {
+		keepAlive = "off"
+	}
+	return settings("protocol", [...]string{"http", "tcp"}[s.Protocol], "proxy_protocol", s.ProxyProtocol, "tcp_keepalive", keepAlive,
+		"limits.tls_record", cmp.Or(s.MaxRecord, 16<<10), "limits.connections", connections, "limits.streams", s.MaxStreams,
 		"limits.head", s.MaxHead, "limits.fields", s.MaxFields, "limits.body", s.MaxBody,
 		"limits.head_timeout", s.HeadTimeout, "limits.idle_timeout", s.IdleTimeout, "limits.body_timeout", s.BodyTimeout,
 		"limits.send_timeout", s.SendTimeout, "limits.min_body_rate", s.MinBodyRate, "trusted_proxies", s.Trust, "forwarded", [...]string{"x", "rfc7239", "both", "off"}[s.Forwarded],
@@ -293,7 +316,7 @@ func pooled(p *roost.Pool) []part {
 	name := "pool " + string(p.ID)
 	in, h, s := &p.Intent, &p.Health, &p.Settings
 	ps := []part{{name, settings(
-		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
+		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "fallback", fallback(s), "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
 		"allow_link_local", s.AllowLinkLocal || h.AllowLinkLocal, "protocol", [...]string{"auto", "http1", "h2c"}[max(s.Protocol, h.Protocol)],
 		"tls", nodeSecrecy(cmp.Or(s.TLS, h.TLS)), "health.probe", [...]string{"tcp", h.Path, "none", "mqtt"}[h.Kind], "health.host", h.Host, "health.expect", h.Expect,
 		"health.min_version", h.MinVersion, "health.interval", h.Interval, "health.timeout", h.Timeout, "health.rise", h.Rise,
@@ -328,7 +351,8 @@ func newer(s setting) string {
 	case setting{"owner", "available"}:
 		return "1"
 	case setting{"retry.on_timeout", "false"}, setting{"service", "none"}, setting{"port", "none"}, setting{"key.look_up", "none"},
-		setting{"redirect_to_node", "none"}, setting{"ports", "none"}, setting{"health.port", "none"}, setting{"moves", "default"}, setting{"spread", "true"}:
+		setting{"redirect_to_node", "none"}, setting{"ports", "none"}, setting{"health.port", "none"}, setting{"moves", "default"}, setting{"spread", "true"},
+		setting{"fallback", "try"}:
 		return ""
 	}
 	return s.value

@@ -49,7 +49,7 @@ log: { level: debug }
 `)
 	want := []string{
 		"listener :8080: name web → front",
-		"listener :8080: limits.connections 10000 → 500",
+		"listener :8080: limits.connections auto → 500",
 		"listener :7777: added",
 		"route b: listeners [web api] → [front more]",
 		"route a: listeners [web api] → [front more]",

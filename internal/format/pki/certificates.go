@@ -15,6 +15,19 @@ func Certificates(file []byte) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
+	return certificatesIn(blocks)
+}
+
+// ClientAuthorities is Certificates for a file that may also have lists for RevocationLists.
+func ClientAuthorities(file []byte) ([]*x509.Certificate, error) {
+	blocks, err := Blocks(file)
+	if err != nil {
+		return nil, err
+	}
+	return certificatesIn(slices.DeleteFunc(blocks, func(b Block) bool { return b.kind() == revocations }))
+}
+
+func certificatesIn(blocks []Block) ([]*x509.Certificate, error) {
 	var all []*x509.Certificate
 	for i := range blocks {
 		b := &blocks[i]

@@ -258,7 +258,7 @@ func kindOf(der []byte) kind {
 	if _, err := x509.ParseCertificateRequest(der); err == nil {
 		return request
 	}
-	if _, err := x509.ParseRevocationList(der); err == nil {
+	if _, err := parseRevocationList(der); err == nil {
 		return revocations
 	}
 	var store struct {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/pki"
 	"roost/internal/machine/watch"
 )
 
@@ -25,9 +26,10 @@ type Certs struct {
 	stale   atomic.Pointer[[]roost.StaleFile]
 	opts    CertOptions
 
-	mu          sync.Mutex // guards the three below; handshakes never take it
+	mu          sync.Mutex // guards the four below; handshakes never take it
 	pairs       []*pair    // in the order of configuration
 	authorities reloadable[*x509.CertPool]
+	revoked     reloadable[pki.Revoked]
 	tickets     reloadable[[][32]byte]
 
 	watch *watch.Watcher
@@ -50,6 +52,7 @@ type selection struct {
 	names       map[string][]*tls.Certificate // lower case; "*.example.com" stands as ".example.com"
 	status      []roost.CertStatus
 	authorities *x509.CertPool
+	revoked     pki.Revoked
 	tickets     [][32]byte
 }
 
@@ -77,14 +80,18 @@ func (c *Certs) Replace(t *roost.TLS) error {
 	}
 	authorities := reloadable[*x509.CertPool]{what: "authorities of clients", files: t.ClientCA, add: addAuthorities}
 	tickets := reloadable[[][32]byte]{what: "ticket key", files: t.TicketKeys, add: addTicketKey}
+	revoked := reloadable[pki.Revoked]{what: "revocation list", files: slices.Concat(t.ClientCA, t.ClientCRL), add: addRevoked}
 	_, err1 := authorities.read()
+	if err1 == nil { // else both would report the same file
+		_, err1 = revoked.read()
+	}
 	_, err2 := tickets.read()
 	if err := errors.Join(append(faults, err1, err2)...); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pairs, c.authorities, c.tickets = pairs, authorities, tickets
+	c.pairs, c.authorities, c.revoked, c.tickets = pairs, authorities, revoked, tickets
 	c.updateStaples()
 	c.publish()
 	c.warnDates()
@@ -119,7 +126,7 @@ func (c *Certs) Run(ctx context.Context) error {
 func (c *Certs) files() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	files := slices.Concat(c.authorities.files, c.tickets.files)
+	files := slices.Concat(c.revoked.files, c.tickets.files) // the first include those of the authorities
 	for _, p := range c.pairs {
 		files = append(files, p.file.Cert, p.file.Key)
 		if p.file.OCSP != "" {
@@ -130,11 +137,11 @@ func (c *Certs) files() []string {
 }
 
 // TLS is the configuration of a listener that shows these certificates, now and after every change. A minVersion of 0
-// means TLS 1.2, which every client of the last decade supports; cipher suites and curves are Go's choice. Of the protocols
+// means TLS 1.2, which every client of the last decade supports; curves, and cipher suites unless some are given, are Go's choice. Of the protocols
 // (ALPN), best first, one is agreed on; without any, whatever the client offers is left to it. Keep the result
 // for the listener's life: sessions resume over reloads because the ticket keys, if no files hold them, are made and
 // rotated by crypto/tls, and live in it.
-func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string) *tls.Config {
+func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string, ciphers ...uint16) *tls.Config {
 	type inner struct {
 		of   *selection
 		conf *tls.Config
@@ -145,6 +152,7 @@ func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string
 		in := last.Load()
 		if in == nil || in.of != s { // two handshakes may make the same one at once
 			in = &inner{s, s.config(minVersion, auth, protocols)}
+			in.conf.CipherSuites = ciphers
 			last.Store(in)
 		}
 		return in.conf, nil
@@ -160,6 +168,9 @@ func (s *selection) config(minVersion uint16, auth roost.ClientAuth, protocols [
 		GetCertificate: s.getCertificate,
 		ClientCAs:      s.authorities,
 		ClientAuth:     [...]tls.ClientAuthType{tls.NoClientCert, tls.VerifyClientCertIfGiven, tls.RequireAndVerifyClientCert}[auth],
+	}
+	if s.revoked.Len() > 0 { // unlike VerifyPeerCertificate, this also runs for resumed sessions
+		conf.VerifyConnection = func(state tls.ConnectionState) error { return s.revoked.Check(state.VerifiedChains) }
 	}
 	if len(s.tickets) > 0 {
 		conf.SetSessionTicketKeys(s.tickets)
@@ -213,7 +224,8 @@ func (c *Certs) reload() {
 		}
 	}
 	authorities, tickets, staples := c.authorities.reload(c.opts.Log), c.tickets.reload(c.opts.Log), c.updateStaples()
-	if fresh != nil || authorities || tickets || staples {
+	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log)
+	if fresh != nil || authorities || revoked || tickets || staples {
 		c.publish()
 	}
 	for _, p := range fresh {
@@ -221,6 +233,9 @@ func (c *Certs) reload() {
 	}
 	if authorities {
 		c.opts.Log.Info("authorities of clients reloaded", "files", c.authorities.files)
+	}
+	if revoked && c.revoked.value.Len() > 0 {
+		c.opts.Log.Info("revocation lists reloaded", "certificates", c.revoked.value.Len())
 	}
 	if tickets {
 		c.opts.Log.Info("ticket keys reloaded", "files", c.tickets.files)
@@ -240,7 +255,7 @@ func (c *Certs) updateStaples() (changed bool) {
 
 // publish makes what was read what handshakes choose from.
 func (c *Certs) publish() {
-	s := &selection{names: map[string][]*tls.Certificate{}, authorities: c.authorities.value, tickets: c.tickets.value}
+	s := &selection{names: map[string][]*tls.Certificate{}, authorities: c.authorities.value, revoked: c.revoked.value, tickets: c.tickets.value}
 	for _, p := range c.pairs {
 		s.all = append(s.all, p.cert)
 		known := names(p.cert)

@@ -46,7 +46,11 @@ func readPair(f roost.CertFile, permits chan struct{}) (*pair, error) {
 		return nil, err
 	}
 	if permits != nil {
-		cert.PrivateKey = limitedSigner{cert.PrivateKey.(crypto.Signer), permits} // KeyPair has no others
+		signer := limitedSigner{cert.PrivateKey.(crypto.Signer), permits} // KeyPair has no others
+		cert.PrivateKey = signer
+		if key, ok := signer.Signer.(crypto.Decrypter); ok {
+			cert.PrivateKey = limitedDecrypter{signer, key}
+		}
 	}
 	sum := sha256.New()
 	fmt.Fprintf(sum, "%d\n", len(chain)) // so that no byte can move from one file to the other unseen
@@ -68,6 +72,18 @@ func (p limitedSigner) Sign(rand io.Reader, digest []byte, opts crypto.SignerOpt
 	p.permits <- struct{}{}
 	defer func() { <-p.permits }()
 	return p.Signer.Sign(rand, digest, opts)
+}
+
+// limitedDecrypter is an RSA key, which also decrypts for the cipher suites with RSA key exchange.
+type limitedDecrypter struct {
+	limitedSigner
+	key crypto.Decrypter
+}
+
+func (p limitedDecrypter) Decrypt(rand io.Reader, text []byte, opts crypto.DecrypterOpts) ([]byte, error) {
+	p.permits <- struct{}{}
+	defer func() { <-p.permits }()
+	return p.key.Decrypt(rand, text, opts)
 }
 
 // updateStaple staples the response in the file, while it is good, and reports whether this changed the certificate. What is

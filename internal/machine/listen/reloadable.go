@@ -55,7 +55,7 @@ func (k *reloadable[T]) reload(log *slog.Logger) (changed bool) {
 }
 
 func addAuthorities(pool *x509.CertPool, file []byte) (*x509.CertPool, error) {
-	certs, err := pki.Certificates(file)
+	certs, err := pki.ClientAuthorities(file)
 	if pool == nil {
 		pool = x509.NewCertPool()
 	}
@@ -63,6 +63,14 @@ func addAuthorities(pool *x509.CertPool, file []byte) (*x509.CertPool, error) {
 		pool.AddCert(c)
 	}
 	return pool, err
+}
+
+func addRevoked(revoked pki.Revoked, file []byte) (pki.Revoked, error) {
+	lists, err := pki.RevocationLists(file)
+	for _, list := range lists {
+		revoked.Add(list)
+	}
+	return revoked, err
 }
 
 func addTicketKey(keys [][32]byte, file []byte) ([][32]byte, error) {

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -119,6 +120,44 @@ func TestAClientWhoseAuthorityIsGoneIsRefusedWithItsOldSessionToo(t *testing.T) 
 				t.Errorf("after a file that is none: %v", err)
 			}
 		})
+	}
+}
+
+func TestRevokedClientIsRefusedWithItsOldSessionToo(t *testing.T) {
+	for name, version := range versions() {
+		for _, file := range []string{"clients", "revoked"} {
+			t.Run(name+" "+file, func(t *testing.T) {
+				h, j := newHouse(t), newJournal(t)
+				write(t, h.file("clients"), h.ca.PEM)
+				write(t, h.file("revoked"), h.ca.Revoke(t))
+				h.tls.ClientCA, h.tls.ClientCRL = []string{h.file("clients")}, []string{h.file("revoked")}
+				c := h.open(t, j)
+				run(t, c)
+				address := serve(t, c.TLS(0, roost.ClientAuthRequired, nil))
+				client := func(leaf pkitest.Leaf) *tls.Config {
+					conf := &tls.Config{ServerName: "a.example", MaxVersion: version, Certificates: []tls.Certificate{leaf.Pair}, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+					if _, err := shake(address, conf); err != nil {
+						t.Fatal(err)
+					}
+					return conf
+				}
+				leaf := h.ca.Issue(t, nil, "stolen")
+				stolen, good := client(leaf), client(h.ca.Issue(t, nil, "good"))
+				write(t, h.file(file), slices.Concat(h.ca.PEM, h.ca.Revoke(t, leaf.Cert)))
+				j.wait("revocation lists reloaded")
+				write(t, h.file(file), nil)
+				j.wait("changed file cannot be used")
+				for range 2 { // with its session, and without
+					if _, err := shake(address, stolen); err == nil {
+						t.Error("a revoked client was served")
+					}
+					stolen.ClientSessionCache = nil
+				}
+				if state, err := shake(address, good); err != nil || !state.DidResume {
+					t.Errorf("the other client: resumed %v, %v", state.DidResume, err)
+				}
+			})
+		}
 	}
 }
 

@@ -42,6 +42,7 @@ func (c *Certs) updateStale() {
 		add(p.problem, "certificates", p.file.Cert)
 	}
 	add(c.authorities.problem, "client_ca", c.authorities.files...)
+	add(c.revoked.problem, "client_crl", c.revoked.files...)
 	add(c.tickets.problem, "ticket_keys", c.tickets.files...)
 	for _, p := range c.pairs {
 		add(p.stapleProblem, "ocsp", p.file.OCSP)

@@ -61,7 +61,8 @@ func (t *TLSState) Prepare(want *roost.TLS, protocols []string, o CertOptions) (
 	}
 	next := &TLSConfig{want: *want, protocols: protocols}
 	if now := t.inUse(); now != nil && sameFiles(&now.want, want) {
-		if now.want.MinVersion == want.MinVersion && now.want.ClientAuth == want.ClientAuth && slices.Equal(now.protocols, protocols) {
+		if now.want.MinVersion == want.MinVersion && now.want.ClientAuth == want.ClientAuth && slices.Equal(now.protocols, protocols) &&
+			slices.Equal(now.want.Ciphers, want.Ciphers) {
 			return now, nil
 		}
 		next.certs, next.unfollow = now.certs, now.unfollow
@@ -71,7 +72,7 @@ func (t *TLSState) Prepare(want *roost.TLS, protocols []string, o CertOptions) (
 			return nil, err
 		}
 	}
-	next.conf = next.certs.TLS(want.MinVersion, want.ClientAuth, protocols)
+	next.conf = next.certs.TLS(want.MinVersion, want.ClientAuth, protocols, want.Ciphers...)
 	return next, nil
 }
 
@@ -89,7 +90,8 @@ func Protocols(set *roost.ListenerSettings) []string {
 }
 
 func sameFiles(a, b *roost.TLS) bool {
-	return slices.Equal(a.Certificates, b.Certificates) && slices.Equal(a.ClientCA, b.ClientCA) && slices.Equal(a.TicketKeys, b.TicketKeys)
+	return slices.Equal(a.Certificates, b.Certificates) && slices.Equal(a.ClientCA, b.ClientCA) && slices.Equal(a.ClientCRL, b.ClientCRL) &&
+		slices.Equal(a.TicketKeys, b.TicketKeys)
 }
 
 // Use switches to what Prepare returned. follow follows the files of certificates until unfollow.

@@ -184,7 +184,7 @@ func (s *search) chooseOwner(k roost.KeyHash) choice {
 			last = ref
 		}
 	}
-	if last == roost.NoNode {
+	if last == roost.NoNode || lastWhy == roost.WhyPanic && p.Settings.NoTry {
 		return choice{refusal: roost.RefusedEmpty}
 	}
 	n := &p.Nodes[last]
@@ -219,7 +219,7 @@ func (s *search) firstRelayed(k roost.KeyHash) roost.NodeRef {
 
 // lastResort ends a search that found no available node. A node that another balancer reaches comes first, then one on hold. When no
 // node at all takes requests, health may be wrong about all of them at once (Envoy calls it panic): they are tried in the key's
-// order, except those that are draining or down.
+// order, except those that are draining or down, and unless the pool forbids it.
 func (s *search) lastResort(k roost.KeyHash) choice {
 	if s.sawFull {
 		return choice{refusal: roost.RefusedFull}
@@ -232,6 +232,8 @@ func (s *search) lastResort(k roost.KeyHash) choice {
 		return choice{node: s.onHold, why: roost.WhyPanic}
 	case s.sawTaker:
 		return choice{refusal: roost.RefusedTried}
+	case s.pool.Settings.NoTry:
+		return choice{refusal: roost.RefusedEmpty}
 	}
 	p, end := s.pool, choice{refusal: roost.RefusedEmpty}
 	w := p.Table.Walk(k)

@@ -69,7 +69,8 @@ func (x *attempts) matchRoute(s *roost.Snapshot) (reply LocalReply, ok bool) {
 	case rt == nil:
 		return LocalReply{404, "no_route", "no route matches this request"}, false
 	}
-	x.Record.Route, x.Record.Pool, x.Pool = rt, rt.PoolID, &s.Pools[rt.Pool]
+	x.Pool = pick.Pool(s, rt)
+	x.Record.Route, x.Record.Pool = rt, x.Pool.ID
 	return LocalReply{}, true
 }
 

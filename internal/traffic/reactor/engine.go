@@ -32,6 +32,8 @@ type Options struct {
 	DrainTime time.Duration
 	// Descriptors is the process's limit of open files (descriptors.go); 0: none.
 	Descriptors int
+	// Memory is the process's limit in bytes; 0: none.
+	Memory int64
 	// StreamMemory is how many bytes the streams of HTTP/2 clients may hold (h2_memory.go); 0: any number.
 	StreamMemory int64
 }
@@ -62,6 +64,7 @@ type Engine struct {
 
 	abuseWarnings [abuseKinds]warning
 	memoryWarning warning
+	handshakeLog  handshakeLog
 
 	// Panics counts connections that ended because of a bug. Each is logged.
 	Panics atomic.Uint64
@@ -71,9 +74,11 @@ type Engine struct {
 type warning struct{ next atomic.Int64 }
 
 // due reports whether the message should be logged now: at most once in ten seconds, over all loops.
-func (w *warning) due(mono int64) bool {
+func (w *warning) due(mono int64) bool { return w.dueEvery(mono, 10*time.Second) }
+
+func (w *warning) dueEvery(mono int64, every time.Duration) bool {
 	next := w.next.Load()
-	return mono >= next && w.next.CompareAndSwap(next, mono+int64(10*time.Second))
+	return mono >= next && w.next.CompareAndSwap(next, mono+int64(every))
 }
 
 // New makes an engine. It does nothing until Run.
@@ -249,11 +254,6 @@ func (e *Engine) allListeners() (all []*listener) {
 
 // Connections returns how many client connections a listener has open. It counts those from before it was retired.
 func (e *Engine) Connections(id roost.ListenerID) int64 { return e.countsOf(id).connCount.Load() }
-
-// StreamLimitReached returns how many of a listener's requests took the last free stream of their HTTP/2 connection.
-func (e *Engine) StreamLimitReached(id roost.ListenerID) uint64 {
-	return e.countsOf(id).streamLimitReached.Load()
-}
 
 func (e *Engine) countsOf(id roost.ListenerID) *listenerCounts {
 	e.mu.Lock()

@@ -22,7 +22,7 @@ func TestStreamLimitIsASetting(t *testing.T) {
 	if c.settings[http2.SettingMaxConcurrentStreams] != 3 || c.streams[2].reset != "" || c.streams[3].reset != "REFUSED_STREAM" {
 		t.Fatalf("%v\n%v", c.settings, c.streams)
 	}
-	if n := s.loop.engine.StreamLimitReached(0); n != 1 || s.last().Reason != "too_many_streams" {
+	if n := s.loop.engine.countsOf(0).streamLimitReached.Load(); n != 1 || s.last().Reason != "too_many_streams" {
 		t.Errorf("the limit was reached %d times; %+v", n, s.last())
 	}
 

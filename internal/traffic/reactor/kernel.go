@@ -24,10 +24,11 @@ type kernel interface {
 	accept(fd int32) (conn int32, from netip.AddrPort, errno syscall.Errno)
 	dial(to *target) (fd int32, errno syscall.Errno) // after EINPROGRESS an event follows, and socketError says how it went
 	socketError(fd int32) syscall.Errno
-	setOptions(fd int32)                 // calls setTCPOptions
-	limitUnsent(fd int32)                // the socket takes no more while it holds maxKernelUnsent bytes that it has not sent
-	localAddr(fd int32) netip.AddrPort   // not valid for a unix socket
-	unacked(fd int32, suspect bool) bool // the other machine acknowledges nothing that is sent to it (package ack)
+	setOptions(fd int32)                       // calls setTCPOptions
+	setKeepAlive(fd int32, idle time.Duration) // negative: off
+	limitUnsent(fd int32)                      // the socket takes no more while it holds maxKernelUnsent bytes that it has not sent
+	localAddr(fd int32) netip.AddrPort         // not valid for a unix socket
+	unacked(fd int32, suspect bool) bool       // the other machine acknowledges nothing that is sent to it (package ack)
 
 	recv(fd int32, b []byte) (int, syscall.Errno)
 	send(fd int32, b []byte) (int, syscall.Errno)

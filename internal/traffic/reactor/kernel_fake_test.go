@@ -235,6 +235,8 @@ func (k *fakeKernel) dial(to *target) (int32, syscall.Errno) {
 
 func (k *fakeKernel) setOptions(fd int32) { k.at(fd) }
 
+func (k *fakeKernel) setKeepAlive(fd int32, _ time.Duration) { k.at(fd) }
+
 func (k *fakeKernel) limitUnsent(fd int32) { k.at(fd) }
 
 func (k *fakeKernel) localAddr(int32) netip.AddrPort { return netip.AddrPort{} }

@@ -4,6 +4,7 @@ import (
 	"net"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -28,6 +29,18 @@ const maxKernelUnsent = 128 << 10
 type socketOptions struct{}
 
 func (socketOptions) setOptions(fd int32) { setTCPOptions(int(fd)) }
+
+// maxKeepInterval is the usual time between two probes. Nine of them take eleven minutes.
+const maxKeepInterval = 75 * time.Second
+
+func (socketOptions) setKeepAlive(fd int32, idle time.Duration) {
+	if idle < 0 {
+		setsockopt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE, 0)
+		return
+	}
+	setsockopt(int(fd), unix.IPPROTO_TCP, tcpKeepIdle, int32(idle/time.Second))
+	setsockopt(int(fd), unix.IPPROTO_TCP, tcpKeepInterval, int32(min(idle, maxKeepInterval)/time.Second))
+}
 
 func (socketOptions) limitUnsent(fd int32) {
 	setsockopt(int(fd), unix.IPPROTO_TCP, tcpUnsentLimit, maxKernelUnsent)

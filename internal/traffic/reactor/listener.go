@@ -48,6 +48,10 @@ type listener struct {
 type listenerCounts struct {
 	connCount          atomic.Int64 // open connections
 	streamLimitReached atomic.Uint64
+	refused            atomic.Uint64
+	refusedAt          atomic.Int64 // Unix nanoseconds
+
+	nearLimit, atLimit warning
 }
 
 // listenSocket is a listening socket of a loop.
@@ -246,16 +250,21 @@ func (l *loop) admit(ln *listener, fd int32, from netip.AddrPort) {
 	open := fds.open.Load()
 	if open >= fds.forReplies {
 		l.warnOfDescriptors()
+		ln.countRefusal(l.now)
 		l.kernel.abort(fd)
 		return
 	}
 	noDescriptor := open >= fds.usable && !l.freeDescriptor()
-	limit := int64(ln.settings(l.engine.opts.Snapshot.Load()).MaxConns)
+	settings := ln.settings(l.engine.opts.Snapshot.Load())
 	ln.refs.Add(1)
-	if n := ln.connCount.Add(1); limit > 0 && n > limit || noDescriptor {
+	if n := ln.connCount.Add(1); !l.withinLimit(ln, settings, n) || noDescriptor {
 		ln.connCount.Add(-1)
+		ln.countRefusal(l.now)
 		l.adopt(ln, fd, from, true)
 		return
+	}
+	if settings.KeepAlive != 0 {
+		l.kernel.setKeepAlive(fd, settings.KeepAlive)
 	}
 	to := l.leastLoaded()
 	if to == l {

@@ -313,7 +313,7 @@ func (l *loop) onEvent(c *conn, events uint32) {
 
 // onReadable goes on with a connection that may have something to read. gone: it broke, or both sides have closed it.
 func (l *loop) onReadable(c *conn, gone bool) {
-	if c.hup && l.dropIfClosed(c) {
+	if c.hup && l.dropIfClosed(c, gone) {
 		return
 	}
 	switch c.state {

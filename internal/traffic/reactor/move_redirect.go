@@ -104,7 +104,7 @@ func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRe
 	at := slices.IndexFunc(pool.Nodes, func(n roost.NodeView) bool { return n.Live == t.Live })
 	m.to, m.nodeDead = pool.Nodes[to].ID, at >= 0 && pool.Liveness.IsDead(roost.NodeRef(at))
 	how := t.Redirect(r.snapshot.Load())
-	switch notice := r.noticeFor(t.client, how, t.Key(), &pool.Nodes[to], t.Route().Port); {
+	switch notice := r.noticeFor(t.client, how, t.Key(), pool, to, t.Route().Port); {
 	case notice == nil || !t.is(followed):
 	case how.Ask == "":
 		m.notice, m.text = notice, how.Text
@@ -140,11 +140,14 @@ func (r *redirector) startMove(t *tunnel) *move {
 }
 
 // noticeFor returns nil if the client is not to be told a node, or can't be told this one.
-func (r *redirector) noticeFor(c *conn, how *roost.Redirect, key string, node *roost.NodeView, port string) *redirect.Notice {
+func (r *redirector) noticeFor(c *conn, how *roost.Redirect, key string, pool *roost.PoolView, node roost.NodeRef, port string) *redirect.Notice {
 	if c = c.socket(); how == nil || c == nil {
 		return nil
 	}
-	to, ok := redirect.TargetOf(node, port)
+	if c.tls != nil && pool.Settings.TLS == nil && how.Text == "" && how.Ask == "" { // the node's port is in clear text
+		return nil
+	}
+	to, ok := redirect.TargetOf(&pool.Nodes[node], port)
 	if !ok {
 		return nil
 	}

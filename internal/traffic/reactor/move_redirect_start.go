@@ -65,7 +65,7 @@ func (l *loop) introduced(t *tunnel) {
 	tcp := t.session
 	t.flags &^= awaitsFirst
 	l.arm(t.client, 0)
-	notice := l.redirects.startNotice(t.client, &tcp.Record, &tcp.Pool.Nodes[tcp.Attempt.Node])
+	notice := l.redirects.startNotice(t.client, &tcp.Record, tcp.Pool, tcp.Attempt.Node)
 	l.redirects.chooseWords(&tcp.dialing, &tcp.Record, notice, redirect.Protocol{}, l.input(t.client), func(words []byte, tell bool) {
 		if tcp.Carried = !tell; tell {
 			l.tellTCP(t, words)
@@ -81,7 +81,7 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	if how == nil || !how.AtStart || ex.Carried {
 		return false
 	}
-	notice := l.redirects.startNotice(ex.client, &ex.Record, &ex.Pool.Nodes[ex.Attempt.Node])
+	notice := l.redirects.startNotice(ex.client, &ex.Record, ex.Pool, ex.Attempt.Node)
 	inFrames := ex.Switched || ex.OpensWebSocket() && (how.Text != "" || how.Ask != "" || ex.HasOrigin()) // browsers follow no 307 here
 	if notice == nil || !inFrames && !ex.MayRedirect() {
 		return false
@@ -110,8 +110,8 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	return true
 }
 
-func (r *redirector) startNotice(c *conn, record *roost.Record, node *roost.NodeView) *redirect.Notice {
-	notice := r.noticeFor(c, record.Route.Redirect, string(record.Key), node, record.Route.Port)
+func (r *redirector) startNotice(c *conn, record *roost.Record, pool *roost.PoolView, node roost.NodeRef) *redirect.Notice {
+	notice := r.noticeFor(c, record.Route.Redirect, string(record.Key), pool, node, record.Route.Port)
 	if notice != nil {
 		notice.AtStart = true
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/traffic/mqtt"
 	"roost/internal/traffic/proxy"
 )
 
@@ -76,10 +77,10 @@ func byAge(p pacer, d *dialing, now int64) pacer {
 	return p
 }
 
-// join puts d in the backlog of its node. It turns the client away if that has closed or too many are waiting.
+// join puts d in the backlog of its node. It turns the client away if too many are waiting.
 func (th *throttle) join(d *dialing, rate int, now int64) {
 	live := d.attempt.Live
-	if d.client.hup || d.client.eof || th.waiting == maxParkedTunnels {
+	if th.waiting == maxParkedTunnels {
 		th.host.turnAway(d)
 		return
 	}
@@ -178,7 +179,7 @@ func (l *loop) throttleTCP(t *tunnel) bool {
 		return false
 	}
 	tcp.Withdraw()
-	l.throttle.join(&tcp.dialing, tcp.Pool.Pace.Rate, l.mono)
+	l.joinBacklog(&tcp.dialing, tcp.Pool.Pace.Rate)
 	return true
 }
 
@@ -188,18 +189,50 @@ func (l *loop) throttleExchange(ex *exchange, input []byte) bool {
 	}
 	l.saveInput(ex.client, input)
 	ex.Withdraw()
-	l.throttle.join(&ex.dialing, ex.Pool.Pace.Rate, l.mono)
+	l.joinBacklog(&ex.dialing, ex.Pool.Pace.Rate)
 	return true
 }
 
-// dropIfClosed takes a client in a backlog that has closed its side for gone. Else impatient clients could use up the whole rate.
-func (l *loop) dropIfClosed(c *conn) bool {
+func (l *loop) joinBacklog(d *dialing, rate int) {
+	if l.gaveUp(d) {
+		l.turnAway(d)
+		return
+	}
+	l.throttle.join(d, rate, l.mono)
+}
+
+// dropIfClosed removes a client from its backlog if it has given up. Else impatient clients could use up the whole rate.
+func (l *loop) dropIfClosed(c *conn, gone bool) bool {
 	d := dialingOf(c)
-	if d == nil || d.backlog == nil {
+	if d == nil || d.backlog == nil || !gone && !l.gaveUp(d) {
 		return false
 	}
 	l.turnAway(d)
 	return true
+}
+
+// gaveUp reports whether a client has closed its side without leaving data for its node. Some devices send a reading and close at once.
+func (l *loop) gaveUp(d *dialing) bool {
+	c := d.client
+	if !c.hup && !c.eof {
+		return false
+	}
+	if d.tunnel == nil {
+		return true
+	}
+	if !hasPayload(l.input(c)) && !c.eof {
+		if b, errno := l.readInput(c, proxy.MaxPeek); errno == 0 {
+			l.saveInput(c, b)
+		}
+		c.readAgain()
+	}
+	return !hasPayload(l.input(c))
+}
+
+// hasPayload reports whether a client's first bytes are more than a CONNECT of MQTT.
+func hasPayload(first []byte) bool {
+	connect, _ := mqtt.ReadConnect(unsafeString(first))
+	return len(first) > 0 && (connect.Version == 0 || len(first) > connect.Size)
 }
 
 // turnAway says nothing to the client: after an error some never come back.

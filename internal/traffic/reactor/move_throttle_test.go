@@ -87,7 +87,11 @@ func TestStormKeepsItsOrderAndForgetsWhoLeft(t *testing.T) {
 		}
 		before := s.throttled()
 		all[3].receiveReset()
-		all[4].receiveEOF()
+		if s.conn(all[4]).tunnel == nil {
+			all[4].receiveEOF()
+		} else { // a raw client that has sent something would stay
+			all[4].receiveReset()
+		}
 		if s.turns(1); s.throttled() != before-2 {
 			t.Errorf("%d of %d wait", s.throttled(), before)
 		}
@@ -99,6 +103,20 @@ func TestStormKeepsItsOrderAndForgetsWhoLeft(t *testing.T) {
 		}
 		s.clients(3, deviceHello) // these are cut
 	})
+}
+
+func TestRateDeliversTheDataOfClientsThatCloseAtOnce(t *testing.T) {
+	const connect, publish = "\x10\x0d\x00\x04MQTT\x04\x02\x00\x3c\x00\x01a", "\x30\x04\x00\x01t7"
+	for first, delivered := range map[string]bool{"meter 7\n": true, connect + publish: true, connect: false} {
+		s := newStormLoop(t, serveTCP, roost.MoveSettings{Rate: 1, LimitsNew: true})
+		s.clients(1, first)
+		s.clients(1, first)[0].receiveEOF()
+		s.run(1500*time.Millisecond, nil)
+		if got := len(s.dialled) == 2 && string(s.node(1).out) == first; got != delivered {
+			t.Errorf("%q: delivered %v, after %d dials", first, got, len(s.dialled))
+		}
+		s.end()
+	}
 }
 
 func TestStormClosesWhoWaitsForTooLongWithoutAWord(t *testing.T) {

@@ -1,6 +1,7 @@
 package reactor
 
 import (
+	"cmp"
 	"crypto/tls"
 	"io"
 	"syscall"
@@ -26,6 +27,8 @@ type tlsConn struct {
 	cert    *roost.CertNames
 	version uint16
 	resumed bool
+
+	maxRecord uint16 // bytes of data in a record that we send; 0: as many as TLS allows
 }
 
 const (
@@ -88,12 +91,13 @@ func (t *tlsConn) send(l *loop, c *conn, a, b []byte) syscall.Errno {
 		a, b = l.tlsPlainBuf, b[m:]
 	}
 	for _, part := range [...][]byte{a, b} {
-		if len(part) == 0 {
-			continue
-		}
-		if _, err := t.tls.Write(part); err != nil {
-			l.tlsOutput = l.tlsOutput[:0]
-			return syscall.EPIPE
+		for len(part) > 0 {
+			n := min(len(part), cmp.Or(int(t.maxRecord), len(part)))
+			if _, err := t.tls.Write(part[:n]); err != nil {
+				l.tlsOutput = l.tlsOutput[:0]
+				return syscall.EPIPE
+			}
+			part = part[n:]
 		}
 	}
 	return l.sendRecords(c)

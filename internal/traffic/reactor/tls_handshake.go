@@ -2,6 +2,7 @@ package reactor
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -35,7 +36,7 @@ type handshake struct {
 	conn       *tlsConn
 	token      token
 	nodeConfig func() (*tls.Config, error) // nil: it is with a client
-	clientAddr netip.Addr
+	client     netip.AddrPort
 	last       bool   // no more input will come
 	output     []byte // to be sent by the loop
 	waiting    bool   // for input; only the loop uses it
@@ -103,7 +104,7 @@ func (l *loop) readClientHello(c *conn) {
 // rejectClearText ends a connection that does not begin with TLS. If it seems to be HTTP, it replies so.
 func (l *loop) rejectClearText(c *conn, b []byte) {
 	if !sniff.Letter(b) || c.settings(l.engine.opts.Snapshot.Load()).Protocol != roost.ServesHTTP {
-		l.refuseHandshake(c)
+		l.refuseHandshake(c, errNotTLS)
 		return
 	}
 	l.stats.unshaken.Add(1)
@@ -119,7 +120,7 @@ func (l *loop) queueHandshake(c *conn) {
 		c.state = handshakeQueued
 		l.handshakeQueue = append(l.handshakeQueue, c.token())
 	default:
-		l.refuseHandshake(c)
+		l.refuseHandshake(c, errTooManyHandshakes)
 	}
 	l.stats.shaking.Store(int64(l.handshakes + len(l.handshakeQueue)))
 }
@@ -146,6 +147,7 @@ func (l *loop) startHandshake(c *conn, last bool) {
 	h := l.newHandshake(c)
 	t := h.conn
 	h.last, t.tls = last, tls.Server(&t.socket, config)
+	t.maxRecord = uint16(c.settings(l.engine.opts.Snapshot.Load()).MaxRecord)
 	b := c.input.bytes()
 	n := len(b)
 	if !last {
@@ -158,7 +160,7 @@ func (l *loop) startHandshake(c *conn, last bool) {
 }
 
 func (l *loop) newHandshake(c *conn) *handshake {
-	h := &handshake{engine: l.engine, slots: l.engine.handshakeSlots, conn: &tlsConn{}, clientAddr: c.clientAddr.addr(), token: c.token(), resume: make(chan struct{}, 1)}
+	h := &handshake{engine: l.engine, slots: l.engine.handshakeSlots, conn: &tlsConn{}, client: netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), token: c.token(), resume: make(chan struct{}, 1)}
 	h.conn.socket = tlsSocket{loop: l, conn: c, handshake: h}
 	c.state, c.tls = handshaking, h.conn
 	return h
@@ -307,8 +309,10 @@ func (l *loop) countHandshake(h *handshake, err error) {
 	l.handshakes--
 	l.startQueuedHandshakes()
 	if err != nil {
-		l.stats.unshaken.Add(1)
-		l.engine.opts.Log.Debug("TLS handshake failed", "client", h.clientAddr, "error", err)
+		if errors.Is(err, net.ErrClosed) {
+			err = errHandshakeUnfinished
+		}
+		l.handshakeFailed(h.client, err)
 		return
 	}
 	l.stats.shaken.Add(1)
@@ -350,15 +354,15 @@ func (l *loop) handshakeTimeout(c *conn) {
 		return
 	}
 	if c.tls == nil {
-		l.refuseHandshake(c)
+		l.refuseHandshake(c, errHandshakeUnfinished)
 		return
 	}
 	l.close(c) // handshakeEnded counts it
 }
 
 // refuseHandshake closes a connection before its handshake has begun.
-func (l *loop) refuseHandshake(c *conn) {
-	l.stats.unshaken.Add(1)
+func (l *loop) refuseHandshake(c *conn, why error) {
+	l.handshakeFailed(netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), why)
 	l.close(c)
 }
 

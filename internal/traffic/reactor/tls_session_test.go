@@ -408,3 +408,25 @@ func TestEverySplitOfTheRecordsGivesTheSameAnswer(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordsKeepToTheListenersSize(t *testing.T) {
+	const size, overhead = 1500, 100
+	node := func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, 1<<20)) }
+	d := openTLS(t, node, func(d *tlsProxy, _ *roost.Snapshot) { d.set.MaxRecord = size })
+	raw, err := net.Dial("tcp", d.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	tap := &tapped{Conn: raw}
+	c := tls.Client(tap, &tls.Config{RootCAs: d.ca, ServerName: "roost.test"})
+	io.WriteString(c, "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+	if n, err := io.Copy(io.Discard, c); n < 1<<20 || err != nil {
+		t.Fatalf("%d bytes, %v", n, err)
+	}
+	for b, n := tap.in.Bytes(), 0; len(b) > recordHeaderSize; b = b[recordHeaderSize+n:] {
+		if n = int(b[3])<<8 | int(b[4]); n > size+overhead {
+			t.Fatalf("a record of %d bytes", n)
+		}
+	}
+}

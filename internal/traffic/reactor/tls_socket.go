@@ -127,7 +127,7 @@ func (s *tlsSocket) LocalAddr() net.Addr              { return &net.TCPAddr{} }
 
 func (s *tlsSocket) RemoteAddr() net.Addr {
 	if s.handshake != nil {
-		return net.TCPAddrFromAddrPort(netip.AddrPortFrom(s.handshake.clientAddr, 0))
+		return net.TCPAddrFromAddrPort(netip.AddrPortFrom(s.handshake.client.Addr(), 0))
 	}
 	return &net.TCPAddr{}
 }

@@ -3,6 +3,8 @@ package route
 import (
 	"bytes"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"roost"
 	"roost/internal/format/proxyproto"
@@ -47,10 +49,15 @@ func runProgram(p *roost.KeyProgram, r *roost.Request, dst []byte, now int64) (k
 	if p.Regexp != nil {
 		dst = append(dst[:0], findGroup(p.Regexp, dst)...)
 	}
-	if p.Lookup != nil { // a line may end in CR, and a field of fixed size in spaces
+	if p.Lookup != nil && isText(dst) { // a line may end in CR, and a field of fixed size in spaces
 		dst = append(dst[:0], bytes.TrimSpace(dst)...)
 	}
 	return dst, len(dst) > 0
+}
+
+// isText reports whether a key is UTF-8 without control characters inside. In other keys, bytes such as 0x20 are data.
+func isText(key []byte) bool {
+	return utf8.Valid(key) && !bytes.ContainsFunc(bytes.TrimSpace(key), unicode.IsControl)
 }
 
 // appendPart appends the value of one part; ok is false when it has none.

@@ -81,6 +81,15 @@ func TestTheGroupOfAConnectTakesNoAllocation(t *testing.T) {
 	}
 }
 
+func TestLookUpTrimsOnlyText(t *testing.T) {
+	rt := &roost.Route{Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromBytes, End: 4}}, Lookup: &roost.Lookup{}}}}
+	for first, want := range map[string]string{"ab \r": "ab", "\x00\x01\x02\x20": "\x00\x01\x02\x20", "\x20\xffa\t": "\x20\xffa\t"} {
+		if key, _ := Extract(rt, &roost.Request{First: first}, make([]byte, 0, roost.MaxKey), 0); string(key) != want {
+			t.Errorf("%q gives the key %q", first, key)
+		}
+	}
+}
+
 func BenchmarkGroupOfConnect(b *testing.B) {
 	find := groupOfConnect(b, map[string]string{"Acme": "acme"}, "acme")
 	for b.Loop() {

@@ -39,7 +39,7 @@ func New(t testing.TB, name string) *Authority {
 	t.Helper()
 	key := newKey(t)
 	tmpl := template(t, name)
-	tmpl.IsCA, tmpl.BasicConstraintsValid, tmpl.KeyUsage = true, true, x509.KeyUsageCertSign
+	tmpl.IsCA, tmpl.BasicConstraintsValid, tmpl.KeyUsage = true, true, x509.KeyUsageCertSign|x509.KeyUsageCRLSign
 	cert := sign(t, tmpl, tmpl, key, key)
 	return &Authority{cert, encode("CERTIFICATE", cert.Raw), key}
 }
@@ -49,6 +49,16 @@ func (a *Authority) Pool() *x509.CertPool {
 	p := x509.NewCertPool()
 	p.AddCert(a.Cert)
 	return p
+}
+
+// Revoke returns a revocation list, as PEM.
+func (a *Authority) Revoke(t testing.TB, certs ...*x509.Certificate) []byte {
+	t.Helper()
+	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(24 * time.Hour)}
+	for _, c := range certs {
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: time.Now()})
+	}
+	return encode("X509 CRL", must(t)(x509.CreateRevocationList(rand.Reader, list, a.Cert, a.key)))
 }
 
 // Issue makes a certificate, for servers and clients, valid from an hour ago for a day. names are DNS names and IP

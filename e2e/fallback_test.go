@@ -1,0 +1,46 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"testing"
+)
+
+func TestFallbackWhileNoNodeIsHealthy(t *testing.T) {
+	t.Parallel()
+	var unhealthy atomic.Bool
+	ln := listenOn(t, "127.0.0.1:0")
+	serveNode(t, ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/healthz" && unhealthy.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		fmt.Fprint(w, "main")
+	}))
+	config, wanted := "", map[string]string{}
+	routes := "routes:\n"
+	for fallback, want := range map[string]string{"try": "main", "refuse": "503", "sorry": "sorry"} {
+		for _, owner := range []string{"none", "available"} {
+			name := fallback + "-" + owner
+			routes += fmt.Sprintf("  - { match: { host: %s }, pool: %[1]s }\n", name)
+			config += fmt.Sprintf("  %s: { nodes: [ %q ], owner: %s, fallback: %s, health: { probe: /healthz, interval: 100ms } }\n", name, ln.Addr(), owner, fallback)
+			wanted[name] = want
+		}
+	}
+	b := serveConfig(t, 1, fmt.Sprintf("admin: { listen: ADMIN }\nlisteners: { web: { address: '127.0.0.1:0' } }\n%spools:\n  sorry: { nodes: [ %q ] }\n%s",
+		routes, nodeThatSays(t, "sorry"), config))
+	for _, down := range []bool{false, true, false} {
+		unhealthy.Store(down)
+		for host, want := range wanted {
+			if !down {
+				want = "main"
+			}
+			eventually(t, patience, func() string {
+				if got := askOnce(b.addrs["web"], host); got != want {
+					return fmt.Sprintf("%s, unhealthy %v: got %s, want %s", host, down, got, want)
+				}
+				return ""
+			})
+		}
+	}
+}

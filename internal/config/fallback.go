@@ -1,0 +1,50 @@
+package config
+
+import (
+	"slices"
+
+	"roost"
+)
+
+func (p *poolDraft) fallbackSetting(d *decoder) setting {
+	s := &p.conf.Settings
+	return setting{name: "fallback", kind: "try, refuse, or the name of a pool", def: "try", words: []string{"try", "refuse"}, read: func(v value) {
+		text, ok := d.text(v)
+		switch {
+		case !ok, text == "try":
+		case text == "refuse":
+			s.NoTry = true
+		case p.conf.ID == "":
+			d.fail(v, CodeValue, "write try or refuse", "announced services cannot fall back to a pool")
+		case d.isName(v, text):
+			p.fallback, s.Fallback = v, roost.PoolID(text)
+		}
+	}, doc: "What happens while no node is healthy. `try` uses the unhealthy ones, because the health check may be wrong. `refuse` answers 503 or closes the connection: choose it if a failed check means the wrong node, such as a read-only replica. A pool's name sends new requests and connections there; they stay until they end."}
+}
+
+// checkFallbacks makes sure that each fallback can take the routes of its pool.
+func (d *decoder) checkFallbacks(f *configDraft) {
+	for _, p := range f.pools {
+		name := p.conf.Settings.Fallback
+		if name == "" {
+			continue
+		}
+		i := slices.IndexFunc(f.pools, func(o *poolDraft) bool { return o.conf.ID == name })
+		switch {
+		case i < 0:
+			known := []string{"try", "refuse"}
+			for _, o := range f.pools {
+				known = append(known, string(o.conf.ID))
+			}
+			d.fail(p.fallback, CodePool, d.suggest(string(name), known), "there is no pool %s", quoted(string(name)))
+		case f.pools[i].conf.Settings.Fallback != "":
+			d.fail(p.fallback, CodeConflict, "", "pool %s falls back to a pool itself, and only one step is taken", name)
+		default:
+			for _, r := range f.routes {
+				if r.rt.PoolID == p.conf.ID {
+					f.pools[i].checkRoutePort(d, r)
+				}
+			}
+		}
+	}
+}

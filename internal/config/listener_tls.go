@@ -1,0 +1,172 @@
+package config
+
+import (
+	"cmp"
+	"crypto/tls"
+	"slices"
+	"strings"
+	"time"
+
+	"roost"
+	"roost/internal/format/pki"
+)
+
+// readTLS declares the settings of TLS, the same at the top and in a listener.
+func (d *decoder) readTLS(v value, t *roost.TLS) {
+	var auth, ca, crl value
+	d.section(v,
+		setting{name: "certificates", kind: "list of certificates", nested: true, read: func(v value) {
+			d.eachItem(v, maxList, func(v value) { d.readCertificate(v, t) })
+		}, doc: "The certificates to choose from. The client gets the one for the name that it asks for (SNI), or the first if none matches. Files are read again when they change."},
+		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
+			"The oldest version of TLS that clients may use. 1.0 and 1.1 are broken (RFC 8996). `1.3` excludes clients from before 2018."),
+		choice(d, "client_auth", "off", []string{"off", "optional", "required"}, []roost.ClientAuth{roost.ClientAuthOff, roost.ClientAuthOptional, roost.ClientAuthRequired}, &t.ClientAuth,
+			"Whether clients need a certificate. `optional` asks for one, and refuses clients with an invalid one. `required` also refuses clients without one. Keys can then be made from the certificate (`cert:cn`). Off by default, because browsers without a certificate would ask their users for one.").storeIn(&auth),
+		setting{name: "client_ca", kind: "files", read: func(v value) {
+			ca = v
+			d.oneOrMore(v, maxList, func(v value) { d.readAuthorities(v, t) })
+		}, doc: "The authorities that sign clients' certificates, PEM or DER. Files are read again when they change. If you remove an authority, the clients that it signed are refused, even when they resume an earlier session."},
+		setting{name: "client_crl", kind: "files", read: func(v value) {
+			crl = v
+			d.oneOrMore(v, maxList, func(v value) {
+				if name := d.fileName(v); name != "" && !d.readRevocations(v, name, t) {
+					d.fail(v, CodeFile, "authorities belong into client_ca", "the file has no revocation list")
+				}
+			})
+		}, doc: "Certificate revocation lists, PEM or DER, up to 4 MiB each. Lists in the files of `client_ca` count too. Files are read again when they change. A client is refused if its certificate or an intermediate is listed, even when it resumes a session. Open connections stay. An outdated list stays in use."},
+		setting{name: "ciphers", kind: "cipher suites, default or legacy", read: func(v value) { d.readCiphers(v, t) },
+			doc: "The cipher suites of TLS 1.2, by the names of OpenSSL or IANA; their order has no effect. `default` stands for the secure ones, which apply without this setting. `legacy` adds those that old devices need: RSA key exchange, which has no forward secrecy, and CBC with SHA-256. CBC with SHA-384, CCM, DHE and PSK are not available."},
+		setting{name: "ticket_keys", kind: "files", read: func(v value) {
+			d.oneOrMore(v, pki.MaxTicketKeys, func(v value) { d.readTicketKey(v, t) })
+		}, doc: "Keys for session tickets, 48 or 80 random bytes each, as in nginx (`openssl rand -out ticket.key 80`). The first encrypts, all decrypt. Balancers with the same keys resume each other's sessions. To change keys, add the new one as the second on all balancers, then make it the first, and remove the old one a day later. Without this setting each listener makes its own keys, and changes them every day."},
+	)
+	switch {
+	case d.collect != nil || d.failedIn(auth) || d.failedIn(ca):
+	case t.ClientAuth != roost.ClientAuthOff && len(t.ClientCA) == 0:
+		d.fail(auth, CodeMissing, "write client_ca: FILE", "nothing says whose certificates are good")
+	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCA) > 0:
+		d.fail(ca, CodeConflict, "write client_auth: required, or optional", "clients are not asked for a certificate")
+	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCRL) > 0:
+		d.fail(crl, CodeConflict, "write client_auth: required, or optional", "clients are not asked for a certificate")
+	}
+}
+
+// readAuthorities reads the name of a file of authorities, and checks what is in it.
+func (d *decoder) readAuthorities(v value, t *roost.TLS) {
+	name := d.fileName(v)
+	if name == "" {
+		return
+	}
+	text, err := d.read(name)
+	if err == nil {
+		_, err = pki.ClientAuthorities(text)
+	}
+	if err != nil {
+		d.fail(v, CodeFile, "", "the authorities cannot be used: %v", err)
+	} else {
+		d.readRevocations(v, name, t)
+	}
+	t.ClientCA = append(t.ClientCA, name)
+}
+
+func (d *decoder) readTicketKey(v value, t *roost.TLS) {
+	name := d.fileName(v)
+	if name == "" {
+		return
+	}
+	text, err := d.read(name)
+	if err == nil {
+		_, err = pki.TicketKey(text)
+	}
+	if err != nil {
+		d.fail(v, CodeFile, "", "the ticket key cannot be used: %v", err)
+	}
+	v.addComment("the key in the file is not shown")
+	t.TicketKeys = append(t.TicketKeys, name)
+}
+
+func (d *decoder) readCertificate(v value, t *roost.TLS) {
+	var f roost.CertFile
+	var cert, key, ocsp value
+	v.kind = "a block of settings, as in { cert: FILE, key: FILE }"
+	d.section(v,
+		setting{name: "cert", kind: "file", required: true, read: func(v value) { cert = v; f.Cert = d.fileName(v) },
+			doc: "The certificate and its chain, PEM or DER, in any order. The key may be in the same file."},
+		setting{name: "key", kind: "file", required: true, read: func(v value) { key = v; f.Key = d.fileName(v) },
+			doc: "The private key of the certificate, PEM or DER, not encrypted."},
+		setting{name: "ocsp", kind: "file", read: func(v value) { ocsp = v; f.OCSP = d.fileName(v) },
+			doc: "An OCSP response for the certificate, DER, which is sent to clients that ask for it (OCSP stapling). Roost does not fetch it: let a job do that, for example with `openssl ocsp -respout`. The file is read again when it changes. A response that is too old, or for another certificate, is left out with a warning."},
+	)
+	if f.Cert != "" && f.Key != "" {
+		if !d.leftToOthers(f) {
+			d.checkCertificate(cert, key, ocsp, f)
+		}
+		t.Certificates = append(t.Certificates, f)
+	}
+}
+
+// readRevocations adds a file to the revocation lists if it has any, and reports whether it has or is broken.
+func (d *decoder) readRevocations(v value, name string, t *roost.TLS) bool {
+	text, err := d.read(name)
+	lists, parseErr := pki.RevocationLists(text)
+	if err = cmp.Or(err, parseErr); err != nil {
+		d.fail(v, CodeFile, "", "the revocation list cannot be used: %v", err)
+		return true
+	}
+	for _, list := range lists {
+		if !list.NextUpdate.IsZero() && d.now().After(list.NextUpdate) {
+			d.warn(v, CodeCertificate, "", "the revocation list was due for an update on %s; it stays in use", list.NextUpdate.Format(time.DateOnly))
+			break
+		}
+	}
+	if len(lists) > 0 && !slices.Contains(t.ClientCRL, name) {
+		t.ClientCRL = append(t.ClientCRL, name)
+	}
+	return len(lists) > 0
+}
+
+// cipherSuites returns the suites of TLS 1.2 that can be set. RC4 and 3DES are broken, and not among them.
+func cipherSuites() []*tls.CipherSuite {
+	return slices.DeleteFunc(append(tls.CipherSuites(), tls.InsecureCipherSuites()...), func(s *tls.CipherSuite) bool {
+		return !slices.Contains(s.SupportedVersions, tls.VersionTLS12) || strings.Contains(s.Name, "RC4") || strings.Contains(s.Name, "3DES")
+	})
+}
+
+// opensslName turns TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA into ECDHE-RSA-AES128-SHA.
+func opensslName(s *tls.CipherSuite) string {
+	return strings.NewReplacer("TLS_RSA_WITH_", "", "TLS_", "", "WITH_", "", "AES_", "AES", "CBC_", "", "POLY1305_SHA256", "POLY1305", "_", "-").Replace(s.Name)
+}
+
+func (d *decoder) readCiphers(v value, t *roost.TLS) {
+	all := cipherSuites()
+	add := func(s *tls.CipherSuite) {
+		if !slices.Contains(t.Ciphers, s.ID) {
+			t.Ciphers = append(t.Ciphers, s.ID)
+		}
+	}
+	d.oneOrMore(d.separated(v, maxList), maxList, func(v value) {
+		text, ok := d.text(v)
+		if !ok {
+			return
+		}
+		for name := range strings.SplitSeq(strings.ToUpper(text), ":") { // as in the files of nginx and HAProxy
+			i := slices.IndexFunc(all, func(s *tls.CipherSuite) bool { return s.Name == name || opensslName(s) == name })
+			switch {
+			case i >= 0:
+				add(all[i])
+			case name == "DEFAULT", name == "LEGACY":
+				for _, s := range all {
+					if name == "LEGACY" || !s.Insecure {
+						add(s)
+					}
+				}
+			default:
+				var names []string
+				for _, s := range all {
+					names = append(names, opensslName(s))
+				}
+				d.fail(v, CodeUnknown, "there are default, legacy, "+strings.Join(names, ", "), "%s is not a cipher suite of TLS 1.2 that Roost has", quoted(name))
+			}
+		}
+	})
+}

@@ -1,0 +1,64 @@
+package reactor
+
+import (
+	"time"
+
+	"roost"
+)
+
+const (
+	// minDefaultLimit holds even with few descriptors, because idle clients need only one each. descriptorBudget guards the rest.
+	minDefaultLimit = 10_000
+	// connectionMemory is an allowance for one client and its node, with the kernel's part.
+	connectionMemory = 16 << 10
+	// nearLimitPercent is the share of a limit from which on the log warns, every nearLimitEvery.
+	nearLimitPercent = 80
+	nearLimitEvery   = 10 * time.Minute
+)
+
+// connectionLimit returns the limit of a listener.
+func (e *Engine) connectionLimit(s *roost.ListenerSettings) int64 {
+	if s.MaxConns > 0 {
+		return int64(s.MaxConns)
+	}
+	limit := e.descriptors.usable / 2
+	if e.opts.Memory > 0 {
+		limit = min(limit, e.opts.Memory/connectionMemory)
+	}
+	return max(limit, minDefaultLimit)
+}
+
+// withinLimit reports whether a listener may have n connections, and warns if they are many.
+func (l *loop) withinLimit(ln *listener, s *roost.ListenerSettings, n int64) bool {
+	limit := l.engine.connectionLimit(s)
+	warn := func(message string) {
+		l.engine.opts.Log.Warn(message, "listener", l.engine.opts.Snapshot.Load().Listener(ln.id).Name, "limit", limit)
+	}
+	switch {
+	case n > limit && ln.atLimit.due(l.mono):
+		warn("refusing connections at the listener's limit; raise limits.connections")
+	case n <= limit && n*100 >= limit*nearLimitPercent && ln.nearLimit.dueEvery(l.mono, nearLimitEvery):
+		warn("listener has reached 80 % of limits.connections")
+	}
+	return n <= limit
+}
+
+func (c *listenerCounts) countRefusal(now int64) {
+	c.refused.Add(1)
+	c.refusedAt.Store(now)
+}
+
+// DescribeListener fills in the counts and the limit of a listener.
+func (e *Engine) DescribeListener(id roost.ListenerID, s *roost.ListenerSettings, status *roost.ListenerStatus) {
+	e.mu.Lock()
+	counts := e.counts[id]
+	e.mu.Unlock()
+	if counts == nil { // a program listens there
+		return
+	}
+	status.Connections, status.ConnectionLimit = counts.connCount.Load(), e.connectionLimit(s)
+	status.StreamLimitReached, status.Refused = counts.streamLimitReached.Load(), counts.refused.Load()
+	if at := counts.refusedAt.Load(); at != 0 {
+		status.LastRefused = new(time.Unix(0, at))
+	}
+}

@@ -1,0 +1,38 @@
+package reactor
+
+import (
+	"log/slog"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+)
+
+func TestDefaultConnectionLimitFollowsDescriptorsAndMemory(t *testing.T) {
+	for _, c := range []struct {
+		descriptors  int
+		memory, want int64
+	}{{1024, 0, 10_000}, {524_288, 0, 262_014}, {524_288, 1 << 30, 65_536}, {524_288, 64 << 20, 10_000}} {
+		e := &Engine{opts: Options{Memory: c.memory}}
+		e.descriptors.setLimit(c.descriptors, 1)
+		if got := e.connectionLimit(&roost.ListenerSettings{}); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
+func TestLogOfFailedHandshakesIsBounded(t *testing.T) {
+	var log strings.Builder
+	l := &loop{engine: &Engine{opts: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}}
+	for range 2 {
+		for range 100 {
+			l.handshakeFailed(netip.MustParseAddrPort("192.0.2.1:5"), errNotTLS)
+		}
+		l.mono += int64(10 * time.Second)
+	}
+	if text := log.String(); strings.Count(text, "client=192.0.2.1 port=5") != 2*maxLoggedHandshakes || strings.Count(text, "skipped=90") != 1 {
+		t.Error(text)
+	}
+}
