@@ -27,5 +27,7 @@ func TestEveryValueHasAName(t *testing.T) {
 	names(int(roost.RefusedOwner), func(i int) fmt.Stringer { return roost.Refusal(i) })
 	names(int(roost.Dead), func(i int) fmt.Stringer { return roost.Verdict(i) })
 	names(int(roost.DutyDown), func(i int) fmt.Stringer { return roost.Duty(i) })
+	names(int(roost.ClosedByRoost), func(i int) fmt.Stringer { return roost.Closer(i) })
+	names(int(roost.MovedByShutdown), func(i int) fmt.Stringer { return roost.MoveCause(i) })
 	names(int(roost.Quarantined), func(i int) fmt.Stringer { return roost.Cause(i) })
 }

@@ -49,37 +49,69 @@ const ProtoTCP = "TCP"
 // Record is one finished exchange, or raw connection, for the access log, metrics and events. Its strings and bytes are
 // views that die with the call that hands it over.
 type Record struct {
-	Start     int64 // Unix nanoseconds
-	Listener  ListenerID
-	Route     *Route // nil: none matched
-	Pool      PoolID
-	Key       []byte   // nil: none
-	Node      NodeID   // of the last attempt
-	Via       MemberID // through which that went; "": directly
-	Why       Why
-	Tries     uint8 // attempts made
-	Spilled   bool
-	Panic     bool
-	Upgraded  bool
-	Aborted   bool   // the answer was broken off
-	Moved     bool   // the client was sent away, to connect again
-	MovedTo   NodeID // where to; "": to another balancer
-	Proto     string
-	Method    string
-	Host      string
-	Target    string
-	Client    netip.Addr
-	Status    uint16
-	Reason    string // code of an answer of ours, "" when the node answered
-	Cause     string // for operators: what went wrong, in words; "" when nothing did
-	Fault     Fault  // of the last attempt
-	BytesIn   int64  // body bytes from the client
-	BytesOut  int64  // body bytes to the client
-	Nanos     int64  // from the head's first byte to the answer's last
-	NodeNanos int64  // the last attempt, until its response head
-	Queued    int64  // nanoseconds spent waiting for room
-	Wait      int64  // nanoseconds that the call waited inside the node, as it reported (XXX-FXLB-WAIT); 0: it did not
-	TraceID   TraceID
+	Start      int64 // Unix nanoseconds
+	Listener   ListenerID
+	Route      *Route // nil: none matched
+	Pool       PoolID
+	Key        []byte   // nil: none
+	Node       NodeID   // of the last attempt
+	Via        MemberID // through which that went; "": directly
+	Why        Why
+	Tries      uint8 // attempts made
+	Spilled    bool
+	Panic      bool
+	Upgraded   bool
+	Aborted    bool      // the answer was broken off
+	Moved      bool      // the client was sent away, to connect again
+	MoveCause  MoveCause // of an open connection that was moved
+	MovedTo    NodeID    // where to; "": to another balancer, or to any node
+	Proto      string
+	Method     string
+	Host       string
+	Target     string
+	Client     netip.Addr
+	ClientPort uint16 // 0: unknown, as when Client is from a forwarding header
+	Status     uint16
+	Reason     string // code of an answer of ours, "" when the node answered
+	Cause      string // for operators: what went wrong, in words; "" when nothing did
+	Fault      Fault  // of the last attempt
+	ClosedBy   Closer // of a long connection
+	BytesIn    int64  // body bytes from the client
+	BytesOut   int64  // body bytes to the client
+	Nanos      int64  // from the head's first byte to the answer's last
+	NodeNanos  int64  // the last attempt, until its response head
+	Queued     int64  // nanoseconds spent waiting for room
+	Wait       int64  // nanoseconds that the call waited inside the node, as it reported (XXX-FXLB-WAIT); 0: it did not
+	TraceID    TraceID
+}
+
+// Closer is the side that ended a long connection. The zero value is for other records.
+type Closer uint8
+
+const (
+	ClosedByClient Closer = iota + 1
+	ClosedByNode
+	ClosedByRoost
+)
+
+func (c Closer) String() string { return [...]string{"none", "client", "node", "roost"}[c] }
+
+// MoveCause is the reason why a long connection was moved. The zero value is for other records.
+type MoveCause uint8
+
+const (
+	MovedByRebalance MoveCause = iota + 1 // any change of owner that has no other cause
+	MovedByPin
+	MovedByDrain
+	MovedByKeyChange // a look_up file gives the client another group
+	MovedByFailure
+	MovedByRemoval
+	MovedByDown // also a drain's deadline
+	MovedByShutdown
+)
+
+func (c MoveCause) String() string {
+	return [...]string{"none", "rebalance", "pin", "drain", "key_changed", "failure", "removed", "down", "shutdown"}[c]
 }
 
 // Tracing says where spans are sent.

@@ -59,6 +59,9 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 		dst = r.Client.Unmap().WithZone("").AppendTo(dst)
 		dst = append(dst, '"')
 	}
+	if r.ClientPort != 0 {
+		dst = appendInt(dst, `,"client_port":`, int64(r.ClientPort))
+	}
 	dst = appendInt(dst, `,"bytes_in":`, r.BytesIn)
 	dst = appendInt(dst, `,"bytes_out":`, r.BytesOut)
 	dst = appendMillis(dst, `,"dur_ms":`, r.Nanos)
@@ -77,6 +80,13 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 	dst = appendTrue(dst, `,"aborted":true`, r.Aborted)
 	dst = appendTrue(dst, `,"moved":true`, r.Moved)
 	dst = appendText(dst, `,"moved_to":`, string(r.MovedTo), maxNode)
+	if r.MoveCause != 0 {
+		dst = appendText(dst, `,"move_cause":`, r.MoveCause.String(), maxName)
+	}
+	if r.ClosedBy != 0 {
+		dst = appendText(dst, `,"closed_by":`, r.ClosedBy.String(), maxName)
+		dst = append(appendTime(append(dst, `,"end":"`...), r.Start+max(r.Nanos, 0)), '"')
+	}
 	if r.TraceID != (roost.TraceID{}) {
 		dst = append(hex.AppendEncode(append(dst, `,"trace_id":"`...), r.TraceID[:]), '"')
 	}

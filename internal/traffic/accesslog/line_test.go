@@ -52,7 +52,10 @@ func records() []*roost.Record {
 	empty.Key = []byte{}
 	long := full()
 	long.Key = bytes.Repeat([]byte("0123456789"), 100)
-	return []*roost.Record{full(), retried, refused, failed, upgraded, hostile, keyless, empty, long, {}}
+	moved := full()
+	moved.ClientPort, moved.Nanos, moved.ClosedBy = 50123, int64(90*time.Minute), roost.ClosedByRoost
+	moved.Moved, moved.MovedTo, moved.MoveCause = true, "b2", roost.MovedByDrain
+	return []*roost.Record{full(), retried, refused, failed, upgraded, hostile, keyless, empty, long, {}, moved}
 }
 
 func TestLinesAreAsInTheGoldenFile(t *testing.T) {
@@ -110,7 +113,7 @@ func TestTheLongestLineKeepsToItsBound(t *testing.T) {
 		Reason: bad, Cause: bad, Fault: roost.FaultClientFrames, Client: netip.MustParseAddr(strings.Repeat("ffff:", 7) + "ffff"),
 		BytesIn: math.MinInt64, BytesOut: math.MinInt64, Nanos: math.MaxInt64, NodeNanos: math.MaxInt64, Queued: math.MaxInt64, Wait: math.MaxInt64,
 		Spilled: true, Panic: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: roost.NodeID(bad), Via: roost.MemberID(bad),
-		TraceID: roost.TraceID{1},
+		TraceID: roost.TraceID{1}, ClientPort: math.MaxUint16, MoveCause: roost.MovedByKeyChange, ClosedBy: roost.ClosedByClient,
 	}
 	line := appendLine(nil, r, bad)
 	if !json.Valid(line) {
