@@ -4,15 +4,19 @@ import (
 	"errors"
 
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/redirect"
 )
 
 // Flow forwards a body. It takes it out of the framing in which it came, and writes it in that in which it goes on.
 // Framing is never copied, so both sides see the same body.
 type Flow struct {
-	Body    h1.Body
-	Chunked bool  // it is written in chunks, and not as plain bytes
-	Limit   int64 // of Bytes; 0: none
-	Bytes   int64 // so far, without framing
+	Body  h1.Body
+	Limit int64 // of Bytes; 0: none
+	Bytes int64 // so far, without framing
+
+	Stream   redirect.Stream // the message boundaries, after Exchange.FollowStream
+	Chunked  bool            // it is written in chunks, and not as plain bytes
+	Stopping bool            // Next forwards no further part of a message after a boundary
 
 	trailers bool    // the last chunk was written; trailer fields may follow
 	metadata bool    // the trailers are those of a gRPC response, whose names mean nothing to HTTP
@@ -37,13 +41,20 @@ func (f *Flow) Next(dst, in []byte) (out []byte, used int, err error) {
 		case h1.NeedMore:
 			return dst, used + n, nil
 		case h1.Data:
+			stop := false
+			if f.Stream.Kind != redirect.NoStream {
+				payload, stop = f.scan(payload)
+			}
 			if f.Bytes += int64(len(payload)); f.overLimit() {
 				return dst, used, ErrTooLarge
 			}
-			if f.Chunked {
+			if f.Chunked && len(payload) > 0 {
 				dst = append(append(h1.AppendChunk(dst, len(payload)), payload...), "\r\n"...)
 			} else {
 				dst = append(dst, payload...)
+			}
+			if stop {
+				return dst, len(in), nil
 			}
 		case h1.TrailerField:
 			dst = f.appendTrailer(dst, in[used:])
@@ -53,6 +64,16 @@ func (f *Flow) Next(dst, in []byte) (out []byte, used int, err error) {
 		used += n
 	}
 	return dst, used, nil
+}
+
+// scan returns the part of a stream's payload to forward. stop: the rest was dropped, and the caller of Next must end the response.
+func (f *Flow) scan(payload []byte) (_ []byte, stop bool) {
+	boundary := f.Stream.Scan(payload)
+	if !f.Stopping || boundary < 0 || boundary == len(payload) {
+		return payload, false
+	}
+	f.Stream.Rewind()
+	return payload[:boundary], true
 }
 
 // RawPrefix returns how many of the first bytes of in can be forwarded unchanged. After that, call Skip.
@@ -65,7 +86,7 @@ func (f *Flow) RawPrefix(in []byte) int {
 
 // Raw returns how many of the next bytes can be forwarded unread; -1: all until the connection ends.
 func (f *Flow) Raw() int64 {
-	if f.Chunked || f.Limit > 0 && f.Body.Framing != h1.ByLength {
+	if f.Chunked || f.Stream.Kind != redirect.NoStream || f.Limit > 0 && f.Body.Framing != h1.ByLength {
 		return 0
 	}
 	return f.Body.Raw()

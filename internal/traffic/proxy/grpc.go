@@ -11,18 +11,26 @@ import (
 func (x *Exchange) GRPC() bool { return x.flags.grpc }
 
 func isGRPC(h *h1.Head, text string) bool {
-	const grpc = "application/grpc"
 	if !h.TETrailers || !h.Seen.Has(h1.ContentType) {
 		return false // gRPC has both
 	}
 	for i := range h.Fields {
 		if f := &h.Fields[i]; f.ID == h1.ContentType {
-			v := f.Value.In(text)
-			return len(v) >= len(grpc) && equalFold(v[:len(grpc)], grpc) &&
-				(len(v) == len(grpc) || strings.IndexByte("+; ", v[len(grpc)]) >= 0)
+			return isGRPCType(f.Value.In(text))
 		}
 	}
 	return false
+}
+
+func isGRPCType(v string) bool {
+	const grpc = "application/grpc"
+	return len(v) >= len(grpc) && equalFold(v[:len(grpc)], grpc) && (len(v) == len(grpc) || strings.IndexByte("+; ", v[len(grpc)]) >= 0)
+}
+
+// HasDeadline reports whether a call has a valid grpc-timeout.
+func (x *Exchange) HasDeadline() bool {
+	_, ok := grpcTimeout(fieldValue(x.head, x.text, "grpc-timeout"))
+	return ok
 }
 
 // DeadlineExpired reports whether the request is a call whose grpc-timeout has run out. The last tenth counts as expired, because
@@ -56,5 +64,10 @@ func (x *Exchange) AppendUnavailable(dst []byte) []byte {
 	if !x.GRPC() || !x.ResBody.Chunked || x.ResBody.trailers {
 		return dst
 	}
-	return append(h1.AppendLastChunk(dst), "Grpc-Status: 14\r\nGrpc-Message: the connection to the node was lost\r\n\r\n"...)
+	return appendUnavailable(dst, "the connection to the node was lost")
+}
+
+func appendUnavailable(dst []byte, message string) []byte {
+	dst = append(h1.AppendLastChunk(dst), "Grpc-Status: 14\r\n"...)
+	return append(h1.AppendField(dst, "Grpc-Message", message), "\r\n"...)
 }

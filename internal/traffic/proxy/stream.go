@@ -1,0 +1,43 @@
+package proxy
+
+import (
+	"strings"
+
+	"roost/internal/traffic/h1"
+	"roost/internal/traffic/redirect"
+)
+
+// FollowStream makes ResBody track message boundaries if the response is of a kind that may be ended early, and returns that kind. h is
+// the response's head.
+//
+// An event stream qualifies only as the response to GET, which EventSource repeats. The response to a POST is a result in pieces, and
+// its client would take a part for the whole. Other formats, such as NDJSON, look the same in a subscription and in a download.
+func (x *Exchange) FollowStream(h *h1.Head, text string) redirect.StreamKind {
+	body := &x.ResBody
+	if framing := body.Body.Framing; h.Status != 200 || framing != h1.ByChunks && framing != h1.ByClose || x.DeclaredLength > 0 {
+		return redirect.NoStream
+	}
+	mediaType, _, _ := strings.Cut(fieldValue(h, text, "content-type"), ";")
+	switch {
+	case x.GRPC() && body.Chunked && isGRPCType(mediaType):
+		body.Stream.Kind = redirect.GRPC
+	case x.head.Method != h1.GET || !equalFold(trim(mediaType), "text/event-stream"):
+	case fieldValue(h, text, "content-encoding") != "":
+		body.Stream.Kind = redirect.EncodedEvents
+	default:
+		body.Stream.Kind = redirect.Events
+	}
+	return body.Stream.Kind
+}
+
+// BetweenMessages reports whether a followed response can end here without cutting a message or the node's trailers.
+func (x *Exchange) BetweenMessages() bool { return x.ResBody.Stream.Between() && !x.ResBody.trailers }
+
+// AppendStreamEnd appends an end of a followed response that makes its client reconnect. For gRPC that is the status UNAVAILABLE.
+// EventSource reconnects after a regular end, not after a network error, and discards an incomplete event (WHATWG HTML, 9.2.2 and 9.2.6).
+func (x *Exchange) AppendStreamEnd(dst []byte) []byte {
+	if x.ResBody.Stream.Kind == redirect.GRPC && !x.ResBody.trailers {
+		return appendUnavailable(dst, "the stream was ended by the load balancer; call again")
+	}
+	return x.ResBody.appendEnd(dst)
+}
