@@ -14,7 +14,7 @@ import (
 type Peer struct {
 	Listener roost.ListenerID
 	Addr     netip.Addr     // the client's, unmapped: from the socket, or what [Peer.ReadProxyHeader] found; invalid for unix sockets
-	Port     uint16         // likewise; only nodes that are sent PROXY headers hear of it
+	Port     uint16         // likewise
 	To       netip.AddrPort // where the client connected to, by a PROXY header; not valid: to the socket
 	TLS      bool
 	HTTP2    bool // heads were translated from HTTP/2
@@ -46,16 +46,18 @@ type attempts struct {
 	fault    roost.Fault
 	began    int64 // the current attempt
 	keyed    bool
+	program  uint8  // as KeyRule.program
+	valueLen uint16 // see value
 }
 
 // begin starts with a zero x. scratch is the buffer of the one before, or nil.
 func (x *attempts) begin(scratch []byte, s *roost.Snapshot, p *Peer, start int64) {
-	if scratch == nil {
+	if cap(scratch) < roost.MaxKey {
 		scratch = make([]byte, 0, roost.MaxKey)
 	}
 	x.scratch, x.listener, x.peer = scratch, s.Listener(p.Listener), p
 	x.Request.SNI, x.Request.Cert, x.Request.TLVs = p.SNI, p.Cert, p.TLVs
-	x.Record.Start, x.Record.Listener, x.Record.Client = start, p.Listener, p.Addr
+	x.Record.Start, x.Record.Listener, x.Record.Client, x.Record.ClientPort = start, p.Listener, p.Addr, p.Port
 }
 
 // matchRoute finds the request's route and its pool. If there is none, reply says why.
@@ -77,16 +79,34 @@ func (x *attempts) matchRoute(s *roost.Snapshot) (reply LocalReply, ok bool) {
 // findKey finds the key that the route asks for. If there is no key and must be one, reply says so.
 func (x *attempts) findKey(now int64) (reply LocalReply, ok bool) {
 	rt := x.Record.Route
-	key, lookup, ok := route.ExtractToAsk(rt, &x.Request, x.scratch, now/1e9)
+	value, index, ok := route.ExtractValue(rt, &x.Request, x.scratch, now/1e9)
 	if ok {
-		x.Key, x.Lookup = roost.Key{Bytes: key}, lookup
-		x.keyed = true
-		x.Record.Key = key
+		x.useValue(value, index)
 	} else if rt.OnMissing == roost.MissingReject {
 		return LocalReply{400, "key_missing", "the request has no key that its route asks for"}, false
 	}
 	return LocalReply{}, true
 }
+
+// useValue sets the key from a value at the start of scratch. index is that of the key program that yielded the value, or -1.
+func (x *attempts) useValue(value []byte, index int) {
+	key := value
+	if index >= 0 {
+		program := &x.Record.Route.Keys[index]
+		if program.Lookup != nil && program.Lookup.URL != "" {
+			x.Lookup = program.Lookup
+		} else {
+			x.valueLen, x.program = uint16(len(value)), uint8(index+1)
+		}
+		if group := route.ListedGroup(program, value); group != "" {
+			key = append(value[len(value):], group...) // in scratch, after the value
+		}
+	}
+	x.Key, x.Record.Key, x.keyed = roost.Key{Bytes: key}, key, true
+}
+
+// value returns what the key program yielded, before its look_up file was applied.
+func (x *attempts) value() []byte { return x.scratch[:x.valueLen] }
 
 // LookedUp makes group the key, unless it is empty. After an error no node is known to be the right one, and reply says so.
 func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool) {

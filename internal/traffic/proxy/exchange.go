@@ -105,7 +105,9 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 
 	hops, limited := x.scanFields()
 	r.Client = x.findClient()
-	rec.Client = r.Client
+	if r.Client != p.Addr {
+		rec.Client, rec.ClientPort = r.Client, 0 // the port is that of the proxy in front
+	}
 	switch {
 	case h.Method == h1.CONNECT:
 		x.Close = true // what comes next may be meant for the tunnel

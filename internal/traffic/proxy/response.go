@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"bytes"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -79,8 +81,13 @@ func (x *Exchange) dropSnapshot() {
 
 // Shrink gives up the room for keys, once the response is being forwarded. The next request has to allocate it again.
 func (x *Exchange) Shrink() {
-	x.Record.Key = append([]byte(nil), x.Record.Key...)
-	x.scratch, x.Key.Bytes = nil, x.Record.Key
+	value, key := x.value(), x.Record.Key
+	if bytes.Equal(value, key) {
+		value = nil // one copy serves as both
+	}
+	x.scratch = slices.Concat(value, key)
+	x.Record.Key = x.scratch[len(value):]
+	x.Key.Bytes = x.Record.Key
 }
 
 // unframed reports whether the response's body has no framing of its own for the client.

@@ -1,10 +1,9 @@
 package proxy
 
 import (
+	"bytes"
 	"math"
 	"net/netip"
-	"reflect"
-	"slices"
 
 	"roost"
 )
@@ -17,21 +16,24 @@ type Tunnel struct {
 	Live *roost.Live // of its node; nil: none, or it was finished
 
 	route     *roost.Route
-	words     string // key, host, method, target, and through which member its node is reached
+	words     string // key, the value that was looked up if it differs, host, method, target, and the relaying member
 	node      roost.NodeID
 	start     int64
 	client    [16]byte // as netip.Addr.As16, which takes a third less
 	hostEnd   uint32   // of the words
-	methodEnd uint32
 	nodeTime  micros
 	queued    micros
 	wait      micros
 	keyEnd    uint16 // MaxKey at most
+	valueEnd  uint16
+	port      uint16 // the client's
 	listener  roost.ListenerID
 	status    uint16
 	why       roost.Why
 	tries     uint8
-	viaLen    uint8 // of the words
+	methodLen uint8 // of the words
+	viaLen    uint8
+	program   uint8 // as KeyRule.program
 	flags     tunnelFlags
 }
 
@@ -75,7 +77,7 @@ func (x *attempts) startTunnel(to *Tunnel) {
 	r := &x.Record
 	*to = Tunnel{Live: x.Attempt.Live, route: r.Route, node: r.Node,
 		start: r.Start, nodeTime: microsOf(r.NodeNanos), queued: microsOf(r.Queued), wait: microsOf(r.Wait),
-		listener: r.Listener, status: r.Status, why: r.Why, tries: r.Tries,
+		port: r.ClientPort, listener: r.Listener, status: r.Status, why: r.Why, tries: r.Tries,
 		flags: tunnelSpilled.when(r.Spilled) | tunnelPanic.when(r.Panic)}
 	if r.Client.IsValid() {
 		to.client, to.flags = r.Client.As16(), to.flags|tunnelAddressed
@@ -85,11 +87,14 @@ func (x *attempts) startTunnel(to *Tunnel) {
 		trace, to.flags = r.TraceID[:], to.flags|tunnelTraced
 	}
 	via := r.Via[:min(len(r.Via), math.MaxUint8)]
-	to.words = string(r.Key) + r.Host + r.Method + r.Target + string(via) + string(trace)
-	to.viaLen = uint8(len(via))
-	to.keyEnd = uint16(len(r.Key))
-	to.hostEnd = uint32(len(r.Key) + len(r.Host))
-	to.methodEnd = to.hostEnd + uint32(len(r.Method))
+	method, value := r.Method[:min(len(r.Method), math.MaxUint8)], x.value()
+	if bytes.Equal(value, r.Key) {
+		value = nil
+	}
+	to.words = string(r.Key) + string(value) + r.Host + method + r.Target + string(via) + string(trace)
+	to.methodLen, to.viaLen, to.program = uint8(len(method)), uint8(len(via)), x.program
+	to.keyEnd, to.valueEnd = uint16(len(r.Key)), uint16(len(r.Key)+len(value))
+	to.hostEnd = uint32(to.valueEnd) + uint32(len(r.Host))
 	to.Live.Conns.Add(1)
 }
 
@@ -104,18 +109,14 @@ func (r *Tunnel) Node() roost.NodeID { return r.node }
 
 // Redirect is what its route says by now, or said last: a tunnel outlives many reloads.
 func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
-	if routes := s.Listener(r.listener).Routes; !slices.Contains(routes, r.route) {
-		for _, rt := range routes {
-			if rt.PoolID == r.route.PoolID && rt.Port == r.route.Port && reflect.DeepEqual(&rt.Match, &r.route.Match) { // names may be by position
-				return rt.Redirect
-			}
-		}
+	if rt := currentRoute(s, r.listener, r.route); rt != nil {
+		return rt.Redirect
 	}
 	return r.route.Redirect
 }
 
 // Finish counts the connection out and makes its record. in and out are the bytes from the client and to it. The engine
-// adds how it ended: Aborted, and Cause.
+// adds how it ended.
 func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 	var trace roost.TraceID
 	if r.flags.has(tunnelTraced) {
@@ -123,12 +124,13 @@ func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 		copy(trace[:], r.words[end:])
 		r.words = r.words[:end]
 	}
-	target, upgraded := len(r.words)-int(r.viaLen), r.methodEnd > r.hostEnd // a raw connection has no method
+	methodEnd := r.hostEnd + uint32(r.methodLen)
+	target, upgraded := len(r.words)-int(r.viaLen), r.methodLen > 0 // a raw connection has no method
 	*rec = roost.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
 		Node: r.node, Via: roost.MemberID(r.words[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
 		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
-		Host: r.words[r.keyEnd:r.hostEnd], Method: r.words[r.hostEnd:r.methodEnd], Target: r.words[r.methodEnd:target],
-		Status: r.status, BytesIn: in, BytesOut: out, Nanos: now - r.start, NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
+		Host: r.words[r.valueEnd:r.hostEnd], Method: r.words[r.hostEnd:methodEnd], Target: r.words[methodEnd:target],
+		ClientPort: r.port, Status: r.status, BytesIn: in, BytesOut: out, Nanos: now - r.start, NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
 	rec.Proto = roost.ProtoTCP
 	if upgraded && r.status == 200 {
 		rec.Proto = "HTTP/2.0"

@@ -14,30 +14,36 @@ import (
 // scratch[:0], which never grows when it has room for roost.MaxKey bytes. ok is false when the request has no key, an
 // empty one included; then rt.OnMissing says what to do, but for client_ip, which is applied here. now is in Unix seconds.
 func Extract(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (key []byte, ok bool) {
-	key, _, ok = ExtractToAsk(rt, r, scratch, now)
+	key, index, ok := ExtractValue(rt, r, scratch, now)
+	if ok && index >= 0 {
+		if group := ListedGroup(&rt.Keys[index], key); group != "" {
+			key = append(key[:0], group...)
+		}
+	}
 	return key, ok
 }
 
-// ExtractToAsk is Extract, which looks values up in files only. If ask is not nil, its URL has yet to be asked about the key.
-func ExtractToAsk(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (key []byte, ask *roost.Lookup, ok bool) {
+// ExtractValue is Extract without lookups. index is that of the program in rt.Keys that yielded the value, or -1.
+func ExtractValue(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (value []byte, index int, ok bool) {
 	for i := range rt.Keys {
-		p := &rt.Keys[i]
-		if key, ok = runProgram(p, r, scratch[:0], now); !ok {
-			continue
+		if value, ok = runProgram(&rt.Keys[i], r, scratch[:0], now); ok {
+			return value, i, true
 		}
-		if p.Lookup == nil || p.Lookup.URL != "" {
-			return key, p.Lookup, true
-		}
-		if group := p.Lookup.Groups[string(key)]; group != "" {
-			key, _ = appendText(key[:0], group)
-		}
-		return key, nil, true
 	}
 	if rt.OnMissing == roost.MissingClientIP {
-		key, ok = appendClientIP(scratch[:0], r)
-		return key, nil, ok
+		value, ok = appendClientIP(scratch[:0], r)
+		return value, -1, ok
 	}
-	return nil, nil, false
+	return nil, -1, false
+}
+
+// ListedGroup returns the group that a program's look_up file has for a value, or "".
+func ListedGroup(p *roost.KeyProgram, value []byte) string {
+	if p.Lookup == nil {
+		return ""
+	}
+	group := p.Lookup.Groups[string(value)]
+	return group[:min(len(group), roost.MaxKey)]
 }
 
 func runProgram(p *roost.KeyProgram, r *roost.Request, dst []byte, now int64) (key []byte, ok bool) {

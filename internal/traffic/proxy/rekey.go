@@ -1,0 +1,83 @@
+package proxy
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+
+	"roost"
+)
+
+// KeyRule identifies the key program that made the key of a long connection, perhaps in an earlier configuration.
+type KeyRule struct {
+	route    *roost.Route
+	listener roost.ListenerID
+	program  uint8 // 1 + the index in route.Keys; 0: the key can't be looked up again
+}
+
+// Current returns the program whose look_up file applies to the rule's values in s. If it has no file, a value is its own key. The result
+// is nil if the rule is gone or now asks a URL; connections then keep their keys.
+func (k KeyRule) Current(s *roost.Snapshot) *roost.KeyProgram {
+	if k.program == 0 {
+		return nil
+	}
+	index := int(k.program - 1)
+	was := &k.route.Keys[index]
+	if rt := currentRoute(s, k.listener, k.route); rt != nil && index < len(rt.Keys) {
+		if p := &rt.Keys[index]; p.Text == was.Text && (p.Lookup == nil || p.Lookup.URL == "") {
+			return p
+		}
+	}
+	if was.Lookup == nil {
+		return nil
+	}
+	for _, rt := range s.Listener(k.listener).Routes { // the route was edited, but its file may still be in use
+		for i := range rt.Keys {
+			if p := &rt.Keys[i]; p.Lookup != nil && p.Lookup.URL == "" && p.Lookup.File == was.Lookup.File {
+				return p
+			}
+		}
+	}
+	return nil
+}
+
+// currentRoute returns the route in s that is was, or has replaced it, or nil. Names don't identify a route: they may be by position.
+func currentRoute(s *roost.Snapshot, listener roost.ListenerID, was *roost.Route) *roost.Route {
+	routes := s.Listener(listener).Routes
+	if slices.Contains(routes, was) {
+		return was
+	}
+	for _, rt := range routes {
+		if rt.PoolID == was.PoolID && rt.Port == was.Port && reflect.DeepEqual(&rt.Match, &was.Match) {
+			return rt
+		}
+	}
+	return nil
+}
+
+// KeySource returns the rule that made the key, and the value that it looked up.
+func (x *Exchange) KeySource() (KeyRule, string) {
+	return KeyRule{x.Record.Route, x.Record.Listener, x.program}, string(x.value())
+}
+
+// SetKey replaces the key of an exchange whose response is being forwarded.
+func (x *Exchange) SetKey(key string) {
+	x.Record.Key = []byte(key)
+	x.Key = roost.Key{Bytes: x.Record.Key}
+}
+
+// KeySource returns the rule that made the key, and the value that it looked up.
+func (r *Tunnel) KeySource() (KeyRule, string) {
+	return KeyRule{r.route, r.listener, r.program}, cmp.Or(r.words[r.keyEnd:r.valueEnd], r.Key())
+}
+
+// SetKey replaces the tunnel's key.
+func (r *Tunnel) SetKey(key string) {
+	_, value := r.KeySource()
+	if value == key {
+		value = ""
+	}
+	rest, hostLen := r.words[r.valueEnd:], r.hostEnd-uint32(r.valueEnd)
+	r.words, r.keyEnd, r.valueEnd = key+value+rest, uint16(len(key)), uint16(len(key)+len(value))
+	r.hostEnd = uint32(r.valueEnd) + hostLen
+}

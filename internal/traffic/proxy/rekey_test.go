@@ -1,0 +1,76 @@
+package proxy
+
+import (
+	"net/netip"
+	"testing"
+
+	"roost"
+)
+
+func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {
+	w := newWorld(t)
+	w.peer.Port = 4711
+	w.snap.Listeners[0].Routes[0].Keys[0].Lookup = &roost.Lookup{File: "a.csv", Groups: map[string]string{"/m1": "acme"}}
+	w.request(lines("GET /m1 HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket"))
+	w.respond(lines("HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: websocket"))
+	var tunnel Tunnel
+	w.x.StartTunnel(&tunnel)
+	if tunnel.Key() != "acme" {
+		t.Errorf("key %q", tunnel.Key())
+	}
+	for _, key := range []string{"a longer group", "/m1", "b"} {
+		tunnel.SetKey(key)
+		if _, value := tunnel.KeySource(); value != "/m1" || tunnel.Key() != key {
+			t.Errorf("after SetKey(%q): key %q, value %q", key, tunnel.Key(), value)
+		}
+	}
+	var r roost.Record
+	tunnel.Finish(&r, 0, 0, noon)
+	if string(r.Key) != "b" || r.Host != "h" || r.Method != "GET" || r.Target != "/m1" || r.ClientPort != 4711 {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestKeyRuleFindsItsFileAfterAReload(t *testing.T) {
+	file, other, url := &roost.Lookup{File: "a.csv"}, &roost.Lookup{File: "b.csv"}, &roost.Lookup{URL: "http://registry.test/"}
+	route := func(host, key string, lookup *roost.Lookup) *roost.Route {
+		return &roost.Route{Match: roost.Match{Host: host}, Keys: []roost.KeyProgram{{Text: key, Lookup: lookup}}}
+	}
+	for name, c := range map[string]struct {
+		was, is *roost.Route
+		found   bool
+	}{
+		"same file":          {route("h", "path", file), route("h", "path", file), true},
+		"other file":         {route("h", "path", file), route("h", "path", other), true},
+		"file added":         {route("h", "path", nil), route("h", "path", file), true},
+		"file removed":       {route("h", "path", file), route("h", "path", nil), true},
+		"match edited":       {route("h", "path", file), route("i", "path", file), true},
+		"replaced by a URL":  {route("h", "path", file), route("h", "path", url), false},
+		"key and file other": {route("h", "path", file), route("h", "host", other), false},
+	} {
+		s := &roost.Snapshot{Listeners: []roost.ListenerView{{Routes: []*roost.Route{c.is}}}}
+		if got := (KeyRule{route: c.was, program: 1}).Current(s); (got == &c.is.Keys[0]) != c.found || (got != nil) != c.found {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestLookupInAFileAllocatesNothing(t *testing.T) {
+	w := newWorld(t)
+	w.snap.Listeners[0].Routes[0].Keys[0].Lookup = &roost.Lookup{File: "a.csv", Groups: map[string]string{"/m1": "acme"}}
+	text := lines("GET /m1 HTTP/1.1", "Host: h")
+	w.request(text)
+	if n := testing.AllocsPerRun(100, func() { w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon) }); n > 0 || string(w.x.Key.Bytes) != "acme" {
+		t.Errorf("%v allocations, key %q", n, w.x.Key.Bytes)
+	}
+}
+
+func TestForwardedClientHasNoPort(t *testing.T) {
+	w := newWorld(t)
+	w.peer.Port = 4711
+	w.set().Trust = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	w.request(lines("GET / HTTP/1.1", "Host: h", "X-Forwarded-For: 203.0.113.9"))
+	if r := w.x.Record; r.Client.String() != "203.0.113.9" || r.ClientPort != 0 {
+		t.Errorf("client %v, port %d", r.Client, r.ClientPort)
+	}
+}
