@@ -6,12 +6,14 @@ import (
 	"time"
 )
 
-// MoveSettings say how the groups of a pool with owners change nodes. A group is all long connections of one key: raw and upgraded ones.
+// MoveSettings say how the groups of a pool with owners change nodes. A group is all long connections of one key: raw and upgraded ones,
+// event streams and gRPC streams.
 type MoveSettings struct {
 	Rate      int           // connections a second that move to one node, over all balancers; 0: connections stay where they are
 	LimitsNew bool          // Rate also bounds all new long connections to a node
 	Every     time.Duration // how often nodes are evened out without a cause; 0: never
 	PerMinute int           // percent of all connections that may move in a minute, except in drains and emergencies
+	WhenIdle  bool
 }
 
 // Pace is what control lets this balancer do with the long connections of a pool now.

@@ -91,7 +91,7 @@ func (engine subject) TestWhatIsOpenToALostNodeEnds(t *testing.T) {
 			} else if strings.Contains(string(b), "0\r\n") {
 				t.Error("the answer looks complete")
 			}
-			if r := p.Wait(1); r.Node != "n1" || !r.Aborted || !strings.Contains(r.Cause, "nothing is heard of it") {
+			if r := p.Wait(1); r.Node != "n1" || !r.Aborted || !strings.Contains(r.Cause, "has stopped sending") {
 				t.Errorf("record %+v", r)
 			}
 			for range 3 {

@@ -32,8 +32,8 @@ func (l *loop) recordRefusal(s *session, why error) {
 	if reply.Status == 0 {
 		return
 	}
-	l.spareRecord = roost.Record{Start: l.now, Listener: s.conn.listener.id, Client: s.conn.clientAddr.addr(), Proto: "HTTP/2.0",
-		Status: reply.Status, Reason: reply.Code, Cause: reply.Text, Aborted: true}
+	l.spareRecord = roost.Record{Start: l.now, Listener: s.conn.listener.id, Client: s.conn.clientAddr.addr(), ClientPort: s.conn.clientPort,
+		Proto: "HTTP/2.0", Status: reply.Status, Reason: reply.Code, Cause: reply.Text, Aborted: true}
 	l.engine.opts.Record(&l.spareRecord)
 }
 

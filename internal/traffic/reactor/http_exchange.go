@@ -62,6 +62,7 @@ type exchange struct {
 	queuedAt int64
 
 	dialing dialing
+	long    longResponse
 	resends uint8 // see resendRefused
 	index   int   // in loop.exchanges
 }
@@ -292,6 +293,7 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 		if fault != roost.NoFault {
 			ex.Excused = l.causedByClient(ex, fault, err)
 		}
+		l.untrackResponse(ex, fault, err)
 		ex.node, node.exchange = nil, nil
 		if node.isStream() && (err == errUnacked || fault == roost.FaultTimeout && l.unacked(node, true)) {
 			l.takeNoMore(node.stream.session) // TCP may try again late

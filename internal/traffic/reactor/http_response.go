@@ -129,6 +129,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			out := ex.AppendResponse(l.writeBuf[:0], &ex.res, view, l.now)
 			node.keepAlive = uint16(proxy.NodeIdle(&ex.res, view) / time.Second)
 			ex.inResponseBody = true
+			l.followResponse(ex, view)
 			return l.forwardResponse(ex, out, rest, errno == errEnd)
 		}
 		b = rest
@@ -183,6 +184,8 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 	case body.Body.Done():
 		l.freeInput(node)
 		return l.endAttempt(ex, roost.StageDone, roost.NoFault, nil, len(b) == 0 && !end && l.reusable(ex))
+	case body.Stopping && ex.BetweenMessages():
+		return l.stopResponse(ex)
 	case end && body.Body.EOF() == nil: // the end of the connection is the end of this body
 		return l.endAttempt(ex, roost.StageDone, roost.NoFault, nil, false)
 	case end:
@@ -211,6 +214,9 @@ func (l *loop) setResponseTimeouts(ex *exchange, more time.Duration) {
 // response was read, and nothing came after it.
 func (l *loop) reusable(ex *exchange) bool {
 	node, u := ex.node, &ex.upload
+	if ex.long.phase == tracked { // queued tokens of this long connection must not name another request
+		return false
+	}
 	if node.isStream() || !u.complete || u.stopped || node.writeBlocked() || !ex.res.Persistent() || node.hup {
 		return false
 	}

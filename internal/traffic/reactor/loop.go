@@ -26,7 +26,7 @@ import (
 //	housekeeping     now and then (loop_events.go)
 //	throttle.run     new long connections that wait because of the rate (move_throttle.go)
 //	releaseSome      when the engine ends: clients that are sent away (move_release.go)
-//	strays.run       a part of the search for tunnels that have to move (move_strays.go)
+//	strays.run       a part of the search for long connections that have to move (move_strays.go)
 
 // loop is one thread and its connections. Only that thread uses it, except for the inbox and the counters.
 //
@@ -92,7 +92,7 @@ type loop struct {
 	exchanges       []*exchange // under way
 	freeExchanges   []*exchange
 	freeTCPSessions []*tcpSession
-	tunnels         map[*roost.Live]*tunnelList     // of each node
+	longConns       map[*roost.Live]*longList       // of each node
 	idleConns       idleByNode                      // to each node
 	idleCount       int64                           // in all of them
 	queues          map[*roost.PoolLive][]*exchange // requests that wait for room in a pool
@@ -107,7 +107,9 @@ type loop struct {
 	strays    *straySearch
 	redirects redirector
 
-	lastHousekeeping, lastSweep, lastEviction int64
+	responsesDue bool // checkResponses has work to do
+
+	lastHousekeeping, lastSweep, lastEviction, lastResponseCheck int64
 
 	lastSnapshot *roost.Snapshot // that was searched for nodes out of reach
 	retryUntil   int64           // until then, requests that wait for such nodes are retried
@@ -154,10 +156,10 @@ const never = 1<<63 - 1
 func newLoop(e *Engine, id int, k kernel) *loop {
 	l := &loop{engine: e, id: id, kernel: k, readBuf: make([]byte, readBufSize), writeBuf: make([]byte, 0, writeBufSize), tlsReadBuf: make([]byte, readBufSize),
 		prefetchBuf: make([]byte, maxPrefetched*prefetchSize), idleConns: idleByNode{}, queues: map[*roost.PoolLive][]*exchange{},
-		tunnels: map[*roost.Live]*tunnelList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
+		longConns: map[*roost.Live]*longList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
 	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[roost.MemberID]*relayPeer{}, map[int32]*bridge{}
 	l.throttle = newThrottle(l)
-	l.strays = newStraySearch(l, &l.slab, l.tunnels)
+	l.strays = newStraySearch(l, &l.slab, l.longConns)
 	l.redirects = newRedirector(l, e)
 	l.ending = ending{until: never, admitUntil: never, nodes: map[*roost.Live]*departures{}}
 	l.readClock()

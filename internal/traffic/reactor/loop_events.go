@@ -232,6 +232,7 @@ func (l *loop) cut(c *conn) {
 			l.dequeue(ex)
 		}
 		if node := ex.node; node != nil {
+			l.untrackResponse(ex, roost.FaultClientGone, errCut)
 			ex.node, node.exchange = nil, nil
 			l.close(node)
 		}
@@ -273,6 +274,10 @@ func (l *loop) housekeeping() {
 		l.sweepIdle(snapshot, l.relayedConns)
 		l.engine.nodeTLS.sweep(snapshot)
 		l.shrinkExchanges(l.now - int64(sweepEvery))
+	}
+	if l.responsesDue && l.mono-l.lastResponseCheck >= int64(checkResponsesEvery) {
+		l.lastResponseCheck = l.mono
+		l.checkResponses()
 	}
 	if l.mono-l.lastEviction >= int64(evictEvery) {
 		l.lastEviction = l.mono

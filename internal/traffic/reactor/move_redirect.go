@@ -3,7 +3,6 @@ package reactor
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -69,6 +68,7 @@ type move struct {
 	text     string
 	message  []byte
 	cause    string // for the log
+	why      roost.MoveCause
 }
 
 type movePhase uint8
@@ -93,16 +93,22 @@ const (
 	nodeTellsWait = 10 * time.Second
 )
 
-const causeMidMessage = "it had to move inside a message"
+const (
+	causeMidMessage = "connection was moved in the middle of a message"
+	causeStayed     = "client did not leave within 10 s of the node's redirect"
+)
 
-// moveTunnel sends the client away, because another node owns its key.
+// moveTunnel sends the client away, because another node owns its key. to is NoNode for a tunnel without a key.
 func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRef) {
 	if t.leaving() {
 		return
 	}
-	m := r.startMove(t)
-	at := slices.IndexFunc(pool.Nodes, func(n roost.NodeView) bool { return n.Live == t.Live })
-	m.to, m.nodeDead = pool.Nodes[to].ID, at >= 0 && pool.Liveness.IsDead(roost.NodeRef(at))
+	m := r.startMove(t, moveCause(pool, t.Live, t.Key(), t.is(rekeyed)))
+	m.nodeDead = pool.Liveness.IsDead(refOf(pool, t.Live))
+	if to == roost.NoNode {
+		return
+	}
+	m.to = pool.Nodes[to].ID
 	how := t.Redirect(r.snapshot.Load())
 	switch notice := r.noticeFor(t.client, how, t.Key(), pool, to, t.Route().Port); {
 	case notice == nil || !t.is(followed):
@@ -122,15 +128,15 @@ func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRe
 // releaseTunnel sends the client away, because this balancer ends.
 func (r *redirector) releaseTunnel(t *tunnel) {
 	if !t.leaving() {
-		r.startMove(t)
+		r.startMove(t, roost.MovedByShutdown)
 	}
 }
 
 // leaving reports whether the client was sent away, or is about to be.
 func (t *tunnel) leaving() bool { return t.endingSince != 0 || t.is(moving) }
 
-func (r *redirector) startMove(t *tunnel) *move {
-	m := &move{since: r.host.clock(), bytes: t.bytesIn + t.bytesOut}
+func (r *redirector) startMove(t *tunnel, why roost.MoveCause) *move {
+	m := &move{since: r.host.clock(), bytes: t.bytesIn + t.bytesOut, why: why}
 	r.prepare()
 	r.moves[t] = m
 	t.flags |= moving
@@ -191,7 +197,7 @@ func (r *redirector) continueMove(t *tunnel) {
 	switch m.phase {
 	case nodeTells:
 		if waited >= nodeTellsWait {
-			m.phase, m.since, m.cause = settling, r.host.clock(), "its node was to tell it, and it stayed"
+			m.phase, m.since, m.cause = settling, r.host.clock(), causeStayed
 		}
 	case settling:
 		between := f.Between(redirect.Node) && !t.node.hasUnread()
@@ -259,6 +265,7 @@ func (r *redirector) dismissNow(t *tunnel) bool {
 func (r *redirector) dismiss(t *tunnel) (errno syscall.Errno) {
 	m := r.moves[t]
 	m.phase, m.since = dismissed, r.host.clock()
+	t.closedBy(roost.ClosedByRoost)
 	words := t.protocol.Close(m.message)
 	if m.notice != nil {
 		m.notice.MaxPacket = r.limits[t]
@@ -285,5 +292,5 @@ func (r *redirector) endMove(t *tunnel, record *roost.Record) {
 			r.host.close(t.client) // a reset could overtake the last words
 		}
 	}
-	record.Moved, record.MovedTo, record.Cause = true, m.to, cmp.Or(record.Cause, m.cause)
+	record.Moved, record.MovedTo, record.MoveCause, record.Cause = true, m.to, m.why, cmp.Or(record.Cause, m.cause)
 }

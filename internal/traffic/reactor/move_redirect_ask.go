@@ -107,5 +107,5 @@ func (a *asker) failure(err error) string {
 		a.quietTill = now + int64(askWarnEvery)
 		a.engine.opts.Log.Warn("the callback of redirect_to_node failed, and clients are not told their nodes", "error", err)
 	}
-	return "the callback: " + err.Error()
+	return "redirect callback failed: " + err.Error()
 }

@@ -156,11 +156,11 @@ func TestNobodyWaitsAtANodeThatIsDeadOrCut(t *testing.T) {
 
 func TestAClientThatItsNodeWasToTellMayNotStay(t *testing.T) {
 	m := newMover(t, "a\n", "")
-	m.loop.redirects.startMove(m.tunnel()).phase = asking
+	m.loop.redirects.startMove(m.tunnel(), roost.MovedByRebalance).phase = asking
 	m.loop.redirects.moveAnswered(m.tunnel(), redirect.Answer{NodeTells: true}, "")
 	m.run(nodeTellsWait-time.Second, nil)
 	m.n.receive([]byte("please go\n"))
-	m.endsAs(false, "its node was to tell it, and it stayed")
+	m.endsAs(false, causeStayed)
 	m.has("please go\n")
 }
 
@@ -171,7 +171,7 @@ func TestAReloadChangesTheWordsAndCallsHaveALimit(t *testing.T) {
 	next.Redirect, routes[0] = &roost.Redirect{Ask: "never called"}, &next
 	m.loop.redirects.asker.calls = maxAsks
 	m.move()
-	m.endsAs(false, "the callback: "+errTooManyAsks.Error())
+	m.endsAs(false, "redirect callback failed: "+errTooManyAsks.Error())
 	m.has("")
 }
 

@@ -32,7 +32,7 @@ type ending struct {
 }
 
 type departures struct {
-	conns []token // to the node, of tunnels that have yet to go
+	conns []token // to the node, of long connections that have yet to go
 	owed  float64 // how many must go now, for the last to go in time
 }
 
@@ -78,13 +78,14 @@ func (e *Engine) warnOfHaste(limit, span time.Duration, atOnce bool) {
 
 func releaseRate(pool *roost.PoolView) int { return cmp.Or(pool.Pace.Rate, pool.Settings.Moves.Rate) }
 
+// releaseTime estimates how long a node's clients take to leave. Streamed responses are among the requests in flight.
 func releaseTime(pool *roost.PoolView, node *roost.Live) time.Duration {
-	return time.Duration(node.Conns.Load()) * time.Second / time.Duration(releaseRate(pool))
+	return time.Duration(node.Conns.Load()+node.InFlight.Load()) * time.Second / time.Duration(releaseRate(pool))
 }
 
 func (l *loop) releaseSome() {
 	r := &l.ending
-	if r.until == never || len(l.tunnels) == 0 {
+	if r.until == never || len(l.longConns) == 0 {
 		return
 	}
 	if passed := l.mono - r.last; passed >= int64(releaseEvery) {
@@ -105,7 +106,7 @@ func (l *loop) releaseSome() {
 // releaseOfNode sends away as many as the rate allows, and at least a share of those that are left.
 func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float64) {
 	r := &l.ending
-	list, going := l.tunnels[live], r.nodes[live]
+	list, going := l.longConns[live], r.nodes[live]
 	if list == nil || going == nil && !r.atOnce && time.Duration(r.until-l.mono) > releaseTime(pool, live)+2*maxWait {
 		return
 	}
@@ -115,7 +116,7 @@ func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float
 	}
 	if len(going.conns) == 0 { // again at the end, for those that came meanwhile
 		for _, index := range list.conns {
-			if c := l.slab.at(index); !c.tunnel.leaving() {
+			if c := l.slab.at(index); !c.leaving() {
 				going.conns = append(going.conns, c.token())
 			}
 		}
@@ -123,20 +124,24 @@ func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float
 	}
 	going.owed += share * (float64(len(going.conns)) - going.owed)
 	for p := newPacer(&live.NextRelease, releaseRate(pool)); len(going.conns) > 0; going.conns = going.conns[1:] {
-		if c := l.slab.find(going.conns[0]); c != nil && !c.tunnel.leaving() {
+		if c := l.slab.findLong(going.conns[0]); c != nil && !c.leaving() {
 			if !p.take(l.mono) {
 				if going.owed < 1 && share < 1 {
 					return
 				}
 				p.next.Add(p.interval) // loops that are ahead make up for it
 			}
-			l.releaseOne(c.tunnel)
+			l.releaseOne(c)
 		}
 		going.owed--
 	}
 }
 
-func (l *loop) releaseOne(t *tunnel) {
-	defer l.recoverPanic(t.client)
-	l.redirects.releaseTunnel(t)
+func (l *loop) releaseOne(node *conn) {
+	defer l.recoverPanic(node)
+	if node.tunnel != nil {
+		l.redirects.releaseTunnel(node.tunnel)
+	} else {
+		l.moveResponse(node.exchange, "", roost.MovedByShutdown, false)
+	}
 }

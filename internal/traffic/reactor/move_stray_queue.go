@@ -82,16 +82,16 @@ func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now in
 				return false
 			}
 			queued := q.buckets[q.from][q.next]
-			node := s.slab.find(queued.node)
-			if node == nil || node.tunnel.leaving() {
+			node := s.slab.findLong(queued.node)
+			if node == nil || node.leaving() {
 				continue
 			}
-			if owner, urgency := pick.Stray(pool, queued.key, queued.at); urgency >= pick.MovePaced && pool.Nodes[owner].Live != node.tunnel.Live {
-				if q.atRate[owner] || !mayMoveTo(pool.Nodes[owner].Live, pool, now) {
-					q.atRate[owner] = true
+			if owner, paced, ok := queued.mustMove(pool, node); ok {
+				if q.atRate[paced] || !mayMoveTo(pool.Nodes[paced].Live, pool, now) {
+					q.atRate[paced] = true
 					continue
 				}
-				*share -= s.host.moveStray(node.tunnel, pool, owner)
+				*share -= s.host.moveStray(node, pool, owner)
 			}
 		}
 	}
@@ -102,6 +102,16 @@ func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now in
 	q.from, q.nextPass = 0, now+int64(passEvery)
 	s.host.wakeBy(q.nextPass)
 	return false
+}
+
+// mustMove reports whether a queued stray still has to move, to which owner, and which node's rate that uses. Any node may get a client
+// without a key, so such clients leave at the rate of the node that they are at.
+func (s stray) mustMove(pool *roost.PoolView, node *conn) (owner, paced roost.NodeRef, ok bool) {
+	if s.key == noKey {
+		return roost.NoNode, s.at, pick.StrayWithoutKey(pool, s.at) == pick.MovePaced && pool.Nodes[s.at].Live == node.live()
+	}
+	owner, urgency := pick.Stray(pool, s.key, s.at)
+	return owner, owner, urgency >= pick.MovePaced && pool.Nodes[owner].Live != node.live()
 }
 
 // mayMoveTo takes a place in this balancer's part of the rate. The leader sets the pace, and one of its steps passes at once. This is

@@ -10,53 +10,54 @@ import (
 	"roost/internal/traffic/pick"
 )
 
-// A stray is a tunnel that is not at the owner of its key. When tunnels or the snapshot have changed, a loop goes through the tunnels of
-// pools with moves, a part in each turn.
+// A stray is a long connection that is not at the owner of its key, or has no key and is at a draining node. When connections or the
+// snapshot have changed, a loop goes through the long connections of pools with moves, a part in each turn.
 //
 //	run          called in every turn
-//	begin        list the nodes that have tunnels
+//	begin        list the nodes that have long connections
 //	searchNode   count them, and queue the strays
 //	end          publish the counts
 //	moveQueued   send the queued ones away, at the rate (move_stray_queue.go)
 
 const (
-	// searchShare is the work of one turn, in tunnels that are at home: some 20 ns each. What costs more counts as several.
+	// searchShare is the work of one turn, in connections that are at home: some 20 ns each. What costs more counts as several.
 	searchShare = 8192
 	hashCost    = 16
 	strayCost   = 4
 	moveCost    = 512
-	// searchEvery, and searchRest for each tunnel, is the time between two counts: they take a hundredth of a CPU at most. A new snapshot
-	// waits a quarter of it.
+	// searchEvery, and searchRest for each connection, is the time between two counts: they take a hundredth of a CPU at most. A new
+	// snapshot waits a quarter of it.
 	searchEvery = 200 * time.Millisecond
 	searchRest  = 2 * time.Microsecond
-	// noKey stands in a tunnelList for a tunnel without a key.
-	noKey roost.KeyHash = 1
+	// noKey stands in a longList for a connection without a key. In a strayQueue it comes after all groups.
+	noKey = ^roost.KeyHash(0)
 )
 
 // strayHost is the part of the loop that a straySearch uses.
 type strayHost interface {
 	wakeBy(t int64)
-	moveStray(t *tunnel, pool *roost.PoolView, owner roost.NodeRef) (cost int)
+	moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) (cost int)
 }
 
-// straySearch counts one loop's tunnels and finds those that have to move. Times are those of the loop's monotonic clock.
+// straySearch counts one loop's long connections and finds those that have to move. Times are those of the loop's monotonic clock.
 type straySearch struct {
 	host  strayHost
-	slab  *slab                       // the loop's connections; only read
-	lists map[*roost.Live]*tunnelList // the loop's tunnels; the search fills in their keys
+	slab  *slab                     // the loop's connections
+	lists map[*roost.Live]*longList // the loop's long connections; the search fills in their keys
 
 	snapshot *roost.Snapshot // of the search under way, or of the last one
 	pools    []*poolSearch
 	nodes    []nodeSearch // that are left
-	tunnels  int          // that it began with
+	conns    int          // that it began with
 	endedAt  int64
 	stale    int // searches that are needed even if nothing changes any more
 
-	queues []*strayQueue
-	counts atomic.Pointer[[]roost.Census] // for other goroutines
+	rekeyer rekeyer
+	queues  []*strayQueue
+	counts  atomic.Pointer[[]roost.Census] // for other goroutines
 }
 
-func newStraySearch(host strayHost, conns *slab, lists map[*roost.Live]*tunnelList) *straySearch {
+func newStraySearch(host strayHost, conns *slab, lists map[*roost.Live]*longList) *straySearch {
 	return &straySearch{host: host, slab: conns, lists: lists}
 }
 
@@ -69,23 +70,28 @@ type poolSearch struct {
 type nodeSearch struct {
 	pool *poolSearch
 	ref  roost.NodeRef
-	list *tunnelList
+	list *longList
 	left int // the search goes backwards, so that it misses none when the last one takes the place of one that ends
+
+	keyless pick.Urgency // of the node's connections without a key
 }
 
-// tunnelsChanged asks for two searches: the second one finds large groups.
-func (s *straySearch) tunnelsChanged() { s.stale = 2 }
+// connsChanged asks for two searches: the second one finds large groups.
+func (s *straySearch) connsChanged() { s.stale = 2 }
 
 // run does one turn's share of the work: it moves queued strays, and continues the search or begins one if that is due.
 func (s *straySearch) run(snapshot *roost.Snapshot, now int64) {
 	if len(s.lists) == 0 && s.stale == 0 && len(s.nodes) == 0 {
-		s.snapshot = nil
+		s.snapshot, s.rekeyer = nil, rekeyer{}
 		return
+	}
+	if s.rekeyer.update(snapshot) {
+		s.forgetKeys()
 	}
 	share := searchShare
 	s.queues = slices.DeleteFunc(s.queues, func(q *strayQueue) bool { return s.moveQueued(q, snapshot, now, &share) })
 	if len(s.nodes) == 0 {
-		rested, rest := time.Duration(now-s.endedAt), searchEvery+time.Duration(s.tunnels)*searchRest
+		rested, rest := time.Duration(now-s.endedAt), searchEvery+time.Duration(s.conns)*searchRest
 		if due := s.stale > 0 && rested >= rest || snapshot != s.snapshot && rested >= rest/4; !due {
 			return
 		}
@@ -101,8 +107,17 @@ func (s *straySearch) run(snapshot *roost.Snapshot, now int64) {
 	s.end(now)
 }
 
+// forgetKeys drops the hashed keys, and the search and queues that are based on them.
+func (s *straySearch) forgetKeys() {
+	for _, list := range s.lists {
+		list.keys = nil
+	}
+	s.pools, s.nodes, s.queues = nil, nil, nil
+	s.connsChanged()
+}
+
 func (s *straySearch) begin(snapshot *roost.Snapshot) {
-	s.snapshot, s.tunnels, s.stale = snapshot, 0, max(0, s.stale-1)
+	s.snapshot, s.conns, s.stale = snapshot, 0, max(0, s.stale-1)
 	for i := range snapshot.Pools {
 		if view := &snapshot.Pools[i]; view.Settings.Moves.Rate > 0 {
 			s.beginPool(view)
@@ -133,8 +148,8 @@ func (s *straySearch) beginPool(view *roost.PoolView) {
 		if len(list.keys) == 0 || list.hash != view.Table.Hash {
 			list.keys, list.hash = make([]roost.KeyHash, len(list.conns)), view.Table.Hash
 		}
-		s.nodes = append(s.nodes, nodeSearch{pool, ref, list, len(list.conns)})
-		s.tunnels += len(list.conns)
+		s.nodes = append(s.nodes, nodeSearch{pool, ref, list, len(list.conns), pick.StrayWithoutKey(view, ref)})
+		s.conns += len(list.conns)
 	}
 }
 
@@ -164,19 +179,16 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 		key, index := &list.keys[n.left], list.conns[n.left]
 		if *key == 0 {
 			*share -= hashCost
-			*key = noKey
-			if text := s.slab.at(index).tunnel.Key(); text != "" {
-				*key = list.hash.Sum([]byte(text))
-			}
+			*key = s.hashKey(s.slab.at(index), n)
 		}
-		if *key == noKey {
-			continue
+		owner, urgency := roost.NoNode, n.keyless
+		if *key != noKey {
+			owner, urgency = pick.Stray(pool.view, *key, n.ref)
+			pool.counter.Add(*key, urgency != pick.AtHome)
 		}
-		owner, urgency := pick.Stray(pool.view, *key, n.ref)
-		pool.counter.Add(*key, urgency != pick.AtHome)
 		switch urgency {
 		case pick.MoveNow:
-			*share -= s.host.moveStray(s.slab.at(index).tunnel, pool.view, owner)
+			*share -= s.host.moveStray(s.slab.at(index), pool.view, owner)
 		case pick.MovePaced, pick.MoveLater:
 			*share -= strayCost
 			if pool.queue == nil {
@@ -189,6 +201,20 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 		}
 	}
 	return false
+}
+
+// hashKey brings the key of a long connection up to date, and returns its hash.
+func (s *straySearch) hashKey(node *conn, n *nodeSearch) roost.KeyHash {
+	if node.key() == "" {
+		return noKey
+	}
+	changed := s.rekeyer.rekey(node)
+	key := n.list.hash.Sum([]byte(node.key()))
+	if changed {
+		_, urgency := pick.Stray(n.pool.view, key, n.ref)
+		node.setRekeyed(urgency != pick.AtHome)
+	}
+	return key
 }
 
 func (s *straySearch) end(now int64) {
@@ -208,14 +234,23 @@ func (s *straySearch) end(now int64) {
 	s.pools, s.nodes, s.endedAt = nil, nil, now
 }
 
-// moveStray returns what that has cost.
-func (l *loop) moveStray(t *tunnel, pool *roost.PoolView, owner roost.NodeRef) int {
-	if t.leaving() {
+// moveStray sends the client of a long connection away, and returns the cost of that. owner is NoNode if its next node is unknown.
+func (l *loop) moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) int {
+	if node.leaving() {
 		return hashCost
 	}
-	defer l.recoverPanic(t.client)
+	defer l.recoverPanic(node)
 	pool.Live.Moved.Add(1)
-	l.redirects.moveTunnel(t, pool, owner)
+	if node.tunnel != nil {
+		l.redirects.moveTunnel(node.tunnel, pool, owner)
+		return moveCost
+	}
+	var to roost.NodeID
+	if owner != roost.NoNode {
+		to = pool.Nodes[owner].ID
+	}
+	ex, urgent := node.exchange, pool.Liveness.IsDead(refOf(pool, node.live()))
+	l.moveResponse(ex, to, moveCause(pool, node.live(), node.key(), ex.long.rekeyed), urgent)
 	return moveCost
 }
 

@@ -36,12 +36,12 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 		b.Run(fmt.Sprint(percent, "% strays"), func(b *testing.B) {
 			in := place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 1, Owner: roost.Available}}
 			pool := roost.PoolView{ID: "fleet", Live: &roost.PoolLive{}, Pace: roost.Pace{Rate: 500, Paused: true}}
-			l := &loop{tunnels: map[*roost.Live]*tunnelList{}}
-			l.strays = newStraySearch(l, &l.slab, l.tunnels)
+			l := &loop{longConns: map[*roost.Live]*longList{}}
+			l.strays = newStraySearch(l, &l.slab, l.longConns)
 			for i := range 10 {
 				n := roost.NodeView{ID: roost.NodeID(fmt.Sprint("n", i)), Live: &roost.Live{}}
 				in.Nodes, pool.Nodes = append(in.Nodes, roost.Node{ID: n.ID, Weight: roost.WeightOne}), append(pool.Nodes, n)
-				l.tunnels[n.Live] = &tunnelList{pool: "fleet", hash: in.Hash}
+				l.longConns[n.Live] = &longList{pool: "fleet", hash: in.Hash}
 			}
 			table, err := place.Build(nil, in)
 			if err != nil {
@@ -55,13 +55,13 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 				if i%100 < percent {
 					at = (at + 1) % 10
 				}
-				list := l.tunnels[pool.Nodes[at].Live]
+				list := l.longConns[pool.Nodes[at].Live]
 				list.conns, list.keys = append(list.conns, l.slab.take().index), append(list.keys, k)
 			}
 			var turns []time.Duration
 			for b.Loop() {
 				l.mono += int64(time.Minute)
-				l.strays.tunnelsChanged()
+				l.strays.connsChanged()
 				began := time.Now()
 				l.strays.run(snapshot, l.mono)
 				turns = append(turns, time.Since(began))

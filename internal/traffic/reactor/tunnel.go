@@ -50,9 +50,21 @@ const (
 	moving                              // it is in redirects.moves
 	keepsFirst                          // what the client sends is still added to redirects.first
 	awaitsFirst                         // redirectTCP needs to know what the client speaks
+	rekeyed                             // a new key has made it a stray
+
+	closerShift = 6 // the two highest bits are a roost.Closer
 )
 
 func (t *tunnel) is(f tunnelFlags) bool { return t.flags&f != 0 }
+
+// closedBy records the side that ends the tunnel. Only the first call counts, because the other side then closes too.
+func (t *tunnel) closedBy(c roost.Closer) {
+	if t.closer() == 0 {
+		t.flags |= tunnelFlags(c) << closerShift
+	}
+}
+
+func (t *tunnel) closer() roost.Closer { return roost.Closer(t.flags >> closerShift) }
 
 func (t *tunnel) other(c *conn) *conn {
 	if c == t.client {
@@ -63,7 +75,7 @@ func (t *tunnel) other(c *conn) *conn {
 
 // upgrade turns an exchange into a tunnel. out is the response's head, and input what the node has sent after it.
 func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
-	client, node, pool := ex.client, ex.node, ex.Attempt.Pool
+	client, node, pool, poolID := ex.client, ex.node, ex.Attempt.Pool, ex.Pool.ID
 	t := &tunnel{client: client, node: node, sendTimeout: coarsely(int64(ex.limits.send)), halfClosedTimeout: coarsely(int64(ex.Settings().BodyTimeout)),
 		bytesIn: ex.ReqBody.Bytes, bytesOut: int64(len(input))}
 	l.engine.opts.Warm.Observe(&ex.Attempt, &ex.Record, l.random(), l.now)
@@ -87,16 +99,17 @@ func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 	if errno != 0 {
 		l.tunnelBroke(t, broke, errno)
 	} else {
-		l.startTunnel(t)
+		l.startTunnel(t, poolID)
 	}
 	if pool.Waiting.Load() > 0 {
 		l.wakeQueue(pool)
 	}
 }
 
-func (l *loop) startTunnel(t *tunnel) {
-	l.trackTunnel(t)
+func (l *loop) startTunnel(t *tunnel, pool roost.PoolID) {
+	l.trackLong(t.node, pool)
 	if t.client.eof {
+		t.closedBy(roost.ClosedByClient)
 		l.closeWrite(t.node)
 	}
 	l.setTunnelTimeout(t, t.client)
@@ -159,6 +172,7 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 			return
 		case readErrno == errEnd:
 			c.eof = true
+			t.closedBy(closerOf(c))
 			l.closeWrite(to)
 			if !l.endIfDone(t) {
 				l.setTunnelTimeout(t, c)
@@ -271,16 +285,17 @@ func (l *loop) endIfDone(t *tunnel) bool {
 
 const (
 	causeCut    = "the node was taken out of service"
-	causeSilent = "one side had ended, and the other was silent for too long"
-	causeSlow   = "one side did not take what was sent to it in time"
+	causeSilent = "half-closed connection timed out"
+	causeSlow   = "write timed out: peer is not reading"
 )
 
 // tunnelBroke ends the tunnel because the connection c broke.
 func (l *loop) tunnelBroke(t *tunnel, c *conn, errno syscall.Errno) {
-	side := "the client: "
+	side := "client connection failed: "
 	if c.toNode {
-		side = "the node: "
+		side = "node connection failed: "
 	}
+	t.closedBy(closerOf(c))
 	l.endTunnel(t, true, side+errno.Error(), l.abort)
 }
 
@@ -318,6 +333,7 @@ func (l *loop) shutdownTunnel(t *tunnel) {
 		return
 	}
 	t.endingSince = coarsely(l.mono)
+	t.closedBy(roost.ClosedByRoost)
 	for _, c := range [...]*conn{t.client, t.node} {
 		l.closeWrite(c)
 		l.arm(c, cutGrace)
@@ -341,9 +357,10 @@ func (l *loop) cutTunnel(c *conn) {
 
 // endTunnel closes both connections with end, and records the tunnel.
 func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn)) {
-	l.untrackTunnel(t)
+	l.untrackLong(t.node)
 	t.Finish(&l.spareRecord, t.bytesIn, t.bytesOut, l.now)
-	l.spareRecord.Aborted, l.spareRecord.Cause = aborted, cause
+	t.closedBy(roost.ClosedByRoost)
+	l.spareRecord.Aborted, l.spareRecord.Cause, l.spareRecord.ClosedBy = aborted, cause, t.closer()
 	explainRefusal(&l.spareRecord, t.client)
 	l.redirects.endMove(t, &l.spareRecord)
 	l.redirects.unfollow(t)

@@ -6,8 +6,8 @@ import (
 	"roost"
 )
 
-// A key is warm where it has a connection, also one that has been open for days. So a loop goes through its tunnels now and then, a few
-// at a time, and tells the tracker. Four million in a loop take as long as their keys stay warm.
+// A key is warm where it has a connection, also one that has been open for days. So a loop goes through its long connections now and
+// then, a few at a time, and tells the tracker. Four million in a loop take as long as their keys stay warm.
 const (
 	keepWarmEvery = roost.WarmFor / 5
 	keepWarmShare = 512
@@ -23,7 +23,7 @@ type warmNode struct {
 	view *roost.PoolView
 	pool roost.PoolRef
 	ref  roost.NodeRef
-	list *tunnelList
+	list *longList
 	left int // as in nodeSearch
 }
 
@@ -46,13 +46,13 @@ func (l *loop) keepTunnelsWarm() {
 }
 
 func (l *loop) nodesWithTunnels() (nodes []warmNode) {
-	if len(l.tunnels) == 0 {
+	if len(l.longConns) == 0 {
 		return nil
 	}
 	pools := l.engine.opts.Snapshot.Load().Pools
 	for i := range pools {
 		for ref := range pools[i].Nodes {
-			if list := l.tunnels[pools[i].Nodes[ref].Live]; list != nil {
+			if list := l.longConns[pools[i].Nodes[ref].Live]; list != nil {
 				nodes = append(nodes, warmNode{&pools[i], roost.PoolRef(i), roost.NodeRef(ref), list, len(list.conns)})
 			}
 		}
@@ -64,7 +64,7 @@ func (l *loop) nodesWithTunnels() (nodes []warmNode) {
 func (l *loop) keepNodeWarm(n *warmNode, share *int) bool {
 	for n.left = min(n.left, len(n.list.conns)); n.left > 0 && *share > 0; n.left-- {
 		*share--
-		key := l.slab.at(n.list.conns[n.left-1]).tunnel.Key()
+		key := l.slab.at(n.list.conns[n.left-1]).key()
 		if key != "" && !l.engine.opts.Warm.Keep(n.pool, n.view.Live, n.view.Table.Hash.Sum([]byte(key)), n.ref, l.now) {
 			break
 		}

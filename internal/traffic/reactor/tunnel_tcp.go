@@ -132,10 +132,10 @@ func (l *loop) tcpConnected(t *tunnel) {
 	l.redirects.followTCP(t, first)
 	t.bytesIn = int64(len(first))
 	l.freeInput(client)
-	pool := tcp.Attempt.Pool
+	pool, poolID := tcp.Attempt.Pool, tcp.Pool.ID
 	t.session = nil
 	l.freeTCPSession(tcp)
-	l.startTunnel(t)
+	l.startTunnel(t, poolID)
 	if pool.Waiting.Load() > 0 {
 		l.wakeQueue(pool)
 	}

@@ -76,7 +76,7 @@ func TestASideThatBreaksBreaksTheOther(t *testing.T) {
 	if b, err := io.ReadAll(br); !errors.Is(err, syscall.ECONNRESET) || string(b) != "half of it" {
 		t.Errorf("%q, %v", b, err)
 	}
-	if r := p.wait(1); !r.Aborted || !strings.HasPrefix(r.Cause, "the node: ") {
+	if r := p.wait(1); !r.Aborted || !strings.HasPrefix(r.Cause, "node connection failed: ") {
 		t.Errorf("%+v", r)
 	}
 
@@ -91,7 +91,7 @@ func TestASideThatBreaksBreaksTheOther(t *testing.T) {
 	if err := <-broke; !errors.Is(err, syscall.ECONNRESET) {
 		t.Error(err)
 	}
-	if r := q.wait(1); !r.Aborted || !strings.HasPrefix(r.Cause, "the client: ") {
+	if r := q.wait(1); !r.Aborted || !strings.HasPrefix(r.Cause, "client connection failed: ") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -1,0 +1,83 @@
+package reactor
+
+import "roost"
+
+// A long connection is a tunnel (tunnel.go) or a streamed response (long_response.go). It is represented by its connection to the node.
+// Every one begins in trackLong and ends in untrackLong.
+
+// longList has a loop's long connections to one node. Keys stand side by side, so that the search for strays need not look at the
+// connections.
+type longList struct {
+	pool  roost.PoolID
+	conns []int32         // the indexes of their connections to the node
+	keys  []roost.KeyHash // of the same; 0: not hashed yet. Empty until the search needs them
+	hash  roost.Hash      // that made the keys
+}
+
+// trackLong adds a long connection to the list of its node.
+func (l *loop) trackLong(node *conn, pool roost.PoolID) {
+	list := l.longConns[node.live()]
+	if list == nil {
+		list = &longList{pool: pool}
+		l.longConns[node.live()] = list
+	}
+	l.strays.connsChanged()
+	node.listIndex = int32(len(list.conns))
+	list.conns = append(list.conns, node.index)
+	if len(list.keys) > 0 {
+		list.keys = append(list.keys, 0)
+	}
+}
+
+// untrackLong removes a long connection from its list. It does nothing for one that ended before it was tracked.
+func (l *loop) untrackLong(node *conn) {
+	list, at := l.longConns[node.live()], int(node.listIndex)
+	if list == nil || at >= len(list.conns) || list.conns[at] != node.index {
+		return
+	}
+	l.strays.connsChanged()
+	last := len(list.conns) - 1
+	list.conns[at] = list.conns[last]
+	l.slab.at(list.conns[at]).listIndex = int32(at)
+	list.conns = list.conns[:last]
+	if len(list.keys) > 0 {
+		list.keys[at] = list.keys[last]
+		list.keys = list.keys[:last]
+	}
+	if last == 0 {
+		delete(l.longConns, node.live())
+	}
+}
+
+// findLong returns the long connection that t names, or nil if it has ended.
+func (s *slab) findLong(t token) *conn {
+	c := s.find(t)
+	if c == nil || c.tunnel == nil && c.exchange == nil { // an HTTP/2 stream may linger
+		return nil
+	}
+	return c
+}
+
+// live returns the counters of a long connection's node.
+func (c *conn) live() *roost.Live {
+	if c.tunnel != nil {
+		return c.tunnel.Live
+	}
+	return c.exchange.Attempt.Live
+}
+
+// key returns the key of a long connection, or "" if it has none. The string is valid until the connection ends.
+func (c *conn) key() string {
+	if c.tunnel != nil {
+		return c.tunnel.Key()
+	}
+	return unsafeString(c.exchange.Record.Key)
+}
+
+// leaving reports whether the client of a long connection was sent away, or is about to be.
+func (c *conn) leaving() bool {
+	if c.tunnel != nil {
+		return c.tunnel.leaving()
+	}
+	return c.exchange.ResBody.Stopping
+}
