@@ -190,6 +190,9 @@ func (c *Client) open(ctx context.Context, q request, with []Listener) (*conn, r
 	for again := false; ; again = true {
 		conn, answer, err := c.tryOpen(ctx, q, with)
 		if ctx.Err() != nil {
+			if conn != nil { // the answer came just in time
+				conn.Close()
+			}
 			return nil, reply{}, context.Cause(ctx)
 		}
 		if err == nil || again || !errors.Is(err, errNoAnswer) {
