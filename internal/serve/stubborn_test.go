@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"roost"
 	"roost/internal/admin/api"
@@ -89,9 +91,14 @@ func TestAListenerThatIsRetiredAsSoonAsItIsServedIsClosed(t *testing.T) {
 		l := &listener{id: 1 + i, socket: listen.Track(ln), tls: listen.NewTLSState(), conf: &roost.Listener{Name: "short"}, retired: true}
 		lb.serve(l)
 		lb.engine.Retire(l.id)
-		awaitClosed([]*listener{l})
-		if refused(t, ln.Addr().String()); t.Failed() {
-			return
+		// Dialling would prove nothing: another test may get the port, or fork a child that has the socket until it execs.
+		select {
+		case <-l.socket.Closed:
+		case <-time.After(patience):
+			t.Fatalf("listener %d is not closed", l.id)
+		}
+		if _, err := ln.Accept(); !errors.Is(err, net.ErrClosed) {
+			t.Fatalf("accept on listener %d: %v", l.id, err)
 		}
 	}
 }
