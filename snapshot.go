@@ -203,7 +203,17 @@ type PoolLive struct {
 	Budget    RetryBudget
 	Moved     atomic.Uint64 // long connections that were sent to another node
 	Throttled atomic.Int64  // new long connections that wait because of the rate
-	_         [128 - 56]byte
+	// Used collects the keys that a census may miss: those of connections that have ended, and with MoveSettings.WhenIdle those of
+	// requests. Control empties it. It is nil in a pool without moves.
+	Used atomic.Pointer[KeyRangeSet]
+	_    [128 - 64]byte
+}
+
+// NoteUse records that a key is in use, so that its group stays on its node.
+func (p *PoolLive) NoteUse(k KeyHash) {
+	if used := p.Used.Load(); used != nil {
+		used.Add(k.Range())
+	}
 }
 
 // RetryBudget bounds retries to a share of recent requests, so that a failing pool is not stormed. It is a token

@@ -88,7 +88,7 @@ func killServerWithBalancer(t testing.TB, who string) {
 	}
 	for _, m := range s.members {
 		h, file := s.hosts[m.name], filepath.Join(m.state, "roost.yaml")
-		replaceFile(t, file, strings.ReplaceAll(read("../examples/beside/roost.yaml"), "10.0.0.", "10.77.0."))
+		replaceFile(t, file, strings.NewReplacer("10.0.0.", "10.77.0.", "rate: 500/s", "rate: 500/s, grace: 0s").Replace(read("../examples/beside/roost.yaml")))
 		replaceFile(t, filepath.Join(m.state, "gossip.key"), read(m.key))
 		m.balancer = launchCommand(t, h.command("env", "NAME="+m.name, "ADDRESS="+h.ip, roostBinary(t), "serve", "-c", file), m.state, m.admin)
 		m.dial = m.reach

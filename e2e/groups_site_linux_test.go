@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"roost"
 	"roost/internal/admin/api"
 )
 
@@ -94,6 +95,7 @@ type groupsSetup struct {
 	nodes, spares int  // in the pool, and running beside it
 	mosquitto     bool // on n1, n3 and so on
 	owner, health string
+	grace         time.Duration
 	auto, text    string // more settings of the routes of known protocols, and of the meters
 }
 
@@ -117,8 +119,8 @@ func startGroups(t testing.TB, setup groupsSetup) *deviceSite {
 	for _, m := range s.members {
 		m.web, m.nodes = ":8080", nodeList(addrs[:setup.nodes]...)
 		m.config = strings.NewReplacer("AUTO", setup.auto, "TEXT", setup.text).Replace(groupsConfig)
-		m.more = fmt.Sprintf("    owner: %s\n    health: { %s }\n    moves: { rate: %d/s }\n",
-			cmp.Or(setup.owner, "available"), cmp.Or(setup.health, "probe: mqtt, port: mqtt"), moveRate)
+		m.more = fmt.Sprintf("    owner: %s\n    health: { %s }\n    moves: { rate: %d/s, grace: %v }\n",
+			cmp.Or(setup.owner, "available"), cmp.Or(setup.health, "probe: mqtt, port: mqtt"), moveRate, setup.grace)
 	}
 	boot(t, s.members...)
 	s.awaitCluster(t)
@@ -302,7 +304,8 @@ func (s *deviceSite) callRoll(t testing.TB, word string) {
 func (s *deviceSite) moving(t testing.TB) string {
 	t.Helper()
 	for _, m := range s.members {
-		if moves := m.status(t).Pools[0].Moves; moves == nil || moves.Rebalance != "idle" || moves.Strays+moves.Waiting > 0 || moves.Paused {
+		if moves := m.status(t).Pools[0].Moves; moves == nil || moves.Rebalance != "idle" || moves.Strays+moves.Waiting > 0 || moves.Paused ||
+			slices.ContainsFunc(moves.Nodes, func(n roost.NodeLoad) bool { return n.Returning > 0 }) {
 			return fmt.Sprintf("%s says %+v", m.name, moves)
 		}
 	}

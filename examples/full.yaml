@@ -148,7 +148,13 @@ pools:
     ports: { mqtt: 1883, web: 8080 } # of every node
     nodes: [ 10.0.1.1, { address: 10.0.1.2, ports: { web: 8081 }, public: b2.example.com } ]
     owner: strict # in a split, only one side takes new clients
-    moves: { rate: 500/s, every: 5m, per_minute: 25% } # or: off. A written rate also limits new connections
+    moves: # or: off, or when_idle
+      when: needed
+      grace: 30s # the groups of a failed node wait for it
+      remember: 24h # a group without connections stays where it is
+      rate: 500/s # a written rate also limits new connections
+      every: 5m
+      per_minute: 25%
     source: [ 10.0.0.1, 10.0.0.2 ] # addresses of this machine
     health: { probe: mqtt, port: mqtt }
 

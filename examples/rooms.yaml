@@ -31,6 +31,7 @@ pools:
       - { name: rt2, address: "rt2.internal:9000", zone: b, weight: 2 }
     homes: 1
     owner: available # a room stays on one server, even if that is busy
+    moves: { when: idle, grace: 5s } # running rooms outlast joins and drains, and wait 5 s for a server that fails
     health: { probe: /healthz }
     limits: { body_timeout: 1h }
   pages:

@@ -8,6 +8,7 @@ import (
 
 	"roost"
 	"roost/internal/plan/control"
+	"roost/internal/plan/moves"
 	"roost/internal/store"
 )
 
@@ -32,7 +33,8 @@ type balancer struct {
 	disk       disk
 	backup     disk // as of some time
 	snap       *roost.Snapshot
-	ready      bool // it has a configuration, and may serve
+	lastPool   *roost.PoolView // of the last snapshot, also of an earlier process; only with a fleet
+	ready      bool            // it has a configuration, and may serve
 	targets    map[nodeKey]*target
 	heardUntil map[roost.MemberID]int64 // if nothing more comes
 	members    []roost.MemberID         // that the world was last told of
@@ -52,12 +54,15 @@ type balancer struct {
 
 // disk is what outlives a process.
 type disk struct {
-	manifest *roost.Manifest
-	tables   map[roost.PoolID]*roost.Table
-	edits    editLog
+	manifest  *roost.Manifest
+	tables    map[roost.PoolID]*roost.Table
+	edits     editLog
+	histories []moves.History
 }
 
-func (d *disk) copy() disk { return disk{d.manifest, maps.Clone(d.tables), maps.Clone(d.edits)} }
+func (d *disk) copy() disk {
+	return disk{d.manifest, maps.Clone(d.tables), maps.Clone(d.edits), d.histories}
+}
 
 // nodeKey names a node in a pool.
 type nodeKey struct {
@@ -113,7 +118,7 @@ func (b *balancer) boot() {
 	for i := range b.member.Incarnation {
 		b.member.Incarnation[i] = byte(sim.rnd.Uint32())
 	}
-	o := control.Origin{Self: b.member, Manifest: b.disk.manifest}
+	o := control.Origin{Self: b.member, Manifest: b.disk.manifest, Histories: b.disk.histories, HasSeeds: len(sim.balancers) > 1}
 	for _, id := range slices.Sorted(maps.Keys(b.disk.tables)) {
 		o.Tables = append(o.Tables, b.disk.tables[id])
 	}
@@ -211,6 +216,9 @@ func (b *balancer) step(e control.Event) {
 		switch a := a.(type) {
 		case control.Publish:
 			b.sim.check.checkSnapshot(b, e, a.Snapshot)
+			if b.sim.fleet != nil {
+				b.sim.fleet.checkOwners(b, a.Snapshot)
+			}
 			b.snap = a.Snapshot
 		case control.Keep:
 			b.keep(e, a)

@@ -62,14 +62,18 @@ func (f *fleet) checkArrival(b *balancer, d *batch, to *node) {
 
 // leaderPlaces reports whether the leader had a choice for a new group: it has a slot to itself, and does not follow a death.
 func (f *fleet) leaderPlaces(b *balancer, g *group) bool {
+	if slices.ContainsFunc(g.batches, func(d *batch) bool { return d.node != nil }) {
+		return false // these devices join the others
+	}
 	t, dead := b.devicePool().Table, b.devicePool().Liveness
 	return t.Owner(dead, g.key.Hash) == t.Owner(nil, g.key.Hash) &&
-		!slices.ContainsFunc(f.groups, func(o *group) bool { return o != g && t.SlotOf(o.key.Hash) == t.SlotOf(g.key.Hash) })
+		!slices.ContainsFunc(f.allGroups(), func(o *group) bool { return o != g && t.SlotOf(o.key.Hash) == t.SlotOf(g.key.Hash) })
 }
 
 // watchGroups checks four times a second what must not last.
 func (f *fleet) watchGroups() {
 	f.after(time.Second/4, f.watchGroups)
+	f.watchNodes()
 	if f.owner == roost.Strict {
 		f.checkSides()
 	}
@@ -83,6 +87,7 @@ func (f *fleet) watchGroups() {
 	}
 	for _, g := range f.groups {
 		g.scattered = g.scattered && (g.split() || slices.ContainsFunc(g.batches, func(d *batch) bool { return d.at == nil || d.orphaned }))
+		g.scattered = g.scattered || g.split() && slices.ContainsFunc(g.batches, func(d *batch) bool { return f.failedLately(d.node) })
 		if !g.split() || g.scattered {
 			g.wholeAt = f.now
 		} else if lasted := time.Duration(f.now - g.wholeAt); lasted > maxSplit+time.Duration(g.size)*time.Second/time.Duration(f.rate) {
@@ -94,7 +99,7 @@ func (f *fleet) watchGroups() {
 // roomBeside reports whether another node takes new groups.
 func (f *fleet) roomBeside(n *node) bool {
 	return slices.ContainsFunc(f.balancers[0].devicePool().Nodes, func(v roost.NodeView) bool {
-		return v.ID != n.id && v.Weight > 0 && f.node(v.ID).up
+		return v.ID != n.id && v.Weight > 0 && !f.failedLately(f.node(v.ID))
 	})
 }
 
@@ -103,19 +108,13 @@ func (f *fleet) checkSides() {
 	side := f.sides()
 	for i, a := range f.balancers {
 		for j, b := range f.balancers[:i] {
-			if pair := [2]int{i, j}; side[i] == side[j] || !f.takesDevices(a) || !f.takesDevices(b) || f.beganAlone(a) || f.beganAlone(b) {
+			if pair := [2]int{i, j}; side[i] == side[j] || !f.takesDevices(a) || !f.takesDevices(b) || f.lostDisks > 1 { // two without state may form a cluster of their own
 				f.agreedAt[pair] = f.now
 			} else if lasted := time.Duration(f.now - f.agreedAt[pair]); lasted > maxTwoSides {
 				f.check.fail("owners are strict, and %s and %s have taken devices on two sides for %v", a.id, b.id, lasted)
 			}
 		}
 	}
-}
-
-// beganAlone reports whether a balancer has lost its disk and has met no other since. It can't know that it is part of a cluster, so
-// strict owners do not hold for it.
-func (f *fleet) beganAlone(b *balancer) bool {
-	return b.life > 1 && b.store == nil && len(b.members) == 0 && b.disk.manifest != nil && len(b.disk.manifest.Voters) == 1
 }
 
 // sides returns a number for each balancer, the same for those that reach each other, if only through others.
@@ -162,6 +161,7 @@ func (f *fleet) checkSettled() {
 		f.checkAtHome(g)
 	}
 	f.checkJoined()
+	f.checkReturned()
 }
 
 // checkJoined fails if a node that an operator added is empty, while one that has room has a good part of the fleet.

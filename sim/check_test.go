@@ -279,7 +279,7 @@ func (c *checker) checkVerdict(b *balancer, key nodeKey, dead bool) {
 	if key.pool == devices {
 		bound += int64(time.Minute) // a minority is frozen that long
 	}
-	if since := r.wronglyAlive.update(key, sim.now, !dead && !maybe); since > bound {
+	if since := r.wronglyAlive.update(key, sim.now, !dead && !maybe && !n.full); since > bound {
 		c.fail("%s holds %v for alive for %v, though nobody reaches it", b.id, key, time.Duration(since))
 	}
 }

@@ -16,6 +16,12 @@ type group struct {
 	batches   []*batch
 	scattered bool  // by a death, or by a step while it first connected; until it is together
 	wholeAt   int64 // when it was last seen on one node
+
+	known     bool    // the balancers have had time to learn of it, and to save that
+	neverLeft bool    // its owner had not changed by then
+	pinned    bool    // now or earlier
+	first     *node   // its owner when it became known
+	left      []*node // the owners that it has had
 }
 
 func (g *group) String() string { return fmt.Sprintf("%s (%d devices)", g.key.Bytes, g.size) }
@@ -46,12 +52,38 @@ func (f *fleet) addGroup(size int) {
 		g.key.Bytes = fmt.Append(nil, "org", f.rnd.Uint32())
 	}
 	f.groups = append(f.groups, g)
+	f.after(time.Second, func() { f.awaitKnown(g) })
 	balancers := len(f.balancers)
 	for parts := min(size, balancers*(1+(20+size)/(20*balancers))); parts > 0; parts-- {
 		d := &batch{group: g, size: size / parts, turn: len(f.groups) + parts}
 		size -= d.size
 		g.batches = append(g.batches, d)
 		f.after(f.randomTime(0, time.Second), func() { f.connect(d) })
+	}
+}
+
+// addSleeper makes a group with one device that connects for a moment now and then. No census ever counts it.
+func (f *fleet) addSleeper() {
+	g := &group{key: roost.Key{Bytes: fmt.Append(nil, "valve", f.rnd.Uint32())}, size: 1}
+	f.sleepers = append(f.sleepers, g)
+	f.after(f.randomTime(0, time.Second), func() { f.wake(g) })
+}
+
+func (f *fleet) wake(g *group) {
+	b := f.someBalancer()
+	if !b.serves() || b.disk.manifest == nil {
+		f.after(time.Second, func() { f.wake(g) })
+		return
+	}
+	if a, refusal := pick.Begin(b.devicePool(), &g.key, &roost.Tried{}, 0, b.clock()); refusal == roost.NotRefused {
+		pick.Release(&a)
+		if ok, _ := f.probe(b, f.node(a.ID)); ok {
+			a.Pool.NoteUse(a.Key)
+			b.after(learnTime, func() { f.setKnown(b, g) })
+		}
+	}
+	if next := f.randomTime(20*time.Second, 2*time.Minute); time.Duration(f.now)+next < f.end {
+		f.after(next, func() { f.wake(g) })
 	}
 }
 

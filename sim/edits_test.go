@@ -100,6 +100,7 @@ func (b *balancer) edit(name string, r editRecord) {
 
 // drainNode drains a node, or ends that.
 func (sim *simulation) drainNode(b *balancer, pool roost.PoolID, id roost.NodeID, set bool) {
+	sim.excuseNode(id, false)
 	b.edit("drain "+string(pool)+" "+string(id), editRecord{pool: pool, set: set, apply: func(e *roost.PoolEdits) {
 		e.Holds = put(e.Holds, id, roost.Hold{Kind: roost.Draining, Cause: "operator"})
 	}})
@@ -107,6 +108,7 @@ func (sim *simulation) drainNode(b *balancer, pool roost.PoolID, id roost.NodeID
 
 // addNode lists a node by the API, or takes that back.
 func (sim *simulation) addNode(b *balancer, pool roost.PoolID, id roost.NodeID, set bool) {
+	sim.excuseNode(id, true)
 	b.edit("add "+string(pool)+" "+string(id), editRecord{pool: pool, set: set, apply: func(e *roost.PoolEdits) {
 		e.Nodes = append(e.Nodes, listed(id))
 	}})
@@ -114,6 +116,7 @@ func (sim *simulation) addNode(b *balancer, pool roost.PoolID, id roost.NodeID, 
 
 // pinKey places a key by hand, or takes that back.
 func (sim *simulation) pinKey(b *balancer, pool roost.PoolID, key string, id roost.NodeID, set bool) {
+	sim.excusePin(key)
 	b.edit("pin "+string(pool)+" "+key, editRecord{pool: pool, set: set, apply: func(e *roost.PoolEdits) {
 		e.Pins = append(e.Pins, roost.PinIntent{Key: key, Nodes: []roost.NodeID{id}})
 	}})

@@ -12,12 +12,18 @@ import (
 // fleet is what a history with long connections has beside the cluster.
 type fleet struct {
 	*simulation
-	owner   roost.Ownership
-	rate    int
-	backOff time.Duration // the longest that devices wait before they come again
-	byAgent bool          // memory is told by an agent, not to probes
-	gentle  bool          // nothing happens to balancers, stores and the network
-	groups  []*group
+	owner    roost.Ownership
+	rate     int
+	backOff  time.Duration // the longest that devices wait before they come again
+	byAgent  bool          // memory is told by an agent, not to probes
+	gentle   bool          // nothing happens to balancers, stores and the network
+	grace    time.Duration
+	groups   []*group
+	sleepers []*group
+
+	disrupted  bool // the network broke, or a disk was lost: any group may move
+	rebalanced bool // a rebalance may have run
+	lostDisks  int
 
 	causes   int              // so far, for which groups may move
 	agreedAt map[[2]int]int64 // when two balancers last did not take devices on two sides
@@ -34,6 +40,9 @@ func RunGroups(seed uint64, transcript bool) Result {
 // gentleTroubles are the daily life of a fleet.
 var gentleTroubles = []trouble{
 	{"node down", 3, (*simulation).nodeDown},
+	{"node restarts", 3, (*simulation).restartNode},
+	{"node pauses", 3, (*simulation).pauseNode},
+	{"node full", 3, (*simulation).fillNode},
 	{"drain", 4, (*simulation).drain},
 	{"join", 4, (*simulation).join},
 	{"memory", 4, (*simulation).fillMemory},
@@ -41,13 +50,16 @@ var gentleTroubles = []trouble{
 }
 
 func (f *fleet) run() {
-	const connectAt, begin = 9 * time.Second, 12 * time.Second
+	const sleepersAt, connectAt, begin = 6 * time.Second, 9 * time.Second, 17 * time.Second
 	f.setUp(1+f.rnd.IntN(5), 6+f.rnd.IntN(3), f.chance(0.4), f.chance(0.3))
 	f.chooseSettings()
 	for _, b := range f.balancers {
 		f.after(f.randomTime(0, 2*time.Second), b.boot)
 	}
 	f.after(connectAt, f.addGroups)
+	for range 20 {
+		f.after(sleepersAt, f.addSleeper)
+	}
 	f.after(time.Second, f.watch)
 	f.after(begin, f.watchGroups)
 	kinds := gentleTroubles
@@ -73,8 +85,9 @@ func (f *fleet) chooseSettings() {
 	if f.chance(0.3) {
 		f.owner = roost.Strict
 	}
-	f.logf("%d balancers, %d stores, strict: %v, gentle: %v, %d moves a second, devices return within %v",
-		len(f.balancers), len(f.stores), f.owner == roost.Strict, f.gentle, f.rate, f.backOff)
+	f.grace = []time.Duration{0, 20 * time.Second, 30 * time.Second}[f.rnd.IntN(3)]
+	f.logf("%d balancers, %d stores, strict: %v, gentle: %v, %d moves a second, devices return within %v, grace %v",
+		len(f.balancers), len(f.stores), f.owner == roost.Strict, f.gentle, f.rate, f.backOff, f.grace)
 }
 
 // addGroups makes many small groups, some of tens, and up to two that are large enough to move alone.
@@ -92,7 +105,7 @@ func (f *fleet) adapt(c *roost.Config) {
 	c.Pools = slices.DeleteFunc(c.Pools, func(p roost.Pool) bool { return p.ID != devices })
 	p := &c.Pools[0]
 	p.Intent.Policy.Owner = f.owner
-	p.Settings.Moves = roost.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25}
+	p.Settings.Moves = roost.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25, Grace: f.grace, Remember: 24 * time.Hour}
 	if !f.byAgent {
 		p.Health.Kind = roost.HealthHTTP
 	}
@@ -101,6 +114,11 @@ func (f *fleet) adapt(c *roost.Config) {
 func (f *fleet) balancerBooted(b *balancer) {
 	f.witnessChanged()
 	b.startEngine()
+	b.every(saveHistoryEvery, 0, func() {
+		if b.snap != nil {
+			b.disk.histories = b.world.Histories(b.clock())
+		}
+	})
 	if !f.byAgent {
 		return
 	}
@@ -120,6 +138,7 @@ func (f *fleet) balancerBooted(b *balancer) {
 const (
 	// A node without a leak has room for the whole fleet.
 	idleMemory, deviceMemory = 0.1, 0.0003
+	saveHistoryEvery         = 5 * time.Second // as package serve does
 	// fullNoticed is how long a full node may still get new groups.
 	fullNoticed = 6 * time.Second
 )
@@ -151,6 +170,43 @@ func (sim *simulation) fillMemory() func() {
 	}
 }
 
+// restartNode ends a node's process, which is back after some seconds.
+func (sim *simulation) restartNode() func() {
+	n := sim.someNode()
+	if n.up {
+		n.silent = false
+		sim.interruptNode(n, "restarts", sim.randomTime(time.Second, 8*time.Second), func(on bool) { n.up = !on })
+	}
+	return nil
+}
+
+func (sim *simulation) pauseNode() func() {
+	if n := sim.someNode(); !n.paused {
+		sim.interruptNode(n, "pauses", sim.randomTime(time.Second, 10*time.Second), func(on bool) { n.paused = on })
+	}
+	return nil
+}
+
+// fillNode has a node reach its limit of connections, often for longer than the grace time.
+func (sim *simulation) fillNode() func() {
+	if n := sim.someNode(); !n.full {
+		sim.interruptNode(n, "is full", sim.randomTime(time.Second, time.Minute), func(on bool) { n.full = on })
+	}
+	return nil
+}
+
+func (sim *simulation) interruptNode(n *node, how string, lasts time.Duration, set func(on bool)) {
+	lasts = min(lasts, sim.end-time.Duration(sim.now))
+	sim.logf("%s %s for %v", n.id, how, lasts)
+	set(true)
+	sim.allowGroupMoves()
+	sim.after(lasts, func() {
+		sim.logf("%s works again", n.id)
+		set(false)
+		sim.allowGroupMoves()
+	})
+}
+
 func (sim *simulation) drain() func() {
 	n := sim.nodes[sim.rnd.IntN(2)]
 	sim.drainNode(sim.someBalancer(), devices, n.id, true)
@@ -168,6 +224,7 @@ func (sim *simulation) join() func() {
 func (sim *simulation) rebalance() func() {
 	if b := sim.someBalancer(); b.serves() {
 		sim.allowGroupMoves()
+		sim.fleet.rebalanced = true
 		b.step(control.RebalanceAsked{Pool: devices})
 	}
 	return nil

@@ -54,6 +54,8 @@ func kindOf(body any) string {
 		return "sights"
 	case control.Groups:
 		return "groups"
+	case control.Histories:
+		return "history"
 	case editLog:
 		return "edits"
 	}

@@ -137,6 +137,10 @@ type node struct {
 	site   int
 	up     bool
 	silent bool // its machine is down with it: nobody refuses
+	paused bool // it answers nothing, and keeps its connections
+	full   bool // it refuses new connections and probes, and serves those that it has
+
+	excuses excuses
 
 	devices int     // that are connected to it
 	leak    float64 // the memory that each takes, if that is more than usual
@@ -145,8 +149,11 @@ type node struct {
 
 // probe returns what a balancer finds when it probes a node.
 func (sim *simulation) probe(b *balancer, n *node) (ok, refused bool) {
-	if !sim.connected(b.site, n.site) {
+	if !sim.connected(b.site, n.site) || n.up && n.paused {
 		return false, false
+	}
+	if n.up && n.full {
+		return false, true
 	}
 	return n.up, !n.up && !n.silent
 }

@@ -73,6 +73,7 @@ func (sim *simulation) someNode() *node { return sim.nodes[sim.rnd.IntN(len(sim.
 // block cuts connections, and returns what heals them.
 func (sim *simulation) block(pairs [][2]int) func() {
 	sim.allowGroupMoves()
+	sim.disrupt()
 	for _, p := range pairs {
 		sim.cut[p[0]][p[1]]++
 	}
@@ -141,11 +142,13 @@ func (sim *simulation) crash() func() {
 		case sim.chance(0.1):
 			sim.logf("the disk of %s is lost", b.id)
 			b.disk = disk{}
+			sim.loseDisk()
 			sim.check.addBalancer(b.id)
 			sim.allowGroupMoves()
 		case sim.chance(0.1):
 			sim.logf("the disk of %s is an old one", b.id)
 			b.disk = b.backup.copy()
+			sim.loseDisk()
 			sim.check.addBalancer(b.id)
 			sim.allowGroupMoves()
 		}
@@ -315,5 +318,6 @@ func (sim *simulation) changeConfig(b *balancer) {
 	sim.check.allowMove(devices)
 	sim.check.allowMove(functions)
 	sim.allowGroupMoves()
+	sim.excuseNode(id, true)
 	b.configure()
 }

@@ -15,7 +15,7 @@ var (
 	rebalanceDesc   = newDesc("rebalance_state", "1 for the state of the pool's rebalance: idle, running or stopped.", "pool", "state")
 	minorityDesc    = newDesc("pool_minority", "1 while owners are strict and this side of a split refuses keys.", "pool")
 	nodeMemoryDesc  = newDesc("node_memory_ratio", "How much of its memory the node uses, if it reports that.", "pool", "node")
-	nodeFullDesc    = newDesc("node_full", "1 while the node gets no new groups because of its memory.", "pool", "node")
+	nodeFullDesc    = newDesc("node_full", "1 while the node gets no new groups because it is short of memory, or fails its health checks while it serves connections.", "pool", "node")
 )
 
 func collectMoves(ch chan<- prometheus.Metric, p *roost.PoolStatus) {

@@ -231,15 +231,16 @@ func hold(o *online, verb string) *cobra.Command {
 		cmd.Short = "Stop new traffic to a node, and let its connections finish or move"
 		cmd.Long = "Drain stops new traffic to a node: its keys move to their next homes. Requests in flight and open connections stay\n" +
 			"until they end, or until --deadline. With --wait it returns when this balancer has none left at the node.\n\n" +
-			"In a pool with moves, long-lived connections with a key move to other nodes, group by group, at the pool's rate. Until\n" +
-			"a group has moved, its new clients still go to this node. --wait then covers the long-lived connections of all\n" +
-			"balancers."
+			"In a pool with moves, long-lived connections and streams move to other nodes, group by group, at the pool's rate. Until\n" +
+			"a group has moved, its new clients still go to this node. With moves: when_idle, keys stay until they are idle.\n" +
+			"--wait then covers all balancers."
 		cmd.Example = "  roost nodes drain b --dry-run\n  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
 		cmd.Flags().DurationVar(&deadline, "deadline", 0, "close the remaining connections after this time (default: never)")
 	} else {
 		cmd.Short = "Stop all traffic to a node, and close its connections"
-		cmd.Long = "Down stops new traffic to a node, and closes its upgraded connections, such as WebSockets, within a second. Requests\n" +
-			"in flight finish. With --wait it returns when the node is drained."
+		cmd.Long = "Down stops new traffic to a node, and closes its upgraded connections, such as WebSockets, within a second. In a\n" +
+			"pool with moves it also ends event streams and gRPC streams. Other requests finish.\n" +
+			"With --wait it returns when the node is drained."
 		cmd.Example = "  roost nodes down b"
 	}
 	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last available node of the pool")

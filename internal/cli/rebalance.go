@@ -22,14 +22,15 @@ func rebalanceCommand() *cobra.Command {
 		Short: "Show how groups are spread over nodes; start or stop rebalancing",
 		Long: "Rebalance shows how long-lived connections are spread in pools with moves, or in --pool, across all balancers. For\n" +
 			"each node it shows the connections that are OPEN there, those of the groups it OWNS, and its fair SHARE by weight.\n" +
-			"Pools also rebalance automatically: after a node joins or returns, and at the interval moves.every.",
+			"Pools also rebalance automatically: after a node joins, and at the interval moves.every. A node that returns\n" +
+			"from a failure or drain gets its own groups back.",
 		Example:           "  roost rebalance\n  roost rebalance start --pool fleet --wait\n  roost rebalance stop",
 		Args:              verbs,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return w.check(cmd) },
 	}
 	o.register(cmd.PersistentFlags())
 	o.registerPool(cmd, cmd.PersistentFlags())
-	w.register(cmd.PersistentFlags(), "no rebalance is running and no group is split")
+	w.register(cmd.PersistentFlags(), "no group is moving or split")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		if err := awaitMoves(cmd, c, &w, roost.PoolID(o.pool), false); err != nil {
 			return err
@@ -107,6 +108,8 @@ func awaitMoves(cmd *cobra.Command, c *client.Client, w *waiting, pool roost.Poo
 				return "", errors.New("somebody stopped the rebalance")
 			case m.Rebalance == "running":
 				return "the rebalance of " + string(m.Pool), nil
+			case returningGroups(&m.MovesStatus) > 0:
+				return human.Count(returningGroups(&m.MovesStatus), "group") + " to return after a failure or drain", nil
 			case m.Strays > 0:
 				return splitGroups(&m.MovesStatus), nil
 			}
@@ -131,7 +134,9 @@ func showMoves(w io.Writer, pools []api.PoolMoves) error {
 		var rows [][]string
 		for _, n := range m.Nodes {
 			memory := memoryOf(n)
-			if n.Full {
+			if n.Full && memory == "" {
+				memory = "full"
+			} else if n.Full {
 				memory += ", full"
 			}
 			rows = append(rows, []string{string(n.ID), human.Thousands(n.Open), human.Thousands(n.Connections), human.Thousands(n.Share), memory})

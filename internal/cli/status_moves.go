@@ -9,7 +9,9 @@ import (
 
 func minorities(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
-		if p := &s.Pools[i]; p.Minority {
+		if p := &s.Pools[i]; p.Minority && s.Members.Epoch == (roost.Epoch{}).String() {
+			lines = append(lines, line("pool %s: this balancer refuses clients with a key: owner is strict, it started without state, and it has heard no other balancer yet", p.ID))
+		} else if p.Minority {
 			lines = append(lines, line("pool %s: this balancer refuses clients with a key: owner is strict, and it has neither a majority nor the lease", p.ID))
 		}
 	}
@@ -26,7 +28,14 @@ func moveProblems(s *roost.Status, _ time.Time) (lines []string) {
 			lines = append(lines, line("pool %s: %s", pool, splitGroups(m)))
 		}
 		for _, n := range m.Nodes {
-			if n.Full {
+			switch {
+			case n.Unhealthy == roost.UnhealthyServing:
+				lines = append(lines, line("node %s in pool %s fails its health checks but still serves %s: it is probably full. It keeps its groups and gets no new ones; 'roost nodes drain%s %s' moves them",
+					n.ID, pool, human.Count(n.Open, "connection"), inPool(s, pool), n.ID))
+			case n.Unhealthy == roost.UnhealthyInGrace && n.Groups > 0:
+				lines = append(lines, line("node %s in pool %s has failed, and its %s for it until moves.grace is over; 'roost nodes down%s %s' moves them now",
+					n.ID, pool, human.Plural(n.Groups, "group waits", "groups wait"), inPool(s, pool), n.ID))
+			case n.Full:
 				lines = append(lines, line("node %s in pool %s is full: it uses %s of its memory, and gets no new groups", n.ID, pool, memoryOf(n)))
 			}
 		}
@@ -42,6 +51,9 @@ func movesUnderWay(s *roost.Status, _ time.Time) (lines []string) {
 		pool, m := s.Pools[i].ID, s.Pools[i].Moves
 		if m != nil && m.Rebalance == "running" {
 			lines = append(lines, line("pool %s: a rebalance is running; 'roost rebalance' shows it", pool))
+		}
+		if m != nil && returningGroups(m) > 0 {
+			lines = append(lines, line("pool %s: %s returning after a failure or drain", pool, human.Plural(returningGroups(m), "group is", "groups are")))
 		}
 		if m != nil && m.Waiting > 0 {
 			lines = append(lines, line("pool %s: moves.rate is delaying %s", pool, human.Count(m.Waiting, "new connection")))
@@ -63,12 +75,25 @@ func splitGroups(m *roost.MovesStatus) string {
 
 // clusterConnections counts the long connections of all balancers that are at a node, or belong there. Without moves nobody knows.
 func clusterConnections(p *roost.PoolStatus, node roost.NodeID) int64 {
+	n := loadOf(p, node)
+	return int64(max(n.Open, n.Connections))
+}
+
+func loadOf(p *roost.PoolStatus, node roost.NodeID) roost.NodeLoad {
 	if p.Moves != nil {
 		for _, n := range p.Moves.Nodes {
 			if n.ID == node {
-				return int64(max(n.Open, n.Connections))
+				return n
 			}
 		}
 	}
-	return 0
+	return roost.NodeLoad{}
+}
+
+// returningGroups counts the groups that are on their way back to a node that takes traffic again.
+func returningGroups(m *roost.MovesStatus) (groups int) {
+	for _, n := range m.Nodes {
+		groups += n.Returning
+	}
+	return groups
 }

@@ -108,17 +108,23 @@ func look(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.N
 		return "", err
 	}
 	missing, err := want.missing(n)
-	if _, idle := want.(untilIdle); idle && missing == "" && err == nil {
-		return openElsewhere(ctx, c, pool, node)
+	if _, idle := want.(untilIdle); idle && err == nil {
+		return groupsLeft(ctx, c, pool, node, missing)
 	}
 	return missing, err
 }
 
-// openElsewhere says what other balancers have at a node, where that is known.
-func openElsewhere(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.NodeID) (string, error) {
+// groupsLeft describes what keeps a node of a pool with moves from being drained. local is what this balancer has open there.
+func groupsLeft(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.NodeID, local string) (string, error) {
 	p, err := c.Pool(ctx, pool)
 	if err != nil || p.Moves == nil {
-		return "", err
+		return local, err
+	}
+	if keys := loadOf(p, node).Groups; p.Moves.WhenIdle && keys > 0 {
+		return human.Count(keys, "key") + " in use", nil
+	}
+	if local != "" {
+		return local, nil
 	}
 	if open := clusterConnections(p, node); open > 0 {
 		return human.Count(open, "connection") + " over all balancers", nil

@@ -80,15 +80,19 @@ pools:
 }
 
 func TestOnlyAWrittenRateLimitsNewConnections(t *testing.T) {
-	w, usual := testWorld(t), roost.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25}
+	const grace, day = 30 * time.Second, 24 * time.Hour
+	w, usual := testWorld(t), roost.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
 	for pool, want := range map[string]roost.MoveSettings{
 		"":                                     {},
 		"owner: available":                     usual,
 		"owner: strict, moves: false":          {},
 		"owner: strict, service: s":            {},
 		"owner: strict, service: s, moves: {}": usual,
-		"owner: strict, moves: { every: off, per_minute: 5 % }": {Rate: 500, PerMinute: 5},
-		"owner: strict, moves: { rate: 500 }":                   {Rate: 500, LimitsNew: true, Every: 5 * time.Minute, PerMinute: 25},
+		"owner: strict, moves: { every: off, per_minute: 5 % }":         {Rate: 500, PerMinute: 5, Grace: grace, Remember: day},
+		"owner: strict, moves: { rate: 500 }":                           {Rate: 500, LimitsNew: true, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day},
+		"owner: strict, moves: when_idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
+		"owner: strict, moves: When-Idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
+		"owner: strict, moves: { when: idle, grace: 0s, remember: 1h }": {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Remember: time.Hour, WhenIdle: true},
 	} {
 		if got := readTwice(t, w, "services: { s: { command: x, port: 3000 } }\npools: { p: { "+pool+" } }").Pools[0].Settings.Moves; got != want {
 			t.Errorf("%s: %+v", pool, got)

@@ -168,7 +168,7 @@ func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node 
 	if p.Settings.Source != nil {
 		w.note(indent, "pool %s: its source addresses are not in here", p.ID)
 	}
-	if owner := p.Intent.Policy.Owner; owner == roost.Strict || p.Settings.Moves.LimitsNew || owner == roost.Available && len(p.UsedPorts) > 0 {
+	if owner := p.Intent.Policy.Owner; owner == roost.Strict || p.Settings.Moves.LimitsNew || p.Settings.Moves.WhenIdle || owner == roost.Available && len(p.UsedPorts) > 0 {
 		w.note(indent, "pool %s: keys are not at their owners here, and connections neither move nor wait. A group may be on several nodes", p.ID)
 	}
 	var nodes []node

@@ -128,7 +128,8 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 	if b.edits.stored, err = b.storage.Load(); err != nil {
 		return err
 	}
-	origin := control.Origin{Self: self}
+	b.history.dir, b.history.log = cfg.State, b.log
+	origin := control.Origin{Self: self, Histories: b.history.read(), HasSeeds: len(cfg.Gossip.Join)+len(cfg.Gossip.Seeds) > 0}
 	if origin.Manifest, origin.Tables, err = b.storage.Published(); err != nil {
 		return err
 	}

@@ -42,6 +42,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.support.start("peers", b.peers.SaveFiles)
 	}
 	b.support.start("view", b.view.Run)
+	b.support.start("history of groups", b.keepHistorySaved)
 	b.support.start("memory", memory.Release)
 	err := b.start()
 	if err == nil {
@@ -129,6 +130,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 	b.stopChanges()
 	b.delayDrain(last, began)
 	b.log.Info("new connections are refused from now on")
+	defer b.saveHistory(b.support.ctx)
 	if cut := b.endConnections(last, b.engine.Drain); cut != nil {
 		b.log.Warn("drain deadline passed", "error", cut)
 		return fmt.Errorf("%w: %w", ErrCut, cut)

@@ -131,6 +131,7 @@ type Balancer struct {
 
 	metrics *admin.Metrics
 	view    *view.Monitor
+	history historyFile
 	admin   *admin.Server
 	token   atomic.Pointer[admin.Token]
 

@@ -76,6 +76,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 		return nil, &roost.ChangeError{Code: roost.CodeStoreAway, Text: fmt.Sprintf("%d changes were made through the API, and the memory store cannot hand them over: use store: sqlite", b.edits.stored.Rev)}
 	}
 	b.peers.Save(ctx)
+	b.saveHistory(ctx)
 	b.storage.Settle(ctx) // the new process starts with our last tables
 	b.storage.Pause()     // and stores its own
 	handover, err := b.o.Inherited.HandOver(b.openSockets())

@@ -278,7 +278,7 @@ func (p *Peers) answerTables(have map[roost.PoolID]roost.Digest) ([]byte, error)
 		if t == nil {
 			return nil, errors.New("what was in force has just changed: ask again")
 		}
-		if old := p.o.Tables.Get(have[id]); old != nil {
+		if old := p.o.Tables.Get(have[id]); old != nil && old.Table.SlotBits == t.Table.SlotBits { // Patch refuses a divided table
 			a.Tables = append(a.Tables, wire.EncodedTable{Delta: true, Bytes: place.Delta(old.Table, t.Table)})
 			continue
 		}

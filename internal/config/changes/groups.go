@@ -100,9 +100,10 @@ func portList(ports map[string]uint16) (list []string) {
 }
 
 func movesText(p *roost.Pool) string {
+	const grace, remember = 30 * time.Second, 24 * time.Hour
 	var unwritten roost.MoveSettings
 	if p.Intent.Policy.Owner != roost.Shared && p.Service == "" {
-		unwritten = roost.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25}
+		unwritten = roost.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: remember}
 	}
 	m := p.Settings.Moves
 	switch {
@@ -118,5 +119,16 @@ func movesText(p *roost.Pool) string {
 	if m.Every > 0 {
 		every = m.Every.String()
 	}
-	return fmt.Sprintf("%severy %s, per_minute %d%%", rate, every, m.PerMinute)
+	text := fmt.Sprintf("%severy %s, per_minute %d%%", rate, every, m.PerMinute)
+	// Defaults are left out, so that the digest equals that of a release without these settings.
+	if m.WhenIdle {
+		text += ", when idle"
+	}
+	if m.Grace != grace {
+		text += ", grace " + m.Grace.String()
+	}
+	if m.Remember != remember {
+		text += ", remember " + m.Remember.String()
+	}
+	return text
 }

@@ -105,6 +105,8 @@ func (s *sentPool) next(view *roost.PoolView, has OpenPool, tables Tables, now t
 		if has.Table != next.Digest {
 			next.Table = tables.Encode(view.Table)
 		}
+	} else if s.view.Table.SlotBits != view.Table.SlotBits { // Patch refuses a divided table
+		next.Table = tables.Encode(view.Table)
 	} else if s.view.Table.Digest != next.Digest {
 		next.Delta = tables.Delta(s.view.Table, view.Table)
 	}

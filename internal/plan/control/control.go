@@ -45,8 +45,8 @@ type Probed struct{ roost.ProbeResult }
 // MembersChanged brings the members that gossip hears now, this one included.
 type MembersChanged struct{ Members []roost.Member }
 
-// PeerMessage brings what a peer says of itself: its [State], its [Lists], its [Announcements], its [Groups], or a slice of
-// [NodeReport] or [roost.MemoryReport]. It must not change afterwards.
+// PeerMessage brings what a peer says of itself: its [State], its [Lists], its [Announcements], its [Groups], its
+// [Histories], or a slice of [NodeReport] or [roost.MemoryReport]. It must not change afterwards.
 type PeerMessage struct {
 	From roost.Member
 	Body any
@@ -133,8 +133,8 @@ type Keep struct {
 	Tables []*roost.Table
 }
 
-// Tell sends something of this balancer to all peers, in place of what it sent before: its [State], its [Lists], its [Groups], or all
-// its findings as a slice of [NodeReport].
+// Tell sends something of this balancer to all peers, in place of what it sent before: its [State], its [Lists], its [Groups], its
+// [Histories], or all its findings as a slice of [NodeReport].
 type Tell struct{ Body any }
 
 // ReportLoad sends a load report to the other balancers, once. It may be lost.

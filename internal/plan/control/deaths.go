@@ -10,12 +10,16 @@ import (
 	"roost"
 )
 
-// How a node's death moves its keys. The table stays the same: each key goes to the next of its homes.
+// How a node's failure moves its keys.
 //
 //	judgeProbe, judgeTraffic   health calls the node dead, as seen from here
 //	suspect                    peers are told, and all balancers probe it
-//	agreeOnDeath               it is dead for all
-//	publishDue                 requests find that in the next snapshot
+//	agreeOnDeath               it has failed for all
+//	keepsGroups                a node with groups is not dead while it serves them, nor during the grace time (grace.go)
+//	publishDue                 requests find the death in the next snapshot, and each key goes to the next of its homes
+//
+// That needs no new table. Only in a pool with moves does the leader then write the new owners of the node's groups into the table, so
+// that they return in steps and not all at once (moves.go).
 
 // nodeKey names a node in the whole cluster.
 type nodeKey struct {
@@ -43,6 +47,8 @@ type NodeReport struct {
 	Pool  roost.PoolID `json:"Pool"`
 	Node  roost.NodeID `json:"Node"`
 	Reach Reach        `json:"Is"`
+	// Serving says that the node fails its checks, but its long connections from this balancer are alive.
+	Serving bool `json:"Serving,omitempty"`
 }
 
 const (
@@ -75,7 +81,7 @@ func (w *World) suspect(now int64, key nodeKey, mine Reach) {
 	c := &w.cluster
 	unreachable := mine.unreachable()
 	for _, id := range c.balancers {
-		unreachable = unreachable || c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].unreachable()
+		unreachable = unreachable || c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].Reach.unreachable()
 	}
 	if c.isSuspect(key) == unreachable {
 		return
@@ -114,20 +120,15 @@ func (w *World) clearSuspects() {
 // machine can refuse. Silence must be found by two, because the network may be broken.
 func (w *World) agreeOnDeath(now int64, p *pool, n *node) {
 	c := &w.cluster
-	mine := n.reach(p)
-	if len(c.balancers) == 1 {
-		n.dead = mine.unreachable() && (n.dead || !w.frozen(now, p, n))
-		return
-	}
 	key := nodeKey{p.conf.ID, n.conf.ID}
 	since, suspected := c.suspects[key]
-	if !suspected {
-		n.dead = false
+	if !suspected && len(c.balancers) > 1 {
+		n.recover(p)
 		return
 	}
-	silent, refused, pending, observers := 0, false, false, 0
+	silent, refused, serving, pending, observers := 0, false, false, false, 0
 	for _, id := range c.balancers {
-		found := mine
+		found := n.report(p)
 		if id != c.self.ID {
 			if !c.knowsPool(c.peers[id], key.pool) {
 				continue
@@ -135,23 +136,32 @@ func (w *World) agreeOnDeath(now int64, p *pool, n *node) {
 			found = c.peers[id].reports[key]
 		}
 		observers++
-		switch found {
+		serving = serving || found.Serving
+		switch found.Reach {
 		case Reached:
-			n.dead = false
+			n.recover(p)
 			return
 		case Silent:
 			silent++
 		case Refused:
 			refused = true
 		default:
-			pending = true
+			pending = len(c.balancers) > 1
 		}
 	}
-	if pending && now-since < int64(reportTimeout) {
-		c.setTimer(since + int64(reportTimeout))
-		return // until then n stays as it was
+	switch {
+	case pending && now-since < int64(reportTimeout):
+		c.setTimer(since + int64(reportTimeout)) // until then n stays as it was
+	case !refused && silent < min(2, observers):
+		n.recover(p)
+	case !n.dead:
+		n.failure.begin(now)
+		n.dead = !w.frozen(now, p, n) && !w.keepsGroups(now, p, n, serving, refused)
 	}
-	n.dead = (refused || silent >= min(2, observers)) && (n.dead || !w.frozen(now, p, n))
+}
+
+func (n *node) report(p *pool) NodeReport {
+	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: n.serving}
 }
 
 // knowsPool reports whether a balancer's findings about a pool's nodes count. One with another store may know other nodes there.
@@ -187,9 +197,9 @@ func (w *World) frozen(now int64, p *pool, n *node) bool {
 // updateReports takes a balancer's findings, all of them.
 func (w *World) updateReports(now int64, from *peer, reports []NodeReport) {
 	was := from.reports
-	from.reports = make(map[nodeKey]Reach, len(reports))
+	from.reports = make(map[nodeKey]NodeReport, len(reports))
 	for _, s := range reports {
-		from.reports[nodeKey{s.Pool, s.Node}] = s.Reach
+		from.reports[nodeKey{s.Pool, s.Node}] = s
 	}
 	if !from.heard {
 		return
@@ -224,7 +234,7 @@ func (w *World) nodeReports() []NodeReport {
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
 			if n.listed && w.cluster.isSuspect(nodeKey{p.conf.ID, n.conf.ID}) {
-				all = append(all, NodeReport{p.conf.ID, n.conf.ID, n.reach(p)})
+				all = append(all, n.report(p))
 			}
 		}
 	}

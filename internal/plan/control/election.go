@@ -19,6 +19,9 @@ func (c *clusterState) leads(now int64) bool {
 		at := c.epoch()
 		return c.leaseTerm != 0 && c.leaseTerm >= at.Term && c.storeEpoch.Compare(at) <= 0 && len(c.newerPeers()) == 0 && c.peersSynced(now)
 	}
+	if c.lacksFirstTables() && len(c.balancers) == 1 {
+		return false
+	}
 	return len(c.newerPeers()) == 0 && c.leader() == c.self.ID && c.peersSynced(now)
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/plan/moves"
 )
 
 // Groups is what a balancer tells its peers about long connections.
@@ -36,8 +37,12 @@ func (s RebalanceState) String() string {
 	return [...]string{"idle", "running", "stopped"}[min(s, Stopped)]
 }
 
-// tellPerSlot keeps what a balancer sends each peer at some 50 KB a second, however large its tables are.
-const tellPerSlot = 60 * time.Microsecond
+const (
+	// tellPerSlot keeps what a balancer sends each peer at some 50 KB a second, however large its tables are.
+	tellPerSlot = 60 * time.Microsecond
+	// rangesAsSlots is how many slots take as many bytes as the longest list of key ranges.
+	rangesAsSlots = 4096
+)
 
 // tellGroups sends this balancer's Groups if they have changed.
 func (w *World) tellGroups(now int64) {
@@ -50,6 +55,9 @@ func (w *World) tellGroups(now int64) {
 	for _, p := range w.pools {
 		if p.mover == nil {
 			continue
+		}
+		if ranges := p.mover.recent.all; len(ranges) > 0 {
+			g.Pools = append(slices.Clip(g.Pools), roost.Census{Pool: p.conf.ID, Ranges: ranges})
 		}
 		for _, n := range p.nodes {
 			if used := w.probedMemory(p, n); used > 0 {
@@ -67,10 +75,11 @@ func (w *World) tellGroups(now int64) {
 		own.groups = g // the same slices compare faster
 		return
 	}
-	own.groups, w.nextGroups = g, now
+	own.groups, w.groupsGap = g, 0
 	for i := range g.Pools {
-		w.nextGroups += int64(len(g.Pools[i].Slots)) * int64(tellPerSlot)
+		w.groupsGap += time.Duration(len(g.Pools[i].Slots)+min(len(g.Pools[i].Ranges), rangesAsSlots)) * tellPerSlot
 	}
+	w.nextGroups = now + int64(w.groupsGap)
 	w.do(Tell{g})
 }
 
@@ -78,9 +87,25 @@ func (g *Groups) equal(o *Groups) bool {
 	return slices.EqualFunc(g.Pools, o.Pools, roost.Census.Equal) && slices.Equal(g.Memory, o.Memory) && maps.Equal(g.Rebalances, o.Rebalances)
 }
 
+// recentUse has the key ranges that engines noted in roost.PoolLive.Used. Each is kept for one to two periods, so that peers get it
+// even if a message is replaced by the next.
+type recentUse struct {
+	current, all roost.KeyRanges // of this period; of this one and the last
+	began        int64
+}
+
+func (w *World) collectUse(now int64, p *pool) {
+	r := &p.mover.recent
+	if period := w.groupsGap + moves.StepEvery; now-r.began >= int64(period) {
+		r.current, r.all, r.began = nil, r.current, now
+	}
+	taken := p.live.Used.Load().Take()
+	r.current, r.all = r.current.Union(taken), r.all.Union(taken)
+}
+
 // has reports whether the balancer has long connections in a pool, or some that wait.
 func (g *Groups) has(pool roost.PoolID) bool {
-	return slices.ContainsFunc(g.Pools, func(c roost.Census) bool { return c.Pool == pool })
+	return slices.ContainsFunc(g.Pools, func(c roost.Census) bool { return c.Pool == pool && (c.Slots != nil || c.Waiting > 0) })
 }
 
 // partners yields the other balancers that are heard and serve a pool by the same tables.
@@ -96,7 +121,7 @@ func (c *clusterState) partners(pool roost.PoolID) func(func(*peer) bool) {
 
 // sumCensus returns the long connections of a pool at all balancers.
 func (w *World) sumCensus(pool roost.PoolID, m *mover) roost.Census {
-	all := []roost.Census{{Pool: pool}}
+	all := []roost.Census{{Pool: pool, Ranges: m.recent.all}}
 	add := func(counts []roost.Census) {
 		for _, c := range counts {
 			if c.Pool == pool {

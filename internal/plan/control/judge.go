@@ -71,8 +71,8 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 // applyHealth acts on what health says of n: whether it is a suspect, dead for all, or reached through another balancer. It logs
 // a new verdict.
 func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
-	if mine := n.reach(p); mine != n.lastReach {
-		n.lastReach = mine
+	if mine, serving := n.reach(p), w.isServing(now, p, n); mine != n.lastReach || serving != n.serving {
+		n.lastReach, n.serving = mine, serving
 		key := nodeKey{p.conf.ID, n.conf.ID}
 		w.suspect(now, key, mine)
 		w.reportsPending = w.reportsPending || w.cluster.isSuspect(key)

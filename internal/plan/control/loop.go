@@ -73,7 +73,7 @@ type Loop struct {
 // message is an event, or a look at the world, and where to send the outcome if someone waits for it.
 type message struct {
 	event  Event
-	read   func(*World) // instead of an event; it changes nothing
+	read   func(*World) // instead of an event; it causes no action
 	answer chan<- error
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/plan/moves"
 )
 
 // State is what a balancer tells its peers about itself.
@@ -54,6 +55,8 @@ type clusterState struct {
 	timer       int64             // when runTimers has something to do
 	calmAt      int64             // when a split that has healed counts as over
 	isolatedAt  int64             // when this balancer last heard nobody
+	hasSeeds    bool              // as in Origin
+	wantsStrict bool              // the configuration has a pool with strict owners
 	savedPeers  []SavedPeer       // until the first step
 }
 
@@ -66,9 +69,10 @@ type peer struct {
 	state      State
 	lists      *Lists // nil: none came
 	listsSaved bool   // the lists come from disk; the peer has not sent them to this process yet
-	reports    map[nodeKey]Reach
+	reports    map[nodeKey]NodeReport
 	lost       roost.Incarnation // the process that fell silent last
 	groups     Groups
+	histories  []moves.History      // that no planner has taken yet; this balancer's own are from the process before
 	memory     []roost.MemoryReport // of an agent's nodes
 
 	announced   []roost.Announcement
@@ -77,7 +81,8 @@ type peer struct {
 
 func newClusterState(o Origin) clusterState {
 	c := clusterState{self: o.Self, store: o.Store, manifest: o.Manifest, lastKept: o.Manifest, tables: map[roost.PoolID]*roost.Table{}, timer: never, savedPeers: o.SavedPeers}
-	c.peers = map[roost.MemberID]*peer{o.Self.ID: {member: o.Self, heard: true}}
+	c.peers = map[roost.MemberID]*peer{o.Self.ID: {member: o.Self, heard: true, histories: slices.Clone(o.Histories)}}
+	c.hasSeeds = o.HasSeeds
 	c.balancers = []roost.MemberID{o.Self.ID}
 	if o.Manifest != nil {
 		c.maxTerm = o.Manifest.Epoch.Term
@@ -117,6 +122,9 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 		}
 		if p.member = m; p.since == 0 {
 			p.since = now
+		}
+		if m.ID != c.self.ID && m.Roles&roost.Balancer != 0 && (!p.heard || p.since == now) {
+			w.historiesPending = true
 		}
 	}
 	c.balancers = c.balancers[:0:0]
@@ -169,6 +177,8 @@ func (w *World) updatePeer(now int64, e PeerMessage) {
 		w.reportAnnouncers(now)
 	case Groups:
 		p.groups = say
+	case Histories:
+		w.receiveHistories(now, p, say)
 	case []roost.MemoryReport:
 		p.memory = say
 	case []NodeReport:
@@ -262,6 +272,10 @@ func (w *World) tellPeers(now int64, tick bool) {
 	if w.listsPending {
 		w.listsPending = false
 		w.do(Tell{c.ownLists(w.cfg, w.listings)})
+	}
+	if w.historiesPending {
+		w.historiesPending = false
+		w.tellHistories(now)
 	}
 	if w.reportsPending && (tick || now-w.reportedAt >= int64(tickEvery)) {
 		w.reportsPending, w.reportedAt = false, now

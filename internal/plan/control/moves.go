@@ -32,6 +32,14 @@ type mover struct {
 	status    *roost.MovesStatus
 	counts    []roost.Census // of each balancer
 	sum       roost.Census
+	raw       bool // as moves.Pool.Raw
+	recent    recentUse
+}
+
+func takesRawConnections(cfg *roost.Config, pool roost.PoolID) bool {
+	return slices.ContainsFunc(cfg.Listeners, func(l roost.Listener) bool {
+		return l.Settings.Protocol == roost.ServesTCP && slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return r.PoolID == pool })
+	})
 }
 
 func (w *World) moveGroups(now int64) {
@@ -43,6 +51,7 @@ func (w *World) moveGroups(now int64) {
 	for _, p := range w.pools {
 		if p.mover != nil {
 			census := w.observeGroups(now, p, p.table)
+			w.logLargeMoves(p)
 			w.followRebalance(now, p)
 			changed = w.takeStep(now, p) || changed
 			w.showGroups(p, &census)
@@ -61,15 +70,18 @@ func (w *World) moveGroups(now int64) {
 
 // observeGroups shows the planner the pool as it is under t, which p need not use yet.
 func (w *World) observeGroups(now int64, p *pool, t *roost.Table) roost.Census {
+	w.collectUse(now, p)
 	in := w.groupsUnder(p, p.mover, t)
 	p.mover.Observe(now, in)
+	w.restoreHistories(p.conf.ID, p.mover)
+	w.dropHistories(p.conf.ID)
 	return in.Census
 }
 
 // groupsUnder returns what m is to observe.
 func (w *World) groupsUnder(p *pool, m *mover, t *roost.Table) moves.Pool {
 	in := moves.Pool{Table: t, Nodes: make([]moves.Node, len(t.Roster)), Dead: &roost.Liveness{Dead: make([]uint64, (len(t.Roster)+63)/64)},
-		Census: w.sumCensus(p.conf.ID, m), Settings: p.conf.Settings.Moves}
+		Census: w.sumCensus(p.conf.ID, m), Settings: p.conf.Settings.Moves, Raw: m.raw}
 	memory := w.memoryOf(p)
 	for i, r := range t.Roster {
 		n := p.allNodes[r.ID]
@@ -77,7 +89,7 @@ func (w *World) groupsUnder(p *pool, m *mover, t *roost.Table) moves.Pool {
 			in.Nodes[i].Doubted = true
 			continue
 		}
-		in.Nodes[i] = moves.Node{Draining: roost.DutyOf(n.conf.Holds) >= roost.DutyDraining, Memory: memory[r.ID],
+		in.Nodes[i] = moves.Node{Draining: roost.DutyOf(n.conf.Holds) >= roost.DutyDraining, Memory: memory[r.ID], Unhealthy: n.failure.kept,
 			Doubted: n.health.Verdict >= roost.Ailing || w.cluster.isSuspect(nodeKey{p.conf.ID, r.ID})}
 		if n.dead {
 			in.Dead.Dead[i>>6] |= 1 << (i & 63)
@@ -103,7 +115,7 @@ func (w *World) followRebalance(now int64, p *pool) {
 		}
 	}
 	if m.Arrived() {
-		cause = "a node has joined, returned or changed its weight"
+		cause = "a node has joined or changed its weight"
 	}
 	if cause != "" && m.rebalance.State == Idle {
 		w.setRebalance(p, Running, cause)
@@ -160,13 +172,13 @@ func (w *World) takeStep(now int64, p *pool) bool {
 	if even {
 		w.setRebalance(p, Idle, "no move would make nodes more even")
 	}
-	if next := place.Move(p.table, step.Slots, step.Keys); next != p.table {
+	if next := place.Divide(place.Move(p.table, step.Slots, step.Keys), step.SlotBits); next != p.table {
 		m.next = next
 		return true
 	}
 	return slices.ContainsFunc(p.nodes, func(n *node) bool { // the last group has left a draining node
 		r := &p.table.Roster[n.ref]
-		return n.listed && roost.DutyOf(n.conf.Holds) == roost.DutyDraining && r.Share > 0 && !r.Closed && !m.HasGroups(r.ID)
+		return n.listed && roost.DutyOf(n.conf.Holds) == roost.DutyDraining && r.Share > 0 && !r.Closed && !m.DelaysDrain(r.ID)
 	})
 }
 
@@ -198,8 +210,11 @@ func (w *World) groupsOf(now int64, conf *roost.Pool, current *roost.Table) (*mo
 		return nil, current
 	}
 	p := w.poolOf(conf.ID)
-	if p == nil || p.mover == nil {
-		return nil, current
+	if p == nil || p.mover == nil { // at a start: the history says where groups are
+		m := &mover{}
+		m.Observe(now, w.groupsUnder(&pool{conf: *conf}, m, current))
+		w.restoreHistories(conf.ID, m)
+		return m, current
 	}
 	if p.mover.next != nil {
 		current = p.mover.next
@@ -212,7 +227,7 @@ func (w *World) groupsOf(now int64, conf *roost.Pool, current *roost.Table) (*mo
 func (m *mover) keepDraining(nodes []roost.Node) []roost.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
-		if roost.DutyOf(nodes[i].Holds) == roost.DutyDraining && m.HasGroups(nodes[i].ID) {
+		if roost.DutyOf(nodes[i].Holds) == roost.DutyDraining && m.DelaysDrain(nodes[i].ID) {
 			nodes[i].Holds = nil
 		}
 	}
@@ -229,16 +244,28 @@ func (m *mover) keepGroups(built *roost.Table) *roost.Table {
 func (w *World) showGroups(p *pool, census *roost.Census) {
 	m := p.mover
 	s := &roost.MovesStatus{Rebalance: m.rebalance.State.String(), Strays: census.Strays, SplitGroups: len(census.Split), Waiting: census.Waiting, Nodes: m.Loads()}
-	s.Connections = m.Counted()
+	s.Connections, s.WhenIdle = m.Counted(), p.conf.Settings.Moves.WhenIdle
 	if reflect.DeepEqual(s, m.status) {
 		return
 	}
 	for _, n := range s.Nodes {
-		if n.Full && s.Connections > 0 && !slices.ContainsFunc(m.status.Nodes, func(was roost.NodeLoad) bool { return was.Full && was.ID == n.ID }) {
+		if n.Full && n.Unhealthy == "" && s.Connections > 0 && !slices.ContainsFunc(m.status.Nodes, func(was roost.NodeLoad) bool { return was.Full && was.ID == n.ID }) {
 			w.log(slog.LevelWarn, "node is short of memory, and gets no new groups", slog.String("pool", string(p.conf.ID)), slog.String("node", string(n.ID)), slog.Float64("memory", n.Memory))
 		}
 	}
 	m.status, p.facts = s, nil
+}
+
+// logLargeMoves names the large groups that have a new owner, so that operators can carry their state along.
+func (w *World) logLargeMoves(p *pool) {
+	for _, m := range p.mover.TakeLargeMoves() {
+		attrs := []slog.Attr{slog.String("pool", string(p.conf.ID))}
+		if m.Name != "" && w.cfg.Admin.ShowKeys != roost.ShowKeysNone {
+			attrs = append(attrs, slog.String("key", m.Name))
+		}
+		w.log(slog.LevelInfo, "large group moves to another node", append(attrs, slog.String("key_hash", fmt.Sprintf("%016x", uint64(m.Key))),
+			slog.Int("connections", m.Connections), slog.String("from", string(m.From)), slog.String("to", string(m.To)), slog.String("cause", string(m.Cause)))...)
+	}
 }
 
 func (w *World) poolOf(id roost.PoolID) *pool {

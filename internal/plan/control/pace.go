@@ -70,8 +70,10 @@ func (c *clusterState) hasStrictOwners() bool {
 func (w *World) inMinority(p *pool) bool {
 	c := &w.cluster
 	switch {
-	case p.table.Policy.Owner != roost.Strict || c.self.ID == "" || c.manifest == nil:
+	case p.table.Policy.Owner != roost.Strict || c.self.ID == "":
 		return false
+	case c.manifest == nil:
+		return c.lacksFirstTables()
 	case !c.hasStore():
 		return !c.hasMajority()
 	case c.leaseTerm != 0 || slices.ContainsFunc(c.balancers, func(id roost.MemberID) bool { return c.peers[id].state.Lease && c.peers[id].state.Store == c.store }):
@@ -79,4 +81,10 @@ func (w *World) inMinority(p *pool) bool {
 	}
 	// Nobody here has the lease. If all are here, it is the store that is away.
 	return slices.ContainsFunc(c.manifest.Voters, func(id roost.MemberID) bool { return !slices.Contains(c.balancers, id) && !c.willNotReturn(id) })
+}
+
+// lacksFirstTables reports whether this balancer has strict owners and started without state. It may replace a member of a cluster
+// that it cannot reach, so it makes no tables before it hears another balancer.
+func (c *clusterState) lacksFirstTables() bool {
+	return c.manifest == nil && c.wantsStrict && c.hasSeeds && !c.hasStore()
 }

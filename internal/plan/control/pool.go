@@ -47,7 +47,9 @@ type node struct {
 	refuses       bool                     // its machine answered the last probe, and refused it
 	silence       struct{ from, to int64 } // first and last of the probes in a row without an answer; from is 0 after an answer
 	lastReach     Reach                    // as applyHealth last found it
-	dead          bool                     // for all balancers: its keys have moved
+	serving       bool                     // as NodeReport.Serving
+	failure       failure
+	dead          bool // for all balancers: its keys have moved
 	ports         *roost.NodePorts
 	memory        float64    // as the last probe found it
 	via           *roost.Way // through another balancer; nil: directly, or not at all
@@ -71,8 +73,13 @@ func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table,
 	p.configure(conf)
 	if conf.Settings.Moves.Rate == 0 {
 		p.mover = nil
-	} else if p.mover == nil {
-		p.mover = &mover{checkedAt: now, status: &roost.MovesStatus{Rebalance: Idle.String(), Nodes: []roost.NodeLoad{}}}
+		p.live.Used.Store(nil)
+	} else {
+		if p.mover == nil {
+			p.mover = &mover{checkedAt: now, status: &roost.MovesStatus{Rebalance: Idle.String(), Nodes: []roost.NodeLoad{}}}
+			p.live.Used.Store(new(roost.KeyRangeSet))
+		}
+		p.mover.raw = takesRawConnections(w.cfg, conf.ID)
 	}
 	if t != p.table {
 		was, pins, level := p.table, p.pins, slog.LevelInfo
@@ -165,7 +172,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *roost.Node) {
 // reset forgets what is known of n's health: it is another process now.
 func (n *node) reset(now int64) {
 	n.health = health.Node{Since: now}
-	n.deadByAnswers, n.refuses = false, false
+	n.deadByAnswers, n.refuses, n.serving, n.failure = false, false, false, failure{}
 	n.silence.from = 0
 	n.live.Lost.Store(0)
 	n.counters = readCounters(n.live)

@@ -140,8 +140,11 @@ func (w *World) rebuildSame(now int64) {
 func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings []roost.Listing) error {
 	all, sources := w.cluster.addPeerLists(cfg, listings)
 	merged, notes := intent.Merge(all, e, sources, now)
+	wantedStrict := w.cluster.wantsStrict
+	w.cluster.wantsStrict = slices.ContainsFunc(merged, func(p roost.Pool) bool { return p.Intent.Policy.Owner == roost.Strict })
 	plans, err := w.planTables(now, cfg.Cluster, merged, len(cfg.Pools))
 	if err != nil {
+		w.cluster.wantsStrict = wantedStrict
 		return err
 	}
 

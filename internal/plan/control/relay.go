@@ -12,7 +12,7 @@ func (w *World) findRelay(p *pool, n *node) *roost.Way {
 	c := &w.cluster
 	var best roost.MemberID
 	for _, id := range c.balancers {
-		if c.peers[id].reports[nodeKey{p.conf.ID, n.conf.ID}] != Reached || c.peers[id].state.Draining {
+		if c.peers[id].reports[nodeKey{p.conf.ID, n.conf.ID}].Reach != Reached || c.peers[id].state.Draining {
 			continue
 		}
 		if best == "" || score(n.conf.ID, id) > score(n.conf.ID, best) {

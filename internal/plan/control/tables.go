@@ -180,7 +180,7 @@ func (w *World) inForce(c roost.Change) bool {
 	case roost.SetWeight:
 		node(c.Node)
 	case roost.SetHold:
-		if m := w.pools[i].mover; m != nil && c.Hold.Kind == roost.Draining && m.HasGroups(c.Node) {
+		if m := w.pools[i].mover; m != nil && c.Hold.Kind == roost.Draining && m.DelaysDrain(c.Node) {
 			return true // the table says so when the last group has left
 		}
 		node(c.Node)

@@ -74,6 +74,7 @@ func (f *fork) try() (*preview.Trial, error) {
 	if m := f.pool.mover; m != nil && f.base.current != nil {
 		m.Observe(f.now, f.groups)
 		f.base.groups, t.Loads, t.Stopped = m, m.Loads(), m.rebalance.State == Stopped
+		t.Awaited = m.Awaited()
 	}
 	before := f.merge(f.edits)
 	t.Before = f.view(before, f.base.prev)

@@ -188,11 +188,13 @@ func TestAPreviewOfADrainInSteps(t *testing.T) {
 	}
 	c.now++
 	c.preview("lb1", roost.AddNode{Pool: "fn", Node: numberedNode(1)}, "No other key moves at once.")
+	twin.balancers["lb1"].w.pools[0].live.Used.Store(b.w.pools[0].live.Used.Load()) // DeepEqual compares atomic pointers by address
 	if !reflect.DeepEqual(b.w, twin.balancers["lb1"].w) {
 		t.Error("previews have changed the world")
 	}
 	c.all(RebalanceAsked{Pool: "fn", Stop: true})
-	c.preview("lb1", undrain, "stay until 'roost rebalance start'")
+	c.preview("lb1", undrain, "groups return in steps")
+	c.preview("lb1", roost.AddNode{Pool: "fn", Node: numberedNode(1)}, "stay until 'roost rebalance start'")
 }
 
 func TestAPreviewSaysWhatThisBalancerCannotKnow(t *testing.T) {

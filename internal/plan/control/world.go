@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"log/slog"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"roost"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/loads"
+	"roost/internal/plan/moves"
 )
 
 const (
@@ -23,33 +25,36 @@ const (
 
 // World is all that control knows. It has one owner and no locks.
 type World struct {
-	cluster        clusterState
-	cfg            *roost.Config
-	edits          *roost.Edits                   // nil: none came
-	listings       []roost.Listing                // one for each source and pool
-	overridden     map[roost.PoolID]intent.Beaten // what was listed and edits override, for people
-	unknownPools   map[roost.MemberID][]roost.PoolID
-	announcers     []roost.Announcer // as last reported
-	nextDrainEnd   int64
-	listeners      []roost.ListenerView
-	pools          []*pool // in the order of cfg.Pools: the index is the PoolRef
-	removedPools   []*pool // out of the configuration, with requests still in flight
-	facts          *Facts
-	seq            uint64 // of the last snapshot
-	publishedAt    int64
-	lastSnapshot   *roost.Snapshot
-	plans          map[roost.PoolID]*plan
-	restored       map[roost.Digest]bool // tables of the previous process that are not in use yet
-	reportsPending bool                  // peers have not been told yet which nodes this balancer cannot reach
-	reportedAt     int64
-	listsPending   bool           // peers have not been told yet what this balancer lists
-	census         []roost.Census // of this balancer
-	censusBy       int64          // when this process knows where connections are
-	nextStep       int64          // of groups
-	nextGroups     int64          // when peers may be told of them again
-	loads          loads.Tracker
-	actions        []Action // of this step
-	logs           []Action // of this step; they come last, when they are true
+	startedAt        int64 // time of the first event
+	cluster          clusterState
+	cfg              *roost.Config
+	edits            *roost.Edits                   // nil: none came
+	listings         []roost.Listing                // one for each source and pool
+	overridden       map[roost.PoolID]intent.Beaten // what was listed and edits override, for people
+	unknownPools     map[roost.MemberID][]roost.PoolID
+	announcers       []roost.Announcer // as last reported
+	nextDrainEnd     int64
+	listeners        []roost.ListenerView
+	pools            []*pool // in the order of cfg.Pools: the index is the PoolRef
+	removedPools     []*pool // out of the configuration, with requests still in flight
+	facts            *Facts
+	seq              uint64 // of the last snapshot
+	publishedAt      int64
+	lastSnapshot     *roost.Snapshot
+	plans            map[roost.PoolID]*plan
+	restored         map[roost.Digest]bool // tables of the previous process that are not in use yet
+	reportsPending   bool                  // peers have not been told yet which nodes this balancer cannot reach
+	reportedAt       int64
+	listsPending     bool           // peers have not been told yet what this balancer lists
+	census           []roost.Census // of this balancer
+	censusBy         int64          // when this process knows where connections are
+	nextStep         int64          // of groups
+	nextGroups       int64          // when peers may be told of them again
+	groupsGap        time.Duration  // between the last message about them and the next
+	historiesPending bool           // a balancer is heard that has not been sent the histories of groups
+	loads            loads.Tracker
+	actions          []Action // of this step
+	logs             []Action // of this step; they come last, when they are true
 }
 
 // never is a time that does not come.
@@ -62,6 +67,8 @@ type Origin struct {
 	Manifest   *roost.Manifest // what the previous process had in force; nil: there was none
 	Tables     []*roost.Table  // those that Manifest names
 	SavedPeers []SavedPeer     // what other members listed then
+	Histories  []moves.History // of the previous process
+	HasSeeds   bool            // its configuration says where other balancers are
 }
 
 // NewWorld makes a world without configuration.
@@ -76,6 +83,7 @@ func NewWorld(o Origin) *World {
 // Step takes one event and returns what is to be done. now is in Unix nanoseconds, and never goes back.
 func (w *World) Step(now int64, e Event) []Action {
 	w.actions, w.logs = nil, nil
+	w.startedAt = cmp.Or(w.startedAt, now)
 	if w.cluster.savedPeers != nil {
 		w.cluster.restorePeers(now)
 		w.reportAnnouncers(now)
@@ -168,7 +176,10 @@ func (w *World) updateView(now int64, p *pool) {
 	was, minority := p.inPanic, p.view.Minority
 	p.buildView(now)
 	p.view.Pace, p.view.Minority = w.pace(now, p), w.inMinority(p)
-	if p.view.Minority && !minority {
+	if p.view.Minority && !minority && w.cluster.lacksFirstTables() {
+		w.log(slog.LevelWarn, "started without state: keys with strict owners are refused until another balancer is reached. To start the first one alone, leave out gossip.join and gossip.seeds",
+			slog.String("pool", string(p.conf.ID)))
+	} else if p.view.Minority && !minority {
 		w.log(slog.LevelError, "this side has neither majority nor lease: keys with strict owners are refused", slog.String("pool", string(p.conf.ID)))
 	} else if minority && !p.view.Minority {
 		w.log(slog.LevelInfo, "keys with strict owners are served again", slog.String("pool", string(p.conf.ID)))

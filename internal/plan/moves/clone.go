@@ -9,22 +9,26 @@ import (
 // Clone returns a planner that remembers what p does, and shares nothing with it that either changes. Observe must be called first on it.
 func (p *Planner) Clone() Planner {
 	c := *p
-	c.slots, c.used, c.recent, c.step, c.nodes = slices.Clone(p.slots), slices.Clone(p.used), slices.Clone(p.recent), Step{}, nil
+	c.slots, c.used, c.recent, c.seen = slices.Clone(p.slots), slices.Clone(p.used), slices.Clone(p.recent), slices.Clone(p.seen)
+	c.step, c.nodes, c.moved = Step{}, nil, nil
 	c.byID, c.keys = make(map[roost.NodeID]*node, len(p.byID)), make(map[roost.KeyHash]*unit, len(p.keys))
 	copies := make(map[*node]*node, len(p.byID))
 	for id, n := range p.byID {
 		own := *n
-		own.units = nil
+		own.units, own.sleepers = nil, nil
 		c.byID[id], copies[n] = &own, &own
 	}
-	for i := range c.slots {
-		if u := &c.slots[i]; u.owner != nil {
-			u.owner = copies[u.owner]
+	relink := func(u *unit) {
+		if u.owner != nil || u.lender != nil || u.home != nil {
+			u.owner, u.home, u.lender = copies[u.owner], copies[u.home], copies[u.lender]
 		}
+	}
+	for i := range c.slots {
+		relink(&c.slots[i])
 	}
 	for k, u := range p.keys {
 		own := *u
-		own.owner = copies[u.owner]
+		relink(&own)
 		c.keys[k] = &own
 	}
 	return c

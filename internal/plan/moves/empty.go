@@ -9,7 +9,7 @@ import (
 // minRefill is how many empty slots a node must lack before it gets some. Where nearly all are occupied, the few others come and go.
 const minRefill = 16
 
-// moveEmptySlots decides where new groups go: not to nodes that are full or draining, and to those again that are no longer.
+// moveEmptySlots decides where new groups go: not to nodes that are full, unhealthy or draining, and to those again that are no longer.
 func (p *Planner) moveEmptySlots() {
 	t := p.pool.Table
 	takes := func(n *node) bool { return n.open() && !n.Doubted }
@@ -17,16 +17,29 @@ func (p *Planner) moveEmptySlots() {
 	if fallback == nil {
 		return
 	}
+	// In a pool that has only requests, slots that look empty hold its keys.
+	reallyEmpty := p.hasUnits() || p.pool.Raw || p.pool.Settings.WhenIdle
 	empty := make([]int, len(p.nodes))
 	for i := range p.slots {
-		if p.slots[i].occupied() {
+		u, slot := &p.slots[i], uint32(i)
+		if u.occupied() {
 			continue
 		}
-		slot := uint32(i)
 		row := t.Row(slot)
-		if p.nodes[row[0]].open() || p.total == 0 || p.nodes[t.SlotOwner(p.pool.Dead, slot)].open() {
+		first := p.nodes[row[0]]
+		if u.lender != nil && takes(u.lender) && p.inRoster(u.lender) {
+			if first != u.lender {
+				p.step.Slots[slot] = u.lender.ref
+				continue
+			}
+			u.lender = nil
+		}
+		if first.open() || !reallyEmpty || p.nodes[t.SlotOwner(p.pool.Dead, slot)].open() {
 			empty[row[0]]++
 			continue
+		}
+		if u.lender == nil && !first.Draining {
+			u.lender = first
 		}
 		p.step.Slots[slot] = fallback.ref
 		if at := slices.IndexFunc(row[:], func(r roost.NodeRef) bool { return r != roost.NoNode && takes(p.nodes[r]) }); at >= 0 {

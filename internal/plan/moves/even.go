@@ -48,25 +48,36 @@ func (n *node) least() float64 {
 
 func (n *node) excess() float64 { return float64(n.load) - n.share }
 
-// Arrived reports, once, that a node has joined, returned or changed its weight, has been well since, and is off its share.
+// Arrived reports, once, that a node has joined or changed its weight, has been healthy since, and is off its share. A node that
+// returns counts as one that joins if it has no groups to get back.
 func (p *Planner) Arrived() (some bool) {
+	displaced := slices.ContainsFunc(p.nodes, func(n *node) bool { return n.away > 0 })
 	for _, n := range p.nodes {
-		if n.arrived && p.steady(n) {
-			n.arrived = false
-			some = some || math.Abs(n.excess()) > startOff*n.share
+		if n.arrived && n.open() && p.steady(n) {
+			n.arrived, n.recheck = false, displaced
+			some = some || math.Abs(n.excess()) > startOff*n.share || p.needsSleepers() == n
 		}
 	}
-	return some
+	return some && !p.pool.Settings.WhenIdle
 }
 
 // Uneven reports whether a rebalance is worth it without a cause.
 func (p *Planner) Uneven() bool {
+	if p.pool.Settings.WhenIdle || p.displacedAt != 0 && p.now-p.displacedAt < int64(outageRest) {
+		return false
+	}
 	return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.open() && math.Abs(n.excess()) > max(minOff, startOff*n.share) })
 }
 
 // evenOut moves groups from nodes above their share to those below. It reports whether there was nothing to move.
 func (p *Planner) evenOut() (even bool) {
 	even = true
+	if to := p.needsSleepers(); to != nil && !to.Doubted {
+		even = false
+		if p.steady(to) {
+			p.shareSleepers(to)
+		}
+	}
 	for _, to := range slices.SortedStableFunc(slices.Values(p.nodes), func(a, b *node) int { return cmp.Compare(a.excess(), b.excess()) }) {
 		for to.open() && !to.Doubted && to.excess() < 0 {
 			from, i := p.donor(to)

@@ -3,6 +3,8 @@ package moves
 import (
 	"math"
 	"time"
+
+	"roost"
 )
 
 // Parts of a node's memory.
@@ -21,17 +23,17 @@ func (p *Planner) observeMemory(n *node) {
 	if p.now-n.sentAt >= int64(memoryLag) {
 		n.expected = 0
 	}
-	if cost := (n.Memory + n.expected) / float64(max(1, n.load)); n.Memory > 0 && cost < n.cost || n.Memory >= fullFrom && !n.full && n.load > 0 {
+	if cost := (n.Memory + n.expected) / float64(max(1, n.load)); n.Memory > 0 && cost < n.cost || n.Memory >= fullFrom && !n.short && n.load > 0 {
 		n.cost = cost
 	}
-	n.full = n.Memory >= fullFrom || n.full && n.Memory >= fullUntil
+	n.short = n.Memory >= fullFrom || n.short && n.Memory >= fullUntil
 }
 
 // relieve has a node that is short of memory give away its smallest groups. It acts as if connections took all of the memory, which
 // moves too few, and then waits for the next report.
 func (p *Planner) relieve(from *node) {
 	switch {
-	case from.Memory <= relieveTo || !from.serves:
+	case from.Memory <= relieveTo || !from.serves || from.Unhealthy == roost.UnhealthyInGrace:
 		from.owed = 0
 	case from.Memory > relieveAbove && from.owed <= 0 && p.now-from.relieved >= int64(memoryLag):
 		from.owed = int(math.Ceil(float64(from.load) * (1 - relieveTo/from.Memory)))

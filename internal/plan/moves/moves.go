@@ -1,9 +1,9 @@
-// Package moves decides which groups of long connections change their nodes next. It goes by the table in force and by what balancers
-// have counted, and keeps no plan: any balancer can take the next step.
+// Package moves decides which groups of long connections change their nodes next. It goes by the table in force, by what balancers
+// have counted, and by its History. It keeps no plan: every balancer observes the same, so any of them can take the next step.
 //
 // Guarantee: groups move whole and pinned ones never; a node is sent the rate at most, on average; the same calls give the same steps.
 //
-// Trap: it sees connections only. A key that has nothing but requests counts as a group that is not there.
+// Trap: unless MoveSettings.WhenIdle is set, a key that has nothing but requests counts as a group that is not there.
 package moves
 
 import (
@@ -26,6 +26,7 @@ type Pool struct {
 	Nodes    []Node       // by NodeRef
 	Census   roost.Census // of all balancers
 	Settings roost.MoveSettings
+	Raw      bool // a TCP listener sends it connections, so it will have groups even if it has none yet
 }
 
 // Node is what is known of a node beside the table.
@@ -33,12 +34,15 @@ type Node struct {
 	Draining bool
 	Doubted  bool    // some balancer finds it unwell
 	Memory   float64 // in use; 0: it does not say
+	// Unhealthy is as in roost.NodeLoad: the node has failed for all balancers, but keeps its groups.
+	Unhealthy string
 }
 
-// Step has new first homes, for place.Move.
+// Step has new first homes for place.Move, and then the size of the table for place.Divide.
 type Step struct {
-	Slots map[uint32]roost.NodeRef
-	Keys  map[roost.KeyHash]roost.NodeRef
+	Slots    map[uint32]roost.NodeRef
+	Keys     map[roost.KeyHash]roost.NodeRef
+	SlotBits uint8 // 0: unchanged
 }
 
 // Planner follows one pool. The zero value is ready for Observe, on which all other methods rest.
@@ -53,6 +57,10 @@ type Planner struct {
 	total   int // connections
 	counted int // of these; the others are on their way
 
+	seen        []rangeUse // the key ranges that were in use within MoveSettings.Remember, in order
+	displacedAt int64      // when a failure or drain last moved a group
+	moved       []LargeMove
+
 	step   Step    // that is being made
 	recent []batch // moves of the last minute that count against its limit
 	lastAt int64   // of the last step
@@ -63,14 +71,26 @@ type node struct {
 	ref     roost.NodeRef
 	weight  uint32
 	serves  bool // it can own keys
-	full    bool // by its memory
+	short   bool // of memory
 	wellAt  int64
-	arrived bool // it has joined, returned, or changed its weight, and nobody has asked since
+	arrived bool // it has joined or changed its weight, and nobody has asked since
+	recheck bool // it arrived while groups were displaced, so its share will be different when they have returned
+	back    bool // it has just begun to serve, or ended a drain
+
+	outage      Cause // why it cannot keep groups now, or could not a moment ago
+	outageAt    int64
+	away        int   // groups that will return to it
+	returning   int   // of these: it has room for them now
+	displacedAt int64 // when the last of them left
 
 	units  []*unit // that it owns and can give away, the smallest first
 	load   int     // connections of all that it owns
 	pinned int     // of these
 	share  float64
+
+	sleepers []*unit // that it owns and that have no connections
+	groups   int     // units that it owns
+	pins     int     // of these
 
 	credit   float64 // connections that it may be sent now
 	owed     int     // connections that it has to give away for its memory
@@ -81,7 +101,10 @@ type node struct {
 }
 
 // open reports whether the node gets new groups.
-func (n *node) open() bool { return n.serves && !n.Draining && !n.full }
+func (n *node) open() bool { return n.serves && !n.Draining && !n.short && n.Unhealthy == "" }
+
+// full reports whether the node works, but has no room for more groups.
+func (n *node) full() bool { return n.short || n.Unhealthy == roost.UnhealthyServing }
 
 func (p *Planner) steady(n *node) bool { return p.now-n.wellAt >= int64(steadyAfter) }
 
@@ -90,7 +113,9 @@ func (p *Planner) Observe(now int64, pool Pool) {
 	last := p.pool.Table
 	p.now, p.pool = now, pool
 	p.observeNodes()
-	p.observeSizes(last)
+	p.followTable(last)
+	p.observeRanges()
+	p.observeSizes()
 	p.assignUnits()
 	p.setShares()
 }
@@ -106,14 +131,24 @@ func (p *Planner) observeNodes() {
 		wasThere, weight := n.serves && !n.Draining, n.weight
 		n.Node, n.ref, n.weight = p.pool.Nodes[i], roost.NodeRef(i), r.Share
 		n.serves = r.Share > 0 && !r.Closed && !p.pool.Dead.IsDead(n.ref)
-		if !n.serves || n.Doubted {
+		if !n.serves || n.Doubted || n.Draining {
 			n.wellAt = p.now
 		}
 		p.observeMemory(n)
-		n.arrived = n.open() && p.total > 0 && (n.arrived || !wasThere || weight != n.weight)
+		p.observeOutage(n)
+		n.back = p.hasUnits() && !wasThere && n.serves && !n.Draining
+		rejoined := weight == 0 && n.away > 0
+		n.arrived = p.hasUnits() && (n.arrived || n.weight > 0 && weight != n.weight && !rejoined)
 		p.nodes, p.byID[r.ID] = append(p.nodes, n), n
 	}
 }
+
+func (p *Planner) hasUnits() bool { return len(p.seen) > 0 || p.total > 0 }
+
+func (p *Planner) id(n *node) roost.NodeID { return p.pool.Table.Roster[n.ref].ID }
+
+// inRoster is false for a node that only the table of the other side of a split had.
+func (p *Planner) inRoster(n *node) bool { return int(n.ref) < len(p.nodes) && p.nodes[n.ref] == n }
 
 // Counted returns how many connections with a key the census has.
 func (p *Planner) Counted() int { return p.counted }
@@ -122,9 +157,10 @@ func (p *Planner) Counted() int { return p.counted }
 func (p *Planner) Loads() []roost.NodeLoad {
 	loads := []roost.NodeLoad{}
 	for _, n := range p.nodes {
-		id := p.pool.Table.Roster[n.ref].ID
+		id := p.id(n)
 		if open := p.pool.Census.Nodes[id]; n.weight > 0 || open > 0 {
-			loads = append(loads, roost.NodeLoad{ID: id, Connections: n.load, Open: open, Share: int(n.share + 0.5), Memory: n.Memory, Full: n.full})
+			loads = append(loads, roost.NodeLoad{ID: id, Connections: n.load, Open: open, Share: int(n.share + 0.5), Memory: n.Memory,
+				Full: n.full(), Groups: n.groups, Returning: n.returning, Unhealthy: n.Unhealthy})
 		}
 	}
 	return loads

@@ -28,7 +28,7 @@ type fleet struct {
 func newFleet(t testing.TB, seed uint64, nodes int, sizes ...int) *fleet {
 	f := &fleet{t: t, now: int64(time.Hour), groups: map[roost.KeyHash]int{}, moves: map[roost.KeyHash]int{}, scope: Scope{Relieve: true},
 		in: place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: roost.Policy{Homes: 1, Owner: roost.Available}}}
-	f.Settings, f.Dead = roost.MoveSettings{Rate: 500, PerMinute: 25}, &roost.Liveness{Dead: []uint64{0}}
+	f.Settings, f.Dead = roost.MoveSettings{Rate: 500, PerMinute: 25, Remember: time.Hour}, &roost.Liveness{Dead: []uint64{0}}
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	for _, size := range sizes {
 		f.groups[roost.KeyHash(rnd.Uint64())] = size
@@ -58,7 +58,7 @@ func (f *fleet) join(nodes int) {
 }
 
 func (f *fleet) apply(t *roost.Table, s Step) {
-	t = place.Move(t, s.Slots, s.Keys)
+	t = place.Divide(place.Move(t, s.Slots, s.Keys), s.SlotBits)
 	for k := range f.groups {
 		if t.Owner(f.Dead, k) != f.Table.Owner(f.Dead, k) {
 			f.moves[k]++
@@ -69,11 +69,17 @@ func (f *fleet) apply(t *roost.Table, s Step) {
 
 func (f *fleet) count() {
 	f.Census.Slots, f.Census.Keys = make([]uint32, f.Table.Slots()), map[roost.KeyHash]uint32{}
+	var ranges roost.KeyRangeSet
 	for k, size := range f.groups {
+		if size == 0 {
+			continue // it is asleep
+		}
+		ranges.Add(k.Range())
 		if f.Census.Slots[f.Table.SlotOf(k)] += uint32(size); size >= largeGroup || f.Table.Exception(k) != nil {
 			f.Census.Keys[k] = uint32(size)
 		}
 	}
+	f.Census.Ranges = ranges.Take()
 	for i, conns := range f.loads() {
 		if f.memory != nil {
 			f.Nodes[i].Memory = f.memory(i, conns)
@@ -104,7 +110,7 @@ func (f *fleet) run(d time.Duration) {
 // newGroups is the part of new keys that a node would get.
 func (f *fleet) newGroups(node roost.NodeRef) float64 {
 	n := 0
-	for slot, conns := range f.Census.Slots {
+	for slot, conns := range f.Census.Spread(f.Table.Slots()) {
 		if conns == 0 && f.Table.SlotOwner(f.Dead, uint32(slot)) == node {
 			n++
 		}
@@ -152,31 +158,18 @@ func TestADrainKeepsTheRateAndLeavesPins(t *testing.T) {
 	before := f.loads()[1]
 	f.Nodes[0].Draining = true
 	f.run(4 * time.Second)
-	if got := f.loads()[1] - before; got < 1900 || got > 2100 || !f.HasGroups("n0000") || f.newGroups(0) > 0 {
+	if got := f.loads()[1] - before; got < 1900 || got > 2100 || !f.DelaysDrain("n0000") || f.newGroups(0) > 0 {
 		t.Errorf("%d moved in 4 s; it gets %.2f of new groups", got, f.newGroups(0))
 	}
 	f.run(6 * time.Second)
-	if f.movedOnce(); f.loads()[0] != 7 || f.HasGroups("n0000") {
+	if f.movedOnce(); f.loads()[0] != 7 || f.DelaysDrain("n0000") {
 		t.Errorf("at the end: %v", f.loads())
-	}
-}
-
-func TestAReturnIsAJoin(t *testing.T) {
-	f := newFleet(t, 1, 3, append(times(90, 20), 150, 150, 150)...)
-	f.Dead.Dead[0] = 1
-	f.run(time.Second)
-	f.Dead.Dead[0] = 0
-	if f.run(steadyAfter - time.Second); f.loads()[0] != 0 {
-		t.Errorf("at once it has %v", f.loads())
-	}
-	if f.run(5 * time.Second); f.loads()[0] < 700 {
-		t.Errorf("later it has %v", f.loads())
 	}
 }
 
 func TestALargeGroupGoesAlone(t *testing.T) {
 	f := newFleet(t, 1, 1)
-	const a, b, small = 1<<60 + 1, 1<<60 + 2, 1<<60 + 3 // of one slot
+	const a, b, small = 1<<60 + 1<<48, 1<<60 + 2<<48, 1<<60 + 3<<48 // of one slot
 	f.groups = map[roost.KeyHash]int{a: 900, b: 1000, small: 5}
 	f.count()
 	f.join(1)
@@ -185,7 +178,12 @@ func TestALargeGroupGoesAlone(t *testing.T) {
 		t.Fatalf("moves %v, exception %v", f.moves, ex)
 	}
 	delete(f.groups, a)
-	f.now += int64(keepException)
+	f.run(time.Minute)
+	f.now += int64(f.Settings.Remember - 2*time.Minute)
+	if f.run(time.Second); f.Table.Exception(a) == nil {
+		t.Error("a group that is asleep loses its exception")
+	}
+	f.now += int64(2 * time.Minute)
 	if f.run(time.Second); f.Table.Exception(a) != nil {
 		t.Error("a group that is gone keeps its exception")
 	}

@@ -18,7 +18,7 @@ const (
 
 // Scope says what a step may do beside drains.
 type Scope struct {
-	Relieve bool // nodes that are short of memory
+	Relieve bool // nodes that are short of memory, and return groups to nodes that are back
 	Even    bool
 }
 
@@ -31,11 +31,15 @@ type batch struct {
 func (p *Planner) Next(scope Scope) (step Step, even bool) {
 	p.step = p.Keep(p.pool.Table)
 	for k, u := range p.keys {
-		if u.size == 0 && p.now-u.seenAt >= int64(keepException) {
+		if !u.occupied() && p.now-u.seenAt >= int64(keepException) {
 			p.step.Keys[k] = roost.NoNode
 		}
 	}
 	p.moveEmptySlots()
+	p.step.SlotBits = p.growTo()
+	if p.pool.Settings.WhenIdle {
+		return p.step, scope.Even
+	}
 	rate, passed := p.pool.Settings.Rate, time.Duration(p.now-p.lastAt)
 	if c := &p.pool.Census; c.Strays+c.Waiting > rate*max(1, p.receivers()) && passed < maxHoldUp {
 		return p.step, false
@@ -52,7 +56,8 @@ func (p *Planner) Next(scope Scope) (step Step, even bool) {
 			p.relieve(n)
 		}
 	}
-	return p.step, scope.Even && p.evenOut()
+	returning := scope.Relieve && p.returnGroups()
+	return p.step, scope.Even && !returning && p.evenOut()
 }
 
 // receivers counts the nodes that the last step sent something to.
@@ -65,10 +70,14 @@ func (p *Planner) receivers() (count int) {
 	return count
 }
 
-// drain gives a node's groups to the least loaded of the others. The largest go first, so that small ones fill the gaps.
+// drain gives a node's connected groups to their homes, or else to the least loaded of the others. The largest go first, so that small
+// ones fill the gaps. Sleeping groups leave when the node is closed.
 func (p *Planner) drain(from *node) {
 	for i := len(from.units) - 1; i >= 0; i-- {
 		to := p.leastLoaded(func(n *node) bool { return n.open() && !n.Doubted && p.fits(from.units[i], from, n) })
+		if p.homeTakes(from.units[i]) {
+			to = from.units[i].home
+		}
 		if to == nil {
 			to = p.leastLoaded(func(n *node) bool { return !n.Doubted && n.Memory <= relieveAbove })
 		}
@@ -102,11 +111,7 @@ func (p *Planner) leastLoaded(suitable func(*node) bool) (best *node) {
 // move adds the i-th unit of a node to the step.
 func (p *Planner) move(from *node, i int, to *node) *unit {
 	u := from.units[i]
-	if u.key != 0 {
-		p.step.Keys[u.key] = to.ref
-	} else {
-		p.step.Slots[u.slot] = to.ref
-	}
+	p.assign(u, to)
 	to.expected += memoryFor(u, from, to)
 	from.units = slices.Delete(from.units, i, i+1)
 	from.load -= u.size
@@ -114,6 +119,14 @@ func (p *Planner) move(from *node, i int, to *node) *unit {
 	to.credit -= float64(u.size)
 	to.sentAt = p.now
 	return u
+}
+
+func (p *Planner) assign(u *unit, to *node) {
+	if u.key != 0 {
+		p.step.Keys[u.key] = to.ref
+	} else {
+		p.step.Slots[u.slot] = to.ref
+	}
 }
 
 // charge counts a move that could have waited.

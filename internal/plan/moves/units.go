@@ -2,6 +2,7 @@ package moves
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -14,25 +15,32 @@ const (
 	largeGroup = 100
 	// reconnectTime is how long the connections of a unit may be missing before that is believed. Clients wait up to 10 s by default.
 	reconnectTime = 15 * time.Second
-	// keepException is how long a moved group without connections keeps its home.
+	// keepException is the least time for which a moved group without connections keeps its exception.
 	keepException = 5 * time.Minute
 )
 
 // unit is what moves together: the groups of a slot, or one group that is large or has an exception.
 type unit struct {
-	key   roost.KeyHash // 0: it is the slot
-	slot  uint32
-	large bool // the slot has a large group without an exception, which would move with it
-	size  int
-	owner *node // as last observed
-	shed  bool  // its last move was from a full node
+	key        roost.KeyHash // 0: it is the slot
+	slot       uint32
+	large      bool // the slot has a large group without an exception, which would move with it
+	remembered bool // it was in use within MoveSettings.Remember
+	shed       bool // its last move was from a node that was short of memory
+	size       int
+	owner      *node // as last observed
+	home       *node // that it had to leave in a failure or drain, and returns to
+	lender     *node // of an empty slot: the node that gets it back when it has room again
 
-	seenAt      int64
+	seenAt      int64 // when it was last counted
+	usedAt      int64 // when it was last in use, also by connections too short to be counted
 	movingUntil int64 // until then counts say nothing of its size
-	restUntil   int64 // it moved without need, and does not again until then
+	restUntil   int64 // end of the cooldown after an optional move
+
+	name     string // of a large group, if this balancer has its connections
+	lastSize int    // of a large group, when it last had connections
 }
 
-func (u *unit) occupied() bool { return u.size > 0 || u.large }
+func (u *unit) occupied() bool { return u.size > 0 || u.large || u.remembered }
 
 // observe takes a count. certain: if it is 0, that is not because the connections are on their way.
 func (u *unit) observe(now int64, conns uint32, certain bool) {
@@ -42,99 +50,182 @@ func (u *unit) observe(now int64, conns uint32, certain bool) {
 	if now >= u.movingUntil && (conns > 0 || certain || now-u.seenAt >= int64(reconnectTime)) {
 		u.size = int(conns)
 	}
-	if u.size == 0 {
-		u.owner = nil
+	if !u.occupied() {
+		u.owner, u.home = nil, nil
 	}
 }
 
-// observeSizes makes units of the census. last is the table of the call before, or nil.
-func (p *Planner) observeSizes(last *roost.Table) {
-	t, census := p.pool.Table, &p.pool.Census
-	if last == nil || last.Hash != t.Hash || last.SlotBits != t.SlotBits {
-		p.slots, p.used, p.keys = make([]unit, t.Slots()), nil, map[roost.KeyHash]*unit{}
+// followTable fits the units to the table. last is the table of the call before, or nil.
+func (p *Planner) followTable(last *roost.Table) {
+	t := p.pool.Table
+	if last == nil || last.Hash != t.Hash {
+		p.slots, p.used, p.keys, p.seen = make([]unit, t.Slots()), nil, map[roost.KeyHash]*unit{}, nil
+		return
 	}
-	add := func(k roost.KeyHash) {
-		if p.keys[k] == nil && k != 0 {
-			p.keys[k] = &unit{key: k, slot: t.SlotOf(k), seenAt: p.now}
+	if last.SlotBits == t.SlotBits {
+		return
+	}
+	old := p.slots
+	p.slots, p.used = make([]unit, t.Slots()), nil
+	for slot := range uint32(t.Slots()) {
+		first, _ := rescale(slot, t.SlotBits, last.SlotBits)
+		was := &old[first]
+		p.slots[slot] = unit{owner: was.owner, home: was.home, lender: was.lender, shed: was.shed, restUntil: was.restUntil}
+		if was.occupied() {
+			p.used = append(p.used, slot) // observeSizes drops the parts that have no group
 		}
+	}
+	for k, u := range p.keys {
+		u.slot = t.SlotOf(k)
+	}
+}
+
+// rescale returns which of 1<<to equal parts of all hashes overlap with the i-th of 1<<from.
+func rescale(i uint32, from, to uint8) (first, end uint32) {
+	if to < from {
+		return i >> (from - to), i>>(from-to) + 1
+	}
+	return i << (to - from), (i + 1) << (to - from)
+}
+
+// observeSizes makes units of the census and the remembered ranges.
+func (p *Planner) observeSizes() {
+	counts := p.pool.Census.Spread(len(p.slots))
+	apart, large := p.observeKeys(counts)
+	p.rememberSlots()
+	for _, slot := range p.used {
+		u, conns := &p.slots[slot], counts[slot]
+		u.slot, u.large = slot, large[slot]
+		u.observe(p.now, conns-min(conns, apart[slot]), conns > 0 || p.pool.Settings.WhenIdle)
+		if u.occupied() {
+			u.lender = nil
+		}
+	}
+	p.used = slices.DeleteFunc(p.used, func(slot uint32) bool { return !p.slots[slot].occupied() })
+	p.counted = 0
+	for _, conns := range p.pool.Census.Slots {
+		p.counted += int(conns)
+	}
+}
+
+// observeKeys updates the groups that are units of their own. It returns their connections by slot, and the slots that have one
+// without an exception.
+func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large map[uint32]bool) {
+	t, census := p.pool.Table, &p.pool.Census
+	add := func(k roost.KeyHash) {
+		if p.keys[k] != nil || k == 0 {
+			return
+		}
+		u := &unit{key: k, slot: t.SlotOf(k), seenAt: p.now}
+		if t.Exception(k) == nil {
+			u.home = p.slots[u.slot].home
+		}
+		p.keys[k] = u
 	}
 	for k, conns := range census.Keys {
 		if conns >= largeGroup || t.Exception(k) != nil {
 			add(k)
 		}
 	}
-	for _, page := range t.Pages {
-		for i := range page.Exceptions {
-			if page.Exceptions[i].Cause == roost.MovedGroup {
-				add(page.Exceptions[i].Key)
-			}
+	for ex := range exceptions(t) {
+		if ex.Cause == roost.MovedGroup {
+			add(ex.Key)
 		}
 	}
-	counts, apart, large := census.Spread(t.Slots()), map[uint32]uint32{}, map[uint32]bool{}
+	apart, large = map[uint32]uint32{}, map[uint32]bool{}
 	for k, u := range p.keys {
 		ex := t.Exception(k)
-		u.observe(p.now, census.Keys[k], ex == nil && counts[u.slot] > 0)
-		if u.size == 0 && (ex == nil || ex.Cause != roost.MovedGroup) {
+		shrunk := ex == nil && counts[u.slot] > 0 // if the census does not name it
+		u.usedAt, u.remembered = p.lastUse(k.Range())
+		u.observe(p.now, census.Keys[k], shrunk || p.pool.Settings.WhenIdle)
+		if u.size == 0 && (ex == nil && (shrunk || !u.remembered) || ex != nil && ex.Cause != roost.MovedGroup) {
 			delete(p.keys, k)
 			continue
 		}
+		u.name, u.lastSize = cmp.Or(census.Names[k], u.name), cmp.Or(u.size, u.lastSize)
 		apart[u.slot] += census.Keys[k]
-		large[u.slot] = large[u.slot] || ex == nil
+		large[u.slot] = large[u.slot] || ex == nil && u.size > 0
 	}
-	known := len(p.used)
-	for i, conns := range counts {
-		if conns > 0 && !p.slots[i].occupied() {
-			p.used = append(p.used, uint32(i))
+	return apart, large
+}
+
+func exceptions(t *roost.Table) iter.Seq[*roost.Exception] {
+	return func(yield func(*roost.Exception) bool) {
+		for _, page := range t.Pages {
+			for i := range page.Exceptions {
+				if !yield(&page.Exceptions[i]) {
+					return
+				}
+			}
 		}
 	}
-	if p.used = slices.AppendSeq(p.used, maps.Keys(large)); len(p.used) > known {
-		slices.Sort(p.used)
-		p.used = slices.Compact(p.used)
-	}
-	p.counted = 0
-	for _, slot := range p.used {
-		u, conns := &p.slots[slot], counts[slot]
-		u.slot, u.large = slot, large[slot]
-		u.observe(p.now, conns-min(conns, apart[slot]), conns > 0)
-		p.counted += int(conns)
-	}
-	p.used = slices.DeleteFunc(p.used, func(slot uint32) bool { return !p.slots[slot].occupied() })
 }
 
 // assignUnits gives each node what it owns.
 func (p *Planner) assignUnits() {
 	p.total = 0
 	for _, n := range p.nodes {
-		n.units, n.load, n.pinned = n.units[:0], 0, 0
+		n.units, n.sleepers = n.units[:0], n.sleepers[:0]
+		n.load, n.pinned, n.groups, n.pins, n.away, n.returning = 0, 0, 0, 0, 0, 0
 	}
+	returned := false
 	p.eachOccupied(func(u *unit, n *node) {
+		returned = returned || u.home == n
 		p.observeOwner(u, n)
 		p.total += u.size
 		n.load += u.size
-		if p.pinned(u) {
+		switch {
+		case p.pinned(u):
 			n.pinned += u.size
-		} else if !u.large {
+			n.pins++
+		case u.large, u.size == 0 && u.key != 0 && p.exception(u) == nil:
+			return // a large group and its slot are one group here: the key while it is connected, else the slot
+		case u.size == 0:
+			n.sleepers = append(n.sleepers, u)
+		default:
 			n.units = append(n.units, u)
+		}
+		n.groups++
+		if u.home != nil {
+			u.home.away++
 		}
 	})
 	for _, n := range p.nodes {
 		slices.SortStableFunc(n.units, func(a, b *unit) int { return cmp.Compare(a.size, b.size) })
+		// A node that is back has its own groups or gets them, and no others. Only one that has none is like a new node.
+		n.arrived = n.arrived || n.back && n.away == 0 && n.groups == n.pins || returned && n.recheck
+		for _, units := range [...][]*unit{n.units, n.sleepers} {
+			for _, u := range units {
+				if p.homeTakes(u) {
+					u.home.returning++
+				}
+			}
+		}
 	}
 }
 
 // observeOwner notes a move, also one that a death or another leader has made: this balancer may take the next step.
 func (p *Planner) observeOwner(u *unit, owner *node) {
 	from := u.owner
-	if u.owner = owner; from == nil || from == owner {
-		return
+	u.owner = owner
+	if from != nil && from != owner && p.inRoster(from) {
+		cause := p.causeOf(u, from, owner)
+		p.noteLargeMove(u, from, owner, cause)
+		p.noteHome(u, from, owner, cause)
+		if u.size > 0 {
+			u.movingUntil = p.now + int64(reconnectTime) + int64(u.size)*int64(time.Second)/int64(p.pool.Settings.Rate)
+		}
+		u.shed = from.short
+		if !cause.forced() {
+			u.restUntil = p.now + int64(restTime)
+		}
 	}
-	u.movingUntil = p.now + int64(reconnectTime) + int64(u.size)*int64(time.Second)/int64(p.pool.Settings.Rate)
-	if u.shed = from.full; from.serves && !from.Draining {
-		u.restUntil = p.now + int64(restTime)
+	if u.home != nil && !p.mayReturn(u) {
+		u.home = nil
 	}
 }
 
-// eachOccupied calls f with the units that have connections and an owner, always in the same order.
+// eachOccupied calls f with the units that are occupied and have an owner, always in the same order.
 func (p *Planner) eachOccupied(f func(*unit, *node)) {
 	t := p.pool.Table
 	for _, slot := range p.used {
@@ -162,10 +253,11 @@ func (p *Planner) pinned(u *unit) bool {
 	return ex != nil && ex.Cause != roost.MovedGroup
 }
 
-// Keep returns the step that leaves groups where they are, in a table that was built from the one observed. So only slots without
-// connections go to a new node at once. In the observed table itself it writes down the successors of the dead: their return moves nobody.
+// Keep returns the step that leaves groups where they are, in a table that was built from the one observed. So only empty slots go
+// to a new node at once. In the observed table itself it writes down the successors of dead and closed nodes, whose groups then
+// return in steps.
 func (p *Planner) Keep(next *roost.Table) Step {
-	step, t := Step{map[uint32]roost.NodeRef{}, map[roost.KeyHash]roost.NodeRef{}}, p.pool.Table
+	step, t := Step{Slots: map[uint32]roost.NodeRef{}, Keys: map[roost.KeyHash]roost.NodeRef{}}, p.pool.Table
 	if next.Hash != t.Hash {
 		return step
 	}
@@ -192,8 +284,18 @@ func (p *Planner) Keep(next *roost.Table) Step {
 	return step
 }
 
-// HasGroups reports whether a node owns groups that steps can move to another one.
+// DelaysDrain reports whether a draining node must stay open in the table: it owns groups that steps will move to another node, or
+// that may stay until they are idle.
+func (p *Planner) DelaysDrain(id roost.NodeID) bool {
+	n := p.byID[id]
+	if n == nil || !slices.ContainsFunc(p.nodes, func(o *node) bool { return o != n && o.serves && !o.Draining }) {
+		return false
+	}
+	return n.load > n.pinned || p.pool.Settings.WhenIdle && n.groups > n.pins
+}
+
+// HasGroups reports whether a node owns any group, connected or remembered.
 func (p *Planner) HasGroups(id roost.NodeID) bool {
 	n := p.byID[id]
-	return n != nil && n.load > n.pinned && slices.ContainsFunc(p.nodes, func(o *node) bool { return o != n && o.serves && !o.Draining })
+	return n != nil && n.groups > 0
 }

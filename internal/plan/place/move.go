@@ -43,3 +43,23 @@ func Move(prev *roost.Table, slots map[uint32]roost.NodeRef, keys map[roost.KeyH
 	t.Digest = digest(&t)
 	return &t
 }
+
+// Divide returns the table with 1<<bits slots, in which every key has the same homes. It returns prev if that has as many.
+// The result must be sent by [Encode]: [Patch], also that of earlier releases, adds slots only for more nodes.
+func Divide(prev *roost.Table, bits uint8) *roost.Table {
+	if bits <= prev.SlotBits {
+		return prev
+	}
+	t := *prev
+	t.SlotBits = bits
+	t.Pages = make([]*roost.Page, t.Slots()/roost.PageSlots)
+	for i := range t.Pages {
+		t.Pages[i] = new(roost.Page)
+	}
+	for slot := range uint32(t.Slots()) {
+		*t.Row(slot) = *prev.Row(slot >> (bits - prev.SlotBits))
+	}
+	setExceptions(&t, exceptionsOf(prev), func(page uint32) *roost.Page { return t.Pages[page] })
+	t.Digest = digest(&t)
+	return &t
+}

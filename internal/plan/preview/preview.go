@@ -20,10 +20,11 @@ type Trial struct {
 	Edits, Next   *roost.Edits // the same if the change is in force already
 	Before, After roost.PoolView
 
-	Loads   []roost.NodeLoad // long connections, in a pool with moves
-	Stopped bool             // an operator has stopped rebalances
-	Foreign bool             // only other balancers serve the pool
-	Differs bool             // another balancer leads, and this one would make another table even without the change
+	Loads   []roost.NodeLoad     // long connections, in a pool with moves
+	Awaited map[roost.NodeID]int // groups that left a node in a failure or drain, and will return to it
+	Stopped bool                 // an operator has stopped rebalances
+	Foreign bool                 // only other balancers serve the pool
+	Differs bool                 // another balancer leads, and this one would make another table even without the change
 }
 
 // tally counts keys or slots by what becomes of their first home.
@@ -67,7 +68,7 @@ func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview 
 	slices.SortFunc(c.To, func(a, b roost.NodeKeys) int {
 		return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Node, b.Node))
 	})
-	c.InSteps = c.drainsInSteps() || c.startsRebalance() && !c.Stopped
+	c.InSteps = c.drainsInSteps() || c.startsRebalance() && !c.Stopped || c.returning() > 0
 	c.Preview.ETag, c.Lines = t.ETag(), c.sentences()
 	return &c.Preview
 }
@@ -200,11 +201,19 @@ func (c *comparison) drainsInSteps() bool {
 
 // startsRebalance reports whether a node joins, returns or changes its weight in a pool that has groups.
 func (c *comparison) startsRebalance() bool {
-	if c.node == roost.NoNode || c.After.Nodes[c.node].Duty != roost.Up || c.After.Liveness.IsDead(c.node) || !c.hasGroups() {
+	if c.node == roost.NoNode || c.After.Nodes[c.node].Duty != roost.Up || c.After.Liveness.IsDead(c.node) || !c.hasGroups() || c.After.Settings.Moves.WhenIdle {
 		return false
 	}
 	return int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty != roost.Up ||
 		c.Before.Table.Roster[c.node].Share != c.After.Table.Roster[c.node].Share
+}
+
+// returning returns how many groups go back to a node that the change puts into service again.
+func (c *comparison) returning() int {
+	if !c.startsRebalance() || int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty == roost.Up {
+		return 0
+	}
+	return c.Awaited[c.name(c.node)]
 }
 
 func (c *comparison) hasGroups() bool {

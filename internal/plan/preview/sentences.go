@@ -45,17 +45,20 @@ func (c *comparison) sayKey() string {
 }
 
 func (c *comparison) saySteps() []string {
-	node, conns := c.name(c.node), 0
+	node, conns, groups := c.name(c.node), 0, 0
 	for _, n := range c.Loads {
 		if n.ID == node {
-			conns = n.Connections
+			conns, groups = n.Connections, n.Groups
 		}
+	}
+	if c.After.Settings.Moves.WhenIdle {
+		return []string{fmt.Sprintf("%s gets no new keys. Its %s until idle.", node, human.Plural(groups, "key in use stays", "keys in use stay"))}
 	}
 	return []string{
 		fmt.Sprintf("%s %s in steps, not at once.", c.subject(c.keys.later, c.slots.later, "leaves", "leave"), node),
 		fmt.Sprintf("Its %s group by group to the least loaded nodes, about %s a second to each.",
 			human.Plural(conns, "long connection moves", "long connections move"), human.Thousands(c.After.Settings.Moves.Rate)),
-		"Keys without connections go first, pinned keys last.",
+		"Unused keys go first, sleeping groups and pinned keys last.",
 	}
 }
 
@@ -174,7 +177,7 @@ func (c *comparison) sayOpen() string {
 		return "Open requests end where they are; long connections there are closed."
 	case held && hold.Hold.Deadline > 0:
 		return fmt.Sprintf("Long connections that are still there after %v are closed.", hold.Hold.Deadline)
-	case c.movesAny() && c.hasGroups() && !c.startsRebalance():
+	case c.movesAny() && c.hasGroups() && !c.startsRebalance() && !c.After.Settings.Moves.WhenIdle:
 		return "Long connections follow their keys."
 	case held || c.movesAny():
 		return "Open requests end where they are."
@@ -186,6 +189,8 @@ func (c *comparison) sayRebalance() string {
 	switch {
 	case !c.startsRebalance():
 		return ""
+	case c.returning() > 0:
+		return fmt.Sprintf("Then its own %s in steps.", human.Plural(c.returning(), "group returns", "groups return"))
 	case c.Stopped:
 		return "Groups with long connections stay until 'roost rebalance start'."
 	}

@@ -32,6 +32,7 @@ func TestMessagesAreThoseOfTheReleasedVersion(t *testing.T) {
 		{"services", &control.Announcements{}}, // the first release ignores this one, and the next two
 		{"groups", &control.Groups{}},
 		{"memory", &[]roost.MemoryReport{}},
+		{"history", &control.Histories{}}, // its Pools are also the file groups in the state directory
 		{"question", &Question{}},
 		{"listings", &[]control.SavedPeer{}}, // a file of that name in the state directory
 	} {
@@ -101,7 +102,9 @@ func fill(t *testing.T, v reflect.Value, name string) {
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
 			tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			fill(t, v.Field(i), name+"."+cmp.Or(tag, f.Name))
+			if tag != "-" {
+				fill(t, v.Field(i), name+"."+cmp.Or(tag, f.Name))
+			}
 		}
 	default:
 		t.Fatalf("a %v is not known here", v.Type())

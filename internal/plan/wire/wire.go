@@ -25,6 +25,7 @@ const (
 	reportsTopic  = "sights"
 	servicesTopic = "services"
 	groupsTopic   = "groups"
+	historyTopic  = "history"
 	memoryTopic   = "memory"
 )
 
@@ -41,6 +42,8 @@ func Encode(message any) (topic string, body []byte) {
 		topic = memoryTopic
 	case control.Groups:
 		topic = groupsTopic
+	case control.Histories:
+		topic = historyTopic
 	case []control.NodeReport:
 		topic = reportsTopic
 	default:
@@ -66,6 +69,8 @@ func Decode(topic string, body []byte) (message any, err error) {
 		message, err = unmarshal[[]roost.MemoryReport](body)
 	case groupsTopic:
 		message, err = unmarshal[control.Groups](body)
+	case historyTopic:
+		message, err = unmarshal[control.Histories](body)
 	case reportsTopic:
 		message, err = unmarshal[[]control.NodeReport](body)
 	default:

@@ -28,6 +28,7 @@ type Counter struct {
 	before  []uint32 // the slots of the count before, or nil
 	crowded uint32   // in before
 	split   map[roost.KeyHash]bool
+	ranges  roost.KeyRangeSet
 }
 
 // Begin starts a count. last is the one before, or the zero value.
@@ -45,18 +46,29 @@ func Begin(t *roost.Table, last roost.Census) *Counter {
 	return c
 }
 
-// Add counts a connection with a key.
-func (c *Counter) Add(k roost.KeyHash, stray bool) {
+// Add counts a connection with a key. It reports true, once, when the key's group turns out to be large: the caller then calls Name.
+func (c *Counter) Add(k roost.KeyHash, stray bool) (large bool) {
 	slot, keys := k>>c.shift, c.census.Keys
 	c.census.Slots[slot]++
+	c.ranges.Add(k.Range())
 	if c.before != nil && c.before[slot] >= c.crowded && (len(keys) < maxCandidates || keys[k] > 0) || c.table.Exception(k) != nil {
 		keys[k]++
+		large = keys[k] == minLarge
 	}
 	if stray {
 		if c.census.Strays++; len(c.split) < roost.MaxSplit {
 			c.split[k] = true
 		}
 	}
+	return large
+}
+
+// Name records the text of a large group's key, for the log.
+func (c *Counter) Name(k roost.KeyHash, text string) {
+	if c.census.Names == nil {
+		c.census.Names = map[roost.KeyHash]string{}
+	}
+	c.census.Names[k] = text
 }
 
 // AddNode counts connections at a node, with a key or without.
@@ -66,5 +78,6 @@ func (c *Counter) AddNode(id roost.NodeID, conns int) { c.census.Nodes[id] += co
 func (c *Counter) End() roost.Census {
 	maps.DeleteFunc(c.census.Keys, func(k roost.KeyHash, n uint32) bool { return n < minLarge && c.table.Exception(k) == nil })
 	c.census.Split = slices.Sorted(maps.Keys(c.split))
+	c.census.Ranges = c.ranges.Take()
 	return c.census
 }

@@ -37,13 +37,13 @@ func TestLargeGroupsAndExceptionsAreNamed(t *testing.T) {
 func TestSumsOverTablesOfTwoSizes(t *testing.T) {
 	parts := func() []roost.Census {
 		return []roost.Census{
-			{Pool: "a", Slots: []uint32{3, 0}, Keys: map[roost.KeyHash]uint32{1: 3}, Strays: 1, Split: []roost.KeyHash{2}},
+			{Pool: "a", Slots: []uint32{3, 0}, Ranges: roost.KeyRanges{0}, Keys: map[roost.KeyHash]uint32{1: 3}, Strays: 1, Split: []roost.KeyHash{2}},
 			{Pool: "b", Waiting: 4},
-			{Pool: "a", Slots: []uint32{1, 0, 0, 5}, Keys: map[roost.KeyHash]uint32{1: 1}, Nodes: map[roost.NodeID]int{"n": 6}, Strays: 2, Split: []roost.KeyHash{1, 2}},
+			{Pool: "a", Slots: []uint32{1, 0, 0, 5}, Ranges: roost.KeyRanges{0, 60000}, Keys: map[roost.KeyHash]uint32{1: 1}, Nodes: map[roost.NodeID]int{"n": 6}, Strays: 2, Split: []roost.KeyHash{1, 2}},
 		}
 	}
 	want := []roost.Census{
-		{Pool: "a", Slots: []uint32{3, 2, 0, 5}, Keys: map[roost.KeyHash]uint32{1: 4}, Nodes: map[roost.NodeID]int{"n": 6}, Strays: 3, Split: []roost.KeyHash{1, 2}},
+		{Pool: "a", Slots: []uint32{3, 2, 0, 5}, Ranges: roost.KeyRanges{0, 60000}, Keys: map[roost.KeyHash]uint32{1: 4}, Nodes: map[roost.NodeID]int{"n": 6}, Strays: 3, Split: []roost.KeyHash{1, 2}},
 		{Pool: "b", Waiting: 4},
 	}
 	given := parts()

@@ -87,7 +87,8 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 	}
 	l := a.Live
 	l.Report(o.Load, now)
-	if o.Fault == roost.NoFault { // else the engine knows when the last of it came
+	// After a fault the engine knows when the last byte came. A raw connection proves nothing yet: the kernel accepts it for a hung program.
+	if o.Fault == roost.NoFault && o.Status != 0 {
 		l.Hear(now)
 	}
 	// What began before the node last came back was met by the one that died: timeouts that were still running then would

@@ -412,7 +412,7 @@ func TestANodeIsHeardWhereItsAnswerIsWhole(t *testing.T) {
 		heard bool
 	}{
 		"an answer":               {roost.Outcome{Stage: roost.StageDone, Status: 200}, true},
-		"a connection":            {roost.Outcome{Stage: roost.StageDone}, true},
+		"a connection":            {roost.Outcome{Stage: roost.StageDone}, false}, // the kernel accepts it for a hung program
 		"busy":                    {roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true}, true},
 		"the client left":         {roost.Outcome{Stage: roost.StageBody, Status: 200, Fault: roost.FaultClientGone, Answered: true}, false},
 		"nothing came any more":   {roost.Outcome{Stage: roost.StageBody, Status: 200, Fault: roost.FaultTimeout, Answered: true}, false},

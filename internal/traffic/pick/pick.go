@@ -24,6 +24,9 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 	if k != nil {
 		a.Key = hashOf(p, k)
 		s.bySlot = p.Table.Exception(a.Key) == nil
+		if p.Settings.Moves.WhenIdle {
+			p.Live.NoteUse(a.Key)
+		}
 	}
 	// All cores compete for the pool's cache line. So it is used in one go, and a refusal is counted out again.
 	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.Elsewhere.Load()}

@@ -1,6 +1,10 @@
 package reactor
 
-import "roost"
+import (
+	"slices"
+
+	"roost"
+)
 
 // A long connection is a tunnel (tunnel.go) or a streamed response (long_response.go). It is represented by its connection to the node.
 // Every one begins in trackLong and ends in untrackLong.
@@ -36,6 +40,7 @@ func (l *loop) untrackLong(node *conn) {
 		return
 	}
 	l.strays.connsChanged()
+	l.noteUse(node, list.pool)
 	last := len(list.conns) - 1
 	list.conns[at] = list.conns[last]
 	l.slab.at(list.conns[at]).listIndex = int32(at)
@@ -46,6 +51,21 @@ func (l *loop) untrackLong(node *conn) {
 	}
 	if last == 0 {
 		delete(l.longConns, node.live())
+	}
+}
+
+// noteUse reports the key of a long connection that ends, which may have been too short for a census. One that its node closed without
+// a byte does not count: the node was full, and has no state of the group.
+func (l *loop) noteUse(node *conn, id roost.PoolID) {
+	if t := node.tunnel; node.key() == "" || t != nil && t.bytesOut == 0 && t.closer() == roost.ClosedByNode {
+		return
+	}
+	pools, i := l.engine.opts.Snapshot.Load().Pools, int(node.route().Pool)
+	if i >= len(pools) || pools[i].ID != id { // a fallback, or the route is from before a reload
+		i = slices.IndexFunc(pools, func(p roost.PoolView) bool { return p.ID == id })
+	}
+	if i >= 0 && pools[i].Settings.Moves.Rate > 0 {
+		pools[i].Live.NoteUse(pools[i].Table.Hash.Sum([]byte(node.key())))
 	}
 }
 
@@ -64,6 +84,13 @@ func (c *conn) live() *roost.Live {
 		return c.tunnel.Live
 	}
 	return c.exchange.Attempt.Live
+}
+
+func (c *conn) route() *roost.Route {
+	if c.tunnel != nil {
+		return c.tunnel.Route()
+	}
+	return c.exchange.Record.Route
 }
 
 // key returns the key of a long connection, or "" if it has none. The string is valid until the connection ends.

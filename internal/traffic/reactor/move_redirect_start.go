@@ -139,6 +139,7 @@ func (r *redirector) chooseWords(d *dialing, record *roost.Record, notice *redir
 
 func (l *loop) tellTCP(t *tunnel, words []byte) {
 	tcp, c, pool := t.session, t.client, t.session.Attempt.Pool
+	pool.NoteUse(tcp.Attempt.Key) // no census will see this client
 	tcp.Abandon()
 	r := tcp.Finish(proxy.LocalReply{}, l.now)
 	r.Reason, r.Moved, r.MovedTo, r.BytesIn, r.BytesOut = "", true, r.Node, int64(len(l.input(c))), int64(len(words))
@@ -154,6 +155,7 @@ func (l *loop) tellTCP(t *tunnel, words []byte) {
 
 func (l *loop) tellExchange(ex *exchange, out []byte) {
 	pool := ex.Attempt.Pool
+	pool.NoteUse(ex.Attempt.Key) // no census will see this client
 	ex.Abandon()
 	ex.Record.Moved, ex.Record.MovedTo = true, ex.Record.Node
 	if errno := l.write(ex.client, out, nil); errno != 0 {

@@ -2,12 +2,14 @@ package reactor
 
 import (
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"roost"
 	"roost/internal/traffic/census"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/warm"
 )
 
 // A stray is a long connection that is not at the owner of its key, or has no key and is at a draining node. When connections or the
@@ -184,7 +186,9 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 		owner, urgency := roost.NoNode, n.keyless
 		if *key != noKey {
 			owner, urgency = pick.Stray(pool.view, *key, n.ref)
-			pool.counter.Add(*key, urgency != pick.AtHome)
+			if large := pool.counter.Add(*key, urgency != pick.AtHome); large && !warm.ReadsSecrets(s.slab.at(index).route()) {
+				pool.counter.Name(*key, strings.Clone(s.slab.at(index).key()))
+			}
 		}
 		switch urgency {
 		case pick.MoveNow:

@@ -54,7 +54,7 @@ func (b *busiest) add(m *timing) {
 		set(&b.keys, m.key, k)
 	}
 	if b.route != m.route {
-		b.route, b.secret = m.route, readsSecrets(m.route)
+		b.route, b.secret = m.route, ReadsSecrets(m.route)
 	}
 	k.secret = k.secret || b.secret
 	k.add(m)
@@ -117,9 +117,9 @@ func (b *busiest) report(seconds float64) (keys []BusyKey) {
 	return keys
 }
 
-// readsSecrets reports whether a key of the route may let its reader act as the client: it is from a cookie or a token, or from something
+// ReadsSecrets reports whether a key of the route may let its reader act as the client: it is from a cookie or a token, or from something
 // that is named like one.
-func readsSecrets(r *roost.Route) bool {
+func ReadsSecrets(r *roost.Route) bool {
 	for i := range r.Keys {
 		for _, op := range r.Keys[i].Ops {
 			switch op.From {

@@ -1,0 +1,288 @@
+package e2e
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/machine/porttest"
+)
+
+// TestGroupsStayWithTheirBrokers pauses and restarts brokers, with and without a drain. No group may end on another one.
+func TestGroupsStayWithTheirBrokers(t *testing.T) {
+	t.Parallel()
+	s := startGroups(t, groupsSetup{nodes: 3, mosquitto: true, grace: 30 * time.Second})
+	s.startDevices(t, groupNames(0, 30), 3, "paho") // uneven, so that a rebalance would move some
+	before := s.settle(t)
+	began, _ := before.homes()
+	check := func(after string) {
+		t.Helper()
+		if homes, _ := s.settle(t).homes(); !maps.Equal(homes, began) {
+			t.Fatalf("after %s the groups are on %v; they began on %v", after, homes, began)
+		}
+	}
+	awaitGrace := func(node string) {
+		t.Helper()
+		for _, m := range s.members {
+			eventually(t, patience, func() string {
+				if n := loadOf(m.status(t), node); n.Unhealthy != roost.UnhealthyInGrace {
+					return fmt.Sprintf("%s has %+v", m.name, n)
+				}
+				return ""
+			})
+		}
+	}
+
+	broker := s.servers["n1"][1]
+	broker.signal(t, syscall.SIGSTOP)
+	awaitGrace("n1")
+	broker.signal(t, syscall.SIGCONT)
+	s.awaitCluster(t)
+	check("a pause")
+	reconnects(t, before, s.roll(), ifMoved(0))
+
+	s.killServer("n3")
+	awaitGrace("n3")
+	s.startServer(t, "n3")
+	s.awaitCluster(t)
+	check("a restart")
+
+	for _, node := range []string{"n1", "n2", "n3"} {
+		s.drain(t, node)
+		s.killServer(node)
+		s.startServer(t, node)
+		s.members[0].must(t, "nodes", "undrain", node)
+		s.awaitDevicesAt(t, node)
+	}
+	check("a rolling restart")
+}
+
+func loadOf(s roost.Status, node string) roost.NodeLoad {
+	for _, n := range s.Pools[0].Moves.Nodes {
+		if string(n.ID) == node {
+			return n
+		}
+	}
+	return roost.NodeLoad{}
+}
+
+// lineNode answers each line with its name. While it is full it closes new connections, as mosquitto does without descriptors.
+type lineNode struct {
+	addr string
+	full atomic.Bool
+}
+
+func startLineNode(t *testing.T, name string) *lineNode {
+	ln := listenOn(t, "127.0.0.1:0")
+	n := &lineNode{addr: ln.Addr().String()}
+	var all sync.WaitGroup
+	t.Cleanup(func() { ln.Close(); all.Wait() })
+	all.Go(func() {
+		for {
+			c, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			all.Go(func() {
+				defer c.Close()
+				if n.full.Load() {
+					return
+				}
+				for lines := bufio.NewScanner(c); lines.Scan(); {
+					if strings.HasPrefix(lines.Text(), "GET ") {
+						io.WriteString(c, "HTTP/1.1 204 No Content\r\n\r\n")
+						io.Copy(io.Discard, c)
+						return
+					}
+					fmt.Fprintln(c, name)
+				}
+			})
+		}
+	})
+	return n
+}
+
+// lineClient is a connection whose first line is its key.
+type lineClient struct {
+	net.Conn
+	lines *bufio.Reader
+}
+
+func dialLines(t *testing.T, addr string) lineClient {
+	t.Helper()
+	c, err := net.DialTimeout("tcp", addr, patience)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return lineClient{c, bufio.NewReader(c)}
+}
+
+// node returns "" if the connection is closed.
+func (c lineClient) node(key string) string {
+	c.SetDeadline(time.Now().Add(patience))
+	fmt.Fprintln(c, key)
+	name, _ := c.lines.ReadString('\n')
+	return strings.TrimSpace(name)
+}
+
+// nodesOfKeys connects for a moment with each key, and returns the nodes that answered.
+func nodesOfKeys(t *testing.T, addr string, keys []string) map[string]string {
+	nodes := map[string]string{}
+	for _, key := range keys {
+		c := dialLines(t, addr)
+		nodes[key] = c.node(key)
+		c.Close()
+	}
+	return nodes
+}
+
+const linesConfig = `
+admin: { listen: ADMIN }
+listeners: { web: { address: "127.0.0.1:0", protocol: tcp } }
+routes: [ { key: 'bytes_until:\n' } ]
+pools: { fleet: { nodes: [ %s ], health: { probe: /, interval: 100ms }, %s } }
+`
+
+func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
+	t.Parallel()
+	a, b := startLineNode(t, "a"), startLineNode(t, "b")
+	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available, moves: { grace: 0s }"))
+	clients, nodes := map[string]lineClient{}, map[string]string{}
+	for _, key := range groupNames(0, 20) {
+		clients[key] = dialLines(t, lb.addr)
+		nodes[key] = clients[key].node(key)
+	}
+	a.full.Store(true)
+	eventually(t, patience, func() string {
+		if out, _, _ := lb.roost(t, "status"); !strings.Contains(out, "node a in pool fleet fails its health checks but still serves") {
+			return out
+		}
+		return ""
+	})
+	for key, c := range clients {
+		if got := c.node(key); got != nodes[key] {
+			t.Errorf("%s was on %s, and its connection now has %q", key, nodes[key], got)
+		}
+	}
+	refused := 0
+	for _, node := range nodesOfKeys(t, lb.addr, groupNames(100, 200)) {
+		if node != "b" {
+			refused++
+		}
+	}
+	if refused > 2 { // those that share a slot with a group there
+		t.Errorf("%d of 100 new groups went to the full node", refused)
+	}
+}
+
+func TestSleepingGroupsStayThroughARestartAndAJoin(t *testing.T) {
+	t.Parallel()
+	a, b, c := startLineNode(t, "a"), startLineNode(t, "b"), startLineNode(t, "c")
+	state, admin := shortDir(t), porttest.Free(t)
+	file := fileWith(t, strings.ReplaceAll(fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available"), "ADMIN", admin))
+	lb := launchIn(t, 1, state, admin, "-c", file)
+	keys := groupNames(0, 100)
+	began := nodesOfKeys(t, lb.addr, keys)
+	lb.term(t)
+
+	lb = launchIn(t, 1, state, admin, "-c", file)
+	lb.must(t, "nodes", "add", "c="+c.addr, "--wait")
+	eventually(t, patience, func() string {
+		if n := lb.nodeStatus(t, "c"); n.Slots < 1000 {
+			return fmt.Sprintf("the new node has %d slots", n.Slots)
+		}
+		return ""
+	})
+	if woke := nodesOfKeys(t, lb.addr, keys); !maps.Equal(woke, began) {
+		t.Errorf("groups slept on %v, and woke on %v", began, woke)
+	}
+}
+
+func TestDrainWhenIdleWaitsForKeysInUse(t *testing.T) {
+	t.Parallel()
+	lb := serveConfig(t, 1, fmt.Sprintf(`
+admin: { listen: ADMIN }
+listeners: { web: { address: "127.0.0.1:0" } }
+routes: [ { key: host } ]
+pools: { default: { owner: available, nodes: [ a=%s, b=%s ], moves: { when: idle, remember: 4s } } }
+`, nodeThatSays(t, "a"), nodeThatSays(t, "b")))
+	var running []string
+	for _, room := range groupNames(0, 100) {
+		var at api.Key
+		if err := json.Unmarshal([]byte(lb.keyAt(t, room)), &at); err != nil {
+			t.Fatal(err)
+		}
+		if at.Homes[0] == "a" && len(running) < 5 && askOnce(lb.addr, room) == "a" {
+			running = append(running, room)
+		}
+	}
+	var meetings sync.WaitGroup
+	ended := make(chan struct{})
+	meetings.Go(func() {
+		tick := time.NewTicker(50 * time.Millisecond)
+		defer tick.Stop()
+		for i := 0; ; i++ {
+			select {
+			case <-ended:
+				return
+			case <-tick.C:
+			}
+			if room := running[i%len(running)]; askOnce(lb.addr, room) != "a" {
+				t.Errorf("%s is in use, and left its node", room)
+			}
+		}
+	})
+	_, waiting, code := lb.roost(t, "nodes", "drain", "a", "--wait", "--timeout", "6s")
+	if code == 0 || !strings.Contains(waiting, "waiting for 5 keys in use") {
+		t.Errorf("drain --wait ended with %d: %s", code, waiting)
+	}
+	for _, room := range groupNames(100, 120) {
+		if got := askOnce(lb.addr, room); got != "b" {
+			t.Errorf("the new room %s is on %s", room, got)
+		}
+	}
+	close(ended)
+	meetings.Wait()
+	lb.must(t, "nodes", "drain", "a", "--wait", "--timeout", "30s")
+	if got := askOnce(lb.addr, running[0]); got != "b" {
+		t.Errorf("an idle room is on %s after the drain", got)
+	}
+}
+
+func TestLargeGroupThatMovesIsNamedInEvents(t *testing.T) {
+	t.Parallel()
+	a, b := startLineNode(t, "a"), startLineNode(t, "b")
+	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available"))
+	var from string
+	for range 300 {
+		from = dialLines(t, lb.addr).node("acme")
+	}
+	eventually(t, patience, func() string {
+		if n := loadOf(lb.status(t), from); n.Connections != 300 {
+			return fmt.Sprintf("%+v", n)
+		}
+		return ""
+	})
+	lb.must(t, "nodes", "drain", from)
+	eventually(t, patience, func() string {
+		events := lb.must(t, "events")
+		for _, want := range []string{"large group moves to another node", "acme", "from=" + from, "cause=drain"} {
+			if !strings.Contains(events, want) {
+				return events
+			}
+		}
+		return ""
+	})
+}

@@ -1,0 +1,177 @@
+package control
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+)
+
+const testGrace = 10 * time.Second
+
+func graceConfig(owner roost.Ownership, nodes string) Configured {
+	cfg := fleetConfig(owner, nodes)
+	cfg.Pools[0].Settings.Moves.Grace, cfg.Pools[0].Settings.Moves.Remember = testGrace, time.Hour
+	return Configured{cfg}
+}
+
+// newGraceFleet has nodes a and b, and no connections yet.
+func newGraceFleet(t *testing.T, ids ...roost.MemberID) *testCluster {
+	c := newTestCluster(t, ids...)
+	c.gossip()
+	c.all(graceConfig(roost.Available, "ab"))
+	c.runFor(6 * time.Second)
+	return c
+}
+
+func (c *testCluster) runFor(d time.Duration) { c.run(int(d / tickEvery)) }
+
+func (c *testCluster) failA(refused bool) {
+	for range 3 {
+		c.all(Probed{roost.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: refused, Reason: "failed"}})
+		c.run(1)
+	}
+}
+
+func (c *testCluster) pool(id roost.MemberID) *roost.PoolView { return &c.balancers[id].snap.Pools[0] }
+
+func (c *testCluster) wantDeadA(when string, want bool) {
+	c.t.Helper()
+	for _, id := range c.ids() {
+		if got := c.pool(id).Liveness.IsDead(0); got != want {
+			c.t.Errorf("%s: %s has node a dead: %v", when, id, got)
+		}
+	}
+}
+
+func TestFailedNodeKeepsItsGroupsForTheGraceTime(t *testing.T) {
+	c := newGraceFleet(t, "lb1", "lb2", "lb3")
+	c.step("lb2", fleetCensus())
+	c.runFor(time.Second)
+	c.failA(true)
+	c.runFor(testGrace - time.Second)
+	c.wantDeadA("within the grace time", false)
+	if n := c.moves("lb3").Nodes[0]; n.Unhealthy != roost.UnhealthyInGrace || n.Connections == 0 || n.Full {
+		t.Errorf("status: %+v", n)
+	}
+	c.runFor(2 * time.Second)
+	c.wantDeadA("after it", true)
+}
+
+func TestNodeWithoutGroupsGetsNoGraceTime(t *testing.T) {
+	c := newGraceFleet(t, "lb1", "lb2")
+	c.failA(true)
+	c.wantDeadA("at once", true)
+}
+
+func TestNodeWithLiveConnectionsIsFullNotDead(t *testing.T) {
+	for _, refused := range []bool{true, false} {
+		c := newGraceFleet(t, "lb1", "lb2", "lb3")
+		c.step("lb3", fleetCensus())
+		live := c.pool("lb3").Nodes[0].Live // only one balancer has connections
+		live.Conns.Store(100)
+		c.runFor(time.Second)
+		c.failA(refused)
+		for range 6 {
+			if !refused { // a node that does not even refuse must show traffic
+				live.Heard.Store(c.now)
+			}
+			c.runFor(testGrace)
+		}
+		c.wantDeadA("with connections", false)
+		if n := c.moves("lb1").Nodes[0]; n.Unhealthy != roost.UnhealthyServing || !n.Full {
+			t.Errorf("refused %v: status %+v", refused, n)
+		}
+		live.Conns.Store(0)
+		c.runFor(testGrace + time.Second)
+		c.wantDeadA("without connections", true)
+	}
+}
+
+func TestOpenConnectionsDoNotKeepASilentNodeAlive(t *testing.T) {
+	c := newGraceFleet(t, "lb1")
+	c.all(fleetCensus())
+	c.pool("lb1").Nodes[0].Live.Conns.Store(100)
+	c.pool("lb1").Nodes[0].Live.Heard.Store(c.now)
+	c.runFor(time.Second)
+	c.failA(false)
+	c.runFor(testGrace + time.Second)
+	c.wantDeadA("after the grace time", true)
+}
+
+// sleepers are keys whose only connection was too short for a census.
+func sleepers(p *roost.PoolView) (keys []roost.KeyHash) {
+	for i := range 100 {
+		keys = append(keys, p.Table.Hash.Sum([]byte{byte(i)}))
+		p.Live.NoteUse(keys[i])
+	}
+	return keys
+}
+
+func (c *testCluster) owners(id roost.MemberID, keys []roost.KeyHash) (owners []roost.NodeRef) {
+	for _, k := range keys {
+		owners = append(owners, c.pool(id).Table.Owner(nil, k))
+	}
+	return owners
+}
+
+func TestSleepersSurviveReplacingEveryBalancer(t *testing.T) {
+	c := newGraceFleet(t, "lb1", "lb2")
+	keys := sleepers(c.pool("lb2"))
+	began := c.owners("lb1", keys)
+	c.runFor(time.Minute)
+	for i, id := range c.ids() {
+		m := c.balancers[id].Member
+		m.Incarnation[1] = byte(i + 1)
+		c.balancers[id] = &testBalancer{Member: m, w: NewWorld(Origin{Self: m})}
+		c.gossip()
+		c.resendAll()
+		c.step(id, graceConfig(roost.Available, "ab"))
+		c.runFor(time.Minute)
+	}
+	c.all(graceConfig(roost.Available, "abc"))
+	c.runFor(time.Minute)
+	if got := c.owners("lb1", keys); !slices.Equal(got, began) || c.pool("lb1").Takers != 3 {
+		t.Errorf("owners were %v, and are %v", began, got)
+	}
+}
+
+func TestSleepersSurviveARestartWithOtherNodes(t *testing.T) {
+	c := newGraceFleet(t, "lb1")
+	b := c.balancers["lb1"]
+	keys := sleepers(c.pool("lb1"))
+	began := c.owners("lb1", keys)
+	origin := b.disk.origin(9)
+	origin.Self.ID, origin.Histories = "lb1", b.w.Histories(c.now)
+	b.w = NewWorld(origin)
+	c.all(graceConfig(roost.Available, "acd"))
+	c.runFor(time.Minute)
+	for i, owner := range c.owners("lb1", keys) {
+		if began[i] == 0 && owner != 0 {
+			t.Fatalf("a sleeping group left node a for node %d", owner)
+		}
+	}
+}
+
+func TestStrictBalancerWithoutStateWaitsForASeed(t *testing.T) {
+	c := newTestCluster(t, "lb1", "lb2")
+	for _, b := range c.balancers {
+		b.w = NewWorld(Origin{Self: b.Member, HasSeeds: true})
+	}
+	c.split = func(a, b roost.MemberID) bool { return true }
+	c.gossip()
+	c.all(graceConfig(roost.Strict, "ab"))
+	c.runFor(time.Minute)
+	if !c.pool("lb1").Minority || c.balancers["lb1"].w.cluster.manifest != nil || !strings.Contains(strings.Join(c.log, "\n"), "leave out gossip.join") {
+		t.Errorf("alone: refuses %v, log %q", c.pool("lb1").Minority, c.log)
+	}
+	c.split = nil
+	c.gossip()
+	c.resendAll()
+	c.runFor(6 * time.Second)
+	if c.agreed(); c.pool("lb1").Minority || c.pool("lb2").Minority {
+		t.Error("two balancers that hear each other refuse clients")
+	}
+}

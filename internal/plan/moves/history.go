@@ -1,0 +1,174 @@
+package moves
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"roost"
+)
+
+// rangeBits is the number of bits of roost.KeyHash.Range.
+const rangeBits = 16
+
+// rangeUse is when a key of a range was last in use.
+type rangeUse struct {
+	index uint16
+	at    int64
+}
+
+// observeRanges adds the ranges of the census to those that are remembered, and forgets the oldest.
+func (p *Planner) observeRanges() {
+	p.noteUse(p.pool.Census.Ranges, p.now, p.now)
+	p.seen = slices.DeleteFunc(p.seen, func(s rangeUse) bool { return p.now-s.at > int64(p.pool.Settings.Remember) })
+}
+
+// noteUse records that ranges were in use at a time. It skips those that are known to have been in use at or after unless.
+func (p *Planner) noteUse(ranges roost.KeyRanges, at, unless int64) {
+	known, i := len(p.seen), 0
+	for _, r := range ranges {
+		for i < known && p.seen[i].index < r {
+			i++
+		}
+		if i == known || p.seen[i].index != r {
+			p.seen = append(p.seen, rangeUse{r, at})
+		} else if p.seen[i].at < unless {
+			p.seen[i].at = at
+		}
+	}
+	if len(p.seen) > known {
+		slices.SortFunc(p.seen, func(a, b rangeUse) int { return cmp.Compare(a.index, b.index) })
+	}
+}
+
+func (p *Planner) lastUse(r uint16) (at int64, remembered bool) {
+	i, found := slices.BinarySearchFunc(p.seen, r, func(s rangeUse, r uint16) int { return cmp.Compare(s.index, r) })
+	if !found {
+		return 0, false
+	}
+	return p.seen[i].at, true
+}
+
+// rememberSlots adds the slots of all remembered ranges to p.used. The range of a key with an exception does not occupy its slot,
+// because that key is elsewhere.
+func (p *Planner) rememberSlots() {
+	t := p.pool.Table
+	elsewhere := map[uint16]bool{}
+	for ex := range exceptions(t) {
+		elsewhere[ex.Key.Range()] = true
+	}
+	known := len(p.used)
+	for _, slot := range p.used {
+		p.slots[slot].remembered = false
+	}
+	for _, s := range p.seen {
+		for slot, end := rescale(uint32(s.index), rangeBits, t.SlotBits); slot < end; slot++ {
+			u := &p.slots[slot]
+			if u.owner == nil {
+				p.used = append(p.used, slot)
+			}
+			if !elsewhere[s.index] {
+				u.remembered, u.usedAt = true, max(u.usedAt, s.at)
+			}
+		}
+	}
+	if len(p.used) > known {
+		slices.Sort(p.used)
+		p.used = slices.Compact(p.used)
+	}
+}
+
+// History is the part of a planner's state that a new process cannot observe: the groups without connections, and those that will
+// return to another node. It is saved in the state directory, and sent to balancers that join.
+type History struct {
+	Pool      roost.PoolID  `json:"Pool"`
+	Hash      roost.KeyHash `json:"Hash"` // of the empty key: it differs if keys are hashed differently
+	SlotBits  uint8         `json:"SlotBits"`
+	Idle      []IdleRanges  `json:"Idle,omitempty"`
+	Displaced []Displaced   `json:"Displaced,omitempty"`
+}
+
+// IdleRanges are key ranges that were last in use about the same time ago. Ages are relative, because clocks may differ.
+type IdleRanges struct {
+	For    time.Duration   `json:"For"`
+	Ranges roost.KeyRanges `json:"Ranges"`
+}
+
+// Displaced are the slots and large groups that will return from one node to another.
+type Displaced struct {
+	At    roost.NodeID    `json:"At"`
+	Home  roost.NodeID    `json:"Home"`
+	Slots []uint32        `json:"Slots,omitempty"`
+	Keys  []roost.KeyHash `json:"Keys,omitempty"`
+}
+
+// ageClasses is how many different ages a History has. They are rounded down, so no group is forgotten early.
+const ageClasses = 16
+
+func (p *Planner) ageStep() int64 { return max(1, int64(p.pool.Settings.Remember)/ageClasses) }
+
+// History returns false if there is nothing to remember.
+func (p *Planner) History() (History, bool) {
+	t := p.pool.Table
+	if len(p.seen) == 0 {
+		return History{}, false
+	}
+	h := History{Pool: t.Pool, Hash: t.Hash.Sum(nil), SlotBits: t.SlotBits}
+	byAge := map[int64]roost.KeyRanges{}
+	for _, s := range p.seen {
+		age := (p.now - s.at) / p.ageStep() * p.ageStep()
+		byAge[age] = append(byAge[age], s.index)
+	}
+	for _, age := range slices.Sorted(maps.Keys(byAge)) {
+		h.Idle = append(h.Idle, IdleRanges{time.Duration(age), byAge[age]})
+	}
+	index := map[[2]*node]int{}
+	p.eachOccupied(func(u *unit, owner *node) {
+		if u.home == nil {
+			return
+		}
+		i, found := index[[2]*node{owner, u.home}]
+		if !found {
+			i = len(h.Displaced)
+			index[[2]*node{owner, u.home}] = i
+			h.Displaced = append(h.Displaced, Displaced{At: p.id(owner), Home: p.id(u.home)})
+		}
+		if d := &h.Displaced[i]; u.key != 0 {
+			d.Keys = append(d.Keys, u.key)
+		} else {
+			d.Slots = append(d.Slots, u.slot)
+		}
+	})
+	return h, true
+}
+
+// Restore adds another planner's history to that of p. It ignores groups that have changed their owner since.
+func (p *Planner) Restore(h History) {
+	t := p.pool.Table
+	if h.Hash != t.Hash.Sum(nil) || h.SlotBits < roost.MinSlotBits || h.SlotBits > roost.MaxSlotBits {
+		return
+	}
+	for _, idle := range h.Idle[:min(len(h.Idle), ageClasses+1)] {
+		at := p.now - int64(max(0, idle.For))
+		p.noteUse(idle.Ranges, at, at-p.ageStep()) // rounding must not make a group younger with every exchange
+	}
+	p.Observe(p.now, p.pool)
+	for _, d := range h.Displaced {
+		at, home := p.byID[d.At], p.byID[d.Home]
+		restore := func(u *unit) {
+			if u != nil && at != nil && home != nil && u.owner == at && u.home == nil {
+				u.home, home.displacedAt, p.displacedAt = home, p.now, p.now
+			}
+		}
+		for _, theirs := range d.Slots {
+			for slot, end := rescale(theirs, h.SlotBits, t.SlotBits); slot < min(end, uint32(len(p.slots))); slot++ {
+				restore(&p.slots[slot])
+			}
+		}
+		for _, k := range d.Keys {
+			restore(p.keys[k])
+		}
+	}
+	p.Observe(p.now, p.pool)
+}

@@ -1,0 +1,285 @@
+package moves
+
+import (
+	"encoding/json"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/plan/place"
+)
+
+func (f *fleet) owners() map[roost.KeyHash]roost.NodeRef {
+	owners := map[roost.KeyHash]roost.NodeRef{}
+	for k := range f.groups {
+		owners[k] = f.Table.Owner(f.Dead, k)
+	}
+	return owners
+}
+
+func (f *fleet) wantOwners(when string, want map[roost.KeyHash]roost.NodeRef) {
+	f.t.Helper()
+	moved := 0
+	for k, owner := range f.owners() {
+		if owner != want[k] {
+			moved++
+		}
+	}
+	if moved > 0 {
+		f.t.Errorf("%s: %d of %d groups have another owner", when, moved, len(want))
+	}
+}
+
+// sleep disconnects one in every n groups, and waits until that is no longer taken for a reconnect.
+func (f *fleet) sleep(n int) {
+	f.run(StepEvery)
+	for i, k := range slices.Sorted(maps.Keys(f.groups)) {
+		if i%n == 0 {
+			f.groups[k] = 0
+		}
+	}
+	f.run(reconnectTime + time.Second)
+}
+
+// setDraining drains a node or ends that. As control does, it closes the node when the planner allows it.
+func (f *fleet) setDraining(node int, draining bool) {
+	f.Nodes[node].Draining, f.in.Nodes[node].Holds = draining, nil
+	if draining {
+		f.count()
+		for range 100 {
+			if f.DelaysDrain(f.in.Nodes[node].ID) {
+				f.run(StepEvery)
+			}
+		}
+		f.in.Nodes[node].Holds = []roost.Hold{{Kind: roost.Draining}}
+	}
+	f.join(0)
+	f.run(StepEvery)
+}
+
+// restart replaces the planner with one that has only the saved history.
+func (f *fleet) restart() {
+	h, _ := f.History()
+	text, err := json.Marshal(h)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	var saved History
+	if err := json.Unmarshal(text, &saved); err != nil {
+		f.t.Fatal(err)
+	}
+	f.Planner = Planner{}
+	f.count()
+	f.Restore(saved)
+}
+
+// shareOfNewKeys is the part of random keys that go to a node.
+func (f *fleet) shareOfNewKeys(node roost.NodeRef) float64 {
+	rnd, n := rand.New(rand.NewPCG(5, 5)), 0
+	for range 6000 {
+		if f.Table.Owner(f.Dead, roost.KeyHash(rnd.Uint64())) == node {
+			n++
+		}
+	}
+	return float64(n) / 6000
+}
+
+func TestReturningNodeGetsExactlyItsOwnGroups(t *testing.T) {
+	for seed := range uint64(5) {
+		f := newFleet(t, seed, 3, append(times(40, 20), 150, 150, 150, 400)...)
+		f.sleep(4)
+		began := f.owners()
+		f.Dead.Dead[0] = 1
+		f.run(time.Minute)
+		if seed%2 == 0 {
+			f.restart()
+		}
+		f.Dead.Dead[0] = 0
+		if f.run(steadyAfter - time.Second); f.loads()[0] != 0 {
+			t.Errorf("seed %d: the node has %d connections before it has proved steady", seed, f.loads()[0])
+		}
+		f.run(time.Minute)
+		f.wantOwners("after the return", began)
+	}
+}
+
+func TestRollingRestartLeavesEveryGroupWhereItBegan(t *testing.T) {
+	for _, pause := range []time.Duration{0, time.Minute} {
+		f := newFleet(t, 1, 3, append(times(60, 3), 150, 300)...)
+		f.sleep(5)
+		began := f.owners()
+		for node := range 3 {
+			f.setDraining(node, true)
+			if f.loads()[node] > 0 {
+				t.Fatalf("node %d is drained with %v", node, f.loads())
+			}
+			if f.Uneven() {
+				t.Errorf("a routine rebalance would start while node %d is drained", node)
+			}
+			f.setDraining(node, false)
+			f.run(pause)
+		}
+		f.run(time.Minute)
+		f.wantOwners("after pauses of "+pause.String(), began)
+	}
+}
+
+func TestSleepingGroupsStayThroughJoinsAndLackOfMemory(t *testing.T) {
+	for _, groups := range []int{100, 5000} {
+		f := newFleet(t, 1, 3, times(groups, 1)...)
+		f.sleep(1)
+		began := f.owners()
+		f.Nodes[0].Memory = 0.76
+		f.run(5 * time.Second)
+		f.Nodes[0].Memory = 0.5
+		f.run(10 * time.Second)
+		f.wantOwners("after lack of memory", began)
+		f.restart()
+		f.join(1)
+		f.run(time.Minute)
+		f.wantOwners("after a restart and a join", began)
+		if got := f.shareOfNewKeys(3); got < 0.2 {
+			t.Errorf("beside %d sleeping groups the new node gets %.2f of new keys", groups, got)
+		}
+	}
+}
+
+func TestGroupsAreForgottenAfterRemember(t *testing.T) {
+	f := newFleet(t, 1, 1, times(10, 1)...)
+	f.sleep(1)
+	for range 8 {
+		if !f.HasGroups("n0000") {
+			t.Fatal("the groups are forgotten early")
+		}
+		f.now += int64(f.Settings.Remember / 8)
+		f.run(StepEvery)
+		f.restart()
+	}
+	f.now += int64(f.Settings.Remember / 8)
+	if f.run(StepEvery); f.HasGroups("n0000") {
+		t.Error("the groups are still remembered")
+	}
+}
+
+func TestNewNodeTakesSleepersOnlyIfNoSlotIsFree(t *testing.T) {
+	f := newFleet(t, 1, 3, times(100_000, 1)...)
+	f.count()
+	for k := range f.groups {
+		f.groups[k] = 0
+	}
+	f.now += int64(reconnectTime)
+	f.count()
+	f.join(1)
+	f.now += int64(steadyAfter)
+	if f.run(time.Second); f.shareOfNewKeys(3) < 0.22 || len(f.moves) > 26_000 || f.scope.Even {
+		t.Errorf("the new node has %.2f of the keys, and %d groups moved", f.shareOfNewKeys(3), len(f.moves))
+	}
+}
+
+func TestFullNodeGetsFewNewGroupsAmongThousands(t *testing.T) {
+	for name, fill := range map[string]Node{"memory": {Memory: 0.8}, "connections": {Unhealthy: roost.UnhealthyServing, Doubted: true}} {
+		f := newFleet(t, 1, 3, times(5000, 2)...)
+		f.Nodes[0] = fill
+		f.run(2 * time.Second)
+		if got := f.shareOfNewKeys(0); got > 0.03 || len(f.moves) > 0 {
+			t.Errorf("%s: the full node gets %.2f of new keys, and %d groups moved", name, got, len(f.moves))
+		}
+	}
+}
+
+func TestFullNodeOfAnEmptyTCPPoolGetsNoGroups(t *testing.T) {
+	for raw, want := range map[bool]bool{true: false, false: true} {
+		f := newFleet(t, 1, 3)
+		f.Raw, f.Nodes[0].Memory = raw, 0.8
+		if f.run(time.Second); f.shareOfNewKeys(0) > 0 != want {
+			t.Errorf("raw %v: the full node gets %.2f of new keys", raw, f.shareOfNewKeys(0))
+		}
+	}
+}
+
+func TestEmptySlotsReturnAfterAShortFailure(t *testing.T) {
+	f := newFleet(t, 1, 3, times(30, 2)...)
+	before := f.Table
+	f.Nodes[0] = Node{Unhealthy: roost.UnhealthyInGrace, Doubted: true}
+	if f.run(3 * time.Second); f.shareOfNewKeys(0) > 0.01 || len(f.moves) > 0 {
+		t.Errorf("the failed node gets %.2f of new keys, and %d groups moved", f.shareOfNewKeys(0), len(f.moves))
+	}
+	f.Nodes[0] = Node{}
+	f.run(10 * time.Second)
+	for slot := range uint32(before.Slots()) {
+		if was, is := before.Row(slot)[0], f.Table.Row(slot)[0]; was != is {
+			t.Fatalf("slot %d was on node %d, and is on %d", slot, was, is)
+		}
+	}
+}
+
+func TestWhenIdleMovesOnlyIdleKeys(t *testing.T) {
+	f := newFleet(t, 1, 3, times(300, 4)...)
+	f.Settings.WhenIdle, f.Settings.Remember = true, 30*time.Second
+	began := f.owners()
+	f.Nodes[0].Draining, f.Nodes[1].Memory = true, 0.97
+	f.join(1)
+	f.run(time.Minute)
+	f.wantOwners("in use", began)
+	if !f.DelaysDrain("n0000") || f.shareOfNewKeys(0) > 0.03 || f.shareOfNewKeys(3) < 0.3 {
+		t.Errorf("new keys: %.2f for the draining node, %.2f for the new one", f.shareOfNewKeys(0), f.shareOfNewKeys(3))
+	}
+	f.sleep(1)
+	f.wantOwners("used a moment ago", began)
+	if f.run(30 * time.Second); f.DelaysDrain("n0000") || slices.Contains(slices.Collect(maps.Values(f.owners())), 0) {
+		t.Error("idle keys stay on the draining node")
+	}
+}
+
+func TestLargeMovesAreReportedWithTheirCause(t *testing.T) {
+	f := newFleet(t, 1, 2, 150)
+	key := slices.Collect(maps.Keys(f.groups))[0]
+	f.Census.Names = map[roost.KeyHash]string{key: "acme"}
+	home := f.Table.Owner(nil, key)
+	from, to := f.in.Nodes[home].ID, f.in.Nodes[1-home].ID
+	want := func(from, to roost.NodeID, cause Cause) {
+		t.Helper()
+		if got := f.TakeLargeMoves(); !slices.Equal(got, []LargeMove{{key, "acme", 150, from, to, cause}}) {
+			t.Errorf("%s: got %v", cause, got)
+		}
+	}
+	f.sleep(1) // as in the grace time of a crashed node
+	f.Dead.Dead[0] = 1 << home
+	f.run(time.Second)
+	want(from, to, Failure)
+	f.groups[key], f.Dead.Dead[0] = 150, 0
+	f.run(10 * time.Second)
+	want(to, from, Return)
+	f.setDraining(int(home), true)
+	want(from, to, Drain)
+}
+
+func TestDividedTableKeepsHomesAndCanBeSent(t *testing.T) {
+	f := newFleet(t, 1, 3, times(500, 1)...)
+	key := slices.Min(slices.Collect(maps.Keys(f.groups)))
+	small := place.Move(f.Table, nil, map[roost.KeyHash]roost.NodeRef{key: (f.Table.Owner(nil, key) + 1) % 3})
+	large := place.Divide(small, 16)
+	for k := range f.groups {
+		if small.Owner(nil, k) != large.Owner(nil, k) {
+			t.Fatalf("key %x has another owner", k)
+		}
+	}
+	if got, err := place.Decode(place.Encode(large)); err != nil || got.Digest != large.Digest {
+		t.Errorf("decode: %v", err)
+	}
+}
+
+func TestNodeThatJoinsDuringAnOutageKeepsAShareAfterIt(t *testing.T) {
+	f := newFleet(t, 1, 3, times(90, 10)...)
+	f.Dead.Dead[0] = 1
+	f.run(time.Second)
+	f.join(1)
+	f.run(2 * time.Minute)
+	f.Dead.Dead[0] = 0
+	if f.run(2 * time.Minute); slices.Min(f.loads()) < 200 {
+		t.Errorf("loads %v", f.loads())
+	}
+}

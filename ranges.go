@@ -1,0 +1,114 @@
+package roost
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"math"
+	"math/bits"
+	"sync/atomic"
+)
+
+// keyRangeBits is how many upper bits of a key's hash select its range. Most tables have fewer slots than that, so ranges still say
+// where groups are after the slots have been divided.
+const (
+	keyRangeBits = 16
+	keyRanges    = 1 << keyRangeBits
+)
+
+// Range returns which of 65,536 equal ranges of hashes k is in.
+func (k KeyHash) Range() uint16 { return uint16(k >> (64 - keyRangeBits)) }
+
+// KeyRanges lists ranges of key hashes in ascending order, each once. See [KeyHash.Range].
+type KeyRanges []uint16
+
+// KeyRangeSet collects ranges without a lock. The zero value is empty.
+type KeyRangeSet struct{ words [keyRanges / 64]atomic.Uint64 }
+
+// Add adds a range. It writes nothing if the set has it already.
+func (s *KeyRangeSet) Add(r uint16) {
+	if word, bit := &s.words[r/64], uint64(1)<<(r%64); word.Load()&bit == 0 {
+		word.Or(bit)
+	}
+}
+
+// Take empties the set and returns what it had.
+func (s *KeyRangeSet) Take() (taken KeyRanges) {
+	for i := range s.words {
+		if s.words[i].Load() == 0 {
+			continue
+		}
+		for word := s.words[i].Swap(0); word != 0; word &= word - 1 {
+			taken = append(taken, uint16(64*i+bits.TrailingZeros64(word)))
+		}
+	}
+	return taken
+}
+
+// Union returns the ranges of both lists. The result may share memory with either.
+func (a KeyRanges) Union(b KeyRanges) KeyRanges {
+	if len(a) == 0 {
+		return b
+	}
+	if len(b) == 0 {
+		return a
+	}
+	both := make(KeyRanges, 0, min(len(a)+len(b), keyRanges))
+	for len(a) > 0 && len(b) > 0 {
+		next := min(a[0], b[0])
+		both = append(both, next)
+		if a[0] == next {
+			a = a[1:]
+		}
+		if b[0] == next {
+			b = b[1:]
+		}
+	}
+	return append(append(both, a...), b...)
+}
+
+// rangeBitmapLen is the length of a bitmap of all ranges. An encoding of any other length is a list of gaps.
+const rangeBitmapLen = keyRanges / 8
+
+// MarshalText writes the gaps between the ranges as varints, or a bitmap if that is no longer, in base64.
+func (a KeyRanges) MarshalText() ([]byte, error) {
+	var b []byte
+	next := 0
+	for _, r := range a {
+		b = binary.AppendUvarint(b, uint64(int(r)-next))
+		next = int(r) + 1
+	}
+	if len(b) >= rangeBitmapLen {
+		b = make([]byte, rangeBitmapLen)
+		for _, r := range a {
+			b[r/8] |= 1 << (r % 8)
+		}
+	}
+	return base64.RawStdEncoding.AppendEncode(nil, b), nil
+}
+
+// UnmarshalText reads what MarshalText wrote.
+func (a *KeyRanges) UnmarshalText(text []byte) error {
+	b, err := base64.RawStdEncoding.AppendDecode(nil, text)
+	if err != nil {
+		return err
+	}
+	*a = nil
+	if len(b) == rangeBitmapLen {
+		for r := range keyRanges {
+			if b[r/8]&(1<<(r%8)) != 0 {
+				*a = append(*a, uint16(r))
+			}
+		}
+		return nil
+	}
+	for next := uint64(0); len(b) > 0; {
+		gap, size := binary.Uvarint(b)
+		if size <= 0 || gap > math.MaxUint16 || next+gap > math.MaxUint16 {
+			return errors.New("invalid list of key ranges")
+		}
+		*a = append(*a, uint16(next+gap))
+		next, b = next+gap+1, b[size:]
+	}
+	return nil
+}
