@@ -101,6 +101,10 @@ bench: ## CPU per request beside HAProxy and nginx, in one interleaved run
 replay: ## cold starts, load and delay beside HAProxy's rule, on the traces in the folder TRACES or on generated ones
 	$(GO) run ./bench/replay -traces '$(TRACES)' $(ARGS)
 
+.PHONY: fleet
+fleet: build ## memory, recovery time and gossip with 10,000 and 100,000 MQTT devices; needs mosquitto and nft; ARGS=-h lists the flags
+	$(GO) run ./bench/fleet -roost bin/roost $(ARGS)
+
 .PHONY: golden
 golden: ## rewrite golden files and transcripts; read the diff
 	$(GO) test $$(grep -rlE 'flag.Bool\("update"' --include='*_test.go' . | xargs -n1 dirname | sort -u) -update
