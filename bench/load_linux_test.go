@@ -57,9 +57,9 @@ func TestLoadAndUpstreamAgreeOnEveryCase(t *testing.T) {
 	}
 }
 
-// steady loads a port until a request finished: a busy machine may need longer for one.
+// steady loads a port until a request has both begun and ended in the measured time, which may take longer on a busy machine.
 func (h *harness) steady(t *testing.T, c Case, port int) (s Sample) {
-	for h.o.seconds = 0.1; s.Requests == 0 && h.o.seconds < 10; h.o.seconds *= 2 {
+	for h.o.seconds = 0.1; (s.Requests == 0 || s.Max == 0) && h.o.seconds < 10; h.o.seconds *= 2 {
 		var err error
 		if s, err = h.once(t, c, port); err != nil {
 			t.Fatalf("%s: %v", c.Name, err)
