@@ -49,7 +49,7 @@ func TestNoHelpHasAnOldWord(t *testing.T) {
 func TestNoTableHasAnOldWord(t *testing.T) {
 	t.Parallel()
 	for _, pattern := range []string{"testdata/golden/*.txt", "../admin/explain/testdata/*.golden",
-		"demo/testdata/*.golden", "top/testdata/*.txt", "../../docs/CONFIGURATION.md"} {
+		"demo/testdata/*.golden", "top/testdata/*.txt", "../../docs/CONFIGURATION.md", "../../docs/SETTINGS.md"} {
 		files, _ := filepath.Glob(pattern)
 		if len(files) == 0 {
 			t.Errorf("no file matches %s", pattern)

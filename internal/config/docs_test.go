@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-const referenceDoc = "../../docs/CONFIGURATION.md"
+const referenceDoc = "../../docs/SETTINGS.md"
 
-// TestTheReferenceTellsEverySetting compares the generated parts of docs/CONFIGURATION.md with the declarations. What
+// TestTheReferenceTellsEverySetting compares the generated parts of docs/SETTINGS.md with the declarations. What
 // the decoder knows is there, and nothing else.
 func TestTheReferenceTellsEverySetting(t *testing.T) {
 	text, err := os.ReadFile(referenceDoc)
@@ -89,7 +89,7 @@ func settingsDoc() string {
 		}
 	}
 	b.WriteByte('\n')
-	return b.String()
+	return strings.ReplaceAll(b.String(), "](#", "](CONFIGURATION.md#") // declarations link to the guide
 }
 
 // children reports whether a setting stands directly in a block.

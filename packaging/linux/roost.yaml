@@ -1,5 +1,5 @@
 # Roost reads this file again when it is saved. 'roost check /etc/roost/roost.yaml' finds mistakes before that.
-# Every setting is in /usr/share/doc/roost/CONFIGURATION.md.
+# Every setting is in /usr/share/doc/roost/SETTINGS.md.
 
 listeners:
   web: { address: ":8080" }
