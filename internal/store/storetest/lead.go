@@ -246,8 +246,8 @@ func leases(t *testing.T, s store.Store) {
 
 // leasesEnd waits for the end of a lease by the store's own clock.
 func leasesEnd(t *testing.T, s store.Store) {
+	start := time.Now() // before the bid, since a busy machine may return it long after the lease began
 	a := lead(t, s, store.Bid{By: incarnation(1), For: brief})
-	start := time.Now() // after it was granted, so that less than all of it is left
 	poll := time.NewTicker(20 * time.Millisecond)
 	defer poll.Stop()
 	const patience = 20 * brief // etcd looks for ended leases twice a second, and gives none below some seconds
