@@ -2,22 +2,23 @@ package roost
 
 import "sync/atomic"
 
-// Why says why an attempt goes to its node. The same words appear in logs, metrics and explain.
+// Why is the reason why a node was chosen for an attempt. Logs, metrics and roost explain use the
+// same names.
 type Why uint8
 
 const (
 	WhyNone      Why = iota
-	WhyHome          // the first home
-	WhyNextHome      // a later home: those before it are at their limit or out
-	WhyPin           // a home given by a pin
+	WhyHome          // the key's first home
+	WhyNextHome      // a later home; earlier ones are at their limit or unavailable
+	WhyPin           // a home set by a pin
 	WhyHot           // one of a hot key's homes
 	WhyMoved         // the home of a moved group
-	WhySuccessor     // no home lives: the first live successor
-	WhySpill         // every home is at its limit: the walk found room
-	WhyLeast         // everything is at its limit: the least loaded
-	WhyBalance       // no key: the better of two
+	WhySuccessor     // the first live successor, because no home is live
+	WhySpill         // a successor with room, because every home is at its limit
+	WhyLeast         // the least loaded node, because all are at their limit
+	WhyBalance       // the better of two nodes, for a request without a key
 	WhyRetry         // an earlier attempt failed
-	WhyPanic         // every node is dead or on hold: tried anyway
+	WhyPanic         // tried although every node is unhealthy or on hold
 )
 
 func (w Why) String() string {
@@ -25,35 +26,36 @@ func (w Why) String() string {
 		"panic"}[w]
 }
 
-// Attempt is one try at one node. It holds no snapshot, so that long connections do not pin old tables.
+// Attempt is one try of an exchange at one node. It does not reference a snapshot, so that long
+// connections do not keep old tables in memory.
 type Attempt struct {
 	Live  *Live
 	Pool  *PoolLive
 	Node  NodeRef
 	ID    NodeID
 	Addr  string
-	Key   KeyHash // 0: the request has none
+	Key   KeyHash // 0 if the request has no key
 	Why   Why
-	Try   uint8 // 0 for the first
-	Fresh bool  // dial: the attempt before met a pooled connection that had gone stale
-	Via   *Way  // nil: directly
+	Try   uint8 // 0 for the first attempt
+	Fresh bool  // dial anew; the last attempt hit a stale pooled connection
+	Via   *Way  // the relaying peer; nil for a direct connection
 	Epoch Epoch
 	Ended bool
-	Port  string // whose address Addr is; "": the node's own
+	Port  string // name of the port in Addr; "" for the node's main address
 
-	KeyCounter *atomic.Uint64 // in Pool, that counts the attempt for Key; nil: none does
+	KeyCounter *atomic.Uint64 // counter in Pool that includes this attempt for Key, or nil
 }
 
-// Tried are the nodes an exchange tried already. The zero value is empty.
+// Tried records the nodes that an exchange has already tried. The zero value is empty.
 type Tried struct {
-	N    uint8 // attempts made
+	N    uint8 // number of attempts made
 	Refs [MaxTries]NodeRef
-	Via  *Way // of the last one
-	Fell bool // a node broke the connection after it was sent the request
+	Via  *Way // relaying peer of the last attempt, or nil
+	Fell bool // a node reset the connection after it was sent the request
 }
 
-// MaxTries bounds the attempts of one exchange: the first, and three more. More would only add latency: with four dead
-// nodes in a row, health has the pool.
+// MaxTries is the maximum number of attempts for one exchange: the first and three retries. More
+// would only add latency, because four failed nodes in a row are a matter for health checking.
 const MaxTries = 4
 
 // Has reports whether r was tried.
@@ -66,7 +68,7 @@ func (t *Tried) Has(r NodeRef) bool {
 	return false
 }
 
-// Add remembers r; beyond MaxTries it is dropped, because no attempt follows.
+// Add records r. Beyond MaxTries it does nothing, because no further attempt follows.
 func (t *Tried) Add(r NodeRef) {
 	if int(t.N) < len(t.Refs) {
 		t.Refs[t.N] = r
@@ -74,47 +76,48 @@ func (t *Tried) Add(r NodeRef) {
 	}
 }
 
-// Forgive lets the node of the last attempt be tried again: what went wrong says nothing about it. The attempt counts.
+// Forgive allows the node of the last attempt to be tried again, because the failure was not the
+// node's fault. The attempt still counts towards the limit.
 func (t *Tried) Forgive() {
 	if t.N > 0 {
 		t.Refs[t.N-1] = NoNode
 	}
 }
 
-// Forgave tells whether the last attempt was forgiven.
+// Forgave reports whether the last attempt was forgiven.
 func (t *Tried) Forgave() bool { return t.N > 0 && t.Refs[t.N-1] == NoNode }
 
-// Stage is how far an attempt came.
+// Stage is how far an attempt progressed.
 type Stage uint8
 
 const (
 	StageConnect Stage = iota // no connection yet
 	StageSend                 // connected; the request may be partly sent
 	StageHead                 // waiting for, or reading, the response head
-	StageBody                 // the response head was passed on
+	StageBody                 // the response head was forwarded
 	StageDone                 // the response is complete
 )
 
-// Fault says what ended an attempt, when something did.
+// Fault is the kind of failure that ended an attempt, if any.
 type Fault uint8
 
 const (
 	NoFault      Fault = iota
 	FaultRefused       // connection refused or reset while connecting
-	FaultConnect       // unreachable, or the connect timeout
+	FaultConnect       // node unreachable, or connect timeout
 	FaultResolve       // the node's name did not resolve
+	// FaultForbidden means that Roost refuses to dial the address (link-local or metadata).
 	FaultForbidden
-	// FaultForbidden: the address is one that Roost refuses to dial (link-local, metadata).
-	FaultTLS          // no TLS with the node: it speaks none, refused ours, or its certificate is not good
-	FaultReset        // the node broke the connection
-	FaultTimeout      // the response head or the next body bytes did not come in time
-	FaultProtocol     // the node's response is not HTTP, or framed wrongly
+	FaultTLS          // the node has no TLS, rejected the handshake, or has a bad certificate
+	FaultReset        // the node reset or closed the connection
+	FaultTimeout      // timeout waiting for the response head or more of the body
+	FaultProtocol     // the response is not HTTP, or its framing is invalid
 	FaultTooLarge     // the node's response head is over the limit
-	FaultClientGone   // the client broke off
+	FaultClientGone   // the client disconnected
 	FaultClientSlow   // the client sent or read too slowly
-	FaultClientFrames // the client's body was framed wrongly
-	FaultLocal        // this balancer is at fault: out of file descriptors and the like
-	FaultRelay        // the balancer through which the node is reached did not reach it, or was not reached itself
+	FaultClientFrames // the request body's framing is invalid
+	FaultLocal        // a failure on this balancer, such as running out of file descriptors
+	FaultRelay        // the relaying peer was unreachable, or could not reach the node
 )
 
 func (f Fault) String() string {
@@ -122,53 +125,55 @@ func (f Fault) String() string {
 		"client_gone", "client_slow", "client_framing", "local", "relay"}[f]
 }
 
-// Outcome is how an attempt ended.
+// Outcome describes how an attempt ended.
 type Outcome struct {
 	Stage    Stage
 	Fault    Fault
-	Status   uint16 // the node's, 0 when none came
-	Reused   bool   // the connection had served before
-	Sent     bool   // anything of the request was sent to the node
-	Answered bool   // anything of the response was sent to the client
-	Busy     bool   // a 503 with Retry-After: the node says that it did not start
-	Nanos    int64  // from the attempt's start to the response head, or to the fault
+	Status   uint16 // the node's response status; 0 if there was no response
+	Reused   bool   // the connection was reused
+	Sent     bool   // some of the request was sent to the node
+	Answered bool   // some of the response was sent to the client
+	Busy     bool   // 503 with Retry-After: the node did not start on the request
+	Nanos    int64  // time from the attempt's start to the response head or the fault
 	Load     Load
 }
 
-// Load is what a node reported of itself on a response; the zero value says nothing.
+// Load is the load that a node reported in a response. The zero value means no report.
 type Load struct {
 	Has      bool
-	Pressure uint16 // 0 takes all, 65535 nothing that another can take
+	Pressure uint16 // from 0 (accepts everything) to 65535 (prefer any other node)
 }
 
-// Refusal says why no attempt can be made.
+// Refusal is the reason why no attempt can be made.
 type Refusal uint8
 
 const (
-	NotRefused    Refusal = iota
-	RefusedEmpty          // the pool has no node
-	RefusedFull           // every node is at its hard limit: wait in the queue
-	RefusedTried          // every node that may be tried was tried
-	RefusedOwner          // the key's owner is out of reach and keys of this pool never spill
-	RefusedForNow         // likewise, and what follows is being agreed: wait for Policy.HoldFor at most, and ask again
+	NotRefused   Refusal = iota
+	RefusedEmpty         // the pool has no node
+	RefusedFull          // every node is at its hard limit; wait in the queue
+	RefusedTried         // every eligible node has been tried
+	RefusedOwner         // the key's owner is unreachable, and the pool is exclusive
+	// RefusedForNow is like RefusedOwner, but the balancers are still agreeing on the owner's
+	// state. The caller should wait for at most Policy.HoldFor and try again.
+	RefusedForNow
 )
 
 func (r Refusal) String() string {
 	return [...]string{"none", "pool_empty", "pool_full", "all_tried", "owner_unreachable", "owner_in_doubt"}[r]
 }
 
-// Step is what follows an outcome.
+// Step is the action to take after an attempt has ended.
 type Step uint8
 
 const (
-	StepDone  Step = iota // the exchange is over; what was answered stands
+	StepDone  Step = iota // the exchange is over; the response stands
 	StepRetry             // make another attempt
-	StepFail              // answer the client with an error of ours, or break off if something was answered
+	StepFail              // send a local error reply, or abort if the response has begun
 )
 
-// Replay says whether a request may be sent again.
+// Replay holds the facts that decide whether a request may be sent again.
 type Replay struct {
-	Idempotent bool // by its method (RFC 9110, 9.2.2)
-	Replayable bool // all of its body so far is still held, or it has none
-	EarlyData  bool // it came with Early-Data: 1 (RFC 8470) and is never sent again
+	Idempotent bool // the method is idempotent (RFC 9110, 9.2.2)
+	Replayable bool // the body so far is still buffered, or there is no body
+	EarlyData  bool // the request has Early-Data: 1 (RFC 8470) and is never resent
 }

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// Roles are what a member does; a process may do both.
+// Roles is the set of a member's roles. A process may have both.
 type Roles uint8
 
 const (
-	Balancer Roles = 1 << iota // takes traffic; may lead
-	Agent                      // speaks for the nodes on its machine
+	Balancer Roles = 1 << iota // serves traffic and may lead
+	Agent                      // announces the nodes on its machine
 )
 
 func (r Roles) String() string {
@@ -25,58 +25,61 @@ func (r Roles) String() string {
 	return strings.Join(all, ",")
 }
 
-// Member is a process of the cluster, as gossip knows it.
+// Member is a process in the cluster, as seen through gossip.
 type Member struct {
 	ID          MemberID    `json:"ID"`
-	Incarnation Incarnation `json:"Incarnation"` // of the process: another one means that the member was restarted
+	Incarnation Incarnation `json:"Incarnation"` // changes when the member restarts
 	Roles       Roles       `json:"Roles"`
-	Addr        string      `json:"Addr"`    // host:port of its gossip
-	Version     string      `json:"Version"` // of Roost, for people
+	Addr        string      `json:"Addr"`    // gossip address, host:port
+	Version     string      `json:"Version"` // Roost version, for display
 
-	// NameTaken says that another process had this one's name before it, and still has it. Such a member does not lead, and is no voter.
+	// NameTaken is set if another process had this member's name first and still has it. Such a
+	// member neither leads nor votes.
 	NameTaken bool `json:"NameTaken"`
 }
 
-// At is how a process is known that shares its name with another one: by its address, too. No name has an @.
+// At returns id qualified with addr, to distinguish processes that share a name. Names never
+// contain an @.
 func (id MemberID) At(addr string) MemberID { return id + "@" + MemberID(addr) }
 
-// Name is the name alone.
+// Name returns id without the address that At adds.
 func (id MemberID) Name() MemberID {
 	name, _, _ := strings.Cut(string(id), "@")
 	return MemberID(name)
 }
 
-// SeedSource is where a member looks up addresses of others. It has one of File, SRV, Command and Bucket.
+// SeedSource is a place where a member looks up the addresses of other members. Exactly one of
+// File, SRV, Command and Bucket is set.
 type SeedSource struct {
-	Text    string // as it is written
+	Text    string // as written in the configuration
 	File    string
 	SRV     string
 	Command []string
-	Dir     string // in which Command runs
+	Dir     string // working directory of Command
 	Bucket  *BucketObject
 }
 
-// SeedStatus is one SeedSource of a MembersStatus.
+// SeedStatus is the status of one SeedSource.
 type SeedStatus struct {
-	Source       string     `json:"source"`                  // without a command's arguments
-	Seeds        int        `json:"seeds"`                   // addresses in its last answer
-	Answered     *time.Time `json:"answered,omitempty"`      // when it last did; left out: not since the start
-	FailingSince *time.Time `json:"failing_since,omitempty"` // what it said last counts meanwhile
-	Problem      string     `json:"problem,omitempty"`       // why it fails
-	Notes        []string   `json:"notes,omitempty"`         // what is wrong although it answers
+	Source       string     `json:"source"`                  // omits a command's arguments
+	Seeds        int        `json:"seeds"`                   // number of addresses in the last result
+	Answered     *time.Time `json:"answered,omitempty"`      // last success; nil if none since startup
+	FailingSince *time.Time `json:"failing_since,omitempty"` // the last result stays in use while failing
+	Problem      string     `json:"problem,omitempty"`       // cause of the failure
+	Notes        []string   `json:"notes,omitempty"`         // problems that do not fail the lookup
 }
 
-// BucketObject names an object in S3, or in a store that speaks its protocol.
+// BucketObject names an object in S3 or in an S3-compatible store.
 type BucketObject struct {
 	Bucket, Key string
-	Region      string // "": the store is asked
+	Region      string // "" to look it up from the store
 	Endpoint    string // http[s]://host[:port]; "": $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or AWS
 }
 
 func (o BucketObject) String() string { return "s3://" + o.Bucket + "/" + o.Key }
 
-// Differences says in what the members are not one, worst first, as this balancer sees it. None: the cluster is whole, or this
-// balancer is alone.
+// Differences describes how the members disagree, as seen by this balancer, most serious first. It
+// returns nil if all members agree or this balancer is alone.
 func (s *MembersStatus) Differences() []string {
 	if len(s.Members) == 0 {
 		return nil
@@ -121,7 +124,7 @@ func (s *MembersStatus) Differences() []string {
 	return lines
 }
 
-// first says where the process is that had this balancer's name before it.
+// first returns a phrase with the address of the process that had the name first, or "".
 func (s *MembersStatus) first(name MemberID) string {
 	for i := range s.Members {
 		if m := &s.Members[i]; m.ID != name && m.ID.Name() == name && !m.NameTaken {
@@ -131,8 +134,9 @@ func (s *MembersStatus) first(name MemberID) string {
 	return ""
 }
 
-// Apart lists the members that are not heard, and of those that are, who serves by another epoch than this balancer, and who has
-// another configuration. What a member has not said yet is no difference.
+// Apart returns the unreachable members, the reachable members whose epoch differs from this
+// balancer's, and those whose configuration differs. A value that a member has not yet reported
+// does not count as a difference.
 func (s *MembersStatus) Apart() (silent, epoch, config []MemberID) {
 	own := ""
 	for i := range s.Members {
@@ -156,7 +160,7 @@ func (s *MembersStatus) Apart() (silent, epoch, config []MemberID) {
 	return silent, epoch, config
 }
 
-// Sentence is the cluster in one sentence, the worst difference first.
+// Sentence summarizes the cluster in one sentence, starting with the most serious difference.
 func (s *MembersStatus) Sentence() string {
 	if len(s.Members) == 0 {
 		return "this balancer is alone"
@@ -189,7 +193,7 @@ func (s *MembersStatus) Sentence() string {
 	}
 }
 
-// maxNames is how many members a sentence names.
+// maxNames is the maximum number of members listed in a sentence.
 const maxNames = 5
 
 func names(who []MemberID) string {

@@ -9,96 +9,116 @@ import (
 	"time"
 )
 
-// Config is the effective configuration: defaults filled in, everything validated. Package config makes it; its
-// documentation gives each default's reason.
+// Config is the effective configuration, validated and with defaults filled in. Package config
+// builds it and documents the reason for each default.
 type Config struct {
-	Cluster   string // name; the default hash key derives from it
+	Cluster   string // cluster name, from which the default hash key is derived
 	Listeners []Listener
-	Routes    []*Route  // all, in order, each as the first listener that takes it runs it
-	Pools     []Pool    // by Route.Pool
-	Services  []Service // by name
+	Routes    []*Route  // all routes in order, each as bound to the first listener that uses it
+	Pools     []Pool    // indexed by Route.Pool
+	Services  []Service // local services, sorted by name
 	Announced []AnnounceRule
-	Render    []Render // files for other programs
+	Render    []Render // files generated for other programs
 	Admin     Admin
 	Log       Log
 	Tracing   Tracing
 	Gossip    Gossip
-	State     string   // directory of what lasts: database, token, socket; "": none, then Store is "memory"
-	Store     string   // "memory", the path of a SQLite database, or the URL of a database that balancers share; it may hold a password
-	Engine    string   // "reactor", "std", or "auto", without effect: there is one engine
-	Loops     int      // event loops, fixed for a process's life; 0: as many as there are CPUs for the process
-	Digest    Digest   // of all it came from: the text, and the environment variables and keys of tokens that it uses
-	Service   Digest   // of cluster, routes and pools alone: balancers of one cluster should have the same. Whoever serves it fills it in
-	Effective []byte   // the whole of it as a YAML file, defaults filled in, secrets left out
-	Files     []string // that it was read from, itself first: a change of any is a reason to reload. No certificates: listeners watch theirs
+	// State is the directory for the database, the token and the socket. If it is empty, Store is
+	// "memory".
+	State string
+	// Store is "memory", the path of a SQLite database, or the URL of a shared database. It may
+	// contain a password.
+	Store  string
+	Engine string // "reactor", "std" or "auto"; has no effect, as there is only one engine
+	Loops  int    // number of event loops, fixed at startup; 0 for one per available CPU
+	// Digest covers all inputs: the text, and the environment variables and token keys that it
+	// uses.
+	Digest Digest
+	// Service is a digest of only the cluster name, routes and pools, which should match on all
+	// balancers of a cluster. The code that serves the configuration sets it.
+	Service Digest
+	// Effective is the whole configuration as YAML, with defaults and without secrets.
+	Effective []byte
+	// Files lists the files that were read, starting with the configuration file. A change to any
+	// of them calls for a reload. Certificates are not included, because listeners watch their own.
+	Files []string
 }
 
-// Gossip is how a balancer finds and hears the others of its cluster.
+// Gossip configures how a balancer finds and communicates with the other members of its cluster.
 type Gossip struct {
-	Member    MemberID // its name among them
-	Listen    string   // host:port; "": it is alone
-	Advertise string   // IP address, with or without port, at which the others reach it; "": found out
-	Join      []string // host:port of some others, or names that stand for several
-	Keys      []Secret // 32 bytes each; the first encrypts, all decrypt. None: the shared store's, or the bucket's
+	Member    MemberID // this balancer's name in the cluster
+	Listen    string   // host:port; "" to run alone
+	Advertise string   // IP address and optional port for peers to use; "" to detect it
+	Join      []string // host:port of some peers; a name may resolve to several
+	// Keys are 32 bytes each. The first encrypts, and all decrypt. If there are none, the keys come
+	// from the shared store or the bucket.
+	Keys []Secret
 
-	Seeds []SeedSource // where more addresses like those of Join are looked up
+	Seeds []SeedSource // sources of further addresses to join
 }
 
-// Listener is an address that takes traffic.
+// Listener is an address that accepts traffic.
 type Listener struct {
-	ID       ListenerID // its place in snapshots, kept over reloads; whoever serves it gives it
-	Name     string
-	Address  string        // host:port, :port or unix:/path
-	Service  ServiceID     // whose program accepts here by itself; the engine does while that cannot start. "": the engine's own
-	Retry    *atomic.Int32 // of a service: seconds for Retry-After, kept by whoever serves it
-	ServedBy string        // the Render whose program listens here, so that Roost does not; "": none
+	ID      ListenerID // index in snapshots, stable across reloads; assigned by the serving code
+	Name    string
+	Address string // host:port, :port or unix:/path
+	// Service is the local service whose program accepts on this address directly. The engine
+	// accepts only while that program cannot start. Service is empty for an ordinary listener.
+	Service  ServiceID
+	Retry    *atomic.Int32 // Retry-After seconds for a local service; updated by the serving code
+	ServedBy string        // name of the Render whose program listens here instead of Roost, or ""
 	TLS      *TLS
 	Settings ListenerSettings
-	Want     []string   // lower-case names of the fields that its routes look at, by slot
-	Hello    bool       // its routes look at the name that a TLS client asks for (with ServesTCP)
-	Routes   []*Route   // those that it takes, in order, bound to its Want
-	ByHost   *HostIndex // of Routes; nil: they are few
+	Want     []string   // lower-case names of the header fields that its routes use, by slot
+	Hello    bool       // its routes use the TLS server name (with ServesTCP)
+	Routes   []*Route   // its routes in order, bound to Want
+	ByHost   *HostIndex // index of Routes; nil if there are few
 }
 
-// ListenProtocol is what a listener's clients speak.
+// ListenProtocol is the protocol that a listener serves.
 type ListenProtocol uint8
 
 const (
 	ServesHTTP ListenProtocol = iota
-	ServesTCP                 // bytes both ways, whatever they mean
+	ServesTCP                 // opaque bytes in both directions
 )
 
-// ListenerSettings are what a listener grants its clients. All are limits or rules; a reload replaces them.
+// ListenerSettings holds the limits and rules for a listener's clients. A reload replaces them.
 type ListenerSettings struct {
-	Protocol      ListenProtocol
-	ProxyProtocol bool          // each connection begins with a PROXY header, which is believed from Trust alone; from elsewhere it is refused
-	MaxConns      int           // connections at once; further ones are refused with 503 and closed. 0: derived from the process's limits
-	MaxStreams    int           // HTTP/2 streams at once on one connection; 0: 128
-	MaxHead       int           // bytes of a request head
-	MaxFields     int           // fields in a head
-	MaxBody       int64         // bytes of a request body; 0: no limit
-	HeadTimeout   time.Duration // absolute, from the first byte of a head to its end
-	IdleTimeout   time.Duration // between requests
-	BodyTimeout   time.Duration // between two reads of a body
-	SendTimeout   time.Duration // a write to the client that makes no progress
-	MinBodyRate   int           // bytes per second, of a request's body and of what the client takes of an answer; 0: any
-	MaxRecord     int           // bytes of data in a TLS record to the client; 0: 16 KiB
-	KeepAlive     time.Duration // silence before TCP probes the client; 0: 15 s; negative: never
-	RedirectPort  uint16        // of HTTPS, where requests in clear text are sent; 0: they are served
-	Trust         []netip.Prefix
-	// Trust lists the networks whose forwarding headers are believed and appended to; from elsewhere they are replaced.
+	Protocol ListenProtocol
+	// ProxyProtocol requires each connection to begin with a PROXY header. Connections from
+	// networks outside Trust are rejected.
+	ProxyProtocol bool
+	// MaxConns limits concurrent connections. Further ones get a 503 and are closed. If it is 0,
+	// the limit is derived from the process's limits.
+	MaxConns     int
+	MaxStreams   int           // concurrent HTTP/2 streams per connection; 0 means 128
+	MaxHead      int           // maximum size of a request head in bytes
+	MaxFields    int           // maximum number of fields in a head
+	MaxBody      int64         // maximum size of a request body in bytes; 0 for no limit
+	HeadTimeout  time.Duration // total time from the first byte of a head to its end
+	IdleTimeout  time.Duration // maximum time between requests
+	BodyTimeout  time.Duration // maximum time between two reads of a body
+	SendTimeout  time.Duration // maximum time without progress in a write to the client
+	MinBodyRate  int           // bytes per second, for request and response bodies; 0 for no minimum
+	MaxRecord    int           // data bytes per TLS record to the client; 0 means 16 KiB
+	KeepAlive    time.Duration // idle time before TCP keepalive probes; 0 means 15 s, negative disables
+	RedirectPort uint16        // HTTPS port to redirect cleartext requests to; 0 to serve them
+	// Trust lists the networks whose forwarding headers are trusted and appended to. Forwarding
+	// headers from other networks are replaced.
+	Trust     []netip.Prefix
 	Forwarded Forwarding
-	Via       string // pseudonym in Via; "" leaves Via out
-	HTTP2     bool   // by ALPN on TLS, by preface in clear
-	HTTP2Only bool   // and nothing else
-	Upgrades  []string
-	// Upgrades lists the protocols a client may switch to, lower case.
-	DebugHeader bool    // answers carry Roost-Why and Roost-Node
-	Trace       bool    // Config.Tracing is on
-	TraceSample float64 // its Sample
+	Via       string // pseudonym for the Via header; "" omits the header
+	HTTP2     bool   // accept HTTP/2, by ALPN on TLS or by preface on cleartext
+	HTTP2Only bool   // accept only HTTP/2
+	// Upgrades lists the protocols that a client may switch to, in lower case.
+	Upgrades    []string
+	DebugHeader bool    // add Roost-Why and Roost-Node to responses
+	Trace       bool    // tracing is enabled in Config.Tracing
+	TraceSample float64 // copy of Config.Tracing.Sample
 }
 
-// Forwarding says which forwarding headers are written.
+// Forwarding selects which forwarding headers are written.
 type Forwarding uint8
 
 const (
@@ -108,51 +128,55 @@ const (
 	ForwardOff                    // none; inbound ones are passed only from trusted networks
 )
 
-// TLS are a listener's certificates, and what it asks of clients; files are read again when they change.
+// TLS holds a listener's certificates and its requirements for clients. Files are reloaded when
+// they change.
 type TLS struct {
 	Certificates []CertFile
 	MinVersion   uint16 // as in crypto/tls
 	ClientAuth   ClientAuth
-	ClientCA     []string // files of the authorities that sign clients' certificates, PEM
-	ClientCRL    []string // files with lists of revoked client certificates
-	Ciphers      []uint16 // suites of TLS 1.2, as in crypto/tls; none: its defaults
-	TicketKeys   []string
-	// TicketKeys are files of keys for session tickets, as nginx has them; the first encrypts, all decrypt. None: the
-	// listener makes its own, and changes them every day.
+	ClientCA     []string // PEM files of the CAs that sign client certificates
+	ClientCRL    []string // files with revocation lists for client certificates
+	Ciphers      []uint16 // TLS 1.2 cipher suites, as in crypto/tls; empty for its defaults
+	// TicketKeys lists files of session ticket keys in nginx's format. The first key encrypts, and
+	// all decrypt. If there are none, the listener generates its own and rotates them daily.
+	TicketKeys []string
 }
 
-// CertFile names a certificate chain and its key, both PEM, and a response of its authority to staple, DER.
+// CertFile names the files of a certificate chain and its key (both PEM), and of an OCSP response
+// to staple (DER).
 type CertFile struct {
 	Cert, Key string
-	OCSP      string // "": none
+	OCSP      string // "" for no stapling
 }
 
-// ClientAuth says what certificate a listener asks of clients. There is none that is asked for and not verified: such a
-// certificate proves nothing, so that nothing could be done with it.
+// ClientAuth selects whether a listener requests client certificates. There is no mode that
+// requests a certificate without verifying it, because such a certificate proves nothing and would
+// be useless.
 type ClientAuth uint8
 
 const (
-	ClientAuthOff      ClientAuth = iota // asks for none
-	ClientAuthOptional                   // verifies the one that is given
-	ClientAuthRequired                   // refuses clients without a good one
+	ClientAuthOff      ClientAuth = iota // do not request a certificate
+	ClientAuthOptional                   // verify a certificate if the client presents one
+	ClientAuthRequired                   // reject clients without a valid certificate
 )
 
-// NodeTLS is how the nodes of a pool are spoken to under TLS. It holds what its files held when the configuration was
-// read: they belong to Config.Files, so that a change of one is a reload. Package pki makes a *tls.Config of it.
+// NodeTLS configures TLS connections to the nodes of a pool. It holds the contents of its files as
+// of when the configuration was read. The files are listed in Config.Files, so changing one calls
+// for a reload. Package pki converts a NodeTLS to a *tls.Config.
 type NodeTLS struct {
-	ServerName string // in the nodes' certificates, and asked for (SNI); "": the host of the node's address
-	Insecure   bool   // certificates are not verified
+	ServerName string // sent as SNI and verified; "" for the host of the node's address
+	Insecure   bool   // skip certificate verification
 	MinVersion uint16 // as in crypto/tls
-	CA         []byte // authorities, PEM; nil: those of the system
-	Cert       []byte // shown to nodes, the chain behind it included, PEM; nil: none
-	Key        Secret // of Cert, PEM
-	ID         Digest // of all above: what has the same ID is the same
+	CA         []byte // CA certificates, PEM; nil for the system's
+	Cert       []byte // client certificate and its chain, PEM; nil if there is none
+	Key        Secret // private key of Cert, PEM
+	ID         Digest // digest of the fields above; equal IDs mean equal settings
 }
 
-// Secret is never printed nor encoded: what holds one may be.
+// Secret is redacted when printed or encoded, so values that contain one are safe to print.
 type Secret []byte
 
-// String hides the secret, and so do GoString and MarshalText.
+// String redacts the secret, as do GoString and MarshalText.
 func (s Secret) String() string { return "redacted" }
 
 // GoString hides the secret.
@@ -161,7 +185,7 @@ func (s Secret) GoString() string { return s.String() }
 // MarshalText hides the secret.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// Fingerprint tells keys of gossip apart without telling them.
+// Fingerprint identifies a gossip key without revealing it.
 func (s Secret) Fingerprint() string {
 	sum := sha256.Sum256(append([]byte("roost gossip key\x00"), s...))
 	return hex.EncodeToString(sum[:6])
@@ -170,73 +194,82 @@ func (s Secret) Fingerprint() string {
 // Pool is a named set of nodes sharing one table and one policy.
 type Pool struct {
 	ID       PoolID
-	Service  ServiceID // whose instances are its nodes, and not in Intent; "": none
+	Service  ServiceID // local service whose instances are the nodes (not listed in Intent), or ""
 	Intent   Intent
-	Sources  []NodeSource // of more nodes than Intent has
+	Sources  []NodeSource // sources of nodes in addition to those in Intent
 	Health   HealthSettings
 	Settings PoolSettings
 
-	// Announced says that agents brought the pool. It has only nodes that passed this balancer's rules, whatever others list.
+	// Announced is set if the pool was created from agents' announcements. Such a pool contains
+	// only nodes that passed this balancer's rules, regardless of which nodes other balancers list.
 	Announced bool
 
-	Ports     map[string]uint16 // of nodes that do not name their own
-	UsedPorts []string          // that routes and probes name, in order. A node that lacks one is left out
+	Ports     map[string]uint16 // named ports for nodes that do not define their own
+	UsedPorts []string          // ports that routes and health checks use, sorted; nodes lacking one are left out
 }
 
-// NodeProtocol is what is spoken to nodes.
+// NodeProtocol is the protocol used for connections to nodes.
 type NodeProtocol uint8
 
 const (
-	ProtocolAuto  NodeProtocol = iota // HTTP/1.1, but gRPC by HTTP/2 with prior knowledge
-	ProtocolHTTP1                     // HTTP/1.1 always
-	ProtocolH2C                       // HTTP/2 always: with prior knowledge in clear text, by ALPN under TLS
+	ProtocolAuto  NodeProtocol = iota // HTTP/1.1, except HTTP/2 with prior knowledge for gRPC
+	ProtocolHTTP1                     // always HTTP/1.1
+	ProtocolH2C                       // always HTTP/2: prior knowledge on cleartext, ALPN on TLS
 )
 
-// RelayUse says when a balancer reaches nodes through another one.
+// RelayUse selects when a balancer reaches nodes through a peer.
 type RelayUse uint8
 
 const (
-	RelayAuto   RelayUse = iota // where else a request would fail: its key has an owner, or no node of the pool is reached
-	RelayAlways                 // also before a key leaves its home
+	// RelayAuto relays only when the request would otherwise fail: its key has an owner, or no node
+	// of the pool is reachable.
+	RelayAuto   RelayUse = iota
+	RelayAlways          // also relay to keep a key on its home
 	RelayOff
 )
 
-// BusyRetry says which requests go to another node after a 503 with Retry-After.
+// BusyRetry selects which requests are retried on another node after a 503 with Retry-After.
 type BusyRetry uint8
 
 const (
-	RetryIdempotent BusyRetry = iota // what may be done twice (RFC 9110, 9.2.2): an application may have done half of it
-	RetryAll                         // POSTs too: function servers mean by it that nothing was started
+	// RetryIdempotent retries only idempotent requests (RFC 9110, 9.2.2), because an application
+	// may already have done part of the work.
+	RetryIdempotent BusyRetry = iota
+	// RetryAll also retries POST requests. Function servers send this response only when nothing
+	// was started.
+	RetryAll
 	RetryNone
 )
 
-// PoolSettings are what requests need to know of their pool.
+// PoolSettings holds the settings of a pool that the request path uses.
 type PoolSettings struct {
 	Protocol       NodeProtocol
-	SendProxy      uint8 // version of the PROXY header that connections to nodes begin with; 0: none
+	SendProxy      uint8 // version of the PROXY header sent to nodes; 0 for none
 	ConnectTimeout time.Duration
-	HeadTimeout    time.Duration // from the request's end to the response head
-	BodyTimeout    time.Duration // between two reads of a response body
-	MaxTries       int           // attempts of one exchange, at most MaxTries
-	MaxInFlight    int           // hard limit on one node of weight one; 0: none
-	QueueLen       int           // requests that may wait for room, over the pool
+	HeadTimeout    time.Duration // maximum time from the end of the request to the response head
+	BodyTimeout    time.Duration // maximum time between two reads of a response body
+	MaxTries       int           // attempts per exchange, at most the constant MaxTries
+	MaxInFlight    int           // hard limit for a node of weight 1; 0 for no limit
+	QueueLen       int           // maximum number of queued requests in the whole pool
 	QueueTimeout   time.Duration
-	IdleConns      int // kept open to one node
+	IdleConns      int // idle connections kept per node
 	IdleTimeout    time.Duration
-	ReplayBody     int // bytes of a request body kept for a retry
+	ReplayBody     int // bytes of a request body buffered for a retry
 	RetryOn503     BusyRetry
-	RetryOnTimeout bool     // what a node did not answer within HeadTimeout is sent to another, when it is idempotent
-	AllowLinkLocal bool     // addresses that Forbidden names are dialled all the same
-	TLS            *NodeTLS // nil: clear text
+	RetryOnTimeout bool     // retry idempotent requests on another node after HeadTimeout
+	AllowLinkLocal bool     // allow dialling addresses that Forbidden reports
+	TLS            *NodeTLS // nil for cleartext
 	Relay          RelayUse
 	Moves          MoveSettings
-	Source         *[]netip.Addr // local addresses from which nodes are dialled; nil: the system chooses
-	NoTry          bool          // while no node is healthy, requests are refused instead of tried on the unhealthy ones
-	Fallback       PoolID        // takes new requests while no node is healthy; "": none
-	NoSpread       bool          // hot keys get no more homes, and limits go by this balancer's requests of the moment alone
+	Source         *[]netip.Addr // local addresses to dial from; nil lets the system choose
+	NoTry          bool          // when no node is healthy, refuse requests instead of trying unhealthy nodes
+	Fallback       PoolID        // pool that takes new requests while no node is healthy, or ""
+	// NoSpread disables extra homes for hot keys, and bases limits only on this balancer's current
+	// requests.
+	NoSpread bool
 }
 
-// HealthKind is how nodes are probed.
+// HealthKind is the kind of health check used for a pool's nodes.
 type HealthKind uint8
 
 const (
@@ -246,78 +279,85 @@ const (
 	HealthMQTT
 )
 
-// HealthSettings say how nodes of a pool are judged.
+// HealthSettings configures the health checks and passive ejection of a pool's nodes.
 type HealthSettings struct {
 	Kind       HealthKind
-	Protocol   NodeProtocol // the pool's; ProtocolH2C is probed by HTTP/2, all others by HTTP/1.1
+	Protocol   NodeProtocol // the pool's protocol; checks use HTTP/2 for ProtocolH2C, else HTTP/1.1
 	Path       string
-	Host       string   // Host of the probe; "": the node's address
-	SendProxy  uint8    // version of the PROXY header that a probe begins with, speaking for itself; 0: none
-	Expect     [][2]int // ranges of statuses that are well
-	MinVersion string   // fnlb's gate: the body is JSON whose "version" is at least this; "": off
+	Host       string   // Host header of the check; "" for the node's address
+	SendProxy  uint8    // version of the PROXY header that a check sends on its own behalf; 0 for none
+	Expect     [][2]int // status ranges that count as healthy
+	MinVersion string   // as in fnlb, the minimum "version" in the JSON body; "" disables
 	Interval   time.Duration
 	Timeout    time.Duration
 	Rise, Fall int
-	SlowStart  time.Duration // from a tenth of the weight to all of it, after a return
-	Burst      int           // 5xx in a row that eject at once; 0: never
-	Eject      time.Duration // how long a passive ejection lasts before probes decide; without probes, before a trial
+	SlowStart  time.Duration // time to ramp from a tenth to full weight after recovery
+	Burst      int           // consecutive 5xx responses that eject a node; 0 disables
+	// Eject is how long a passive ejection lasts. After that, health checks decide, or a trial does
+	// if there are no health checks.
+	Eject time.Duration
 
-	AllowLinkLocal bool     // addresses that Forbidden names are probed all the same
-	TLS            *NodeTLS // the pool's; nil: clear text
-	Port           string   // that is probed, by name; "": the node's own address
+	AllowLinkLocal bool     // allow checking addresses that Forbidden reports
+	TLS            *NodeTLS // the pool's TLS settings; nil for cleartext
+	Port           string   // name of the port to check; "" for the node's main address
 }
 
-// Admin is how operators reach the balancer.
+// Admin configures the balancer's admin interface.
 type Admin struct {
-	Address string // "": off
-	TLS     *TLS   // nil: clear text, then Address is loopback
-	Names   []string
-	// Names are accepted in Host, beside addresses, localhost and the name in Address.
-	Socket      string // path of the unix socket; "": off
-	Token       string // path of the file that holds the bearer token; made when it is not there
-	OpenMetrics bool   // /metrics asks for no token
+	Address string // "" disables it
+	TLS     *TLS   // nil for cleartext, which requires a loopback Address
+	// Names lists the names accepted in the Host header, in addition to IP addresses, localhost and
+	// the name in Address.
+	Names       []string
+	Socket      string // path of the unix socket; "" disables it
+	Token       string // path of the bearer token file, which is created if missing
+	OpenMetrics bool   // /metrics requires no token
 	ShowKeys    ShowKeys
 
-	MetricsAddress string // serves /metrics, /healthz and /readyz alone, in clear text and to everybody; "": off
+	// MetricsAddress serves only /metrics, /healthz and /readyz, in cleartext and without
+	// authentication. It is disabled if empty.
+	MetricsAddress string
 }
 
-// ShowKeys says which of the busiest keys operators see as they are. The others appear as a short hash.
+// ShowKeys selects which of the busiest keys are shown to operators verbatim. The others appear as
+// a short hash.
 type ShowKeys uint8
 
 const (
-	ShowKeysAuto ShowKeys = iota // all but those from cookies and credentials
+	ShowKeysAuto ShowKeys = iota // all except keys from cookies and credentials
 	ShowKeysAll
 	ShowKeysNone
 )
 
-// Log says what is logged and where.
+// Log configures logging.
 type Log struct {
 	Level  string // debug, info, warn, error
 	Format string // text, json
 	Access string // off, stdout, or a file's path
 }
 
-// ServiceID is a service's name in the configuration.
+// ServiceID is the name of a local or announced service.
 type ServiceID string
 
-// Service is a program on this host that is started by its first connection.
+// Service is a local service: a program on this host that Roost starts on its first connection.
 type Service struct {
 	ID          ServiceID
 	Command     []string
-	Dir         string        // working directory; "": that of the configuration file
-	User        string        // name or number, with :group; "": the one that runs Roost
-	Environment []string      // NAME=value, in order of names, beside PATH, HOME, LANG and the like
-	Port        uint16        // that the program binds
-	Min, Max    int           // instances
-	Freeze      time.Duration // after as much silence; 0: never
-	Stop        time.Duration // after as much silence; 0: never
-	Listeners   []string      // addresses whose connections it accepts
+	Dir         string        // working directory; "" for the configuration file's directory
+	User        string        // name or number, with optional :group; "" for Roost's own user
+	Environment []string      // NAME=value, sorted by name; added to PATH, HOME, LANG and the like
+	Port        uint16        // port that the program binds
+	Min, Max    int           // number of instances
+	Freeze      time.Duration // idle time before freezing; 0 for never
+	Stop        time.Duration // idle time before stopping; 0 for never
+	Listeners   []string      // addresses on which the program accepts connections
 	Ready       Readiness
-	StopTimeout time.Duration // from SIGTERM to SIGKILL; 0: 10 s
-	DependsOn   []ServiceID   // services that stop only after this one when Roost ends
+	StopTimeout time.Duration // time from SIGTERM to SIGKILL; 0 means 10 s
+	DependsOn   []ServiceID   // services that stop only after this one when Roost shuts down
 }
 
-// Readiness lists the checks that a program must pass after it has begun to listen. Its clients wait until then.
+// Readiness lists the checks that a program must pass after it has begun to listen. Its clients
+// wait until then.
 type Readiness struct {
 	Delay    time.Duration
 	HTTP     string   // a path that must return a status from 200 to 399
@@ -325,7 +365,8 @@ type Readiness struct {
 	Command  []string // must exit with status 0
 }
 
-// Node is the name of an instance in the pools that use the service, from 1 on. Keys follow it.
+// Node returns the node ID of an instance in the pools that use the service. Instances are numbered
+// from 1. Keys are placed by this ID.
 func (s *Service) Node(instance int) NodeID { return NodeID(fmt.Sprintf("%s-%d", s.ID, instance)) }
 
 // The programs whose configuration Roost can write without a template.
@@ -334,39 +375,39 @@ const (
 	HAProxy = "haproxy"
 )
 
-// Render is a file that Roost keeps up to date for another program.
+// Render describes a file that Roost keeps up to date for another program.
 type Render struct {
-	Name         string // Nginx, HAProxy, or any other with a template
+	Name         string // Nginx, HAProxy, or any other name if there is a template
 	File         string
-	Listeners    []string // that the program serves
-	TemplateFile string   // "": Roost's own text
-	Template     string   // what that file held
-	Socket       string   // of HAProxy's runtime API; "": nodes change by reloads
+	Listeners    []string // listeners that the program serves
+	TemplateFile string   // "" for Roost's built-in output
+	Template     string   // contents of TemplateFile
+	Socket       string   // HAProxy's runtime API socket; "" to apply node changes by reloading
 
-	Test, Reload, Check []string      // commands; nil: the default for Name, if it has one
-	Dir                 string        // where they run
-	Interval            time.Duration // between two reloads, at least
-	Timeout             time.Duration // of each command, and of the wait for the program's answer
+	Test, Reload, Check []string      // commands; nil for Name's default, if there is one
+	Dir                 string        // working directory of the commands
+	Interval            time.Duration // minimum time between two reloads
+	Timeout             time.Duration // limit for each command, and for the program's response
 }
 
-// The states of a RenderStatus.
+// Values of RenderStatus.State.
 const (
-	RenderPending = "pending"  // a change is on its way
-	RenderInForce = "in_force" // the program serves what Roost knows
-	RenderHeld    = "held"     // the file keeps its servers until somebody was heard
-	RenderWaiting = "waiting"  // the file is tested and in place, and the program could not be reloaded
-	RenderFailed  = "failed"   // the file from before stays
-	RenderSilent  = "silent"   // the program took the file, and does not answer by it now
+	RenderPending = "pending"  // a change is being applied
+	RenderInForce = "in_force" // the program runs with the current file
+	RenderHeld    = "held"     // the file keeps its servers until members or node sources respond
+	RenderWaiting = "waiting"  // the file is tested and in place, but the reload failed
+	RenderFailed  = "failed"   // the previous file stays in place
+	RenderSilent  = "silent"   // the program loaded the file, but no longer confirms that it uses it
 )
 
-// RenderStatus is one Render of a Status. Counts are since the start of the process.
+// RenderStatus is the status of one Render. Counts are since the start of the process.
 type RenderStatus struct {
 	Name     string    `json:"name"`
 	File     string    `json:"file"`
 	State    string    `json:"state"`             // pending, in_force, held, waiting, failed, silent
-	Since    time.Time `json:"since"`             // of the state
-	Problem  string    `json:"problem,omitempty"` // what is wrong and what to do
-	Notes    []string  `json:"notes,omitempty"`   // what the file leaves out
+	Since    time.Time `json:"since"`             // time of the last state change
+	Problem  string    `json:"problem,omitempty"` // the problem and how to fix it
+	Notes    []string  `json:"notes,omitempty"`   // items omitted from the file
 	Reloads  uint64    `json:"reloads"`
 	Updates  uint64    `json:"updates"` // changes that needed no reload
 	Failures uint64    `json:"failures"`

@@ -2,15 +2,16 @@ package roost
 
 import "time"
 
-// NodeSource is where a balancer looks up nodes of a pool.
+// NodeSource is a place where a balancer looks up the nodes of a pool.
 type NodeSource struct {
 	Scheme string // dns, srv, docker, consul, kubernetes
-	Name   string // a name in DNS, LABEL=VALUE, a service, or NAMESPACE/SERVICE
-	Port   string // a number, or in Kubernetes a name; "": the source says
-	Query  string // more that a source is asked for, as in a URL
+	Name   string // a DNS name, LABEL=VALUE, a service name, or NAMESPACE/SERVICE
+	Port   string // a number, or a Kubernetes port name; "" to use the port that the source reports
+	Query  string // extra parameters, in URL query syntax
 }
 
-// String returns the source as it is written. It is also the Kind of what the source lists.
+// String returns the node source as written in the configuration. It is also the Source.Kind of the
+// nodes that it lists.
 func (s NodeSource) String() string {
 	text := s.Scheme + ":" + s.Name
 	if s.Port != "" {
@@ -22,71 +23,76 @@ func (s NodeSource) String() string {
 	return text
 }
 
-// SourceStatus is one NodeSource of a PoolStatus.
+// SourceStatus is the status of one NodeSource.
 type SourceStatus struct {
 	Source      string     `json:"source"`
-	Nodes       int        `json:"nodes"`                  // that it lists
-	Answered    *time.Time `json:"answered,omitempty"`     // when it last did; left out: not since the start
-	SilentSince *time.Time `json:"silent_since,omitempty"` // since when it does not answer. What it said last counts
-	Problem     string     `json:"problem,omitempty"`      // why, and what to do
-	Notes       []string   `json:"notes,omitempty"`        // what it lists and can't be used, and why
+	Nodes       int        `json:"nodes"`                  // number of nodes listed
+	Answered    *time.Time `json:"answered,omitempty"`     // last success; nil if none since startup
+	SilentSince *time.Time `json:"silent_since,omitempty"` // the last result stays in use while failing
+	Problem     string     `json:"problem,omitempty"`      // cause of the failure, and how to fix it
+	Notes       []string   `json:"notes,omitempty"`        // unusable entries, with reasons
 }
 
-// Announcement is what an agent says of one service on its machine. Balancers trust none of it until they have checked it.
+// Announcement is an agent's description of one service on its machine. Balancers must validate it
+// before use.
 type Announcement struct {
 	Service  ServiceID `json:"Service"`
 	Domains  []string  `json:"Domains,omitempty"`  // sorted, in lower case
 	Protocol string    `json:"Protocol,omitempty"` // http, h2c or tcp
-	Key      string    `json:"Key,omitempty"`      // as in a route; "": its default
+	Key      string    `json:"Key,omitempty"`      // same syntax as in a route; "" for the default
 	Addr     string    `json:"Addr,omitempty"`     // IP address and port
-	// Signature is of all above, by the service's token. Nil: it has none.
+	// Signature covers the fields above and is made with the service's token. It is nil if the
+	// announcement is unsigned.
 	Signature []byte `json:"Signature,omitempty"`
 
 	Weight   uint32 `json:"Weight,omitempty"`   // as in Node
-	Sleeps   bool   `json:"Sleeps,omitempty"`   // a probe would wake it
-	Since    int64  `json:"Since,omitempty"`    // Unix nanoseconds. Of two that disagree, the earlier one is served
-	Draining int64  `json:"Draining,omitempty"` // since when it is about to go; 0: it stays
-	Down     string `json:"Down,omitempty"`     // why it can take no traffic now
-	Mistake  string `json:"Mistake,omitempty"`  // why the agent cannot use a file. Service is then the name of the file
+	Sleeps   bool   `json:"Sleeps,omitempty"`   // a health check would wake the service
+	Since    int64  `json:"Since,omitempty"`    // Unix nanoseconds; in a conflict the earlier one wins
+	Draining int64  `json:"Draining,omitempty"` // time when draining began; 0 if not draining
+	Down     string `json:"Down,omitempty"`     // why the service cannot take traffic now
+	// Mistake is the reason why the agent cannot use a service file. Service is then the file's
+	// name.
+	Mistake string `json:"Mistake,omitempty"`
 }
 
-// Announcer is a member with all that it announces.
+// Announcer is a member together with its announcements.
 type Announcer struct {
 	Member   Member
-	Heard    bool // else this is what it said last
+	Heard    bool // the member is reachable; if not, Services are its last announcements
 	Services []Announcement
 }
 
-// AnnounceRule allows agents to announce names.
+// AnnounceRule allows agents to announce certain domains.
 type AnnounceRule struct {
 	Domains   []string // each a host, *.host, or * for all
-	Listeners []string // that serve these names
-	Tokens    []Secret // one of them must sign the announcement. None: it needs no signature
-	Pool      Pool     // the settings that each service's pool gets
+	Listeners []string // listeners that serve these domains
+	Tokens    []Secret // one must sign the announcement; if empty, no signature is needed
+	Pool      Pool     // settings for each announced service's pool
 }
 
-// AnnouncedStatus is one service that agents announce.
+// AnnouncedStatus is the status of one announced service.
 type AnnouncedStatus struct {
-	ID       ServiceID       `json:"id"`    // also of its pool
-	State    string          `json:"state"` // served; down: none of its nodes is up; left_out
+	ID       ServiceID       `json:"id"`    // also the ID of its pool
+	State    string          `json:"state"` // served, down (no node is up) or left_out
 	Protocol string          `json:"protocol,omitempty"`
-	Domains  []string        `json:"domains,omitempty"` // that are served
+	Domains  []string        `json:"domains,omitempty"` // domains being served
 	Nodes    []AnnouncedNode `json:"nodes,omitempty"`
 	LeftOut  []LeftOut       `json:"left_out,omitempty"`
 	Warnings []string        `json:"warnings,omitempty"` // such as a domain without a certificate
 }
 
-// AnnouncedNode is one node of an AnnouncedStatus. It is down if its agent or the balancer finds it so.
+// AnnouncedNode is one node of an announced service. It is down if either its agent or the balancer
+// finds it down.
 type AnnouncedNode struct {
-	Address string   `json:"address"` // also its name in the pool
+	Address string   `json:"address"` // also the node's name in the pool
 	From    MemberID `json:"from"`
 	State   string   `json:"state"`            // up, draining, down
-	Reason  string   `json:"reason,omitempty"` // why it is down
+	Reason  string   `json:"reason,omitempty"` // why the node is down
 }
 
-// LeftOut is something that an agent announces and that is not served.
+// LeftOut describes something that an agent announces but that is not served.
 type LeftOut struct {
-	Name   string   `json:"name"` // of a service, a domain or a file
+	Name   string   `json:"name"` // name of a service, a domain or a file
 	From   MemberID `json:"from"`
 	Reason string   `json:"reason"`
 }

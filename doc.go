@@ -1,7 +1,9 @@
-// Package roost has the types that all packages of the project share: requests, nodes, pools, tables, snapshots, configuration.
+// Package roost defines the types shared by all packages of the project: requests, nodes, pools,
+// tables, snapshots and configuration.
 //
-// They are values. The package does no I/O, starts no goroutine and reads no clock. docs/LEXICON.md explains the words.
+// The package does no I/O, starts no goroutines and reads no clock. See docs/LEXICON.md for the
+// terminology.
 //
-// Trap: a [Snapshot] and all it points to are immutable once published, except the counters in [Live] and [PoolLive],
-// which are atomics and outlive snapshots.
+// A [Snapshot] and everything it points to are immutable once published. The exceptions are the
+// counters in [Live] and [PoolLive], which are atomic and outlive snapshots.
 package roost

@@ -1,58 +1,62 @@
 package roost
 
-// Edits are what operators made through the API, beside the configuration: a store keeps them, control folds them into
-// what the configuration says. They are immutable once handed over.
+// Edits are the changes that operators have made through the API. A store persists them, and
+// package control applies them on top of the configuration. They are immutable once passed on.
 type Edits struct {
-	Rev   uint64 // rises by one with each change; 0: nothing was ever changed
+	Rev   uint64 // incremented by each change; 0 if nothing was ever changed
 	Pools map[PoolID]PoolEdits
 
-	// Where balancers share no store, package replica keeps these; elsewhere they are empty.
-	Marks map[EditKey]Stamp // when and by whom each edit that there is or was, was last made or taken back
-	Met   uint64            // the day when they were last merged with another balancer's: its start, Unix nanoseconds
+	// Package replica maintains these fields when balancers share no store. Otherwise they are
+	// empty.
+	Marks map[EditKey]Stamp // time and author of each edit's last change, including its removal
+	Met   uint64            // start of the day of the last merge with a peer's edits, in Unix nanoseconds
 }
 
-// EditKey names one edit in all pools, as stores do.
+// EditKey identifies one edit across all pools. Stores use the same key.
 type EditKey struct {
 	Kind string // node, weight, hold, pin, homes
 	Pool PoolID
-	Name string // of the node; of a pin the SHA-256 of its key in hex; of homes none
+	Name string // the node's name; for a pin, the hex SHA-256 of its key; empty for homes
 }
 
-// PoolEdits are the edits of one pool. A pool that leaves the configuration keeps its own, for the day it returns.
+// PoolEdits are the edits of one pool. They are kept when the pool is removed from the
+// configuration, in case it returns.
 type PoolEdits struct {
-	Nodes   []Node            // added by the API, sorted by id; without Sources and Holds
-	Weights map[NodeID]uint32 // in thousandths, in place of what the node's source says
-	Holds   map[NodeID]Hold   // the operator's hold; a node has at most one of them
-	Pins    []PinIntent       // sorted by key; each beats a pin of the configuration for the same key
-	Homes   uint8             // in place of the configuration's; 0: not set
+	Nodes   []Node            // added through the API, sorted by ID; without Sources and Holds
+	Weights map[NodeID]uint32 // in thousandths; overrides the weight from the node's source
+	Holds   map[NodeID]Hold   // operator holds, at most one per node
+	Pins    []PinIntent       // sorted by key; each overrides a configured pin for the same key
+	Homes   uint8             // overrides the configured number of homes; 0 if not set
 }
 
-// Change is one wish of an operator: [AddNode], [RemoveNode], [SetWeight], [SetHold], [LiftHold], [SetPin], [RemovePin]
-// or [SetHomes].
+// Change is one modification requested by an operator: [AddNode], [RemoveNode], [SetWeight],
+// [SetHold], [LiftHold], [SetPin], [RemovePin] or [SetHomes].
 type Change interface {
-	On() PoolID // the pool that it is about
+	On() PoolID // returns the affected pool
 }
 
-// AddNode lists a node in a pool. Adding one again as it stands changes nothing.
+// AddNode adds a node to a pool. Adding an identical node again has no effect.
 type AddNode struct {
 	Pool PoolID
 	Node Node
 }
 
-// RemoveNode takes back an AddNode. A node that other sources list cannot be removed, only held.
+// RemoveNode undoes an AddNode. A node listed by another source cannot be removed, only put on
+// hold.
 type RemoveNode struct {
 	Pool PoolID
 	Node NodeID
 }
 
-// SetWeight weighs a node, whoever lists it. 0 takes the wish back.
+// SetWeight overrides a node's weight, whichever source lists the node. A weight of 0 removes the
+// override.
 type SetWeight struct {
 	Pool   PoolID
 	Node   NodeID
 	Weight uint32 // thousandths
 }
 
-// SetHold drains a node or takes it down. Force allows it for the last open node of a pool.
+// SetHold drains a node or takes it down. Force allows this even for the last open node of a pool.
 type SetHold struct {
 	Pool  PoolID
 	Node  NodeID
@@ -60,25 +64,25 @@ type SetHold struct {
 	Force bool
 }
 
-// LiftHold takes the operator's hold back; holds of other causes stay.
+// LiftHold removes the operator's hold from a node. Holds with other causes remain.
 type LiftHold struct {
 	Pool PoolID
 	Node NodeID
 }
 
-// SetPin places a key by hand.
+// SetPin sets a key's homes manually.
 type SetPin struct {
 	Pool PoolID
 	Pin  PinIntent
 }
 
-// RemovePin takes back a SetPin.
+// RemovePin undoes a SetPin.
 type RemovePin struct {
 	Pool PoolID
 	Key  string
 }
 
-// SetHomes changes how many homes a key of the pool has. 0 takes the wish back.
+// SetHomes overrides the number of homes per key in a pool. A value of 0 removes the override.
 type SetHomes struct {
 	Pool  PoolID
 	Homes uint8
@@ -93,41 +97,43 @@ func (c SetPin) On() PoolID     { return c.Pool }
 func (c RemovePin) On() PoolID  { return c.Pool }
 func (c SetHomes) On() PoolID   { return c.Pool }
 
-// ChangeError says why a change was not made. Everything stands as before.
+// ChangeError reports why a change was rejected. Nothing has been modified.
 type ChangeError struct {
-	Code string // one of the codes below: stable, for scripts
-	Text string // for people; says what to do
+	Code string // one of the codes below; stable, for use in scripts
+	Text string // human-readable message, including what to do
 }
 
 func (e *ChangeError) Error() string { return e.Text }
 
-// Codes of a ChangeError.
+// Values of ChangeError.Code.
 const (
 	CodeNoPool       = "no_such_pool"
 	CodeNoNode       = "no_such_node"
 	CodeNoPin        = "no_such_pin"
 	CodeNoService    = "no_such_service"
-	CodeListedByFile = "listed_elsewhere" // the node is not the API's to remove
-	CodeLastNode     = "last_node"        // of its pool; Force allows it
-	CodeNodeExists   = "node_exists"      // with other properties, or the address under another name
-	CodeBadChange    = "invalid"          // what it says cannot be: an address, a name, a weight
+	CodeListedByFile = "listed_elsewhere" // the node was not added through the API
+	CodeLastNode     = "last_node"        // the last open node of its pool; Force overrides
+	CodeNodeExists   = "node_exists"      // with other properties, or the same address under another name
+	CodeBadChange    = "invalid"          // an invalid address, name or weight
 	CodeNoMember     = "no_such_member"
-	CodeMemberHeard  = "member_heard"   // one that is heard is not forgotten: it would be back at once
-	CodeRevMoved     = "revision_moved" // somebody else made a change since the caller looked
+	CodeMemberHeard  = "member_heard"   // a reachable member cannot be forgotten; it would rejoin at once
+	CodeRevMoved     = "revision_moved" // another change was made since the caller read the revision
 	CodeStoreAway    = "store_unavailable"
-	CodeEnding       = "ending" // the process drains, or another takes over: ask again in a moment
+	CodeEnding       = "ending" // the process is draining or being replaced; retry shortly
 )
 
-// Listing is what a source beside configuration and API lists in one pool now, such as fnlb's table of nodes. A source
-// that fails keeps its last listing.
+// Listing holds the nodes that one source currently lists for a pool. It is for sources other than
+// the configuration and the API, such as fnlb's node table. If a source fails, its last listing
+// stays in effect.
 type Listing struct {
 	Source Source `json:"Source"`
 	Pool   PoolID `json:"Pool"`
 	Nodes  []Node `json:"Nodes"`
 }
 
-// Preview is what a change would do. Slots and Pins go by [Table.Homes]. Moved, Others and To go by where this balancer sends requests
-// first, so a node that it holds unhealthy has no keys and gets none.
+// Preview describes the effect that a change would have. Slots and Pins are based on [Table.Homes].
+// Moved, Others and To are based on the node that this balancer would try first, so a node that it
+// considers unhealthy has no keys and gains none.
 type Preview struct {
 	ETag  string   `json:"etag" doc:"If-Match for the real change: it fits until something else is changed, or the pool's table or usable nodes differ"`
 	Lines []string `json:"lines" doc:"the same in sentences"`
@@ -144,19 +150,19 @@ type Preview struct {
 	InSteps bool       `json:"in_steps" doc:"the pool has moves: groups with connections follow later, and are not part of moved"`
 }
 
-// KeyCount is a part of a pool's keys in use.
+// KeyCount is a portion of a pool's keys in use.
 type KeyCount struct {
 	Keys  int     `json:"keys"`
 	Share float64 `json:"share" doc:"0 to 1"`
 }
 
-// NodeKeys is what a node would get.
+// NodeKeys counts the keys that a node would receive.
 type NodeKeys struct {
 	Node NodeID `json:"node"`
 	KeyCount
 }
 
-// PinMoved has the homes of a key before and after a change, best first.
+// PinMoved holds the homes of a key before and after a change, in order of preference.
 type PinMoved struct {
 	Key    string   `json:"key" doc:"empty for a login of the web page, which may not list pins"`
 	Before []NodeID `json:"before"`

@@ -5,27 +5,29 @@ import (
 	"math/bits"
 )
 
-// HashAlgo names the function that turns a key into a KeyHash. A number is never given a second meaning.
+// HashAlgo identifies the function that turns a key into a KeyHash. Numbers are never reused.
 type HashAlgo uint8
 
-// SipHash13 is SipHash with one compression and three finalization rounds (Aumasson and Bernstein, 2012; the variant
-// of Rust's and Python's hash tables): keyed, so that a client who does not know the key cannot aim at one slot, and
-// fast enough for the request path.
+// SipHash13 is SipHash with one compression and three finalization rounds (Aumasson and Bernstein,
+// 2012), the variant used by Rust's and Python's hash tables. It is keyed, so a client without the
+// secret cannot target one slot, and it is fast enough for the request path.
 const SipHash13 HashAlgo = 1
 
-// Hash is part of every table: the function and its secret. Changing either moves every key.
-// The key is redacted in every surface.
+// Hash is a table's hash function and its secret. Changing either moves every key. The secret is
+// redacted in all output.
 type Hash struct {
 	Algo HashAlgo
 	Key  [16]byte
 }
 
-// Sum hashes a key's bytes. The result is the same on every platform and in every release (golden vectors in tests).
+// Sum hashes a key. The result is the same on every platform and in every release; tests check it
+// against golden vectors.
 func (h *Hash) Sum(key []byte) KeyHash {
 	return KeyHash(siphash13(binary.LittleEndian.Uint64(h.Key[:8]), binary.LittleEndian.Uint64(h.Key[8:]), key))
 }
 
-// String hides the secret, and so do GoString and MarshalText: a table that is printed or encoded by chance keeps it.
+// String redacts the secret, as do GoString and MarshalText, so that accidentally printing or
+// encoding a table does not leak it.
 func (h Hash) String() string { return "siphash-1-3(redacted)" }
 
 // GoString hides the secret.
@@ -39,7 +41,7 @@ func siphash13(k0, k1 uint64, p []byte) uint64 {
 	v2, v3 := k0^0x6c7967656e657261, k1^0x7465646279746573
 	last := uint64(len(p)) << 56
 	if rest := p[len(p)&^7:]; len(p) >= 8 {
-		last |= binary.LittleEndian.Uint64(p[len(p)-8:]) >> (64 - 8*len(rest)) // its upper bytes are the rest
+		last |= binary.LittleEndian.Uint64(p[len(p)-8:]) >> (64 - 8*len(rest)) // the tail is in the upper bytes
 	} else {
 		for i, c := range rest {
 			last |= uint64(c) << (8 * i)

@@ -6,34 +6,41 @@ import (
 	"time"
 )
 
-// MoveSettings say how the groups of a pool with owners change nodes. A group is all long connections of one key: raw and upgraded ones,
-// event streams and gRPC streams.
+// MoveSettings configures how groups change nodes in an exclusive pool. A group is all long
+// connections of one key: raw and upgraded connections, event streams and gRPC streams.
 type MoveSettings struct {
-	Rate      int           // connections a second that move to one node, over all balancers; 0: connections stay where they are
-	LimitsNew bool          // Rate also bounds all new long connections to a node
-	WhenIdle  bool          // keys in use stay through joins and drains, and requests count as use
-	Every     time.Duration // how often nodes are evened out without a cause; 0: never
-	PerMinute int           // percent of all connections that may move in a minute, except in drains and emergencies
-	Grace     time.Duration // how long the groups of a failed node wait for it
+	// Rate is the number of connections per second that may move to one node, summed over all
+	// balancers. If it is 0, connections are not moved.
+	Rate      int
+	LimitsNew bool          // Rate also limits all new long connections to a node
+	WhenIdle  bool          // keys in use stay put through joins and drains; requests count as use
+	Every     time.Duration // interval of periodic rebalancing; 0 for never
+	PerMinute int           // percent of connections that may move per minute, except in drains and emergencies
+	Grace     time.Duration // how long the groups of a failed node wait for it to recover
 	Remember  time.Duration // how long a group counts as present after its last connection
 }
 
-// Pace is what control lets this balancer do with the long connections of a pool now.
+// Pace holds the current limits, set by package control, for moving a pool's long connections on
+// this balancer.
 type Pace struct {
-	Rate   int  // this balancer's part of MoveSettings.Rate
-	Paused bool // only connections at dead nodes move: another balancer lacks the table, or the network has just healed
+	Rate int // this balancer's share of MoveSettings.Rate
+	// Paused restricts moves to connections at dead nodes. It is set while a peer lacks the table,
+	// and just after a network partition has healed.
+	Paused bool
 }
 
-// MovesStatus is how the groups of a pool are placed, over all balancers that are heard.
+// MovesStatus describes the placement of a pool's groups, summed over all reachable balancers.
 type MovesStatus struct {
-	Rebalance   string `json:"rebalance"`           // idle, running, stopped
-	Connections int    `json:"connections"`         // long ones with a key
-	Strays      int    `json:"strays"`              // of these: not at the owner of their key
-	SplitGroups int    `json:"split_groups"`        // that have strays; counted up to 1,024
-	Waiting     int    `json:"waiting"`             // new connections that wait because of the rate
-	Moved       uint64 `json:"moved"`               // connections that this balancer has sent to another node
-	Paused      bool   `json:"paused"`              // strays stay until balancers agree and the network is calm
-	WhenIdle    bool   `json:"when_idle,omitempty"` // keys in use stay on their nodes
+	Rebalance   string `json:"rebalance"`    // idle, running, stopped
+	Connections int    `json:"connections"`  // long connections that have a key
+	Strays      int    `json:"strays"`       // connections that are not at their key's owner
+	SplitGroups int    `json:"split_groups"` // groups with strays; counted up to 1,024
+	Waiting     int    `json:"waiting"`      // new connections delayed by the rate limit
+	Moved       uint64 `json:"moved"`        // connections that this balancer has moved
+	// Paused is set while strays are left in place until the balancers agree and the network is
+	// stable.
+	Paused   bool `json:"paused"`
+	WhenIdle bool `json:"when_idle,omitempty"` // keys in use stay on their nodes
 
 	Nodes []NodeLoad `json:"nodes"`
 }
@@ -41,15 +48,21 @@ type MovesStatus struct {
 // NodeLoad is one node of a MovesStatus.
 type NodeLoad struct {
 	ID          NodeID  `json:"id"`
-	Connections int     `json:"connections"`      // of the groups that it owns
-	Open        int     `json:"open"`             // long connections that are there now
-	Share       int     `json:"share"`            // what it would have if all were even by weight
-	Memory      float64 `json:"memory,omitempty"` // in use, 0 to 1, as it reports
-	Full        bool    `json:"full,omitempty"`   // it gets no new groups: it is short of memory, or Unhealthy is "serving"
+	Connections int     `json:"connections"`      // connections of the groups that the node owns
+	Open        int     `json:"open"`             // long connections currently open to the node
+	Share       int     `json:"share"`            // the node's fair share by weight
+	Memory      float64 `json:"memory,omitempty"` // fraction in use, as reported by the node
+	// Full is set if the node gets no new groups, because it is short of memory or Unhealthy is
+	// "serving".
+	Full bool `json:"full,omitempty"`
 
-	Groups    int `json:"groups,omitempty"`    // that it owns, connected or remembered; those that share a slot count as one
-	Returning int `json:"returning,omitempty"` // groups that left in a failure or drain, and are about to return to it
-	// Unhealthy says why a node keeps its groups although it fails its health checks: "serving" (its connections are alive) or "grace".
+	// Groups counts the connected and remembered groups that the node owns. Groups that share a
+	// slot count as one.
+	Groups int `json:"groups,omitempty"`
+	// Returning counts the groups that left the node in a failure or drain and are about to return.
+	Returning int `json:"returning,omitempty"`
+	// Unhealthy is the reason why a node keeps its groups although it fails its health checks:
+	// "serving" (its connections are alive) or "grace".
 	Unhealthy string `json:"unhealthy,omitempty"`
 }
 
@@ -59,36 +72,41 @@ const (
 	UnhealthyInGrace = "grace"
 )
 
-// MemoryReport is how much of its memory a node uses, from 0 to 1.
+// MemoryReport holds the fraction of its memory that a node uses, from 0 to 1.
 type MemoryReport struct {
 	Pool PoolID  `json:"Pool"`
 	Node NodeID  `json:"Node"`
 	Used float64 `json:"Used"`
 }
 
-// Census counts the long connections with a key that one balancer has in a pool. It is immutable once handed over.
+// Census counts one balancer's long connections that have a key, for one pool. It is immutable once
+// passed on.
 type Census struct {
-	Pool  PoolID             `json:"Pool"`
-	Slots []uint32           `json:"Slots,omitempty"` // by the upper bits of their keys' hashes; a power of two, at most MaxCensusSlots
-	Keys  map[KeyHash]uint32 `json:"Keys,omitempty"`  // of those, the groups that are large or have an exception
-	Nodes map[NodeID]int     `json:"Nodes,omitempty"` // by where they are, those without a key included
+	Pool PoolID `json:"Pool"`
+	// Slots holds the counts, indexed by the upper bits of the key hash. Its length is a power of
+	// two, at most MaxCensusSlots.
+	Slots []uint32           `json:"Slots,omitempty"`
+	Keys  map[KeyHash]uint32 `json:"Keys,omitempty"`  // counts of the groups that are large or have an exception
+	Nodes map[NodeID]int     `json:"Nodes,omitempty"` // counts by node, including connections without a key
 
-	Ranges KeyRanges          `json:"Ranges,omitempty"` // of the keys that are connected, or were a moment ago
-	Names  map[KeyHash]string `json:"-"`                // the texts of Keys; they stay in this process
+	Ranges KeyRanges          `json:"Ranges,omitempty"` // ranges of the keys that are or recently were connected
+	Names  map[KeyHash]string `json:"-"`                // the text of each of Keys; not sent to peers
 
-	Strays  int       `json:"Strays,omitempty"`  // connections that are not at the owner of their key
-	Split   []KeyHash `json:"Split,omitempty"`   // their keys in order, at most MaxSplit
-	Waiting int       `json:"Waiting,omitempty"` // new connections that wait because of the rate
+	Strays  int       `json:"Strays,omitempty"`  // connections that are not at their key's owner
+	Split   []KeyHash `json:"Split,omitempty"`   // keys of the strays, sorted; at most MaxSplit
+	Waiting int       `json:"Waiting,omitempty"` // new connections delayed by the rate limit
 }
 
 const (
-	// MaxCensusSlots bounds a census at what 1,024 nodes have. Slots of larger tables are counted together with their neighbours.
+	// MaxCensusSlots is the maximum number of slots in a census, which is the table size for 1,024
+	// nodes. In larger tables, neighbouring slots are counted together.
 	MaxCensusSlots = 1 << 16
-	// MaxSplit is how many split groups a census names.
+	// MaxSplit is the maximum number of split groups listed in a census.
 	MaxSplit = 1024
 )
 
-// SumCensuses returns one census for each pool, in the order in which they first appear.
+// SumCensuses adds up the censuses of each pool, and returns the sums in the order in which the
+// pools first appear.
 func SumCensuses(all []Census) (sums []Census) {
 	at := map[PoolID]int{}
 	for _, c := range all {
@@ -107,7 +125,8 @@ func SumCensuses(all []Census) (sums []Census) {
 	return sums
 }
 
-// rangesOfSlots returns all ranges of the slots that have connections. Earlier releases send no ranges.
+// rangesOfSlots returns all ranges of the slots that have connections. Earlier releases send no
+// ranges.
 func rangesOfSlots(slots []uint32) (ranges KeyRanges) {
 	for i, conns := range slots[:min(len(slots), keyRanges)] {
 		for r := i * keyRanges / len(slots); conns > 0 && r < (i+1)*keyRanges/len(slots); r++ {
@@ -140,7 +159,7 @@ func (c *Census) add(o *Census) {
 	c.Split = split[:min(len(split), MaxSplit)]
 }
 
-// Equal reports whether both say the same.
+// Equal reports whether c and o have the same contents, ignoring Names.
 func (c Census) Equal(o Census) bool {
 	sameSlots := len(c.Slots) == len(o.Slots) && (len(c.Slots) == 0 || &c.Slots[0] == &o.Slots[0] || slices.Equal(c.Slots, o.Slots))
 	return sameSlots && c.Pool == o.Pool && c.Strays == o.Strays && c.Waiting == o.Waiting && slices.Equal(c.Split, o.Split) &&
@@ -157,8 +176,9 @@ func addCounts[K comparable, N int | uint32](to, from map[K]N) map[K]N {
 	return to
 }
 
-// Spread returns the counts for so many slots. Nobody knows in which part of a divided slot its connections are, so each gets some.
-// The result must not be changed.
+// Spread returns the counts rescaled to the given number of slots. When a slot is divided, the
+// distribution of its connections is unknown, so each part gets an equal share, rounded up. The
+// caller must not modify the result.
 func (c *Census) Spread(slots int) []uint32 {
 	if len(c.Slots) == slots {
 		return c.Slots

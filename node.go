@@ -12,33 +12,35 @@ import (
 	"time"
 )
 
-// Node is a place traffic can be sent to, as an operator, a file, the API or an agent listed it.
+// Node is a destination for traffic, as listed by an operator, a file, the API or an agent.
 type Node struct {
 	ID      NodeID   `json:"ID"`
 	Addr    string   `json:"Addr"` // host:port, [v6]:port, or unix:/path
 	Zone    string   `json:"Zone"`
 	Weight  uint32   `json:"Weight"`  // thousandths; 1000 is one share
-	Host    MemberID `json:"Host"`    // "": any balancer dials it; else it is reached through this member
-	Sleeps  bool     `json:"Sleeps"`  // nothing listens until woken: a refusal is not death
+	Host    MemberID `json:"Host"`    // member through which the node is reached; "" if any balancer dials it
+	Sleeps  bool     `json:"Sleeps"`  // not listening until woken, so a refused connection is not a failure
 	Sources []Source `json:"Sources"` // the node exists while at least one source lists it
 	Holds   []Hold   `json:"Holds"`
 
-	Ports  map[string]uint16 `json:"Ports,omitempty"`  // more ports on the host of Addr, by the names that routes and probes use
-	Public string            `json:"Public,omitempty"` // host at which clients reach it when they are redirected; "": that of Addr
+	Ports  map[string]uint16 `json:"Ports,omitempty"`  // additional named ports on the host of Addr
+	Public string            `json:"Public,omitempty"` // host for redirected clients; "" for the host of Addr
 }
 
 const (
 	// WeightOne is the weight of an ordinary node, in thousandths.
 	WeightOne = 1000
-	// MaxWeight bounds a node's weight at a thousand ordinary nodes: no machine is more, and placement's products of
-	// weights, slots and logarithms stay within 64 bits.
+	// MaxWeight limits a node's weight to that of a thousand ordinary nodes. No real machine needs
+	// more, and the limit keeps the placement's products of weights, slots and logarithms within 64
+	// bits.
 	MaxWeight = 1000 * WeightOne
 )
 
-// MaxName bounds names of nodes, zones and ports: they stand in every log line and metric. It is also the limit of a DNS label.
+// MaxName is the maximum length of node, zone and port names, which appear in every log line and
+// metric. It equals the limit of a DNS label.
 const MaxName = 63
 
-// IsName reports whether s can name a node, a zone or a port.
+// IsName reports whether s is a valid name for a node, a zone or a port.
 func IsName(s string) bool {
 	for i := range len(s) {
 		c := s[i]
@@ -50,10 +52,10 @@ func IsName(s string) bool {
 	return s != "" && len(s) <= MaxName
 }
 
-// maxHost is the longest name that DNS can hold (RFC 1035, 2.3.4).
+// maxHost is the maximum length of a DNS name (RFC 1035, 2.3.4).
 const maxHost = 253
 
-// IsHostName reports whether s is a name that can be looked up, in lower case.
+// IsHostName reports whether s is a lower-case host name that can be looked up.
 func IsHostName(s string) bool {
 	odd := func(r rune) bool {
 		return r != '-' && r != '_' && r != '.' && (r < '0' || r > '9') && (r < 'a' || r > 'z')
@@ -61,7 +63,8 @@ func IsHostName(s string) bool {
 	return s != "" && len(s) <= maxHost && !strings.ContainsFunc(s, odd)
 }
 
-// IsPublicHost reports whether s can be Node.Public: a host name, or the IP address of one machine without brackets.
+// IsPublicHost reports whether s is valid for Node.Public: a host name, or a unicast IP address
+// without brackets.
 func IsPublicHost(s string) bool {
 	ip, err := netip.ParseAddr(s)
 	if err != nil {
@@ -70,30 +73,33 @@ func IsPublicHost(s string) bool {
 	return ip.Zone() == "" && !ip.IsUnspecified() && !ip.IsMulticast()
 }
 
-// Source says who lists a node. A source that fails keeps its last answer.
+// Source identifies a source that lists a node. If the source fails, its last result stays in
+// effect.
 type Source struct {
 	Kind string   `json:"Kind"` // flag, file, api, lb_nodes, agent, or the text of a NodeSource
 	From MemberID `json:"From"`
-	Rev  uint64   `json:"Rev"` // the later of two listings has the higher one; 0: nobody knows
+	Rev  uint64   `json:"Rev"` // higher in later listings; 0 if unknown
 }
 
-// HoldKind is what a hold does to its node.
+// HoldKind is the effect of a hold on its node.
 type HoldKind uint8
 
 const (
-	Draining HoldKind = iota + 1 // keeps what it has, gets nothing new
-	Down                         // gets nothing
+	Draining HoldKind = iota + 1 // keeps open connections, gets no new traffic
+	Down                         // gets no traffic
 )
 
-// Hold is a cause that keeps a node out; each cause lifts only its own, so an agent's return never lifts an operator's.
+// Hold keeps a node out of service. Each cause lifts only its own hold, so a returning agent never
+// lifts an operator's hold.
 type Hold struct {
 	Kind     HoldKind      `json:"Kind"`
 	Cause    string        `json:"Cause"` // operator, agent, memory, leader
 	Since    Stamp         `json:"Since"`
-	Deadline time.Duration `json:"Deadline"` // 0: none
+	Deadline time.Duration `json:"Deadline"` // 0 for no deadline
 }
 
-// CutAt is when the hold's deadline passes, in Unix nanoseconds: what is still open at the node then is ended.
+// CutAt returns the hold's deadline in Unix nanoseconds, if it has one. Anything still open at the
+// node is closed at that time.
 func (h Hold) CutAt() (at int64, ok bool) {
 	if h.Deadline <= 0 {
 		return 0, false
@@ -101,10 +107,11 @@ func (h Hold) CutAt() (at int64, ok bool) {
 	return int64(min(h.Since.Wall, uint64(math.MaxInt64-h.Deadline))) + int64(h.Deadline), true
 }
 
-// Stamp orders operators' intents where no shared store does: a hybrid logical clock, then the writer.
+// Stamp orders operators' edits when there is no shared store. It is a hybrid logical clock, with
+// the writer as the tie-breaker.
 type Stamp struct {
 	Wall  uint64   `json:"Wall"`  // Unix nanoseconds
-	Count uint64   `json:"Count"` // of stamps at one Wall
+	Count uint64   `json:"Count"` // orders stamps with the same Wall
 	By    MemberID `json:"By"`
 }
 
@@ -113,14 +120,14 @@ func (s Stamp) Compare(t Stamp) int {
 	return cmp.Or(cmp.Compare(s.Wall, t.Wall), cmp.Compare(s.Count, t.Count), cmp.Compare(s.By, t.By))
 }
 
-// Verdict is what health says of a node.
+// Verdict is a node's health state.
 type Verdict uint8
 
 const (
-	Unproven Verdict = iota // never probed yet: served like Well, so that a start does not wait for the first probe
+	Unproven Verdict = iota // not checked yet; treated like Well, so startup need not wait for a check
 	Well
-	Ailing // half weight
-	Dead   // no traffic, except in panic
+	Ailing // degraded: gets half its weight
+	Dead   // unhealthy: gets no traffic unless no node is healthy
 )
 
 func (v Verdict) String() string {
@@ -135,8 +142,8 @@ func (v Verdict) String() string {
 	return "unproven"
 }
 
-// Health is the word that operators read: checking, healthy, degraded or unhealthy. String is the older word, which JSON keeps as
-// "verdict".
+// Health returns the name shown to operators: checking, healthy, degraded or unhealthy. String
+// returns the older name, which JSON still has as "verdict".
 func (v Verdict) Health() string {
 	switch v {
 	case Well:
@@ -149,7 +156,8 @@ func (v Verdict) Health() string {
 	return "checking"
 }
 
-// HealthOf translates what Verdict.String returns to what Verdict.Health does. It leaves other words as they are.
+// HealthOf converts a result of Verdict.String to the corresponding result of Verdict.Health. Other
+// strings are returned unchanged.
 func HealthOf(verdict string) string {
 	for v := Unproven; v <= Dead; v++ {
 		if v.String() == verdict {
@@ -159,7 +167,8 @@ func HealthOf(verdict string) string {
 	return verdict
 }
 
-// Duty is what operators and the leader say of a node. It is derived from holds and the roster, never stored.
+// Duty is a node's admin state, as set by operators and the leader. It is derived from the holds
+// and the roster, and is never stored.
 type Duty uint8
 
 const (
@@ -181,7 +190,7 @@ func (d Duty) String() string {
 	return "up"
 }
 
-// DutyOf derives a node's duty from its holds: the strongest one wins.
+// DutyOf derives a node's admin state from its holds. The strongest hold wins.
 func DutyOf(holds []Hold) Duty {
 	d := Up
 	for _, h := range holds {
@@ -195,10 +204,10 @@ func DutyOf(holds []Hold) Duty {
 	return d
 }
 
-// MaxPorts is how many named ports a node may have.
+// MaxPorts is the maximum number of named ports per node.
 const MaxPorts = 16
 
-// ParsePorts reads ports as flags have them: mqtt=1883,web=8080.
+// ParsePorts parses named ports in the flag syntax, such as "mqtt=1883,web=8080".
 func ParsePorts(text string) (map[string]uint16, error) {
 	ports := map[string]uint16{}
 	for part := range strings.SplitSeq(text, ",") {
@@ -215,7 +224,7 @@ func ParsePorts(text string) (map[string]uint16, error) {
 	return ports, CheckPorts(ports)
 }
 
-// CheckPorts says why a node cannot have these ports.
+// CheckPorts returns an error if ports is not a valid set of named ports for a node.
 func CheckPorts(ports map[string]uint16) error {
 	if len(ports) > MaxPorts {
 		return fmt.Errorf("there are %d ports; a node has at most %d", len(ports), MaxPorts)
@@ -231,7 +240,8 @@ func CheckPorts(ports map[string]uint16) error {
 	return nil
 }
 
-// MainPort returns the port for an address that was given without one: the probed one, else the first by name; 0 if there is none.
+// MainPort returns the port to use for an address given without one. This is the health-checked
+// port, or else the first port by name, or 0 if there are no ports.
 func MainPort(ports map[string]uint16, probed string) uint16 {
 	if port, ok := ports[probed]; ok || len(ports) == 0 {
 		return port
@@ -239,13 +249,14 @@ func MainPort(ports map[string]uint16, probed string) uint16 {
 	return ports[slices.Min(slices.Collect(maps.Keys(ports)))]
 }
 
-// NodePorts are the addresses of a node beside its own. They are immutable.
+// NodePorts holds a node's addresses other than its main one. It is immutable.
 type NodePorts struct {
 	Public string            // as Node.Public
-	Addrs  map[string]string // host:port by the name of the port
+	Addrs  map[string]string // host:port by port name
 }
 
-// PortsOf returns nil for a node with one address. pool has the ports of nodes that do not name their own.
+// PortsOf returns the additional addresses of n, or nil if it has none. pool holds the default
+// ports for nodes that do not define their own.
 func PortsOf(n *Node, pool map[string]uint16) *NodePorts {
 	if n.Public == "" && len(n.Ports)+len(pool) == 0 {
 		return nil
@@ -263,7 +274,8 @@ func PortsOf(n *Node, pool map[string]uint16) *NodePorts {
 	return p
 }
 
-// AddrOf returns the address of a named port, or "" if the node has none of that name. Without a name it is the node's own.
+// AddrOf returns the address of a named port, or "" if the node has no such port. For an empty name
+// it returns the node's main address.
 func (n *NodeView) AddrOf(port string) string {
 	if port == "" {
 		return n.Addr
@@ -274,24 +286,25 @@ func (n *NodeView) AddrOf(port string) string {
 	return n.Ports.Addrs[port]
 }
 
-// Forbidden reports whether Roost refuses to dial a: link-local addresses (RFC 3927, RFC 4291 2.5.6) and the metadata
-// services that clouds put there, and the one that Amazon serves on a unique local address. Whoever can name a node
-// must not thereby read the credentials of the machine that Roost runs on. Loopback and private addresses are fine:
-// that is where nodes live.
+// Forbidden reports whether Roost refuses to dial a. This covers link-local addresses (RFC 3927,
+// RFC 4291 2.5.6), where clouds put their metadata services, and Amazon's metadata service on a
+// unique local address. Permission to add a node must not give access to the credentials of the
+// machine that Roost runs on. Loopback and private addresses are allowed, because nodes usually
+// have them.
 //
-// Trap: ask when dialling, of the resolved address. A name that was harmless when it was configured may resolve to
-// anything later (DNS rebinding).
+// Call Forbidden at dial time, with the resolved address. A name that was harmless when it was
+// configured may later resolve to anything (DNS rebinding).
 func Forbidden(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	return a.IsLinkLocalUnicast() || a == metadataIPv6()
 }
 
-// metadataIPv6 is fd00:ec2::254, the instance metadata service over IPv6.
+// metadataIPv6 returns fd00:ec2::254, the IPv6 address of the instance metadata service.
 func metadataIPv6() netip.Addr {
 	return netip.AddrFrom16([16]byte{0: 0xfd, 2: 0x0e, 3: 0xc2, 14: 0x02, 15: 0x54})
 }
 
-// Target is a node to probe, and how.
+// Target is a node to health-check, with the settings for the check.
 type Target struct {
 	Pool     PoolID
 	Node     NodeID
@@ -299,14 +312,14 @@ type Target struct {
 	Settings HealthSettings
 }
 
-// ProbeResult is what one probe found.
+// ProbeResult is the result of one health check.
 type ProbeResult struct {
 	Pool    PoolID
 	Node    NodeID
-	Addr    string // that was probed: a result for an address that the node no longer has is dropped
+	Addr    string // address checked; the result is dropped if the node's address has changed
 	OK      bool
-	Refused bool    // the node's machine answered, though not well: the way there works
-	Reason  string  // why not, in words for operators
+	Refused bool    // the check failed, but the node's machine responded and so is reachable
+	Reason  string  // why the check failed, for operators
 	At      int64   // Unix nanoseconds
-	Memory  float64 // in use, up to 1, as its answer said; 0: it did not
+	Memory  float64 // fraction in use, as reported in the response; 0 if not reported
 }

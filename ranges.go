@@ -9,30 +9,30 @@ import (
 	"sync/atomic"
 )
 
-// keyRangeBits is how many upper bits of a key's hash select its range. Most tables have fewer slots than that, so ranges still say
-// where groups are after the slots have been divided.
+// keyRangeBits is the number of upper bits of a key's hash that select its range. Most tables have
+// fewer slots than there are ranges, so ranges still locate groups after slots are divided.
 const (
 	keyRangeBits = 16
 	keyRanges    = 1 << keyRangeBits
 )
 
-// Range returns which of 65,536 equal ranges of hashes k is in.
+// Range returns the index of the range that contains k, out of 65,536 equal hash ranges.
 func (k KeyHash) Range() uint16 { return uint16(k >> (64 - keyRangeBits)) }
 
-// KeyRanges lists ranges of key hashes in ascending order, each once. See [KeyHash.Range].
+// KeyRanges lists ranges of key hashes in ascending order, without duplicates. See [KeyHash.Range].
 type KeyRanges []uint16
 
 // KeyRangeSet collects ranges without a lock. The zero value is empty.
 type KeyRangeSet struct{ words [keyRanges / 64]atomic.Uint64 }
 
-// Add adds a range. It writes nothing if the set has it already.
+// Add adds a range. It does not write to memory if the range is already in the set.
 func (s *KeyRangeSet) Add(r uint16) {
 	if word, bit := &s.words[r/64], uint64(1)<<(r%64); word.Load()&bit == 0 {
 		word.Or(bit)
 	}
 }
 
-// Take empties the set and returns what it had.
+// Take empties the set and returns its contents.
 func (s *KeyRangeSet) Take() (taken KeyRanges) {
 	for i := range s.words {
 		if s.words[i].Load() == 0 {
@@ -67,10 +67,12 @@ func (a KeyRanges) Union(b KeyRanges) KeyRanges {
 	return append(append(both, a...), b...)
 }
 
-// rangeBitmapLen is the length of a bitmap of all ranges. An encoding of any other length is a list of gaps.
+// rangeBitmapLen is the length of a bitmap of all ranges. An encoding of any other length is a list
+// of gaps.
 const rangeBitmapLen = keyRanges / 8
 
-// MarshalText writes the gaps between the ranges as varints, or a bitmap if that is no longer, in base64.
+// MarshalText encodes the ranges in base64, as varints of the gaps between them or as a bitmap,
+// whichever is shorter. A tie goes to the bitmap.
 func (a KeyRanges) MarshalText() ([]byte, error) {
 	var b []byte
 	next := 0
@@ -87,7 +89,7 @@ func (a KeyRanges) MarshalText() ([]byte, error) {
 	return base64.RawStdEncoding.AppendEncode(nil, b), nil
 }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText decodes the output of MarshalText.
 func (a *KeyRanges) UnmarshalText(text []byte) error {
 	b, err := base64.RawStdEncoding.AppendDecode(nil, text)
 	if err != nil {

@@ -2,31 +2,31 @@ package roost
 
 import "net/netip"
 
-// MaxWant is how many request fields the routes of one listener may look at together.
+// MaxWant is the maximum number of distinct header fields that the routes of one listener may use.
 const MaxWant = 16
 
-// MaxCaptures is how many captures one path pattern may have.
+// MaxCaptures is the maximum number of captures in a path pattern.
 const MaxCaptures = 8
 
-// Request is what routes and keys look at. Its strings are views into an engine's buffer and die with the call that
-// got them; whoever keeps one copies it.
+// Request holds the parts of a request that routes and keys use. Its strings point into an engine's
+// buffer and are valid only during the call that receives them. Copy a string to keep it.
 type Request struct {
 	Method, Scheme string
-	Host           string // authority, lower case not assumed; without the port it is Hostname
+	Host           string // authority, in any case; may include a port
 	Target         string // raw request target, origin or asterisk form
 	SNI            string
 	Path           string // set by route.Match: the target's path with only unreserved octets decoded
 	Query          string // set by route.Match: raw, without '?'
 	Want           [MaxWant]string
-	Has            uint16              // bit i: Want[i] is present
+	Has            uint16              // bit i is set if Want[i] is present
 	Captures       [MaxCaptures]string // set by route.Match for the route it returns
-	Client         netip.Addr          // after the trust setting was applied
-	Cert           *CertNames          // the client's certificate, when one was verified
-	First          string              // what a raw connection, a body or the messages of a WebSocket began with, as far as it was read
-	TLVs           string              // of the PROXY header that the connection began with, as on the wire
+	Client         netip.Addr          // client address after applying the trusted proxies
+	Cert           *CertNames          // the client's verified certificate, or nil
+	First          string              // bytes read so far of a raw connection, a body or WebSocket messages
+	TLVs           string              // TLVs of the connection's PROXY header, in wire format
 }
 
-// CertNames are a verified client certificate's names.
+// CertNames holds the names in a verified client certificate.
 type CertNames struct {
 	CommonName string
 	Orgs       []string
@@ -34,54 +34,55 @@ type CertNames struct {
 	DNS        []string
 	URIs       []string
 	Emails     []string
-	SPIFFE     string // trust domain and path of a valid SPIFFE ID, without spiffe://; "": it has none
+	SPIFFE     string // trust domain and path of a valid SPIFFE ID, without spiffe://; "" if none
 }
 
-// Key is what must stay together. Bytes alias the request view or a scratch buffer and die with them.
+// Key identifies requests that must go to the same nodes. Bytes points into the Request or a
+// scratch buffer, and is valid only as long as they are.
 type Key struct {
-	Hash  KeyHash // by the table's Hash; 0 until computed
+	Hash  KeyHash // computed with the table's Hash; 0 until then
 	Bytes []byte
 }
 
-// ProtoTCP is Record.Proto of a raw connection. It has no method, target or status.
+// ProtoTCP is the Record.Proto of a raw connection. Such a record has no method, target or status.
 const ProtoTCP = "TCP"
 
-// Record is one finished exchange, or raw connection, for the access log, metrics and events. Its strings and bytes are
-// views that die with the call that hands it over.
+// Record describes a finished exchange or raw connection, for the access log, metrics and events.
+// Its strings and byte slices are valid only during the call that receives it.
 type Record struct {
 	Start      int64 // Unix nanoseconds
 	Listener   ListenerID
-	Route      *Route // nil: none matched
+	Route      *Route // nil if no route matched
 	Pool       PoolID
-	Key        []byte   // nil: none
-	Node       NodeID   // of the last attempt
-	Via        MemberID // through which that went; "": directly
+	Key        []byte   // nil if there is no key
+	Node       NodeID   // node of the last attempt
+	Via        MemberID // peer that relayed the last attempt; "" if direct
 	Why        Why
-	Tries      uint8 // attempts made
+	Tries      uint8 // number of attempts made
 	Spilled    bool
 	Panic      bool
 	Upgraded   bool
-	Aborted    bool      // the answer was broken off
-	Moved      bool      // the client was sent away, to connect again
-	MoveCause  MoveCause // of an open connection that was moved
-	MovedTo    NodeID    // where to; "": to another balancer, or to any node
+	Aborted    bool      // the response was cut short
+	Moved      bool      // the client was made to reconnect
+	MoveCause  MoveCause // set if an open connection was moved
+	MovedTo    NodeID    // destination of the move; "" for another balancer or any node
 	Proto      string
 	Method     string
 	Host       string
 	Target     string
 	Client     netip.Addr
-	ClientPort uint16 // 0: unknown, as when Client is from a forwarding header
+	ClientPort uint16 // 0 if unknown, as when Client comes from a forwarding header
 	Status     uint16
-	Reason     string // code of an answer of ours, "" when the node answered
-	Cause      string // for operators: what went wrong, in words; "" when nothing did
-	Fault      Fault  // of the last attempt
-	ClosedBy   Closer // of a long connection
+	Reason     string // code of a local reply; "" if the node responded
+	Cause      string // description of the error for operators; "" if there was none
+	Fault      Fault  // fault of the last attempt
+	ClosedBy   Closer // set for long connections
 	BytesIn    int64  // body bytes from the client
 	BytesOut   int64  // body bytes to the client
-	Nanos      int64  // from the head's first byte to the answer's last
-	NodeNanos  int64  // the last attempt, until its response head
-	Queued     int64  // nanoseconds spent waiting for room
-	Wait       int64  // nanoseconds that the call waited inside the node, as it reported (XXX-FXLB-WAIT); 0: it did not
+	Nanos      int64  // time from the first byte of the request to the last of the response
+	NodeNanos  int64  // duration of the last attempt, up to its response head
+	Queued     int64  // nanoseconds spent in the queue
+	Wait       int64  // nanoseconds queued inside the node, from XXX-FXLB-WAIT; 0 if not reported
 	TraceID    TraceID
 }
 
@@ -100,13 +101,13 @@ func (c Closer) String() string { return [...]string{"none", "client", "node", "
 type MoveCause uint8
 
 const (
-	MovedByRebalance MoveCause = iota + 1 // any change of owner that has no other cause
+	MovedByRebalance MoveCause = iota + 1 // any change of owner without a more specific cause
 	MovedByPin
 	MovedByDrain
-	MovedByKeyChange // a look_up file gives the client another group
+	MovedByKeyChange // a look_up file assigned the client to another group
 	MovedByFailure
 	MovedByRemoval
-	MovedByDown // also a drain's deadline
+	MovedByDown // also used when a drain's deadline passes
 	MovedByShutdown
 )
 
@@ -114,27 +115,28 @@ func (c MoveCause) String() string {
 	return [...]string{"none", "rebalance", "pin", "drain", "key_changed", "failure", "removed", "down", "shutdown"}[c]
 }
 
-// Tracing says where spans are sent.
+// Tracing configures the export of spans.
 type Tracing struct {
-	Endpoint    string            // the URL that takes OTLP over HTTP; it may hold a password. "": tracing is off
-	Headers     map[string]Secret // for each request to it
+	Endpoint    string            // OTLP/HTTP URL, which may contain a password; "" disables tracing
+	Headers     map[string]Secret // sent with each export request
 	ServiceName string
-	Sample      float64 // the share of requests without a trace for which one begins, 0 to 1
+	Sample      float64 // fraction of untraced requests that start a trace, 0 to 1
 }
 
-// TraceID and SpanID are those of W3C Trace Context. Zero is none.
+// TraceID and SpanID are the identifiers of W3C Trace Context. The zero value means none.
 type (
 	TraceID [16]byte
 	SpanID  [8]byte
 )
 
-// Trace is what the spans of a sampled exchange need beside its Record.
+// Trace holds the data, in addition to the Record, that is needed to build the spans of a sampled
+// exchange.
 type Trace struct {
-	Parent   SpanID // the client's span; zero: the trace begins here
-	Span     SpanID // of the exchange
-	Flags    byte   // of traceparent
+	Parent   SpanID // the client's span; zero if the trace starts here
+	Span     SpanID // span of the whole exchange
+	Flags    byte   // trace flags of traceparent
 	Key      KeyHash
-	Attempts [MaxTries]AttemptSpan // the first Record.Tries of them were made
+	Attempts [MaxTries]AttemptSpan // the first Record.Tries entries are valid
 }
 
 // AttemptSpan is one attempt of a sampled exchange.
@@ -142,8 +144,8 @@ type AttemptSpan struct {
 	Span       SpanID
 	Node       NodeID
 	Addr       string
-	Start, End int64  // Unix nanoseconds; End is 0 while the attempt lasts
-	Status     uint16 // the node's; 0: none came
+	Start, End int64  // Unix nanoseconds; End is 0 while the attempt is in progress
+	Status     uint16 // the node's response status; 0 if there was no response
 	Why        Why
 	Fault      Fault
 }

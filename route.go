@@ -2,8 +2,9 @@ package roost
 
 import "time"
 
-// Route is a rule, compiled: a match, and how to find the key in what matched. It is data, not code, so that a snapshot
-// can be compared, printed and explained. Package route compiles and runs it.
+// Route is a compiled routing rule: a match, and the ways to extract a key from a matching request.
+// It is data rather than code, so that a snapshot can be compared, printed and explained. Package
+// route compiles and evaluates it.
 type Route struct {
 	Name      string
 	Pool      PoolRef
@@ -11,13 +12,13 @@ type Route struct {
 	Match     Match
 	Keys      []KeyProgram // tried in order; the first that yields a key wins
 	OnMissing OnMissing
-	Port      string    // of the nodes, by name; "": their own address
-	Redirect  *Redirect // nil: a client whose group moves is closed
+	Port      string    // name of the node port to use; "" for the node's main address
+	Redirect  *Redirect // if nil, a client is disconnected when its group moves
 
-	DefaultKey bool // it is for an announced service that names no key
+	DefaultKey bool // the route is for an announced service that specifies no key
 }
 
-// Reads reports whether a key of the route has a part from that source.
+// Reads reports whether any key of the route has a part that comes from the given source.
 func (r *Route) Reads(from KeySource) bool {
 	for i := range r.Keys {
 		for j := range r.Keys[i].Ops {
@@ -29,20 +30,20 @@ func (r *Route) Reads(from KeySource) bool {
 	return false
 }
 
-// ReadsMessage reports whether a key of the route may be in a client's first message.
+// ReadsMessage reports whether the route may take its key from a client's first message.
 func (r *Route) ReadsMessage() bool { return r.Reads(FromMQTT) || r.Reads(FromJSON) }
 
-// Match selects requests. Every part that is set must hold.
+// Match selects requests. A request must satisfy every part that is set.
 type Match struct {
-	Host    string   // exact, or "*.example.com"; "" any. Compared without port and case
-	Hosts   []string // further ones, beside Host: one of all must be the request's. None when Host is ""
+	Host    string   // exact, "*.example.com", or "" for any; port and case are ignored
+	Hosts   []string // alternatives to Host; empty if Host is ""
 	Path    []Segment
-	Text    string   // the path pattern as written; "" any path
-	Methods []string // case-sensitive (RFC 9110, 9.1); none: any. GET takes HEAD too
+	Text    string   // the path pattern as written; "" for any path
+	Methods []string // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
 	Fields  []FieldMatch
 }
 
-// HostCount is how many hosts a match names; 0: it takes any.
+// HostCount returns the number of hosts in m, or 0 if m matches any host.
 func (m *Match) HostCount() int {
 	if m.Host == "" {
 		return 0
@@ -50,7 +51,7 @@ func (m *Match) HostCount() int {
 	return 1 + len(m.Hosts)
 }
 
-// HostAt returns the i-th host that a match names.
+// HostAt returns the i-th host of m.
 func (m *Match) HostAt(i int) string {
 	if i == 0 {
 		return m.Host
@@ -58,11 +59,11 @@ func (m *Match) HostAt(i int) string {
 	return m.Hosts[i-1]
 }
 
-// FieldMatch asks for a request field.
+// FieldMatch requires a header field in the request.
 type FieldMatch struct {
 	Want  int    // slot in Request.Want
 	Name  string // lower case
-	Exact string // "" means: present
+	Exact string // required value; if "", the field only has to be present
 }
 
 // Segment is one part of a path pattern, between slashes.
@@ -70,16 +71,19 @@ type Segment struct {
 	Literal string // normalised; set when Capture is -1
 	Capture int    // slot in Request.Captures, or -1
 	Name    string // the capture's name
-	Rest    bool   // only the last. {name...}: the rest of the path, slashes included; * when Capture is -1: the path before it, too
+	// Rest is valid only in the last segment, and matches the rest of the path, including slashes.
+	// It stands for {name...}, or for * if Capture is -1. A * also matches the path that precedes
+	// it.
+	Rest bool
 }
 
-// OnMissing says what to do with a request that has no key.
+// OnMissing selects how a request without a key is handled.
 type OnMissing uint8
 
 const (
-	MissingBalance  OnMissing = iota // the better of two nodes
-	MissingReject                    // 400 key_missing
-	MissingClientIP                  // the client's address is the key
+	MissingBalance  OnMissing = iota // pick the better of two nodes
+	MissingReject                    // reply with 400 key_missing
+	MissingClientIP                  // use the client's address as the key
 )
 
 func (o OnMissing) String() string {
@@ -92,25 +96,32 @@ func (o OnMissing) String() string {
 	return "balance"
 }
 
-// MaxKey bounds a key's bytes; what is longer is cut there. Equal requests still come together, and a scratch buffer of
-// this size never grows. Names of tenants, functions and rooms are far shorter.
+// MaxKey is the maximum length of a key in bytes. Longer keys are truncated, which still sends
+// equal requests to the same nodes, and means that a scratch buffer of this size never grows. Names
+// of tenants, functions and rooms are far shorter.
 const MaxKey = 4096
 
-// MaxFirst bounds how many of a raw connection's first bytes a key may look at: they are waited for and held.
+// MaxFirst is the maximum number of a raw connection's first bytes that a key may use. The engine
+// has to wait for and buffer these bytes.
 const MaxFirst = 4096
 
-// MaxMessage is the same for a CONNECT of MQTT and for JSON. Either may be longer, if its key is within so many bytes.
+// MaxMessage is the equivalent of MaxFirst for an MQTT CONNECT or a JSON message. The message may
+// be longer if its key lies within this many bytes.
 const MaxMessage = 64 << 10
 
-// KeyProgram yields a key or nothing: the values of its parts one after another. A part without a value: no key.
+// KeyProgram builds a key by concatenating the values of its parts. It yields no key if any part
+// has no value.
 type KeyProgram struct {
-	Ops    []KeyOp
-	Regexp Matcher // over the parts' text; nil: all of it. Else its first group, or the whole match when it has none
+	Ops []KeyOp
+	// Regexp, if not nil, is applied to the concatenated parts. The result is its first group, or
+	// the whole match if it has no groups.
+	Regexp Matcher
 	Text   string  // as written
-	Lookup *Lookup // of what the above yield; nil: that is the key
+	Lookup *Lookup // maps the result to the key; if nil, the result is the key
 }
 
-// Unverified tells that the key rests on a JWT whose signature nobody checks: the client may claim what it likes.
+// Unverified reports whether the key depends on a JWT whose signature is not checked. A client can
+// then claim any key.
 func (p *KeyProgram) Unverified() bool {
 	for i := range p.Ops {
 		if p.Ops[i].From == FromJWT && p.Ops[i].Verify == nil {
@@ -126,66 +137,70 @@ type KeySource uint8
 const (
 	FromLiteral KeySource = iota // Name is the text
 	FromPath                     // the whole path
-	FromCapture                  // Index: the capture
-	FromSegment                  // Index: path segment, 0-based; negative counts from the end
+	FromCapture                  // Index is the capture's slot
+	FromSegment                  // Index is the 0-based path segment; negative counts from the end
 	FromHost                     // without port, lower case
 	FromMethod
-	FromQuery    // Name: the parameter
-	FromField    // Index: slot in Request.Want
-	FromCookie   // Index: slot of "cookie"; Name: the cookie
-	FromJWT      // Name: the claim, Token: where the token is
+	FromQuery    // Name is the query parameter
+	FromField    // Index is the slot in Request.Want
+	FromCookie   // Index is the slot of "cookie", and Name is the cookie
+	FromJWT      // Name is the claim, and Token locates the token
 	FromClientIP // Request.Client, without zone
 	FromSNI      // lower case
-	FromCert     // Name: which of the names in the client's verified certificate, as Request.Cert has them
-	FromBytes    // Request.First: from Index to End or, with End 0, up to Name, which is a delimiter
-	FromProxyTLV // Index: the type, or two of them in two bytes, the second inside the first
-	FromMQTT     // Request.First is a CONNECT. Index: which field; Name: the user property
-	FromJSON     // Request.First is JSON. Name: the path
+	FromCert     // Name selects one of the names in Request.Cert
+	FromBytes    // Request.First from Index to End or, if End is 0, up to the delimiter Name
+	FromProxyTLV // Index is the type, or two types in two bytes, the second nested in the first
+	FromMQTT     // Request.First is a CONNECT; Index is the field, and Name the user property
+	FromJSON     // Request.First is JSON, and Name is the path
 )
 
 // KeyOp is one part of a key program.
 type KeyOp struct {
 	From   KeySource
 	Index  int
-	End    int // FromBytes: one behind the last
+	End    int // for FromBytes, the exclusive end offset
 	Name   string
-	Field  string // the request field whose slot Index is, lower case; "" when none is looked at
+	Field  string // lower-case name of the header field in slot Index; "" if none is used
 	Token  Token
-	Verify Verifier // FromJWT; nil: the claim is used unverified
+	Verify Verifier // for FromJWT; if nil, the claim is used unverified
 }
 
-// Token says where a request carries its JWT. The field is its KeyOp's.
+// Token locates the JWT in a request. The header field is given by the enclosing KeyOp.
 type Token struct {
 	From KeySource // FromField, FromCookie or FromQuery
-	Name string    // the cookie or parameter
+	Name string    // name of the cookie or query parameter
 }
 
-// Matcher is a compiled regular expression, of RE2's linear time. *regexp.Regexp has this method.
+// Matcher is a compiled regular expression that runs in linear time, as in RE2. *regexp.Regexp
+// implements it.
 type Matcher interface {
 	FindSubmatchIndex(b []byte) []int
 }
 
-// Verifier checks a JWT's signature and its times at now (Unix seconds).
+// Verifier checks a JWT's signature and its time claims at now (Unix seconds).
 type Verifier interface {
 	Verify(token string, now int64) bool
 }
 
-// Lookup turns what a client says, such as its serial number, into its key. It has a File or a URL.
+// Lookup maps a value sent by a client, such as its serial number, to its key. Either File or URL
+// is set.
 type Lookup struct {
 	File   string
-	Groups map[string]string // what the file held when the configuration was read
+	Groups map[string]string // contents of File when the configuration was read
 
 	URL     string
-	Timeout time.Duration // of one call
-	Cache   time.Duration // after which an answer is asked for again
+	Timeout time.Duration // timeout for one request to URL
+	Cache   time.Duration // how long a result is cached before it is refreshed
 }
 
-// Redirect says how the clients of a route are told their node. With neither Text nor Ask, in the words of their protocol.
+// Redirect configures how a route's clients are sent the address of their node. If neither Text nor
+// Ask is set, their protocol's own redirect mechanism is used.
 type Redirect struct {
 	Text    string        // with the placeholders {node.name}, {node.host}, {node.port}, {node.address}, {key} and {balancer}
 	Ask     string        // URL of the user's callback
-	Timeout time.Duration // of one call of it; 0: two seconds
-	AtStart bool          // every new client is told at once, and not only when its group moves
-	// Balancer is host:port at which clients reach the balancers; "": what the client has connected to.
+	Timeout time.Duration // timeout for one callback; 0 means two seconds
+	AtStart bool          // redirect every new client at once, not only when its group moves
+	// Balancer is the host:port at which clients reach the balancers. If it is empty, the address
+	// that the client connected to is used.
 	Balancer string
 }

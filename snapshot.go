@@ -7,15 +7,17 @@ import (
 	"time"
 )
 
-// Snapshot is all that one request needs, behind one atomic pointer. It is immutable but for the live counters.
+// Snapshot holds everything that a request needs, behind one atomic pointer. It is immutable except
+// for the live counters.
 type Snapshot struct {
 	Seq       uint64
 	Config    Digest
-	Listeners []ListenerView // by ListenerID; one that was never in use, or not any more, is zero
-	Pools     []PoolView     // by PoolRef
+	Listeners []ListenerView // indexed by ListenerID; unused entries are zero
+	Pools     []PoolView     // indexed by PoolRef
 }
 
-// Listener is the listener id as requests see it; where the snapshot has none, the zero view.
+// Listener returns the view of the listener with the given id, or a zero view if the snapshot has
+// none.
 func (s *Snapshot) Listener(id ListenerID) *ListenerView {
 	if int(id) >= len(s.Listeners) {
 		return &ListenerView{}
@@ -23,158 +25,186 @@ func (s *Snapshot) Listener(id ListenerID) *ListenerView {
 	return &s.Listeners[id]
 }
 
-// ListenerView is a listener as requests see it.
+// ListenerView is the request path's view of a listener.
 type ListenerView struct {
 	Name     string
 	Address  string // as configured
 	Settings ListenerSettings
-	Routes   []*Route      // in order; the first match wins
-	ByHost   *HostIndex    // of Routes; nil: all of them are looked at
-	Retired  bool          // out of the configuration: its connections finish what they have, and then close
-	Want     []string      // lower-case names of the fields that routes look at, by slot; at most MaxWant
-	Retry    *atomic.Int32 // nil, or a service's: who gets here came while its program can't start, and may try again after so many seconds
-	Hello    bool          // routes look at the name that a TLS client asks for: without terminating TLS, its ClientHello is waited for
+	Routes   []*Route   // in order; the first match wins
+	ByHost   *HostIndex // index of Routes; if nil, all routes are tried
+	Retired  bool       // removed from the configuration; connections finish their work and close
+	Want     []string   // lower-case names of the header fields that routes use, by slot; at most MaxWant
+	// Retry is non-nil only for a local service's listener, and holds the seconds for Retry-After.
+	// The engine gets such a listener's clients only while the service's program cannot start.
+	Retry *atomic.Int32
+	// Hello is set if routes use the TLS server name. A listener that does not terminate TLS then
+	// waits for the ClientHello.
+	Hello bool
 }
 
-// HostIndex finds the routes of a listener that may take a host. Package route makes it, and reads it.
+// HostIndex finds the routes of a listener that may match a host. Package route builds and reads
+// it.
 type HostIndex struct {
-	Names  map[string]RouteSpan // by host, in the form of Match.Host
-	Others RouteSpan            // routes that take any host, or have to be asked
-	Places []uint32             // in ListenerView.Routes; in order within a span
-	Stars  [4]uint64            // bit n: there is a name that begins with a star, and n bytes follow
+	Names  map[string]RouteSpan // keyed by host, in the form of Match.Host
+	Others RouteSpan            // routes that match any host or must be checked individually
+	Places []uint32             // indexes into ListenerView.Routes, ascending within a span
+	Stars  [4]uint64            // bit n is set if some name is a star followed by n bytes
 }
 
-// RouteSpan is a part of HostIndex.Places.
+// RouteSpan is a range of HostIndex.Places.
 type RouteSpan struct{ From, To uint32 }
 
-// PoolView is a pool as requests see it.
+// PoolView is the request path's view of a pool.
 type PoolView struct {
 	ID       PoolID
 	Table    *Table
-	Liveness *Liveness // agreed deaths
+	Liveness *Liveness // nodes that the balancers agree are dead
+	// Nodes is indexed by NodeRef and has the same length as Table.Roster.
 	Nodes    []NodeView
-	// Nodes is indexed by NodeRef and as long as Table.Roster.
 	Weight   uint64 // sum of the weights of nodes that take new requests, in thousandths
-	Takers   int    // how many nodes take new requests
+	Takers   int    // number of nodes that take new requests
 	Live     *PoolLive
 	Settings PoolSettings
 
 	Pace     Pace
-	Minority bool // owners are Strict, and this balancer is on the side of a split that must not route keys
+	Minority bool // ownership is Strict, and this side of a partition must not route keys
 }
 
-// Spreads reports whether hot keys get more homes, and balancers share the loads of the nodes.
+// Spreads reports whether hot keys get extra homes and balancers exchange node loads.
 func (p *PoolView) Spreads() bool {
 	return !p.Settings.NoSpread && p.Table.Policy.Owner == Shared && len(p.Nodes) > 1
 }
 
-// NodeView is a node as requests see it.
+// NodeView is the request path's view of a node.
 type NodeView struct {
-	ID      NodeID
-	Addr    string
-	Weight  uint32 // effective, in thousandths: share, halved while ailing, ramped in slow start; 0 takes nothing new
+	ID   NodeID
+	Addr string
+	// Weight is the effective weight in thousandths: the node's share, halved while it is degraded
+	// and ramped up during slow start. A node with weight 0 gets no new traffic.
+	Weight  uint32
 	Verdict Verdict
 	Duty    Duty
-	Cut     bool // an operator took it down, or its drain's deadline passed: what is still open there is ended
-	Barred  bool // the table names it, but no valid announcement does: it gets nothing new, not even as the last resort
+	Cut     bool // taken down by an operator or past its drain deadline; open connections are closed
+	Barred  bool // in the table but not validly announced; gets no new traffic, even as a last resort
 	Live    *Live
-	Via     *Way       // nil: directly
-	Ports   *NodePorts // nil: it has Addr alone
+	Via     *Way       // the relaying peer; nil for direct connections
+	Ports   *NodePorts // nil if Addr is the only address
 }
 
-// Way is how a node is reached that this balancer cannot reach by itself: through another one that can.
+// Way identifies the peer that relays connections to a node that this balancer cannot reach
+// directly.
 type Way struct {
 	Member MemberID
 	Pool   PoolID
 	Node   NodeID
-	Port   string // its name; "": the node's own address. Snapshots leave it empty
+	Port   string // port name; "" for the node's main address, and always "" in snapshots
 }
 
-// Live holds one node's counters on this balancer. It outlives snapshots, so that requests in flight over a reload are
-// still counted where they run. Fields that change with every request share the first cache line; the padding keeps two
-// nodes from sharing one (64 bytes on amd64, 128 covers arm64 and the adjacent-line prefetcher).
+// Live holds one node's counters on this balancer. It outlives snapshots, so that requests in
+// flight during a reload are still counted against their node. Fields that change with every
+// request share the first cache line. The padding prevents false sharing between nodes: a cache
+// line is 64 bytes on amd64, and 128 covers arm64 and the adjacent-line prefetcher.
 type Live struct {
-	InFlight  atomic.Int64 // requests sent and not ended
-	Conns     atomic.Int64 // upgraded and raw connections: a gauge apart, so that idle WebSockets do not raise the bound
-	HoldUntil atomic.Int64 // Unix nanoseconds; until then this balancer sends nothing new. In pools with an owner its keys wait
-	Load      atomic.Uint64
-	// Load packs what the node last reported: pressure in 1/65535 (upper 16 bits) and when, in Unix milliseconds (lower
-	// 48 bits). Zero: never. Report writes it, Pressure reads it.
+	InFlight atomic.Int64 // requests sent and not yet finished
+	// Conns counts upgraded and raw connections. It is separate from InFlight so that idle
+	// WebSockets do not raise the load limit.
+	Conns atomic.Int64
+	// HoldUntil is the time, in Unix nanoseconds, until which this balancer sends the node nothing
+	// new. In an exclusive pool, requests for the node's keys wait.
+	HoldUntil atomic.Int64
+	// Load packs the node's last load report: the pressure in units of 1/65535 (upper 16 bits) and
+	// the time in Unix milliseconds (lower 48 bits). It is zero if there has been no report. Report
+	// writes it, and Pressure reads it.
+	Load atomic.Uint64
 
-	// Control writes these from the loads of the last seconds. They stay zero in a pool that does not spread load.
+	// Package control sets these fields from the loads of the last few seconds. They stay zero in a
+	// pool that does not spread load.
 	Elsewhere  atomic.Int64 // requests in flight from other balancers, in thousandths
 	Overloaded atomic.Bool  // the node has been far above the mean of its pool
 
-	// Cumulative tallies, read by control ten times a second; they only grow. What a client broke off before the node
-	// answered, and a pooled connection that had gone stale, say nothing of the node and are in none of them.
+	// Cumulative counters, which package control reads ten times a second. They exclude attempts
+	// that the client aborted before the node responded and attempts on a stale pooled connection,
+	// because neither reflects on the node.
 	Nanos    atomic.Uint64 // sum of durations until the response head
-	Requests atomic.Uint64 // attempts that ended by the node's answer or its failure
+	Requests atomic.Uint64 // attempts that ended with the node's response or failure
 	_        [128 - 64]byte
 
-	ConnectFail atomic.Uint64 // of Requests: connections refused, unreachable or timed out
-	Broken      atomic.Uint64 // of these: broken, timed out or unintelligible before a whole response head
-	Errors      atomic.Uint64 // of these: responses with a status of 500 or more, except busy ones (Outcome.Busy)
-	DoubleEnds  atomic.Uint64 // attempts ended twice: a bug, counted and alarmed
+	ConnectFail atomic.Uint64 // Requests whose connection was refused, unreachable or timed out
+	Broken      atomic.Uint64 // Requests with a reset, timeout or invalid data before a complete response head
+	Errors      atomic.Uint64 // Requests with a status of 500 or more, except busy responses (Outcome.Busy)
+	DoubleEnds  atomic.Uint64 // attempts that ended twice, which is a bug and raises an alarm
 
-	// Since control last looked, the keys (a KeySet) whose requests ended in Broken or Errors, and those that were answered well: an
-	// error may be the fault of what was asked for.
+	// Failing and Served are KeySets that cover the time since package control last read them.
+	// Failing has the keys of requests counted in Broken or Errors, and Served has the keys of
+	// successful requests. They are tracked because an error may be caused by the key rather than
+	// the node.
 	Failing atomic.Uint64
 	Served  atomic.Uint64
 
-	// Back is when the node last came back from the dead, Unix nanoseconds, set by control. How attempts that began before
-	// end says nothing of the node that came back.
+	// Back is the time when the node last recovered, in Unix nanoseconds. Package control sets it.
+	// Attempts that began earlier do not reflect on the recovered node.
 	Back atomic.Int64
 
-	// Heard is when something last came from the node, within a second; Lost is when control decided that what is open to it ends, since
-	// it is dead and nothing is heard of it, 0: it did not. Unix nanoseconds.
+	// Heard is the time when data last arrived from the node, accurate to a second. Lost is the
+	// time when package control decided to close all connections to the node because it is
+	// unhealthy and sends nothing, or 0. Both are in Unix nanoseconds.
 	Heard atomic.Int64
 	Lost  atomic.Int64
 
-	// When the next long connection may be made to the node, and when the next one may be sent to it from another. By the engine's clock.
+	// NextConn and NextMove are the earliest times, on the engine's clock, for the next new long
+	// connection to the node and for the next move to it from another node.
 	NextConn atomic.Int64
 	NextMove atomic.Int64
-	// When a balancer that ends may send away the next of the node's clients.
+	// NextRelease is the earliest time at which a balancer that is shutting down may disconnect the
+	// next of the node's clients.
 	NextRelease atomic.Int64
 	_           [128 - 96]byte
 
-	Latency Latencies // until the response head
+	Latency Latencies // time until the response head
 	_       [256 - 4*LatencyBuckets]byte
 }
 
-// Hear notes that the node was heard at now (Unix nanoseconds). It is cheap enough for every read: the time is written once a second.
+// Hear records that data arrived from the node at now (Unix nanoseconds). It writes at most once a
+// second, so it is cheap enough to call on every read.
 func (l *Live) Hear(now int64) {
 	if now-l.Heard.Load() >= int64(time.Second) {
 		l.Heard.Store(now)
 	}
 }
 
-// IsLost tells whether what is open to the node is to end. One that is heard again is not lost, before control knows.
+// IsLost reports whether connections to the node must be closed. It returns false as soon as data
+// arrives from the node again, even before package control has noticed.
 func (l *Live) IsLost() bool {
 	at := l.Lost.Load()
 	return at != 0 && l.Heard.Load() < at
 }
 
-// KeySet is roughly a set of keys: each is one of 64 bits, so that a few are seldom taken for one, and many count as 64.
+// KeySet is an approximate set of keys. Each key maps to one of 64 bits, so a few keys rarely
+// collide, and many keys count as 64.
 type KeySet uint64
 
-// KeySetOf has one key. The upper bits of a hash say where the key is at home, so that they are much the same on one node.
+// KeySetOf returns the set that contains only k. It uses the lower bits of the hash, because the
+// upper bits select the key's home and so vary little on one node.
 func KeySetOf(k KeyHash) KeySet { return 1 << (k & 63) }
 
-// Len is how many keys there are, as far as can be told.
+// Len returns the approximate number of keys.
 func (s KeySet) Len() int { return bits.OnesCount64(uint64(s)) }
 
-// LoadHalfLife is how fast a report fades: a node that is sent nothing reports nothing, so that its last word must not
-// keep it empty for ever. Ten seconds outlast the gaps between two requests of a pool that is in use.
+// LoadHalfLife is the half-life of a load report. A node that gets no requests sends no reports, so
+// its last report must decay or the node would stay idle forever. Ten seconds is longer than the
+// gaps between requests in an active pool.
 const LoadHalfLife = 10 * time.Second
 
-// Report remembers what a node said of itself at now (Unix nanoseconds). The last word counts.
+// Report records the load that the node reported at now (Unix nanoseconds), replacing the previous
+// report.
 func (l *Live) Report(load Load, now int64) {
 	if load.Has {
 		l.Load.Store(uint64(load.Pressure)<<48 | uint64(now/1e6)&(1<<48-1))
 	}
 }
 
-// Pressure is what the node last reported, faded since: from 0 (take all) to 1 (take nothing that another can take).
+// Pressure returns the node's last reported pressure, decayed until now. It ranges from 0 (accepts
+// everything) to 1 (prefer any other node).
 func (l *Live) Pressure(now int64) float64 {
 	w := l.Load.Load()
 	if w>>48 == 0 {
@@ -186,25 +216,27 @@ func (l *Live) Pressure(now int64) float64 {
 
 // PoolLive holds one pool's counters on this balancer.
 type PoolLive struct {
-	InFlight atomic.Int64 // over all its nodes
+	InFlight atomic.Int64 // sum over all nodes
 	Waiting  atomic.Int64 // requests queued because every node is at its hard limit
 
 	Elsewhere atomic.Int64 // sum of Live.Elsewhere over the nodes that take requests
 
-	// Keys count requests in flight by key, in the cache line that each request writes anyway. Control adds MoreKeys while several
-	// keys are active. The bits of a counter are internal, and may change between releases.
+	// Keys counts requests in flight by key, in the cache line that each request writes anyway.
+	// Package control adds MoreKeys while several keys are active. The bit layout of a counter is
+	// internal and may change between releases.
 	Keys     [4]atomic.Uint64
 	MoreKeys atomic.Pointer[[]atomic.Uint64]
 	_        [128 - 64]byte
 
-	Panics    atomic.Uint64 // attempts made although every node was dead or on hold
+	Panics    atomic.Uint64 // attempts made although every node was unhealthy or on hold
 	Spills    atomic.Uint64 // attempts that went past their homes because of load
-	Retries   atomic.Uint64 // attempts that were made again
+	Retries   atomic.Uint64 // attempts that were retries
 	Budget    RetryBudget
-	Moved     atomic.Uint64 // long connections that were sent to another node
-	Throttled atomic.Int64  // new long connections that wait because of the rate
-	// Used collects the keys that a census may miss: those of connections that have ended, and with MoveSettings.WhenIdle those of
-	// requests. Control empties it. It is nil in a pool without moves.
+	Moved     atomic.Uint64 // long connections that were moved to another node
+	Throttled atomic.Int64  // new long connections delayed by the rate limit
+	// Used collects the keys that a census may miss: those of closed connections and, with
+	// MoveSettings.WhenIdle, those of requests. Package control empties it. It is nil in a pool
+	// without moves.
 	Used atomic.Pointer[KeyRangeSet]
 	_    [128 - 64]byte
 }
@@ -216,18 +248,18 @@ func (p *PoolLive) NoteUse(k KeyHash) {
 	}
 }
 
-// RetryBudget bounds retries to a share of recent requests, so that a failing pool is not stormed. It is a token
-// bucket: each first attempt earns a tenth of a retry, each charged retry spends one; the floor lets an idle pool
-// retry at all, the cap bounds the burst.
+// RetryBudget limits retries to a fraction of recent requests, so that retries cannot overload a
+// failing pool. It is a token bucket: each first attempt earns a tenth of a retry, and each charged
+// retry spends one. The initial credit lets an idle pool retry, and the cap limits bursts.
 type RetryBudget struct {
-	// Tenths of retries earned since start, less ten for each spent, offset by the initial credit.
+	// Tenths is the balance in tenths of a retry, not counting the initial credit.
 	Tenths atomic.Int64
 }
 
 const (
-	// RetryCredit is what a fresh pool may spend before it earned anything: 10 retries.
+	// RetryCredit is a new pool's initial credit, in tenths: 10 retries.
 	RetryCredit = 100
-	// RetryCap is the most that can be saved up, in tenths: a burst of 100 retries.
+	// RetryCap is the maximum balance, in tenths: a burst of 100 retries.
 	RetryCap = 1000
 )
 
@@ -238,7 +270,7 @@ func (b *RetryBudget) Earn() {
 	}
 }
 
-// Spend takes one retry, or reports that the budget is used up.
+// Spend takes one retry from the budget. It returns false if the budget is exhausted.
 func (b *RetryBudget) Spend() bool {
 	if b.Tenths.Add(-10) < -RetryCredit {
 		b.Tenths.Add(10)
@@ -247,12 +279,14 @@ func (b *RetryBudget) Spend() bool {
 	return true
 }
 
-// LatencyBuckets reach from 33 µs to over a minute, two for each doubling.
+// LatencyBuckets is the number of histogram buckets. They span 33 µs to over a minute, with two
+// buckets per doubling.
 const LatencyBuckets = 44
 
 const latencyShift = 15
 
-// Latencies counts durations. The counts wrap around, so only their differences say something.
+// Latencies is a histogram of durations. The counts wrap around, so only differences between
+// readings are meaningful.
 type Latencies [LatencyBuckets]atomic.Uint32
 
 // Add counts one duration.
@@ -262,7 +296,8 @@ func (l *Latencies) Add(nanos int64) {
 	l[min(2*dropped+int(units>>dropped), LatencyBuckets-1)].Add(1)
 }
 
-// LatencyFloor is the shortest duration in a bucket, and the end of the bucket before.
+// LatencyFloor returns the lower bound of a bucket, which is also the upper bound of the previous
+// one.
 func LatencyFloor(bucket int) time.Duration {
 	dropped := max(bucket/2-1, 0)
 	return time.Duration(bucket-2*dropped) << dropped << latencyShift

@@ -2,7 +2,8 @@ package roost
 
 import "time"
 
-// Status is what a balancer says of itself, for people and scripts. Field names are stable: they are the JSON API.
+// Status describes a balancer's state for operators and scripts. Its field names are part of the
+// JSON API and are stable.
 type Status struct {
 	Version   string           `json:"version"`
 	Cluster   string           `json:"cluster"`
@@ -10,62 +11,62 @@ type Status struct {
 	Ready     bool             `json:"ready"`
 	Draining  bool             `json:"draining"`
 	Config    string           `json:"config"`   // short digest of the configuration
-	Revision  uint64           `json:"revision"` // of what was changed through the API
+	Revision  uint64           `json:"revision"` // revision of the edits made through the API
 	Members   MembersStatus    `json:"members"`
 	Store     StoreStatus      `json:"store"`
-	Reload    ReloadStatus     `json:"reload"` // the last one
+	Reload    ReloadStatus     `json:"reload"` // the most recent reload
 	Snapshot  uint64           `json:"snapshot"`
 	Listeners []ListenerStatus `json:"listeners"`
 	Pools     []PoolStatus     `json:"pools"`
 
-	Services   []ServiceStatus `json:"services,omitempty"` // without what has to be looked up; 'GET /services' has that
+	Services   []ServiceStatus `json:"services,omitempty"` // omits details that need a lookup; see 'GET /services'
 	StaleFiles []StaleFile     `json:"stale_files,omitempty"`
 
 	Announced []AnnouncedStatus `json:"announced,omitempty"`
 	Render    []RenderStatus    `json:"render,omitempty"`
 }
 
-// ServiceStatus is one service on this host.
+// ServiceStatus is the status of one local service.
 type ServiceStatus struct {
 	ID          ServiceID  `json:"id"`
 	State       string     `json:"state"` // stopped, starting, running, frozen, draining, ending, paused
-	Since       time.Time  `json:"since"` // of the state
+	Since       time.Time  `json:"since"` // time of the last state change
 	Starts      int        `json:"starts"`
 	Wakes       int        `json:"wakes"`                // starts and thaws
-	Started     *time.Time `json:"started,omitempty"`    // its program; never when left out
-	Woken       *time.Time `json:"woken,omitempty"`      // when it last started or thawed
-	WakeSeconds float64    `json:"wake_seconds"`         // how long that took
-	Problem     string     `json:"problem,omitempty"`    // what is wrong and what to do
-	Refusing    bool       `json:"refusing"`             // its clients get a 503 now
-	Relayed     string     `json:"relayed,omitempty"`    // why its connections go through the balancer
-	Address     string     `json:"address"`              // where it accepts
-	Port        uint16     `json:"port"`                 // that its program binds
-	Connections int        `json:"connections"`          // when they were last counted
-	WokenBy     string     `json:"woken_by,omitempty"`   // the client that last started or thawed it
-	KeptUpBy    string     `json:"kept_up_by,omitempty"` // what keeps it from stopping
+	Started     *time.Time `json:"started,omitempty"`    // when its program started; nil if never
+	Woken       *time.Time `json:"woken,omitempty"`      // time of the last start or thaw
+	WakeSeconds float64    `json:"wake_seconds"`         // duration of the last start or thaw
+	Problem     string     `json:"problem,omitempty"`    // the problem and how to fix it
+	Refusing    bool       `json:"refusing"`             // clients currently get a 503
+	Relayed     string     `json:"relayed,omitempty"`    // why the balancer proxies its connections
+	Address     string     `json:"address"`              // address on which it accepts
+	Port        uint16     `json:"port"`                 // port that its program binds
+	Connections int        `json:"connections"`          // as of the last count
+	WokenBy     string     `json:"woken_by,omitempty"`   // client that caused the last start or thaw
+	KeptUpBy    string     `json:"kept_up_by,omitempty"` // reason why it is not stopping
 
-	Instances  int     `json:"instances"`             // that run or are frozen
-	Processes  int     `json:"processes,omitempty"`   // of all instances, as what follows
-	CPUSeconds float64 `json:"cpu_seconds,omitempty"` // since their start
+	Instances  int     `json:"instances"`             // running or frozen instances
+	Processes  int     `json:"processes,omitempty"`   // summed over all instances, like the fields below
+	CPUSeconds float64 `json:"cpu_seconds,omitempty"` // since the instances started
 	Memory     int64   `json:"memory,omitempty"`      // in bytes
 }
 
-// StoreStatus is the store of a Status.
+// StoreStatus is the status of a balancer's store.
 type StoreStatus struct {
-	Kind  string `json:"kind"`            // memory, sqlite
-	Path  string `json:"path,omitempty"`  // of its file
+	Kind  string `json:"kind"`            // memory, sqlite, postgres, mysql or etcd
+	Path  string `json:"path,omitempty"`  // path of the database file
 	Fault string `json:"fault,omitempty"` // why changes cannot be made now
 }
 
-// MembersStatus is how a balancer sees its cluster.
+// MembersStatus is a balancer's view of its cluster.
 type MembersStatus struct {
-	Summary  string         `json:"summary"`          // in one sentence, differences first
-	Self     MemberID       `json:"self,omitempty"`   // this balancer; "": it is alone
-	Decides  string         `json:"decides"`          // who leads follows from: alone, gossip, store
-	Leader   MemberID       `json:"leader,omitempty"` // "": nobody may change tables now
-	Majority bool           `json:"majority"`         // this side of a split, if there is one, decides for all
-	Epoch    string         `json:"epoch"`            // of the manifest in force here
-	Members  []MemberStatus `json:"members"`          // by id; none when it is alone
+	Summary  string         `json:"summary"`          // one sentence, differences first
+	Self     MemberID       `json:"self,omitempty"`   // this balancer; "" if it runs alone
+	Decides  string         `json:"decides"`          // how the leader is chosen: alone, gossip or store
+	Leader   MemberID       `json:"leader,omitempty"` // "" if no balancer may change tables now
+	Majority bool           `json:"majority"`         // this side of any partition decides for the cluster
+	Epoch    string         `json:"epoch"`            // epoch of the manifest in effect here
+	Members  []MemberStatus `json:"members"`          // sorted by ID; empty if it runs alone
 
 	Seeds []SeedStatus `json:"seeds,omitempty"` // the files, SRV names, commands and buckets of gossip.join
 }
@@ -77,35 +78,39 @@ type MemberStatus struct {
 	Roles   string    `json:"roles"`
 	Version string    `json:"version,omitempty"`
 	Heard   bool      `json:"heard"`
-	Since   time.Time `json:"since"`            // it is heard, or silent
-	Voter   bool      `json:"voter"`            // it counts for the majority
-	Epoch   string    `json:"epoch,omitempty"`  // of the manifest that it serves by
+	Since   time.Time `json:"since"`            // when Heard last changed
+	Voter   bool      `json:"voter"`            // counts towards the majority
+	Epoch   string    `json:"epoch,omitempty"`  // epoch of the manifest that the member uses
 	Config  string    `json:"config,omitempty"` // short digest of its routes and pools
 
-	OtherStore bool `json:"other_store,omitempty"` // it does not share this balancer's store, so that nothing is taken from it
-	// NameTaken: another process has its name, and had it before. It serves, and does not lead. Of two that share a name, the one that
-	// this balancer is not, or else the later one, has its address behind the name in ID.
+	// OtherStore is set if the member does not share this balancer's store. Its data is then
+	// ignored.
+	OtherStore bool `json:"other_store,omitempty"`
+	// NameTaken is set if another process had the member's name first. The member serves traffic
+	// but does not lead. When two members share a name, the ID of one has its address appended: the
+	// one that is not this balancer, or else the later one.
 	NameTaken bool `json:"name_taken,omitempty"`
-	// UnknownPools are those in which an agent lists nodes, and that no balancer's configuration has.
+	// UnknownPools lists the pools for which an agent lists nodes but that no balancer has
+	// configured.
 	UnknownPools []PoolID `json:"unknown_pools,omitempty"`
 }
 
-// ReloadStatus is the last reload of a Status. At a start it is the start itself.
+// ReloadStatus describes the last reload, or the startup if there has been no reload.
 type ReloadStatus struct {
 	At     time.Time `json:"at"`
 	By     string    `json:"by"` // start, signal, api, file
 	OK     bool      `json:"ok"`
-	Errors []Mistake `json:"errors,omitempty"` // why the configuration in use is still the one before
+	Errors []Mistake `json:"errors,omitempty"` // why the previous configuration is still in use
 
-	Warnings []Mistake `json:"warnings,omitempty"` // also of what waits for the next start
+	Warnings []Mistake `json:"warnings,omitempty"` // includes settings that need a restart
 }
 
-// Mistake is one thing that is wrong with a configuration, and where.
+// Mistake is a problem in a configuration, with its location.
 type Mistake struct {
 	File    string `json:"file,omitempty"`
 	Line    int    `json:"line,omitempty"`
 	Column  int    `json:"column,omitempty"`
-	Path    string `json:"path,omitempty"` // of the setting, as in listeners.web.address
+	Path    string `json:"path,omitempty"` // path of the setting, such as listeners.web.address
 	Code    string `json:"code"`
 	Message string `json:"message"`
 	Fix     string `json:"fix,omitempty"`
@@ -116,55 +121,56 @@ type ListenerStatus struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 	TLS     bool   `json:"tls"`
-	Retired bool   `json:"retired,omitempty"` // out of the configuration, with connections still open
+	Retired bool   `json:"retired,omitempty"` // removed from the configuration, but has open connections
 
-	Connections int64 `json:"connections"` // open, from clients
+	Connections int64 `json:"connections"` // open client connections
 
 	ConnectionLimit int64      `json:"connection_limit,omitempty"`
-	Refused         uint64     `json:"refused,omitempty"` // connections, at that limit or for lack of file descriptors
+	Refused         uint64     `json:"refused,omitempty"` // connections refused at the limit or for lack of file descriptors
 	LastRefused     *time.Time `json:"last_refused,omitempty"`
 
-	// StreamLimitReached counts the requests that took the last free stream of an HTTP/2 connection. Further ones wait in the client.
+	// StreamLimitReached counts the requests that took the last free stream of an HTTP/2
+	// connection. Further requests wait in the client.
 	StreamLimitReached uint64 `json:"stream_limit_reached,omitempty"`
 
-	ServedBy string `json:"served_by,omitempty"` // the program that listens there in Roost's place
+	ServedBy string `json:"served_by,omitempty"` // program that listens here instead of Roost
 
 	Certificates []CertStatus `json:"certificates,omitempty"` // the first is the default
 }
 
-// LoopStats are what an event loop tells of itself. Counts are of its whole life.
+// LoopStats holds the statistics of one event loop. Counts cover the loop's whole lifetime.
 type LoopStats struct {
-	Turns       int64         // batches of events
-	LongestTurn time.Duration // since it was asked last: how long the others had to wait at most
-	Connections int64         // of clients, now
+	Turns       int64         // batches of events processed
+	LongestTurn time.Duration // longest turn since the last reading, and so the longest wait for other events
+	Connections int64         // open client connections
 	Accepted    int64
-	Given       int64 // accepted, and given to a loop with fewer
-	Passed      int64 // always 0: there is no other engine
-	Resting     int64 // idle connections to nodes, now
-	Shaken      int64 // TLS handshakes that were done
-	Unshaken    int64 // and those that failed, took too long, or were too many
-	Shaking     int64 // under way now, or waiting for their turn
+	Given       int64 // connections accepted and handed to a less loaded loop
+	Passed      int64 // always 0, as there is only one engine
+	Resting     int64 // idle connections to nodes
+	Shaken      int64 // completed TLS handshakes
+	Unshaken    int64 // TLS handshakes that failed, timed out or exceeded the limit
+	Shaking     int64 // TLS handshakes in progress or queued
 }
 
-// Outcomes count what the clients of a pool got.
+// Outcomes counts the results that a pool's clients received.
 type Outcomes struct {
-	Served  uint64 // exchanges with a node's response; upgraded and raw connections are left out
-	Refused uint64 // exchanges and raw connections that ended without one
-	Failed  uint64 // of both: with a status of 5xx, or a raw connection that the balancer gave up
+	Served  uint64 // exchanges with a response from a node, excluding upgraded and raw connections
+	Refused uint64 // exchanges and raw connections that ended without a response from a node
+	Failed  uint64 // of both, those with a 5xx status and raw connections that the balancer gave up on
 }
 
-// GossipStats are what gossip counts for operators.
+// GossipStats holds gossip counters for operators.
 type GossipStats struct {
-	Refused map[string]uint64 // messages of strangers, by what was wrong: key, cluster, protocol, replayed
-	Dropped uint64            // over a limit
-	Garbled uint64            // with the right key, and without sense
-	Twins   int               // processes now that share their name with an earlier one
+	Refused map[string]uint64 // rejected messages, by reason: key, cluster, protocol, replayed
+	Dropped uint64            // messages dropped because of a limit
+	Garbled uint64            // malformed messages that had the right key
+	Twins   int               // current processes that share their name with an earlier one
 }
 
-// CertStatus is one certificate that a listener serves now.
+// CertStatus describes a certificate that a listener currently serves.
 type CertStatus struct {
 	File     string    `json:"file"`
-	Names    []string  `json:"names"` // that it is chosen for by SNI
+	Names    []string  `json:"names"` // SNI names for which it is chosen
 	NotAfter time.Time `json:"not_after"`
 }
 
@@ -176,8 +182,8 @@ type PoolStatus struct {
 	Slots    int          `json:"slots"`
 	Homes    int          `json:"homes"`
 	Pins     int          `json:"pins"`
-	Notes    []string     `json:"notes,omitempty"` // what of the edits and sources could not be used, and why
-	Panic    bool         `json:"panic"`           // every node is dead: requests are tried anyway
+	Notes    []string     `json:"notes,omitempty"` // edits and source entries that could not be used, with reasons
+	Panic    bool         `json:"panic"`           // every node is unhealthy, and requests are tried anyway
 	InFlight int64        `json:"in_flight"`
 	Waiting  int64        `json:"waiting"`
 	Spills   uint64       `json:"spills"`
@@ -185,22 +191,22 @@ type PoolStatus struct {
 	Panics   uint64       `json:"panics"`
 	Nodes    []NodeStatus `json:"nodes"`
 
-	CameHome *CameHome `json:"came_home,omitempty"` // in the last ten seconds; left out if no key came a second time
+	CameHome *CameHome `json:"came_home,omitempty"` // last ten seconds; nil if no key was seen twice
 
-	Sources []SourceStatus `json:"sources,omitempty"` // that are asked for nodes
+	Sources []SourceStatus `json:"sources,omitempty"` // the pool's node sources
 
-	Moves    *MovesStatus `json:"moves,omitempty"`    // where connections follow their owners
-	Minority bool         `json:"minority,omitempty"` // owners are strict, and this side of a split refuses keys
+	Moves    *MovesStatus `json:"moves,omitempty"`    // set if connections follow their key's owner
+	Minority bool         `json:"minority,omitempty"` // ownership is strict, and this side of a partition refuses keys
 
-	ListedHomes int `json:"listed_homes,omitempty"` // what the configuration says, where a command set another number in its place
-	BeatenPins  int `json:"beaten_pins,omitempty"`  // of the configuration, in whose place a command put others
+	ListedHomes int `json:"listed_homes,omitempty"` // configured number of homes, if an edit overrides it
+	BeatenPins  int `json:"beaten_pins,omitempty"`  // configured pins that edits override
 }
 
-// Held is the hold that decides a node's duty.
+// Held describes the hold that determines a node's admin state.
 type Held struct {
 	Cause    string     `json:"cause"`
 	Since    time.Time  `json:"since"`
-	Deadline *time.Time `json:"deadline,omitempty"` // when what is still open there is cut
+	Deadline *time.Time `json:"deadline,omitempty"` // when remaining connections are closed
 }
 
 // NodeStatus is one node of a PoolStatus.
@@ -208,50 +214,52 @@ type NodeStatus struct {
 	ID          NodeID    `json:"id"`
 	Address     string    `json:"address"`
 	Zone        string    `json:"zone,omitempty"`
-	Sources     []string  `json:"sources"`          // who lists it: file, flag, api, lb_nodes, agent, or a source such as dns:api.internal:80
+	Sources     []string  `json:"sources"`          // file, flag, api, lb_nodes, agent, or a node source such as dns:api.internal:80
 	AdminState  string    `json:"admin_state"`      // up, joining, draining, down
 	Duty        string    `json:"duty"`             // the older name of AdminState
-	Held        *Held     `json:"held,omitempty"`   // why its duty is draining or down
+	Held        *Held     `json:"held,omitempty"`   // why the node is draining or down
 	Health      string    `json:"health"`           // checking, healthy, degraded, unhealthy
-	Verdict     string    `json:"verdict"`          // Health in older words: unproven, well, ailing, dead
-	Reason      string    `json:"reason,omitempty"` // why it is out, or what was last seen
-	Via         MemberID  `json:"via,omitempty"`    // the balancer through which it is reached from here, if it must be
-	Since       time.Time `json:"since"`            // of the verdict
-	Weight      float64   `json:"weight"`           // as configured, 1 is ordinary
-	Effective   float64   `json:"effective"`        // now: 0 takes nothing new
-	Slots       int       `json:"slots"`            // whose first home it is
+	Verdict     string    `json:"verdict"`          // the older names of Health: unproven, well, ailing, dead
+	Reason      string    `json:"reason,omitempty"` // why the node is out, or the last observation
+	Via         MemberID  `json:"via,omitempty"`    // peer that relays this balancer's connections, if any
+	Since       time.Time `json:"since"`            // time of the last health change
+	Weight      float64   `json:"weight"`           // configured weight; 1 is ordinary
+	Effective   float64   `json:"effective"`        // current weight; 0 means no new traffic
+	Slots       int       `json:"slots"`            // slots whose first home is this node
 	InFlight    int64     `json:"in_flight"`
 	Connections int64     `json:"connections"`
-	Pressure    float64   `json:"pressure"` // what it last reported, decayed; 0 to 1
+	Pressure    float64   `json:"pressure"` // last reported pressure, decayed; 0 to 1
 	Requests    uint64    `json:"requests"`
 	ConnectFail uint64    `json:"connect_failures"`
 	Broken      uint64    `json:"broken"`
 	Errors      uint64    `json:"errors"`
 
-	Ports  map[string]string `json:"ports,omitempty"`  // addresses by the names of ports
+	Ports  map[string]string `json:"ports,omitempty"`  // addresses by port name
 	Public string            `json:"public,omitempty"` // host to which clients are redirected
 
-	ListedWeight float64 `json:"listed_weight,omitempty"` // what its source says, where a command set another weight in its place
+	ListedWeight float64 `json:"listed_weight,omitempty"` // weight from the node's source, if an edit overrides it
 }
 
-// StaleFile is a file of a listener that changed and cannot be used since: what it held before stays in use.
+// StaleFile describes a listener's file that has changed and is now unusable. Its previous contents
+// stay in use.
 type StaleFile struct {
-	Listener string    `json:"listener"` // admin for the one of operators
-	Setting  string    `json:"setting"`  // that names it: certificates, client_ca, ticket_keys, ocsp
-	File     string    `json:"file"`     // several are separated by commas
-	Since    time.Time `json:"since"`    // it was noticed
+	Listener string    `json:"listener"` // "admin" for the admin listener
+	Setting  string    `json:"setting"`  // certificates, client_ca, ticket_keys or ocsp
+	File     string    `json:"file"`     // comma-separated if there are several
+	Since    time.Time `json:"since"`    // when the problem was detected
 	Reason   string    `json:"reason"`
 }
 
 // WarmFor is how long a key counts as warm on a node that served it.
 const WarmFor = 10 * time.Minute
 
-// CameHome says how many requests went to a node that had served their key within [WarmFor], and why the others did not. A key's first
-// request in that time counts for neither side. The four shares add up to 1.
+// CameHome reports the share of requests that went to a node that had served their key within
+// [WarmFor], and why the others did not. A key's first request in that period is not counted. The
+// four shares add up to 1.
 type CameHome struct {
 	Share float64 `json:"share"`
 	Busy  float64 `json:"busy"`  // the key's node was at its limit
-	Gone  float64 `json:"gone"`  // it had failed, or was drained or removed
+	Gone  float64 `json:"gone"`  // the key's node had failed, or was drained or removed
 	Moved float64 `json:"moved"` // the key was given another home
-	About bool    `json:"about"` // they are from a sample of the keys
+	About bool    `json:"about"` // the shares are estimated from a sample of the keys
 }

@@ -10,47 +10,49 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// Peer is what an engine knows of the client's end of a connection.
+// Peer describes the client's end of a connection.
 type Peer struct {
 	Listener roost.ListenerID
-	Addr     netip.Addr     // the client's, unmapped: from the socket, or what [Peer.ReadProxyHeader] found; invalid for unix sockets
-	Port     uint16         // likewise
-	To       netip.AddrPort // where the client connected to, by a PROXY header; not valid: to the socket
-	TLS      bool
-	HTTP2    bool // heads were translated from HTTP/2
-	SNI      string
-	ALPN     string // the protocol agreed on, if TLS ends here
-	Version  uint16 // of TLS, as on the wire
-	Resumed  bool   // the client showed Cert in an earlier connection of its TLS session
-	Cert     *roost.CertNames
-	TLVs     string // of the PROXY header
+	// Addr is the client's unmapped address, from the socket or from [Peer.ReadProxyHeader]. It is
+	// invalid for unix sockets.
+	Addr    netip.Addr
+	Port    uint16         // the client's port, from the same source
+	To      netip.AddrPort // destination from the PROXY header; if invalid, the socket's own address applies
+	TLS     bool
+	HTTP2   bool // heads were translated from HTTP/2
+	SNI     string
+	ALPN    string // negotiated protocol, if TLS is terminated here
+	Version uint16 // TLS version, as on the wire
+	Resumed bool   // the client presented Cert in an earlier connection of its TLS session
+	Cert    *roost.CertNames
+	TLVs    string // TLVs of the PROXY header
 }
 
-// attempts are what an Exchange and a TCPSession have in common: the client, the key, its pool, and the attempts at its
-// nodes.
+// attempts holds the state that Exchange and TCPSession share: the client, the key, the pool, and
+// the attempts at the pool's nodes.
 type attempts struct {
 	Request roost.Request
 	Key     roost.Key
 	Pool    *roost.PoolView
 	Attempt roost.Attempt
 	Record  roost.Record
-	Lookup  *roost.Lookup // whose URL the engine must ask about Key before the first attempt; see LookedUp
+	Lookup  *roost.Lookup // if set, the engine must look up Key at its URL before the first attempt; see LookedUp
 
-	Sent    bool // set by the engine: part of what the client sent went to the node. Choose clears it
-	Carried bool // set by the engine: its route redirects at the start, but not this client
+	Sent    bool // set by the engine once client data was sent to the node; cleared by Choose
+	Carried bool // set by the engine if the route redirects new clients, but this one is proxied
 
 	listener *roost.ListenerView
 	peer     *Peer
 	scratch  []byte
 	tried    roost.Tried
 	fault    roost.Fault
-	began    int64 // the current attempt
+	began    int64 // start time of the current attempt
 	keyed    bool
-	program  uint8  // as KeyRule.program
+	program  uint8  // see KeyRule.program
 	valueLen uint16 // see value
 }
 
-// begin starts with a zero x. scratch is the buffer of the one before, or nil.
+// begin initializes x, which must be zero. scratch is the previous use's buffer, or nil.
 func (x *attempts) begin(scratch []byte, s *roost.Snapshot, p *Peer, start int64) {
 	if cap(scratch) < roost.MaxKey {
 		scratch = make([]byte, 0, roost.MaxKey)
@@ -60,7 +62,7 @@ func (x *attempts) begin(scratch []byte, s *roost.Snapshot, p *Peer, start int64
 	x.Record.Start, x.Record.Listener, x.Record.Client, x.Record.ClientPort = start, p.Listener, p.Addr, p.Port
 }
 
-// matchRoute finds the request's route and its pool. If there is none, reply says why.
+// matchRoute finds the request's route and pool. On failure it returns the reply to send.
 func (x *attempts) matchRoute(s *roost.Snapshot) (reply LocalReply, ok bool) {
 	rt := route.Match(x.listener, &x.Request)
 	switch {
@@ -76,7 +78,8 @@ func (x *attempts) matchRoute(s *roost.Snapshot) (reply LocalReply, ok bool) {
 	return LocalReply{}, true
 }
 
-// findKey finds the key that the route asks for. If there is no key and must be one, reply says so.
+// findKey extracts the key that the route specifies. If a required key is missing, it returns the
+// reply to send.
 func (x *attempts) findKey(now int64) (reply LocalReply, ok bool) {
 	rt := x.Record.Route
 	value, index, ok := route.ExtractValue(rt, &x.Request, x.scratch, now/1e9)
@@ -88,7 +91,8 @@ func (x *attempts) findKey(now int64) (reply LocalReply, ok bool) {
 	return LocalReply{}, true
 }
 
-// useValue sets the key from a value at the start of scratch. index is that of the key program that yielded the value, or -1.
+// useValue sets the key from a value at the start of scratch. index identifies the key program that
+// yielded the value, or is -1.
 func (x *attempts) useValue(value []byte, index int) {
 	key := value
 	if index >= 0 {
@@ -105,10 +109,11 @@ func (x *attempts) useValue(value []byte, index int) {
 	x.Key, x.Record.Key, x.keyed = roost.Key{Bytes: key}, key, true
 }
 
-// value returns what the key program yielded, before its look_up file was applied.
+// value returns the key program's result before its look_up file was applied.
 func (x *attempts) value() []byte { return x.scratch[:x.valueLen] }
 
-// LookedUp makes group the key, unless it is empty. After an error no node is known to be the right one, and reply says so.
+// LookedUp takes the result of a URL lookup and makes group the key, unless group is empty. If err
+// is not nil, the right node is unknown, and LookedUp returns the reply to send.
 func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool) {
 	if err != nil {
 		x.Record.Cause = err.Error()
@@ -144,8 +149,8 @@ func (x *attempts) choose(rnd uint64, now int64) roost.Refusal {
 	return roost.NotRefused
 }
 
-// Refresh goes on with a later snapshot. It may be called before Choose. If the pool is gone from it, the old one is
-// used.
+// Refresh switches to a newer snapshot. It may be called before Choose. If s no longer has the
+// pool, the old pool view stays in use.
 func (x *attempts) Refresh(s *roost.Snapshot) {
 	for i := range s.Pools {
 		if p := &s.Pools[i]; p.ID == x.Pool.ID {
@@ -157,8 +162,8 @@ func (x *attempts) Refresh(s *roost.Snapshot) {
 	}
 }
 
-// translateTried makes t, the nodes that were tried, refer to the node list of another snapshot. Nodes are recognised
-// by their counters.
+// translateTried rewrites the node references in t from one pool view to another. Nodes are matched
+// by their Live pointers.
 func translateTried(t *roost.Tried, from, to *roost.PoolView) {
 	if from.Table == to.Table {
 		return
@@ -167,7 +172,7 @@ func translateTried(t *roost.Tried, from, to *roost.PoolView) {
 		if ref == roost.NoNode {
 			continue
 		}
-		t.Refs[i] = roost.NodeRef(len(to.Nodes)) // no node: it is gone, perhaps since the last snapshot
+		t.Refs[i] = roost.NodeRef(len(to.Nodes)) // out of range, for a node that is gone now or was already gone
 		if int(ref) >= len(from.Nodes) {
 			continue
 		}
@@ -178,24 +183,25 @@ func translateTried(t *roost.Tried, from, to *roost.PoolView) {
 	}
 }
 
-// OutOfResources returns the reply when this balancer can't make an attempt.
+// OutOfResources returns the reply for when this balancer lacks the resources for an attempt.
 func (x *attempts) OutOfResources() LocalReply {
 	x.fault, x.Record.Fault = roost.FaultLocal, roost.FaultLocal
 	return faultReply(x.fault)
 }
 
-// Abandon ends an attempt of which nothing is known, because the engine failed or hands it off.
+// Abandon ends an attempt without an outcome, because the engine failed or is handing it off.
 func (x *attempts) Abandon() {
 	if x.Attempt.Live != nil && !x.Attempt.Ended {
 		pick.Release(&x.Attempt)
 	}
 }
 
-// AppendProxy appends the PROXY header for a new connection to the node, if the pool wants one. local is the address
-// that the client has connected to. Such a connection must not be used for another client.
+// AppendProxy appends the PROXY header for a new connection to the node, if the pool is configured
+// to send one. local is the address that the client connected to. The node connection must not be
+// reused for another client.
 //
-// Version 2 also says what is known of the client's TLS, and has the TLVs of the header that came in, except for those
-// that are about that header or host alone.
+// Version 2 also carries the client's TLS details and the TLVs of the incoming header, except for
+// those that apply only to that header or host.
 func (x *attempts) AppendProxy(dst []byte, local netip.AddrPort) []byte {
 	version := x.Pool.Settings.SendProxy
 	if version == 0 {
@@ -223,7 +229,7 @@ func (x *attempts) AppendProxy(dst []byte, local netip.AddrPort) []byte {
 	return proxyproto.AppendV2(dst, &h, authority, alpn, proxyproto.SSL(t))
 }
 
-// refusalReply is for when no node may be tried.
+// refusalReply returns the reply for when no node may be tried.
 func refusalReply(r roost.Refusal) LocalReply {
 	switch r {
 	case roost.RefusedFull:
@@ -234,7 +240,7 @@ func refusalReply(r roost.Refusal) LocalReply {
 	return LocalReply{503, "pool_empty", "no node can take this request"}
 }
 
-// faultReply is for when a node, or this balancer, was at fault.
+// faultReply returns the reply for a failure of a node or of this balancer.
 func faultReply(f roost.Fault) LocalReply {
 	switch f {
 	case roost.FaultRefused:

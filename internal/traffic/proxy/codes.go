@@ -2,8 +2,8 @@ package proxy
 
 import "roost/internal/traffic/h1"
 
-// Codes returns all reason codes of local replies, as they stand in Record.Reason and in the replies. A test makes sure
-// that there are no others, so a metric by code is bounded.
+// Codes returns all reason codes that appear in local replies and in Record.Reason. A test checks
+// that the list is complete, so a metric labelled by code has bounded cardinality.
 func Codes() []string {
 	codes := []string{
 		"body_timeout", "body_too_large", "body_too_slow", "clear_text_on_tls", "client_gone", "head_timeout", "https_required", "key_missing",

@@ -2,7 +2,8 @@ package proxy
 
 import "time"
 
-// appendDate appends a Date field (IMF-fixdate: RFC 9110, 5.6.7). It takes a fifth of the time of time.AppendFormat.
+// appendDate appends a Date field (IMF-fixdate: RFC 9110, 5.6.7). It takes a fifth of the time of
+// time.AppendFormat.
 func appendDate(dst []byte, now int64) []byte {
 	t := time.Unix(0, now).UTC()
 	year, month, day := t.Date()
@@ -20,5 +21,5 @@ func appendDate(dst []byte, now int64) []byte {
 	return dst
 }
 
-// twoDigits writes a number of two digits.
+// twoDigits writes n as two decimal digits.
 func twoDigits(at []byte, n int) { at[0], at[1] = byte('0'+n/10%10), byte('0'+n%10) }

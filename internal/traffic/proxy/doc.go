@@ -1,9 +1,9 @@
-// Package proxy decides what happens to a request: whether it is accepted, which node gets it, what is written to the
-// node and to the client, and what follows when something breaks. It does no I/O: an engine reads and writes what it
-// says.
+// Package proxy decides how a request is handled: whether it is accepted, which node gets it, which
+// bytes go to the node and to the client, and how failures are treated. It does no I/O; the engine
+// does the reading and writing.
 //
-// Guarantee: framing and hop-by-hop fields are never copied, but written anew from what was parsed (RFC 9110, 7.6; RFC
-// 9112, 6); a keep-alive request takes no allocation.
+// Framing and hop-by-hop fields are never copied. They are regenerated from the parsed message (RFC
+// 9110, 7.6; RFC 9112, 6). A keep-alive request needs no allocation.
 //
-// Trap: an Exchange points into the engine's bytes. They must not change from Accept to Finish.
+// An Exchange points into the engine's buffer, which must not change between Accept and Finish.
 package proxy

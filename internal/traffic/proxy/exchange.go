@@ -7,75 +7,82 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// Exchange is one request and its response. An engine may use it again and again: Accept makes it new.
+// Exchange is one request and its response. An engine may reuse it; Accept resets it.
 //
-// The order of calls is Accept, and for each attempt Choose, AppendRequest, HandleResponse for each head that comes,
-// AppendInterim or AppendResponse, and End; at last Finish. When Accept, Choose or End says that no node will respond,
-// AppendReply writes a local reply.
+// The engine first calls Accept. For each attempt it then calls Choose, AppendRequest,
+// HandleResponse for each response head, AppendInterim or AppendResponse, and End. Finally it calls
+// Finish. If Accept, Choose or End reports that no node will respond, the engine writes a local
+// reply with AppendReply.
 type Exchange struct {
 	attempts
 
 	ReqBody Flow
 	ResBody Flow
 
-	// Set by the engine. Choose clears the first three, and Sent.
-	Excused     bool   // the client brought about the attempt's fault, which must not count against the node
-	Reused      bool   // the connection to the node has carried another exchange
-	ResetStatus uint16 // the status that stands for a reset of this request's HTTP/2 stream; 0: there was none
+	// The engine sets these fields. Choose clears the first three, and Sent.
+	Excused     bool   // the client caused the attempt's fault, so it must not count against the node
+	Reused      bool   // the node connection was used by an earlier exchange
+	ResetStatus uint16 // status that represents a reset of the request's HTTP/2 stream, or 0
 	Answered    bool   // part of a final response was sent to the client
-	Replayable  bool   // all of the request so far can be sent again
-	Uploading   bool   // the request's body is not complete yet. A 101 goes to HandleResponse only after the whole request was sent
+	Replayable  bool   // everything sent so far can be sent again
+	// Uploading is set while the request body is incomplete. The engine passes a 101 to
+	// HandleResponse only after the whole request was sent.
+	Uploading bool
 
-	// DeclaredLength is the Content-Length of a response that came in HTTP/2, and is in chunks only to make room for trailers. The
-	// engine sets it before AppendResponse, and Choose clears it.
+	// DeclaredLength is the Content-Length of an HTTP/2 response that is chunked only to allow for
+	// trailers. The engine sets it before AppendResponse, and Choose clears it.
 	DeclaredLength int64
 
-	// Close: the client's connection ends with this exchange. Engines may set it before AppendResponse.
+	// Close is set if the client's connection closes after this exchange. The engine may set it
+	// before AppendResponse.
 	Close bool
 
-	KeyInMessage bool   // Accept has found no key yet: see Peek
-	Switched     bool   // the client's upgrade to WebSocket was answered here. Replies are close frames, and the node's 101 is dropped
-	Subprotocol  string // of that answer
+	KeyInMessage bool // Accept has not found the key yet; see Peek
+	// Switched is set if this balancer accepted the client's WebSocket upgrade itself. Local
+	// replies are then close frames, and the node's 101 is dropped.
+	Switched    bool
+	Subprotocol string // subprotocol selected in that upgrade
 
-	Trace      *roost.Trace // nil: the exchange is not sampled; see BeginTrace
-	spareTrace *roost.Trace // kept for later requests
+	Trace      *roost.Trace // nil unless the exchange is sampled; see BeginTrace
+	spareTrace *roost.Trace // reused for later requests
 
 	head     *h1.Head
 	text     string
 	report   report
-	pool     roost.PoolView // what Pool points to once the response is forwarded
-	step     roost.Step     // that followed the last attempt
-	reason   h1.Reason      // with FaultClientFrames
-	headAt   int64          // when the response's head came; 0: not yet
-	status   uint16         // of the node's response
+	pool     roost.PoolView // target of Pool once the response is being forwarded
+	step     roost.Step     // result of the last attempt
+	reason   h1.Reason      // the parse error, for FaultClientFrames
+	headAt   int64          // arrival time of the response head; 0 until then
+	status   uint16         // status of the node's response
 	interims uint8
 	flags    flags
 }
 
-// flags are what is found out about a request on its way.
+// flags holds facts discovered while a request is processed.
 type flags struct {
 	trusted   bool // the peer's forwarding fields are trusted
-	upgrade   bool // an allowed protocol was asked for
+	upgrade   bool // the client requested an allowed upgrade protocol
 	grpc      bool
 	earlyData bool
 	continued bool // 100 (Continue) was forwarded
-	expect    bool // Expect: 100-continue goes to the node
-	busy      bool // the node responded 503 with Retry-After: it did not start
-	slow      bool // with FaultClientSlow: by its Pace
-	unacked   bool // the node's machine acknowledges nothing, and health knows
-	narrowed  bool // after Switched: nodes are offered Subprotocol alone
-	declined  bool // after Switched: the node's response does not fit
+	expect    bool // Expect: 100-continue is forwarded to the node
+	busy      bool // the node sent 503 with Retry-After, so it did not start on the request
+	slow      bool // FaultClientSlow was caused by the minimum rate (Pace), not a timeout
+	unacked   bool // the node's machine sends no ACKs, and this was counted against its health
+	narrowed  bool // after Switched, only Subprotocol is offered to nodes
+	declined  bool // after Switched, the node's response was incompatible with our 101
 	probed    bool // see AppendProbe
-	sentAhead bool // the client has the first byte of the next status line
+	sentAhead bool // the first byte of the next status line was already sent to the client
 	noBody    bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
 }
 
-// MaxInterim is how many 1xx responses an exchange may have. A node that sends more and more of them would keep every
-// timeout from ending the exchange.
+// MaxInterim is the maximum number of 1xx responses in an exchange. Without a limit, a node could
+// evade every timeout by continuing to send them.
 const MaxInterim = 16
 
-// Accept starts an exchange with a parsed request head; text holds the bytes it was parsed from. now and start (when
-// the first byte came) are in Unix nanoseconds. If ok, the exchange has a pool and a key; else reply is the response.
+// Accept starts an exchange with a request head that was parsed from text. start is the arrival
+// time of the first byte; start and now are in Unix nanoseconds. If ok is true, the exchange has a
+// pool and a key. Otherwise reply is the response to send.
 func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, start, now int64) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
 	x.head, x.text = h, text
@@ -93,7 +100,7 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	}
 	r.Host = h.Host.In(text)
 	if h.Form == h1.AbsoluteForm || h.Form == h1.AuthorityForm {
-		r.Host = h.Authority.In(text) // wins over Host (RFC 9112, 3.2.2)
+		r.Host = h.Authority.In(text) // overrides Host (RFC 9112, 3.2.2)
 	}
 	r.Target = h.Origin.In(text)
 	if h.Form == h1.AsteriskForm || h.Form == h1.AuthorityForm {
@@ -106,16 +113,16 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	hops, limited := x.scanFields()
 	r.Client = x.findClient()
 	if r.Client != p.Addr {
-		rec.Client, rec.ClientPort = r.Client, 0 // the port is that of the proxy in front
+		rec.Client, rec.ClientPort = r.Client, 0 // the known port belongs to the proxy in front
 	}
 	switch {
 	case h.Method == h1.CONNECT:
-		x.Close = true // what comes next may be meant for the tunnel
+		x.Close = true // the following bytes may be meant for the tunnel
 		return LocalReply{501, "method_connect", "CONNECT is not supported: this is not a forward proxy"}, false
 	case limited && hops == 0 && h.Method == h1.TRACE:
 		return LocalReply{405, "method_trace", "TRACE is not answered here"}, false
 	case limited && hops == 0:
-		return LocalReply{200, "", ""}, false // OPTIONS, and we are the last recipient
+		return LocalReply{200, "", ""}, false // OPTIONS, and this proxy is the final recipient
 	case x.listener.Settings.RedirectPort != 0 && !x.cameByHTTPS():
 		return x.redirect(), false
 	case x.ReqBody.Limit > 0 && h.Length > x.ReqBody.Limit:
@@ -126,7 +133,7 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	x.flags.expect = h.Expect100 && h.Minor > 0 && x.ReqBody.Body.Framing != h1.NoBody
 
 	if reply, ok = x.matchRoute(s); !ok {
-		x.Close = x.Close || x.listener.Name == "" // nobody serves it any more
+		x.Close = x.Close || x.listener.Name == "" // the listener is no longer served
 		return reply, false
 	}
 	if x.KeyInMessage = x.needsMessage(now); x.KeyInMessage {
@@ -135,7 +142,8 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	return x.findKey(now)
 }
 
-// RejectHead starts and ends an exchange whose head is invalid. h is as much of it as was understood, or nil.
+// RejectHead starts and ends an exchange whose head is invalid. h holds the part that could be
+// parsed, or is nil.
 func (x *Exchange) RejectHead(s *roost.Snapshot, p *Peer, h *h1.Head, why h1.Reason, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
@@ -143,16 +151,17 @@ func (x *Exchange) RejectHead(s *roost.Snapshot, p *Peer, h *h1.Head, why h1.Rea
 	return LocalReply{uint16(why.Status()), why.Code(), why.Error()}
 }
 
-// RejectTLS is for a client that speaks TLS to a clear-text listener. It can't read the reply as HTTP, but who looks at
-// its bytes, or at the log, sees what is wrong.
+// RejectTLS returns the reply for a client that sends TLS to a cleartext listener. The client
+// cannot parse the reply, but its raw bytes and the log show the problem.
 func (x *Exchange) RejectTLS(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return LocalReply{400, "tls_on_clear_text", "this listener takes clear text, and the client speaks TLS"}
 }
 
-// RejectClearText is for a client that speaks clear text to a TLS listener; first is what it has sent so far. The reply
-// is in clear text, too, for people who type http:// for https://.
+// RejectClearText returns the reply for a client that sends cleartext to a TLS listener. first
+// holds the bytes received so far. The reply is also in cleartext, for users who type http://
+// instead of https://.
 func (x *Exchange) RejectClearText(s *roost.Snapshot, p *Peer, first string, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
@@ -160,14 +169,14 @@ func (x *Exchange) RejectClearText(s *roost.Snapshot, p *Peer, first string, sta
 	return LocalReply{400, "clear_text_on_tls", "The plain HTTP request was sent to HTTPS port: use https://"}
 }
 
-// RejectLate is for a head that did not come in time.
+// RejectLate returns the reply for a request head that timed out.
 func (x *Exchange) RejectLate(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
 	return LocalReply{408, "head_timeout", "the request head did not come in time"}
 }
 
-// RejectOverLimit is for a connection over the listener's limit.
+// RejectOverLimit returns the reply for a connection over the listener's limit.
 func (x *Exchange) RejectOverLimit(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
@@ -180,12 +189,12 @@ func overLimitReply() LocalReply {
 
 func (x *Exchange) reset(s *roost.Snapshot, p *Peer, start int64) {
 	scratch, trace := x.scratch, x.spareTrace
-	*x = Exchange{Replayable: true} // so that nothing of the last exchange stays in memory
+	*x = Exchange{Replayable: true} // drop all references to the previous exchange
 	x.spareTrace = trace
 	x.begin(scratch, s, p, start)
 }
 
-// proto returns the client's protocol, as logs have it.
+// proto returns the client's protocol as it appears in logs.
 func (x *Exchange) proto() string {
 	switch {
 	case x.peer.HTTP2:
@@ -196,8 +205,8 @@ func (x *Exchange) proto() string {
 	return "HTTP/1.1"
 }
 
-// scanFields finds the fields that routes look at, Early-Data, and Max-Forwards. limited: Max-Forwards applies (RFC
-// 9110, 7.6.2).
+// scanFields extracts Early-Data, Max-Forwards and the fields that routes use. limited reports
+// whether Max-Forwards applies (RFC 9110, 7.6.2).
 func (x *Exchange) scanFields() (hops int64, limited bool) {
 	h, t, want := x.head, x.text, x.listener.Want
 	if len(want) == 0 && h.Seen&(1<<h1.MaxForwards|1<<h1.EarlyData) == 0 {
@@ -226,7 +235,7 @@ func (x *Exchange) scanFields() (hops int64, limited bool) {
 	return hops, limited
 }
 
-// offersUpgrade reports whether the client asked for a protocol that the listener allows.
+// offersUpgrade reports whether the client requested a protocol that the listener allows.
 func (x *Exchange) offersUpgrade() bool {
 	list := x.head.Upgrade.In(x.text)
 	for list != "" {
@@ -239,8 +248,9 @@ func (x *Exchange) offersUpgrade() bool {
 	return false
 }
 
-// mayUpgrade reports whether the listener allows a protocol. Clear-text HTTP/2 by Upgrade is never allowed: it would
-// carry requests past every rule here, and RFC 9113 has dropped it.
+// mayUpgrade reports whether the listener allows an upgrade to a protocol. An upgrade to h2c is
+// never allowed, because it would let requests bypass all of the proxy's rules, and RFC 9113 has
+// dropped it.
 func (x *Exchange) mayUpgrade(token string) bool {
 	if token == "" || equalFold(token, "h2c") {
 		return false
@@ -253,7 +263,7 @@ func (x *Exchange) mayUpgrade(token string) bool {
 	return false
 }
 
-// Choose starts the next attempt, or says why there is none. rnd is any random number.
+// Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
 func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
 	x.pool.Settings = x.Pool.Settings
 	refused := x.choose(rnd, now)
@@ -267,10 +277,11 @@ func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
 	return refused
 }
 
-// Settings are a copy of the pool's, for the current attempt. The engine may change them.
+// Settings returns the current attempt's copy of the pool settings. The engine may modify it.
 func (x *Exchange) Settings() *roost.PoolSettings { return &x.pool.Settings }
 
-// Refused returns the reply when Choose starts no attempt. If an earlier attempt failed, it is about that.
+// Refused returns the reply for when Choose starts no attempt. If an earlier attempt failed, the
+// reply describes that failure.
 func (x *Exchange) Refused(r roost.Refusal) LocalReply {
 	if x.fault != roost.NoFault {
 		return x.Failed()
@@ -278,7 +289,7 @@ func (x *Exchange) Refused(r roost.Refusal) LocalReply {
 	return refusalReply(r)
 }
 
-// Idempotent reports whether the request's method may be repeated (RFC 9110, 9.2.2).
+// Idempotent reports whether the request's method is idempotent (RFC 9110, 9.2.2).
 func (x *Exchange) Idempotent() bool {
 	switch x.head.Method {
 	case h1.GET, h1.HEAD, h1.OPTIONS, h1.TRACE, h1.PUT, h1.DELETE:
@@ -287,11 +298,11 @@ func (x *Exchange) Idempotent() bool {
 	return false
 }
 
-// HTTP2 reports whether the node is to be spoken to in HTTP/2.
+// HTTP2 reports whether the request must be sent to the node over HTTP/2.
 func (x *Exchange) HTTP2() bool {
 	switch set := &x.Pool.Settings; {
 	case set.SendProxy != 0:
-		return false // a connection with a PROXY header speaks for one client; HTTP/2 ones are shared
+		return false // a PROXY header is for one client, but HTTP/2 connections are shared
 	case set.Protocol == roost.ProtocolH2C:
 		return !x.flags.upgrade // HTTP/2 has no Upgrade
 	case set.Protocol == roost.ProtocolHTTP1:

@@ -7,30 +7,31 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// Flow forwards a body. It takes it out of the framing in which it came, and writes it in that in which it goes on.
-// Framing is never copied, so both sides see the same body.
+// Flow forwards a body. It decodes the incoming framing and writes the outgoing framing. Framing is
+// never copied, so both sides see the same body.
 type Flow struct {
 	Body  h1.Body
-	Limit int64 // of Bytes; 0: none
-	Bytes int64 // so far, without framing
+	Limit int64 // maximum for Bytes; 0 for no limit
+	Bytes int64 // payload bytes so far, excluding framing
 
-	Stream   redirect.Stream // the message boundaries, after Exchange.FollowStream
-	Chunked  bool            // it is written in chunks, and not as plain bytes
-	Stopping bool            // Next forwards no further part of a message after a boundary
+	Stream   redirect.Stream // tracks message boundaries after Exchange.FollowStream
+	Chunked  bool            // the output uses chunked encoding
+	Stopping bool            // Next stops forwarding at the next message boundary
 
 	trailers bool    // the last chunk was written; trailer fields may follow
-	metadata bool    // the trailers are those of a gRPC response, whose names mean nothing to HTTP
-	report   *report // for load reports in trailers; nil: they are like other fields
+	metadata bool    // the trailers are gRPC metadata, whose names have no HTTP meaning
+	report   *report // receives load reports from trailers; if nil, they are ordinary fields
 }
 
-// ErrTooLarge is the error of Next for a body over the limit.
+// ErrTooLarge is returned by Next when the body exceeds the limit.
 var ErrTooLarge = errors.New("body is over the limit")
 
-// Next appends to dst what follows from in, the next bytes of the body. What it doesn't use must be passed again with
-// more. Errors are an h1.Reason or ErrTooLarge; after one every call fails.
+// Next processes in, the next bytes of the body, and appends the output to dst. The caller must
+// pass any unused bytes again, together with more input. The error is an h1.Reason or ErrTooLarge.
+// After an error, every call fails.
 func (f *Flow) Next(dst, in []byte) (out []byte, used int, err error) {
 	if f.overLimit() {
-		return dst, 0, ErrTooLarge // nobody knows where the body ends, so nothing after it may be read
+		return dst, 0, ErrTooLarge // the end of the body is unknown, so no further input may be read
 	}
 	for !f.Body.Done() {
 		ev, n, payload, err := f.Body.Next(in[used:])
@@ -66,7 +67,8 @@ func (f *Flow) Next(dst, in []byte) (out []byte, used int, err error) {
 	return dst, used, nil
 }
 
-// scan returns the part of a stream's payload to forward. stop: the rest was dropped, and the caller of Next must end the response.
+// scan returns the part of a stream's payload to forward. If stop is true, the rest was dropped,
+// and the caller of Next must end the response.
 func (f *Flow) scan(payload []byte) (_ []byte, stop bool) {
 	boundary := f.Stream.Scan(payload)
 	if !f.Stopping || boundary < 0 || boundary == len(payload) {
@@ -76,7 +78,8 @@ func (f *Flow) scan(payload []byte) (_ []byte, stop bool) {
 	return payload[:boundary], true
 }
 
-// RawPrefix returns how many of the first bytes of in can be forwarded unchanged. After that, call Skip.
+// RawPrefix returns the length of the prefix of in that can be forwarded unchanged. Call Skip after
+// forwarding it.
 func (f *Flow) RawPrefix(in []byte) int {
 	if n := f.Raw(); n >= 0 && n < int64(len(in)) {
 		return int(n)
@@ -84,7 +87,8 @@ func (f *Flow) RawPrefix(in []byte) int {
 	return len(in)
 }
 
-// Raw returns how many of the next bytes can be forwarded unread; -1: all until the connection ends.
+// Raw returns the number of upcoming bytes that can be forwarded without parsing, or -1 for all
+// bytes until the connection closes.
 func (f *Flow) Raw() int64 {
 	if f.Chunked || f.Stream.Kind != redirect.NoStream || f.Limit > 0 && f.Body.Framing != h1.ByLength {
 		return 0
@@ -100,14 +104,15 @@ func (f *Flow) Skip(n int64) {
 
 func (f *Flow) overLimit() bool { return f.Limit > 0 && f.Bytes > f.Limit }
 
-// appendTrailer appends a trailer field, if it may be forwarded (RFC 9110, 6.5.1). A load report is kept for us.
+// appendTrailer appends a trailer field if it may be forwarded (RFC 9110, 6.5.1). A load report is
+// recorded instead of forwarded.
 func (f *Flow) appendTrailer(dst, in []byte) []byte {
 	name, value := in[f.Body.Field.Name.Off:f.Body.Field.Name.End], in[f.Body.Field.Value.Off:f.Body.Field.Value.End]
 	switch id := f.Body.Field.ID; {
 	case f.report != nil && loadFields.Has(id):
 		f.report.add(id, string(value))
 		return dst
-	case !f.Chunked: // chunks alone have a place for it
+	case !f.Chunked: // only chunked encoding can carry trailers
 		return dst
 	case f.metadata && !hopByHop.Has(id):
 	case !h1.TrailerAllowed(string(name), id):

@@ -8,9 +8,10 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// The fields that say where a request came from. From a network that is not trusted they are dropped, because anybody
-// can write them. From a trusted one they are kept, and the peer is appended, so that the last element is always what
-// this balancer saw itself.
+// This file handles the forwarding fields, which record where a request came from. They are easy to
+// forge, so they are dropped unless they come from a trusted network. If they do, they are kept and
+// the peer's address is appended. The last element is therefore always an address that this
+// balancer observed itself.
 
 func (x *Exchange) writesX() bool {
 	s := x.listener.Settings.Forwarded
@@ -22,9 +23,9 @@ func (x *Exchange) writesForwarded() bool {
 	return s == roost.ForwardRFC || s == roost.ForwardBoth
 }
 
-// untrusted returns the forwarding fields that are not copied: all from a peer that is not trusted, and those that
-// appendForwarding continues. A trusted peer's X-Forwarded-Proto and -Host are copied: it saw the client, and we did
-// not.
+// untrusted returns the forwarding fields that are not copied: all of them if the peer is
+// untrusted, and otherwise those that appendForwarding extends. A trusted peer's X-Forwarded-Proto
+// and X-Forwarded-Host are copied, because that peer saw the client's original request.
 func (x *Exchange) untrusted() (set h1.FieldSet) {
 	if !x.flags.trusted {
 		return 1<<h1.XForwardedFor | 1<<h1.XForwardedProto | 1<<h1.XForwardedHost | 1<<h1.Forwarded
@@ -38,8 +39,9 @@ func (x *Exchange) untrusted() (set h1.FieldSet) {
 	return set
 }
 
-// isForwardingField is for fields without an ID: nodes believe X-Real-IP and X-Forwarded-Port as they believe
-// X-Forwarded-For. An underscore counts as a dash, because CGI and WSGI make the same name of both.
+// isForwardingField reports whether a field without an h1.FieldID is a forwarding field. Nodes
+// trust X-Real-IP and X-Forwarded-Port just as they trust X-Forwarded-For. An underscore counts as
+// a dash, because CGI and WSGI map both to the same variable name.
 func isForwardingField(name string) bool {
 	const real, family = "x-real-ip", "x-forwarded-"
 	if len(name) < len(real) || name[0]|0x20 != 'x' {
@@ -48,7 +50,7 @@ func isForwardingField(name string) bool {
 	return dashFold(name, real) || len(name) >= len(family) && dashFold(name[:len(family)], family)
 }
 
-// dashFold is equalFold with underscores as dashes.
+// dashFold is like equalFold, but treats underscores as dashes.
 func dashFold(a, lower string) bool {
 	if len(a) != len(lower) {
 		return false
@@ -68,8 +70,9 @@ func dashFold(a, lower string) bool {
 	return true
 }
 
-// findClient returns the client's address, and notes whether the peer's forwarding fields are trusted. It is the first
-// address, from the peer backwards, that is not trusted, or the farthest one if all are.
+// findClient returns the client's address, and records whether the peer's forwarding fields are
+// trusted. The client is the first untrusted address going backwards from the peer, or the farthest
+// address if all are trusted.
 func (x *Exchange) findClient() netip.Addr {
 	peer := x.peer.Addr
 	x.flags.trusted = x.trusts(peer)
@@ -91,7 +94,7 @@ func (x *Exchange) findClient() netip.Addr {
 			list, hop = cutLast(list)
 			a, ok := address(hop, id == h1.Forwarded)
 			if !ok {
-				return best // unknown or invalid: who wrote it is the last one known
+				return best // unknown or invalid element; use the hop that wrote it
 			}
 			best = a
 			if !x.trusts(a) {
@@ -104,8 +107,8 @@ func (x *Exchange) findClient() netip.Addr {
 
 func (x *Exchange) trusts(a netip.Addr) bool { return trusts(&x.listener.Settings, a) }
 
-// address parses an element of X-Forwarded-For, or with rfc the for parameter of one of Forwarded (RFC 7239, 4). There
-// may be a port.
+// address parses an element of X-Forwarded-For or, if rfc is set, the "for" parameter of an element
+// of Forwarded (RFC 7239, 4). A port is allowed and ignored.
 func address(s string, rfc bool) (netip.Addr, bool) {
 	if rfc {
 		if s = forwardedParam(s, "for"); s == "" {
@@ -119,7 +122,7 @@ func address(s string, rfc bool) (netip.Addr, bool) {
 		}
 		s = s[1:end]
 	} else if i := strings.IndexByte(s, ':'); i >= 0 && strings.IndexByte(s[i+1:], ':') < 0 {
-		s = s[:i] // IPv4 and a port; two colons are IPv6
+		s = s[:i] // IPv4 with a port; IPv6 has at least two colons
 	}
 	if len(s) > maxAddress || strings.IndexByte(s, '%') >= 0 {
 		return netip.Addr{}, false // a zone means nothing outside its host
@@ -128,7 +131,7 @@ func address(s string, rfc bool) (netip.Addr, bool) {
 	return a.Unmap(), err == nil
 }
 
-// maxAddress is the length of the longest IPv6 address in text, an IPv4 tail included.
+// maxAddress is the maximum length of an IPv6 address in text form, including an IPv4 tail.
 const maxAddress = 45
 
 // forwardedParam returns a parameter of a Forwarded element, unquoted.
@@ -148,7 +151,7 @@ func forwardedParam(s, param string) string {
 	return ""
 }
 
-// appendForwarding appends the fields that say where the request came from.
+// appendForwarding appends the configured forwarding fields.
 func (x *Exchange) appendForwarding(dst []byte) []byte {
 	if x.writesX() {
 		dst = x.appendInherited(append(dst, "X-Forwarded-For: "...), h1.XForwardedFor)
@@ -176,8 +179,8 @@ func (x *Exchange) appendForwarding(dst []byte) []byte {
 	return dst
 }
 
-// appendInherited appends all elements that a trusted peer sent, each followed by a comma. They become one field line,
-// because many nodes read only the first.
+// appendInherited appends all elements that a trusted peer sent, each followed by a comma. They are
+// merged into one field line, because many nodes read only the first line.
 func (x *Exchange) appendInherited(dst []byte, id h1.FieldID) []byte {
 	if !x.flags.trusted || !x.head.Seen.Has(id) {
 		return dst

@@ -12,7 +12,7 @@ func (x *Exchange) GRPC() bool { return x.flags.grpc }
 
 func isGRPC(h *h1.Head, text string) bool {
 	if !h.TETrailers || !h.Seen.Has(h1.ContentType) {
-		return false // gRPC has both
+		return false // gRPC requests have both fields
 	}
 	for i := range h.Fields {
 		if f := &h.Fields[i]; f.ID == h1.ContentType {
@@ -27,14 +27,14 @@ func isGRPCType(v string) bool {
 	return len(v) >= len(grpc) && equalFold(v[:len(grpc)], grpc) && (len(v) == len(grpc) || strings.IndexByte("+; ", v[len(grpc)]) >= 0)
 }
 
-// HasDeadline reports whether a call has a valid grpc-timeout.
+// HasDeadline reports whether the request has a valid grpc-timeout.
 func (x *Exchange) HasDeadline() bool {
 	_, ok := grpcTimeout(fieldValue(x.head, x.text, "grpc-timeout"))
 	return ok
 }
 
-// DeadlineExpired reports whether the request is a call whose grpc-timeout has run out. The last tenth counts as expired, because
-// servers round the value.
+// DeadlineExpired reports whether the request is a gRPC call whose grpc-timeout has run out. The
+// last tenth of the timeout counts as expired, because servers round the value.
 func (x *Exchange) DeadlineExpired(now int64) bool {
 	if !x.GRPC() {
 		return false
@@ -43,7 +43,8 @@ func (x *Exchange) DeadlineExpired(now int64) bool {
 	return ok && time.Duration(now-x.Record.Start) >= timeout-timeout/10
 }
 
-// grpcTimeout parses up to eight digits and a unit. It reports false for a value that is invalid or longer than a year.
+// grpcTimeout parses up to eight digits and a unit. It reports false for a value that is invalid or
+// longer than a year.
 func grpcTimeout(value string) (time.Duration, bool) {
 	const year = 365 * 24 * time.Hour
 	if len(value) < 2 || len(value) > 9 {
@@ -58,8 +59,8 @@ func grpcTimeout(value string) (time.Duration, bool) {
 	return time.Duration(n) * size, time.Duration(n) <= year/size
 }
 
-// AppendUnavailable appends trailers that end a call's response with the status UNAVAILABLE, which clients retry. It appends nothing
-// if the response is not that of a call, or has no place for trailers any more.
+// AppendUnavailable appends trailers that end a gRPC response with the status UNAVAILABLE, which
+// clients retry. It appends nothing if the response is not gRPC or can no longer take trailers.
 func (x *Exchange) AppendUnavailable(dst []byte) []byte {
 	if !x.GRPC() || !x.ResBody.Chunked || x.ResBody.trailers {
 		return dst

@@ -10,27 +10,30 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// Nodes may report their load with a response: in ORCA's endpoint-load-metrics (Open Request Cost Aggregation), or in
-// fn's XXX-FXLB-WAIT, how long a call has waited for a free container. Neither goes to the client.
+// Nodes may report their load in a response, either in ORCA's endpoint-load-metrics (Open Request
+// Cost Aggregation) or in fn's XXX-FXLB-WAIT, which is the time that a call waited for a free
+// container. Neither field is forwarded to the client.
 //
-// Both become a pressure. Below the start of its range a node has room, and at the end it is as full as it can say.
-// That is nine tenths and not all, because only its limit takes a node out.
+// Both are converted to a pressure, which is zero up to the start of the ranges below and reaches
+// maxPressure at their end. maxPressure is less than 1, because only a node's request limit may
+// exclude it entirely.
 const (
 	utilFrom, utilTo = 0.8, 1.0
 	waitFrom, waitTo = 500 * time.Millisecond, 2 * time.Second
 	maxPressure      = 0.9
 )
 
-// loadFields are the fields that are read.
+// loadFields is the set of fields that carry load reports.
 const loadFields h1.FieldSet = 1<<h1.EndpointLoadMetrics | 1<<h1.LoadMetricsBin | 1<<h1.LoadMetricsJSON | 1<<h1.FXLBWait
 
-// report is the load that a node reported with one response.
+// report is the load that a node reported in one response.
 type report struct {
 	load roost.Load
 	wait time.Duration
 }
 
-// add adds a field. What can't be read is ignored, and of two values the worse counts.
+// add merges one field into the report. Invalid values are ignored, and the higher of two loads
+// wins.
 func (r *report) add(id h1.FieldID, value string) {
 	var load roost.Load
 	switch id {
@@ -47,18 +50,19 @@ func (r *report) add(id h1.FieldID, value string) {
 	r.load = roost.Load{Has: r.load.Has || load.Has, Pressure: max(r.load.Pressure, load.Pressure)}
 }
 
-// parseWait parses a duration as Go writes it ("1.5s", "730ms").
+// parseWait parses a duration in Go's format, such as "1.5s" or "730ms".
 func parseWait(value string) (d time.Duration, ok bool) {
 	if len(value) > 32 {
-		return 0, false // longer than any that Go writes
+		return 0, false // longer than any duration that Go formats
 	}
 	d, err := time.ParseDuration(value)
 	return d, err == nil && d >= 0
 }
 
-// parseORCA parses a load report (xds.data.orca.v3.OrcaLoadReport) in any of its forms: "TEXT cpu_utilization=0.3,
-// mem_utilization=0.8", the same without "TEXT" or with colons, "JSON {...}", and the message itself in base64, after
-// "BIN " or in a field of its own. If the application reports its own utilization, that replaces the CPU's.
+// parseORCA parses a load report (xds.data.orca.v3.OrcaLoadReport) in any of its forms: "TEXT
+// cpu_utilization=0.3, mem_utilization=0.8", the same without "TEXT" or with colons, "JSON {...}",
+// or the protobuf message in base64, either after "BIN " or in a field of its own. Application
+// utilization, if reported, replaces CPU utilization.
 func parseORCA(id h1.FieldID, value string) roost.Load {
 	var u utilization
 	text, isText := strings.CutPrefix(value, "TEXT ")
@@ -86,13 +90,13 @@ func parseORCA(id h1.FieldID, value string) roost.Load {
 	return pressure((max(u.cpu, u.mem) - utilFrom) / (utilTo - utilFrom))
 }
 
-// utilization is what counts of a load report.
+// utilization holds the values that Roost uses from an ORCA report.
 type utilization struct {
 	cpu, mem, app float64
 	found         bool
 }
 
-// set sets one value, by the name of the message's field or what its JSON form makes of it.
+// set stores one value, identified by its protobuf or JSON field name.
 func (u *utilization) set(name string, f float64) {
 	if !(f >= 0) { // true for NaN
 		return
@@ -126,8 +130,8 @@ func (u *utilization) readText(list string) {
 	}
 }
 
-// readJSON reads the numbers of the outermost object. Objects inside of it hold the application's own metrics, which
-// may have the same names.
+// readJSON reads the numbers in the outermost object. It skips nested objects, which hold the
+// application's own metrics and may reuse the same names.
 func (u *utilization) readJSON(s string) {
 	s = strings.TrimPrefix(s, "{")
 	name := ""
@@ -156,7 +160,7 @@ func (u *utilization) readJSON(s string) {
 	}
 }
 
-// cutWord takes a JSON string, without its quotes, or a number.
+// cutWord splits off a leading JSON string, without its quotes, or a number.
 func cutWord(s string) (word, rest string) {
 	if s[0] != '"' {
 		end := strings.IndexAny(s, ",:]} \t")
@@ -176,7 +180,8 @@ func cutWord(s string) (word, rest string) {
 	return "", ""
 }
 
-// readMessage reads the message in Protocol Buffers' wire format. It reports whether it is complete.
+// readMessage reads a report in the protobuf wire format, and reports whether the message is
+// complete.
 func (u *utilization) readMessage(r base64Reader) bool {
 	names := [...]string{1: "cpu_utilization", 2: "mem_utilization", 9: "application_utilization"}
 	for r.more() {
@@ -207,15 +212,15 @@ func (u *utilization) readMessage(r base64Reader) bool {
 	return !r.bad
 }
 
-// base64Reader decodes a text without padding, and allocates nothing.
+// base64Reader decodes unpadded base64 without allocating.
 type base64Reader struct {
 	text string
 	acc  uint32
-	have uint8 // bits of acc
-	bad  bool  // the text ended too soon, or is no base64
+	have uint8 // number of unread bits in acc
+	bad  bool  // the text is truncated or is not base64
 }
 
-// more tells whether there is another byte.
+// more reports whether another byte is available.
 func (r *base64Reader) more() bool {
 	return !r.bad && len(r.text)*6+int(r.have) >= 8
 }
@@ -250,7 +255,7 @@ func (r *base64Reader) varint() (v uint64) {
 	return 0
 }
 
-// pressure makes a node's pressure of its place in a range, from 0 to 1 or beyond.
+// pressure converts a relative position in a range to a load. part is clamped to [0, 1].
 func pressure(part float64) roost.Load {
 	return roost.Load{Has: true, Pressure: uint16(min(max(part, 0), 1) * maxPressure * 65535)}
 }

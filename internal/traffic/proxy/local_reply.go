@@ -8,9 +8,10 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// LocalReply is a response that this balancer writes itself: a status, a code for programs, and a text for people. It
-// never names a node; the log does (Record.Cause), and the listener's debug header. Without a Code it has no body. The
-// zero LocalReply is none: the client is gone.
+// LocalReply is a response that this balancer generates itself: a status, a machine-readable code
+// and a human-readable text. It never names a node; only the log (Record.Cause) and the listener's
+// debug header do. A reply without a Code has no body. The zero LocalReply means that the client is
+// gone and nothing is sent.
 type LocalReply struct {
 	Status uint16
 	Code   string
@@ -44,7 +45,8 @@ func badBodyReply(reason h1.Reason) LocalReply {
 	return LocalReply{uint16(reason.Status()), reason.Code(), reason.Error()}
 }
 
-// AppendReply appends a local reply. If the client's connection can't go on, the engine sets Close before.
+// AppendReply appends a local reply. If the client's connection cannot be reused, the engine must
+// set Close first.
 func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 	x.Record.Status, x.Record.Reason = r.Status, r.Code
 	if r.Status == 0 {
@@ -95,7 +97,7 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 		dst = append(append(append(dst, r.Code...), ": "...), r.Text...)
 		return append(dst, '\n')
 	}
-	// Codes and texts are constants of ours without anything to escape; a test holds them to it.
+	// Codes and texts are constants that need no escaping. A test checks this.
 	dst = append(append(dst, jsonCode...), r.Code...)
 	dst = append(append(dst, jsonText...), r.Text...)
 	return append(dst, jsonEnd...)
@@ -107,7 +109,8 @@ const (
 	jsonEnd  = "\"}}\n"
 )
 
-// wantsText reports whether the client asked for text and not for JSON, as browsers do.
+// wantsText reports whether the client accepts text but does not list JSON, as is the case for
+// browsers.
 func (x *Exchange) wantsText() bool {
 	if x.head == nil {
 		return false

@@ -6,30 +6,32 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// Peek is how far a body, or the frames of a WebSocket, were read for a key. If Accept has set KeyInMessage, the order of calls is
-// StartPeek, and then Unwrap and FindMessageKey, again with more bytes while that returns NeedMore.
+// Peek tracks the search for a key in a request body or in WebSocket frames. If Accept has set
+// KeyInMessage, the engine calls StartPeek, then Unwrap and FindMessageKey. It repeats the last two
+// with more bytes while FindMessageKey returns NeedMore.
 type Peek struct {
-	Used int // of the client's bytes after the head
+	Used int // bytes consumed after the request head
 
 	body     Flow
 	frames   frameReader
 	searched SearchCost
 	final    bool // no more of the message will be read
 	failed   bool
-	reply    LocalReply // why
+	reply    LocalReply // the reply to send if failed is set
 }
 
-// maxHeld bounds a message together with its framing, and pings.
+// maxHeld limits the buffered bytes of a message, including its framing and any pings.
 const maxHeld = 2 * roost.MaxMessage
 
-// SearchCost counts the bytes that were searched for one client's key. Each search begins at the first byte, so a long message in
-// tiny pieces would cost seconds.
+// SearchCost counts the bytes that were searched for one client's key. Each search restarts at the
+// first byte, so without a limit a long message sent in tiny pieces would take seconds.
 type SearchCost int32
 
-// maxSearchCost is enough for 4 KiB byte by byte, and for roost.MaxMessage in pieces of 256 bytes.
+// maxSearchCost allows 4 KiB sent byte by byte, or roost.MaxMessage sent in pieces of 256 bytes.
 const maxSearchCost = 8 << 20
 
-// Add counts a search of n bytes that found nothing yet. If there have been too many, reply says so.
+// Add counts an unsuccessful search of n bytes. If the total exceeds the limit, it returns the
+// reply to send.
 func (c *SearchCost) Add(n int) (reply LocalReply, ok bool) {
 	if *c += SearchCost(n); *c > maxSearchCost {
 		return LocalReply{400, "too_many_pieces", "what comes before the key is sent in too many small pieces"}, false
@@ -37,7 +39,7 @@ func (c *SearchCost) Add(n int) (reply LocalReply, ok bool) {
 	return LocalReply{}, true
 }
 
-// needsMessage reports whether the key depends on something that will follow the head.
+// needsMessage reports whether the key depends on data that follows the request head.
 func (x *Exchange) needsMessage(now int64) bool {
 	rt := x.Record.Route
 	if x.ReqBody.Body.Done() {
@@ -50,15 +52,16 @@ func (x *Exchange) needsMessage(now int64) bool {
 	return route.NeedsMoreBytes(rt, &x.Request, x.scratch, now/1e9)
 }
 
-// StartPeek makes p new.
+// StartPeek resets p for this exchange.
 func (x *Exchange) StartPeek(p *Peek) {
 	*p = Peek{body: Flow{Body: x.ReqBody.Body, Limit: x.ReqBody.Limit}, frames: frameReader{mqtt: x.Record.Route.Reads(roost.FromMQTT)}}
 }
 
 func (p *Peek) fail(reply LocalReply) { p.failed, p.reply = true, reply }
 
-// Unwrap appends to message what is new in held, all that the client has sent after the head. It appends to out what the client must be
-// sent so that it goes on: 100, 101 or pongs. end: it has closed its side.
+// Unwrap decodes the new bytes in held and appends their payload to message. held is everything
+// that the client has sent after the head. Unwrap appends to out any response that the client needs
+// in order to continue: a 100, a 101 or pongs. end reports whether the client has closed its side.
 func (x *Exchange) Unwrap(p *Peek, message, out, held []byte, end bool, now int64) (_, _ []byte) {
 	in := held[p.Used:min(len(held), maxHeld)]
 	if x.ReqBody.Body.Done() {
@@ -104,8 +107,8 @@ func (p *Peek) unwrapFrames(message, out, in []byte, end bool) (_, _ []byte) {
 	return message, out
 }
 
-// FindMessageKey looks for the key in what Unwrap has made. What is wrong after the key is not its business: that might as well
-// have come later.
+// FindMessageKey searches the output of Unwrap for the key. It ignores errors that come after the
+// key, because those bytes could just as well have arrived later.
 func (x *Exchange) FindMessageKey(p *Peek, message string, now int64) (PeekResult, LocalReply) {
 	x.Request.First = message
 	if !p.final && route.NeedsMoreBytes(x.Record.Route, &x.Request, x.scratch, now/1e9) {
@@ -123,7 +126,8 @@ func (x *Exchange) FindMessageKey(p *Peek, message string, now int64) (PeekResul
 	return Ready, LocalReply{}
 }
 
-// MessageLate returns the reply when the key did not come in time. slow: by the client's Pace.
+// MessageLate returns the reply for when the key did not arrive in time. slow is set if the client
+// fell below the minimum rate of its Pace.
 func (x *Exchange) MessageLate(slow bool) LocalReply {
 	if x.Switched {
 		return LocalReply{408, "peek_timeout", "the first message did not come in time"}

@@ -2,16 +2,17 @@ package proxy
 
 import "roost/internal/traffic/h1"
 
-// MayRedirect reports whether the request can be sent to its node by a 307. Clients follow that by themselves, so one that came under
-// TLS is never sent to clear text.
+// MayRedirect reports whether the request can be redirected to its node with a 307. Clients follow
+// a 307 automatically, so a request that arrived over TLS is never redirected to cleartext.
 func (x *Exchange) MayRedirect() bool {
 	return !x.GRPC() && x.head.Form != h1.AsteriskForm && (x.Pool.Settings.TLS != nil || !x.cameByHTTPS())
 }
 
-// HasOrigin reports whether the request has the field that browsers send with each upgrade.
+// HasOrigin reports whether the request has an Origin field, which browsers send with every
+// upgrade.
 func (x *Exchange) HasOrigin() bool { return fieldValue(x.head, x.text, "origin") != "" }
 
-// AppendNodeRedirect appends the response that sends the request to a host and port.
+// AppendNodeRedirect appends a 307 response that redirects the request to address, a host and port.
 func (x *Exchange) AppendNodeRedirect(dst []byte, address string, now int64) []byte {
 	x.Record.Status = 307
 	dst = append(appendDate(append(x.appendVersion(dst), "307 Temporary Redirect\r\n"...), now), "Location: http"...)

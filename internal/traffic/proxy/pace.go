@@ -5,34 +5,40 @@ import (
 	"time"
 )
 
-// Pace measures how fast a client sends a request's body, or takes a response's. Only time in which the client was
-// waited for counts: it is not slow while an event stream is silent, or while the node holds back its upload. Timeouts
-// can't do this: a client that sends one byte within each would hold its connection for ever (Slowloris' slow body;
-// Apache has mod_reqtimeout for it, and Kestrel MinRequestBodyDataRate).
+// Pace measures how fast a client sends a request body or reads a response body. Only time spent
+// waiting for the client counts, so a client is not slow while an event stream is idle or while the
+// node stalls its upload. Timeouts alone are not enough, because a client that sends one byte per
+// timeout would hold its connection forever. This is the slow-body variant of Slowloris; compare
+// Apache's mod_reqtimeout and Kestrel's MinRequestBodyDataRate.
 //
-// It is a bucket of time. Waiting fills it, and each byte takes out the time that it may take at the least rate. It
-// overflows beyond Grace. So a short pause is forgiven, and a fast start buys no more than that.
+// Pace is a leaky bucket of time. Waiting fills it, and each byte drains the time that the byte may
+// take at the minimum rate. The client is too slow when the bucket exceeds Grace. A short pause is
+// therefore tolerated, and a fast start earns no extra credit.
 //
-// For the zero Pace nobody is slow.
+// The zero Pace never reports a client as slow.
 type Pace struct {
-	Rate  int           // bytes per second; 0: any
-	Grace time.Duration // how far the client may fall behind. At least the timeout for silence, or a pause that this allows would be too slow
+	Rate int // minimum bytes per second; 0 for no minimum
+	// Grace is how far the client may fall behind. It must be at least the idle timeout of the
+	// transfer, or a pause that the timeout allows would count as too slow.
+	Grace time.Duration
 
 	behind int64 // nanoseconds
-	since  int64 // when the wait began; 0: nobody waits
+	since  int64 // start of the current wait; 0 if not waiting
 }
 
-// ErrTooSlow is the cause that goes with FaultClientSlow when a Pace found it.
+// ErrTooSlow is the cause of a FaultClientSlow that a Pace detected.
 var ErrTooSlow = errors.New("client is slower than the least rate of bodies")
 
-// Wait starts to wait for the client, if nobody does yet. now is in nanoseconds of any clock.
+// Wait marks the start of a wait for the client, unless one is in progress. now is in nanoseconds
+// on any clock.
 func (p *Pace) Wait(now int64) {
 	if p.since == 0 {
 		p.since = now
 	}
 }
 
-// Moved ends the wait, after n bytes that came from the client or went to it, and reports whether it is too slow.
+// Moved ends the wait after n bytes were transferred to or from the client, and reports whether the
+// client is too slow.
 func (p *Pace) Moved(n, now int64) (slow bool) {
 	if p.Rate <= 0 {
 		return false

@@ -1,12 +1,14 @@
 package proxy
 
-// A client that has closed its connection and one that has only shut down its sending side look the same: both send FIN. They differ
-// when they are sent a byte, which a closed socket answers with a reset. A probe is a byte that the response can begin with, or go on
-// with, whatever the node sends later.
+// A client that has closed its connection looks the same as one that has only shut down its sending
+// side: both send FIN. Sending a byte distinguishes them, because a closed socket responds with a
+// reset. A probe is such a byte, chosen to be a valid start or continuation of the response,
+// whatever the node sends later.
 
 const statusLineStart = "HTTP/1.1 "
 
-// AppendProbe appends a probe, once in an exchange. It appends nothing inside a body that is not in chunks.
+// AppendProbe appends a probe, at most once per exchange. It appends nothing inside a body that is
+// not chunked.
 func (x *Exchange) AppendProbe(dst []byte) []byte {
 	if x.flags.probed || x.Switched {
 		return dst
@@ -22,7 +24,8 @@ func (x *Exchange) AppendProbe(dst []byte) []byte {
 	return dst
 }
 
-// appendVersion appends the start of a status line, without the byte that a probe has sent.
+// appendVersion appends the start of a status line, omitting the first byte if a probe has already
+// sent it.
 func (x *Exchange) appendVersion(dst []byte) []byte {
 	if x.flags.sentAhead {
 		x.flags.sentAhead = false

@@ -8,26 +8,27 @@ import (
 	"roost/internal/format/proxyproto"
 )
 
-// PeekResult is what the first bytes of a connection lead to.
+// PeekResult is the result of examining the first bytes of a connection.
 type PeekResult uint8
 
 const (
 	Ready    PeekResult = iota
-	NeedMore            // call again with all bytes when more have come, within HeadTimeout
-	Reject              // the LocalReply says why
+	NeedMore            // call again with all bytes once more have arrived, within HeadTimeout
+	Reject              // the LocalReply gives the reason
 )
 
-// MaxProxyHeader is the most bytes that ReadProxyHeader needs.
+// MaxProxyHeader is the maximum number of bytes that ReadProxyHeader needs.
 const MaxProxyHeader = proxyproto.MaxHeader
 
-// ReadProxyHeader reads the PROXY header at the start of a connection, if its listener wants one. p gets what it says,
-// and n is its size. Only networks that the listener trusts may send one: others are rejected before they have sent
-// anything. final: no more bytes will come.
+// ReadProxyHeader reads the PROXY header at the start of a connection, if the listener expects one.
+// It stores the header's contents in p and returns its size as n. Only the listener's trusted
+// networks may send a header; other peers are rejected before they send anything. final reports
+// that no more bytes will arrive.
 func (p *Peer) ReadProxyHeader(set *roost.ListenerSettings, text string, final bool) (n int, o PeekResult, r LocalReply) {
 	if !set.ProxyProtocol {
 		return 0, Ready, LocalReply{}
 	}
-	if p.Addr.IsValid() && !trusts(set, p.Addr) { // a unix socket has permissions instead
+	if p.Addr.IsValid() && !trusts(set, p.Addr) { // unix sockets rely on file permissions
 		return 0, Reject, LocalReply{403, "proxy_untrusted", "a PROXY header is not taken from this network"}
 	}
 	var h proxyproto.Header
@@ -42,12 +43,14 @@ func (p *Peer) ReadProxyHeader(set *roost.ListenerSettings, text string, final b
 	case !whole:
 		return 0, NeedMore, LocalReply{}
 	case h.Local:
-		return h.Size, Ready, LocalReply{} // the proxy itself, as a health check
+		return h.Size, Ready, LocalReply{} // the proxy's own connection, such as a health check
 	}
-	if h.Src.IsValid() { // else the sender does not know, and the socket's addresses count (proxy-protocol.txt, 2.1 and 2.2)
+	// If the sender has no source address to report, the socket's addresses apply
+	// (proxy-protocol.txt, 2.1 and 2.2).
+	if h.Src.IsValid() {
 		p.Addr, p.Port, p.To = h.Src.Addr(), h.Src.Port(), h.Dst
 	}
-	p.TLVs = strings.Clone(string(h.TLVs)) // it outlives the bytes it was read from
+	p.TLVs = strings.Clone(string(h.TLVs)) // must outlive the input buffer
 	return h.Size, Ready, LocalReply{}
 }
 

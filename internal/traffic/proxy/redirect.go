@@ -7,7 +7,7 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// redirect returns the reply that sends a client to HTTPS.
+// redirect returns the reply that redirects a client to HTTPS.
 func (x *Exchange) redirect() LocalReply {
 	if withoutPort(x.Request.Host) == "" {
 		return LocalReply{400, "https_required", "use https://"}
@@ -15,7 +15,7 @@ func (x *Exchange) redirect() LocalReply {
 	return LocalReply{308, "https_required", "use https://"}
 }
 
-// cameByHTTPS reports whether the client spoke TLS, to this balancer or to a trusted proxy.
+// cameByHTTPS reports whether the client used TLS, either to this balancer or to a trusted proxy.
 func (x *Exchange) cameByHTTPS() bool {
 	if x.peer.TLS || !x.flags.trusted {
 		return x.peer.TLS
@@ -29,7 +29,8 @@ func (x *Exchange) cameByHTTPS() bool {
 	return false
 }
 
-// SaysHTTPS reports whether a header field says that the first proxy was reached by HTTPS.
+// SaysHTTPS reports whether a header field indicates that the client reached the first proxy over
+// HTTPS.
 func SaysHTTPS(name, value string) bool {
 	first, _ := cutList(value)
 	if equalFold(name, "forwarded") {

@@ -8,15 +8,17 @@ import (
 	"roost"
 )
 
-// KeyRule identifies the key program that made the key of a long connection, perhaps in an earlier configuration.
+// KeyRule identifies the key program that produced the key of a long connection, possibly under an
+// earlier configuration.
 type KeyRule struct {
 	route    *roost.Route
 	listener roost.ListenerID
-	program  uint8 // 1 + the index in route.Keys; 0: the key can't be looked up again
+	program  uint8 // 1 + the index in route.Keys; 0 if the key cannot be looked up again
 }
 
-// Current returns the program whose look_up file applies to the rule's values in s. If it has no file, a value is its own key. The result
-// is nil if the rule is gone or now asks a URL; connections then keep their keys.
+// Current returns the program in s whose look_up file applies to the rule's values. If that program
+// has no file, each value is its own key. Current returns nil if the rule is gone or now uses a URL
+// lookup; connections then keep their keys.
 func (k KeyRule) Current(s *roost.Snapshot) *roost.KeyProgram {
 	if k.program == 0 {
 		return nil
@@ -41,7 +43,8 @@ func (k KeyRule) Current(s *roost.Snapshot) *roost.KeyProgram {
 	return nil
 }
 
-// currentRoute returns the route in s that is was, or has replaced it, or nil. Names don't identify a route: they may be by position.
+// currentRoute returns was if it is still in s, otherwise the route that replaced it, or nil. It
+// does not compare names, because they may be derived from a route's position.
 func currentRoute(s *roost.Snapshot, listener roost.ListenerID, was *roost.Route) *roost.Route {
 	routes := s.Listener(listener).Routes
 	if slices.Contains(routes, was) {
@@ -55,7 +58,7 @@ func currentRoute(s *roost.Snapshot, listener roost.ListenerID, was *roost.Route
 	return nil
 }
 
-// KeySource returns the rule that made the key, and the value that it looked up.
+// KeySource returns the rule that produced the key, and the value that the rule looked up.
 func (x *Exchange) KeySource() (KeyRule, string) {
 	return KeyRule{x.Record.Route, x.Record.Listener, x.program}, string(x.value())
 }
@@ -66,7 +69,7 @@ func (x *Exchange) SetKey(key string) {
 	x.Key = roost.Key{Bytes: x.Record.Key}
 }
 
-// KeySource returns the rule that made the key, and the value that it looked up.
+// KeySource returns the rule that produced the key, and the value that the rule looked up.
 func (r *Tunnel) KeySource() (KeyRule, string) {
 	return KeyRule{r.route, r.listener, r.program}, cmp.Or(r.words[r.keyEnd:r.valueEnd], r.Key())
 }

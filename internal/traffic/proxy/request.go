@@ -7,11 +7,12 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// AppendRequest appends the request's head as the chosen node gets it: the client's fields in their order and case,
-// without those that were only for us. Framing, Host and forwarding fields are written anew.
+// AppendRequest appends the request head for the chosen node. The client's fields keep their order
+// and case, but fields meant only for this proxy are omitted. The framing, Host and forwarding
+// fields are regenerated.
 //
-// An expectation is forwarded, as RFC 9110, 10.1.1 demands: only the node knows whether it wants the body. Its 100
-// (Continue) comes back through HandleResponse.
+// Expect is forwarded, as RFC 9110, 10.1.1 requires, because only the node can decide whether to
+// accept the body. The node's 100 (Continue) comes back through HandleResponse.
 func (x *Exchange) AppendRequest(dst []byte) []byte {
 	h, t := x.head, x.text
 	dst = append(dst, x.Request.Method...)
@@ -19,8 +20,8 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 	dst = x.appendTarget(dst)
 	dst = append(dst, " HTTP/1.1\r\n"...)
 	if !h.HasHost {
-		// HTTP/1.0, or HTTP/1.1 would have been refused. A node's own name is what a client would say who knew nothing
-		// else.
+		// Only HTTP/1.0 requests can lack Host. Fall back to the node's address, which a direct
+		// client would send.
 		dst = h1.AppendField(dst, "Host", hostOf(x.Request.Host, x.Attempt.Addr))
 	}
 	lines, skip := h1.Lines{Text: t}, x.notForwarded()
@@ -63,7 +64,7 @@ func (x *Exchange) appendTarget(dst []byte) []byte {
 	return append(dst, origin...)
 }
 
-// hostOf returns the Host for a request without one.
+// hostOf returns the Host value for a request that has no Host field.
 func hostOf(asked, addr string) string {
 	switch {
 	case asked != "":
@@ -74,11 +75,12 @@ func hostOf(asked, addr string) string {
 	return addr
 }
 
-// hopByHop are the fields that are about one connection, and those that are written anew. None is copied.
+// hopByHop is the set of fields that are never copied, because they apply to one connection or are
+// regenerated.
 const hopByHop h1.FieldSet = 1<<h1.Connection | 1<<h1.KeepAlive | 1<<h1.ProxyConnection | 1<<h1.TE | 1<<h1.TransferEncoding |
 	1<<h1.ContentLength | 1<<h1.Upgrade | 1<<h1.HTTP2Settings | 1<<h1.RoostRelay | 1<<h1.Dropped
 
-// notForwarded returns the fields of this request that the node doesn't get.
+// notForwarded returns the fields of this request that are not sent to the node.
 func (x *Exchange) notForwarded() h1.FieldSet {
 	set := hopByHop | 1<<h1.Expect | 1<<h1.ProxyAuthorization
 	if !x.ReqBody.Chunked {
@@ -87,7 +89,8 @@ func (x *Exchange) notForwarded() h1.FieldSet {
 	return set | x.untrusted()
 }
 
-// namedInConnection reports whether Connection names the field, which makes it hop-by-hop (RFC 9110, 7.6.1).
+// namedInConnection reports whether Connection names the field, which makes it hop-by-hop (RFC
+// 9110, 7.6.1).
 func namedInConnection(h *h1.Head, text string, f *h1.Field) bool {
 	for _, o := range h.ConnOptions[:h.NOptions] {
 		if sameFold(f.Name.In(text), o.In(text)) {
@@ -100,13 +103,14 @@ func namedInConnection(h *h1.Head, text string, f *h1.Field) bool {
 func appendHops(dst []byte, name, value string) []byte {
 	n, ok := number(value)
 	if !ok {
-		return h1.AppendField(dst, name, value) // not a number: nothing to count down, and not ours to refuse
+		return h1.AppendField(dst, name, value) // not a number; forward it unchanged rather than reject it
 	}
 	dst = append(append(dst, name...), ": "...)
 	return append(strconv.AppendInt(dst, max(n-1, 0), 10), "\r\n"...)
 }
 
-// appendVia appends who forwarded the message, and the version in which it came (RFC 9110, 7.6.3).
+// appendVia appends a Via field with this proxy's pseudonym and the received protocol version (RFC
+// 9110, 7.6.3).
 func (x *Exchange) appendVia(dst []byte, via, version string) []byte {
 	dst = append(append(dst, "Via: "...), version...)
 	return append(append(append(dst, ' '), via...), "\r\n"...)
@@ -143,7 +147,7 @@ func appendLength(dst []byte, n int64) []byte {
 	return append(strconv.AppendInt(dst, n, 10), "\r\n"...)
 }
 
-// appendUpgrade appends those protocols that the client asked for and the listener allows.
+// appendUpgrade appends the protocols that the client requested and the listener allows.
 func (x *Exchange) appendUpgrade(dst []byte) []byte {
 	dst = append(dst, "Upgrade: "...)
 	list, sep := x.head.Upgrade.In(x.text), ""
@@ -158,7 +162,7 @@ func (x *Exchange) appendUpgrade(dst []byte) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// replay says whether the request may be sent again.
+// replay returns the facts that decide whether the request may be sent again.
 func (x *Exchange) replay() roost.Replay {
 	return roost.Replay{Idempotent: x.Idempotent(), Replayable: x.Replayable, EarlyData: x.flags.earlyData}
 }

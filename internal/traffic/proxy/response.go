@@ -12,20 +12,20 @@ import (
 	"roost/internal/traffic/pick"
 )
 
-// Action is what an engine must do after a response head.
+// Action is the engine's next step after a response head.
 type Action uint8
 
 const (
-	Forward Action = iota // AppendResponse, then the body through ResBody
-	Interim               // AppendInterim, and read the next head
+	Forward Action = iota // call AppendResponse, then pass the body through ResBody
+	Interim               // call AppendInterim, then read the next head
 	Skip                  // read the next head
-	Switch                // AppendResponse, then a tunnel. The attempt has ended
-	Retry                 // the node did not start. The attempt has ended; make another
-	Invalid               // the node must not send this: End with FaultProtocol
-	Drop                  // it does not fit to our own 101. Close the connection; End says what follows
+	Switch                // the attempt has ended; call AppendResponse, then start a tunnel
+	Retry                 // the node was busy and the attempt has ended; make another
+	Invalid               // the node violated the protocol; call End with FaultProtocol
+	Drop                  // incompatible with our own 101; close the node connection and call End
 )
 
-// HandleResponse takes a response head of the node.
+// HandleResponse processes a response head from the node and returns the action to take.
 func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	if h.Status < 200 && h.Status != 101 {
 		return x.interim(h)
@@ -48,8 +48,8 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	}
 	if h.Status == 101 {
 		if !x.flags.upgrade || x.Uploading || !x.askedFor(h.Upgrade.In(text)) {
-			x.status = 0   // it does not count as a response
-			return Invalid // the protocol was not asked for, or the request is not complete (RFC 9110, 7.8)
+			x.status = 0   // do not count this as a response
+			return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
 		}
 		x.end(roost.StageDone, roost.NoFault, now)
 		x.Record.Upgraded = true
@@ -57,8 +57,8 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		x.dropSnapshot()
 		return Switch
 	}
-	// A body that ends with the connection can't be known to be complete. The client gets it in the same way: a last
-	// chunk would claim that it is.
+	// A close-delimited body cannot be verified as complete, so it is forwarded close-delimited
+	// too. A last chunk would claim that it is complete.
 	x.Close = x.Close || x.Uploading || x.unframed()
 	if x.retryBusy(now) {
 		return Retry
@@ -67,19 +67,21 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	return Forward
 }
 
-// retryBusy ends the attempt at a busy node if the pool retries those, and reports whether another follows.
+// retryBusy ends the attempt if the node is busy and the pool retries busy responses. It reports
+// whether another attempt follows.
 func (x *Exchange) retryBusy(now int64) bool {
 	return x.flags.busy && x.Pool.Settings.RetryOn503 != roost.RetryNone && x.end(roost.StageHead, roost.NoFault, now) == roost.StepRetry
 }
 
-// dropSnapshot lets go of the pool's table when there will be no other attempt. A response may take days, and would
-// keep it in memory.
+// dropSnapshot releases the reference to the pool's table once no further attempt is possible. A
+// response may last for days, and would otherwise keep the table in memory.
 func (x *Exchange) dropSnapshot() {
 	x.pool.ID, x.pool.Live = x.Pool.ID, x.Pool.Live
 	x.Pool = &x.pool
 }
 
-// Shrink gives up the room for keys, once the response is being forwarded. The next request has to allocate it again.
+// Shrink releases the key scratch buffer once the response is being forwarded. The next request has
+// to allocate it again.
 func (x *Exchange) Shrink() {
 	value, key := x.value(), x.Record.Key
 	if bytes.Equal(value, key) {
@@ -90,14 +92,14 @@ func (x *Exchange) Shrink() {
 	x.Key.Bytes = x.Record.Key
 }
 
-// unframed reports whether the response's body has no framing of its own for the client.
+// unframed reports whether the response body is sent to the client close-delimited.
 func (x *Exchange) unframed() bool {
 	f := x.ResBody.Body.Framing
 	return f == h1.ByClose || f == h1.ByChunks && !x.ResBody.Chunked
 }
 
-// Unframed reports whether only the end of the connection tells the client where the body ends. Then a response that
-// breaks off must end in a reset, or it would look complete.
+// Unframed reports whether a close-delimited response is being sent to the client. If such a
+// response is cut short, the connection must be reset, or the response would look complete.
 func (x *Exchange) Unframed() bool { return x.Answered && x.unframed() }
 
 func (x *Exchange) interim(h *h1.Head) Action {
@@ -108,15 +110,15 @@ func (x *Exchange) interim(h *h1.Head) Action {
 	case x.Switched:
 		return Skip
 	case x.head.Minor == 0:
-		return Skip // RFC 9110, 15.2: HTTP/1.0 has none
+		return Skip // HTTP/1.0 has no 1xx responses (RFC 9110, 15.2)
 	case h.Status == 100 && x.flags.continued:
-		return Skip // the client has it from an earlier attempt
+		return Skip // already sent in an earlier attempt
 	}
 	x.flags.continued = x.flags.continued || h.Status == 100
 	return Interim
 }
 
-// askedFor reports whether the client asked for the protocol that the node switched to.
+// askedFor reports whether the client requested an upgrade to protocol and the listener allows it.
 func (x *Exchange) askedFor(protocol string) bool {
 	if !x.mayUpgrade(protocol) {
 		return false
@@ -158,28 +160,31 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64
 		dst = h1.AppendField(dst, "Roost-Why", x.Attempt.Why.String())
 	}
 	if !h.Seen.Has(h1.Date) {
-		dst = appendDate(dst, now) // RFC 9110, 6.6.1: whoever forwards a response without one adds it
+		dst = appendDate(dst, now) // a proxy must add a missing Date (RFC 9110, 6.6.1)
 	}
 	switch {
 	case x.ResBody.Chunked:
 		dst = append(dst, "Transfer-Encoding: chunked\r\n"...)
-		if x.DeclaredLength > 0 && x.peer.HTTP2 && !x.GRPC() { // HTTP/2 can have both a length and trailers; a call may end early
+		// HTTP/2 allows both a length and trailers. A gRPC call gets no length, because it may end
+		// early.
+		if x.DeclaredLength > 0 && x.peer.HTTP2 && !x.GRPC() {
 			dst = appendLength(dst, x.DeclaredLength)
 		}
-	case h.Length >= 0 && h.Status != 204 && h.Status != 101: // RFC 9110, 8.6; HEAD and 304 say what GET would get
+	// See RFC 9110, 8.6. For HEAD and 304, the length is that of the body that a GET would return.
+	case h.Length >= 0 && h.Status != 204 && h.Status != 101:
 		dst = appendLength(dst, h.Length)
 	}
 	dst = x.appendConnection(dst, h, text)
 	return append(dst, "\r\n"...)
 }
 
-// appendConnection appends the fields about the client's connection.
+// appendConnection appends the Connection and Upgrade fields for the client.
 func (x *Exchange) appendConnection(dst []byte, h *h1.Head, text string) []byte {
 	switch {
 	case h.Status == 101:
 		dst = append(dst, "Connection: Upgrade\r\n"...)
 		return h1.AppendField(dst, "Upgrade", h.Upgrade.In(text))
-	case h.Status == 426 && h.Upgrade.Len() > 0: // RFC 9110, 15.5.22: the response needs it
+	case h.Status == 426 && h.Upgrade.Len() > 0: // a 426 requires Upgrade (RFC 9110, 15.5.22)
 		dst = h1.AppendField(dst, "Upgrade", h.Upgrade.In(text))
 		if x.Close {
 			return append(dst, "Connection: Upgrade, close\r\n"...)
@@ -189,7 +194,8 @@ func (x *Exchange) appendConnection(dst []byte, h *h1.Head, text string) []byte 
 	return x.appendPersistence(dst)
 }
 
-// appendPersistence appends whether the client's connection goes on, if that is not the default of its version.
+// appendPersistence appends a Connection field if the client's connection will close, or if an
+// HTTP/1.0 connection stays open.
 func (x *Exchange) appendPersistence(dst []byte) []byte {
 	switch {
 	case x.Close:
@@ -200,7 +206,7 @@ func (x *Exchange) appendPersistence(dst []byte) []byte {
 	return dst
 }
 
-// appendStatus appends the status line, always in our version (RFC 9110, 2.5).
+// appendStatus appends the status line, always with this proxy's own HTTP version (RFC 9110, 2.5).
 func (x *Exchange) appendStatus(dst []byte, h *h1.Head, text string) []byte {
 	dst = x.appendVersion(dst)
 	dst = strconv.AppendInt(dst, int64(h.Status), 10)
@@ -208,7 +214,7 @@ func (x *Exchange) appendStatus(dst []byte, h *h1.Head, text string) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// appendFields appends the fields that go on to the client as they stand.
+// appendFields appends the fields that are forwarded to the client unchanged.
 func (x *Exchange) appendFields(dst []byte, h *h1.Head, text string) []byte {
 	lines, skip := h1.Lines{Text: text}, hopByHop|1<<h1.ProxyAuthenticate|loadFields
 	if !x.ResBody.Chunked {
@@ -223,9 +229,10 @@ func (x *Exchange) appendFields(dst []byte, h *h1.Head, text string) []byte {
 	return lines.Flush(dst)
 }
 
-// End ends the attempt, and says what follows: StepDone, StepRetry (Choose again) or StepFail (Failed is the reply, if
-// nothing was sent to the client). cause is for operators, and may be nil. It changes nothing if HandleResponse has
-// ended the attempt.
+// End ends the attempt and returns the next step. After StepRetry, call Choose again. After
+// StepFail, Failed returns the reply, provided that nothing was sent to the client. cause is logged
+// for operators and may be nil. If HandleResponse has already ended the attempt, End only records
+// the fault.
 func (x *Exchange) End(stage roost.Stage, fault roost.Fault, cause error, now int64) roost.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
@@ -254,7 +261,7 @@ func (x *Exchange) end(stage roost.Stage, fault roost.Fault, now int64) roost.St
 	if o.Status == 0 && x.ResetStatus != 0 {
 		o.Status = x.ResetStatus
 		if x.ResetStatus < 500 {
-			o.Stage = roost.StageBody // a response to this request, so no retry
+			o.Stage = roost.StageBody // counts as a response to this request, so do not retry
 		}
 	}
 	x.Record.NodeNanos, x.Record.Wait = o.Nanos, int64(x.report.wait)
@@ -269,35 +276,38 @@ func (x *Exchange) end(stage roost.Stage, fault roost.Fault, now int64) roost.St
 	return x.step
 }
 
-// RetryUnacked is for a node whose machine, or the balancer on the way to it, acknowledges nothing. If retry, the
-// request can go to another node or another way, and the engine should End the attempt with the fault. It must make
-// sure that what was sent does not arrive any more: an old PUT would overwrite a newer one. Otherwise the attempt goes
-// on; ask again soon.
+// RetryUnacked handles an attempt for which the node's machine, or the relaying peer, sends no TCP
+// acknowledgements. If retry is true, the request can go to another node or by another path, and
+// the engine should End the attempt with fault. The engine must then make sure that the data
+// already sent is never delivered, or an old PUT could overwrite a newer one. If retry is false,
+// the attempt continues, and the engine should call RetryUnacked again soon.
 func (x *Exchange) RetryUnacked(s *roost.Snapshot, rnd uint64, now int64) (fault roost.Fault, retry bool) {
 	if fault = roost.FaultConnect; x.Attempt.Via != nil {
 		fault = roost.FaultRelay
 	}
 	replay := x.replay()
 	if x.HTTP2() && x.head.Method != h1.GET && x.head.Method != h1.HEAD {
-		replay.Idempotent = false // it shares the connection with other requests, so it can't be withdrawn
+		replay.Idempotent = false // cannot be withdrawn from a shared connection
 	}
 	if x.Sent && x.Attempt.Via == nil && x.began < x.Attempt.Live.Back.Load() {
-		// The node has sent something since then, so only the connection is dead. A firewall may have forgotten it.
+		// The node has recovered since the attempt began, so only this connection is dead. A
+		// firewall may have dropped its state.
 		x.Reused = true
 		return roost.FaultReset, !x.Answered && replay.Idempotent && replay.Replayable && !replay.EarlyData
 	}
 	retry = !x.Answered && x.hasAlternative(s, replay, rnd, now)
-	if !retry && x.Sent && !x.flags.unacked { // a retry tells health in End
+	if !retry && x.Sent && !x.flags.unacked { // for a retry, End counts the failure
 		x.flags.unacked = true
 		pick.CountUnacked(x.Pool, &x.Attempt, x.began, now)
 	}
 	return fault, retry
 }
 
-// hasAlternative reports whether the snapshot has another node, or another way, for the request.
+// hasAlternative reports whether the snapshot has another node, or another path to the node, for
+// the request.
 func (x *Exchange) hasAlternative(s *roost.Snapshot, replay roost.Replay, rnd uint64, now int64) bool {
 	if limit := int64(x.Pool.Settings.HeadTimeout); limit > 0 && now-x.Record.Start > limit {
-		return false // it was retried for long enough
+		return false // the time for retries is used up
 	}
 	for i := range s.Pools {
 		if p := &s.Pools[i]; p.ID == x.Pool.ID {
@@ -310,11 +320,11 @@ func (x *Exchange) hasAlternative(s *roost.Snapshot, replay roost.Replay, rnd ui
 			return pick.HasAlternative(p, &x.Attempt, k, x.Sent, replay, &tried, rnd, now)
 		}
 	}
-	return false // its pool is gone
+	return false // the pool was removed
 }
 
-// NodeIdle returns how long the node keeps the connection open without a request, by the Keep-Alive field (RFC 2068,
-// 19.7.1.1, which nothing replaced); 0: it does not say.
+// NodeIdle returns the node's idle timeout from the Keep-Alive field, or 0 if there is none. RFC
+// 2068, 19.7.1.1 is still the field's only definition.
 func NodeIdle(h *h1.Head, text string) time.Duration {
 	if !h.Seen.Has(h1.KeepAlive) {
 		return 0
@@ -342,7 +352,7 @@ func NodeIdle(h *h1.Head, text string) time.Duration {
 func (x *Exchange) Finish(now int64) *roost.Record {
 	r := &x.Record
 	r.Nanos = now - r.Start
-	if !r.Upgraded { // else the Tunnel counts
+	if !r.Upgraded { // a Tunnel counts its own bytes
 		r.BytesIn = x.ReqBody.Bytes
 		r.BytesOut += x.ResBody.Bytes
 	}

@@ -7,11 +7,13 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// FollowStream makes ResBody track message boundaries if the response is of a kind that may be ended early, and returns that kind. h is
-// the response's head.
+// FollowStream makes ResBody track message boundaries if the response is a kind of stream that may
+// be ended early, and returns that kind. h is the response head.
 //
-// An event stream qualifies only as the response to GET, which EventSource repeats. The response to a POST is a result in pieces, and
-// its client would take a part for the whole. Other formats, such as NDJSON, look the same in a subscription and in a download.
+// An event stream qualifies only as the response to a GET, which EventSource repeats. The response
+// to a POST is a single result in pieces, and its client would mistake a partial result for a
+// complete one. Other formats, such as NDJSON, do not qualify because a subscription looks the same
+// as a download.
 func (x *Exchange) FollowStream(h *h1.Head, text string) redirect.StreamKind {
 	body := &x.ResBody
 	if framing := body.Body.Framing; h.Status != 200 || framing != h1.ByChunks && framing != h1.ByClose || x.DeclaredLength > 0 {
@@ -30,11 +32,14 @@ func (x *Exchange) FollowStream(h *h1.Head, text string) redirect.StreamKind {
 	return body.Stream.Kind
 }
 
-// BetweenMessages reports whether a followed response can end here without cutting a message or the node's trailers.
+// BetweenMessages reports whether a followed response can end here without cutting a message or the
+// node's trailers.
 func (x *Exchange) BetweenMessages() bool { return x.ResBody.Stream.Between() && !x.ResBody.trailers }
 
-// AppendStreamEnd appends an end of a followed response that makes its client reconnect. For gRPC that is the status UNAVAILABLE.
-// EventSource reconnects after a regular end, not after a network error, and discards an incomplete event (WHATWG HTML, 9.2.2 and 9.2.6).
+// AppendStreamEnd ends a followed response in a way that makes the client reconnect. For gRPC it
+// appends the status UNAVAILABLE. For an event stream it appends a regular end of the body, because
+// EventSource reconnects after that but not after a network error. EventSource discards an
+// incomplete event (WHATWG HTML, 9.2.2 and 9.2.6).
 func (x *Exchange) AppendStreamEnd(dst []byte) []byte {
 	if x.ResBody.Stream.Kind == redirect.GRPC && !x.ResBody.trailers {
 		return appendUnavailable(dst, "the stream was ended by the load balancer; call again")

@@ -7,25 +7,29 @@ import (
 	"roost/internal/traffic/sniff"
 )
 
-// TCPSession is a connection of a TCP listener until there is one to its node. An engine may use it again and again:
-// Accept makes it new.
+// TCPSession handles a TCP listener's connection until it is connected to a node. An engine may
+// reuse it; Accept resets it.
 //
-// The order of calls is Peer.ReadProxyHeader and Accept, each again with more bytes while it returns NeedMore. Then for
-// each attempt Choose, connect, AppendProxy and what the client has sent so far, and End. After StepDone, StartTunnel
-// fills a Tunnel, which is all that must be kept. If there will be no connection, Finish records why.
+// The engine first calls Peer.ReadProxyHeader and Accept, repeating each with more bytes while it
+// returns NeedMore. For each attempt it then calls Choose, connects, sends the output of
+// AppendProxy and the client's bytes so far, and calls End. After StepDone, StartTunnel fills in a
+// Tunnel, which is the only state to keep. If no connection can be made, Finish records the reason.
 //
-// There is a retry only while nothing of the client's was sent: nobody knows what its bytes mean, so they are never
-// repeated. A PROXY header is not the client's.
+// An attempt is retried only if none of the client's bytes were sent. Their meaning is unknown, so
+// they are never sent twice. A PROXY header does not count as client data.
 type TCPSession struct {
 	attempts
 }
 
-// MaxPeek is the most bytes that Accept needs.
+// MaxPeek is the maximum number of bytes that Accept needs.
 const MaxPeek = max(sniff.MaxHello, roost.MaxFirst, roost.MaxMessage)
 
-// Accept starts a session whose client has sent first so far; final: no more will come. now and start (when it was
-// accepted) are in Unix nanoseconds. If no route looks at the bytes, it returns Ready without any, because many clients
-// wait for the server to speak. first must not change until StartTunnel or Finish.
+// Accept starts a session. first holds the bytes that the client has sent so far, and must not
+// change until StartTunnel or Finish. final reports that no more bytes will arrive. start is the
+// time when the connection was accepted; start and now are in Unix nanoseconds.
+//
+// If no route uses the first bytes, Accept returns Ready without waiting for any, because in many
+// protocols the server sends first.
 func (x *TCPSession) Accept(s *roost.Snapshot, p *Peer, first string, final bool, start, now int64) (PeekResult, LocalReply) {
 	x.reset(s, p, start)
 	r := &x.Request
@@ -58,13 +62,14 @@ func (x *TCPSession) Accept(s *roost.Snapshot, p *Peer, first string, final bool
 // RejectProxyHeader starts a session that ReadProxyHeader has rejected.
 func (x *TCPSession) RejectProxyHeader(s *roost.Snapshot, p *Peer, start int64) { x.reset(s, p, start) }
 
-// RejectLate starts one whose first bytes did not come in time.
+// RejectLate starts a session whose first bytes timed out, and returns the reason for the record.
 func (x *TCPSession) RejectLate(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	return LocalReply{408, "peek_timeout", "the first bytes of the connection did not come in time"}
 }
 
-// RejectOverLimit starts one over the listener's limit.
+// RejectOverLimit starts a session that is over the listener's limit, and returns the reason for
+// the record.
 func (x *TCPSession) RejectOverLimit(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	return overLimitReply()
@@ -77,14 +82,14 @@ func (x *TCPSession) reset(s *roost.Snapshot, p *Peer, start int64) {
 	x.Record.Proto = roost.ProtoTCP
 }
 
-// Reset empties a session that is kept for later use, so that nothing of it stays in memory.
+// Reset clears a session that is kept for reuse, so that it retains no references.
 func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch}} }
 
-// Choose starts the next attempt, or says why there is none. rnd is any random number.
+// Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
 func (x *TCPSession) Choose(rnd uint64, now int64) roost.Refusal { return x.choose(rnd, now) }
 
-// Refused returns why there is no connection when Choose starts no attempt. If an earlier attempt failed, it is about
-// that.
+// Refused returns the reason to record when Choose starts no attempt. If an earlier attempt failed,
+// the reason describes that failure.
 func (x *TCPSession) Refused(r roost.Refusal) LocalReply {
 	if x.fault != roost.NoFault {
 		return x.Failed()
@@ -92,11 +97,12 @@ func (x *TCPSession) Refused(r roost.Refusal) LocalReply {
 	return refusalReply(r)
 }
 
-// Failed returns why there is no connection after StepFail.
+// Failed returns the reason to record after StepFail.
 func (x *TCPSession) Failed() LocalReply { return faultReply(x.fault) }
 
-// End ends the attempt: with StageDone when there is a connection that has taken what the client sent so far, else with
-// the stage and fault. cause is for operators. StepDone (StartTunnel), StepRetry (Choose again) or StepFail follows.
+// End ends the attempt. Pass StageDone if the node is connected and the client's bytes so far were
+// written to it; otherwise pass the stage and fault of the failure. cause is logged for operators.
+// End returns StepDone (call StartTunnel), StepRetry (call Choose again) or StepFail.
 func (x *TCPSession) End(stage roost.Stage, fault roost.Fault, cause error, now int64) roost.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
@@ -107,8 +113,8 @@ func (x *TCPSession) End(stage roost.Stage, fault roost.Fault, cause error, now 
 	return pick.Finish(x.Pool, &x.Attempt, &o, roost.Replay{Replayable: true}, &x.tried, now)
 }
 
-// Finish completes the record of a session without a connection. Its strings point into the client's bytes. The reply
-// is not sent, because nobody knows which protocol the client speaks.
+// Finish completes the record of a session that got no node connection. The record's strings point
+// into the client's bytes. The reply is not sent, because the client's protocol is unknown.
 func (x *TCPSession) Finish(why LocalReply, now int64) *roost.Record {
 	r := &x.Record
 	r.Reason, r.Aborted, r.Nanos = why.Code, true, now-r.Start

@@ -1,7 +1,7 @@
 package proxy
 
-// equalFold reports whether a is lower, in any case. lower must have no upper-case letters. Both are names or tokens,
-// in which setting bit 5 makes nothing but a letter into a letter.
+// equalFold reports whether a equals lower, ignoring ASCII case. lower must have no upper-case
+// letters.
 func equalFold(a, lower string) bool {
 	if len(a) != len(lower) {
 		return false
@@ -18,7 +18,7 @@ func equalFold(a, lower string) bool {
 	return true
 }
 
-// sameFold reports whether a and b are equal but for the case of letters.
+// sameFold reports whether a and b are equal, ignoring ASCII case.
 func sameFold(a, b string) bool {
 	if len(a) != len(b) {
 		return false
@@ -38,7 +38,7 @@ func lower(c byte) byte {
 	return c
 }
 
-// cutList takes the first element of a comma-separated list, without the space around it.
+// cutList splits off the first element of a comma-separated list, and trims the space around it.
 func cutList(list string) (first, rest string) {
 	for i := 0; i < len(list); i++ {
 		if list[i] == ',' {
@@ -48,7 +48,7 @@ func cutList(list string) (first, rest string) {
 	return trim(list), ""
 }
 
-// cutLast takes the last one.
+// cutLast is like cutList, but splits off the last element.
 func cutLast(list string) (rest, last string) {
 	for i := len(list) - 1; i >= 0; i-- {
 		if list[i] == ',' {

@@ -8,17 +8,18 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// The trace flags of W3C Trace Context, level 2. Others are not passed on.
+// Trace flags of W3C Trace Context, level 2. Other flags are not forwarded.
 const (
 	flagSampled  = 1
 	flagRandomID = 2
 )
 
-// Traces reports whether the engine is to call BeginTrace after Accept.
+// Traces reports whether the engine must call BeginTrace after Accept.
 func (x *Exchange) Traces() bool { return x.listener.Settings.Trace }
 
-// BeginTrace continues the client's trace, or begins one for the listener's share of requests. If the exchange is sampled it sets Trace,
-// and nodes get a traceparent that names their attempt. Else they get what the client sent.
+// BeginTrace continues the client's trace, or starts a new one at the listener's sampling rate. If
+// the exchange is sampled, BeginTrace sets Trace, and each node gets a traceparent with the span of
+// its attempt. Otherwise nodes get the client's fields unchanged.
 func (x *Exchange) BeginTrace(random func() uint64) {
 	parent, ok := x.incomingTrace()
 	if !ok {
@@ -28,7 +29,7 @@ func (x *Exchange) BeginTrace(random func() uint64) {
 		parent = traceparent{flags: flagSampled}
 		binary.BigEndian.PutUint64(parent.trace[:8], random())
 		binary.BigEndian.PutUint64(parent.trace[8:], max(random(), 1))
-		x.dropFields("tracestate") // it is about another trace
+		x.dropFields("tracestate") // belongs to another trace
 	}
 	if x.Record.TraceID = parent.trace; parent.flags&flagSampled == 0 {
 		return
@@ -49,7 +50,7 @@ func newSpanID(random func() uint64) (id roost.SpanID) {
 	return id
 }
 
-// incomingTrace reads the request's traceparent. Two of them are as good as none.
+// incomingTrace parses the request's traceparent. Duplicate fields are treated as missing.
 func (x *Exchange) incomingTrace() (p traceparent, ok bool) {
 	seen := false
 	for i := range x.head.Fields {
@@ -72,7 +73,7 @@ func (x *Exchange) dropFields(name string) {
 	}
 }
 
-// attemptSpan is that of the current attempt.
+// attemptSpan returns the span of the current attempt.
 func (x *Exchange) attemptSpan() *roost.AttemptSpan {
 	return &x.Trace.Attempts[min(x.Attempt.Try, roost.MaxTries-1)]
 }
@@ -100,7 +101,8 @@ type traceparent struct {
 	flags byte
 }
 
-// parseTraceparent reads VERSION-TRACE-SPAN-FLAGS (W3C Trace Context, 3.2). Later versions may have more behind a further dash.
+// parseTraceparent parses VERSION-TRACE-SPAN-FLAGS (W3C Trace Context, 3.2). Later versions may add
+// fields after another dash.
 func parseTraceparent(s string) (p traceparent, ok bool) {
 	const length = 55
 	var version, flags [1]byte
@@ -112,7 +114,7 @@ func parseTraceparent(s string) (p traceparent, ok bool) {
 	return p, ok
 }
 
-// lowerHex fills dst from the beginning of s. Capital letters are not allowed.
+// lowerHex fills dst by decoding hex digits from the start of s. Upper-case digits are invalid.
 func lowerHex(dst []byte, s string) bool {
 	for i := range 2 * len(dst) {
 		digit := s[i] - '0'

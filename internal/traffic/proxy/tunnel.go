@@ -8,32 +8,34 @@ import (
 	"roost"
 )
 
-// Tunnel is what is kept of a connection whose bytes go both ways unread, which may be for weeks. It is at most 104
-// bytes, and the texts of its record in one string.
+// Tunnel is the state kept for a connection whose bytes are copied in both directions without
+// parsing, possibly for weeks. It takes at most 104 bytes, plus one string with the text fields of
+// its record.
 //
-// It counts among its node's Conns, but not among the requests in flight: idle connections must not fill a node.
+// A tunnel counts in its node's Conns but not in InFlight, because idle connections must not make a
+// node look full.
 type Tunnel struct {
-	Live *roost.Live // of its node; nil: none, or it was finished
+	Live *roost.Live // the node's counters; nil if unused or finished
 
 	route     *roost.Route
-	words     string // key, the value that was looked up if it differs, host, method, target, and the relaying member
+	words     string // concatenation of key, looked-up value (if different), host, method, target and relaying peer
 	node      roost.NodeID
 	start     int64
-	client    [16]byte // as netip.Addr.As16, which takes a third less
-	hostEnd   uint32   // of the words
+	client    [16]byte // as netip.Addr.As16, which is a third smaller than a netip.Addr
+	hostEnd   uint32   // end of the host in words
 	nodeTime  micros
 	queued    micros
 	wait      micros
-	keyEnd    uint16 // MaxKey at most
+	keyEnd    uint16 // at most roost.MaxKey
 	valueEnd  uint16
-	port      uint16 // the client's
+	port      uint16 // the client's port
 	listener  roost.ListenerID
 	status    uint16
 	why       roost.Why
 	tries     uint8
-	methodLen uint8 // of the words
+	methodLen uint8 // length of the method in words
 	viaLen    uint8
-	program   uint8 // as KeyRule.program
+	program   uint8 // see KeyRule.program
 	flags     tunnelFlags
 }
 
@@ -42,8 +44,8 @@ type tunnelFlags uint8
 const (
 	tunnelSpilled tunnelFlags = 1 << iota
 	tunnelPanic
-	tunnelAddressed // client is one
-	tunnelTraced    // the words end with the trace's ID
+	tunnelAddressed // client holds a valid address
+	tunnelTraced    // words ends with the trace ID
 )
 
 func (f tunnelFlags) has(flag tunnelFlags) bool { return f&flag != 0 }
@@ -55,20 +57,21 @@ func (f tunnelFlags) when(on bool) tunnelFlags {
 	return 0
 }
 
-// micros is a time in microseconds, at most 71 minutes.
+// micros is a duration in microseconds, at most 71 minutes.
 type micros uint32
 
 func microsOf(nanos int64) micros { return micros(min(max(nanos/1e3, 0), math.MaxUint32)) }
 
 func (m micros) nanos() int64 { return int64(m) * 1e3 }
 
-// StartTunnel makes a Tunnel of a session that is connected.
+// StartTunnel initializes to from a connected session.
 func (x *TCPSession) StartTunnel(to *Tunnel) { x.startTunnel(to) }
 
-// StartTunnel makes a Tunnel of an exchange after Switch, once the response's head is appended.
+// StartTunnel initializes to from an exchange. Call it after Switch, once the response head has
+// been appended.
 func (x *Exchange) StartTunnel(to *Tunnel) {
 	if x.peer.HTTP2 {
-		x.Record.Status = 200 // as the client got it (RFC 8441, 5)
+		x.Record.Status = 200 // the status that the client received (RFC 8441, 5)
 	}
 	x.startTunnel(to)
 }
@@ -98,16 +101,17 @@ func (x *attempts) startTunnel(to *Tunnel) {
 	to.Live.Conns.Add(1)
 }
 
-// Key is empty if it has none.
+// Key returns the tunnel's key, or "" if it has none.
 func (r *Tunnel) Key() string { return r.words[:r.keyEnd] }
 
-// Route is the one that it matched, perhaps of an earlier configuration.
+// Route returns the matched route, which may belong to an earlier configuration.
 func (r *Tunnel) Route() *roost.Route { return r.route }
 
-// Node is the one that it leads to.
+// Node returns the node that the tunnel leads to.
 func (r *Tunnel) Node() roost.NodeID { return r.node }
 
-// Redirect is what its route says by now, or said last: a tunnel outlives many reloads.
+// Redirect returns the redirect settings of the tunnel's route in s, or the original settings if
+// the route is gone. A tunnel may outlive many reloads.
 func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
 	if rt := currentRoute(s, r.listener, r.route); rt != nil {
 		return rt.Redirect
@@ -115,8 +119,8 @@ func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
 	return r.route.Redirect
 }
 
-// Finish counts the connection out and makes its record. in and out are the bytes from the client and to it. The engine
-// adds how it ended.
+// Finish removes the tunnel from its node's count and fills in rec. in and out are the byte counts
+// from and to the client. The engine then adds how the tunnel ended.
 func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 	var trace roost.TraceID
 	if r.flags.has(tunnelTraced) {

@@ -11,8 +11,9 @@ import (
 	"roost/internal/traffic/h1"
 )
 
-// A client sends its first message only after the upgrade. So if its key is there, the upgrade is answered here, and the node's answer
-// has to fit to that.
+// A WebSocket client sends its first message only after the upgrade. If the key is in that message,
+// this balancer accepts the upgrade itself, and the node's later response must be compatible with
+// that 101.
 
 const (
 	keyField        = "sec-websocket-key"
@@ -23,7 +24,7 @@ const (
 	acceptSalt = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" // RFC 6455, 1.3
 )
 
-// fieldValue returns that of the first field of a name, which is in lower case.
+// fieldValue returns the value of the first field with the given lower-case name, or "".
 func fieldValue(h *h1.Head, text, name string) string {
 	for i := range h.Fields {
 		if f := &h.Fields[i]; equalFold(f.Name.In(text), name) {
@@ -33,13 +34,14 @@ func fieldValue(h *h1.Head, text, name string) string {
 	return ""
 }
 
-// OpensWebSocket reports whether the request is a valid upgrade to WebSocket that the listener allows.
+// OpensWebSocket reports whether the request is a valid upgrade to WebSocket that the listener
+// allows.
 func (x *Exchange) OpensWebSocket() bool {
 	return x.flags.upgrade && x.ReqBody.Body.Done() && x.head.Method == h1.GET && x.askedFor("websocket") &&
 		fieldValue(x.head, x.text, "sec-websocket-version") == "13" && len(fieldValue(x.head, x.text, keyField)) == keySize
 }
 
-// AppendSwitch appends our own 101 for such a request, and sets Switched.
+// AppendSwitch appends this balancer's own 101 response to a WebSocket upgrade, and sets Switched.
 func (x *Exchange) AppendSwitch(dst []byte, now int64) []byte {
 	x.Switched, x.Close, x.Subprotocol = true, true, x.chooseSubprotocol()
 	var salted [keySize + len(acceptSalt)]byte
@@ -54,7 +56,8 @@ func (x *Exchange) AppendSwitch(dst []byte, now int64) []byte {
 	return append(appendDate(dst, now), "\r\n"...)
 }
 
-// chooseSubprotocol takes the first one that is named after what the route reads, such as mqttv3.1 or wamp.2.json, or else the first.
+// chooseSubprotocol returns the first offered subprotocol whose name suggests the format that the
+// route reads, such as mqttv3.1 or wamp.2.json. If there is none, it returns the first one offered.
 func (x *Exchange) chooseSubprotocol() (first string) {
 	readsMQTT, readsJSON := x.Record.Route.Reads(roost.FromMQTT), x.Record.Route.Reads(roost.FromJSON)
 	for i := range x.head.Fields {
@@ -79,15 +82,18 @@ func namedAfter(name, word string) bool {
 	return strings.HasPrefix(name, word) || strings.HasSuffix(name, word)
 }
 
-// withdrawn reports whether a field offers the node what the client can no longer get.
+// withdrawn reports whether a field must not be forwarded because it offers options that our own
+// 101 has ruled out.
 func (x *Exchange) withdrawn(name string) bool {
 	return equalFold(name, extensionsField) || x.flags.narrowed && equalFold(name, protocolField)
 }
 
-// switchAgain handles the node's final response after our own 101. Forward means that it fits.
+// switchAgain handles the node's final response after our own 101. It returns Forward if the two
+// are compatible.
 //
-// At first the node is offered all subprotocols, because browsers send credentials among them. If it takes another than we did, it is
-// asked once more with ours alone. Clients can cause all this, so none of it is a fault of the node.
+// The node is first offered all subprotocols, because browsers put credentials in that list. If the
+// node selects a different subprotocol than we did, the request is repeated once with only ours.
+// Clients can provoke all of these cases, so none counts as a fault of the node.
 func (x *Exchange) switchAgain(h *h1.Head, text string, now int64) Action {
 	protocol := fieldValue(h, text, protocolField)
 	upgraded := h.Status == 101 && equalFold(h.Upgrade.In(text), "websocket") && fieldValue(h, text, extensionsField) == ""
@@ -118,7 +124,7 @@ func (x *Exchange) declinedReply() LocalReply {
 	return LocalReply{x.status, "upgrade_refused", "the node refused the WebSocket"}
 }
 
-// appendClose appends a reply as a close frame, whose reason begins with status and code.
+// appendClose appends a reply as a close frame, whose reason begins with the status and the code.
 func appendClose(dst []byte, r LocalReply) []byte {
 	dst = append(dst, finBit|opClose, 0)
 	at := len(dst)

@@ -6,7 +6,7 @@ import (
 	"roost/internal/traffic/mqtt"
 )
 
-// The first two bytes of a frame (RFC 6455, 5.2).
+// Bits and values in the first two bytes of a frame (RFC 6455, 5.2).
 const (
 	finBit       = 0x80
 	reservedBits = 0x70
@@ -20,18 +20,18 @@ const (
 	opPing     = 9
 	opPong     = 10
 
-	maxControl = 125 // bytes of payload
+	maxControl = 125 // maximum payload of a control frame in bytes
 	length16   = 126
 	length64   = 127
 )
 
-// frameReader takes a client's first message that is not empty out of its frames.
+// frameReader extracts a client's first non-empty message from its frames.
 type frameReader struct {
-	mqtt  bool // a CONNECT goes on in further messages
+	mqtt  bool // an MQTT CONNECT may continue in further messages
 	state framesState
 
-	frame      frameHeader // of data; its length is what is left of it
-	fragmented bool        // the next frame of data continues a message
+	frame      frameHeader // current data frame; its length is the number of bytes left
+	fragmented bool        // the next data frame continues a message
 }
 
 type framesState uint8
@@ -51,7 +51,8 @@ type frameHeader struct {
 	fin    bool
 }
 
-// read appends data to message, and answers to pings to out. What it does not use must be given again with more.
+// read appends payload data to message and pongs to out. The caller must pass any unused bytes
+// again, together with more input.
 func (r *frameReader) read(message, out, in []byte) (_, _ []byte, used int) {
 	for r.state == readingFrames && used < len(in) {
 		if r.frame.length == 0 {
@@ -75,7 +76,8 @@ func (r *frameReader) read(message, out, in []byte) (_, _ []byte, used int) {
 	return message, out, used
 }
 
-// readHeader returns the size 0 for a header that is invalid or not complete. A control frame must be there whole.
+// readHeader parses a frame header. It returns size 0 if the header is invalid or incomplete, or if
+// a control frame's payload is incomplete.
 func (r *frameReader) readHeader(b []byte) (h frameHeader, size int) {
 	if len(b) < 2 {
 		return h, 0
@@ -115,7 +117,8 @@ func (r *frameReader) mayFollow(h *frameHeader) bool {
 	return false
 }
 
-// answerControl answers a ping, as the node will again. Clients ignore a pong that they do not expect (RFC 6455, 5.5.3).
+// answerControl handles a control frame. It answers a ping, although the node will answer it again
+// later; clients ignore unexpected pongs (RFC 6455, 5.5.3).
 func (r *frameReader) answerControl(out []byte, h *frameHeader, payload []byte) []byte {
 	switch h.opcode {
 	case opPing:
@@ -126,7 +129,7 @@ func (r *frameReader) answerControl(out []byte, h *frameHeader, payload []byte) 
 	return out
 }
 
-// unmask appends the next bytes of the frame's payload.
+// unmask unmasks the next bytes of the frame's payload and appends them to dst.
 func (h *frameHeader) unmask(dst, payload []byte) []byte {
 	for _, c := range payload {
 		dst = append(dst, c^h.mask[h.maskAt%4])

@@ -2,12 +2,13 @@ package proxy
 
 import "roost"
 
-// Withdraw takes back an attempt that has not begun to connect. It costs no try, and its node may be chosen again.
+// Withdraw cancels an attempt that has not started to connect. The attempt does not count as a try,
+// and its node may be chosen again.
 func (x *attempts) Withdraw() {
 	x.Abandon()
 	x.tried.N, x.Record.Tries = x.Attempt.Try, x.Attempt.Try
 	for i, ref := range x.tried.Refs[:x.tried.N] {
-		if ref == x.Attempt.Node { // it failed by another way
+		if ref == x.Attempt.Node { // an earlier attempt at this node failed over another path
 			x.tried.Refs[i] = roost.NoNode
 		}
 	}
