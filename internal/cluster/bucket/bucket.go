@@ -1,8 +1,8 @@
-// Package bucket reads and changes one small object in S3, or in a store that speaks its protocol. It knows no format.
+// Package bucket reads and updates one small object in S3 or an S3-compatible store. It treats the
+// object as opaque bytes. Every call has a timeout.
 //
-// Guarantee: where the store has conditional writes, no Update overwrites another. Every call ends within a time limit.
-//
-// Trap: in other stores the last of two simultaneous writers wins, and neither notices. Writers have to repeat what they want kept.
+// If the store supports conditional writes, no Update overwrites another. In other stores the last
+// of two concurrent writers wins and neither notices, so writers must repeat their updates.
 package bucket
 
 import (
@@ -30,27 +30,31 @@ import (
 )
 
 const (
-	// MaxSize is how large an object may be.
+	// MaxSize is the maximum size of an object in bytes.
 	MaxSize = 1 << 20
-	// callLimit bounds a Read or an Update, with all its requests.
+	// callLimit is the timeout for a whole Read or Update, including all its requests.
 	callLimit = 15 * time.Second
-	// maxAttempts is how often Update begins again because another wrote first. Each time it may wait conflictPause longer.
+	// maxAttempts is the maximum number of attempts that Update makes when it conflicts with other
+	// writers. The maximum backoff grows by conflictPause with each attempt.
 	maxAttempts   = 10
 	conflictPause = 50 * time.Millisecond
 )
 
-// Object is one object of a bucket. It may be used by several goroutines, and keeps no connection open.
+// Object is one object in a bucket. It is safe for concurrent use and keeps no connection open.
 type Object struct {
 	at      roost.BucketObject
 	options minio.Options
 	client  atomic.Pointer[minio.Core]
-	// anyRegion asks the store for the region. It replaces client if the environment's region is not the bucket's. nil: it is not needed.
+	// anyRegion is a client that looks up the bucket's region. It replaces client if the region
+	// from the environment turns out to be wrong. It is nil if no such fallback is needed.
 	anyRegion *minio.Core
-	// bareETag is set once the store has refused a right ETag in quotes, as Ceph and DigitalOcean Spaces do.
+	// bareETag is set once the store has rejected a correct but quoted ETag, as Ceph and
+	// DigitalOcean Spaces do.
 	bareETag atomic.Bool
 }
 
-// New sends nothing yet. Credentials come from the environment, from ~/.aws, or from the role of the pod, container or machine.
+// New returns an Object without sending a request. Credentials come from the environment, from
+// ~/.aws, or from the role of the pod, container or machine.
 func New(at roost.BucketObject) (*Object, error) {
 	endpoint, err := url.Parse(cmp.Or(at.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || len(endpoint.Path) > 1 {
@@ -58,7 +62,7 @@ func New(at roost.BucketObject) (*Object, error) {
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, DisableCompression: true, TLSHandshakeTimeout: callLimit}
 	options := minio.Options{Creds: credentials.New(&chain{}), Secure: endpoint.Scheme == "https",
-		Region: at.Region, Transport: transport, MaxRetries: 2} // the second request goes to the region that the first was told
+		Region: at.Region, Transport: transport, MaxRetries: 2} // the retry goes to the region named in the first response
 	o := &Object{at: at, options: options}
 	client, err := minio.NewCore(endpoint.Host, &options)
 	if err == nil && at.Region == "" && environmentRegion() != "" {
@@ -72,7 +76,7 @@ func New(at roost.BucketObject) (*Object, error) {
 	return o, nil
 }
 
-// Read returns nil, and no error, if the bucket has no such object.
+// Read returns the object's contents, or nil and no error if the object does not exist.
 func (o *Object) Read(ctx context.Context) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
@@ -80,18 +84,20 @@ func (o *Object) Read(ctx context.Context) ([]byte, error) {
 	return body, o.explain("read", err)
 }
 
-// Update writes what change makes of the object, which is nil if there is none. If another wrote meanwhile,
-// change is called again. Nothing is written if it returns the same bytes or an error. After an error the write may still have happened.
+// Update calls change with the object's contents, nil if it does not exist, and writes the result.
+// If another writer modified the object in between, change is called again. Nothing is written if
+// change returns the same bytes or an error. The write may have succeeded even if Update returns an
+// error.
 func (o *Object) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
-	refused := "" // the ETag of the last write
+	refused := "" // ETag used in the last rejected write
 	for attempt := 1; ; attempt++ {
 		old, etag, err := o.get(ctx)
 		if err != nil {
 			return o.explain("read", err)
 		}
-		if etag != "" && etag == refused { // no other writer was the reason
+		if etag != "" && etag == refused { // rejected although the object is unchanged
 			o.bareETag.Store(!o.bareETag.Load())
 		}
 		refused = etag
@@ -100,7 +106,7 @@ func (o *Object) Update(ctx context.Context, change func(old []byte) ([]byte, er
 			return err
 		}
 		err = o.put(ctx, body, o.unchanged(old != nil, etag))
-		if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented { // it has no conditional writes
+		if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented { // the store has no conditional writes
 			err = o.put(ctx, body, minio.PutObjectOptions{})
 		}
 		if !isConflict(err) || attempt == maxAttempts {
@@ -114,13 +120,14 @@ func (o *Object) Update(ctx context.Context, change func(old []byte) ([]byte, er
 	}
 }
 
-// Public reports whether the store shows the object to a request without credentials.
+// Public reports whether the object can be read without credentials.
 func (o *Object) Public(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
 	options := o.options
 	options.Creds = credentials.NewStatic("", "", "", credentials.SignatureAnonymous)
-	options.Region, _ = o.client.Load().GetBucketLocation(ctx, o.at.Bucket) // without one it is asked for again
+	// If this fails, the new client looks up the region itself.
+	options.Region, _ = o.client.Load().GetBucketLocation(ctx, o.at.Bucket)
 	client, err := minio.New(o.client.Load().EndpointURL().Host, &options)
 	if err == nil {
 		_, err = client.StatObject(ctx, o.at.Bucket, o.at.Key, minio.StatObjectOptions{})
@@ -151,7 +158,7 @@ func (o *Object) get(ctx context.Context) (body []byte, etag string, err error) 
 	return body, info.ETag, nil
 }
 
-// unchanged returns the condition that the object is still as get found it.
+// unchanged returns options that make a write conditional on the object being as get found it.
 func (o *Object) unchanged(exists bool, etag string) (options minio.PutObjectOptions) {
 	if !exists {
 		options.SetMatchETagExcept("*")
@@ -170,9 +177,10 @@ func (o *Object) put(ctx context.Context, body []byte, options minio.PutObjectOp
 	if len(body) > MaxSize {
 		return errTooLarge
 	}
-	options.DisableContentSha256 = true // the body is signed as a whole, and not in chunks
+	options.DisableContentSha256 = true // sign the body as a whole, not in chunks
 	short, long := md5.Sum(body), sha256.Sum256(body)
-	// A Buffer can't seek, so minio does not repeat the write. For that v7.4.1 rewinds a body which net/http may still be reading.
+	// A Buffer can't seek, so minio does not retry the write. To retry, v7.4.1 rewinds a body that
+	// net/http may still be reading.
 	_, err := o.client.Load().PutObject(ctx, o.at.Bucket, o.at.Key, bytes.NewBuffer(body), int64(len(body)),
 		base64.StdEncoding.EncodeToString(short[:]), hex.EncodeToString(long[:]), options)
 	return err

@@ -13,11 +13,13 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// roleLimit bounds a request for the credentials of a role. Outside a cloud nobody answers it.
+// roleLimit is the timeout for fetching a role's credentials. Outside a cloud the request is never
+// answered.
 const roleLimit = 3 * time.Second
 
-// chain looks for credentials where AWS's tools do. minio's own chain drops all errors and goes on unsigned, and knows neither
-// variable for the metadata service.
+// chain looks for credentials in the same places as AWS's tools. minio's own chain discards all
+// errors and continues with unsigned requests, and it ignores both environment variables for the
+// metadata service.
 type chain struct {
 	found credentials.Provider
 }
@@ -35,7 +37,8 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 			c.found = p
 			return v, nil
 		}
-		if _, isRole := p.(*assumedRole); isRole { // other credentials would have other rights
+		// Do not fall back: other credentials would have different permissions.
+		if _, isRole := p.(*assumedRole); isRole {
 			return credentials.Value{}, err
 		}
 		if _, isFile := p.(*credentials.FileAWSCredentials); isFile && err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -55,13 +58,14 @@ func providers() []credentials.Provider {
 	return all
 }
 
-// machineRole returns nil if the metadata service is turned off.
+// machineRole returns a provider for the role of the pod, container or machine, or nil if the
+// metadata service is disabled.
 func machineRole() credentials.Provider {
 	transport := &http.Transport{DisableKeepAlives: true}
 	role := &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: roleLimit}}
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		transport.Proxy = http.ProxyFromEnvironment // the other services are on this machine's link
+		transport.Proxy = http.ProxyFromEnvironment // the other credential services are link-local
 	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "", os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
 	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
 		return nil

@@ -13,14 +13,14 @@ import (
 	"gopkg.in/ini.v1"
 )
 
-// maxRoles bounds a chain of source_profile, which may be a cycle.
+// maxRoles limits the length of a source_profile chain, which may contain a cycle.
 const maxRoles = 5
 
 func environmentRegion() string {
 	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 }
 
-// readProfile returns the settings of a profile in AWS's two files.
+// readProfile returns a profile's settings from the AWS config and credentials files.
 func readProfile(name string) map[string]string {
 	home, _ := os.UserHomeDir()
 	settings := map[string]string{}
@@ -38,7 +38,8 @@ func readProfile(name string) map[string]string {
 	return settings
 }
 
-// profileProvider returns the credentials of a profile. minio knows all kinds but role_arn.
+// profileProvider returns the credentials provider for a profile. minio supports every kind of
+// profile except those with role_arn.
 func profileProvider(name string, depth int) credentials.Provider {
 	settings := readProfile(name)
 	if settings["role_arn"] == "" {
@@ -63,7 +64,7 @@ type assumedRole struct {
 	credentials.STSAssumeRole
 	profile  string
 	settings map[string]string
-	source   credentials.Provider // nil: the profile names none that can be used
+	source   credentials.Provider // nil if the profile has no usable source
 }
 
 func (r *assumedRole) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {

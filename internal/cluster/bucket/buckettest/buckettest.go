@@ -1,4 +1,5 @@
-// Package buckettest is an S3 server for tests, which fails as it is told. It checks no signatures.
+// Package buckettest provides an S3 server for tests, with fault injection. It does not check
+// signatures.
 package buckettest
 
 import (
@@ -19,25 +20,26 @@ import (
 	"roost"
 )
 
-// Bucket is the one bucket that a Server has.
+// Bucket is the name of a Server's only bucket.
 const Bucket = "my-bucket"
 
-// Faults are what a Server does wrong.
+// Faults selects the failures that a Server simulates.
 type Faults struct {
-	Away             bool    // connections are closed without a response
-	Silent           bool    // requests wait until the client gives up
-	Public           bool    // requests need no credentials
-	ReadOnly         bool    // writes get 403
-	FailWrites       float64 // the share of writes that get 500; half of those have happened all the same
+	Away     bool // connections are closed without a response
+	Silent   bool // requests wait until the client gives up
+	Public   bool // requests need no credentials
+	ReadOnly bool // writes get 403
+	// FailWrites is the fraction of writes that get 500. Half of them take effect anyway.
+	FailWrites       float64
 	IgnoreConditions bool
-	RefuseConditions bool // with 501
-	BareETags        bool // an If-Match with quotes gets 412, as from Ceph
+	RefuseConditions bool // conditional writes get 501
+	BareETags        bool // a quoted If-Match gets 412, as from Ceph
 }
 
-// Server runs on loopback until its test ends.
+// Server is an S3 server that runs on loopback until its test ends.
 type Server struct {
 	URL                   string
-	Reads, Writes, Failed atomic.Int64 // requests so far; Failed are those of FailWrites
+	Reads, Writes, Failed atomic.Int64 // request counts; Failed counts writes hit by FailWrites
 
 	t       testing.TB
 	backend *s3mem.Backend
@@ -45,7 +47,7 @@ type Server struct {
 	faults  atomic.Pointer[Faults]
 }
 
-// New starts a Server and puts its Env into the environment, so the test can't be parallel.
+// New starts a Server and sets the variables from its Env, so the test can't be parallel.
 func New(t testing.TB) *Server {
 	s := Start(t)
 	for _, v := range s.Env() {
@@ -67,7 +69,8 @@ func Start(t testing.TB) *Server {
 	return s
 }
 
-// Env leads a client here, and keeps it from AWS, from the user's credentials and from the metadata service.
+// Env returns environment variables that point a client at this server and keep it away from AWS,
+// the user's credentials and the metadata service.
 func (s *Server) Env() []string {
 	return []string{"AWS_ENDPOINT_URL_S3=" + s.URL, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_SESSION_TOKEN=",
 		"AWS_REGION=", "AWS_DEFAULT_REGION=", "AWS_ENDPOINT_URL_STS=" + s.URL, "AWS_ACCESS_KEY=", "AWS_SECRET_KEY=", "AWS_PROFILE=", "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull, "AWS_CONFIG_FILE=" + os.DevNull,
@@ -75,15 +78,15 @@ func (s *Server) Env() []string {
 		"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=", "AWS_CONTAINER_CREDENTIALS_FULL_URI="}
 }
 
-// At names an object of the server.
+// At returns the location of an object on this server.
 func (s *Server) At(key string) roost.BucketObject {
 	return roost.BucketObject{Bucket: Bucket, Key: key, Endpoint: s.URL}
 }
 
-// Set replaces the faults. Get, Put and Delete never meet them.
+// Set replaces the faults. They never affect Get, Put or Delete.
 func (s *Server) Set(f Faults) { s.faults.Store(&f) }
 
-// Get returns nil if there is no such object.
+// Get returns an object's contents, or nil if it does not exist.
 func (s *Server) Get(key string) []byte {
 	o, err := s.backend.GetObject(Bucket, key, nil)
 	if err != nil {
@@ -127,7 +130,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case f.Away:
 		panic(http.ErrAbortHandler)
 	case f.Silent:
-		io.Copy(io.Discard, r.Body) // only then net/http notices that the client is gone
+		// net/http detects a disconnect only after the body has been read.
+		io.Copy(io.Discard, r.Body)
 		select {
 		case <-r.Context().Done():
 		case <-s.t.Context().Done():
