@@ -15,27 +15,31 @@ import (
 )
 
 const (
-	// MaxAsk is how large a question or an answer may be: all tables of a large cluster.
+	// MaxAsk is the maximum size of a request or response in bytes. It fits all tables of a large
+	// cluster.
 	MaxAsk = 8 << 20
-	// askTime is how long an answer is waited for when ctx has no deadline: two streams of it.
+	// askTime is the longest wait for a response. It allows one stream for the request and one for
+	// the response.
 	askTime = 2 * streamTime
-	// answerers is how many questions are answered at once, maxQuestions how many more may wait: one of each of 50 members.
+	// answerers is the number of requests handled concurrently. maxQuestions is the number that may
+	// be queued, enough for one from each of 50 members.
 	answerers    = 4
 	maxQuestions = 64
 )
 
 var (
-	// ErrUnknown is returned for a member that is not heard.
+	// ErrUnknown is returned for a member that is unknown or unreachable.
 	ErrUnknown = errors.New("no such member is heard")
-	// ErrRefused is returned when a member answered with an error; its text follows.
+	// ErrRefused is returned when a member responds with an error. The member's error text is
+	// appended.
 	ErrRefused = errors.New("refused")
 )
 
-// purpose is what a question is about.
+// purpose is the type of a request.
 type purpose byte
 
 const (
-	toProcess purpose = iota // Options.Answer
+	toProcess purpose = iota // handled by Options.Answer
 	toAddKey
 	toUseKey
 	toRemoveKey
@@ -47,8 +51,9 @@ type pendingAsk struct {
 	answer chan answer
 }
 
-// Ask asks one member, and waits for its answer: ErrUnknown, ErrRefused, ErrTooLarge, ErrNoMember, the error of ctx, or of the
-// connection. Whether a question without an answer had an effect is not known.
+// Ask sends a request to one member and waits for the response. The error is ErrUnknown,
+// ErrRefused, ErrTooLarge, ErrNoMember, the error of ctx, or a connection error. A request that got
+// no response may still have taken effect.
 func (c *Cluster) Ask(ctx context.Context, to roost.MemberID, body []byte) ([]byte, error) {
 	return c.ask(ctx, to, toProcess, body)
 }
@@ -97,7 +102,8 @@ func (c *Cluster) ask(ctx context.Context, to roost.MemberID, what purpose, body
 	}
 }
 
-// askAll asks all other members that are heard, at once, and returns the errors of those that failed.
+// askAll sends a request to all other reachable members concurrently and returns the errors of
+// those that failed.
 func (c *Cluster) askAll(ctx context.Context, what purpose, body []byte) map[roost.MemberID]error {
 	c.mu.Lock()
 	current := c.current()
@@ -109,7 +115,7 @@ func (c *Cluster) askAll(ctx context.Context, what purpose, body []byte) map[roo
 	}
 	results := make(chan result, len(current))
 	for id := range current {
-		go func() { // ends with ask, and is waited for below
+		go func() { // ends when ask returns; awaited below
 			_, err := c.ask(ctx, id, what, body)
 			results <- result{id, err}
 		}()
@@ -123,7 +129,7 @@ func (c *Cluster) askAll(ctx context.Context, what purpose, body []byte) map[roo
 	return failed
 }
 
-// NotifyMsg takes what members send, from packets and streams.
+// NotifyMsg handles a message from another member, received in a packet or a stream.
 func (d delegate) NotifyMsg(b []byte) {
 	c := d.c
 	if len(b) == 0 {
@@ -147,7 +153,7 @@ func (d delegate) NotifyMsg(b []byte) {
 		err = c.receiveDatagram(b[1:])
 	case kindBye:
 		c.receiveGoodbye(b[1:])
-	} // else a newer minor version says more
+	} // other kinds come from a newer minor version and are ignored
 	if err != nil {
 		c.mu.Lock()
 		c.stats.Garbled++
@@ -155,7 +161,8 @@ func (d delegate) NotifyMsg(b []byte) {
 	}
 }
 
-// receiveQuestion queues a question once. Replayed ones are for another incarnation, or have a number that was seen.
+// receiveQuestion queues a request unless it is a replay, which is addressed to another incarnation
+// or has a number that was already seen.
 func (c *Cluster) receiveQuestion(q question) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,7 +179,7 @@ func (c *Cluster) receiveQuestion(q question) {
 		c.queue(q)
 		return
 	}
-	// A new member hears us before we hear it, by as long as gossip takes: its question waits for that.
+	// A new member can learn of us before gossip announces it here. Hold its request until then.
 	if len(c.earlyQuestions)+len(c.questions) >= maxQuestions {
 		c.stats.Dropped++
 		return
@@ -180,13 +187,14 @@ func (c *Cluster) receiveQuestion(q question) {
 	c.earlyQuestions = append(c.earlyQuestions, earlyQuestion{q, time.Now()})
 }
 
-// earlyQuestion is a question of a member that is not heard yet.
+// earlyQuestion is a request from a member that gossip has not announced yet.
 type earlyQuestion struct {
 	question
 	came time.Time
 }
 
-// queueEarly queues the questions of an incarnation that is heard now. Called with mu held.
+// queueEarly queues the held requests of an incarnation that has become reachable. Called with mu
+// held.
 func (c *Cluster) queueEarly(incarnation roost.Incarnation) {
 	c.earlyQuestions = slices.DeleteFunc(c.earlyQuestions, func(e earlyQuestion) bool {
 		if e.from == incarnation {
@@ -196,12 +204,12 @@ func (c *Cluster) queueEarly(incarnation roost.Incarnation) {
 	})
 }
 
-// queue is called with mu held.
+// queue queues a request, or drops it if the queue is full. Called with mu held.
 func (c *Cluster) queue(q question) {
 	select {
 	case c.questions <- q:
 	default:
-		c.stats.Dropped++ // the asking member runs into its deadline
+		c.stats.Dropped++ // the sender will time out
 	}
 }
 
@@ -209,13 +217,13 @@ func (c *Cluster) receiveAnswer(a answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if to, ok := c.pendingAsks[a.number]; ok && to.to == a.from {
-		delete(c.pendingAsks, a.number) // one answer
+		delete(c.pendingAsks, a.number) // accept only one response
 		a.body = bytes.Clone(a.body)
 		to.answer <- a
 	}
 }
 
-// answerLoop answers questions, one after the other.
+// answerLoop handles queued requests one at a time.
 func (c *Cluster) answerLoop(ctx context.Context) {
 	for {
 		select {
@@ -236,7 +244,7 @@ func (c *Cluster) reply(ctx context.Context, q question) {
 	}
 	list, node, from := c.list, p.node, p.member.ID
 	c.mu.Unlock()
-	limited, cancel := context.WithTimeout(ctx, askTime) // the asking member waits no longer
+	limited, cancel := context.WithTimeout(ctx, askTime) // the sender times out by then
 	defer cancel()
 	body, err := c.handleQuestion(limited, from, q)
 	if err == nil && len(body) > MaxAsk {
@@ -272,7 +280,7 @@ func (c *Cluster) handleQuestion(ctx context.Context, from roost.MemberID, q que
 	return nil, errors.New("this member does not know such questions; it may be older")
 }
 
-// receiveGoodbye marks a member that leaves, before memberlist has told everybody.
+// receiveGoodbye marks a member as having left, without waiting for memberlist to spread the news.
 func (c *Cluster) receiveGoodbye(b []byte) {
 	r := reader{rest: b}
 	incarnation := r.incarnation()
@@ -284,8 +292,9 @@ func (c *Cluster) receiveGoodbye(b []byte) {
 	}
 }
 
-// goodbye tells all that this process ends: each is pinged until it answers, since from now on all packets say so. It returns false if
-// no member answered within leaveTime.
+// goodbye notifies all peers that this process is leaving. From now on every packet carries the
+// leave message, so it pings each peer until the peer responds. It returns false if no peer
+// responded within leaveTime.
 func (c *Cluster) goodbye(list *memberlist.Memberlist) bool {
 	c.leaving.Store(true)
 	c.mu.Lock()
@@ -298,7 +307,7 @@ func (c *Cluster) goodbye(list *memberlist.Memberlist) bool {
 	c.mu.Unlock()
 	took := make(chan bool, len(to))
 	for _, p := range to {
-		go func() { took <- c.goodbyeTo(list, p) }() // ends within leaveTime, and is waited for below
+		go func() { took <- c.goodbyeTo(list, p) }() // ends within leaveTime; awaited below
 	}
 	heard := len(to) == 0
 	for range to {
@@ -313,7 +322,7 @@ func (c *Cluster) goodbyeTo(list *memberlist.Memberlist, p *peer) bool {
 		node, gone := p.node, p.left || !p.heard
 		c.mu.Unlock()
 		if gone {
-			return true // it ends too, and needs no goodbye
+			return true // the peer has left too and needs no leave message
 		}
 		if _, err := list.Ping(node.Name, &net.UDPAddr{IP: node.Addr, Port: int(node.Port)}); err == nil {
 			return true
@@ -322,8 +331,8 @@ func (c *Cluster) goodbyeTo(list *memberlist.Memberlist, p *peer) bool {
 	return false
 }
 
-// Forget removes a member that is gone for good from what this and all other members remember; they try its address no
-// more. One that is heard is not forgotten: it is to be ended first.
+// Forget removes a permanently departed member from this and all other members, which stop retrying
+// its address. It fails for a member that is still reachable; stop that member first.
 func (c *Cluster) Forget(ctx context.Context, id roost.MemberID) (missed map[roost.MemberID]error, err error) {
 	if err := c.forget(id); err != nil {
 		return nil, err

@@ -1,15 +1,17 @@
-// Package gossip lets the processes of a cluster find each other, publish topics, and ask each other questions. It uses SWIM with
-// Lifeguard (hashicorp/memberlist), and adds that members which lost each other go on looking, and find each other again.
+// Package gossip lets the processes of a cluster find each other, publish topics, and send each
+// other requests. It uses SWIM with Lifeguard (hashicorp/memberlist). In addition, members that
+// lose contact keep trying to reconnect, so partitions heal.
 //
-// Each member writes its own topics, and all members have the latest version of each: at once when the network is well, else after
-// two members have compared their states, which they do every few seconds.
+// Each member writes only its own topics, and all members receive the latest version of each. On a
+// healthy network that happens immediately. Otherwise it happens in the state sync that pairs of
+// members perform every few seconds.
 //
-// Guarantee: whatever the network loses, doubles, reorders or replays, a topic never goes back to an earlier version, and members that
-// can reach each other end with the same topics. All is encrypted; without the key nothing is read, and a replayed message changes
-// nothing.
+// Even if the network drops, duplicates, reorders or replays messages, a topic never reverts to an
+// earlier version, and members that can reach each other converge on the same topics. All traffic
+// is encrypted with the cluster key, and a replayed message has no effect.
 //
-// Trap: a member that is heard here may not be heard by others, and its topics are as old as the last time it was. This package gives no
-// agreement.
+// The package does not provide consensus. A member that is reachable ("heard") from here may be
+// unreachable from others, and its topics are only as fresh as the last contact with it.
 package gossip
 
 import (
@@ -29,60 +31,70 @@ import (
 	"roost"
 )
 
-// Options are what a member is given. Callbacks are called one after the other by one goroutine, except Answer, Seeds and
-// FindSeeds; a slow one delays the others and loses nothing but what was replaced meanwhile.
+// Options configures a member. All callbacks except Answer, Seeds and FindSeeds are called
+// sequentially from one goroutine. A slow callback delays the others, but only updates that were
+// superseded in the meantime are lost.
 type Options struct {
-	Self    roost.Member // ID, Incarnation, Roles and Version; Addr is found out
-	Cluster string       // its name: members of another cluster are refused
-	Bind    string       // host:port for packets and streams; port 0 takes a free one
-	// Advertise is the IP address, with or without port, at which others reach this member. "": that of Bind; where that is
-	// any, the one the system would send from.
+	Self    roost.Member // ID, Incarnation, Roles and Version; New sets Addr
+	Cluster string       // cluster name; members of other clusters are rejected
+	Bind    string       // host:port for packets and streams; port 0 picks a free port
+	// Advertise is the IP address, with optional port, at which other members reach this one. If
+	// empty, the address of Bind is used or, if that is a wildcard, the system's outbound source
+	// address.
 	Advertise string
-	// Others are addresses of some others, or of what they have in common, as far as they are known now. Loopback does not reach members
-	// on other machines.
+	// Others holds the currently known addresses of other members, or of something that they share.
+	// If any is on another machine, this member cannot use a loopback address.
 	Others []string
-	// OthersUnknown says that there may be members on other machines than Others names.
+	// OthersUnknown indicates that there may be members on machines that Others does not list.
 	OthersUnknown bool
-	// Keys are 16, 24 or 32 bytes long. The first encrypts, all decrypt. There is no cluster without one.
+	// Keys are 16, 24 or 32 bytes long. The first encrypts and all decrypt. At least one is
+	// required.
 	Keys [][]byte
-	// Seeds names where members may be, as host:port. It is asked again and again, and may be slow. nil: nowhere.
+	// Seeds, if not nil, returns host:port addresses at which members may be found. It is called
+	// periodically and may be slow.
 	Seeds func(context.Context) []string
-	// FindSeeds runs for as long as Run does, and calls SeedsChanged when Seeds has news. nil: nothing runs.
+	// FindSeeds, if not nil, runs for as long as Run does. It should call SeedsChanged when Seeds
+	// has new results.
 	FindSeeds func(context.Context, *Cluster)
-	// Known are addresses that this member knew before its last end (Cluster.Known).
+	// Known holds the addresses that Cluster.Known returned in the previous run.
 	Known []string
 
-	// Members gets all that are heard now, this one included, by ID. It is called before Told names a new one.
+	// Members receives all reachable members, including this one, sorted by ID. It is called for a
+	// new member before Told is.
 	Members func([]roost.Member)
-	// Told gets the latest version of another member's topic; a nil body withdraws it. Topics stay in force when their member is heard no
-	// more, and after its restart until it sends new ones. They are told again when a member is back.
+	// Told receives the latest version of another member's topic; a nil body withdraws the topic.
+	// Topics stay in effect when their member becomes unreachable, and after it restarts until it
+	// sends new ones. They are delivered again when the member returns.
 	Told func(from roost.Member, topic string, body []byte)
-	// Datagram gets a message that another balancer sent by Broadcast. nil: they are dropped.
+	// Datagram receives messages that other balancers sent with Broadcast. If it is nil, they are
+	// dropped.
 	Datagram func(from roost.Incarnation, topic string, body []byte)
-	// Answer answers Ask, for several members at once. The asking member gets an error's text. nil: nothing is answered.
+	// Answer handles requests sent with Ask and may be called concurrently. The text of an error is
+	// returned to the sender. If Answer is nil, requests are rejected.
 	Answer func(ctx context.Context, from roost.MemberID, question []byte) ([]byte, error)
-	// Stream gets a stream that another member opened by Open, and closes it. It is called by a goroutine that the end of
-	// Run waits for. nil: there are no streams.
+	// Stream receives a stream that another member opened with Open, and must close it. Run waits
+	// for the calling goroutine before it returns. If Stream is nil, streams are rejected.
 	Stream func(from roost.MemberID, conn net.Conn)
-	// Rekeyed gets the keys after a change by this or another member, to be kept for the next start.
+	// Rekeyed receives the keys after any member has changed them, so that they can be saved for
+	// the next start.
 	Rekeyed func(keys [][]byte)
 
-	Log     *slog.Logger // nil: discarded
-	Network Network      // zero: the operating system's
+	Log     *slog.Logger // nil discards the log
+	Network Network      // the zero value uses the real network
 }
 
-// Cluster is this process as a member. Make one with New, run it once.
+// Cluster represents this process's membership in a cluster. Create it with New and call Run once.
 type Cluster struct {
 	opts         Options
 	log          *slog.Logger
 	self         nodeMeta
-	address      string // advertised
+	address      string // advertised address
 	transport    *transport
 	keys         *memberlist.Keyring
-	rumors       memberlist.TransmitLimitedQueue // small topics on their way from member to member
+	rumors       memberlist.TransmitLimitedQueue // small topics being gossiped
 	cached       atomic.Pointer[credentials]
 	logFilter    *logFilter
-	questions    chan question // to be answered
+	questions    chan question // requests waiting to be handled
 	wakeNotifier chan struct{} // for notifyLoop
 	wakeSender   chan struct{} // for sendLoop
 	wakeJoiner   chan struct{} // for joinLoop
@@ -92,33 +104,35 @@ type Cluster struct {
 	outgoing chan datagram // for sendLoop
 	incoming chan datagram // for notifyLoop
 
-	tasks      sync.WaitGroup // what spawn started
-	rekeying   sync.Mutex     // one change of the keys at a time
-	keyChanges uint64         // how many AddKey, UseKey and RemoveKey have made; guarded by rekeying
-	heardCount atomic.Int32   // how many other members are
-	leaving    atomic.Bool    // all packets say goodbye from now on
+	tasks      sync.WaitGroup // goroutines started by spawn
+	rekeying   sync.Mutex     // serializes key changes
+	keyChanges uint64         // changes made by AddKey, UseKey and RemoveKey; guarded by rekeying
+	heardCount atomic.Int32   // number of other reachable members
+	leaving    atomic.Bool    // once set, every packet carries the leave message
 
-	// mu guards what follows. memberlist calls us with its own lock held: it is never called with mu held.
+	// mu guards the fields below. memberlist calls the delegate with its own lock held, so never
+	// call memberlist while holding mu.
 	mu             sync.Mutex
-	list           *memberlist.Memberlist // nil before Run and after its end
+	list           *memberlist.Memberlist // nil unless Run is running
 	peers          map[roost.Incarnation]*peer
 	topics         topicStore
-	unreported     map[key]struct{}    // to be passed to Told
-	unsent         map[string]struct{} // own topics that are new
+	unreported     map[key]struct{}    // topics not yet passed to Told
+	unsent         map[string]struct{} // own topics that changed and were not yet sent
 	contacts       contacts
-	lastVersion    uint64        // of this member's topics
-	lastQuestion   uint64        // number of the last question
-	lastDatagram   time.Duration // when it was sent, since created
+	lastVersion    uint64        // highest version of this member's topics
+	lastQuestion   uint64        // number of the last request sent
+	lastDatagram   time.Duration // send time of the last datagram, relative to created
 	pendingAsks    map[uint64]pendingAsk
-	earlyQuestions []earlyQuestion // questions, at most maxQuestions
-	compareAt      time.Time       // when to compare states with a member because members changed; zero: no need
-	comparesLeft   int             // how often to do so
-	returned       bool            // a member that was lost is back
+	earlyQuestions []earlyQuestion // held requests, at most maxQuestions
+	compareAt      time.Time       // next state sync after a membership change; zero if none
+	comparesLeft   int             // number of such syncs remaining
+	returned       bool            // a lost member has become reachable again
 	rekeyed        bool
 	stats          Stats
 }
 
-// New checks the options and opens the sockets, so that Self has its address. Run closes them.
+// New validates the options and opens the sockets, so that Self can report the address. Run closes
+// the sockets.
 func New(o Options) (*Cluster, error) {
 	c := &Cluster{
 		opts: o, log: o.Log, self: nodeMeta{member: o.Self, started: time.Now().UnixNano()},
@@ -192,11 +206,11 @@ func advertised(o *Options, bound net.Addr) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(given.Addr().Unmap(), given.Port()), nil
 }
 
-// Self is this member, with the address at which others reach it.
+// Self returns this member, including the address at which others reach it.
 func (c *Cluster) Self() roost.Member { return c.self.member }
 
-// Run joins the cluster and is a member until ctx ends; then it says goodbye, and returns when all that it started has
-// ended. Few things of memberlist's end by themselves up to a second later.
+// Run joins the cluster and stays a member until ctx is done. It then announces that it is leaving
+// and waits for its goroutines. A few of memberlist's goroutines may exit up to a second later.
 func (c *Cluster) Run(ctx context.Context) error {
 	c.transport.start()
 	list, err := memberlist.Create(c.config())
@@ -223,20 +237,23 @@ func (c *Cluster) Run(ctx context.Context) error {
 	wake(c.wakeNotifier)
 	<-ctx.Done()
 
-	list.Leave(time.Nanosecond) // it would wait for some rounds of gossip, which take an agent seconds; goodbye brings the same
+	// Do not let Leave wait for several gossip rounds, which take seconds on an agent. goodbye
+	// delivers the same news.
+	list.Leave(time.Nanosecond)
 	if !c.goodbye(list) {
 		c.log.Info("left the cluster without a goodbye: nobody took it")
 	}
 	c.mu.Lock()
-	c.list = nil // nothing is spawned any more
+	c.list = nil // makes spawn fail from now on
 	c.mu.Unlock()
-	list.Shutdown() // ends what is being sent to silent members
+	list.Shutdown() // aborts sends to unresponsive members
 	loops.Wait()
 	c.tasks.Wait()
 	return nil
 }
 
-// spawn runs f with memberlist in a goroutine that Run waits for. Whatever f does ends soon after Run closes the transport.
+// spawn runs f in a goroutine that Run waits for, and returns false if Run is not running. f must
+// return soon after Run closes the transport.
 func (c *Cluster) spawn(f func(*memberlist.Memberlist)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,7 +265,7 @@ func (c *Cluster) spawn(f func(*memberlist.Memberlist)) bool {
 	return true
 }
 
-// wake makes a loop go round once more.
+// wake triggers another iteration of a loop, without blocking.
 func wake(loop chan struct{}) {
 	select {
 	case loop <- struct{}{}:

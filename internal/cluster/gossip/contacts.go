@@ -10,30 +10,34 @@ import (
 )
 
 const (
-	// maxContacts bounds the addresses that are remembered: more than twice the members of a large cluster.
+	// maxContacts is the maximum number of addresses remembered, more than twice the size of a
+	// large cluster.
 	maxContacts = 128
-	// An address that is missing is tried again after a hundredth of the time for which it was missing, within these
-	// bounds: a split of ten minutes heals within ten seconds, and a machine that was taken away costs two packets a minute.
+	// An unreachable address is retried after 1% of the time for which it has been unreachable,
+	// clamped to these bounds. A ten-minute partition thus heals within ten seconds, and a
+	// decommissioned machine costs two packets a minute.
 	againMin = time.Second
 	againMax = 30 * time.Second
-	// tellAfter is how long others may take to start with this member.
+	// tellAfter is how long a seed may be unreachable before that is logged. It gives other members
+	// time to start.
 	tellAfter = 15 * time.Second
 )
 
-// contacts are the addresses at which members are, were or may be. memberlist forgets a member that it lost; they do
-// not, so that the halves of a split find each other for ever.
+// contacts holds the addresses of current, former and potential members. memberlist forgets a
+// member that it has lost, but contacts keeps the address, so that a partition can heal however
+// long it lasts.
 type contacts map[string]*contact
 
 type contact struct {
-	id       roost.MemberID // "": a seed that was not met yet
+	id       roost.MemberID // empty for a seed at which no member has been seen yet
 	heard    bool
-	since    time.Time // heard or missing
-	next     time.Time // when it is tried again
-	alias    bool      // a member answers that is heard at another address: this process itself, maybe
-	reported bool      // it was logged that no member answers
+	since    time.Time // when the address became reachable or unreachable
+	next     time.Time // time of the next attempt
+	alias    bool      // the member here, possibly this process, is known under another address
+	reported bool      // the lack of a response has been logged
 }
 
-// learn adds addresses that are to be tried at once.
+// learn adds unknown addresses and makes them due immediately.
 func (cs contacts) learn(now time.Time, addresses ...string) {
 	for _, a := range addresses {
 		if cs[a] == nil {
@@ -43,15 +47,16 @@ func (cs contacts) learn(now time.Time, addresses ...string) {
 	cs.bound()
 }
 
-// met is called when a member is heard at an address. Where the same member was before is dropped.
+// met records that a member is reachable at an address, and drops the member's earlier addresses.
 func (cs contacts) met(now time.Time, address string, id roost.MemberID) {
 	maps.DeleteFunc(cs, func(a string, c *contact) bool { return c.id == id && !c.heard && a != address })
 	cs[address] = &contact{id: id, heard: true, since: now}
 	cs.bound()
 }
 
-// missed is called when a member is heard no more. A goodbye makes no difference: most such members are restarted at once, and may
-// have lost their own list. One that is heard elsewhere by now was restarted there.
+// missed records that the member at an address has become unreachable. The address is retried even
+// after a graceful leave, because such members usually restart right away and may have lost their
+// own contacts. It is dropped if the member has restarted at another address.
 func (cs contacts) missed(now time.Time, address string) {
 	c := cs[address]
 	if c == nil {
@@ -66,7 +71,8 @@ func (cs contacts) missed(now time.Time, address string) {
 	c.heard, c.alias, c.since, c.next = false, false, now, now.Add(againMin)
 }
 
-// due returns the addresses to try now, at most n, the longest due first, and counts them as tried. Luck is from 0 to 1.
+// due returns up to n addresses to try now, most overdue first, and schedules their next attempts.
+// luck returns a random number from 0 to 1, for jitter.
 func (cs contacts) due(now time.Time, n int, luck func() float64) (addresses []string) {
 	for a, c := range cs {
 		if !c.heard && !now.Before(c.next) {
@@ -83,7 +89,8 @@ func (cs contacts) due(now time.Time, n int, luck func() float64) (addresses []s
 	return addresses
 }
 
-// tried notes whether a member answered at an address. It returns true once, for a seed where none has for tellAfter.
+// tried records whether a member responded at an address. It returns true, only once, for a seed
+// that has not responded for tellAfter.
 func (cs contacts) tried(now time.Time, address string, ok bool) bool {
 	c := cs[address]
 	if c == nil || c.heard {
@@ -97,7 +104,7 @@ func (cs contacts) tried(now time.Time, address string, ok bool) bool {
 	return true
 }
 
-// missing is how many addresses have no member that answers.
+// missing returns the number of addresses at which no member responds.
 func (cs contacts) missing() (n int) {
 	for _, c := range cs {
 		if !c.heard && !c.alias {
@@ -107,7 +114,7 @@ func (cs contacts) missing() (n int) {
 	return n
 }
 
-// next is when an address is due; zero if none is missing.
+// next returns the time of the earliest retry, or zero if all addresses are reachable.
 func (cs contacts) next() (at time.Time) {
 	for _, c := range cs {
 		if !c.heard && (at.IsZero() || c.next.Before(at)) {
@@ -117,7 +124,8 @@ func (cs contacts) next() (at time.Time) {
 	return at
 }
 
-// known returns all addresses where members were met, those heard now first, then the last missed.
+// known returns all addresses at which a member has been seen: reachable ones first, then the most
+// recently lost.
 func (cs contacts) known() []string {
 	all := slices.Collect(maps.Keys(cs))
 	all = slices.DeleteFunc(all, func(a string) bool { return cs[a].id == "" })

@@ -18,21 +18,23 @@ import (
 	"roost"
 )
 
-// Streams between members are TLS 1.3, and both sides show a certificate. Its key follows from the cluster's, so that whoever
-// can sign with it has that, and there are no authorities and nothing to renew. It names its member: as far as members trust
-// each other, as everywhere in gossip.
+// Streams between members use mutual TLS 1.3. The certificate key is derived from the cluster key,
+// so a valid signature proves possession of the cluster key, and there is no CA and nothing to
+// renew. A certificate names its member. As everywhere in gossip, members trust each other not to
+// claim a false name.
 
-// protocol is agreed on by ALPN. It also keeps what is signed here from meaning anything elsewhere.
+// protocol is the ALPN protocol name. It also provides domain separation, so that signatures made
+// here are not valid elsewhere.
 const protocol = "roost-stream/1"
 
 var errCertificate = errors.New("its certificate does not follow from a key of this cluster")
 
-// credentials are derived from the keys of the cluster. They are cached, because many streams are opened at once when a
-// network is cut.
+// credentials are derived from the cluster keys. They are cached because a network partition causes
+// many streams to be opened at once.
 type credentials struct {
 	ring   [][]byte
-	public []ed25519.PublicKey // to each key
-	own    tls.Certificate     // this member's, signed with the first
+	public []ed25519.PublicKey // one for each key in ring
+	own    tls.Certificate     // this member's certificate, signed with the first key
 }
 
 func (c *Cluster) credentials() (*credentials, error) {
@@ -57,7 +59,7 @@ func (c *Cluster) credentials() (*credentials, error) {
 	return p, nil
 }
 
-// signingKey derives the key to sign with from a key of the cluster (RFC 5869).
+// signingKey derives a signing key from a cluster key (RFC 5869).
 func signingKey(key []byte, label string) (ed25519.PrivateKey, error) {
 	seed, err := hkdf.Key(sha256.New, key, nil, protocol+" "+label, ed25519.SeedSize)
 	if err != nil {
@@ -66,7 +68,8 @@ func signingKey(key []byte, label string) (ed25519.PrivateKey, error) {
 	return ed25519.NewKeyFromSeed(seed), nil
 }
 
-// selfSigned makes a member's certificate. It never expires (RFC 5280, 4.1.2.5), because clocks differ; it ends with its key.
+// selfSigned creates a member's certificate. Because clocks differ, it never expires (RFC 5280,
+// 4.1.2.5); it becomes invalid when its key is removed.
 func selfSigned(id roost.MemberID, key ed25519.PrivateKey) (tls.Certificate, error) {
 	draft := x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: string(id)},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
@@ -74,7 +77,8 @@ func selfSigned(id roost.MemberID, key ed25519.PrivateKey) (tls.Certificate, err
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
 }
 
-// verifyMember returns the member whose certificate was shown. Any key of the ring is good, as for gossip.
+// verifyMember verifies the peer's certificate and returns the member that it names. As in gossip,
+// any key in the keyring is accepted.
 func (c *Cluster) verifyMember(state *tls.ConnectionState) (roost.MemberID, error) {
 	if len(state.PeerCertificates) != 1 || state.NegotiatedProtocol != protocol {
 		return "", errCertificate
@@ -91,7 +95,8 @@ func (c *Cluster) verifyMember(state *tls.ConnectionState) (roost.MemberID, erro
 	return roost.MemberID(shown.Subject.CommonName), nil
 }
 
-// tlsConfig returns the TLS settings of a stream. to is the member that must answer; "" on the side that accepts.
+// tlsConfig returns the TLS configuration for a stream. to is the expected peer, or empty on the
+// accepting side.
 func (c *Cluster) tlsConfig(to roost.MemberID) (*tls.Config, error) {
 	p, err := c.credentials()
 	if err != nil {
@@ -99,8 +104,9 @@ func (c *Cluster) tlsConfig(to roost.MemberID) (*tls.Config, error) {
 	}
 	return &tls.Config{
 		Certificates: []tls.Certificate{p.own}, MinVersion: tls.VersionTLS13, NextProtos: []string{protocol},
-		ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true, // verifyMember verifies, on both sides
-		SessionTicketsDisabled: true, // a ticket would outlive its key, and look like an answer on an idle stream
+		ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true, // both sides use verifyMember instead
+		// A ticket would outlive its key, and would look like a response on an idle stream.
+		SessionTicketsDisabled: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			id, err := c.verifyMember(&state)
 			if err == nil && to != "" && id != to {

@@ -12,18 +12,21 @@ import (
 )
 
 const (
-	// maxDatagrams is how many datagrams may wait in each direction. Further ones are dropped and counted.
+	// maxDatagrams is the length of the datagram queue in each direction. Excess datagrams are
+	// dropped and counted.
 	maxDatagrams = 256
-	// maxRoundTrip is how slow the way to a peer and back may be before its datagrams are dropped as late.
+	// maxRoundTrip is the round-trip time above which a peer's datagrams are dropped as stale.
 	maxRoundTrip = time.Second
 )
 
-// datagram is a message for one incarnation of a balancer. Its times are those since a process started, so clocks need not agree.
+// datagram is a message for one incarnation of a balancer. Its times are relative to the start of a
+// process, so clocks need not be synchronized.
 type datagram struct {
 	from, to roost.Incarnation
-	sent     time.Duration // rises with each datagram, so that a replay has no effect
-	// echo is the time on the receiver's clock at which the datagram was sent, less the delay of the receiver's last datagram on its
-	// way here. The receiver gets the round-trip time from it, as in NTP. It is zero if there was no such datagram.
+	sent     time.Duration // increases with each datagram, so that replays are ignored
+	// echo is the send time on the receiver's clock, minus the transit time of the receiver's last
+	// datagram. The receiver computes the round-trip time from it, as in NTP. It is zero if no
+	// datagram has arrived from the receiver.
 	echo  time.Duration
 	topic string
 	body  []byte
@@ -51,9 +54,10 @@ func readDatagram(b []byte) (datagram, error) {
 	return d, nil
 }
 
-// Broadcast sends one packet to each balancer that is heard, and returns at once. It is for figures that are soon replaced: the packet
-// is not stored, repeated or forwarded, and it is dropped if it arrives late or after a newer one. Agents do not get it. The body must
-// not change afterwards.
+// Broadcast sends one packet to each reachable balancer, but not to agents, and does not block. It
+// is meant for short-lived measurements: the packet is not stored, retransmitted or forwarded, and
+// it is dropped if it arrives late or after a newer one. The caller must not modify body
+// afterwards.
 func (c *Cluster) Broadcast(topic string, body []byte) error {
 	if size := len(topic) + len(body); size > maxPacket {
 		return fmt.Errorf("broadcast %q: %w: %d bytes, and a packet has %d", topic, ErrTooLarge, size, maxPacket)
@@ -64,7 +68,7 @@ func (c *Cluster) Broadcast(topic string, body []byte) error {
 	return nil
 }
 
-// queueDatagram is called with mu held.
+// queueDatagram queues d, or drops it if the queue is full. Called with mu held.
 func (c *Cluster) queueDatagram(queue chan<- datagram, d datagram) {
 	select {
 	case queue <- d:
@@ -91,7 +95,7 @@ func (c *Cluster) sendDatagram(d datagram) {
 	}
 	c.mu.Unlock()
 	for i := range nodes {
-		list.SendBestEffort(&nodes[i], packets[i]) // if it is lost, the next one replaces it
+		list.SendBestEffort(&nodes[i], packets[i]) // the next datagram makes up for a loss
 	}
 }
 
@@ -109,7 +113,7 @@ func (c *Cluster) receiveDatagram(b []byte) error {
 	now := time.Since(c.created)
 	p.lastDatagram = datagramClock{d.sent, now}
 	if d.echo == 0 || now-d.echo <= maxRoundTrip {
-		d.body = bytes.Clone(d.body) // memberlist's buffer
+		d.body = bytes.Clone(d.body) // memberlist owns the buffer
 		c.queueDatagram(c.incoming, d)
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// seedLoop asks for seeds until ctx ends.
+// seedLoop polls Options.Seeds until ctx is done.
 func (c *Cluster) seedLoop(ctx context.Context) {
 	if c.opts.Seeds == nil {
 		return
@@ -41,29 +41,32 @@ func (c *Cluster) seedLoop(ctx context.Context) {
 	}
 }
 
-// SeedsChanged has Options.Seeds asked again at once.
+// SeedsChanged triggers an immediate call to Options.Seeds.
 func (c *Cluster) SeedsChanged() { wake(c.wakeSeeker) }
 
 const (
-	// seekEvery and seekAlone are how often seeds are asked for. They may be a request to DNS each.
+	// seekEvery is the interval for polling seeds, and seekAlone the interval while no other member
+	// is reachable. Each seed may cost a DNS query.
 	seekEvery = 30 * time.Second
 	seekAlone = 2 * time.Second
-	// maxJoins is how many missing addresses are tried at once. When all places are taken by silent ones, the next look is
-	// joinPause later.
+	// maxJoins is the maximum number of concurrent join attempts. If unresponsive addresses use
+	// them all up, joinLoop checks again after joinPause.
 	maxJoins  = 8
 	joinPause = 200 * time.Millisecond
-	// cleanUpEvery is how often cleanUp runs at least.
+	// cleanUpEvery is the maximum interval between runs of cleanUp.
 	cleanUpEvery = 5 * time.Second
-	// maxSeeds bounds what one name, or a function gone wrong, may list.
+	// maxSeeds limits the number of addresses that one DNS name or a faulty Seeds function can
+	// supply.
 	maxSeeds = 64
 )
 
-// joinLoop tries missing addresses until ctx ends, and calls cleanUp.
+// joinLoop retries unreachable addresses and calls cleanUp until ctx is done.
 func (c *Cluster) joinLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	slots := make(chan struct{}, maxJoins)
-	renewing := make(chan struct{}, 1) // one at a time: memberlist v0.7.0 reads our own node without its lock there
+	// Serialize UpdateNode calls: in memberlist v0.7.0 they read the local node without the lock.
+	renewing := make(chan struct{}, 1)
 	for {
 		now := time.Now()
 		c.mu.Lock()
@@ -74,7 +77,7 @@ func (c *Cluster) joinLoop(ctx context.Context) {
 			if c.comparesLeft--; c.comparesLeft > 0 {
 				c.compareAt = now.Add(compareSoon + rand.N(compareSoon))
 			}
-			for _, p := range c.peers { // any: the order of a map is random enough
+			for _, p := range c.peers { // pick any peer; map order is random enough
 				if p.heard && len(due) < maxJoins-len(slots) {
 					due = append(due, p.member.Addr)
 					break
@@ -97,7 +100,7 @@ func (c *Cluster) joinLoop(ctx context.Context) {
 				"member", k.member.ID, "other", k.member.Addr, "last", k.as.NameTaken)
 		}
 		for _, address := range due {
-			slots <- struct{}{} // there is room for all that are due
+			slots <- struct{}{} // never blocks: due fits in the free slots
 			if !c.spawn(func(list *memberlist.Memberlist) {
 				defer func() { <-slots }()
 				_, err := list.Join([]string{address})
@@ -107,7 +110,8 @@ func (c *Cluster) joinLoop(ctx context.Context) {
 			}
 		}
 		if returned {
-			// What was gossiped of our death while we were apart may still be on its way, or recorded. This makes it old.
+			// Gossip from the partition that declares us dead may still be in flight, or be
+			// replayed. UpdateNode supersedes it.
 			c.spawn(func(list *memberlist.Memberlist) {
 				renewing <- struct{}{}
 				defer func() { <-renewing }()
@@ -123,8 +127,8 @@ func (c *Cluster) joinLoop(ctx context.Context) {
 	}
 }
 
-// tried notes the result, and logs once that no member answers at a configured address. That a member is
-// missing is logged elsewhere.
+// tried records the result of a join attempt, and logs once if no member responds at a configured
+// address. Lost members are logged elsewhere.
 func (c *Cluster) tried(address string, err error) {
 	c.mu.Lock()
 	tell := c.contacts.tried(time.Now(), address, err == nil)
@@ -134,7 +138,8 @@ func (c *Cluster) tried(address string, err error) {
 	}
 }
 
-// Join tries addresses once, as host:port, and returns how many had a member. The error says why others had none.
+// Join tries each host:port address once and returns the number of successful joins. The error
+// describes the failures.
 func (c *Cluster) Join(ctx context.Context, addresses []string) (int, error) {
 	found := resolve(ctx, addresses)
 	if len(found) == 0 {
@@ -169,17 +174,18 @@ func (c *Cluster) Join(ctx context.Context, addresses []string) (int, error) {
 	return joined, errors.Join(errs...)
 }
 
-// ErrNoMember is returned before Run and after its end.
+// ErrNoMember is returned when Run has not started or has finished.
 var ErrNoMember = errors.New("this process is no member now")
 
-// Known are the addresses of all members that were met, for the next start: those heard now first.
+// Known returns the addresses of all members seen so far, reachable ones first. Pass them as
+// Options.Known at the next start.
 func (c *Cluster) Known() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.contacts.known()
 }
 
-// resolve turns names into addresses. A name may have many.
+// resolve resolves host:port names to IP addresses. One name may yield several.
 func resolve(ctx context.Context, names []string) (addresses []string) {
 	for _, name := range names {
 		if at, err := netip.ParseAddrPort(name); err == nil {

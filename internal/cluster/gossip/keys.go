@@ -10,21 +10,24 @@ import (
 	"roost"
 )
 
-// maxKeys is how many keys a member holds: each packet that no key fits is tried with all.
+// maxKeys is the maximum size of the keyring. It is small because an undecryptable packet is tried
+// with every key.
 const maxKeys = 8
 
-// Keys are this member's; the first encrypts.
+// Keys returns this member's keys. The first is used for encryption.
 func (c *Cluster) Keys() [][]byte { return slices.Clone(c.keys.GetKeys()) }
 
-// AddKey lets all members decrypt with a key. It returns who did not take it; all must have before UseKey.
+// AddKey adds a decryption key on all members and returns the members that failed to add it. All
+// members must have the key before UseKey.
 //
-// Keys rotate by AddKey of the new, UseKey of the new, RemoveKey of the old. A member that was away during all of it needs the
-// new key from its operator.
+// To rotate keys, call AddKey and UseKey with the new key, then RemoveKey with the old one. An
+// operator must give the new key to any member that was unreachable throughout.
 func (c *Cluster) AddKey(ctx context.Context, key []byte) (missed map[roost.MemberID]error, err error) {
 	return c.rekeyAll(ctx, toAddKey, key)
 }
 
-// UseKey lets all members encrypt with a key, after it made sure that all have it; else nothing changes.
+// UseKey makes all members encrypt with key. It first adds the key everywhere, and does not switch
+// if that fails on any member.
 func (c *Cluster) UseKey(ctx context.Context, key []byte) (missed map[roost.MemberID]error, err error) {
 	if missed, err := c.AddKey(ctx, key); err != nil || len(missed) > 0 {
 		return missed, err
@@ -32,13 +35,16 @@ func (c *Cluster) UseKey(ctx context.Context, key []byte) (missed map[roost.Memb
 	return c.rekeyAll(ctx, toUseKey, key)
 }
 
-// RemoveKey takes a key from all members. Who still encrypts with it is refused from then on.
+// RemoveKey removes a key from all members. A member that still encrypts with it is rejected from
+// then on.
 func (c *Cluster) RemoveKey(ctx context.Context, key []byte) (missed map[roost.MemberID]error, err error) {
 	return c.rekeyAll(ctx, toRemoveKey, key)
 }
 
-// ReplaceKeys gives this member alone the keys that choose returns, at least one. choose gets the present ones, and how often
-// rotation has changed them since New; none happens meanwhile. The replacement is not counted, and Rekeyed is not told of it.
+// ReplaceKeys sets this member's keys to the result of choose, which must not be empty. Other
+// members are not affected. choose receives the current keys and the number of rotation steps since
+// New; rotation is blocked while it runs. The replacement does not count as a step and does not
+// trigger Rekeyed.
 func (c *Cluster) ReplaceKeys(choose func(keys [][]byte, changes uint64) [][]byte) error {
 	c.rekeying.Lock()
 	defer c.rekeying.Unlock()
@@ -65,7 +71,7 @@ func (c *Cluster) rekeyAll(ctx context.Context, what purpose, key []byte) (map[r
 	return c.askAll(ctx, what, key), nil
 }
 
-// rekey changes this member's own ring.
+// rekey changes the local keyring.
 func (c *Cluster) rekey(what purpose, key []byte) (err error) {
 	c.rekeying.Lock()
 	defer c.rekeying.Unlock()
@@ -94,8 +100,9 @@ func (c *Cluster) rekey(what purpose, key []byte) (err error) {
 	return nil
 }
 
-// removeKey removes a key only when it is the last of the ring. memberlist v0.7.0 moves those after it within a slice that it
-// decrypts with at the same moment; with none after it nothing is written. Keys that came after it are added again.
+// removeKey removes a key from the local keyring. memberlist v0.7.0 shifts the following keys
+// within a slice that it concurrently uses for decryption, so only removing the last key is safe.
+// removeKey therefore removes keys from the end and then restores the ones that followed key.
 func (c *Cluster) removeKey(key []byte) error {
 	keys := c.keys.GetKeys()
 	at := slices.IndexFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })

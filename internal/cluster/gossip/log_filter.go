@@ -14,23 +14,24 @@ import (
 )
 
 const (
-	// maxLines is how many log lines of memberlist may wait to be read. It writes them with its locks held, so they are dropped
-	// and not waited for.
+	// maxLines is the length of the queue of memberlist's log lines. memberlist logs with its locks
+	// held, so excess lines are dropped instead of blocking.
 	maxLines = 256
-	// maxSources is how many sources of refused messages are told apart, so that each is logged once. Others are counted.
+	// maxSources is the maximum number of senders of rejected messages that are logged, once each.
+	// Further senders are only counted.
 	maxSources = 256
 )
 
-// Refused counts what was not let in.
+// Refused counts rejected messages by reason.
 type Refused struct {
-	Key      uint64 // encrypted with a key that we do not have, or not at all
-	Cluster  uint64 // of another cluster, or nothing that a member sends
-	Protocol uint64 // of a version that we do not understand
-	Replayed uint64 // questions that were seen before, or are for another process
+	Key      uint64 // encrypted with an unknown key, or not encrypted
+	Cluster  uint64 // from another cluster, or not a gossip message
+	Protocol uint64 // unsupported protocol version
+	Replayed uint64 // requests seen before or addressed to another process
 }
 
-// logFilter reads what memberlist logs. Only there it says what it refused; the rest is for debugging, as
-// joins and losses are ours to report.
+// logFilter parses memberlist's log, the only place where it reports rejected messages. All other
+// lines are logged at debug level, because this package reports membership changes itself.
 type logFilter struct {
 	log                    *slog.Logger
 	label                  string
@@ -53,7 +54,8 @@ func (l *logFilter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// refusal returns why memberlist refused a message, if the line is about that, and counts it.
+// refusal returns the reason if line reports a rejected message, and counts the rejection.
+// Otherwise it returns "".
 func (l *logFilter) refusal(line string) string {
 	switch {
 	case strings.Contains(line, "could decrypt the message"), strings.Contains(line, "Decrypt packet failed"),
@@ -74,7 +76,8 @@ func (l *logFilter) refusal(line string) string {
 	return ""
 }
 
-// noKey logs a stream that was refused for lack of a common key, in memberlist's words.
+// noKey logs that a stream was rejected for lack of a common key. It uses memberlist's wording so
+// that refusal matches the line.
 func (l *logFilter) noKey(from net.Addr) {
 	fmt.Fprintf(l, "nobody could decrypt the message from=%s", from)
 }
@@ -87,14 +90,14 @@ func (l *logFilter) run(ctx context.Context) {
 			return
 		case line := <-l.queue:
 			line = strings.TrimSpace(line)
-			quiet := logFilter{label: l.label} // counted already
+			quiet := logFilter{label: l.label} // Write has already counted this line
 			why := quiet.refusal(line)
 			if why == "" {
 				l.log.Debug("memberlist", "line", line)
 				continue
 			}
 			_, from, ok := strings.Cut(line, "from=")
-			if !ok { // we went there
+			if !ok { // an outgoing join failed
 				_, from, _ = strings.Cut(line, "join ")
 				from, _, _ = strings.Cut(from, ": ")
 			}
@@ -109,7 +112,8 @@ func (l *logFilter) run(ctx context.Context) {
 	}
 }
 
-// explain says what an error of joining most likely means, because members that refuse us say little.
+// explain adds the most likely cause to a join error, because a member that rejects a join gives
+// little detail.
 func explain(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "could decrypt the message"):
@@ -120,7 +124,7 @@ func explain(err error) error {
 	return err
 }
 
-// logChange logs which members came and went.
+// logChange logs the members that joined, restarted, left or became unreachable.
 func (c *Cluster) logChange(before, now []roost.Member) {
 	was := map[roost.MemberID]roost.Member{}
 	for _, m := range before {

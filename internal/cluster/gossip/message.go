@@ -7,24 +7,25 @@ import (
 	"roost"
 )
 
-// What members send each other inside memberlist's messages: one byte of kind, then its content. Numbers are uvarints,
-// texts and bodies have their length before them. Decoding never panics and never allocates more than it was given.
+// Kinds of message carried inside memberlist's user messages. A message is one kind byte followed
+// by its content. Numbers are uvarints, and strings and bodies are length-prefixed. Decoding never
+// panics and never allocates more than the size of its input.
 const (
-	kindRumor    = 1 // an entry that is passed on from member to member
-	kindDirect   = 2 // entries for the receiver alone
+	kindRumor    = 1 // an entry that the receiver gossips onward
+	kindDirect   = 2 // entries that the receiver does not forward
 	kindQuestion = 3
 	kindAnswer   = 4
-	kindBye      = 5 // a member that leaves
+	kindBye      = 5 // the sender is leaving
 	kindDatagram = 6 // for one balancer, sent once and not stored
 )
 
 var errShort = errors.New("the message is cut short")
 
-// entry is what one incarnation of a member says on one topic.
+// entry is the value of one topic of one incarnation.
 type entry struct {
 	key
-	version uint64 // rises with all that this incarnation says
-	body    []byte // nil: withdrawn
+	version uint64 // increases with each update to any topic of the incarnation
+	body    []byte // nil if the topic was withdrawn
 }
 
 type key struct {
@@ -43,7 +44,7 @@ func (e entry) append(b []byte) []byte {
 	return append(b, e.body...)
 }
 
-// readEntries calls f for each entry; bodies are parts of b. What comes before a fault counts.
+// readEntries calls f for each entry in b, up to the first malformed one. The bodies alias b.
 func readEntries(b []byte, f func(entry)) error {
 	r := reader{rest: b}
 	for len(r.rest) > 0 {
@@ -61,7 +62,7 @@ func readEntries(b []byte, f func(entry)) error {
 	return nil
 }
 
-// question is for one incarnation of a member only, and from one of another.
+// question is a request from one incarnation to another.
 type question struct {
 	from, to roost.Incarnation
 	number   uint64
@@ -93,8 +94,8 @@ func readQuestion(b []byte) (q question, err error) {
 
 type answer struct {
 	from    roost.Incarnation
-	number  uint64 // the question's
-	refused bool   // body says why
+	number  uint64 // number of the request
+	refused bool   // body holds the error text
 	body    []byte
 }
 
@@ -128,7 +129,8 @@ func appendText[T ~string](b []byte, s T) []byte {
 	return append(b, s...)
 }
 
-// reader takes fields off the front of a message. After a field that is not all there, short is set and all are empty.
+// reader consumes fields from the front of a message. After a truncated field, short is set and all
+// reads return zero values.
 type reader struct {
 	rest  []byte
 	short bool

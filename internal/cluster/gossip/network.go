@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// Network is how a member reaches others: packets for what may be lost, streams for the rest, on one address. Each nil
-// function is the operating system's. Package gossiptest has a network in memory.
+// Network provides a member's sockets: packets for messages that may be lost and streams for the
+// rest, both on one address. A nil function defaults to the real network. Package gossiptest
+// provides an in-memory Network.
 type Network struct {
 	ListenPacket func(address string) (net.PacketConn, error)
 	Listen       func(address string) (net.Listener, error)
@@ -33,7 +34,8 @@ func (n Network) orReal() Network {
 	return n
 }
 
-// binds is how often a port that is free for streams may be taken for packets, when any port will do.
+// binds is the number of attempts to find a port that is free for both streams and packets, when
+// the configured port is 0.
 const binds = 16
 
 // open listens for packets and streams on the same port.
@@ -57,11 +59,12 @@ func (n Network) open(address string) (net.PacketConn, net.Listener, error) {
 	return nil, nil, last
 }
 
-// ErrNoAddress is returned while this machine has no address at which members on other machines could reach it. It may get one: a
-// network that is not up yet.
+// ErrNoAddress is returned if this machine has no address that members on other machines could
+// reach. The error may be temporary, for example while the network is still coming up.
 var ErrNoAddress = errors.New("this machine has no address but loopback, at which members on other machines cannot reach it; name one with gossip.advertise")
 
-// Elsewhere reports whether any of addresses, each a host with or without port, may be on another machine.
+// Elsewhere reports whether any of addresses, each a host with or without port, may be on another
+// machine.
 func Elsewhere(addresses []string) bool {
 	return slices.ContainsFunc(addresses, func(address string) bool {
 		host, _, err := net.SplitHostPort(address)
@@ -73,7 +76,8 @@ func Elsewhere(addresses []string) bool {
 	})
 }
 
-// CheckAddress reports whether New would find the address at which others reach this member, without opening anything.
+// CheckAddress returns an error if New would fail to determine the address to advertise. It does
+// not bind the port.
 func CheckAddress(o *Options) error {
 	host, _, err := net.SplitHostPort(o.Bind)
 	if ip, _ := netip.ParseAddr(host); err != nil || o.Advertise != "" || host != "" && !ip.IsUnspecified() {
@@ -83,15 +87,16 @@ func CheckAddress(o *Options) error {
 	return err
 }
 
-// toReach are the addresses from which this member must be reachable.
+// toReach returns the addresses from which this member must be reachable.
 func (o *Options) toReach() []string {
 	if o.OthersUnknown {
-		return append(slices.Clone(o.Others), "192.0.2.1") // stands for any other machine: RFC 5737
+		return append(slices.Clone(o.Others), "192.0.2.1") // placeholder for a remote host (RFC 5737)
 	}
 	return o.Others
 }
 
-// BehindNAT returns this machine's own address if the advertised one is on none of its interfaces. Otherwise the result is invalid.
+// BehindNAT returns this machine's own address if the advertised address is not on any of its
+// interfaces. Otherwise it returns the zero Addr.
 func BehindNAT(o *Options) netip.Addr {
 	advertised, err := netip.ParseAddr(o.Advertise)
 	if err != nil {
@@ -105,14 +110,18 @@ func BehindNAT(o *Options) netip.Addr {
 	return own
 }
 
-// maxRouted is how many other members ownAddress tries. Each name that does not resolve may cost a second.
+// maxRouted is the maximum number of other members that ownAddress tries. Each name that fails to
+// resolve can cost a second.
 const maxRouted = 4
 
-// ownAddress finds the address others most likely reach this machine by: the one the system would send from, to them or else to anywhere,
-// else one of an interface, private ones first. With neither there is only loopback, which is none for members on other machines.
+// ownAddress returns the address at which other members most likely reach this machine. In order of
+// preference, that is the source address for reaching others, the source address of the default
+// route, a private interface address, or a public one. The last resort is loopback, which is an
+// error if there are members on other machines.
 func ownAddress(others []string, sendsFrom func(far string) netip.Addr, list func() ([]net.Addr, error)) (netip.Addr, error) {
 	apart := Elsewhere(others)
-	for _, far := range append(slices.Clone(others[:min(len(others), maxRouted)]), "192.0.2.1:9", "[2001:db8::1]:9") { // reserved for documentation: RFC 5737, RFC 3849
+	// The last two addresses are reserved for documentation (RFC 5737, RFC 3849).
+	for _, far := range append(slices.Clone(others[:min(len(others), maxRouted)]), "192.0.2.1:9", "[2001:db8::1]:9") {
 		if ip := sendsFrom(far); ip.IsGlobalUnicast() {
 			return ip, nil
 		}
@@ -143,14 +152,15 @@ func ownAddress(others []string, sendsFrom func(far string) netip.Addr, list fun
 	return loopback, nil
 }
 
-// sendsFrom is the address that the system would send from to another. Nothing is sent. It is none without a way there.
+// sendsFrom returns the source address that the system would use to reach far, or the zero Addr if
+// there is no route. It sends nothing to far.
 func sendsFrom(far string) netip.Addr {
 	if _, _, err := net.SplitHostPort(far); err != nil {
 		far = net.JoinHostPort(far, "9") // any port will do
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	for _, network := range []string{"udp4", "udp6"} { // many programs listen on IPv4 alone
+	for _, network := range []string{"udp4", "udp6"} { // many programs listen only on IPv4
 		if c, err := new(net.Dialer).DialContext(ctx, network, far); err == nil {
 			defer c.Close()
 			return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()

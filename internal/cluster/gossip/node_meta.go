@@ -11,29 +11,34 @@ import (
 )
 
 const (
-	// major is the protocol that members must share; it is part of the label, so another one's packets are not even read.
+	// major is the protocol version that all members must share. It is part of the label, so
+	// packets of another major version are dropped unread.
 	major = 1
-	// minor says what else a member understands. No member is refused for it: a newer one only adds fields at the end.
+	// minor identifies the extensions that a member supports. It never causes a rejection, because
+	// newer minor versions only append fields.
 	minor = 0
 
-	// maxID and maxVersion keep nodeMeta within memberlist's 512 bytes, and a ping, which names two members, within a packet.
+	// maxID and maxVersion keep nodeMeta within memberlist's 512 bytes, and a ping, which names two
+	// members, within a packet.
 	maxID      = 128
 	maxVersion = 64
 )
 
-// nodeMeta identifies one incarnation of a member, from the start of its process to the end. memberlist's metadata holds nothing else.
+// nodeMeta identifies one incarnation of a member, from the start of its process to the end.
+// memberlist's metadata holds nothing else.
 type nodeMeta struct {
-	member  roost.Member // without the address: that is memberlist's
-	started int64        // nanoseconds by the member's own clock; of two incarnations the later one counts
+	member  roost.Member // without Addr, which memberlist supplies
+	started int64        // start time in nanoseconds on the member's clock; the later incarnation wins
 }
 
-// nodeName is the name that memberlist uses. Each incarnation has its own: a restarted member is a new one at once, whatever is
-// still said about the old, and wherever it is now.
+// nodeName returns the node name used in memberlist. It is unique to the incarnation, so a
+// restarted member joins immediately as a new node, regardless of its address or of gossip about
+// the old incarnation.
 func (c nodeMeta) nodeName() string {
 	return string(c.member.ID) + "@" + hex.EncodeToString(c.member.Incarnation[:8])
 }
 
-// after orders incarnations of one member, the same way everywhere.
+// after reports whether c started after d. All members compute the same order.
 func (c nodeMeta) after(d nodeMeta) bool {
 	if c.started != d.started {
 		return c.started > d.started
@@ -63,7 +68,8 @@ func (c nodeMeta) encode() []byte {
 	return appendText(b, c.member.Version)
 }
 
-// readNodeMeta reads what encode wrote, and ignores what a newer minor version has after it.
+// readNodeMeta decodes the output of encode. It ignores trailing fields added by a newer minor
+// version.
 func readNodeMeta(b []byte) (c nodeMeta, err error) {
 	r := reader{rest: b}
 	r.bytes(1)

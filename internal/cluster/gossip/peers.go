@@ -15,48 +15,53 @@ import (
 )
 
 const (
-	// verifyTime is how long a member that does not answer us stays out of the list: longer than memberlist needs to find it
-	// dead. After it, others evidently reach it.
+	// verifyTime is how long a member that does not respond to our pings is left out of the member
+	// list. It exceeds memberlist's failure detection time, so a member that is still alive
+	// afterwards must be reachable by others.
 	verifyTime = 5 * time.Second
-	// duplicateAfter is how long two processes with one name are heard before that counts as a mistake, and not a restart: memberlist finds one
-	// that crashed dead in half of it.
+	// duplicateAfter is how long two processes must share a name before that counts as a
+	// misconfiguration instead of a restart. memberlist detects a crash in half that time.
 	duplicateAfter = 10 * time.Second
-	// keepTopics is how long the topics of a member that is gone are kept, for its return.
+	// keepTopics is how long the topics of a departed member are kept in case it returns.
 	keepTopics = 10 * time.Minute
-	// maxGone is how many incarnations that are gone are remembered, so that replayed messages of them stay refused.
+	// maxGone is the maximum number of departed incarnations that are remembered in order to reject
+	// replays of their messages.
 	maxGone = 512
-	// maxPeers is how many members there may be. More is no cluster of balancers and their agents, but something gone wrong.
+	// maxPeers is a sanity limit on the number of peers, well above any real cluster of balancers
+	// and agents.
 	maxPeers = 2048
 )
 
-// peer is one incarnation of another member: heard, gone, or not heard yet while others already pass on what it says.
+// peer is one incarnation of another member. It may be reachable, departed, or known only from
+// topics that other members forwarded.
 type peer struct {
 	nodeMeta
 	node        memberlist.Node
 	heard       bool
-	verified    bool // it answered since it was heard: it is no replay of a member that is gone
-	probed      bool // it was pinged for that
-	heardBefore bool // it was heard before
-	left        bool // it said goodbye
+	verified    bool // responded after joining, so the join was not a replay
+	probed      bool // a verification ping was sent
+	heardBefore bool // has been reachable at some point
+	left        bool // sent a leave message
 	since       time.Time
-	reported    bool // logged as sharing its name
+	reported    bool // its duplicate name has been logged
 
-	// Of processes with one name the one that started first keeps it, if it still runs. It is pinged when another one is heard.
-	duplicateSeen time.Time // when another one was heard; zero: none was
-	confirmed     bool      // it answered since then
-	unconfirmed   bool      // it did not answer, or its address is the other one's now
+	// When processes share a name, the one that started first keeps it if it is still running. To
+	// find out, it is pinged when a duplicate joins.
+	duplicateSeen time.Time // when a duplicate joined; zero if none has
+	confirmed     bool      // responded since duplicateSeen
+	unconfirmed   bool      // did not respond, or the duplicate now has its address
 
-	queued        map[key]struct{}  // topics to be sent to it by a stream
-	delivered     map[string]uint64 // versions of our own topics that it got by streams
-	sending       bool              // sendTo runs for it
+	queued        map[key]struct{}  // topics to send to the peer over a stream
+	delivered     map[string]uint64 // versions of our own topics sent to it over streams
+	sending       bool              // sendTo is running for the peer
 	answered      time.Time
 	rtt           time.Duration
 	seenQuestions window
 	lastDatagram  datagramClock
 }
 
-// delegate is what memberlist calls. It calls with locks of its own held, or in the loop that reads packets: nothing here
-// waits for anything but mu, and nothing that holds mu waits.
+// delegate implements memberlist's callbacks. They run with memberlist's locks held or in its
+// packet loop, so they must not block on anything but mu, and code that holds mu must not block.
 type delegate struct{ c *Cluster }
 
 func (d delegate) NodeMeta(int) []byte { return d.c.self.encode() }
@@ -98,17 +103,17 @@ func (d delegate) NotifyJoin(n *memberlist.Node) {
 	c.contacts.met(now, k.member.Addr, k.member.ID)
 	c.membersChanged(now)
 	c.queueEarly(k.member.Incarnation)
-	// Each member sends its own topics to new members. One that is back has most of them.
+	// Each member sends its own topics to new members. A returning member already has most of them.
 	for _, topic := range c.topics.names(c.self.member.Incarnation) {
 		k := key{c.self.member.Incarnation, topic}
 		if e, _ := c.topics.get(k); e.version > p.delivered[topic] {
 			c.queueTopic(p, k)
 		}
 	}
-	wake(c.wakeSender) // to ping it
+	wake(c.wakeSender) // ping the peer
 }
 
-// probeDuplicates has all processes pinged that share p's name. Called with mu held.
+// probeDuplicates schedules a ping to every process that shares p's name. Called with mu held.
 func (c *Cluster) probeDuplicates(p *peer, now time.Time) {
 	p.duplicateSeen, p.confirmed, p.unconfirmed = time.Time{}, false, false
 	for _, q := range c.peers {
@@ -119,7 +124,8 @@ func (c *Cluster) probeDuplicates(p *peer, now time.Time) {
 	}
 }
 
-// peerOf returns the peer of an incarnation, a new one if it was unknown; nil if there are too many. Called with mu held.
+// peerOf returns the peer for an incarnation, creating it if necessary. It returns nil if maxPeers
+// is reached. Called with mu held.
 func (c *Cluster) peerOf(incarnation roost.Incarnation) *peer {
 	p := c.peers[incarnation]
 	if p == nil && len(c.peers) < maxPeers {
@@ -132,10 +138,10 @@ func (c *Cluster) peerOf(incarnation roost.Incarnation) *peer {
 	return p
 }
 
-// membersChanged plans to compare states soon. Gossip tells most members who came and went, not all: of 50 that start together one
-// in five misses one. Called with mu held.
+// membersChanged schedules an early state sync. Gossip alone does not deliver every membership
+// change: when 50 members start together, one in five misses another member. Called with mu held.
 func (c *Cluster) membersChanged(now time.Time) {
-	c.comparesLeft = 2 // the first may have missed the same
+	c.comparesLeft = 2 // the first sync partner may have missed the same change
 	if c.compareAt.IsZero() {
 		c.compareAt = now.Add(compareSoon + rand.N(compareSoon))
 	}
@@ -159,7 +165,9 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 	}
 	c.heardCount.Add(-1)
 	p.heard, p.since, p.queued = false, now, nil
-	if !c.isHeardAt(p.member.Addr) { // else it was restarted there, and heard before its old incarnation was found dead
+	// A restarted member may have joined at this address before its old incarnation was declared
+	// dead.
+	if !c.isHeardAt(p.member.Addr) {
 		c.contacts.missed(now, p.member.Addr)
 	}
 	c.membersChanged(now)
@@ -181,7 +189,7 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []
 	}
 }
 
-// markAlive is called when p has answered. Called with mu held.
+// markAlive records that p has responded. Called with mu held.
 func (c *Cluster) markAlive(p *peer) {
 	if p.heard && !(p.verified && p.confirmed) {
 		p.verified, p.confirmed = true, true
@@ -192,7 +200,7 @@ func (c *Cluster) markAlive(p *peer) {
 // needsProbe reports whether p should be pinged. Called with mu held.
 func (p *peer) needsProbe() bool { return !p.verified || !p.duplicateSeen.IsZero() && !p.confirmed }
 
-// compareStart sorts incarnations by when they started.
+// compareStart orders incarnations by start time.
 func (p *peer) compareStart(q *peer) int {
 	if q.after(p.nodeMeta) {
 		return -1
@@ -200,19 +208,22 @@ func (p *peer) compareStart(q *peer) int {
 	return 1
 }
 
-// isAgent reports whether p is no balancer. Agents need their name neither to lead nor to vote, so a balancer with the same one keeps it.
+// isAgent reports whether p lacks the balancer role. Agents neither lead nor vote, so a balancer
+// wins a name conflict with an agent.
 func (p *peer) isAgent() bool { return p.member.Roles&roost.Balancer == 0 }
 
-// namedPeer is a peer with the name that it is known by.
+// namedPeer is a peer together with the name under which it is reported.
 type namedPeer struct {
 	*peer
 	as roost.Member
 }
 
-// current returns the peers that count as members, this process included, by their names. A name belongs to the first process that has
-// it and still runs, balancers before agents; the others are known by name and address. A process that may have ended keeps its name
-// until it was pinged; then the later one gets it, which was restarted elsewhere. To itself this process has its name in any case.
-// Called with mu held.
+// current returns the current members, including this process, by name. A name belongs to the
+// earliest running process that uses it, with balancers taking precedence over agents. Other
+// processes with that name are listed by name and address. A process that may have exited keeps its
+// name until a ping fails; the name then passes to the later process, which is taken to be a
+// restart at another address. This process always lists itself under its own name. Called with mu
+// held.
 func (c *Cluster) current() map[roost.MemberID]namedPeer {
 	self := &peer{nodeMeta: c.self, confirmed: true}
 	named := map[roost.MemberID][]*peer{c.self.member.ID: {self}}
@@ -234,7 +245,7 @@ func (c *Cluster) current() map[roost.MemberID]namedPeer {
 			}
 			return -1
 		})
-		if first := all[0]; !first.confirmed { // it is being pinged, or is the last
+		if first := all[0]; !first.confirmed { // its ping is pending, or it is the latest incarnation
 			all = all[:1]
 		}
 		for i, p := range all {
@@ -252,7 +263,7 @@ func (c *Cluster) current() map[roost.MemberID]namedPeer {
 	return now
 }
 
-// isMemberIP reports whether a member is heard at an address.
+// isMemberIP reports whether a reachable member has the given IP address.
 func (c *Cluster) isMemberIP(ip netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,7 +275,7 @@ func (c *Cluster) isMemberIP(ip netip.Addr) bool {
 	return false
 }
 
-// isHeardAt reports whether a member is heard at an address. Called with mu held.
+// isHeardAt reports whether a reachable member has the given address. Called with mu held.
 func (c *Cluster) isHeardAt(address string) bool {
 	for _, p := range c.peers {
 		if p.heard && p.member.Addr == address {
@@ -283,10 +294,11 @@ func sorted(current map[roost.MemberID]namedPeer) []roost.Member {
 	return all
 }
 
-// cleanUp drops what has been gone for long, and returns processes that have shared a name with another one for some time, each once.
-// Called with mu held, now and then.
+// cleanUp discards the state of long-departed peers. It returns processes that have shared a name
+// for longer than duplicateAfter, each only once. Called periodically with mu held.
 func (c *Cluster) cleanUp(now time.Time) (duplicates []namedPeer) {
-	c.earlyQuestions = slices.DeleteFunc(c.earlyQuestions, func(e earlyQuestion) bool { return now.Sub(e.came) > askTime }) // the asker has given up
+	// The senders of these requests have timed out.
+	c.earlyQuestions = slices.DeleteFunc(c.earlyQuestions, func(e earlyQuestion) bool { return now.Sub(e.came) > askTime })
 	var gone []*peer
 	c.stats.Duplicates = 0
 	for id, k := range c.current() {
@@ -304,7 +316,8 @@ func (c *Cluster) cleanUp(now time.Time) (duplicates []namedPeer) {
 				p.verified = true
 				wake(c.wakeNotifier)
 			}
-			if !p.duplicateSeen.IsZero() && !p.confirmed && now.Sub(p.duplicateSeen) > duplicateAfter { // others reach it, or it would be found dead
+			// Other members must be able to reach p, or memberlist would have declared it dead.
+			if !p.duplicateSeen.IsZero() && !p.confirmed && now.Sub(p.duplicateSeen) > duplicateAfter {
 				p.confirmed = true
 				wake(c.wakeNotifier)
 			}

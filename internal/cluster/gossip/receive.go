@@ -10,8 +10,9 @@ import (
 	"roost"
 )
 
-// receiveTopics takes topics from others. New rumors are passed on; what came directly is not, because its member, or
-// whoever compared states, sends it to everybody.
+// receiveTopics stores topics received from other members. If pass is set, the entries are rumors,
+// and new ones are gossiped onward. Direct messages are not forwarded, because their owner or a
+// state sync delivers them to every member.
 func (c *Cluster) receiveTopics(entries []byte, pass bool) {
 	var rumors []rumor
 	c.mu.Lock()
@@ -22,7 +23,7 @@ func (c *Cluster) receiveTopics(entries []byte, pass bool) {
 		if old, ok := c.topics.get(e.key); ok && old.version >= e.version {
 			return
 		}
-		e.body = bytes.Clone(e.body) // memberlist's buffer
+		e.body = bytes.Clone(e.body) // memberlist owns the buffer
 		if _, err := c.topics.put(e); err != nil {
 			c.stats.Dropped++
 			return
@@ -42,7 +43,8 @@ func (c *Cluster) receiveTopics(entries []byte, pass bool) {
 	}
 }
 
-// LocalState is sent to a member to compare states with: who we are, and which versions we have. The one that has more sends it.
+// LocalState returns the payload of a state sync: this member's incarnation and the version of each
+// topic that it holds. The side with the newer version then sends the topic.
 func (d delegate) LocalState(bool) []byte {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
@@ -67,7 +69,7 @@ func (d delegate) MergeRemoteState(state []byte, _ bool) {
 	}
 	for incarnation := range c.topics.members {
 		if q := c.peers[incarnation]; incarnation == from || q != nil && !q.heard {
-			continue // it has its own topics, and those of members that are gone are not sent
+			continue // skip the peer's own topics and those of departed members
 		}
 		for _, k := range c.topics.missing(there, incarnation) {
 			c.queueTopic(p, k)
@@ -75,14 +77,14 @@ func (d delegate) MergeRemoteState(state []byte, _ bool) {
 	}
 }
 
-// notifyLoop calls Members, Told, Datagram and Rekeyed when something is new.
+// notifyLoop delivers updates to the Members, Told, Datagram and Rekeyed callbacks.
 func (c *Cluster) notifyLoop(ctx context.Context) {
 	type news struct {
 		from roost.Member
 		entry
 	}
 	tell := func(all []news) {
-		slices.SortFunc(all, func(a, b news) int { // as each member said it
+		slices.SortFunc(all, func(a, b news) int { // in the order each member published them
 			return cmp.Or(cmp.Compare(a.from.ID, b.from.ID), cmp.Compare(a.version, b.version))
 		})
 		for _, n := range all {
@@ -92,7 +94,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 		}
 	}
 	var before []roost.Member
-	spoke := map[roost.MemberID]roost.Incarnation{} // which incarnation's topics were reported last under each name
+	spoke := map[roost.MemberID]roost.Incarnation{} // by name, the incarnation last reported
 	first := true
 	for {
 		select {
@@ -103,7 +105,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 			continue
 		case <-c.wakeNotifier:
 		}
-		var all, last []news // last: of members that are gone by now
+		var all, last []news // last holds topics of members that have just departed
 		c.mu.Lock()
 		current := c.current()
 		as := map[roost.Incarnation]roost.Member{}
@@ -113,8 +115,9 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 				continue
 			}
 			as[incarnation] = k.as
-			// All topics of an incarnation that is new under this name are reported. That includes those that were reported before it was
-			// lost, or before another one had its name, because the process may have dropped them since.
+			// Report all topics of an incarnation that is new under this name. That includes topics
+			// reported before the member was lost or before another process took its name, because
+			// the receiver may have discarded them since.
 			if spoke[id] != incarnation {
 
 				spoke[id] = incarnation
@@ -130,13 +133,13 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 			switch {
 			case !ok:
 				delete(c.unreported, k)
-			case p == nil || !p.heardBefore: // it waits for its member to be heard
+			case p == nil || !p.heardBefore: // hold the topic until its member has joined
 			case is:
 				delete(c.unreported, k)
 				all = append(all, news{from, e})
 			default:
 				for id, incarnation := range spoke {
-					if incarnation == k.member && current[id].peer == nil { // it went since the last round
+					if incarnation == k.member && current[id].peer == nil { // departed since the last round
 						from = p.member
 						from.ID = id
 						delete(c.unreported, k)
@@ -150,7 +153,7 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 		c.rekeyed = false
 		c.mu.Unlock()
 
-		tell(last) // while they still count as members: it may be why they went
+		tell(last) // before Members drops them: a topic may explain the departure
 		if members := sorted(current); first || !slices.Equal(members, before) {
 			c.logChange(before, members)
 			before, first = members, false

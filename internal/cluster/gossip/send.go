@@ -11,19 +11,22 @@ import (
 )
 
 const (
-	// maxPacket is how large a topic may be to go by packet, with what it is wrapped in: memberlist's packets have 1,400 bytes.
+	// maxPacket is the maximum encoded size of a topic sent in a packet. memberlist's packets hold
+	// 1,400 bytes.
 	maxPacket = 1200
-	// maxSends is how many streams sendLoop has open at once. A member that hangs holds its place for streamTime,
-	// and is found dead before there are many.
+	// maxSends is the maximum number of streams that sendLoop has open at once. A hung member
+	// occupies a slot for streamTime, and is declared dead before many slots are blocked.
 	maxSends = 16
-	// maxBatch is how much one stream brings: more waits for the next.
+	// maxBatch is the maximum number of bytes sent in one stream. The rest goes in the next.
 	maxBatch = 8 << 20
-	// maxProbes is how often a new member is pinged. Each ping takes up to probeTime.
+	// maxProbes is the maximum number of pings sent to a new member. Each takes up to probeTime.
 	maxProbes = 3
 )
 
-// Tell replaces the body of one of this member's topics; nil withdraws it. It returns at once; all members that are heard have it
-// soon, others when they are heard. The body is not to be changed afterwards. What is over MaxTopics or MaxTold is refused.
+// Tell publishes a new body for one of this member's topics; nil withdraws the topic. It does not
+// block. Reachable members receive the update soon, and others once they become reachable. The
+// caller must not modify body afterwards. Tell fails if the update would exceed MaxTopics or
+// MaxTold.
 func (c *Cluster) Tell(topic string, body []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -41,13 +44,13 @@ func (c *Cluster) Tell(topic string, body []byte) error {
 	return nil
 }
 
-// rumor is a small topic that goes from member to member, until a later one replaces it.
+// rumor is a small topic that is gossiped from member to member until a later version replaces it.
 type rumor struct {
 	of      key
 	message []byte
 }
 
-// newRumor reports whether e is small enough for one.
+// newRumor returns e as a rumor and reports whether it fits in a packet.
 func newRumor(e entry) (rumor, bool) {
 	if len(e.body) > maxPacket {
 		return rumor{}, false
@@ -57,11 +60,11 @@ func newRumor(e entry) (rumor, bool) {
 }
 
 func (r rumor) Name() string                          { return string(r.of.member[:]) + r.of.topic }
-func (r rumor) Invalidates(memberlist.Broadcast) bool { return false } // the name says it
+func (r rumor) Invalidates(memberlist.Broadcast) bool { return false } // memberlist uses Name instead
 func (r rumor) Message() []byte                       { return r.message }
 func (r rumor) Finished()                             {}
 
-// GetBroadcasts returns what goes along with a packet of memberlist's.
+// GetBroadcasts returns the messages to piggyback on one of memberlist's packets.
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	if !d.c.leaving.Load() {
 		return d.c.rumors.GetBroadcasts(overhead, limit)
@@ -70,7 +73,8 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return append(d.c.rumors.GetBroadcasts(overhead, limit-overhead-len(bye)), bye)
 }
 
-// sendLoop sends this member's topics to the others: small ones as a packet to each and as a rumor, the rest by streams.
+// sendLoop sends this member's topics to the others. Small topics are sent in a packet to each peer
+// and also gossiped as rumors. Large topics are sent over streams.
 func (c *Cluster) sendLoop(ctx context.Context) {
 	slots := make(chan struct{}, maxSends)
 	for {
@@ -100,13 +104,13 @@ func (c *Cluster) sendLoop(ctx context.Context) {
 	}
 }
 
-// sendSmall sends new topics that are small, and queues those that are large.
+// sendSmall sends updated topics that fit in a packet, and queues the larger ones.
 func (c *Cluster) sendSmall() {
 	var rumors []rumor
 	var to []memberlist.Node
 	c.mu.Lock()
 	list := c.list
-	if list == nil { // Run ends
+	if list == nil { // Run is returning
 		c.mu.Unlock()
 		return
 	}
@@ -134,7 +138,7 @@ func (c *Cluster) sendSmall() {
 	for _, r := range rumors {
 		c.rumors.QueueBroadcast(r)
 		for i := range to {
-			list.SendBestEffort(&to[i], r.message) // what is lost comes as a rumor
+			list.SendBestEffort(&to[i], r.message) // the rumor makes up for lost packets
 		}
 	}
 }
@@ -148,7 +152,7 @@ func (c *Cluster) queueTopic(p *peer, k key) {
 	wake(c.wakeSender)
 }
 
-// nextPeer returns a peer that needs a ping or has topics queued, and marks it.
+// nextPeer returns a peer that needs a ping or has topics queued, and sets its sending flag.
 func (c *Cluster) nextPeer() *peer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,8 +165,8 @@ func (c *Cluster) nextPeer() *peer {
 	return nil
 }
 
-// sendTo pings a new peer, and sends it what is queued, with a second try. What fails then arrives when
-// states are compared.
+// sendTo pings p if necessary and sends its queued topics, retrying once. Topics that still fail
+// are delivered by a later state sync.
 func (c *Cluster) sendTo(ctx context.Context, list *memberlist.Memberlist, p *peer) {
 	defer func() {
 		c.mu.Lock()
@@ -175,7 +179,7 @@ func (c *Cluster) sendTo(ctx context.Context, list *memberlist.Memberlist, p *pe
 	c.mu.Unlock()
 	at := &net.UDPAddr{IP: node.Addr, Port: int(node.Port)}
 	for try := 0; try < maxProbes && !proved && ctx.Err() == nil; try++ {
-		_, err := list.Ping(node.Name, at) // NotifyPingComplete is for memberlist's own pings only
+		_, err := list.Ping(node.Name, at) // NotifyPingComplete fires only for memberlist's own pings
 		proved = err == nil
 		c.mu.Lock()
 		if proved {
@@ -210,8 +214,8 @@ func (c *Cluster) sendTo(ctx context.Context, list *memberlist.Memberlist, p *pe
 	}
 }
 
-// nextBatch takes topics that are queued for a peer, up to maxBatch bytes. It also returns which versions of our own topics
-// are in it.
+// nextBatch dequeues and encodes up to maxBatch bytes of topics for p. It also returns the versions
+// of our own topics in the batch.
 func (c *Cluster) nextBatch(p *peer) (b []byte, versions map[string]uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

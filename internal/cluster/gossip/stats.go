@@ -8,30 +8,30 @@ import (
 	"roost"
 )
 
-// Stats are for metrics and for debugging. Counters only rise.
+// Stats holds figures for metrics and debugging. Its counters never decrease.
 type Stats struct {
-	Peers   []PeerStats // that are heard, by ID; of two processes with one name both
-	Missing int         // addresses where a member was, or may be, that are tried again and again
-	Topics  int         // held, of all members
-	Held    int         // bytes of them
-	Health  int         // 0: this process keeps up with gossip; each more is a sign that it does not
+	Peers   []PeerStats // reachable peers sorted by ID, including those with duplicate names
+	Missing int         // addresses of former or potential members that are being retried
+	Topics  int         // topics stored, across all members
+	Held    int         // total size of those topics in bytes
+	Health  int         // 0 if this process keeps up with gossip; higher is worse
 
 	Refused    Refused
-	Dropped    uint64 // messages, topics and streams over a limit
-	Garbled    uint64 // messages with the right key that make no sense
-	Unsent     uint64 // that a member did not take twice; it gets them later
-	Duplicates int    // processes that share their name with another one, heard for long enough to be no restart
+	Dropped    uint64 // messages, topics and streams dropped because of a limit
+	Garbled    uint64 // messages that were decrypted but malformed
+	Unsent     uint64 // sends that failed twice; the member gets the data later
+	Duplicates int    // processes that have shared a name too long for it to be a restart
 }
 
-// PeerStats is what is known of another process of the cluster.
+// PeerStats describes another process in the cluster.
 type PeerStats struct {
 	Member   roost.Member
-	Since    time.Time     // heard since
-	Answered time.Time     // when it last answered us; others ask it too
-	RTT      time.Duration // of that
+	Since    time.Time     // when the peer became reachable
+	Answered time.Time     // its last response to our pings; other members ping it too
+	RTT      time.Duration // round-trip time of that ping
 }
 
-// Stats returns what stands now.
+// Stats returns the current statistics.
 func (c *Cluster) Stats() Stats {
 	c.mu.Lock()
 	s := c.stats

@@ -15,15 +15,18 @@ import (
 )
 
 const (
-	// tlsRecord is the first byte of a stream that begins with TLS (RFC 8446, 5.1). memberlist's begin with 244, for its label.
+	// tlsRecord is the first byte of a TLS stream (RFC 8446, 5.1). memberlist's streams begin with
+	// 244, which introduces the label.
 	tlsRecord = 22
-	// silentAfter and its probes find the other end of a stream gone that may be silent for days: after a minute.
+	// TCP keep-alive settings. A stream may be idle for days; with these settings a dead peer is
+	// detected after a minute.
 	silentAfter = 30 * time.Second
 	silentProbe = 10 * time.Second
 )
 
-// Open makes a stream to another member: authenticated, encrypted, and the caller's to close. It may live for as long as both
-// want, also after Run. Errors are ErrUnknown, ErrNoMember, the error of ctx, or of the connection.
+// Open opens an authenticated, encrypted stream to another member. The caller must close it. The
+// stream has no time limit and may outlive Run. The error is ErrUnknown, ErrNoMember, the error of
+// ctx, or a connection error.
 func (c *Cluster) Open(ctx context.Context, to roost.MemberID) (net.Conn, error) {
 	c.mu.Lock()
 	p, runs := c.current()[to], c.list != nil
@@ -57,7 +60,8 @@ func (c *Cluster) open(ctx context.Context, to roost.MemberID, address string) (
 	return secure, nil
 }
 
-// acceptStream does the handshake of a stream that begins with TLS. handOver passes it on; nil: it is refused.
+// acceptStream performs the TLS handshake on an incoming stream. It returns a function that passes
+// the stream to Options.Stream, or nil if the stream is rejected.
 func (c *Cluster) acceptStream(conn net.Conn) (handOver func()) {
 	if c.opts.Stream == nil {
 		return nil
@@ -68,7 +72,7 @@ func (c *Cluster) acceptStream(conn net.Conn) (handOver func()) {
 		return nil
 	}
 	secure := tls.Server(strictEOFConn{conn}, conf)
-	if err := secure.Handshake(); err != nil { // within the deadline that the stream came with
+	if err := secure.Handshake(); err != nil { // bounded by the deadline that track set
 		if _, broken := errors.AsType[syscall.Errno](err); !broken && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, net.ErrClosed) {
 			c.logFilter.noKey(conn.RemoteAddr())
 		}
@@ -77,14 +81,14 @@ func (c *Cluster) acceptStream(conn net.Conn) (handOver func()) {
 	state := secure.ConnectionState()
 	from, err := c.verifyMember(&state)
 	if err != nil {
-		return nil // its key has just been removed
+		return nil // the peer's key has just been removed
 	}
 	conn.SetDeadline(time.Time{})
 	setKeepAlive(conn)
 	return func() { c.opts.Stream(from, secure) }
 }
 
-// setKeepAlive lets the system find out when the other end of a stream is gone.
+// setKeepAlive enables TCP keep-alive on the connection underlying conn.
 func setKeepAlive(conn net.Conn) {
 	for {
 		below, ok := conn.(interface{ NetConn() net.Conn })
@@ -98,8 +102,9 @@ func setKeepAlive(conn net.Conn) {
 	}
 }
 
-// strictEOFConn is below TLS, and turns an end that TLS did not announce into a reset. crypto/tls takes one between two records for
-// an ordinary end, but bytes may mean by their end that they are all.
+// strictEOFConn sits below TLS and turns an EOF without close_notify into a connection reset.
+// crypto/tls treats an EOF between two records as a clean close, which would hide truncation from
+// protocols that end a message by closing.
 type strictEOFConn struct{ net.Conn }
 
 func (w strictEOFConn) Read(b []byte) (int, error) {
@@ -110,10 +115,10 @@ func (w strictEOFConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// NetConn is what it runs on itself.
+// NetConn returns the underlying connection.
 func (w strictEOFConn) NetConn() net.Conn { return w.Conn }
 
-// prefixConn is a connection whose first byte was read already.
+// prefixConn is a connection that first returns a byte that was already read from it.
 type prefixConn struct {
 	net.Conn
 	first []byte
@@ -130,7 +135,7 @@ func (b *prefixConn) Read(p []byte) (int, error) {
 
 func (b *prefixConn) NetConn() net.Conn { return b.Conn }
 
-// dispatch passes a stream that others opened to memberlist or, if it begins with TLS, to handshake.
+// dispatch passes an incoming stream to memberlist or, if it begins with TLS, to t.handshake.
 func (t *transport) dispatch(s *stream) {
 	first := make([]byte, 1)
 	if _, err := io.ReadFull(s, first); err != nil {
@@ -154,7 +159,7 @@ func (t *transport) dispatch(s *stream) {
 	handOver()
 }
 
-// release stops tracking a stream: its new owner closes it.
+// release stops tracking an incoming stream. Its new owner must close it.
 func (s *stream) release() {
 	s.transport.mu.Lock()
 	defer s.transport.mu.Unlock()

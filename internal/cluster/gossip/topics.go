@@ -10,25 +10,27 @@ import (
 )
 
 const (
-	// MaxTopics is how many topics one member may have, withdrawn ones included. They are few by design: a topic is what
-	// a part of the program publishes, not one for each thing that it is about.
+	// MaxTopics is the maximum number of topics per member, including withdrawn ones. It is
+	// deliberately small: a component should publish one topic, not one per item.
 	MaxTopics = 64
-	// MaxTold is how many bytes all topics of one member may have together. A table of 1,000 nodes has half a megabyte.
+	// MaxTold is the maximum total size of one member's topics in bytes. A table of 1,000 nodes
+	// takes half a megabyte.
 	MaxTold = 4 << 20
-	// maxAllTopics bounds the topics of all members, so that a balancer fits a host of 512 MB.
+	// maxAllTopics is the maximum total size of all members' topics, chosen so that a balancer fits
+	// on a 512 MB host.
 	maxAllTopics = 64 << 20
-	// maxTopic is how long a topic's name may be.
+	// maxTopic is the maximum length of a topic name.
 	maxTopic = 64
 )
 
-// ErrTooLarge is what Tell and Ask return for what is over a limit.
+// ErrTooLarge is returned by Tell and Ask when a limit is exceeded.
 var ErrTooLarge = errors.New("too large")
 
-// topicStore holds the latest entry of each topic of each incarnation. The order in which entries are put, and how often, does not
-// matter: the highest version stays.
+// topicStore holds the latest entry for each topic of each incarnation. The highest version wins,
+// so put is commutative and idempotent.
 type topicStore struct {
 	members map[roost.Incarnation]*memberTopics
-	size    int // of all bodies
+	size    int // total size of all bodies
 }
 
 type memberTopics struct {
@@ -36,7 +38,8 @@ type memberTopics struct {
 	size   int
 }
 
-// put takes e if it is new. The store keeps its body.
+// put stores e if it is newer than the stored entry, and reports whether it was. The store retains
+// e.body.
 func (b *topicStore) put(e entry) (news bool, err error) {
 	of := b.members[e.member]
 	if of == nil {
@@ -77,7 +80,7 @@ func (b *topicStore) get(k key) (entry, bool) {
 	return e, ok
 }
 
-// names are the topics of one incarnation, sorted.
+// names returns the sorted topic names of one incarnation.
 func (b *topicStore) names(incarnation roost.Incarnation) []string {
 	if of := b.members[incarnation]; of != nil {
 		return slices.Sorted(maps.Keys(of.topics))
@@ -92,7 +95,8 @@ func (b *topicStore) drop(incarnation roost.Incarnation) {
 	}
 }
 
-// digest lists all topics and their versions, as entries without a body, in any order.
+// digest appends every topic and its version to the buffer, as entries without bodies, in no
+// particular order.
 func (b *topicStore) digest(to []byte) []byte {
 	for _, of := range b.members {
 		for _, e := range of.topics {
@@ -103,7 +107,8 @@ func (b *topicStore) digest(to []byte) []byte {
 	return to
 }
 
-// missing are the topics of an incarnation that are older, or missing, in another store, whose digest is there.
+// missing returns the topics of an incarnation that are outdated or absent in there, the digest of
+// another store.
 func (b *topicStore) missing(there map[key]uint64, incarnation roost.Incarnation) (keys []key) {
 	for _, topic := range b.names(incarnation) {
 		k := key{incarnation, topic}

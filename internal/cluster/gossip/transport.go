@@ -13,45 +13,50 @@ import (
 )
 
 const (
-	// dialTime is how long a stream may take to open. It is short because after a split has healed the system may still
-	// wait to try an old one again; a new one is answered at once.
+	// dialTime is the dial timeout. It is short because, after a partition heals, a pending dial
+	// may still be in the kernel's retransmission backoff while a new one would succeed
+	// immediately.
 	dialTime = 2 * time.Second
-	// dialAgain is after how long another stream is opened beside those that are being opened, whichever is fastest, up to maxDials.
-	// The system sends a lost first packet again after a second only, and news of a new table should not wait for that: where one
-	// packet in a hundred is lost, two dials in a row are lost too often among fifty members.
+	// dialAgain is the delay before a slow dial is raced against another, up to maxDials in total.
+	// The kernel retransmits a lost SYN only after a second, which is too long to delay a new
+	// table. With 1% packet loss and fifty members, two dials in a row fail too often.
 	dialAgain = 100 * time.Millisecond
 	maxDials  = 4
-	// streamTime is how long a stream may live: 8 MiB within it is 1 MB/s.
+	// streamTime is the maximum lifetime of a stream. It allows 8 MiB at 1 MB/s.
 	streamTime = 8 * time.Second
-	// maxStreams is how many streams others may have open here: each of 50 members at once, and room for their answers.
+	// maxStreams is the maximum number of incoming streams: one from each of 50 members, plus room
+	// for their responses.
 	maxStreams = 128
-	// packetBuffer is what the kernel keeps of packets that came while we were not running: 50 members' gossip of seconds.
+	// packetBuffer is the size of the socket's receive buffer. It holds several seconds of gossip
+	// from 50 members while this process is not scheduled.
 	packetBuffer = 1 << 20
-	// acceptPause is waited after a failed accept: the process is out of descriptors, and should not spin.
+	// acceptPause is the delay after a failed accept, so that a process that is out of descriptors
+	// does not spin.
 	acceptPause = 50 * time.Millisecond
 )
 
-// transport is memberlist's Transport over a Network. Unlike memberlist's own it ends what is open when it ends, limits
-// how many streams there are, and keeps no 64 KiB for each packet.
+// transport implements memberlist.Transport over a Network. Unlike memberlist's own transport, it
+// closes open streams on shutdown, limits the number of streams, and does not retain 64 KiB per
+// packet.
 type transport struct {
 	dial      func(ctx context.Context, address string) (net.Conn, error)
 	packets   net.PacketConn
 	streams   net.Listener
 	advertise netip.AddrPort
-	handshake func(net.Conn) (handOver func()) // takes streams that are not memberlist's; nil: it refuses
-	isMember  func(netip.Addr) bool            // whether a member is heard at an address
+	handshake func(net.Conn) (handOver func()) // handles TLS streams; a nil result rejects the stream
+	isMember  func(netip.Addr) bool            // reports whether a reachable member has the address
 
 	packetCh chan *memberlist.Packet
 	streamCh chan net.Conn
 	done     <-chan struct{} // closed by end
-	life     context.Context // memberlist dials without a context: this is what Shutdown ends
+	life     context.Context // for memberlist's dials, which have no context; canceled by Shutdown
 	end      context.CancelFunc
 	loops    sync.WaitGroup
-	tooMany  atomic.Uint64 // streams closed at once because there were too many
+	tooMany  atomic.Uint64 // streams closed because of maxStreams
 
 	mu   sync.Mutex
 	open map[*stream]struct{} // nil after Shutdown
-	in   int                  // of open, those that others opened
+	in   int                  // number of incoming streams in open
 }
 
 func newTransport(n Network, packets net.PacketConn, streams net.Listener, advertise netip.AddrPort) *transport {
@@ -63,10 +68,10 @@ func newTransport(n Network, packets net.PacketConn, streams net.Listener, adver
 	}
 }
 
-// start begins to read; Shutdown ends it.
+// start starts reading packets and accepting streams until Shutdown.
 func (t *transport) start() {
 	if c, ok := t.packets.(*net.UDPConn); ok {
-		c.SetReadBuffer(packetBuffer) // what the system does not allow is smaller, which costs lost packets only
+		c.SetReadBuffer(packetBuffer) // if the system caps the size, we only risk losing packets
 	}
 	t.loops.Go(t.readPackets)
 	t.loops.Go(t.acceptStreams)
@@ -79,7 +84,7 @@ func (t *transport) readPackets() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil || n == 0 { // a past packet could not be delivered, say
+		if err != nil || n == 0 { // for example, an earlier packet was undeliverable
 			continue
 		}
 		p := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: time.Now()}
@@ -110,12 +115,12 @@ func (t *transport) acceptStreams() {
 		if err != nil {
 			continue
 		}
-		t.loops.Go(func() { t.dispatch(s) }) // at most maxStreams
+		t.loops.Go(func() { t.dispatch(s) }) // at most maxStreams goroutines
 	}
 }
 
-// stream is a connection that Shutdown closes, and that does not outlive streamTime. memberlist sets no deadline for some
-// of what it writes.
+// stream is a connection that Shutdown closes and whose lifetime is limited to streamTime. The
+// limit is needed because memberlist sets no deadline for some of its writes.
 type stream struct {
 	net.Conn
 	transport *transport
@@ -145,8 +150,9 @@ func (t *transport) track(c net.Conn, in bool) (*stream, error) {
 	return s, nil
 }
 
-// makeRoom ends a stranger's stream when a member opens one and there are too many: silent streams from elsewhere would keep
-// news from us. New members are strangers, too, and try again.
+// makeRoom closes a stream from a non-member if c comes from a member and maxStreams is reached.
+// Otherwise idle connections from outsiders could block updates. A joining member may be evicted
+// too, but it retries.
 func (t *transport) makeRoom(c net.Conn) {
 	t.mu.Lock()
 	var in []*stream
@@ -164,7 +170,7 @@ func (t *transport) makeRoom(c net.Conn) {
 	for _, s := range in {
 		if !t.isMember(ipOf(s)) {
 			t.mu.Lock()
-			_, ours := t.open[s] // it may have been given away since
+			_, ours := t.open[s] // it may have been released in the meantime
 			if ours {
 				delete(t.open, s)
 				t.in--
@@ -179,7 +185,7 @@ func (t *transport) makeRoom(c net.Conn) {
 	}
 }
 
-// ipOf is where a stream comes from.
+// ipOf returns the remote IP address of c.
 func ipOf(c net.Conn) netip.Addr {
 	from, _ := netip.ParseAddrPort(c.RemoteAddr().String())
 	return from.Addr().Unmap()
@@ -197,7 +203,8 @@ func (s *stream) Close() error {
 	return s.Conn.Close()
 }
 
-// FinalAdvertiseAddr is called by memberlist, with what its configuration says; ours is already known.
+// FinalAdvertiseAddr returns the address that New determined, ignoring the one in memberlist's
+// configuration.
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
 }
@@ -224,8 +231,9 @@ func (t *transport) DialTimeout(address string, limit time.Duration) (net.Conn, 
 	return t.track(c, false)
 }
 
-// dialFastest dials, and dials again while that takes long. It returns when all have ended: those slower than one that succeeded at
-// once, by their context.
+// dialFastest dials address, starts further dials while none has finished, and returns the first
+// connection. The first success cancels the other dials. It returns only after all dials have
+// finished.
 func (t *transport) dialFastest(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -253,7 +261,7 @@ func (t *transport) dialFastest(ctx context.Context, address string) (net.Conn, 
 			case r.err == nil:
 				r.c.Close()
 			case first.c == nil && first.err == nil:
-				first = r // and the others may still come about
+				first = r // a pending dial may still succeed
 			}
 		case <-again.C:
 			if dials < maxDials && first.c == nil && first.err == nil {
@@ -272,7 +280,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, limit time.Duration
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packetCh }
 func (t *transport) StreamCh() <-chan net.Conn           { return t.streamCh }
 
-// Shutdown closes everything and waits for the reading to end.
+// Shutdown closes all sockets and waits for the reading goroutines to exit.
 func (t *transport) Shutdown() error {
 	t.end()
 	t.packets.Close()

@@ -11,35 +11,43 @@ import (
 	"roost"
 )
 
-// label stands in the clear before everything that members send, and is part of what the key protects.
+// label returns the cleartext prefix of every message. The encryption authenticates it.
 func label(cluster string, major int) string {
 	sum := sha256.Sum256([]byte(cluster))
 	return fmt.Sprintf("roost%d-%x", major, sum[:6])
 }
 
-// Intervals, for 2 to 50 balancers on one network. What an idle member costs is how often it is woken: BenchmarkIdle, and
-// docs/adr/0017-gossip.md for what was measured.
+// The intervals are tuned for 2 to 50 balancers on one network. The cost of an idle member depends
+// on how often it wakes up; see BenchmarkIdle, and docs/adr/0017-gossip.md for measurements.
 const (
-	// probeEvery: each member is probed about that often by one of the others. One that crashed is missing everywhere after 2.5 to 3.5 s,
-	// with 50 members after 4.
+	// probeEvery is roughly how often each member is probed by one of the others. All members
+	// detect a crash within 2.5 to 3.5 s, or 4 s with 50 members.
 	probeEvery = 500 * time.Millisecond
-	// probeTime is how long an answer may take before others are asked to try; within one site it takes 1 ms.
+	// probeTime is the timeout of a direct probe, after which other members probe indirectly.
+	// Within one site a probe takes 1 ms.
 	probeTime = 200 * time.Millisecond
-	// suspicion is how long a member that does not answer may still object, in probeEvery; longer among many.
+	// suspicion is the time that a suspected member has to refute the suspicion, in multiples of
+	// probeEvery. It is longer in large clusters.
 	suspicion = 3
-	// gossipEvery is how often news that did not arrive directly is passed on: all of 50 members have it within a second.
+	// gossipEvery is the interval for gossiping updates that may not have arrived directly. An
+	// update reaches 50 members within a second.
 	gossipEvery = 500 * time.Millisecond
-	// agentSlower: an agent shares a small machine with the nodes that it announces, and wakes up that many times less often. There are
-	// more agents than balancers, so that all together still find a crash as soon.
+	// agentSlower is the factor by which an agent's intervals are longer, because an agent shares a
+	// small machine with the nodes that it announces. Agents outnumber balancers, so together they
+	// still detect a crash as quickly.
 	agentSlower = 4
-	// compareEvery is how often a member compares all that it knows with another.
+	// compareEvery is the interval at which a member syncs its full state with another.
 	compareEvery = 10 * time.Second
-	// compareSoon: it also does so twice after a member came or went, each time after once or twice that long.
+	// compareSoon sets the delay of the two extra syncs after a membership change. Each waits
+	// between one and two times this long.
 	compareSoon = time.Second
-	// rumorMult: each member passes a small topic on 3 times, or 6 when there are ten. It only mends what was lost of the packets
-	// that its member sent to all: of 50, one in 400 that missed it misses it still, until notes are compared.
+	// rumorMult makes each member retransmit a small topic 3 times, or 6 times in a cluster of ten.
+	// Rumors only repair losses among the packets that the topic's owner sent to every member. With
+	// 50 members, one in 400 of those that missed the packet also misses the rumor, and gets the
+	// topic in the next state sync.
 	rumorMult = 3
-	// leaveTime is how long a goodbye may take to get out. Without it others notice 2 to 3 s later.
+	// leaveTime is the timeout for delivering the leave message. Without that message, peers notice
+	// the departure 2 to 3 s later.
 	leaveTime = time.Second
 )
 
@@ -51,7 +59,8 @@ func (c *Cluster) config() *memberlist.Config {
 	conf.ProtocolVersion = memberlist.ProtocolVersionMax
 	conf.Keyring = c.keys
 	conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = true, true
-	conf.EnableCompression = false // LZW, again for each receiver; what is large is dense already
+	// LZW would run again for each receiver, and large payloads are already compact.
+	conf.EnableCompression = false
 	conf.TCPTimeout = streamTime
 	conf.ProbeInterval, conf.ProbeTimeout = probeEvery, probeTime
 	conf.SuspicionMult, conf.SuspicionMaxTimeoutMult = suspicion, 3

@@ -1,17 +1,17 @@
 package gossip
 
-// windowSize is how many numbers back a question may come late: more than one member asks another within the time that
-// a question takes.
+// windowSize is how far a request number may lag behind the highest one seen. It exceeds the number
+// of requests that one member sends another while a request is in flight.
 const windowSize = 1024
 
-// window knows which numbers were seen, so that a recorded question is never answered again. What is older than the
-// window counts as seen (as in RFC 4303, 3.4.3).
+// window is an anti-replay window of request numbers, which ensures that a replayed request is
+// never handled twice. Numbers older than the window count as seen (as in RFC 4303, 3.4.3).
 type window struct {
 	top  uint64 // the highest number seen
 	seen [windowSize / 64]uint64
 }
 
-// first reports whether n is new, and remembers it. Numbers begin at 1.
+// first reports whether n is new, and marks it as seen. Numbers begin at 1.
 func (w *window) first(n uint64) bool {
 	if n == 0 || n+windowSize <= w.top {
 		return false

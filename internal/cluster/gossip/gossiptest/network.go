@@ -1,8 +1,9 @@
-// Package gossiptest has a network in memory for members of a cluster: what a link loses, delays, doubles and cuts is set
-// for each direction. It works in the time of testing/synctest, and in real time.
+// Package gossiptest provides an in-memory network for cluster members. Loss, delay, duplication
+// and partitions are configured separately for each direction of a link. It works under
+// testing/synctest and in real time.
 //
-// Trap: luck comes from a seed, but memberlist has its own, and goroutines run in any order. A run with the same seed is
-// alike, not the same.
+// The network's randomness is seeded, but memberlist's is not, and goroutines run in any order.
+// Runs with the same seed are therefore similar but not identical.
 package gossiptest
 
 import (
@@ -19,34 +20,36 @@ import (
 )
 
 const (
-	// inbox is how many packets a member may leave unread: more are lost, as with a kernel.
+	// inbox is the size of a member's receive queue. Excess packets are dropped, as a kernel would
+	// drop them.
 	inbox = 4096
-	// backlog is how many streams may wait to be accepted.
+	// backlog is the maximum number of streams waiting to be accepted.
 	backlog = 128
-	// resend is how long a stream takes to notice that its last segment was lost (RFC 6298, with Linux's least time), and
-	// redial that its first was. Between them, what comes after a lost one tells of it at once (RFC 5681, 3.2).
+	// resend is the time to retransmit a stream's last segment (RFC 6298, with Linux's minimum
+	// timeout), and redial the time to retransmit its first. The loss of any other segment triggers
+	// a fast retransmit (RFC 5681, 3.2).
 	resend = 200 * time.Millisecond
 	redial = time.Second
-	// segment is how many bytes are lost together.
+	// segment is the size of a TCP segment, the unit of loss.
 	segment = 1400
 )
 
-// Link is one direction between two hosts.
+// Link describes one direction of the path between two hosts.
 type Link struct {
 	Delay     time.Duration
-	Jitter    time.Duration // up to this much is added, so that packets overtake each other
-	Loss      float64       // part of packets that is lost; a stream takes longer by each
-	Duplicate float64       // part of packets that comes twice
-	Cut       bool          // nothing comes through, and nobody is told
+	Jitter    time.Duration // maximum random extra delay, which reorders packets
+	Loss      float64       // fraction of packets lost; each loss delays a stream
+	Duplicate float64       // fraction of packets delivered twice
+	Cut       bool          // all traffic is silently dropped
 }
 
-// Packet is one that was sent, whether it came or not.
+// Packet is a packet that was sent, whether or not it arrived.
 type Packet struct {
 	From, To netip.AddrPort
 	Body     []byte
 }
 
-// Network connects hosts by links. Make one with New.
+// Network connects hosts by links. Create it with New.
 type Network struct {
 	mu      sync.Mutex
 	luck    *rand.Rand
@@ -58,7 +61,7 @@ type Network struct {
 	watch   func(Packet)
 }
 
-// New returns a network in which all links are as usual.
+// New returns a network in which every link defaults to usual.
 func New(seed uint64, usual Link) *Network {
 	return &Network{luck: rand.New(rand.NewPCG(seed, seed)), usual: usual, links: map[[2]netip.Addr]Link{},
 		packets: map[netip.AddrPort]*packetConn{}, streams: map[netip.AddrPort]*listener{}, port: 10000}
@@ -78,7 +81,7 @@ func (n *Network) Set(from, to string, l Link) {
 	n.links[[2]netip.Addr{netip.MustParseAddr(from), netip.MustParseAddr(to)}] = l
 }
 
-// Split cuts all links between hosts of different sides, both ways.
+// Split cuts all links between hosts on different sides, in both directions.
 func (n *Network) Split(sides ...[]string) {
 	for i, a := range sides {
 		for _, b := range append(append([][]string{}, sides[:i]...), sides[i+1:]...) {
@@ -91,14 +94,14 @@ func (n *Network) Split(sides ...[]string) {
 	}
 }
 
-// Heal makes all links as usual again.
+// Heal resets all links to the default.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.links)
 }
 
-// Send delivers a packet at once, as somebody may who recorded it.
+// Send delivers a packet immediately, for example to replay a recorded one.
 func (n *Network) Send(p Packet) {
 	n.mu.Lock()
 	to := n.packets[p.To]
@@ -108,7 +111,7 @@ func (n *Network) Send(p Packet) {
 	}
 }
 
-// Host is the network as the host with this IP address has it.
+// Host returns the network as seen by the host with the given IP address.
 func (n *Network) Host(ip string) gossip.Network {
 	at := netip.MustParseAddr(ip)
 	return gossip.Network{
@@ -120,7 +123,8 @@ func (n *Network) Host(ip string) gossip.Network {
 	}
 }
 
-// link returns how it is from one host to another now, how long the next packet takes, and whether it is lost.
+// link returns the current link from one host to another, the delay of the next packet, and whether
+// that packet is lost.
 func (n *Network) link(from, to netip.Addr) (l Link, takes time.Duration, lost bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -137,7 +141,7 @@ func (n *Network) link(from, to netip.Addr) (l Link, takes time.Duration, lost b
 
 func (n *Network) chance(part float64) bool { return n.luck.Float64() < part }
 
-// bytes returns how long a stream takes for so many.
+// bytes returns how long a stream takes to deliver size bytes, and whether the link is cut.
 func (n *Network) bytes(from, to netip.Addr, size int) (takes time.Duration, cut bool) {
 	l, takes, lost := n.link(from, to)
 	if lost {
@@ -168,7 +172,7 @@ func (n *Network) listenPacket(address string) (*packetConn, error) {
 	return c, nil
 }
 
-// packetConn is a member's socket for packets.
+// packetConn is a member's packet socket.
 type packetConn struct {
 	of     *Network
 	at     netip.AddrPort

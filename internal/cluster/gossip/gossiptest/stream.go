@@ -111,12 +111,12 @@ func (n *Network) dial(ctx context.Context, from netip.Addr, address string) (ne
 	}
 }
 
-// stream is one end of a connection. A write takes as long as the link does, and for ever once it is cut.
+// stream is one end of a connection. Writes are delayed by the link, and block while it is cut.
 type stream struct {
 	net.Conn
 	of       *Network
 	at, peer netip.AddrPort
-	void     net.Conn // nobody reads its other end, which is kept only so that it stays open
+	void     net.Conn // blocks writes: its other end, nobody, stays open but is never read
 	nobody   net.Conn
 }
 
