@@ -18,23 +18,25 @@ import (
 )
 
 const (
-	// startPatience is how long a start waits for what the others have in force. A balancer that does not know it would place keys by
-	// itself, and move them when it hears.
+	// startPatience is the longest that startup waits for the cluster's current tables. Without
+	// them a balancer would place keys on its own and have to move them once the tables arrive.
 	startPatience = 3 * time.Second
-	// startCheckEvery is how often it looks whether it has that.
+	// startCheckEvery is the polling interval of that wait.
 	startCheckEvery = 20 * time.Millisecond
-	// askLimit bounds a question: the largest cluster's tables take a second.
+	// askLimit is the timeout for a request. Fetching the largest cluster's tables takes a second.
 	askLimit = 5 * time.Second
-	// fetchers is how many balancers are asked for their tables at once: one that does not answer must not keep the others from it.
+	// fetchers is the number of concurrent table fetches, so that an unresponsive balancer does not
+	// block fetches from others.
 	fetchers = 3
-	// retryEvery is how soon edits that could not be had or merged are asked for again.
+	// retryEvery is the retry interval for edits that could not be fetched or merged.
 	retryEvery = 2 * time.Second
 )
 
-// WaitForTables waits until this balancer has what the others have in force, or there are no others.
+// WaitForTables waits until this balancer has the latest tables in effect on its peers, for at most
+// startPatience.
 func (p *Peers) WaitForTables(ctx context.Context) {
 	if p.Cluster() == nil {
-		return // alone, or it replaces a process that left all it knew
+		return // no gossip, or the process being replaced has saved its state
 	}
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
@@ -64,10 +66,11 @@ func (p *Peers) hasLatest() bool {
 	return p.balancers > 0 && len(p.epochs) == p.balancers
 }
 
-// Fetch asks a balancer for what it has in force. It does not wait, as control alone calls it.
+// Fetch schedules a fetch of the tables in effect on another balancer. It never blocks, provided
+// that only the control loop calls it.
 func (p *Peers) Fetch(from roost.MemberID) {
 	select {
-	case <-p.fetches: // an earlier one that was not begun
+	case <-p.fetches: // discard a fetch that has not started yet
 	default:
 	}
 	p.fetches <- from
@@ -114,7 +117,8 @@ func (p *Peers) fetchFrom(ctx context.Context, from roost.MemberID) error {
 	return p.control.Handle(ctx, control.ManifestReceived{Manifest: a.Manifest, Tables: tables})
 }
 
-// decode reads a table that was sent whole, or as what changed since the one that this balancer has.
+// decode decodes a table that was sent either in full or as a delta against the local table with
+// digest have.
 func (p *Peers) decode(sent wire.EncodedTable, have roost.Digest) (*roost.Table, error) {
 	if !sent.Delta {
 		return place.Decode(sent.Bytes)
@@ -126,7 +130,7 @@ func (p *Peers) decode(sent wire.EncodedTable, have roost.Digest) (*roost.Table,
 	return place.Patch(old.Table, sent.Bytes)
 }
 
-// missingPools are the pools of m whose tables are not in have, in order.
+// missingPools returns the sorted IDs of the pools in m whose tables are not in have.
 func missingPools(m *roost.Manifest, have map[roost.PoolID]roost.Digest) (ids []roost.PoolID) {
 	for _, id := range slices.Sorted(maps.Keys(m.Tables)) {
 		if have[id] != m.Tables[id] {
@@ -136,10 +140,11 @@ func missingPools(m *roost.Manifest, have map[roost.PoolID]roost.Digest) (ids []
 	return ids
 }
 
-// ErrUnusable marks edits that would be of no more use if they were asked for again.
+// ErrUnusable marks a peer's edits as unusable in a way that fetching them again would not fix.
 var ErrUnusable = errors.New("they cannot be taken")
 
-// compareEdits notes which edits another balancer has.
+// compareEdits records the digest of another balancer's edits, and triggers a fetch if it differs
+// from ours.
 func (p *Peers) compareEdits(from roost.Member, d roost.Digest) {
 	if p.o.Merge == nil || from.Roles&roost.Balancer == 0 {
 		return
@@ -160,7 +165,7 @@ func (p *Peers) wakeFetch() {
 	}
 }
 
-// differing are the balancers whose edits differ from this one's, with the digests of those.
+// differing returns the balancers whose edits differ from ours, with the digests of their edits.
 func (p *Peers) differing() map[roost.MemberID]roost.Digest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -169,15 +174,15 @@ func (p *Peers) differing() map[roost.MemberID]roost.Digest {
 	return differing
 }
 
-// fetchEdits asks balancers with other edits for them, and merges them, until all have the same. One that does not answer keeps no
-// other from it.
+// fetchEdits fetches and merges the edits of other balancers whenever they differ from ours. An
+// unresponsive balancer does not block fetches from others.
 func (p *Peers) fetchEdits(ctx context.Context) {
 	tick := time.NewTicker(retryEvery)
 	defer tick.Stop()
 	var running sync.WaitGroup
 	defer running.Wait()
-	var asked sync.Map    // digests: of balancers with the same edits one is asked
-	var reported sync.Map // by member: why its edits are unusable, to log that once
+	var asked sync.Map    // digests being fetched, so that each is fetched from only one balancer
+	var reported sync.Map // last ErrUnusable text by member, so that it is logged once
 	for {
 		for id, d := range p.differing() {
 			if _, busy := asked.LoadOrStore(d, true); busy {
@@ -197,7 +202,7 @@ func (p *Peers) fetchEdits(ctx context.Context) {
 				asked.Delete(d)
 				for _, now := range p.differing() {
 					if now != d {
-						p.wakeFetch() // something changed meanwhile
+						p.wakeFetch() // the edits changed during the fetch
 						break
 					}
 				}
@@ -230,7 +235,7 @@ func (p *Peers) ask(ctx context.Context, whom roost.MemberID, q wire.Question) (
 	return p.Cluster().Ask(ctx, whom, q.Encode())
 }
 
-// answer answers another member.
+// answer handles a request from another member.
 func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte) ([]byte, error) {
 	q, err := wire.DecodeQuestion(question)
 	switch {
@@ -266,7 +271,8 @@ func announcedBy(agent roost.MemberID, all []roost.AnnouncedStatus) (own []roost
 	return own
 }
 
-// answerTables sends the tables in force that are not in have. Of a table whose earlier version is there, it sends only what changed.
+// answerTables encodes the current manifest and its tables that are not in have. It uses a delta if
+// the requester's version of a table is still cached.
 func (p *Peers) answerTables(have map[roost.PoolID]roost.Digest) ([]byte, error) {
 	m := p.o.Tables.InForce()
 	if m == nil {
@@ -278,7 +284,8 @@ func (p *Peers) answerTables(have map[roost.PoolID]roost.Digest) ([]byte, error)
 		if t == nil {
 			return nil, errors.New("what was in force has just changed: ask again")
 		}
-		if old := p.o.Tables.Get(have[id]); old != nil && old.Table.SlotBits == t.Table.SlotBits { // Patch refuses a divided table
+		// Patch rejects a delta if the number of slots has changed.
+		if old := p.o.Tables.Get(have[id]); old != nil && old.Table.SlotBits == t.Table.SlotBits {
 			a.Tables = append(a.Tables, wire.EncodedTable{Delta: true, Bytes: place.Delta(old.Table, t.Table)})
 			continue
 		}

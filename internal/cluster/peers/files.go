@@ -17,26 +17,28 @@ import (
 	"roost/internal/plan/control"
 )
 
-// Files in the state directory about others, for the next start.
+// Files in the state directory that preserve information about peers for the next start.
 const (
-	addressesName = "peers"    // where they were
-	listingsName  = "listings" // what they list, for a process that serves before it hears them
+	addressesName = "peers"    // the peers' addresses
+	listingsName  = "listings" // the peers' node listings, used until gossip delivers them again
 	keysName      = "gossip.keys"
 )
 
-// saveEvery is how often they are written.
+// saveEvery is the interval at which the files are written.
 const saveEvery = time.Minute
 
-// SaveFiles keeps the files up to date until ctx ends, or another process does it.
+// SaveFiles keeps the files up to date until ctx is done or another process replaces this one.
 func (p *Peers) SaveFiles(ctx context.Context) error {
 	tick := time.NewTicker(saveEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			p.saveAddresses() // no lists: others may have left by now, and Save wrote them when the end began
+			// Skip the listings: peers may have left by now, and Save wrote them when shutdown
+			// began.
+			p.saveAddresses()
 			return nil
-		case <-p.o.Replaced: // the new process meets others that this one does not
+		case <-p.o.Replaced: // the new process sees peers that this one does not
 			return nil
 		case <-tick.C:
 			p.Save(ctx)
@@ -44,7 +46,7 @@ func (p *Peers) SaveFiles(ctx context.Context) error {
 	}
 }
 
-// Save writes where others are, and what they list.
+// Save writes the peers' addresses and node listings.
 func (p *Peers) Save(ctx context.Context) {
 	p.saveAddresses()
 	if p.Cluster() == nil || p.o.Config.State == "" {
@@ -54,11 +56,11 @@ func (p *Peers) Save(ctx context.Context) {
 	defer p.saving.Unlock()
 	all, err := p.control.SavedPeers(ctx)
 	if err != nil {
-		return // it ends, and has written them
+		return // shutting down; the listings are already saved
 	}
 	text, err := json.Marshal(all)
 	if err != nil {
-		panic(err) // these types have nothing that JSON does not
+		panic(err) // these types always marshal
 	}
 	if err := atomicfile.Replace(filepath.Join(p.o.Config.State, listingsName), text); err != nil {
 		p.o.Log.Warn("what others list cannot be kept for the next start", "error", err)
@@ -81,7 +83,8 @@ func (p *Peers) saveAddresses() {
 	}
 }
 
-// read returns nil for a file that is not there, as at the first start.
+// read returns the contents of a file in the state directory, or nil if it does not exist, as at
+// the first start.
 func (p *Peers) read(name string) []byte {
 	if p.o.Config.State == "" {
 		return nil
@@ -92,7 +95,7 @@ func (p *Peers) read(name string) []byte {
 
 func (p *Peers) savedAddresses() []string { return strings.Fields(string(p.read(addressesName))) }
 
-// SavedPeers are what others listed when the process before wrote that down.
+// SavedPeers returns the peers' node listings as the previous process saved them.
 func (p *Peers) SavedPeers() (all []control.SavedPeer) {
 	text := p.read(listingsName)
 	if p.Alone() || text == nil {
@@ -105,21 +108,23 @@ func (p *Peers) SavedPeers() (all []control.SavedPeer) {
 	return all
 }
 
-// keyFile has the keys that members agreed on since the start, so that one that is restarted still understands the others.
+// keyFile stores the gossip keys after a rotation, so that a restarted member can still communicate
+// with the others.
 type keyFile struct {
-	dir        string // "": nothing is kept
-	configured string // keysID of the configured keys: when others are configured, the file does not count
+	dir        string // empty if keys are not saved
+	configured string // keysID of the configured keys; the file is ignored if they change
 }
 
-// keysID tells sets of keys apart.
+// keysID returns a fingerprint of a list of keys.
 func keysID(keys [][]byte) string { return roost.Secret(bytes.Join(keys, nil)).Fingerprint() }
 
-// read returns the keys of the file, of which the first encrypts; without a usable file the configured ones.
+// read returns the keys in the file, encryption key first. If the file is missing or unusable, it
+// returns configured.
 func (f keyFile) read(configured [][]byte) [][]byte {
 	if f.dir == "" {
 		return configured
 	}
-	text, _ := os.ReadFile(filepath.Join(f.dir, keysName)) // there is none before the first change
+	text, _ := os.ReadFile(filepath.Join(f.dir, keysName)) // missing until the first rotation
 	lines := strings.Fields(string(text))
 	if len(lines) < 2 || lines[0] != f.configured {
 		return configured

@@ -9,7 +9,7 @@ import (
 	"roost/internal/plan/wire"
 )
 
-// ReportLoad sends a load report to the other balancers. It does not wait.
+// ReportLoad sends a load report to the other balancers without blocking.
 func (p *Peers) ReportLoad(r loads.Report) {
 	cluster := p.Cluster()
 	if cluster == nil {
@@ -22,7 +22,7 @@ func (p *Peers) ReportLoad(r loads.Report) {
 
 func (p *Peers) receiveLoad(ctx context.Context, from roost.Incarnation, topic string, body []byte) {
 	if topic != wire.LoadsTopic {
-		return // of a later version
+		return // unknown topic from a newer version
 	}
 	r, err := wire.DecodeLoads(body)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 
 var errAlone = &roost.ChangeError{Code: roost.CodeBadChange, Text: "this balancer is alone: start it with --gossip"}
 
-// Join looks for members at addresses, and returns how many had one.
+// Join tries to join members at the given addresses and returns the number of successful joins.
 func (p *Peers) Join(ctx context.Context, addresses []string) (int, error) {
 	cluster := p.Cluster()
 	if cluster == nil {
@@ -27,7 +27,7 @@ func (p *Peers) Join(ctx context.Context, addresses []string) (int, error) {
 	return cluster.Join(ctx, addresses)
 }
 
-// Forget has all balancers strike off one that will not return.
+// Forget removes a permanently departed member from all balancers.
 func (p *Peers) Forget(ctx context.Context, id roost.MemberID) error {
 	cluster := p.Cluster()
 	if cluster == nil {
@@ -39,14 +39,14 @@ func (p *Peers) Forget(ctx context.Context, id roost.MemberID) error {
 	if err := p.control.Handle(ctx, control.MemberForgotten{Member: id}); err != nil {
 		return &roost.ChangeError{Code: roost.CodeMemberHeard, Text: err.Error()}
 	}
-	p.askAll(ctx, wire.Question{Forget: id}) // balancers that are not heard now learn it from the manifest
+	p.askAll(ctx, wire.Question{Forget: id}) // unreachable balancers get this from the manifest
 	if _, err := cluster.Forget(ctx, id); err != nil {
 		p.o.Log.Info("gossip does not forget a member", "member", string(id), "error", err)
 	}
 	return nil
 }
 
-// Seeds tells how the sources of gossip.join answer.
+// Seeds returns the status of the seed sources in gossip.join.
 func (p *Peers) Seeds() []roost.SeedStatus {
 	if p.finder == nil {
 		return nil
@@ -64,14 +64,15 @@ func (p *Peers) Stats() roost.GossipStats {
 		"replayed": s.Refused.Replayed}, Dropped: s.Dropped, Garbled: s.Garbled, Twins: s.Duplicates}
 }
 
-// askAll asks all other balancers that are heard. It returns the answers, and the balancers that gave none.
+// askAll sends a request to all other reachable balancers. It returns the responses and the
+// balancers that gave none.
 func (p *Peers) askAll(ctx context.Context, q wire.Question) (answers map[roost.MemberID][]byte, missed []roost.MemberID) {
 	answers = map[roost.MemberID][]byte{}
-	var mu sync.Mutex // guards both
+	var mu sync.Mutex // guards answers and missed
 	var asked sync.WaitGroup
 	for _, m := range p.control.Status().Members.Members {
 		if !m.Heard || m.ID == p.o.Self.ID || !strings.Contains(m.Roles, roost.Balancer.String()) {
-			continue // agents answer no questions
+			continue // agents do not handle these requests
 		}
 		asked.Go(func() {
 			body, err := p.ask(ctx, m.ID, q)
@@ -89,7 +90,7 @@ func (p *Peers) askAll(ctx context.Context, q wire.Question) (answers map[roost.
 	return answers, missed
 }
 
-// fingerprints are those of this balancer's keys; it encrypts with the first.
+// fingerprints returns the fingerprints of this balancer's gossip keys, encryption key first.
 func (p *Peers) fingerprints() (all []string) {
 	for _, k := range p.Cluster().Keys() {
 		all = append(all, roost.Secret(k).Fingerprint())
@@ -97,7 +98,7 @@ func (p *Peers) fingerprints() (all []string) {
 	return all
 }
 
-// Keyring tells which keys the members have.
+// Keyring reports which gossip keys the members have.
 func (p *Peers) Keyring(ctx context.Context) (api.Keyring, error) {
 	if p.Cluster() == nil {
 		return api.Keyring{}, errAlone

@@ -1,9 +1,12 @@
-// Package peers speaks with other balancers by gossip. It tells them what control says, gives control what they say, and asks and
-// answers what is too large to be told: tables, edits and keys. What others said is also kept in files, for the next start.
+// Package peers connects the control loop to other balancers through gossip. It publishes the
+// loop's state, delivers the peers' state to the loop, and uses requests for data that is too large
+// to publish: tables, edits and keys. It also saves the peers' state in files for the next start.
 //
-// Guarantee: control never waits for another balancer, and one that does not answer keeps no other from being asked.
+// The control loop never waits for a peer, and an unresponsive peer does not block requests to
+// others.
 //
-// Trap: a process that replaces another gets the port of gossip only after that one has left. What is told before waits until then.
+// During an upgrade, the new process can bind the gossip port only after the old one has left the
+// cluster. Messages published before then are buffered.
 package peers
 
 import (
@@ -28,59 +31,62 @@ import (
 )
 
 const (
-	// bindEvery is how often a process that replaces another tries to take the port from it.
+	// bindEvery is the interval at which a new process retries binding the gossip port during an
+	// upgrade.
 	bindEvery = 100 * time.Millisecond
-	// bindPatience is how long that is no reason to worry: the new process starts within a second or two, and the goodbye of the old one
-	// takes one.
+	// bindPatience is how long binding may fail before an error is logged. The new process starts
+	// within a second or two, and the old one takes a second to leave.
 	bindPatience = 10 * time.Second
 )
 
-// Options are what Peers are given.
+// Options configures Peers.
 type Options struct {
-	Config    *roost.Config // without Gossip.Listen this balancer is alone
+	Config    *roost.Config // gossip is disabled if Gossip.Listen is empty
 	Self      roost.Member
-	Replacing bool            // another process has the port until this one serves
-	Replaced  <-chan struct{} // closed when another process serves instead, and writes the files
+	Replacing bool            // another process holds the port until this one is serving
+	Replaced  <-chan struct{} // closed when another process takes over, including the files
 	Tables    *tablecache.Cache
 	Log       *slog.Logger
-	Stream    func(roost.MemberID, net.Conn) // takes connections that others open
+	Stream    func(roost.MemberID, net.Conn) // receives streams that peers open
 
-	Edits     func() *roost.Edits                       // of this balancer; nil: none are in force yet
-	Merge     func(context.Context, *roost.Edits) error // takes those of another balancer; nil: all find them in Store
-	Announced func() []roost.AnnouncedStatus            // for agents that ask for theirs
-	Found     func(rev uint64)                          // is told the revision that another balancer has
-	// Store is where balancers that share it find each other, and the key of their gossip unless they are given one. nil: they share none.
+	Edits     func() *roost.Edits                       // returns the local edits, or nil if none are in effect yet
+	Merge     func(context.Context, *roost.Edits) error // merges a peer's edits; nil if edits are shared through Store
+	Announced func() []roost.AnnouncedStatus            // returns the announced services, for agents' queries
+	Found     func(rev uint64)                          // called with the revision that a peer reports
+	// Store is the shared store, or nil if there is none. Balancers find each other's addresses in
+	// it, and take the gossip key from it unless one is configured.
 	Store store.Store
 }
 
-// Peers are the other balancers. Make them with New, then Open, and Run once.
+// Peers manages communication with the other balancers. Call New, then Open, then Run once.
 type Peers struct {
 	o       Options
 	control *control.Loop
 	gossip  gossip.Options
-	finder  *seeds.Finder       // nil: alone
-	fetches chan roost.MemberID // the next to be asked for its tables; only the latest counts
-	changed chan struct{}       // has an element when another balancer has other edits
-	saving  sync.Mutex          // one writes the files at a time
+	finder  *seeds.Finder       // nil if gossip is disabled
+	fetches chan roost.MemberID // next peer to fetch tables from; only the latest is kept
+	changed chan struct{}       // signaled when a peer's edits differ from ours
+	saving  sync.Mutex          // serializes writes to the files
 
-	mu        sync.Mutex                        // guards all below
-	cluster   *gossip.Cluster                   // nil: alone, or the port is not free yet
-	unsent    map[string][]byte                 // by topic, until there is a cluster
-	balancers int                               // others that are heard
-	epochs    map[roost.Incarnation]roost.Epoch // in force at those that are heard
-	edits     map[roost.MemberID]roost.Digest   // of others
+	mu        sync.Mutex                        // guards the fields below
+	cluster   *gossip.Cluster                   // nil if gossip is disabled or the port is not bound yet
+	unsent    map[string][]byte                 // messages buffered by topic until cluster is set
+	balancers int                               // number of other reachable balancers
+	epochs    map[roost.Incarnation]roost.Epoch // manifest version on each reachable peer
+	edits     map[roost.MemberID]roost.Digest   // digest of each peer's edits
 	ownEdits  roost.Digest
 }
 
-// New makes Peers. They send and receive nothing before Run.
+// New returns a Peers. It sends and receives nothing until Run is called.
 func New(o Options) *Peers {
 	return &Peers{o: o, fetches: make(chan roost.MemberID, 1), changed: make(chan struct{}, 1), unsent: map[string][]byte{}, edits: map[roost.MemberID]roost.Digest{}}
 }
 
-// Alone reports whether there can be no others.
+// Alone reports whether gossip is disabled.
 func (p *Peers) Alone() bool { return p.o.Config.Gossip.Listen == "" }
 
-// Open takes the port of gossip, unless another process still has it. control is told what others say, until ctx ends.
+// Open binds the gossip port, unless the process being replaced still holds it. Messages from peers
+// are delivered to control until ctx is done.
 func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 	p.control = control
 	if p.Alone() {
@@ -114,14 +120,14 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 		bind = func() error { return gossip.CheckAddress(&p.gossip) }
 	}
 	err := bind()
-	if errors.Is(err, gossip.ErrNoAddress) { // as at a boot before the network is up: Run tries again
+	if errors.Is(err, gossip.ErrNoAddress) { // for example early in boot; Run retries
 		p.o.Log.Error("this balancer hears no others yet", "error", err)
 		return nil
 	}
 	return err
 }
 
-// others are addresses of other balancers, or of the database that they share, as configured.
+// others returns the configured addresses of other balancers and of the shared database.
 func others(c *roost.Config) []string {
 	where := slices.Clone(c.Gossip.Join)
 	if u, err := dburl.Parse(c.Store); err == nil && strings.Contains(c.Store, "://") {
@@ -130,15 +136,17 @@ func others(c *roost.Config) []string {
 	return slices.DeleteFunc(where, func(host string) bool { return host == "" })
 }
 
-// seeds are where others may be: as configured, and as they noted in the store.
+// seeds returns the addresses at which peers may be found: those in the configuration and those
+// registered in the store.
 func (p *Peers) seeds(ctx context.Context) []string {
 	seeds := slices.Clone(p.o.Config.Gossip.Join)
 	if p.o.Store == nil {
 		return seeds
 	}
 	self := p.Cluster().Self()
-	// The store has one address for each name. It is that of another balancer with this one's name until this one writes its own.
-	for _, m := range []roost.Member{{ID: "self"}, self} { // the former writes no address
+	// The store holds one address per name. Read it before writing ours, which would overwrite the
+	// address of another balancer with the same name.
+	for _, m := range []roost.Member{{ID: "self"}, self} { // the first call writes no address
 		ctx, cancel := context.WithTimeout(ctx, askLimit)
 		members, err := p.o.Store.Greet(ctx, m)
 		cancel()
@@ -154,7 +162,7 @@ func (p *Peers) seeds(ctx context.Context) []string {
 	return seeds
 }
 
-// bind takes the port, and tells what waited for it.
+// bind binds the gossip port and publishes the buffered messages.
 func (p *Peers) bind() error {
 	cluster, err := gossip.New(p.gossip)
 	if err != nil {
@@ -176,14 +184,15 @@ func (p *Peers) send(cluster *gossip.Cluster, topic string, body []byte) {
 	}
 }
 
-// Cluster is nil while this balancer is alone, or the port is not free yet.
+// Cluster returns the gossip cluster, or nil if gossip is disabled or the port is not bound yet.
 func (p *Peers) Cluster() *gossip.Cluster {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.cluster
 }
 
-// Reach returns the host at which others reach this machine, "" if there are none. It isn't known before the port of gossip is open.
+// Reach returns the host at which peers reach this machine, or "" if gossip is disabled. known is
+// false until the gossip port is bound.
 func (p *Peers) Reach() (host string, known bool) {
 	if p.Alone() {
 		return "", true
@@ -196,7 +205,7 @@ func (p *Peers) Reach() (host string, known bool) {
 	return host, err == nil
 }
 
-// Run gossips until ctx ends.
+// Run runs gossip until ctx is done.
 func (p *Peers) Run(ctx context.Context) error {
 	worry := time.Now().Add(bindPatience)
 	for p.Cluster() == nil {
@@ -206,7 +215,7 @@ func (p *Peers) Run(ctx context.Context) error {
 		}
 		if !worry.IsZero() && time.Now().After(worry) {
 			p.o.Log.Error("this balancer hears no others: gossip cannot begin; it is tried on and on", "error", err)
-			worry = time.Time{} // once
+			worry = time.Time{} // log only once
 		}
 		select {
 		case <-time.After(bindEvery):
@@ -225,7 +234,8 @@ func (p *Peers) Run(ctx context.Context) error {
 	return p.Cluster().Run(ctx)
 }
 
-// Tell says something to all others, in place of what was said before. It does not wait.
+// Tell publishes a message to all peers, replacing the previous message on the same topic. It does
+// not block.
 func (p *Peers) Tell(say any) {
 	if p.Alone() {
 		return
@@ -245,7 +255,7 @@ func (p *Peers) Tell(say any) {
 	}
 }
 
-// membersChanged gets all that are heard now, this balancer included.
+// membersChanged handles a new list of reachable members, which includes this balancer.
 func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 	p.mu.Lock()
 	p.balancers = 0
@@ -266,10 +276,10 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 	p.handle(ctx, control.MembersChanged{Members: all})
 }
 
-// told gets what another member says of itself.
+// told handles a topic that another member has published.
 func (p *Peers) told(ctx context.Context, from roost.Member, topic string, body []byte) {
 	if body == nil {
-		return // the member leaves
+		return // the member is leaving
 	}
 	say, err := wire.Decode(topic, body)
 	if err != nil {
@@ -277,7 +287,7 @@ func (p *Peers) told(ctx context.Context, from roost.Member, topic string, body 
 		return
 	}
 	if say == nil {
-		return // a later version's
+		return // unknown topic from a newer version
 	}
 	if state, ok := say.(control.State); ok {
 		p.compareEdits(from, state.Edits)
