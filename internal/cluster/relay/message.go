@@ -11,23 +11,24 @@ import (
 	"roost"
 )
 
-// Versions of a request. A balancer refuses those that it does not know, so an older one never connects to the wrong port.
+// Request versions. A balancer rejects unknown versions, so an older one never connects to the
+// wrong port.
 const (
 	version         = 1
 	versionWithPort = 2
 )
 
-// maxReason bounds the reason in an answer.
+// maxReason is the maximum length of the error text in a response.
 const maxReason = 255
 
 // ConnectRequest names the node to connect to.
 type ConnectRequest struct {
 	Pool roost.PoolID
 	Node roost.NodeID
-	Port string // its name; "": the node's own address
+	Port string // port name; empty for the node's own address
 }
 
-// append writes the request: version, then each name after its length in two bytes.
+// append encodes the request: a version byte, then each name with a two-byte length prefix.
 func (req ConnectRequest) append(dst []byte) []byte {
 	first, names := byte(version), []string{string(req.Pool), string(req.Node)}
 	if req.Port != "" {
@@ -40,7 +41,8 @@ func (req ConnectRequest) append(dst []byte) []byte {
 	return dst
 }
 
-// maxName bounds a name: that of a node without one is its address, and paths of unix sockets end at 108 bytes, hosts at 253.
+// maxName is the maximum length of a name. An unnamed node is identified by its address; Unix
+// socket paths have at most 108 bytes and host names 253.
 const maxName = 512
 
 func readRequest(r io.Reader) (req ConnectRequest, err error) {
@@ -71,7 +73,8 @@ func readRequest(r io.Reader) (req ConnectRequest, err error) {
 	return ConnectRequest{roost.PoolID(names[0]), roost.NodeID(names[1]), names[2]}, nil
 }
 
-// encodeAnswer returns the answer to a request: 0 when the node is connected, else the length of the reason, and the reason.
+// encodeAnswer encodes the response to a request: a zero byte if the node is connected, otherwise
+// the error text with a one-byte length prefix.
 func encodeAnswer(err error) []byte {
 	if err == nil {
 		return []byte{0}
@@ -84,8 +87,9 @@ func encodeAnswer(err error) []byte {
 	return append([]byte{byte(len(words))}, words...)
 }
 
-// Connect has the balancer at the other end of a stream connect to a node. Without an error the stream is a connection to it. One that wraps
-// syscall.EAGAIN says that it has no room now.
+// Connect requests a connection to a node from the balancer at the other end of stream. On success,
+// stream carries that connection. An error that wraps syscall.EAGAIN means that the balancer is at
+// its relay limit.
 func Connect(ctx context.Context, stream net.Conn, req ConnectRequest) error {
 	if max(len(req.Pool), len(req.Node), len(req.Port)) > maxName {
 		return errors.New("the names of pool, node and port are too long to be asked for")
@@ -93,7 +97,7 @@ func Connect(ctx context.Context, stream net.Conn, req ConnectRequest) error {
 	stop := context.AfterFunc(ctx, func() { stream.SetDeadline(time.Unix(1, 0)) })
 	err := req.roundTrip(stream)
 	if !stop() {
-		return ctx.Err() // the deadline may have ended the stream, whatever the answer was
+		return ctx.Err() // the deadline may have broken the stream, even after a success
 	}
 	return err
 }

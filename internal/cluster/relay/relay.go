@@ -1,12 +1,13 @@
-// Package relay forwards connections to nodes for other balancers that cannot reach them: bytes both ways, whatever they mean.
+// Package relay forwards connections to nodes on behalf of other balancers that cannot reach them.
+// It copies bytes in both directions without interpreting them.
 //
-// A balancer opens a stream to another one (package gossip) and asks for a node by its name. The other looks the node up in
-// its own snapshot, connects to it by its own rules, and answers; from then on the stream is the connection.
+// A balancer opens a stream to a peer (see package gossip) and requests a node by name. The peer
+// looks the node up in its own snapshot, connects using its own settings, and responds. From then
+// on the stream carries the connection.
 //
-// Guarantee: no address is taken from another balancer, no node is chosen for it, and nothing is relayed twice. What is open
-// is bounded, counts among its node's connections, and ends with Drain.
-//
-// Trap: any member of the cluster can ask for any node.
+// The relay never accepts an address from a peer, never chooses a node for it, and never relays
+// through a third balancer. Relayed connections are limited in number, count toward their node's
+// connections, and are closed by Drain. Any member of the cluster can request any node.
 package relay
 
 import (
@@ -25,49 +26,53 @@ import (
 )
 
 const (
-	// maxShare: one in ten of the connections may be relayed for others, so that their trouble does not become this one's.
+	// maxShare limits relayed connections to one per ten client connections, so that a peer's
+	// problems do not overload this balancer.
 	maxShare = 10
-	// minConns is how many it relays in any case: a balancer with few clients has room, and 50 streams of a request each are some
-	// thousand requests a second.
+	// minConns is the lower bound of that limit. A balancer with few clients has spare capacity,
+	// and 50 streams with one request each carry a few thousand requests a second.
 	minConns = 100
-	// maxOwned is how many it relays beside those for pools with owners, whose devices have no other node and share no connection.
-	// They get a quarter of the descriptors at most, two each.
+	// maxOwned is a separate allowance for exclusive pools, whose devices have no alternative node
+	// and cannot share connections. Such connections take two descriptors each and may use at most
+	// a quarter of all descriptors.
 	maxOwned, descriptorsPerOwned = 10_000, 8
-	// askTime is how long a request may take to arrive; it is sent with the stream.
+	// askTime is the timeout for reading the request, which is sent as soon as the stream opens.
 	askTime = 2 * time.Second
-	// bufferSize is that of each direction. It is small because a relayed connection may be idle for days.
+	// bufferSize is the size of the copy buffer for each direction. It is small because a relayed
+	// connection may be idle for days.
 	bufferSize = 16 << 10
 )
 
-// Options are what a Relay is given.
+// Options configures a Relay.
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
-	// Dial connects to a node by the rules of its pool, and sends it nothing. The fault says whose error it is.
+	// Dial connects to a node using its pool's settings, and sends no data. On error, the Fault
+	// identifies which side is responsible.
 	Dial func(ctx context.Context, addr string, set *roost.PoolSettings) (net.Conn, roost.Fault, error)
-	// Connections is how many clients this balancer has.
+	// Connections returns this balancer's number of client connections.
 	Connections func() int64
-	// Descriptors is how many the process may have open.
+	// Descriptors is the process's limit on open file descriptors.
 	Descriptors int
 	Log         *slog.Logger
 }
 
-// Relay is what a balancer forwards for others. Make one with New.
+// Relay forwards connections for other balancers. Create it with New.
 type Relay struct {
 	opts   Options
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	mu       sync.Mutex // guards those below
+	mu       sync.Mutex // guards the fields below
 	open     int
-	owned    int // of these, in the places for pools with owners
+	owned    int // open connections that use the allowance for exclusive pools
 	draining bool
-	empty    chan struct{} // closed when it drains and nothing is open
+	empty    chan struct{} // closed once draining is set and no connection is open
 
 	carried atomic.Uint64
 	refused atomic.Uint64
 }
 
-// New makes a Relay.
+// New returns a Relay.
 func New(o Options) *Relay {
 	r := &Relay{opts: o, empty: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
@@ -81,18 +86,18 @@ var (
 	errClosed           = errors.New("the node is down")
 )
 
-// overloaded is the error of a balancer that has no room now, but may have later.
+// overloaded is the temporary error returned when the relay limit is reached.
 type overloaded struct{}
 
 func (overloaded) Error() string { return "it carries as much for others as it may" }
 func (overloaded) Unwrap() error { return syscall.EAGAIN }
 
-// Take serves a stream that another balancer opened, in a goroutine that closes it.
+// Take serves a stream that another balancer opened, and closes it when done. It does not block.
 func (r *Relay) Take(from roost.MemberID, stream net.Conn) {
 	most := max(minConns, int(r.opts.Connections()/maxShare))
 	r.mu.Lock()
 	open := r.open - r.owned
-	taken := !r.draining && open < 2*most // half of them only get that answer
+	taken := !r.draining && open < 2*most // streams above most are accepted to get errOverloaded
 	if taken {
 		r.open++
 	}
@@ -102,7 +107,7 @@ func (r *Relay) Take(from roost.MemberID, stream net.Conn) {
 		stream.Close()
 		return
 	}
-	go func() { // Drain waits for it
+	go func() { // Drain waits for this goroutine
 		defer r.released()
 		defer stream.Close()
 		defer context.AfterFunc(r.ctx, func() { abort(stream) })()
@@ -122,7 +127,7 @@ func (r *Relay) serve(from roost.MemberID, stream net.Conn, crowded bool) {
 		r.refused.Add(1)
 		r.opts.Log.Debug("not relayed", "member", string(from), "pool", string(req.Pool), "node", string(req.Node), "error", err)
 		stream.SetDeadline(time.Now().Add(askTime))
-		stream.Write(encodeAnswer(err)) // when this fails, the end of the stream is the answer
+		stream.Write(encodeAnswer(err)) // if this fails, closing the stream signals the error
 	}
 }
 
@@ -134,7 +139,7 @@ func (r *Relay) released() {
 	}
 }
 
-// addOwned reports false if there is no room.
+// addOwned adds n to r.owned. It returns false and changes nothing if that would exceed the limit.
 func (r *Relay) addOwned(n int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,7 +150,8 @@ func (r *Relay) addOwned(n int) bool {
 	return true
 }
 
-// forward connects to the node and copies both ways until the end. An error is from before any byte was copied.
+// forward connects to the node and copies in both directions until the connection ends. It returns
+// an error only before any data has been copied.
 func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error {
 	pool, node, err := findNode(r.opts.Snapshot.Load(), req)
 	if err != nil {
@@ -160,7 +166,7 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	case crowded:
 		return errOverloaded
 	}
-	pool, node = nil, nil // they would keep the snapshot in memory
+	pool, node = nil, nil // do not keep the snapshot alive
 	ctx, cancel := r.ctx, context.CancelFunc(func() {})
 	if set.ConnectTimeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, set.ConnectTimeout)
@@ -168,7 +174,8 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	conn, fault, err := r.opts.Dial(ctx, addr, &set)
 	cancel()
 	if err != nil {
-		// It counts like any request's failure, since this balancer says that it reaches the node; but not when the fault is here.
+		// This balancer advertises the node as reachable, so count the error like any failed
+		// request, unless the fault is local.
 		if r.ctx.Err() == nil && fault != roost.FaultLocal {
 			live.ConnectFail.Add(1)
 			live.Requests.Add(1)
@@ -192,8 +199,8 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	return nil
 }
 
-// findNode looks a node up. It is then dialled directly, never through a third balancer. Nodes that are draining may be asked for, those
-// that are down may not.
+// findNode looks up the requested node, which is then dialed directly, never through a third
+// balancer. It accepts draining nodes but rejects nodes that are down.
 func findNode(s *roost.Snapshot, req ConnectRequest) (*roost.PoolView, *roost.NodeView, error) {
 	if s != nil {
 		for i := range s.Pools {
@@ -211,9 +218,12 @@ func findNode(s *roost.Snapshot, req ConnectRequest) (*roost.PoolView, *roost.No
 	return nil, nil, errUnknown
 }
 
-// copyOneWay copies one direction to its end, and then closes that direction of the other side. When a side breaks, or takes nothing for
-// limit, both are ended. half says that one direction has ended: then the other may be silent for limit only. A client that gave up
-// closes its stream in an ordinary way, and a node that hangs would stay connected for ever.
+// copyOneWay copies until EOF and then half-closes the destination. It aborts both connections if
+// either fails or a write blocks for limit.
+//
+// half is set once either direction has finished. From then on, limit is also the idle timeout of
+// the other direction. A client that gives up closes its stream normally, so without that timeout a
+// hung node would stay connected forever.
 func copyOneWay(to, from net.Conn, limit time.Duration, half *atomic.Bool) {
 	buf := make([]byte, bufferSize)
 	for {
@@ -232,7 +242,7 @@ func copyOneWay(to, from net.Conn, limit time.Duration, half *atomic.Bool) {
 		if err == io.EOF {
 			if side, ok := to.(interface{ CloseWrite() error }); ok && side.CloseWrite() == nil {
 				if half.Store(true); limit > 0 {
-					to.SetReadDeadline(time.Now().Add(limit)) // also for a read that waits already
+					to.SetReadDeadline(time.Now().Add(limit)) // also affects a pending read
 				}
 				return
 			}
@@ -245,7 +255,7 @@ func copyOneWay(to, from net.Conn, limit time.Duration, half *atomic.Bool) {
 	}
 }
 
-// abort ends a connection such that what was sent does not look complete.
+// abort resets a connection, so that the other side does not mistake the data for complete.
 func abort(c net.Conn) {
 	for {
 		below, ok := c.(interface{ NetConn() net.Conn })
@@ -260,15 +270,16 @@ func abort(c net.Conn) {
 	c.Close()
 }
 
-// Counts returns how many connections are open, and how many were connected and refused since the start.
+// Counts returns the number of open connections, and the total numbers relayed and refused.
 func (r *Relay) Counts() (open int, carried, refused uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.open, r.carried.Load(), r.refused.Load()
 }
 
-// Drain refuses new streams, and waits for the open ones until ctx ends; then it closes these and says how many they were. Idle ones don't
-// last: balancers close them within seconds.
+// Drain rejects new streams and waits for open ones to finish. When ctx is done, it aborts the rest
+// and returns an error with their number. Idle streams do not delay it for long, because balancers
+// close them within seconds.
 func (r *Relay) Drain(ctx context.Context) error {
 	r.mu.Lock()
 	if !r.draining {
