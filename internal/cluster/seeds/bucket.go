@@ -15,14 +15,15 @@ import (
 	"roost/internal/cluster/seeds/seedlist"
 )
 
-// bucketSource is the cluster's object in a bucket. One goroutine asks it.
+// bucketSource is a seed source backed by the cluster's object in a bucket. Only one goroutine uses
+// it.
 type bucketSource struct {
 	object  *bucket.Object
-	openErr error // why there is no object
+	openErr error // why object is nil
 	cluster string
-	writes  bool // this is a balancer
-	hasKeys bool // the member's keys are the bucket's. Other keys never go into it, and are never replaced
-	private bool // a request without credentials did not get the object
+	writes  bool // this member is a balancer, so it writes the object
+	hasKeys bool // keys come from the bucket; configured keys are never uploaded or replaced
+	private bool // an anonymous request failed to read the object
 	copy    *localCopy
 }
 
@@ -33,7 +34,8 @@ func newBucketSource(o *gossip.Options, at roost.BucketObject, stateDir string) 
 	return b
 }
 
-// ask reads the object, and writes it if this is a balancer. heard are the addresses of the other balancers that c hears.
+// ask reads the object and, on a balancer, updates it. heard holds the addresses of the other
+// reachable balancers.
 func (b *bucketSource) ask(ctx context.Context, c *gossip.Cluster, heard []string) (a answer) {
 	if b.hasKeys {
 		b.copy.member.Store(c)
@@ -48,7 +50,8 @@ func (b *bucketSource) ask(ctx context.Context, c *gossip.Cluster, heard []strin
 		found, a.err = b.read(ctx)
 	}
 	a.addresses = found.Addresses()
-	// An agent can't write its keys back. If they reach no balancer, it takes the bucket's even if those seem out of date.
+	// An agent can't write its keys to the bucket. If it reaches no balancer with them, it adopts
+	// the bucket's keys even if those look outdated.
 	ring := b.copy.update(found, !b.writes && len(heard) == 0)
 	if a.err == nil {
 		a.notes = b.checkKeys(ctx, c.Keys(), found.Ring)
@@ -74,7 +77,8 @@ func (b *bucketSource) read(ctx context.Context) (seedlist.Object, error) {
 	return found, err
 }
 
-// write returns the seeds that it read, expired or not, and the keys that are in the bucket now as far as it knows.
+// write registers this balancer in the object. It returns the seeds that it read, including expired
+// ones, and the keys last known to be in the bucket.
 func (b *bucketSource) write(ctx context.Context, self roost.Member, heard []string) (found seedlist.Object, err error) {
 	var next seedlist.Object
 	err = b.object.Update(ctx, func(old []byte) (_ []byte, err error) {

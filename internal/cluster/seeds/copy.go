@@ -16,18 +16,20 @@ import (
 	"roost/internal/machine/atomicfile"
 )
 
-// copyName is the file in the state directory by which a member starts while the bucket is away.
+// copyName is the file in the state directory that lets a member start while the bucket is
+// unavailable.
 const copyName = "bucket.copy"
 
-// localCopy is what a member knows of the bucket's object. It keeps its file and the keys of gossip in step with that.
+// localCopy is a member's copy of the bucket's object. It keeps the file on disk and the gossip
+// keys in sync with that copy.
 type localCopy struct {
-	file   string // "": nothing is kept
+	file   string // empty if the copy is not saved
 	log    *slog.Logger
-	member atomic.Pointer[gossip.Cluster] // nil: it does not run yet, or has its keys from elsewhere
+	member atomic.Pointer[gossip.Cluster] // nil until the member runs, or if its keys come from elsewhere
 
-	mu      sync.Mutex // guards all below
+	mu      sync.Mutex // guards the fields below
 	state   copyState
-	counted uint64 // how many of the member's changes of keys are in state
+	counted uint64 // number of the member's key changes already included in state
 	saved   []byte
 }
 
@@ -39,12 +41,13 @@ type copyState struct {
 	Addresses []string      `json:"addresses"`
 }
 
-// openCopy begins with the file if that is of the same object as empty: one cluster's key must not get into another's bucket.
+// openCopy returns a copy that starts from the saved file if that describes the same cluster and
+// object as empty. The check keeps one cluster's key out of another's bucket.
 func openCopy(dir string, empty copyState, hasKeys bool, log *slog.Logger) *localCopy {
 	l := &localCopy{log: log, state: empty}
 	if dir != "" {
 		l.file = filepath.Join(dir, copyName)
-		l.saved, _ = os.ReadFile(l.file) // there is none at the first start
+		l.saved, _ = os.ReadFile(l.file) // missing at the first start
 	}
 	var s copyState
 	if json.Unmarshal(l.saved, &s) == nil && s.Cluster == empty.Cluster && s.Object == empty.Object && s.Endpoint == empty.Endpoint {
@@ -55,16 +58,17 @@ func openCopy(dir string, empty copyState, hasKeys bool, log *slog.Logger) *loca
 		l.state.Ring = seedlist.Ring{}
 	case !l.state.Ring.Valid():
 		key := make([]byte, seedlist.KeySize)
-		rand.Read(key) // never fails: crypto/rand ends the process instead
+		rand.Read(key) // never fails: crypto/rand crashes the process instead
 		l.state.Ring = seedlist.Ring{Keys: [][]byte{key}}
 	}
 	return l
 }
 
-// ring returns the keys as rotation has left them, and saves them.
+// ring saves and returns the current keys, including any rotation.
 func (l *localCopy) ring() seedlist.Ring { return l.update(seedlist.Object{}, false) }
 
-// update takes the seeds that were found, and the keys unless the member's beat them and force is off. It returns the keys in use.
+// update stores the seeds in found. It also adopts the keys in found, unless the member's keys take
+// precedence and force is false. It returns the keys in use.
 func (l *localCopy) update(found seedlist.Object, force bool) seedlist.Ring {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -104,7 +108,7 @@ func (l *localCopy) save() error {
 	if err != nil || bytes.Equal(text, l.saved) {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(l.file), 0o700); err != nil { // an agent may have had no need of it yet
+	if err := os.MkdirAll(filepath.Dir(l.file), 0o700); err != nil { // on an agent it may not exist yet
 		return err
 	}
 	if err := atomicfile.Replace(l.file, text); err != nil {

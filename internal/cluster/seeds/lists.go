@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// maxList is how many bytes a file or the output of a command may have.
+	// maxList is the maximum size of a seed file or of a command's output, in bytes.
 	maxList = 64 << 10
-	// askLimit bounds a command or a look-up. The command line of a cloud takes some seconds.
+	// askLimit is the timeout for a command or DNS lookup. Cloud CLIs take several seconds.
 	askLimit = 30 * time.Second
 )
 
 func readFile(name string) answer {
-	file, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a named pipe would wait for a writer
+	file, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block on a named pipe
 	if err != nil {
 		return answer{err: err}
 	}
@@ -46,8 +46,10 @@ func runCommand(ctx context.Context, command []string, dir string) answer {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &stdout, &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with its children
-	cmd.WaitDelay = time.Second                                                          // one of them may keep the pipes open
+	// Kill the command's children too.
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	// A child may keep the pipes open.
+	cmd.WaitDelay = time.Second
 	err := cmd.Run()
 	switch said := bytes.TrimSpace(stderr); {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay):
@@ -60,7 +62,7 @@ func runCommand(ctx context.Context, command []string, dir string) answer {
 	return answer{err: err}
 }
 
-// output keeps enough to tell whether it was too much.
+// output is a buffer that keeps at most maxList+1 bytes, enough to detect oversized output.
 type output []byte
 
 func (o *output) Write(b []byte) (int, error) {
@@ -82,7 +84,8 @@ func lookUpSRV(ctx context.Context, resolver *net.Resolver, name string) (a answ
 	var records []*net.SRV
 	_, records, a.err = resolver.LookupSRV(ctx, "", "", name)
 	for _, r := range records {
-		if r.Target != "." && r.Port != 0 && len(a.addresses) < seedlist.MaxSeeds { // "." says that there is none: RFC 2782
+		// A target of "." means that the service is not available (RFC 2782).
+		if r.Target != "." && r.Port != 0 && len(a.addresses) < seedlist.MaxSeeds {
 			a.addresses = append(a.addresses, net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port))))
 		}
 	}

@@ -1,9 +1,12 @@
-// Package seeds asks files, SRV names, commands and a bucket where the members of a cluster are, and tells gossip. Balancers write
-// their own addresses into the bucket, which also has the keys unless the members are given some.
+// Package seeds finds the addresses of cluster members in files, SRV records, command output and a
+// bucket, and passes them to gossip. Balancers write their own addresses to the bucket, which also
+// holds the gossip keys unless keys are configured.
 //
-// Guarantee: nothing waits for a source. One that is slow or fails delays no other, and its last answer stays in use.
+// Nothing blocks on a seed source. A slow or failing source does not delay the others, and its last
+// result stays in use.
 //
-// Trap: until the bucket has answered once, a member that needs its keys gossips with a random one, and so hears nobody.
+// Until the bucket has been read once, a member that depends on it for keys uses a random key and
+// so cannot reach other members.
 package seeds
 
 import (
@@ -20,9 +23,10 @@ import (
 	"roost/internal/cluster/gossip"
 )
 
-// The pause between two questions to a source doubles from firstPause to usualPause. So what goes wrong when many start at once is
-// mended soon. It stays at urgentPause while the source fails, or while the member depends on it to find a balancer.
-// Agents are many, and requests to a bucket cost money: one that hears a balancer waits rarePause.
+// The polling interval of a seed source doubles from firstPause to usualPause, so that races among
+// members that start together are repaired quickly. It is capped at urgentPause while the source
+// fails or the member depends on it to find a balancer. An agent that can reach a balancer polls a
+// bucket only every rarePause, because agents are numerous and bucket requests cost money.
 const (
 	firstPause  = time.Second
 	urgentPause = 10 * time.Second
@@ -30,37 +34,39 @@ const (
 	rarePause   = 10 * time.Minute
 )
 
-// Finder asks the sources of one member.
+// Finder polls the seed sources of one member.
 type Finder struct {
-	// AfterBucket is called each time that the bucket was asked. It may be set before the member runs.
+	// AfterBucket is called after each poll of the bucket. It may be set before the member runs.
 	AfterBucket func()
 
 	log     *slog.Logger
 	sources []*source
-	keys    *localCopy // nil: they are not the bucket's
+	keys    *localCopy // nil if the keys do not come from the bucket
 
-	mu        sync.Mutex // guards balancers, and addresses and status of the sources
-	balancers []string   // addresses of the others that are heard
+	mu        sync.Mutex // guards balancers and each source's addresses and status
+	balancers []string   // addresses of the other reachable balancers
 }
 
 type source struct {
 	ask      func(context.Context, *gossip.Cluster) answer
 	isBucket bool
-	writes   bool          // others find this member by it
-	wake     chan struct{} // has it asked at once
+	writes   bool          // this member registers its address in the source
+	wake     chan struct{} // triggers an immediate poll
 
 	addresses []string
 	status    roost.SeedStatus
 }
 
-// answer may have addresses beside an error: a bucket was read, and not written.
+// answer is the result of polling a source. It has both addresses and an error if a bucket could be
+// read but not written.
 type answer struct {
 	addresses, notes []string
 	err              error
 }
 
-// Attach changes o, which has a Log and Seeds, so that its member asks the sources while it runs. If o has no keys, they are those of
-// the bucket, and Rekeyed is replaced. What the bucket says is kept in stateDir, unless that is "".
+// Attach modifies o so that the member polls the seed sources while it runs. o.Log and o.Seeds must
+// be set. If o has no keys, the bucket's keys are used and o.Rekeyed is replaced. The bucket's
+// contents are cached in stateDir, unless that is empty.
 func Attach(o *gossip.Options, sources []roost.SeedSource, stateDir string) *Finder {
 	f := &Finder{log: o.Log}
 	if len(sources) == 0 {
@@ -91,7 +97,7 @@ func (f *Finder) add(o *gossip.Options, conf roost.SeedSource, stateDir string) 
 			return lookUpSRV(ctx, net.DefaultResolver, conf.SRV)
 		}
 	case conf.Command != nil:
-		name = "exec:" + conf.Command[0] // arguments may be secret
+		name = "exec:" + conf.Command[0] // the arguments may contain secrets
 		s.ask = func(ctx context.Context, _ *gossip.Cluster) answer { return runCommand(ctx, conf.Command, conf.Dir) }
 	default:
 		name = conf.Bucket.String()
@@ -101,7 +107,7 @@ func (f *Finder) add(o *gossip.Options, conf roost.SeedSource, stateDir string) 
 		if b.hasKeys {
 			f.keys, o.Keys = b.copy, b.copy.state.Ring.Keys
 			o.Rekeyed = func([][]byte) {
-				b.copy.ring() // saves them, also while the bucket is slow
+				b.copy.ring() // save the keys now, even if the bucket is slow
 				s.askSoon()
 			}
 		}
@@ -113,7 +119,7 @@ func (f *Finder) add(o *gossip.Options, conf roost.SeedSource, stateDir string) 
 	f.sources = append(f.sources, s)
 }
 
-// Status tells how each source answers.
+// Status returns the status of each seed source.
 func (f *Finder) Status() (all []roost.SeedStatus) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -130,7 +136,7 @@ func (f *Finder) run(ctx context.Context, c *gossip.Cluster) {
 	}
 	following.Wait()
 	if f.keys != nil {
-		f.keys.ring() // saves a last change, of which Rekeyed is told no more
+		f.keys.ring() // save a last change for which Rekeyed was not called
 	}
 }
 
@@ -162,7 +168,7 @@ func (f *Finder) follow(ctx context.Context, c *gossip.Cluster, s *source) {
 	}
 }
 
-// record keeps an answer, and logs what is new in it.
+// record stores the result of a poll and logs changes in the source's status.
 func (f *Finder) record(s *source, a answer) {
 	now := time.Now()
 	f.mu.Lock()
@@ -189,7 +195,8 @@ func (f *Finder) record(s *source, a answer) {
 	}
 }
 
-// addresses come in random order, because gossip takes only the first of very many.
+// addresses returns the addresses from all sources. It shuffles them because gossip truncates a
+// long list.
 func (f *Finder) addresses() (all []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -200,7 +207,8 @@ func (f *Finder) addresses() (all []string) {
 	return all
 }
 
-// membersChanged has all sources asked when the last balancer is lost: its address or the key may have changed.
+// membersChanged records the reachable balancers. When the last one is lost, it polls all sources,
+// because that balancer's address or the key may have changed.
 func (f *Finder) membersChanged(self roost.Incarnation, all []roost.Member) {
 	var balancers []string
 	for _, m := range all {

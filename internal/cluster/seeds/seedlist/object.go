@@ -14,42 +14,47 @@ import (
 )
 
 const (
-	// format changes when older versions must leave the object alone.
+	// format is the version of the object's format. Increase it when older releases must not modify
+	// the object.
 	format = 1
-	// Expiry is how long a seed stays without being written: as long as a cluster waits for a silent balancer.
+	// Expiry is how long a seed is kept after its last write. It equals the time that a cluster
+	// waits for an unreachable balancer.
 	Expiry = 10 * time.Minute
-	// KeySize and maxKeys are those of gossip.
+	// KeySize and maxKeys match the limits of gossip.
 	KeySize = 32
 	maxKeys = 8
 )
 
-// Object is what a cluster keeps in a bucket.
+// Object is the data that a cluster stores in a bucket.
 type Object struct {
 	Format  int    `json:"roost"`
 	Cluster string `json:"cluster"`
-	Ring    Ring   `json:"keyring,omitzero"` // none if the balancers have their keys from elsewhere
-	Seeds   []Seed `json:"seeds"`            // the last one written comes first
+	Ring    Ring   `json:"keyring,omitzero"` // zero if the balancers get their keys elsewhere
+	Seeds   []Seed `json:"seeds"`            // most recently written first
 }
 
-// Seed is a balancer. Seeds are told apart by address, so that two balancers with one name find each other.
+// Seed is a balancer's entry. Seeds are identified by address, so that two balancers with the same
+// name can find each other.
 type Seed struct {
 	Member  roost.MemberID `json:"member"`
 	Address netip.AddrPort `json:"address"`
 	Written time.Time      `json:"written"`
 }
 
-// Ring is the keys of gossip, with what it takes to choose between two sets of them.
+// Ring holds the gossip keys and the metadata needed to choose between two sets of keys.
 type Ring struct {
 	Keys    [][]byte  `json:"keys"`    // the first encrypts
-	Created time.Time `json:"created"` // when the cluster's first key went into the bucket. Zero: these keys never did
-	Changes uint64    `json:"changes"` // steps of rotation since then, which all members count alike
+	Created time.Time `json:"created"` // when the cluster's first key was uploaded; zero if never
+	Changes uint64    `json:"changes"` // rotation steps since then; the same on all members
 }
 
-// Agreed reports whether the keys are a cluster's, and not one that a member began with for lack of them.
+// Agreed reports whether the keys belong to a cluster, as opposed to being a member's temporary
+// random key.
 func (r Ring) Agreed() bool { return !r.Created.IsZero() }
 
-// Beats reports whether r replaces other. The older cluster wins, so a newcomer that found the object deleted does not change the key
-// of those that run. Within a cluster the later rotation wins, so neither a backup nor a member that was away brings back a removed key.
+// Beats reports whether r takes precedence over other. The older cluster wins, so a new member that
+// finds the object deleted does not change the key of running members. Within a cluster the later
+// rotation wins, so neither a restored backup nor a returning member brings back a removed key.
 func (r Ring) Beats(other Ring) bool {
 	switch {
 	case !r.Agreed() || !other.Agreed():
@@ -65,7 +70,8 @@ func (r Ring) Valid() bool {
 	return r.Agreed() && len(r.Keys) > 0 && len(r.Keys) <= maxKeys && !slices.ContainsFunc(r.Keys, func(k []byte) bool { return len(k) != KeySize })
 }
 
-// Decode reads the object of a cluster; no bytes are an empty one. After an error the object must not be overwritten.
+// Decode parses a cluster's object. Empty input yields an empty Object. After an error the object
+// must not be overwritten.
 func Decode(body []byte, cluster string) (Object, error) {
 	if body = bytes.TrimSpace(pki.Text(body)); len(body) == 0 {
 		return Object{Format: format, Cluster: cluster}, nil
@@ -91,7 +97,8 @@ func (o Object) Encode() ([]byte, error) {
 	return append(body, '\n'), err
 }
 
-// Addresses are those of all seeds, sorted. Old ones count too: the bucket may have been away, or a clock wrong.
+// Addresses returns the sorted addresses of all seeds. It includes expired seeds, because the
+// bucket may have been unavailable or a clock wrong.
 func (o Object) Addresses() (all []string) {
 	for _, s := range o.Seeds {
 		all = append(all, s.Address.String())
@@ -100,10 +107,12 @@ func (o Object) Addresses() (all []string) {
 	return all
 }
 
-// ErrKeyElsewhere keeps a member without a key from founding a second cluster beside the first.
+// ErrKeyElsewhere is returned when a member needs the bucket's key but the balancers get theirs
+// elsewhere. It keeps the member from starting a second cluster.
 var ErrKeyElsewhere = errors.New("the object has no key, because its balancers have theirs from a file, the environment or a store: give this member the same")
 
-// With returns the object as the balancer self writes it. own is empty if its keys are not for the bucket. Seeds that it hears never expire.
+// With returns the object as the balancer self should write it. own is empty if the balancer's keys
+// must not be uploaded. Seeds whose addresses are in heard never expire.
 func (o Object) With(self Seed, own Ring, heard []string) (Object, error) {
 	seeds := []Seed{self}
 	for _, s := range o.Seeds {

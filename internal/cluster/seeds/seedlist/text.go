@@ -1,5 +1,5 @@
-// Package seedlist has the formats in which members find each other: lists of addresses, and the object in a bucket. It decides which
-// seeds expire, and whose keys count.
+// Package seedlist implements the formats that members use to find each other: address lists and
+// the object in a bucket. It also decides which seeds expire and which keys take precedence.
 package seedlist
 
 import (
@@ -13,15 +13,17 @@ import (
 )
 
 const (
-	// MaxSeeds is how many addresses of one source are used. One that answers is enough.
+	// MaxSeeds is the maximum number of addresses used from one seed source. One reachable seed is
+	// enough to join.
 	MaxSeeds = 64
-	// maxNotes is how many wrong lines are named.
+	// maxNotes is the maximum number of invalid lines reported.
 	maxNotes    = 3
 	defaultPort = 7946
 )
 
-// Parse reads hosts, with or without port, between spaces, commas or line ends, or as an array of JSON. # begins a comment.
-// A line that has anything else is left out. Notes give its number and not its text, because the wrong file may hold secrets.
+// Parse parses a list of hosts with optional ports, separated by spaces, commas or newlines, or
+// written as a JSON array. # starts a comment. A line with any other content is skipped. The notes
+// give its number but not its text, because a file named by mistake may contain secrets.
 func Parse(file []byte) (addresses, notes []string) {
 	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(pki.Text(file)))
 	for i, line := range strings.Split(text, "\n") {
@@ -73,7 +75,8 @@ func parseAddress(word string) (string, bool) {
 	return fmt.Sprintf("%s:%d", host, n), isName && err == nil && n != 0
 }
 
-// isPlaceholder reports whether a word is the head of a column, or a command's word for a missing value. With a port it is a host.
+// isPlaceholder reports whether word is a column heading or a command's placeholder for a missing
+// value. With a port, such a word still counts as a host.
 func isPlaceholder(word string) bool {
 	return slices.Contains([]string{"ip", "ips", "ipv4", "ipv6", "address", "addresses", "host", "hosts", "hostname", "name", "internal_ip",
 		"external_ip", "internal-ip", "external-ip", "none", "null", "nil", "undefined"}, word)
