@@ -1,9 +1,11 @@
-// Package apps decides which of the services that agents announce are served, under which names, and by which nodes.
+// Package apps decides which of the services that agents announce are served, under which domains,
+// and by which nodes.
 //
-// Guarantee: the same announcements give the same outcome, in whatever order they came. What is left out is named with its reason,
-// and takes nothing else with it.
+// The outcome does not depend on the order of the announcements. A rejected announcement is
+// reported with a reason and does not affect the others.
 //
-// Trap: all members share one key, so any of them can take any member's name and claim any age. Only a token proves something.
+// All members share one gossip key, so any member can claim any name or age. Only a token
+// authenticates an announcement.
 package apps
 
 import (
@@ -20,17 +22,18 @@ import (
 )
 
 const (
-	// MaxServices is how many services one agent may announce: as many as one machine can run.
+	// MaxServices is the maximum number of services per agent, as many as one machine can run.
 	MaxServices = 1000
-	// MaxDomains is how many names one service may have: ten times what a certificate of Let's Encrypt holds.
+	// MaxDomains is the maximum number of domains per announced service, ten times the limit of a
+	// Let's Encrypt certificate.
 	MaxDomains = 1000
-	// maxLeftOut bounds what is reported of one service.
+	// maxLeftOut is the maximum number of rejections reported per service.
 	maxLeftOut = 50
-	// maxShown bounds a text that is repeated to people.
+	// maxShown is the maximum length of an agent's text that is shown to operators.
 	maxShown = 300
 )
 
-// Application is a service as it is served.
+// Application is an announced service in the form in which balancers serve it.
 type Application struct {
 	Name     roost.ServiceID
 	Domains  []string // sorted
@@ -38,24 +41,26 @@ type Application struct {
 	Key      string
 }
 
-// Checker knows what the balancer can serve. Each method says why not, or returns "".
+// Checker checks whether the balancer can serve an announcement. Each method returns the reason for
+// a rejection, or "".
 type Checker interface {
-	// Check looks at the form of name, domains, protocol and key.
+	// Check validates the syntax of the name, domains, protocol and key.
 	Check(*roost.Announcement) string
-	// Reach looks whether requests for a domain, which has a rule, would get to a service.
+	// Reach checks that requests for a domain that a rule allows would reach an announced service.
 	Reach(domain, protocol string) string
-	// Add makes room for an application. The oldest comes first, so that a new one displaces none.
+	// Add admits an application. Applications are added oldest first, so that a new one cannot
+	// displace an existing one.
 	Add(Application) string
 }
 
-// Outcome is what becomes of all announcements.
+// Outcome is the result of evaluating all announcements.
 type Outcome struct {
-	Applications []Application // by name
+	Applications []Application // sorted by name
 	Nodes        map[roost.ServiceID][]roost.Node
-	Status       []roost.AnnouncedStatus // by name
+	Status       []roost.AnnouncedStatus // sorted by name
 }
 
-// Listings returns the nodes of those pools that had others before.
+// Listings returns a listing for each pool whose nodes differ from those in before.
 func (o *Outcome) Listings(before *Outcome) (changed []roost.Listing) {
 	all := slices.AppendSeq(slices.Collect(maps.Keys(o.Nodes)), maps.Keys(before.Nodes))
 	slices.Sort(all)
@@ -71,10 +76,11 @@ func (o *Outcome) Listings(before *Outcome) (changed []roost.Listing) {
 type offer struct {
 	*roost.Announcement
 	from    *roost.Announcer
-	index   int      // among those of its agent
-	allowed []string // of its domains
+	index   int      // position among its agent's announcements
+	allowed []string // the domains that passed the checks
 
-	signedFor map[int]bool // by rule. A signature covers all domains, so it is not checked again for each
+	// signedFor caches the signature check by rule index. One signature covers all domains.
+	signedFor map[int]bool
 }
 
 type decision struct {
@@ -85,19 +91,20 @@ type decision struct {
 	atAddress map[string][]claim
 }
 
-// claim is an announcement of an address, whether or not it is admitted.
+// claim is an announcement of an address, whether or not it was admitted.
 type claim struct {
 	*roost.Announcement
 	from *roost.Announcer
 }
 
-// ownedName belongs to one service. HTTP and raw connections come in on different listeners, so each has its own names.
+// ownedName is a domain that belongs to one service. HTTP and raw TCP arrive on different
+// listeners, so they have separate namespaces.
 type ownedName struct {
 	domain string
 	raw    bool
 }
 
-// Decide returns what is served of the announcements.
+// Decide evaluates all announcements and returns the applications to serve.
 func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
 	d := decision{rules, checker, map[roost.ServiceID]*roost.AnnouncedStatus{}, map[ownedName]roost.ServiceID{}, map[string][]claim{}}
 	offers := map[roost.ServiceID][]offer{}
@@ -134,7 +141,7 @@ func Decide(rules *Rules, checker Checker, all []roost.Announcer) Outcome {
 	return out
 }
 
-// check returns the announcements of one member that could be served if there were no others.
+// check returns those of one member's announcements that are valid in isolation.
 func (d *decision) check(from *roost.Announcer) (offers []offer) {
 	for i := range from.Services {
 		o := offer{Announcement: &from.Services[i], from: from, index: i, signedFor: map[int]bool{}}
@@ -164,9 +171,10 @@ func (d *decision) check(from *roost.Announcer) (offers []offer) {
 	return offers
 }
 
-// problem says what is wrong with an announcement as a whole, or "".
+// problem returns the reason why an announcement is invalid as a whole, or "".
 func (d *decision) problem(o offer) string {
-	// Names and unix sockets are no addresses here: they could lead to anything on the balancer's own machine.
+	// Host names and Unix sockets are rejected, because they could point at anything on the
+	// balancer's own machine.
 	addr, err := netip.ParseAddrPort(o.Addr)
 	agent, _ := netip.ParseAddrPort(o.from.Member.Addr)
 	switch ip := addr.Addr(); {
@@ -186,7 +194,7 @@ func (d *decision) problem(o offer) string {
 	return d.checker.Check(o.Announcement)
 }
 
-// admit gives a service the names that no older one has.
+// admit gives a service those of its domains that no older service has taken.
 func (d *decision) admit(g group) (app Application, ok bool) {
 	app = Application{Name: g[0].Service, Protocol: g[0].Protocol, Key: g[0].Key}
 	leaveOut := func(name, why string) {
@@ -217,9 +225,10 @@ func (d *decision) admit(g group) (app Application, ok bool) {
 	return app, true
 }
 
-// nodes returns the nodes of a service, by address. Those that are down are not listed, so they return with a clean record.
+// nodes returns the nodes of a service, sorted by address. Nodes that are down are omitted, so that
+// they return with fresh health state.
 func (d *decision) nodes(g group) (nodes []roost.Node) {
-	// A machine may have a new agent while the last word of the old one still counts.
+	// A machine may have a new agent while the old agent's last announcement is still in effect.
 	g = slices.SortedFunc(slices.Values(g), func(a, b offer) int {
 		return cmp.Or(cmp.Compare(a.Addr, b.Addr), trueFirst(a.from.Heard, b.from.Heard), compareAge(a, b))
 	})
@@ -228,10 +237,11 @@ func (d *decision) nodes(g group) (nodes []roost.Node) {
 	s := d.statusOf(g[0].Service)
 	for _, o := range g {
 		status := roost.AnnouncedNode{Address: o.Addr, From: o.from.Member.ID, State: "up"}
-		// Without its agent, only probes can tell whether the machine of a sleeping service is still there.
+		// While the agent is unreachable, only probes can detect that the machine of a sleeping
+		// service is gone.
 		n := roost.Node{ID: roost.NodeID(o.Addr), Addr: o.Addr, Weight: o.Weight, Sleeps: o.Sleeps && o.from.Heard}
 		if o.Draining != 0 {
-			if status.State = "draining"; anyStays { // the last ones serve for as long as they can
+			if status.State = "draining"; anyStays { // if all nodes are draining, they keep serving
 				n.Holds = []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: uint64(o.Draining), By: status.From}}}
 			}
 		}
@@ -245,15 +255,17 @@ func (d *decision) nodes(g group) (nodes []roost.Node) {
 	return nodes
 }
 
-// takenOver returns a reason if the address of a silent agent's service now belongs to another service, or "". Health checks cannot
-// notice that, because the other service passes them.
+// takenOver returns a reason if the agent of o is unreachable and its address now belongs to
+// another service, or "" otherwise. Health checks cannot detect this, because the other service
+// passes them.
 func (d *decision) takenOver(o offer) string {
 	if o.from.Heard {
 		return ""
 	}
 	var later []roost.ServiceID
 	for _, c := range d.atAddress[o.Addr] {
-		if c.from.Member.ID != o.from.Member.ID && (c.from.Heard || c.Since > o.Since) { // the successor may have fallen silent too
+		// The successor's agent may be unreachable too.
+		if c.from.Member.ID != o.from.Member.ID && (c.from.Heard || c.Since > o.Since) {
 			later = append(later, c.Service)
 		}
 	}
@@ -271,7 +283,8 @@ func (d *decision) statusOf(id roost.ServiceID) *roost.AnnouncedStatus {
 	return d.status[id]
 }
 
-// leaveOut notes that an announcement, or one of its domains, is not served. Of one that is about to go, nobody needs to know.
+// leaveOut records that an announcement, or one of its domains, was rejected. Draining
+// announcements are not reported.
 func (d *decision) leaveOut(o offer, name, why string) {
 	if o.Draining == 0 {
 		s := d.statusOf(o.Service)
@@ -279,7 +292,7 @@ func (d *decision) leaveOut(o offer, name, why string) {
 	}
 }
 
-// shown returns a text from elsewhere as one printable line of limited length.
+// shown returns untrusted text as one printable line of limited length.
 func shown(text string) string {
 	if len(text) > maxShown {
 		text = text[:maxShown] + "..."

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// group are offers of one service. The first one speaks for all.
+// group is a list of offers for one service. The first offer determines the service's settings.
 type group []offer
 
-// settle returns those offers of a service that are served. Where they disagree, a signed version beats others, then the one that
-// most agents have, then the oldest.
+// settle returns the offers of a service that are served. If they disagree, a signed version wins,
+// then the version announced by the most agents, then the oldest.
 func (d *decision) settle(offers []offer) group {
 	slices.SortFunc(offers, compareAge)
 	versions := map[string]group{}
@@ -33,8 +33,8 @@ func (d *decision) settle(offers []offer) group {
 	return served
 }
 
-// joins reports whether an offer is served with the winners, though it differs. While a change of domains or key goes from machine to
-// machine, all of them keep their traffic.
+// joins reports whether an offer that differs from the winners is served along with them. This
+// keeps all machines in service during a rolling change of domains or key.
 func (d *decision) joins(o offer, winner group) bool {
 	w, name := winner[0], string(o.Service)
 	isServed := func(domain string) bool { _, found := slices.BinarySearch(w.allowed, domain); return found }
@@ -60,12 +60,12 @@ func (d *decision) joins(o offer, winner group) bool {
 	return true
 }
 
-// version is the same for offers that agree.
+// version returns a string that is equal for offers that agree.
 func (o offer) version() string {
 	return o.Protocol + " " + strings.Join(o.allowed, ",") + " " + o.Key
 }
 
-// votes counts the offers that are not about to go.
+// votes counts the offers that are not draining.
 func (g group) votes() (n int) {
 	for _, o := range g {
 		if o.Draining == 0 {
@@ -75,7 +75,7 @@ func (g group) votes() (n int) {
 	return n
 }
 
-// say tells what the winners announce.
+// say returns a clause stating that the winning agents announce the given value.
 func (g group) say(what string) string {
 	var members []string
 	for _, o := range g {
@@ -88,7 +88,7 @@ func (g group) say(what string) string {
 	return fmt.Sprintf("%s say %s, and are served", enumerate(members), what)
 }
 
-// enumerate names up to three things.
+// enumerate formats a list in English, abbreviating it if it has more than three items.
 func enumerate(all []string) string {
 	switch n := len(all); {
 	case n == 1:
@@ -100,7 +100,7 @@ func enumerate(all []string) string {
 	}
 }
 
-// compareAge puts the oldest offer first, and those that are about to go last.
+// compareAge orders offers oldest first, with draining offers last.
 func compareAge(a, b offer) int {
 	return cmp.Or(trueFirst(a.Draining == 0, b.Draining == 0), cmp.Compare(a.Since, b.Since), cmp.Compare(a.Service, b.Service),
 		cmp.Compare(a.from.Member.ID, b.from.Member.ID), cmp.Compare(a.index, b.index))

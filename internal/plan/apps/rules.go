@@ -10,7 +10,8 @@ import (
 	"roost"
 )
 
-// Sign returns the signature of an announcement. It covers the address, so a copy cannot lead traffic elsewhere.
+// Sign returns the signature of an announcement. It covers the address, so a copied signature
+// cannot redirect traffic.
 func Sign(a *roost.Announcement, cluster string, token roost.Secret) []byte {
 	mac := hmac.New(sha256.New, token)
 	for _, part := range append([]string{"roost announcement", cluster, string(a.Service), a.Protocol, a.Key, a.Addr}, a.Domains...) {
@@ -19,7 +20,7 @@ func Sign(a *roost.Announcement, cluster string, token roost.Secret) []byte {
 	return mac.Sum(nil)
 }
 
-// Rules say who may announce which names.
+// Rules determines which domains may be announced, and which need a token.
 type Rules struct {
 	cluster  string
 	all      []roost.AnnounceRule
@@ -40,7 +41,7 @@ func NewRules(cfg *roost.Config) *Rules {
 	return r
 }
 
-// Find returns the index of the narrowest rule that has a domain.
+// Find returns the index of the most specific rule that matches domain.
 func (r *Rules) Find(domain string) (int, bool) {
 	for more := true; more; domain = "*." + domain {
 		if i, ok := r.byDomain[domain]; ok {
@@ -52,13 +53,13 @@ func (r *Rules) Find(domain string) (int, bool) {
 	return i, ok
 }
 
-// needsToken reports whether the rule of a domain has tokens.
+// needsToken reports whether the rule for domain requires a token.
 func (r *Rules) needsToken(domain string) bool {
 	i, ok := r.Find(domain)
 	return ok && len(r.all[i].Tokens) > 0
 }
 
-// forbids says why an announcement may not get the traffic of a domain, or "".
+// forbids returns the reason why an announcement may not receive a domain's traffic, or "".
 func (r *Rules) forbids(o offer, domain string) string {
 	switch i, ok := r.Find(domain); {
 	case !ok:
@@ -69,7 +70,8 @@ func (r *Rules) forbids(o offer, domain string) string {
 	default:
 		return "the service's token is not the one for this name"
 	}
-	// While nobody announces pay.example.com, *.example.com would get its requests.
+	// A wildcard also needs the tokens of the domains that it covers: *.example.com would get the
+	// requests for pay.example.com while that is not announced.
 	if suffix, wild := strings.CutPrefix(domain, "*"); wild {
 		for _, inside := range r.guarded {
 			if strings.HasSuffix(inside, suffix) && !r.signed(o, r.byDomain[inside]) {
@@ -80,7 +82,7 @@ func (r *Rules) forbids(o offer, domain string) string {
 	return ""
 }
 
-// signed reports whether an announcement has the signature that a rule asks for, if any.
+// signed reports whether an announcement has the signature that a rule requires, if any.
 func (r *Rules) signed(o offer, rule int) bool {
 	tokens := r.all[rule].Tokens
 	if len(tokens) == 0 {
