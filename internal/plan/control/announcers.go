@@ -7,22 +7,25 @@ import (
 	"roost"
 )
 
-// Announcements are the services that an agent announces. Control keeps them for as long as the member's lists, and uses none itself:
-// those that pass the rules come back as pools of the configuration, with listings.
+// Announcements holds the services that an agent announces. Package control keeps them as long as
+// the member's Lists, but does not interpret them. Those that pass the rules come back as pools in
+// the configuration, with listings.
 type Announcements struct {
 	Services []roost.Announcement `json:"Services"`
 }
 
-// announceTimeout is how long a restarted member has to announce its services again. An older version never does.
+// announceTimeout is how long a restarted member has to announce its services again. Older releases
+// never do.
 const announceTimeout = time.Minute
 
-// reportAnnouncers says who announces what, if that has changed.
+// reportAnnouncers emits an Announced action if the announcements have changed.
 func (w *World) reportAnnouncers(now int64) {
 	c := &w.cluster
 	var all []roost.Announcer
 	for _, id := range c.knownMembers() {
 		p := c.peers[id]
-		if len(p.announced) == 0 || !p.heard && id != id.Name() { // the latter has ended, or has a name of its own by now
+		// A member with a duplicate name that is unreachable has exited or been renamed.
+		if len(p.announced) == 0 || !p.heard && id != id.Name() {
 			continue
 		}
 		if deadline := p.since + int64(announceTimeout); p.heard && p.announcedBy != p.member.Incarnation {
@@ -43,7 +46,7 @@ func (w *World) reportAnnouncers(now int64) {
 	}
 }
 
-// noteIsolation records that this balancer hears nobody now, if so.
+// noteIsolation updates isolatedAt if no other member is reachable.
 func (c *clusterState) noteIsolation(now int64) {
 	for id, p := range c.peers {
 		if p.heard && id != c.self.ID {
@@ -53,8 +56,9 @@ func (c *clusterState) noteIsolation(now int64) {
 	c.isolatedAt = now
 }
 
-// givenUpAt returns when a silent member is given up. A balancer that hears nobody may be the one that is cut off, and would lose all
-// announced services at once. So for their agents that time does not count.
+// givenUpAt returns the time at which an unreachable member is dropped. A balancer that reaches no
+// member may itself be cut off, and would lose all announced services at once, so time spent in
+// isolation does not count against agents that announce services.
 func (c *clusterState) givenUpAt(id roost.MemberID) int64 {
 	p := c.peers[id]
 	if len(p.announced) > 0 && !c.willNotReturn(id) {
@@ -63,7 +67,8 @@ func (c *clusterState) givenUpAt(id roost.MemberID) int64 {
 	return p.since + int64(voterSilence)
 }
 
-// unknownPools returns the pools in which each agent lists nodes in vain. all has the pools of all balancers.
+// unknownPools returns, for each agent, the pools in which it lists nodes but that no balancer has
+// configured. all holds the pools of all balancers.
 func (c *clusterState) unknownPools(all *roost.Config) (unknown map[roost.MemberID][]roost.PoolID) {
 	for id, p := range c.peers {
 		if p.lists == nil || p.member.Roles&roost.Balancer != 0 {

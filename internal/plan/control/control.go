@@ -1,16 +1,18 @@
-// Package control decides what every request finds. From configuration, edits, listings, probes and what requests met it makes
-// tables, verdicts and weights, and publishes them as snapshots. The balancers of a cluster agree on tables and on which nodes
-// are dead. One that is alone follows the same rules.
+// Package control is the control plane. From the configuration, edits, listings, health checks and
+// request outcomes it computes tables, node health and weights, and publishes them as snapshots.
+// The balancers of a cluster agree on the tables and on which nodes are dead. A standalone balancer
+// follows the same rules.
 //
-// World decides and Loop drives. World.Step is deterministic: no clock, no I/O, no goroutine, so that tests can replay whole
-// lives. One goroutine, Loop.Run, owns the World; all others send it events.
+// World holds the logic and Loop drives it. World.Step is deterministic: it uses no clock, I/O or
+// goroutines, so tests can replay whole histories. The goroutine in Loop.Run owns the World, and
+// all others send it events.
 //
-// Guarantee: a snapshot is published only when something changed, its Seq and the epochs of its tables only rise, what
-// did not change is shared with the snapshot before, and a node's live counters are the same object for as long as
-// anything is counted in it, over any number of snapshots and configurations.
+// A snapshot is published only when something has changed, and shares its unchanged parts with the
+// previous one. Its Seq and the epochs of its tables never decrease. A node keeps the same live
+// counters across snapshots and configurations for as long as they count any request or connection.
 //
-// Trap: the leader builds the tables of all balancers. What another one's configuration says of nodes is in force once the leader
-// has heard of it and sent new tables.
+// The leader builds the tables for all balancers. A change to the nodes in another balancer's
+// configuration therefore takes effect only after the leader has received it and sent new tables.
 package control
 
 import (
@@ -21,81 +23,87 @@ import (
 	"roost/internal/plan/loads"
 )
 
-// Event is something that happened: one of the types below.
+// Event is an input to World.Step. It is one of the types below.
 type Event interface{ event() }
 
-// Configured brings a new configuration. It must not change afterwards.
+// Configured carries a new configuration, which must not be modified afterwards.
 type Configured struct{ *roost.Config }
 
-// ConfiguredAndListed also brings what sources list with it, so that both come into force at once.
+// ConfiguredAndListed carries a configuration and listings that take effect together.
 type ConfiguredAndListed struct {
 	Configured
 	Listed []roost.Listing
 }
 
-// Edited brings everything that operators have changed. It must not change afterwards.
+// Edited carries the complete set of operator edits, which must not be modified afterwards.
 type Edited struct{ *roost.Edits }
 
-// Listed brings what a source lists in one pool now. It must not change afterwards.
+// Listed carries a node source's current listing for one pool, which must not be modified
+// afterwards.
 type Listed struct{ roost.Listing }
 
-// Probed brings the result of a probe.
+// Probed carries the result of a probe.
 type Probed struct{ roost.ProbeResult }
 
-// MembersChanged brings the members that gossip hears now, this one included.
+// MembersChanged carries the members that are reachable by gossip, including this one.
 type MembersChanged struct{ Members []roost.Member }
 
-// PeerMessage brings what a peer says of itself: its [State], its [Lists], its [Announcements], its [Groups], its
-// [Histories], or a slice of [NodeReport] or [roost.MemoryReport]. It must not change afterwards.
+// PeerMessage carries a message that a peer has published. Body is a [State], [Lists],
+// [Announcements], [Groups], [Histories], or a slice of [NodeReport] or [roost.MemoryReport]. It
+// must not be modified afterwards.
 type PeerMessage struct {
 	From roost.Member
 	Body any
 }
 
-// LoadReported brings a load report from another balancer.
+// LoadReported carries a load report from another balancer.
 type LoadReported struct {
 	From   roost.Incarnation
 	Report loads.Report
 }
 
-// ManifestReceived brings a manifest that is in force at another balancer or in the store, and those of its tables that are not in force
-// here.
+// ManifestReceived carries a manifest that is in effect on another balancer or in the store,
+// together with those of its tables that are not in effect here.
 type ManifestReceived struct {
 	*roost.Manifest
 	Tables []*roost.Table
 }
 
-// LeaseChanged says which term of the store's lease this balancer holds from now on; 0: none. Epoch is that of the manifest in the store.
+// LeaseChanged reports the term of the store's lease that this balancer now holds, or 0 if it holds
+// none. Epoch is the epoch of the manifest in the store.
 type LeaseChanged struct {
 	Term  uint64
 	Epoch roost.Epoch
 }
 
-// ProposalFailed says that the store did not take a proposal.
+// ProposalFailed reports that the store did not accept a proposal.
 type ProposalFailed struct{ roost.Epoch }
 
-// MemberForgotten says that a balancer will not return, by an operator's word. It loses its vote.
+// MemberForgotten reports that an operator has removed a balancer permanently. The balancer loses
+// its vote.
 type MemberForgotten struct{ Member roost.MemberID }
 
-// Leaving says that this balancer will not return when it ends.
+// Leaving reports that this balancer will not return after it shuts down.
 type Leaving struct{}
 
-// Counted brings the long connections of this balancer, those of older processes included. It must not change afterwards.
+// Counted carries the census of this balancer's long connections, including those still held by
+// processes that it replaced. It must not be modified afterwards.
 type Counted struct{ Pools []roost.Census }
 
-// RebalanceAsked says that an operator starts to even out the nodes of a pool, or stops it until the next start.
+// RebalanceAsked reports that an operator has started a rebalance of a pool, or has stopped
+// rebalancing until it is started again.
 type RebalanceAsked struct {
 	Pool roost.PoolID
 	Stop bool
 }
 
-// Tick comes ten times a second, to read live counters and to let time pass.
+// Tick is sent ten times a second. It triggers reading the live counters and running timers.
 type Tick struct{ Condition }
 
-// Condition is what a balancer cannot do for others now.
+// Condition describes the duties that a balancer currently cannot perform for others.
 type Condition struct {
-	ReadOnly bool `json:"Closed"` // it takes no changes: it is about to end, or cannot store them
-	Draining bool `json:"Drains"` // it relays nothing, and ends with its last connection
+	ReadOnly bool `json:"Closed"` // accepts no changes: it is shutting down or cannot store them
+	Draining bool `json:"Drains"` // does not relay, and exits after its last connection
 }
 
 func (Configured) event()       {}
@@ -114,58 +122,60 @@ func (Counted) event()          {}
 func (RebalanceAsked) event()   {}
 func (Leaving) event()          {}
 
-// Action is what follows from an event: one of the types below. They are done in order.
+// Action is an output of World.Step. It is one of the types below. Actions must be performed in
+// order.
 type Action interface{ action() }
 
-// Listeners says which listeners the next snapshot has, by ID, when they have changed.
+// Listeners reports the listeners of the next snapshot, indexed by ID, when they have changed.
 type Listeners struct{ Views []roost.ListenerView }
 
-// Publish makes a snapshot the one that requests use.
+// Publish makes a snapshot visible to requests.
 type Publish struct{ *roost.Snapshot }
 
-// Show makes facts the ones that Status returns.
+// Show sets the Facts that Loop.Status uses.
 type Show struct{ *Facts }
 
-// Keep stores the manifest that is in force now, for the next process and for peers that ask. Tables are those that the one
-// before did not name.
+// Keep stores the manifest now in effect, for the next process and for peers that fetch it. Tables
+// holds the tables that were not in the previous manifest.
 type Keep struct {
 	*roost.Manifest
 	Tables []*roost.Table
 }
 
-// Tell sends something of this balancer to all peers, in place of what it sent before: its [State], its [Lists], its [Groups], its
-// [Histories], or all its findings as a slice of [NodeReport].
+// Tell publishes a message to all peers, replacing the previous message of the same type. Body is a
+// [State], [Lists], [Groups], [Histories], or the complete slice of [NodeReport].
 type Tell struct{ Body any }
 
-// ReportLoad sends a load report to the other balancers, once. It may be lost.
+// ReportLoad sends a load report to the other balancers. Delivery is not guaranteed.
 type ReportLoad struct{ Report loads.Report }
 
-// Fetch asks a balancer for the manifest that it has in force, and its tables. They come as an event.
+// Fetch requests another balancer's current manifest and tables. They arrive as a ManifestReceived
+// event.
 type Fetch struct{ From roost.MemberID }
 
-// Propose asks the store to take a manifest and its new tables, under this balancer's lease. Either outcome comes as an event.
-// The manifest is in force once the store has it.
+// Propose submits a manifest and its new tables to the store under this balancer's lease. Success
+// and failure both arrive as events. The manifest takes effect once the store has accepted it.
 type Propose struct {
 	*roost.Manifest
 	Tables []*roost.Table
 }
 
-// Announced says which services the members announce now.
+// Announced reports the services that members currently announce.
 type Announced struct{ By []roost.Announcer }
 
-// Targets says which nodes to probe from now on.
+// Targets sets the nodes to probe.
 type Targets struct{ Nodes []roost.Target }
 
-// Urge asks for a probe of a node now: requests met trouble there.
+// Urge requests an immediate probe of a node that appears to be failing.
 type Urge struct {
 	Pool roost.PoolID
 	Node roost.NodeID
 }
 
-// Refuse says that the event was not taken and that nothing has changed.
+// Refuse reports that the event was rejected and that nothing has changed.
 type Refuse struct{ Err error }
 
-// Log tells operators of a change.
+// Log writes a log record for operators.
 type Log struct {
 	Level   slog.Level
 	Message string
@@ -186,9 +196,8 @@ func (Urge) action()       {}
 func (Refuse) action()     {}
 func (Log) action()        {}
 
-// Assemble returns the snapshot that a balancer publishes when it starts alone with cfg, and nothing else but what is listed. The code is
-// the same.
-// Listeners have the IDs of their places in cfg.
+// Assemble returns the snapshot that a standalone balancer would publish when started with only cfg
+// and listed. It runs the same code as a real start. Each listener's ID is its index in cfg.
 func Assemble(cfg *roost.Config, listed ...roost.Listing) (*roost.Snapshot, error) {
 	numbered := *cfg
 	numbered.Listeners = slices.Clone(cfg.Listeners)

@@ -10,58 +10,64 @@ import (
 	"roost"
 )
 
-// How a node's failure moves its keys.
+// A node failure moves the node's keys in these steps:
 //
-//	judgeProbe, judgeTraffic   health calls the node dead, as seen from here
-//	suspect                    peers are told, and all balancers probe it
-//	agreeOnDeath               it has failed for all
-//	keepsGroups                a node with groups is not dead while it serves them, nor during the grace time (grace.go)
-//	publishDue                 requests find the death in the next snapshot, and each key goes to the next of its homes
+//	judgeProbe, judgeTraffic  this balancer finds the node unhealthy
+//	suspect                   peers are notified, and all balancers probe the node
+//	agreeOnDeath              the balancers agree that the node has failed
+//	keepsGroups               a node with groups is not declared dead while it still
+//	                          serves them, or during the grace time (grace.go)
+//	publishDue                the next snapshot marks the node dead, and each key
+//	                          fails over to its next home
 //
-// That needs no new table. Only in a pool with moves does the leader then write the new owners of the node's groups into the table, so
-// that they return in steps and not all at once (moves.go).
+// None of this needs a new table. Only in a pool with moves does the leader then write the new
+// owners of the node's groups into the table, so that the groups later return in steps instead of
+// all at once (moves.go).
 
-// nodeKey names a node in the whole cluster.
+// nodeKey identifies a node across the cluster.
 type nodeKey struct {
 	pool roost.PoolID
 	node roost.NodeID
 }
 
-// Reach is what a balancer finds when it tries to reach a node.
+// Reach is the result of one balancer's attempts to reach a node.
 type Reach uint8
 
 const (
-	Unknown Reach = iota // it has not looked, or is not sure
+	Unknown Reach = iota // not probed yet, or inconclusive
 	Reached
-	Silent  // no answer
-	Refused // its machine answers, and refuses connections
+	Silent  // no response
+	Refused // the machine responds, but refuses connections or fails the probe
 )
 
-// unreachable reports whether the finding speaks for a death.
+// unreachable reports whether r counts as evidence that the node is dead.
 func (r Reach) unreachable() bool { return r >= Silent }
 
 func (r Reach) String() string { return [...]string{"unknown", "reached", "silent", "refused"}[r] }
 
-// NodeReport is one balancer's finding about one node.
+// NodeReport is one balancer's report on one node.
 type NodeReport struct {
 	Pool  roost.PoolID `json:"Pool"`
 	Node  roost.NodeID `json:"Node"`
 	Reach Reach        `json:"Is"`
-	// Serving says that the node fails its checks, but its long connections from this balancer are alive.
+	// Serving is true if the node fails its health checks but its long connections from this
+	// balancer are alive.
 	Serving bool `json:"Serving,omitempty"`
 }
 
 const (
-	// probersPerNode is how many balancers probe a node that nobody suspects. Three can tell a dead node from a broken network.
+	// probersPerNode is the number of balancers that probe a node that is not suspected. Three are
+	// enough to distinguish a dead node from a broken network.
 	probersPerNode = 3
-	// reportTimeout is how long the others wait for a balancer that has not looked at a suspect yet. It covers three
-	// probes, 100 ms apart, and the way here.
+	// reportTimeout is how long to wait for a balancer that has not yet reported on a suspect. It
+	// covers three probes 100 ms apart and the delivery of the report.
 	reportTimeout = time.Second
-	// freezeTimeout is how long a node must be silent before a balancer that hears no majority, and lost many nodes, believes it.
+	// freezeTimeout is how long a node must be silent before it is declared dead by a balancer that
+	// lacks a majority and has lost many nodes.
 	freezeTimeout = time.Minute
 )
 
-// reach returns what this balancer finds of n.
+// reach returns this balancer's Reach for n.
 func (n *node) reach(p *pool) Reach {
 	switch {
 	case !n.listed || n.health.Verdict == roost.Unproven || n.health.Verdict == roost.Ailing:
@@ -71,12 +77,13 @@ func (n *node) reach(p *pool) Reach {
 	case n.health.Verdict == roost.Dead && !n.deadByAnswers:
 		return Silent
 	case p.healthSettings(n).Kind == roost.HealthNone:
-		return Unknown // without probes nothing says how it is now
+		return Unknown // without probes the current state is unknown
 	}
 	return Reached
 }
 
-// suspect records whether any balancer fails to reach a node. All balancers probe the suspects, and report on them.
+// suspect marks a node as a suspect while any balancer fails to reach it. All balancers probe
+// suspects and report on them.
 func (w *World) suspect(now int64, key nodeKey, mine Reach) {
 	c := &w.cluster
 	unreachable := mine.unreachable()
@@ -101,7 +108,8 @@ func (c *clusterState) isSuspect(key nodeKey) bool {
 	return suspect
 }
 
-// clearSuspects drops suspects that are not listed any more. Where each machine has a name of its own, they would pile up.
+// clearSuspects drops suspects that are no longer listed. They would otherwise accumulate where
+// every new machine has a unique name.
 func (w *World) clearSuspects() {
 	maps.DeleteFunc(w.cluster.suspects, func(key nodeKey, _ int64) bool {
 		i := slices.IndexFunc(w.pools, func(p *pool) bool { return p.conf.ID == key.pool })
@@ -115,9 +123,10 @@ func (w *World) clearSuspects() {
 	})
 }
 
-// agreeOnDeath decides whether n is dead for all balancers, which moves its keys. A balancer that is alone decides alone. Among
-// several, one that reaches the node keeps it alive. If none does, one refused connection is enough, since only the node's own
-// machine can refuse. Silence must be found by two, because the network may be broken.
+// agreeOnDeath decides whether n is dead for all balancers, which moves its keys. A standalone
+// balancer decides by itself. In a cluster, the node stays alive if any balancer reaches it.
+// Otherwise one refused connection is enough, because only the node's own machine can refuse.
+// Silence must be confirmed by two balancers, because the network may be at fault.
 func (w *World) agreeOnDeath(now int64, p *pool, n *node) {
 	c := &w.cluster
 	key := nodeKey{p.conf.ID, n.conf.ID}
@@ -151,7 +160,7 @@ func (w *World) agreeOnDeath(now int64, p *pool, n *node) {
 	}
 	switch {
 	case pending && now-since < int64(reportTimeout):
-		c.setTimer(since + int64(reportTimeout)) // until then n stays as it was
+		c.setTimer(since + int64(reportTimeout)) // n keeps its state until then
 	case !refused && silent < min(2, observers):
 		n.recover(p)
 	case !n.dead:
@@ -164,7 +173,8 @@ func (n *node) report(p *pool) NodeReport {
 	return NodeReport{Pool: p.conf.ID, Node: n.conf.ID, Reach: n.reach(p), Serving: n.serving}
 }
 
-// knowsPool reports whether a balancer's findings about a pool's nodes count. One with another store may know other nodes there.
+// knowsPool reports whether a balancer's reports on a pool's nodes count. A balancer with a
+// different store may have different nodes in that pool.
 func (c *clusterState) knowsPool(p *peer, pool roost.PoolID) bool {
 	if p.state != (State{}) && p.state.Store != c.store {
 		return false
@@ -172,8 +182,9 @@ func (c *clusterState) knowsPool(p *peer, pool roost.PoolID) bool {
 	return p.member.ID == c.self.ID || p.lists != nil && slices.ContainsFunc(p.lists.Pools, func(l PoolList) bool { return l.ID == pool })
 }
 
-// frozen reports whether a node that seems dead keeps its exclusive keys for now. This balancer hears no majority and lost more
-// than three in ten nodes, so it is probably cut off itself.
+// frozen reports whether an apparently dead node in an exclusive pool keeps its keys for now. That
+// is the case if this balancer lacks a majority and has lost more than 30% of the nodes, because it
+// is then probably cut off itself.
 func (w *World) frozen(now int64, p *pool, n *node) bool {
 	if p.conf.Intent.Policy.Owner == roost.Shared || now-n.health.Since >= int64(freezeTimeout) || w.cluster.hasMajority() {
 		return false
@@ -194,7 +205,7 @@ func (w *World) frozen(now int64, p *pool, n *node) bool {
 	return true
 }
 
-// updateReports takes a balancer's findings, all of them.
+// updateReports replaces all of a peer's node reports.
 func (w *World) updateReports(now int64, from *peer, reports []NodeReport) {
 	was := from.reports
 	from.reports = make(map[nodeKey]NodeReport, len(reports))
@@ -204,10 +215,12 @@ func (w *World) updateReports(now int64, from *peer, reports []NodeReport) {
 	if !from.heard {
 		return
 	}
-	w.recheckNodes(now, func(key nodeKey) bool { return from.reports[key] != was[key] }) // each report names all suspects, and many come while a zone fails
+	// Recheck only the changes: each message lists all suspects, and many messages arrive when a
+	// zone fails.
+	w.recheckNodes(now, func(key nodeKey) bool { return from.reports[key] != was[key] })
 }
 
-// recheckNodes decides anew about the nodes that match.
+// recheckNodes reevaluates the nodes for which chosen returns true.
 func (w *World) recheckNodes(now int64, chosen func(nodeKey) bool) {
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
@@ -228,7 +241,7 @@ func (w *World) recheckNodes(now int64, chosen func(nodeKey) bool) {
 	}
 }
 
-// nodeReports returns what this balancer finds of all suspects.
+// nodeReports returns this balancer's reports on all suspects.
 func (w *World) nodeReports() []NodeReport {
 	var all []NodeReport
 	for _, p := range w.pools {
@@ -255,8 +268,9 @@ func (w *World) probeTargets() []roost.Target {
 	return targets
 }
 
-// shouldProbe reports whether this balancer probes a node. Many balancers would swamp it, so three do, by rendezvous hashing, unless
-// it is a suspect. The three are among those whose findings count here: a node that only others probe would never be suspected.
+// shouldProbe reports whether this balancer probes a node. To avoid swamping the node, only three
+// balancers, chosen by rendezvous hashing, probe it unless it is a suspect. The three are chosen
+// among the balancers whose reports count here; otherwise the node might never become a suspect.
 func (w *World) shouldProbe(p *pool, n *node) bool {
 	c := &w.cluster
 	if len(c.balancers) <= probersPerNode {
@@ -276,13 +290,14 @@ func (w *World) shouldProbe(p *pool, n *node) bool {
 	return true
 }
 
-// score ranks balancers for a node by rendezvous hashing: the highest comes first.
+// score ranks balancers for a node by rendezvous hashing. The highest score wins.
 func score(node roost.NodeID, member roost.MemberID) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(node))
 	h.Write([]byte{0})
 	h.Write([]byte(member))
-	x := h.Sum64() // FNV's upper bits hardly depend on the last bytes: mixed as by MurmurHash3
+	// FNV's upper bits barely depend on the last bytes, so mix them as MurmurHash3 does.
+	x := h.Sum64()
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
 	return x ^ x>>33

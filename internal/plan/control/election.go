@@ -9,11 +9,12 @@ import (
 	"roost"
 )
 
-// voterSilence is how long a voter may be silent before it is struck off. Restarts and upgrades of a machine take less.
+// voterSilence is how long a voter may be unreachable before it is removed. Rebooting or upgrading
+// a machine takes less.
 const voterSilence = 10 * time.Minute
 
-// leads reports whether this balancer may change tables now. It may not while the store or a peer has a later manifest: tables
-// built without that one would move keys.
+// leads reports whether this balancer may change tables now. It may not while the store or a peer
+// has a newer manifest, because tables built without that manifest would move keys.
 func (c *clusterState) leads(now int64) bool {
 	if c.hasStore() {
 		at := c.epoch()
@@ -25,9 +26,10 @@ func (c *clusterState) leads(now int64) bool {
 	return len(c.newerPeers()) == 0 && c.leader() == c.self.ID && c.peersSynced(now)
 }
 
-// leader returns the balancer that may change tables, where they share no store: the one that made the manifest in force while it
-// is heard, else the first voter that is heard, else the first balancer. It passes over those that take no changes, because their
-// tables would lack them, and those that must yield. No clock is involved, and balancers that hear each other agree.
+// leader returns the balancer that may change tables when there is no shared store. That is the
+// author of the current manifest if it is reachable, otherwise the first reachable voter, otherwise
+// the first balancer. It skips balancers that must yield, and read-only balancers, whose tables
+// would lack new changes. No clock is involved, so balancers that can reach each other agree.
 func (c *clusterState) leader() roost.MemberID {
 	candidates := slices.DeleteFunc(slices.Clone(c.balancers), func(id roost.MemberID) bool { return c.readOnly(id) || c.yields(id) })
 	if len(candidates) == 0 {
@@ -48,12 +50,13 @@ func (c *clusterState) leader() roost.MemberID {
 	return candidates[0]
 }
 
-// readOnly reports whether a balancer takes no changes.
+// readOnly reports whether a balancer accepts no changes.
 func (c *clusterState) readOnly(id roost.MemberID) bool {
 	return id == c.self.ID && c.condition.ReadOnly || id != c.self.ID && c.peers[id].state.ReadOnly
 }
 
-// yields reports whether another balancer had this one's name first. That one leads, or may, unless it is about to end.
+// yields reports whether a balancer must not lead because another balancer had its name first and
+// is not shutting down.
 func (c *clusterState) yields(id roost.MemberID) bool {
 	return c.peers[id].member.NameTaken && slices.ContainsFunc(c.balancers, func(other roost.MemberID) bool {
 		p := c.peers[other]
@@ -61,7 +64,8 @@ func (c *clusterState) yields(id roost.MemberID) bool {
 	})
 }
 
-// peersSynced reports whether every peer has sent its nodes and edits, or had five seconds to. Old data would move keys.
+// peersSynced reports whether every peer has sent its nodes and edits, or has had syncTimeout to do
+// so. Building tables from stale data would move keys.
 func (c *clusterState) peersSynced(now int64) bool {
 	all := true
 	for _, id := range c.balancers {
@@ -75,7 +79,7 @@ func (c *clusterState) peersSynced(now int64) bool {
 	return all
 }
 
-// hasStore reports whether balancers share a store, whose lease decides who leads.
+// hasStore reports whether the balancers share a store, whose lease determines the leader.
 func (c *clusterState) hasStore() bool { return c.store != (roost.StoreID{}) }
 
 // leaseChanged records whether this balancer holds the store's lease.
@@ -89,13 +93,15 @@ func (w *World) leaseChanged(now int64, e LeaseChanged) {
 	w.rebuildSame(now)
 }
 
-// hasMajority reports whether this side of a split, if there is one, may decide for all.
+// hasMajority reports whether a majority of voters is reachable, so that this side of a partition
+// may decide for the cluster.
 func (c *clusterState) hasMajority() bool {
 	return c.mostVoters(func(id roost.MemberID) bool { return slices.Contains(c.balancers, id) })
 }
 
-// majorityConfirmed reports whether most voters miss the same members. A balancer that is being cut off loses its peers one by
-// one, and would believe for a while that it has a majority.
+// majorityConfirmed reports whether a majority of voters agree on which voters are unreachable. A
+// balancer that is being cut off loses its peers one by one, so hasMajority alone would stay true
+// for a while.
 func (c *clusterState) majorityConfirmed() bool {
 	unheard := c.unheardVoters()
 	return c.mostVoters(func(id roost.MemberID) bool {
@@ -103,7 +109,7 @@ func (c *clusterState) majorityConfirmed() bool {
 	})
 }
 
-// mostVoters reports whether more than half of the voters match, or half of them with the first one.
+// mostVoters reports whether more than half of the voters match. The first voter breaks a tie.
 func (c *clusterState) mostVoters(match func(roost.MemberID) bool) bool {
 	if c.manifest == nil {
 		return true
@@ -118,7 +124,7 @@ func (c *clusterState) mostVoters(match func(roost.MemberID) bool) bool {
 	return 2*n > len(voters) || 2*n == len(voters) && (len(voters) == 0 || match(voters[0]))
 }
 
-// unheardVoters returns a hash of the voters that are not heard, or 0 if all are.
+// unheardVoters returns a hash of the unreachable voters, or 0 if there are none.
 func (c *clusterState) unheardVoters() uint64 {
 	if c.manifest == nil || !slices.ContainsFunc(c.manifest.Voters, func(id roost.MemberID) bool { return !slices.Contains(c.balancers, id) }) {
 		return 0
@@ -133,18 +139,19 @@ func (c *clusterState) unheardVoters() uint64 {
 	return h.Sum64()
 }
 
-// nextVoters returns the voters from now on, and those of them that are silent. A balancer that is heard becomes a voter. One
-// that has been silent for long, or will not return, is struck off.
+// nextVoters returns the new list of voters, and the unreachable ones among them. Every reachable
+// balancer becomes a voter. A voter is removed if it has been unreachable for voterSilence or will
+// not return.
 func (c *clusterState) nextVoters(now int64, voters []roost.MemberID) (elected, silent []roost.MemberID) {
 	for _, id := range voters {
 		p := c.peers[id]
-		if p == nil { // this process has not heard it
+		if p == nil { // never seen by this process
 			p = &peer{member: roost.Member{ID: id}, since: now}
 			c.peers[id] = p
 		}
 		if !slices.Contains(c.balancers, id) {
 			if now-p.since >= int64(voterSilence) || c.willNotReturn(id) {
-				if !p.heard { // an agent may have its name by now
+				if !p.heard { // an agent may have taken its name
 					delete(c.peers, id)
 				}
 				continue
@@ -155,7 +162,8 @@ func (c *clusterState) nextVoters(now int64, voters []roost.MemberID) (elected, 
 		elected = append(elected, id)
 	}
 	for _, id := range c.balancers {
-		if id != "" && id == id.Name() && !slices.Contains(elected, id) { // without a name it is alone, and with a shared one it has no vote
+		// A standalone balancer has no name, and one with a duplicate name has no vote.
+		if id != "" && id == id.Name() && !slices.Contains(elected, id) {
 			elected = append(elected, id)
 		}
 	}

@@ -9,23 +9,28 @@ import (
 	"roost"
 )
 
-// A node holds the sessions and messages of its groups, so a failed health check does not take the groups away at once. A broker at its
-// connection limit fails checks and works. One that restarts or pauses is back in seconds.
+// A node holds the sessions and messages of its groups, so a failed health check does not move the
+// groups immediately. A broker at its connection limit fails checks but still works, and one that
+// restarts or pauses is back within seconds.
 
 const (
-	// servingFor is how long bytes from an unhealthy node prove that it works: twice the usual keep-alive of MQTT.
+	// servingFor is how long data received from an unhealthy node counts as proof that it works. It
+	// is twice the usual MQTT keep-alive interval.
 	servingFor = 2 * time.Minute
-	// minSilence is the least grace for a node that does not answer checks. It gives its connections time to show that they are alive.
+	// minSilence is the minimum grace time for a node that does not respond to checks. It gives the
+	// node's connections time to show activity.
 	minSilence = 2 * time.Second
-	// fullAfter is how long connections must outlive a failure until the node is called full. Those of a crashed node end sooner.
+	// fullAfter is how long connections must outlive a failure before the node is considered full.
+	// The connections of a crashed node end sooner.
 	fullAfter = 3 * time.Second
 )
 
-// failure is a time in which all balancers find a node unhealthy. The zero value is none.
+// failure is a period during which all balancers find a node unhealthy. The zero value means no
+// failure.
 type failure struct {
 	since     int64
-	graceFrom int64  // since, or the last time at which the node served connections
-	kept      string // as roost.NodeLoad.Unhealthy
+	graceFrom int64  // start of the grace time: since, or when the node last served connections
+	kept      string // see roost.NodeLoad.Unhealthy
 }
 
 func (f *failure) begin(now int64) {
@@ -34,7 +39,8 @@ func (f *failure) begin(now int64) {
 	}
 }
 
-// recover ends a node's failure. A node without health checks is only on trial: if it fails again, it gets no second grace time.
+// recover ends a node's failure. A node without health checks is only on probation: if it fails
+// again, it gets no second grace time.
 func (n *node) recover(p *pool) {
 	n.dead, n.failure.kept = false, ""
 	if n.health.Verdict != roost.Unproven || p.healthSettings(n).Kind != roost.HealthNone {
@@ -42,13 +48,15 @@ func (n *node) recover(p *pool) {
 	}
 }
 
-// isServing reports whether a node that fails its checks has long connections from this balancer that are alive. They are if the
-// node's machine answers, because it would have closed those of a program that has ended. Otherwise they must carry traffic.
+// isServing reports whether a node that fails its health checks still has live long connections
+// from this balancer. If the node's machine responds, open connections count as alive, because it
+// would have closed those of an exited program. Otherwise they must carry traffic.
 func (w *World) isServing(now int64, p *pool, n *node) bool {
 	if p.mover == nil || !n.reach(p).unreachable() {
 		return false
 	}
-	counted := func(c roost.Census) bool { return c.Pool == p.conf.ID && c.Nodes[n.conf.ID] > 0 } // also in older processes
+	// The census includes the connections of replaced processes.
+	counted := func(c roost.Census) bool { return c.Pool == p.conf.ID && c.Nodes[n.conf.ID] > 0 }
 	if n.live.Conns.Load() == 0 && !slices.ContainsFunc(w.census, counted) {
 		return false
 	}
@@ -56,8 +64,9 @@ func (w *World) isServing(now int64, p *pool, n *node) bool {
 	return n.refuses || heard > cmp.Or(n.silence.from, n.health.Since) && now-heard < int64(servingFor)
 }
 
-// keepsGroups reports whether a node that has failed for all balancers stays the owner of its groups. serving: some balancer has
-// connections to it that are alive. refused: its machine answers.
+// keepsGroups reports whether a node that has failed for all balancers remains the owner of its
+// groups. serving is true if some balancer has live connections to the node, and refused is true if
+// its machine responds.
 func (w *World) keepsGroups(now int64, p *pool, n *node, serving, refused bool) bool {
 	f, grace := &n.failure, p.conf.Settings.Moves.Grace
 	was := f.kept

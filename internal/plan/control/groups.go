@@ -10,27 +10,27 @@ import (
 	"roost/internal/plan/moves"
 )
 
-// Groups is what a balancer tells its peers about long connections.
+// Groups is the message in which a balancer reports its long connections to its peers.
 type Groups struct {
 	Pools      []roost.Census             `json:"Pools,omitempty"`
-	Memory     []roost.MemoryReport       `json:"Memory,omitempty"` // from its own probes
+	Memory     []roost.MemoryReport       `json:"Memory,omitempty"` // from the sender's probes
 	Rebalances map[roost.PoolID]Rebalance `json:"Rebalances,omitempty"`
 }
 
-// Rebalance says whether the nodes of a pool are being evened out. Any balancer may change it, and all pass on the latest, so the next
-// leader knows it too.
+// Rebalance is the rebalance state of a pool. Any balancer may change it. All balancers republish
+// the latest revision, so a new leader has it too.
 type Rebalance struct {
 	Rev   uint64         `json:"Rev"`
-	State RebalanceState `json:"State"` // of two with one Rev, the higher wins
+	State RebalanceState `json:"State"` // the higher state wins if Rev is equal
 }
 
-// RebalanceState is part of a Rebalance.
+// RebalanceState indicates whether a rebalance is idle, running or stopped.
 type RebalanceState uint8
 
 const (
 	Idle RebalanceState = iota
 	Running
-	Stopped // by an operator, until one starts it
+	Stopped // stopped by an operator, until an operator starts it again
 )
 
 func (s RebalanceState) String() string {
@@ -38,9 +38,10 @@ func (s RebalanceState) String() string {
 }
 
 const (
-	// tellPerSlot keeps what a balancer sends each peer at some 50 KB a second, however large its tables are.
+	// tellPerSlot is the delay per slot between Groups messages. It limits the traffic to each peer
+	// to about 50 KB a second, however large the tables are.
 	tellPerSlot = 60 * time.Microsecond
-	// rangesAsSlots is how many slots take as many bytes as the longest list of key ranges.
+	// rangesAsSlots is the size of the longest list of key ranges, expressed in slots.
 	rangesAsSlots = 4096
 )
 
@@ -72,7 +73,7 @@ func (w *World) tellGroups(now int64) {
 		}
 	}
 	if g.equal(&own.groups) {
-		own.groups = g // the same slices compare faster
+		own.groups = g // identical slices compare faster next time
 		return
 	}
 	own.groups, w.groupsGap = g, 0
@@ -87,10 +88,11 @@ func (g *Groups) equal(o *Groups) bool {
 	return slices.EqualFunc(g.Pools, o.Pools, roost.Census.Equal) && slices.Equal(g.Memory, o.Memory) && maps.Equal(g.Rebalances, o.Rebalances)
 }
 
-// recentUse has the key ranges that engines noted in roost.PoolLive.Used. Each is kept for one to two periods, so that peers get it
-// even if a message is replaced by the next.
+// recentUse holds the key ranges that the engine recorded in roost.PoolLive.Used. Each range is
+// kept for one to two periods, so that peers receive it even if one message is superseded by the
+// next.
 type recentUse struct {
-	current, all roost.KeyRanges // of this period; of this one and the last
+	current, all roost.KeyRanges // current covers this period; all adds the previous one
 	began        int64
 }
 
@@ -103,12 +105,12 @@ func (w *World) collectUse(now int64, p *pool) {
 	r.current, r.all = r.current.Union(taken), r.all.Union(taken)
 }
 
-// has reports whether the balancer has long connections in a pool, or some that wait.
+// has reports whether the balancer has open or waiting long connections in a pool.
 func (g *Groups) has(pool roost.PoolID) bool {
 	return slices.ContainsFunc(g.Pools, func(c roost.Census) bool { return c.Pool == pool && (c.Slots != nil || c.Waiting > 0) })
 }
 
-// partners yields the other balancers that are heard and serve a pool by the same tables.
+// partners yields the other reachable balancers that serve a pool with the same tables.
 func (c *clusterState) partners(pool roost.PoolID) func(func(*peer) bool) {
 	return func(yield func(*peer) bool) {
 		for _, id := range c.balancers {
@@ -119,7 +121,7 @@ func (c *clusterState) partners(pool roost.PoolID) func(func(*peer) bool) {
 	}
 }
 
-// sumCensus returns the long connections of a pool at all balancers.
+// sumCensus returns the census of a pool, summed over all balancers.
 func (w *World) sumCensus(pool roost.PoolID, m *mover) roost.Census {
 	all := []roost.Census{{Pool: pool, Ranges: m.recent.all}}
 	add := func(counts []roost.Census) {
@@ -140,7 +142,8 @@ func (w *World) sumCensus(pool roost.PoolID, m *mover) roost.Census {
 	return m.sum
 }
 
-// probedMemory returns what the node tells this balancer's probes, in whole percent, or 0.
+// probedMemory returns the memory use that n reports to this balancer's probes, as a fraction
+// rounded to whole percent, or 0 if unknown.
 func (w *World) probedMemory(p *pool, n *node) float64 {
 	if n.memory == 0 || !n.listed || p.healthSettings(n).Kind != roost.HealthHTTP || !w.shouldProbe(p, n) {
 		return 0
@@ -148,7 +151,8 @@ func (w *World) probedMemory(p *pool, n *node) float64 {
 	return math.Round(n.memory*100) / 100
 }
 
-// memoryOf returns what the nodes of a pool use. A program knows its limit better than the agent beside it, so probes come first.
+// memoryOf returns the memory use of a pool's nodes. Probe results take precedence over agents'
+// reports, because a program has better information about its own limit.
 func (w *World) memoryOf(p *pool) map[roost.NodeID]float64 {
 	probed, told := map[roost.NodeID]float64{}, map[roost.NodeID]float64{}
 	add := func(to map[roost.NodeID]float64, reports []roost.MemoryReport) {

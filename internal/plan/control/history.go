@@ -9,17 +9,19 @@ import (
 	"roost/internal/plan/moves"
 )
 
-// A new process cannot observe groups that are asleep, or where displaced groups came from. It gets that history from the process
-// before it (Origin.Histories) and from the other balancers.
+// A new process cannot observe sleeping groups or the original nodes of displaced groups. It gets
+// that history from the previous process (Origin.Histories) and from the other balancers.
 
-// Histories is what a balancer sends to those that it has just begun to hear.
+// Histories is the message that a balancer sends to balancers that have just become reachable.
 type Histories struct {
-	For   []roost.Incarnation `json:"For"` // gossip repeats a member's last message to later processes, for which it is out of date
+	// For lists the intended recipients. Gossip also delivers a member's last message to processes
+	// that start later, for which it is stale.
+	For   []roost.Incarnation `json:"For"`
 	Pools []moves.History     `json:"Pools"`
 }
 
-// newcomerFor is how long a balancer counts as new. It stays among the receivers of histories that long, in case a later message
-// replaces the one meant for it.
+// newcomerFor is how long a balancer counts as new. It stays among the recipients of histories that
+// long, in case a later message supersedes the one meant for it.
 const newcomerFor = 15 * time.Second
 
 // Histories returns the history of each pool that has groups, for the next process.
@@ -27,7 +29,8 @@ func (l *Loop) Histories(ctx context.Context) ([]moves.History, error) {
 	return read(ctx, l, func(w *World) []moves.History { return w.Histories(l.now()) })
 }
 
-// Histories returns the history of each pool that has groups, including the connections that ended a moment ago.
+// Histories returns the history of each pool that has groups, including connections that have just
+// closed.
 func (w *World) Histories(now int64) (all []moves.History) {
 	for _, p := range w.pools {
 		if p.mover == nil {
@@ -55,8 +58,9 @@ func (w *World) tellHistories(now int64) {
 	}
 }
 
-// receiveHistories keeps a peer's histories for the planners. Only a new process takes the displaced groups: an older one has seen
-// them move, and the peer may have been cut off, and have taken healthy nodes for dead.
+// receiveHistories stores a peer's histories for the planners. Only a newly started process accepts
+// the displaced groups. A process that has run longer saw the moves itself, and the peer may have
+// been cut off and mistaken healthy nodes for dead.
 func (w *World) receiveHistories(now int64, from *peer, h Histories) {
 	if !slices.Contains(h.For, w.cluster.self.Incarnation) {
 		return

@@ -10,8 +10,8 @@ import (
 	"roost/internal/plan/health"
 )
 
-// judgeProbe lets health judge what a probe found. A result for a node that is gone, or for an address that it no longer has,
-// says nothing.
+// judgeProbe updates a node's health with a probe result. It ignores results for removed nodes and
+// for outdated addresses.
 func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 	i := slices.IndexFunc(w.pools, func(p *pool) bool { return p.conf.ID == r.Pool })
 	if i < 0 {
@@ -25,7 +25,9 @@ func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 	before := n.health
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
 	if !r.OK && before.Verdict == roost.Well {
-		w.do(Urge{r.Pool, r.Node}) // a death takes several probes, and must not wait an interval for each
+		// It takes several failed probes to declare a node dead. Do not wait a full interval for
+		// each.
+		w.do(Urge{r.Pool, r.Node})
 	}
 	n.refuses = r.Refused
 	n.memory = r.Memory
@@ -34,7 +36,8 @@ func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 	w.applyHealth(now, p, n, &before)
 }
 
-// judgeNodes lets health judge what requests met since the last tick, and lets time pass for every node.
+// judgeNodes updates every node's health with the request outcomes since the last tick, and
+// advances its timers.
 func (w *World) judgeNodes(now int64) {
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
@@ -47,7 +50,7 @@ func (w *World) judgeNodes(now int64) {
 	w.removedPools = slices.DeleteFunc(w.removedPools, func(p *pool) bool { p.dropUnusedNodes(); return !p.inUse() })
 }
 
-// judgeTraffic lets health judge what requests met at one node.
+// judgeTraffic updates one node's health with the outcomes of its requests.
 func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 	before, settings := n.health, p.healthSettings(n)
 	passive, doubled := n.readPassive()
@@ -68,8 +71,8 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 	w.endLostConns(now, p, n)
 }
 
-// applyHealth acts on what health says of n: whether it is a suspect, dead for all, or reached through another balancer. It logs
-// a new verdict.
+// applyHealth acts on n's current health. It updates whether n is a suspect, dead for all
+// balancers, or relayed through a peer, and logs a changed verdict.
 func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 	if mine, serving := n.reach(p), w.isServing(now, p, n); mine != n.lastReach || serving != n.serving {
 		n.lastReach, n.serving = mine, serving
@@ -101,7 +104,7 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 	case n.health.Verdict == roost.Dead || n.health.Verdict == roost.Ailing:
 		level = slog.LevelWarn
 	case before.Verdict == roost.Unproven:
-		level = slog.LevelDebug // at a start every node becomes well
+		level = slog.LevelDebug // at startup every node becomes healthy
 	}
 	message := "node is " + n.health.Verdict.Health()
 	if n.health.Verdict == roost.Unproven {
@@ -110,7 +113,8 @@ func (w *World) applyHealth(now int64, p *pool, n *node, before *health.Node) {
 	w.log(level, message, attrs...)
 }
 
-// healthSettings returns how n is judged. A node that sleeps is not probed: that would wake it, or find it dead.
+// healthSettings returns the health settings for n. A node that may sleep is not probed, because a
+// probe would wake it or find it dead.
 func (p *pool) healthSettings(n *node) *roost.HealthSettings {
 	if n.conf.Sleeps {
 		return &p.unprobedHealth
@@ -125,21 +129,22 @@ func readCounters(l *roost.Live) counters {
 	return counters{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load(), l.DoubleEnds.Load()}
 }
 
-// readPassive returns what requests met since the last call, and whether an attempt was ended twice for the first time.
+// readPassive returns the request outcomes since the last call. doubled is true the first time that
+// an attempt is found to have ended twice.
 func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	was := n.counters
 	n.counters = readCounters(n.live)
 	passive = health.Passive{ConnectFail: n.counters.connectFail - was.connectFail, Broken: n.counters.broken - was.broken,
 		Errors: n.counters.errors - was.errors, Failing: takeKeys(&n.live.Failing), Served: takeKeys(&n.live.Served)}
-	// Requests end while the counters are read one by one, so the sum may be ahead of the total for a tick.
+	// The counters are not read atomically, so the failures may exceed the total for one tick.
 	bad := passive.ConnectFail + passive.Broken + passive.Errors
 	if ended := n.counters.requests - was.requests; ended > bad {
 		passive.Good = ended - bad
 	}
 	if n.conf.Sleeps {
-		passive.ConnectFail = 0 // nothing listens until it is woken
+		passive.ConnectFail = 0 // nothing listens until the node is woken
 	}
-	switch { // the worst one is the reason
+	switch { // report the most severe failure
 	case passive.ConnectFail > 0:
 	case passive.Broken > 0:
 		passive.LastReason = "connections broke before an answer"
@@ -149,7 +154,8 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	return passive, was.doubleEnds == 0 && n.counters.doubleEnds > 0
 }
 
-// takeKeys empties a set that requests fill. Most are empty most of the time, and are not written then.
+// takeKeys returns and clears a set that requests fill. Most sets are usually empty, so it avoids
+// the write in that case.
 func takeKeys(from *atomic.Uint64) roost.KeySet {
 	if from.Load() == 0 {
 		return 0
@@ -157,9 +163,10 @@ func takeKeys(from *atomic.Uint64) roost.KeySet {
 	return roost.KeySet(from.Swap(0))
 }
 
-// adjustPassive completes what requests met at a node, for health to judge, and reports whether the node was silent. A failed
-// connection is silence. One that broke, or brought nothing in time, may be the work of a function that crashes or hangs; a probe
-// is asked for at once, and knows better.
+// adjustPassive prepares a node's request outcomes for package health, and reports whether the node
+// was silent. A failed connection attempt counts as silence. A broken or timed-out connection may
+// be caused by a single function that crashes or hangs, so that case is left to the immediate probe
+// that follows.
 func (p *pool) adjustPassive(passive *health.Passive, settings *roost.HealthSettings) (silent bool) {
 	if passive.Errors+passive.Broken == 0 {
 		return passive.ConnectFail > 0
@@ -175,7 +182,7 @@ func (p *pool) adjustPassive(passive *health.Passive, settings *roost.HealthSett
 	return silent
 }
 
-// countDeadByAnswers returns how many nodes are out only for their answers.
+// countDeadByAnswers returns the number of nodes ejected only for bad responses.
 func (p *pool) countDeadByAnswers() int {
 	n := 0
 	for _, o := range p.nodes {
@@ -186,8 +193,9 @@ func (p *pool) countDeadByAnswers() int {
 	return n
 }
 
-// maxDeadByAnswers returns how many nodes may be out only for their answers: a third, and at least one. Without a limit, a
-// function that always fails would eject its home, then the next one, and so the whole pool.
+// maxDeadByAnswers returns how many nodes may be ejected only for bad responses: a third, and at
+// least one. Without a limit, a function that always fails would eject its home, then the next one,
+// and so the whole pool.
 func (p *pool) maxDeadByAnswers() int {
 	listed := 0
 	for _, o := range p.nodes {
@@ -199,16 +207,16 @@ func (p *pool) maxDeadByAnswers() int {
 }
 
 const (
-	// lostAfter is how long a dead node must be silent before its connections are ended. With the probes that find
-	// the death that makes some 8 s: a switch that changes its mind is faster, and clients that wait for a dead
-	// machine can connect to the next home.
+	// lostAfter is how long a dead node must be silent before its connections are closed. Including
+	// the probes that detect the failure, that is about 8 s. A network switch reconverges sooner,
+	// and clients that are stuck on a dead machine can reconnect to the next home.
 	lostAfter = 5 * time.Second
-	// lostInPanic is the same while no node is left. This balancer may be the one that is cut off, and clients find nothing
-	// better elsewhere.
+	// lostInPanic replaces lostAfter while no node is healthy. This balancer may itself be cut off,
+	// and clients have no better node to go to.
 	lostInPanic = 15 * time.Second
 )
 
-// trackSilence records whether anybody answered a probe, well or not.
+// trackSilence records whether a probe got any response, successful or not.
 func (n *node) trackSilence(r *roost.ProbeResult, now int64) {
 	switch {
 	case r.OK || r.Refused:
@@ -220,9 +228,10 @@ func (n *node) trackSilence(r *roost.ProbeResult, now int64) {
 	n.silence.to = now
 }
 
-// endLostConns decides whether connections to n are ended. Upgraded and raw ones may be silent for days, and TCP takes minutes to
-// notice that a machine is gone. The node must be dead for all, and answer nobody, neither probes nor clients. One that refuses
-// probes, or answers them badly, may be ending in order, and one that is out for its errors works for others.
+// endLostConns decides whether to close the connections to n. Upgraded and raw connections may be
+// idle for days, and TCP takes minutes to detect a dead machine. The node must be dead for all
+// balancers and respond to neither probes nor clients. A node that refuses or fails probes may be
+// shutting down gracefully, and one that was ejected for errors still works for other clients.
 func (w *World) endLostConns(now int64, p *pool, n *node) {
 	after := lostAfter
 	if p.inPanic {

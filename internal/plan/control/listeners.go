@@ -7,9 +7,10 @@ import (
 	"roost"
 )
 
-// listenerViews returns the views of the listeners, each in the place of its id. The routes are the configuration's own: others
-// know them by address. A listener that left the configuration stays, retired, for the connections it may still have. Those
-// follow the routes of whichever listener its address went to, as from ":80" to "10.0.0.1:80".
+// listenerViews returns the listener views, indexed by ID. The views share the configuration's
+// routes, because other code identifies routes by pointer. A listener removed from the
+// configuration stays as a retired view for its remaining connections. Those use the routes of the
+// listener that took over its address, as when ":80" becomes "10.0.0.1:80".
 func listenerViews(old []roost.ListenerView, cfg *roost.Config) []roost.ListenerView {
 	n := len(old)
 	for i := range cfg.Listeners {
@@ -32,8 +33,9 @@ func listenerViews(old []roost.ListenerView, cfg *roost.Config) []roost.Listener
 	return views
 }
 
-// retiredView returns the view of a listener that left the configuration: as it was, with its routes to where their pools are
-// now, or with those of its heir. The routes of a pool that is gone are gone.
+// retiredView returns the view of a listener that was removed from the configuration. If another
+// listener took over its address, the view uses that listener's routes. Otherwise it keeps its own
+// routes, updated to the current pool indexes and without those whose pool is gone.
 func retiredView(v roost.ListenerView, now []roost.Listener, refs map[roost.PoolID]roost.PoolRef) roost.ListenerView {
 	v.Retired = true
 	for i := range now {
@@ -48,7 +50,7 @@ func retiredView(v roost.ListenerView, now []roost.Listener, refs map[roost.Pool
 		if !ok {
 			continue
 		}
-		if ref != r.Pool { // a copy: earlier snapshots still use this route
+		if ref != r.Pool { // copy the route, since earlier snapshots still use it
 			moved := *r
 			moved.Pool = ref
 			r = &moved
@@ -56,20 +58,22 @@ func retiredView(v roost.ListenerView, now []roost.Listener, refs map[roost.Pool
 		routes = append(routes, r)
 	}
 	if len(routes) < len(v.Routes) {
-		v.ByHost = nil // places have changed, and each of its connections has one request left at most
+		// The index is now invalid. Each remaining connection has at most one request left, so do
+		// not rebuild it.
+		v.ByHost = nil
 	}
 	v.Routes = routes
 	return v
 }
 
-// overlap reports whether a client may reach either address by the same one.
+// overlap reports whether two listen addresses can accept connections to the same destination.
 func overlap(a, b string) bool {
 	hostA, portA, errA := net.SplitHostPort(a)
 	hostB, portB, errB := net.SplitHostPort(b)
 	return errA == nil && errB == nil && portA == portB && portA != "0" && (hostA == hostB || isWildcard(hostA) || isWildcard(hostB))
 }
 
-// isWildcard reports whether a host to listen on is every interface.
+// isWildcard reports whether a listen host stands for all interfaces.
 func isWildcard(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "" || err == nil && ip.Unmap().IsUnspecified()

@@ -8,20 +8,22 @@ import (
 	"roost"
 )
 
-// Lists is what one member's configuration and sources list. The leader builds tables from the lists of all members.
+// Lists holds the pools and nodes from one member's configuration and node sources. The leader
+// builds tables from the lists of all members.
 type Lists struct {
-	Pools      []PoolList      `json:"Pools"`
-	Listings   []roost.Listing `json:"Listed"`
-	KnowsPorts bool            `json:"KnowsPorts,omitempty"` // of a balancer: it reads edits with Node.Ports and Node.Public
+	Pools    []PoolList      `json:"Pools"`
+	Listings []roost.Listing `json:"Listed"`
+	// KnowsPorts is true if the balancer can read edits with Node.Ports and Node.Public.
+	KnowsPorts bool `json:"KnowsPorts,omitempty"`
 }
 
-// PoolList is a pool as one balancer's configuration has it.
+// PoolList is a pool as defined in one balancer's configuration.
 type PoolList struct {
 	ID     roost.PoolID `json:"ID"`
 	Intent roost.Intent `json:"Intent"`
 }
 
-// ownLists returns what this balancer's own configuration and sources list.
+// ownLists returns the Lists for this balancer's configuration and node sources.
 func (c *clusterState) ownLists(cfg *roost.Config, listings []roost.Listing) Lists {
 	l := Lists{KnowsPorts: true}
 	for i := range cfg.Pools {
@@ -35,7 +37,8 @@ func (c *clusterState) ownLists(cfg *roost.Config, listings []roost.Listing) Lis
 	return l
 }
 
-// checkPeers refuses a change that a balancer of an older version can't read. That one would take no later change either.
+// checkPeers rejects a change that a balancer running an older release cannot read. That balancer
+// would reject all later changes too.
 func (w *World) checkPeers(change roost.Change) error {
 	if add, ok := change.(roost.AddNode); !ok || len(add.Node.Ports) == 0 && add.Node.Public == "" {
 		return nil
@@ -48,8 +51,8 @@ func (w *World) checkPeers(change roost.Change) error {
 	return nil
 }
 
-// addPeerLists adds what other members list: their nodes, and the pools that this configuration lacks. What comes from here is
-// marked with this balancer's name, so that all balancers get the same result.
+// addPeerLists adds the nodes that other members list, and the pools that only they have. Local
+// entries are tagged with this balancer's name, so that all balancers compute the same result.
 func (c *clusterState) addPeerLists(cfg *roost.Config, listings []roost.Listing) (*roost.Config, []roost.Listing) {
 	if c.self.ID == "" {
 		return cfg, listings
@@ -103,7 +106,7 @@ func (c *clusterState) addPeerLists(cfg *roost.Config, listings []roost.Listing)
 	return &all, sources
 }
 
-// nodesFrom marks the nodes of a configuration with the balancer that has it.
+// nodesFrom returns a copy of nodes with their sources attributed to the given balancer.
 func nodesFrom(nodes []roost.Node, by roost.MemberID) []roost.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
@@ -115,7 +118,7 @@ func nodesFrom(nodes []roost.Node, by roost.MemberID) []roost.Node {
 	return nodes
 }
 
-// listingFrom marks a listing with the balancer that took it, unless it names another.
+// listingFrom attributes a listing to the given balancer, unless it already names a member.
 func listingFrom(l roost.Listing, by roost.MemberID) roost.Listing {
 	if l.Source.From == "" {
 		l.Source.From = by
@@ -123,11 +126,12 @@ func listingFrom(l roost.Listing, by roost.MemberID) roost.Listing {
 	return l
 }
 
-// SavedPeer is what another member listed when the previous process last heard it. Agents list nodes that no configuration has, and
-// a balancer serves before it hears them again.
+// SavedPeer holds the last lists that the previous process received from another member. They are
+// saved because agents list nodes that are in no configuration, and a balancer starts serving
+// before it reaches the agents again.
 type SavedPeer struct {
 	Member  roost.Member `json:"Member"`
-	Leaving bool         `json:"Leaves"` // as in State
+	Leaving bool         `json:"Leaves"` // see State.Leaving
 	Lists   Lists        `json:"Lists"`
 
 	Announced []roost.Announcement `json:"Announced,omitempty"`
@@ -142,8 +146,9 @@ func (w *World) peersToSave() (all []SavedPeer) {
 	return all
 }
 
-// restorePeers takes what others listed before this process began. It counts for as long as the lists of a member that falls
-// silent now: the others may have been off for as long as this one.
+// restorePeers restores the lists that the previous process saved. They expire as if their members
+// had become unreachable just now, because those members may have been down for as long as this
+// one.
 func (c *clusterState) restorePeers(now int64) {
 	for _, f := range c.savedPeers {
 		if f.Member.ID != c.self.ID {
@@ -155,7 +160,8 @@ func (c *clusterState) restorePeers(now int64) {
 	c.savedPeers = nil
 }
 
-// stillListed keeps of a saved list only the nodes in the table in force, which knows what came and went since.
+// stillListed filters a saved list down to the nodes in the current table, which reflects later
+// additions and removals.
 func (c *clusterState) stillListed(l *Lists) *Lists {
 	filter := func(pool roost.PoolID, nodes []roost.Node) (kept []roost.Node) {
 		known := map[roost.NodeID]roost.Node{}

@@ -13,71 +13,76 @@ import (
 )
 
 const (
-	// tickEvery is how often live counters are read. What requests meet becomes a verdict within 100 ms, for 30 to 70 µs of CPU
-	// per tick and 1,000 nodes.
+	// tickEvery is the interval at which live counters are read. Request outcomes affect a node's
+	// health within 100 ms, at a cost of 30 to 70 µs of CPU per tick per 1,000 nodes.
 	tickEvery      = loads.TickEvery
 	ticksPerCensus = 5
 
-	// inboxLen is how many events may wait. Most steps take less than a microsecond, and those that publish 1,000 nodes 0.2 ms,
-	// so the inbox fills only while a large table is built. There is room for two seconds at 500 probes per second. Further
-	// results are dropped and counted: the next probe says the same again.
+	// inboxLen is the length of the event queue. Most steps take under a microsecond, and
+	// publishing 1,000 nodes takes 0.2 ms, so the queue fills only while a large table is built. It
+	// holds two seconds of results at 500 probes per second. Further probe results are dropped and
+	// counted; the next probe replaces them.
 	inboxLen = 1024
 )
 
-// ErrEnded is returned by methods that wait for the loop, once Run has ended.
+// ErrEnded is returned by methods that wait for the loop once Run has returned.
 var ErrEnded = errors.New("control has ended")
 
-// Options are what a Loop is given.
+// Options configures a Loop.
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot] // where snapshots are published
-	Log      *slog.Logger                    // nil: discarded
-	Now      func() time.Time                // nil: time.Now
+	Log      *slog.Logger                    // nil discards the log
+	Now      func() time.Time                // nil means time.Now
 	Origin   Origin
-	Version  string // for Status
+	Version  string // reported by Status
 
-	// The functions below are called by the goroutine of Run, and must not block. Each may be nil.
+	// The callbacks below run on the goroutine of Run and must not block. Each may be nil.
 
 	// Targets and Urge give work to the prober.
 	Targets func([]roost.Target)
 	Urge    func(roost.PoolID, roost.NodeID)
-	// Keep stores a manifest that is in force now, and its new tables. The next process begins with them, so that a restart moves
-	// no key. Edits and listings must then come before the first configuration.
+	// Keep stores the manifest now in effect and its new tables. The next process starts from them,
+	// so that a restart moves no keys. That process must supply edits and listings before its first
+	// configuration.
 	Keep func(*roost.Manifest, []*roost.Table)
-	// Tell, ReportLoad, Fetch and Propose reach other balancers and the store, as the actions of these names say.
+	// Tell, ReportLoad, Fetch and Propose perform the actions of the same names, which communicate
+	// with peers and the store.
 	Tell       func(say any)
 	ReportLoad func(loads.Report)
 	Fetch      func(from roost.MemberID)
 	Propose    func(*roost.Manifest, []*roost.Table)
-	// Listeners gets the listeners of the next snapshot before it is published, if they changed.
+	// Listeners receives the listeners of the next snapshot before it is published, if they have
+	// changed.
 	Listeners func([]roost.ListenerView)
-	// Announced gets all that members announce, when it changes. What was saved comes with the first event.
+	// Announced receives all members' announcements whenever they change. Saved announcements are
+	// delivered with the first event.
 	Announced func([]roost.Announcer)
 	// Published is called after each new snapshot.
 	Published func()
-	// Condition is called with every tick.
+	// Condition is called on every tick.
 	Condition func() Condition
-	// Census is called twice a second, for the event Counted.
+	// Census is called twice a second to produce a Counted event.
 	Census func() []roost.Census
 }
 
-// Loop drives a World. Make one with New and run it once.
+// Loop drives a World. Create it with New and call Run once.
 type Loop struct {
 	opts    Options
 	start   time.Time
 	inbox   chan message
 	done    chan struct{} // closed when Run has returned
 	facts   atomic.Pointer[Facts]
-	dropped atomic.Uint64 // probe results that found the inbox full
+	dropped atomic.Uint64 // probe results dropped because the inbox was full
 }
 
-// message is an event, or a look at the world, and where to send the outcome if someone waits for it.
+// message is an event or a read of the World, with an optional channel for the result.
 type message struct {
 	event  Event
-	read   func(*World) // instead of an event; it causes no action
+	read   func(*World) // set instead of event; produces no actions
 	answer chan<- error
 }
 
-// New makes a Loop without configuration.
+// New returns a Loop that has no configuration yet.
 func New(o Options) *Loop {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -88,7 +93,7 @@ func New(o Options) *Loop {
 	return &Loop{opts: o, start: o.Now(), inbox: make(chan message, inboxLen), done: make(chan struct{})}
 }
 
-// Run owns the world until ctx ends; then it returns nil.
+// Run owns the World and processes events until ctx is done. It always returns nil.
 func (l *Loop) Run(ctx context.Context) error {
 	defer close(l.done)
 	w := NewWorld(l.opts.Origin)
@@ -126,24 +131,27 @@ func (l *Loop) Run(ctx context.Context) error {
 	}
 }
 
-// Configure applies cfg, which must not change afterwards, and returns once the snapshot was published. On an error
-// everything stands as before; but if ctx ended first, cfg may still be applied. What is listed comes into force with it, as by List.
+// Configure applies cfg and listed together, and returns once the snapshot is published. The caller
+// must not modify cfg afterwards. On error nothing has changed, except that cfg may still be
+// applied if the error is that ctx is done.
 func (l *Loop) Configure(ctx context.Context, cfg *roost.Config, listed ...roost.Listing) error {
 	return l.Handle(ctx, ConfiguredAndListed{Configured{cfg}, listed})
 }
 
-// Edit takes e in place of the edits before, as Configure does. Before the first configuration they are kept for it.
+// Edit replaces the operator edits and, like Configure, waits for the snapshot. Edits that arrive
+// before the first configuration are applied with it.
 func (l *Loop) Edit(ctx context.Context, e *roost.Edits) error { return l.Handle(ctx, Edited{e}) }
 
-// List takes what a source lists in a pool in place of what it listed there before, as Edit does.
+// List replaces a node source's listing for one pool. It otherwise behaves like Edit.
 func (l *Loop) List(ctx context.Context, listing roost.Listing) error {
 	return l.Handle(ctx, Listed{listing})
 }
 
-// Handle hands over an event and waits for the end of its step.
+// Handle submits an event and waits until it has been processed.
 func (l *Loop) Handle(ctx context.Context, e Event) error { return l.await(ctx, message{event: e}) }
 
-// ClusterConfig returns the configuration with the pools that only other balancers have, and what sources list on all of them.
+// ClusterConfig returns the configuration extended by the pools that only other balancers have, and
+// the listings of all members.
 func (l *Loop) ClusterConfig(ctx context.Context) (*roost.Config, []roost.Listing, error) {
 	type found struct {
 		cfg      *roost.Config
@@ -156,23 +164,26 @@ func (l *Loop) ClusterConfig(ctx context.Context) (*roost.Config, []roost.Listin
 	return f.cfg, f.listings, err
 }
 
-// SavedPeers returns what other members list now, for the next process.
+// SavedPeers returns the other members' current lists, to be saved for the next process.
 func (l *Loop) SavedPeers(ctx context.Context) ([]SavedPeer, error) {
 	return read(ctx, l, (*World).peersToSave)
 }
 
 // CheckPeers returns a *roost.ChangeError if another balancer could not read a change.
 func (l *Loop) CheckPeers(ctx context.Context, c roost.Change) error {
-	refusal, _ := read(ctx, l, func(w *World) error { return w.checkPeers(c) }) // an end shows when the change is made
+	// If the loop has ended, applying the change will report that.
+	refusal, _ := read(ctx, l, func(w *World) error { return w.checkPeers(c) })
 	return refusal
 }
 
-// InForce reports whether the table in force has what a change asked for. Where another balancer leads, that takes a moment.
+// InForce reports whether the table in effect reflects a change. That takes a moment if another
+// balancer is the leader.
 func (l *Loop) InForce(ctx context.Context, c roost.Change) (bool, error) {
 	return read(ctx, l, func(w *World) bool { return w.inForce(c) })
 }
 
-// read returns what f finds in the world. When ctx ends first, f may still run, and nobody gets its result.
+// read runs f on the loop's goroutine and returns its result. If ctx is done first, f may still
+// run, but its result is discarded.
 func read[T any](ctx context.Context, l *Loop, f func(*World) T) (found T, err error) {
 	result := make(chan T, 1)
 	if err := l.await(ctx, message{read: func(w *World) { result <- f(w) }}); err != nil {
@@ -181,7 +192,7 @@ func read[T any](ctx context.Context, l *Loop, f func(*World) T) (found T, err e
 	return <-result, nil
 }
 
-// await hands over a message and waits for its outcome.
+// await submits a message and waits for its result.
 func (l *Loop) await(ctx context.Context, m message) error {
 	answer := make(chan error, 1)
 	m.answer = answer
@@ -200,14 +211,15 @@ func (l *Loop) await(ctx context.Context, m message) error {
 	case <-l.done:
 	}
 	select {
-	case err := <-answer: // the last thing that Run did
+	case err := <-answer: // Run may have replied just before returning
 		return err
 	default:
 		return ErrEnded
 	}
 }
 
-// Probed takes a probe's result. It never blocks; with the inbox full the result is dropped and counted.
+// Probed submits a probe result without blocking. If the inbox is full, the result is dropped and
+// counted.
 func (l *Loop) Probed(r roost.ProbeResult) {
 	select {
 	case l.inbox <- message{event: Probed{r}}:
@@ -216,8 +228,8 @@ func (l *Loop) Probed(r roost.ProbeResult) {
 	}
 }
 
-// Status returns the state of this moment, from any goroutine and without waiting for the loop. Started, Ready, Draining, and the
-// addresses that listeners really have, are the caller's to fill in.
+// Status returns the current status. It is safe for concurrent use and does not wait for the loop.
+// The caller must fill in Started, Ready, Draining and the listeners' bound addresses.
 func (l *Loop) Status() roost.Status {
 	s := roost.Status{Listeners: []roost.ListenerStatus{}, Pools: []roost.PoolStatus{}}
 	if f := l.facts.Load(); f != nil {
@@ -227,19 +239,19 @@ func (l *Loop) Status() roost.Status {
 	return s
 }
 
-// Yields reports whether another balancer had this one's name first, so that this one must not lead. It may be called from any
-// goroutine.
+// Yields reports whether this balancer must not lead because another balancer had its name first.
+// It is safe for concurrent use.
 func (l *Loop) Yields() bool {
 	f := l.facts.Load()
 	return f != nil && f.yields
 }
 
-// now is the Unix time at the start plus what the monotonic clock measured since: it never goes back.
+// now returns the Unix start time plus the monotonic time elapsed since, so it never decreases.
 func (l *Loop) now() int64 {
 	return l.start.UnixNano() + l.opts.Now().Sub(l.start).Nanoseconds()
 }
 
-// perform does what the world decided. The error is that of a refused event.
+// perform carries out the actions of one step. It returns an error if the event was refused.
 func (l *Loop) perform(actions []Action) (err error) {
 	for _, a := range actions {
 		switch a := a.(type) {

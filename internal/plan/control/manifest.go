@@ -10,31 +10,35 @@ import (
 	"roost"
 )
 
-// How a table comes into force. The functions run in this order:
+// A table takes effect in these steps:
 //
-//	rebuild            configuration, edits, listings or members have changed
-//	planTables         the leader builds tables; the others take those in force
-//	installOrPropose   the leader installs its tables, or proposes them to the shared store
-//	receive            a manifest comes from another balancer or from the store
-//	install            it is in force here, and rebuild goes on to publish it
-//	keepManifest       it is stored for the next process
+//	rebuild           the configuration, edits, listings or members have changed
+//	planTables        the leader builds tables; the others use the current ones
+//	installOrPropose  the leader installs its tables or proposes them to the shared store
+//	receive           a manifest arrives from another balancer or from the store
+//	install           the manifest takes effect here, and rebuild publishes it
+//	keepManifest      the manifest is stored for the next process
 //
-// While a shared store is away nobody leads and tables stay as they are. Nodes that die or return need none: see deaths.go. Without
-// a shared store, tables are in force before they are stored. So a full disk refuses changes, and stops nothing else.
+// While a shared store is unavailable, there is no leader and tables do not change. Node failures
+// and recoveries need no new table; see deaths.go. Without a shared store, tables take effect
+// before they are stored, so a full disk blocks operators' changes but nothing else.
 
 const (
-	// fetchRetry is how long a peer may take to answer with its tables before the next one is asked, or the same one again. On
-	// one network an answer takes 10 ms. A lost packet is repeated after 200 ms, or after a second if it was to open the
-	// connection. The wait doubles five times, for large tables and slow networks.
+	// fetchRetry is the initial wait for a peer's tables before the fetch is retried, with the next
+	// peer if there is one. On a local network a fetch takes 10 ms. A lost packet is retransmitted
+	// after 200 ms, or after a second if it is a SYN. The wait doubles up to five times, to allow
+	// for large tables and slow networks.
 	fetchRetry = 100 * time.Millisecond
-	// proposeRetry is how long a leader waits after the store did not take a proposal.
+	// proposeRetry is the leader's backoff after a failed proposal.
 	proposeRetry = 2 * time.Second
-	// maxUnusedTables bounds the tables that are kept of pools that no configuration has any more, in case the pools return.
+	// maxUnusedTables is the maximum number of tables kept for pools that are no longer configured,
+	// in case the pools return.
 	maxUnusedTables = 256
 )
 
-// installOrPropose puts the planned tables in force, if this balancer leads and they differ from those that are. With a shared
-// store it only proposes them. They come back through receive once the store has them.
+// installOrPropose installs the planned tables if this balancer leads and they differ from the
+// current ones. With a shared store it only proposes them, and they arrive through receive once the
+// store has accepted them.
 func (w *World) installOrPropose(now int64, plans map[roost.PoolID]*plan) {
 	w.plans = plans
 	c := &w.cluster
@@ -56,11 +60,11 @@ func (w *World) installOrPropose(now int64, plans map[roost.PoolID]*plan) {
 	for id, t := range tables {
 		if current := c.tables[id]; current != nil && current.Digest == t.Digest {
 			if tables[id] = current; c.storeBehind() {
-				changed = append(changed, current) // the store may not have it any more
+				changed = append(changed, current) // the store may have lost it
 			}
 			continue
 		}
-		stamped := *t // a copy: until somebody leads, t itself is served
+		stamped := *t // copy, since t itself may be in use from before there was a leader
 		stamped.Epoch = m.Epoch
 		tables[id] = &stamped
 		changed = append(changed, &stamped)
@@ -73,8 +77,9 @@ func (w *World) installOrPropose(now int64, plans map[roost.PoolID]*plan) {
 	w.install(m, tables)
 }
 
-// nextManifest returns the manifest that follows the one in force, or nil when neither tables nor voters have changed. Whoever
-// takes the store's lease makes a new one in any case: its epoch tells the others who leads.
+// nextManifest returns the successor of the current manifest, or nil if neither tables nor voters
+// have changed. A new holder of the store's lease always creates a manifest, because its epoch
+// identifies the leader to the others.
 func (c *clusterState) nextManifest(now int64, tables map[roost.PoolID]*roost.Table) *roost.Manifest {
 	prev := c.manifest
 	if prev == nil {
@@ -89,7 +94,7 @@ func (c *clusterState) nextManifest(now int64, tables map[roost.PoolID]*roost.Ta
 	case c.hasStore():
 		m.Voters, _ = c.nextVoters(now, prev.Voters)
 		newTerm = m.Epoch.Term != c.leaseTerm
-	case c.self.ID == "": // alone: nobody votes
+	case c.self.ID == "": // a standalone balancer has no voters
 		m.Voters, m.Silent = nil, nil
 	case c.majorityConfirmed():
 		m.Voters, m.Silent = c.nextVoters(now, prev.Voters)
@@ -102,7 +107,9 @@ func (c *clusterState) nextManifest(now int64, tables map[roost.PoolID]*roost.Ta
 	if newTerm {
 		m.Epoch.Term, m.Epoch.Seq = c.maxTerm+1, 0
 		if c.manifest == nil {
-			m.Epoch.Term = c.maxTerm + uint64(max(1, len(m.Voters))) // a balancer that begins alone, without a manifest, gives way to those that were together
+			// Start at a higher term with more voters, so that a balancer that started alone gives
+			// way to a group that started together.
+			m.Epoch.Term = c.maxTerm + uint64(max(1, len(m.Voters)))
 		}
 		if c.leaseTerm != 0 {
 			m.Epoch.Term = c.leaseTerm
@@ -113,8 +120,8 @@ func (c *clusterState) nextManifest(now int64, tables map[roost.PoolID]*roost.Ta
 	return m
 }
 
-// unusedTables returns the tables in force of pools that no configuration has now, the latest ones if there are many. They stay
-// in case the pools return.
+// unusedTables returns the current tables of pools that are no longer configured, limited to the
+// newest maxUnusedTables. They are kept in case the pools return.
 func (c *clusterState) unusedTables(plan map[roost.PoolID]*roost.Table) []*roost.Table {
 	var left []*roost.Table
 	for id, t := range c.tables {
@@ -128,8 +135,8 @@ func (c *clusterState) unusedTables(plan map[roost.PoolID]*roost.Table) []*roost
 	return left[:min(len(left), maxUnusedTables)]
 }
 
-// proposalFailed drops a proposal that the store did not take. The next one is made after proposeRetry, if this balancer still
-// leads.
+// proposalFailed drops a failed proposal. If this balancer still leads, it proposes again after
+// proposeRetry.
 func (w *World) proposalFailed(now int64, e roost.Epoch) {
 	c := &w.cluster
 	if c.proposed != nil && c.proposed.Epoch == e {
@@ -138,12 +145,13 @@ func (w *World) proposalFailed(now int64, e roost.Epoch) {
 	}
 }
 
-// storeBehind reports whether the store's manifest is older than the one in force: a backup was restored.
+// storeBehind reports whether the store's manifest is older than the one in effect, which means
+// that a backup was restored.
 func (c *clusterState) storeBehind() bool {
 	return c.leaseTerm != 0 && c.storeEpoch.Compare(c.epoch()) < 0
 }
 
-// epoch returns the epoch of the manifest in force, or zero.
+// epoch returns the epoch of the manifest in effect, or zero if there is none.
 func (c *clusterState) epoch() roost.Epoch {
 	if c.manifest == nil {
 		return roost.Epoch{}
@@ -151,7 +159,7 @@ func (c *clusterState) epoch() roost.Epoch {
 	return c.manifest.Epoch
 }
 
-// newerPeers returns the balancers with the latest manifest, if it is later than the one in force here.
+// newerPeers returns the balancers that have the newest manifest, if it is newer than ours.
 func (c *clusterState) newerPeers() (newest []*peer) {
 	at := c.epoch()
 	for _, id := range c.balancers {
@@ -168,7 +176,8 @@ func (c *clusterState) newerPeers() (newest []*peer) {
 	return newest
 }
 
-// fetchNewer asks a balancer that has a later manifest for its tables, and the next one when no answer comes.
+// fetchNewer fetches the tables from a balancer with a newer manifest, and tries the next such
+// balancer after a timeout.
 func (w *World) fetchNewer(now int64) {
 	c := &w.cluster
 	newer := c.newerPeers()
@@ -184,7 +193,8 @@ func (w *World) fetchNewer(now int64) {
 	c.setTimer(c.nextFetch)
 }
 
-// receive takes a manifest that is in force at another balancer or in the store. The later manifest wins as a whole.
+// receive handles a manifest from another balancer or from the store. The newer manifest wins as a
+// whole.
 func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
 	c := &w.cluster
 	if c.proposed != nil && m.Epoch == c.proposed.Epoch {
@@ -209,7 +219,7 @@ func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
 		}
 	}
 	if len(all) != len(m.Tables) {
-		// The tables in force here have changed since it was asked for. It is asked for again.
+		// The local tables changed after the fetch was sent. The fetch will be retried.
 		w.log(slog.LevelDebug, "a manifest came without all its tables, and is left", slog.String("epoch", m.Epoch.String()))
 		return
 	}
@@ -219,14 +229,14 @@ func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
 	w.fetchNewer(now)
 }
 
-// install puts m in force here.
+// install puts m into effect on this balancer.
 func (w *World) install(m *roost.Manifest, tables map[roost.PoolID]*roost.Table) {
 	c := &w.cluster
 	if c.manifest != nil {
 		for _, id := range c.manifest.Voters {
 			if p := c.peers[id]; !slices.Contains(m.Voters, id) && (p == nil || !p.heard) {
 				delete(c.peers, id)
-				c.timer = 0 // it is struck off, and its lists do not count any more
+				c.timer = 0 // the voter was removed, so rebuild without its lists
 			}
 		}
 	}
@@ -234,7 +244,8 @@ func (w *World) install(m *roost.Manifest, tables map[roost.PoolID]*roost.Table)
 	c.strict = c.hasStrictOwners()
 }
 
-// keepManifest has the manifest in force stored, if this step installed one. Of two in one step only the last is stored.
+// keepManifest emits a Keep action if this step installed a manifest. If the step installed
+// several, only the last is stored.
 func (w *World) keepManifest() {
 	c := &w.cluster
 	if c.manifest == c.lastKept {

@@ -11,69 +11,69 @@ import (
 	"roost/internal/plan/moves"
 )
 
-// State is what a balancer tells its peers about itself.
+// State is the message in which a balancer reports its own state to its peers.
 type State struct {
-	Epoch   roost.Epoch   `json:"Epoch"`  // of the manifest in force there
-	Store   roost.StoreID `json:"Store"`  // whose lease decides who leads; zero: they share none
-	Rev     uint64        `json:"Rev"`    // of the edits in that store: whoever has an earlier one reads them at once
-	Edits   roost.Digest  `json:"Edits"`  // of its edits, where balancers share no store
-	Leaving bool          `json:"Leaves"` // it will not return when it falls silent
+	Epoch   roost.Epoch   `json:"Epoch"`  // epoch of its current manifest
+	Store   roost.StoreID `json:"Store"`  // ID of the shared store; zero if there is none
+	Rev     uint64        `json:"Rev"`    // revision of the edits in Store; peers that lag reload at once
+	Edits   roost.Digest  `json:"Edits"`  // digest of its edits, if there is no shared store
+	Leaving bool          `json:"Leaves"` // it will not return after it shuts down
 	Condition
-	Config        string `json:"Config"`          // short digest of its routes and pools, for people
-	UnheardVoters uint64 `json:"Misses"`          // hash of the voters that it does not hear; 0: it hears all
-	Lease         bool   `json:"Lease,omitempty"` // it holds that of the store
+	Config        string `json:"Config"`          // short digest of its routes and pools, for display
+	UnheardVoters uint64 `json:"Misses"`          // hash of the voters that it cannot reach; 0 if none
+	Lease         bool   `json:"Lease,omitempty"` // it holds the store's lease
 }
 
-// syncTimeout is how long a leader waits for the nodes and edits of a balancer that it has just begun to hear. A leader that does
-// not know all nodes would move keys twice.
+// syncTimeout is how long a leader waits for the nodes and edits of a balancer that has just become
+// reachable. Building tables before all nodes are known would move keys twice.
 const syncTimeout = 5 * time.Second
 
-// clusterState is what a World knows of the other members, and what is agreed with them.
+// clusterState holds a World's view of the other members and the state agreed with them.
 type clusterState struct {
 	self      roost.Member
-	store     roost.StoreID // whose lease decides who leads; zero: they share none
+	store     roost.StoreID // ID of the shared store; zero if there is none
 	peers     map[roost.MemberID]*peer
-	balancers []roost.MemberID // those that are heard now, this one included, in order
+	balancers []roost.MemberID // reachable balancers including this one, sorted
 
-	manifest   *roost.Manifest               // in force; nil: none yet
-	tables     map[roost.PoolID]*roost.Table // those that it names
-	strict     bool                          // one of them has strict owners; known from the first install on
-	lastKept   *roost.Manifest               // the last one to be stored
-	maxTerm    uint64                        // the highest seen anywhere
-	leaseTerm  uint64                        // of the store's lease while this balancer holds it; 0: it does not
-	storeEpoch roost.Epoch                   // of the manifest in the store; only the holder of the lease knows it
-	proposed   *roost.Manifest               // on its way into the store
-	fetches    int                           // how often peers were asked for a later manifest since one came
+	manifest   *roost.Manifest               // manifest in effect; nil if there is none yet
+	tables     map[roost.PoolID]*roost.Table // the tables of manifest
+	strict     bool                          // some table has strict owners; set by install
+	lastKept   *roost.Manifest               // last manifest stored
+	maxTerm    uint64                        // highest term seen on any balancer
+	leaseTerm  uint64                        // term of the lease that we hold; 0 if none
+	storeEpoch roost.Epoch                   // epoch in the store; valid only for the lease holder
+	proposed   *roost.Manifest               // pending proposal to the store
+	fetches    int                           // fetch attempts since the last manifest arrived
 	nextFetch  int64
 
-	lastState   State // sent to peers last, once stateSent
+	lastState   State // last State sent to peers; valid if stateSent
 	stateSent   bool
-	leaving     bool // as State.Leaves
+	leaving     bool // see State.Leaving
 	condition   Condition
-	editsDigest roost.Digest      // as State.Edits
+	editsDigest roost.Digest      // see State.Edits
 	suspects    map[nodeKey]int64 // nodes that some balancer cannot reach, and since when
-	timer       int64             // when runTimers has something to do
-	calmAt      int64             // when a split that has healed counts as over
-	isolatedAt  int64             // when this balancer last heard nobody
-	hasSeeds    bool              // as in Origin
+	timer       int64             // next deadline for runTimers
+	calmAt      int64             // end of the settling time after a partition heals
+	isolatedAt  int64             // when this balancer last had no reachable peer
+	hasSeeds    bool              // see Origin.HasSeeds
 	wantsStrict bool              // the configuration has a pool with strict owners
-	savedPeers  []SavedPeer       // until the first step
+	savedPeers  []SavedPeer       // restored in the first step
 }
 
-// peer is what is known of one member, this one included.
+// peer holds the state of one member, which may be this balancer.
 type peer struct {
 	member     roost.Member
 	heard      bool
-	since      int64 // when it was first heard, or fell silent
-	forgotten  bool  // an operator said that it will not return
+	since      int64 // when it last became reachable or unreachable
+	forgotten  bool  // an operator has removed it permanently
 	state      State
-	lists      *Lists // nil: none came
-	listsSaved bool   // the lists come from disk; the peer has not sent them to this process yet
+	lists      *Lists // nil if none were received
+	listsSaved bool   // lists were restored from disk, not received by this process
 	reports    map[nodeKey]NodeReport
-	lost       roost.Incarnation // the process that fell silent last
+	lost       roost.Incarnation // the incarnation that last became unreachable
 	groups     Groups
-	histories  []moves.History      // that no planner has taken yet; this balancer's own are from the process before
-	memory     []roost.MemoryReport // of an agent's nodes
+	histories  []moves.History      // not yet given to a planner; our own come from the previous process
+	memory     []roost.MemoryReport // memory use of an agent's nodes
 
 	announced   []roost.Announcement
 	announcedBy roost.Incarnation
@@ -95,7 +95,7 @@ func newClusterState(o Origin) clusterState {
 	return c
 }
 
-// updateMembers records which members gossip hears now.
+// updateMembers records which members are reachable by gossip.
 func (w *World) updateMembers(now int64, members []roost.Member) {
 	c := &w.cluster
 	c.noteIsolation(now)
@@ -108,11 +108,11 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 			c.peers[m.ID] = p
 		}
 		if p.member.Incarnation != m.Incarnation {
-			// It was restarted. Its lists count until it sends new ones.
+			// The member restarted. Its old lists stay in effect until it sends new ones.
 			p.state, p.reports, p.since, p.forgotten = State{}, nil, now, false
 			p.groups, p.memory = Groups{}, nil
 			for id, q := range c.peers {
-				if q != p && q.member.Incarnation == m.Incarnation { // it had another name while two had this one
+				if q != p && q.member.Incarnation == m.Incarnation { // it had another name during a name conflict
 					p.state, p.reports, p.lists, p.listsSaved = q.state, q.reports, q.lists, q.listsSaved
 					p.announced, p.announcedBy = q.announced, q.announcedBy
 					p.groups, p.memory = q.groups, q.memory
@@ -143,12 +143,13 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 			c.balancers = append(c.balancers, id)
 		}
 	}
-	w.fetchNewer(now) // what a peer said before it was heard counts now
+	w.fetchNewer(now) // state received before a peer was reachable counts now
 	w.recheckNodes(now, func(nodeKey) bool { return true })
 	w.rebuildSame(now)
 }
 
-// updatePeer records what a peer says of itself. It may come before gossip lists the peer, and counts from then on.
+// updatePeer records a message from a peer. The message may arrive before gossip lists the peer, in
+// which case it takes effect later.
 func (w *World) updatePeer(now int64, e PeerMessage) {
 	c := &w.cluster
 	if e.From.ID == c.self.ID {
@@ -164,7 +165,7 @@ func (w *World) updatePeer(now int64, e PeerMessage) {
 		p.groups, p.memory = Groups{}, nil
 	}
 	if p.member.Incarnation != e.From.Incarnation {
-		return // of the process before
+		return // stale message from the peer's previous process
 	}
 	switch say := e.Body.(type) {
 	case State:
@@ -186,25 +187,26 @@ func (w *World) updatePeer(now int64, e PeerMessage) {
 	}
 }
 
-// updateState takes a peer's state, and rebuilds the tables if another balancer may lead by it.
+// updateState records a peer's State, and rebuilds the tables if the change may affect which
+// balancer leads.
 func (w *World) updateState(now int64, p *peer, s State) {
 	c := &w.cluster
 	prev, confirmed := p.state, c.majorityConfirmed()
 	p.state, w.facts = s, nil
 	if p.member.Roles&roost.Balancer == 0 {
-		w.reportAnnouncers(now) // an agent only says that it leaves
+		w.reportAnnouncers(now) // an agent's State only signals that it is leaving
 		return
 	}
 	if s.Store != c.store {
 		if prev == (State{}) || prev.Store != s.Store {
 			w.log(slog.LevelError, "balancers of one cluster must share one store: no tables are taken from this one", slog.String("member", string(p.member.ID)))
-			w.rebuildSame(now) // this balancer probes what the other one did
+			w.rebuildSame(now) // take over the probes assigned to that peer
 		}
 		return
 	}
 	c.maxTerm = max(c.maxTerm, s.Epoch.Term)
 	if s.Draining != prev.Draining {
-		w.recheckNodes(now, c.isSuspect) // some may be reached through it
+		w.recheckNodes(now, c.isSuspect) // some suspects may be relayed through this peer
 	}
 	w.fetchNewer(now)
 	synced := s.Edits != prev.Edits && now-p.since < int64(syncTimeout)
@@ -213,7 +215,8 @@ func (w *World) updateState(now int64, p *peer, s State) {
 	}
 }
 
-// forgetMember records an operator's word that a balancer will not return. One that is heard has to be ended first.
+// forgetMember removes a balancer permanently at an operator's request. It refuses if the balancer
+// is still reachable.
 func (w *World) forgetMember(now int64, id roost.MemberID) {
 	c := &w.cluster
 	p := c.peers[id]
@@ -233,28 +236,33 @@ func (w *World) forgetMember(now int64, id roost.MemberID) {
 	w.rebuildSame(now)
 }
 
-// willNotReturn reports whether a silent member is gone for good: an operator said so, or the member itself before it ended.
+// willNotReturn reports whether an unreachable member is gone for good, because an operator removed
+// it or it announced so before exiting.
 func (c *clusterState) willNotReturn(id roost.MemberID) bool {
 	p := c.peers[id]
 	return p != nil && !p.heard && (p.forgotten || p.state.Leaving)
 }
 
-// knownMembers returns the members whose lists count: those that are heard, and those that may come back.
+// knownMembers returns the members whose lists count: those that are reachable and those that may
+// return.
 func (c *clusterState) knownMembers() []roost.MemberID {
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(c.peers)), c.willNotReturn)
 	slices.Sort(ids)
 	return ids
 }
 
-// tellPeers sends what has changed since peers were last told. The first report about a node goes out at once, and further ones
-// with the next tick: when a thousand nodes fail, that makes a few messages, and not a thousand.
+// tellPeers publishes the messages that have changed since they were last sent. The first node
+// report is sent immediately and further ones with the next tick, so that a thousand node failures
+// cause only a few messages.
 func (w *World) tellPeers(now int64, tick bool) {
 	c := &w.cluster
 	if c.self.ID == "" {
 		return
 	}
 	s := State{Epoch: c.epoch(), Store: c.store, Edits: c.editsDigest, Leaving: c.leaving, Condition: c.condition, UnheardVoters: c.unheardVoters()}
-	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID) // so that versions which do not know of shared names pass it over, too
+	// Report ReadOnly when yielding, so that releases without support for duplicate names also skip
+	// this balancer as leader.
+	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID)
 	s.Lease = c.leaseTerm != 0 && c.strict
 	if w.cfg != nil {
 		s.Config = w.cfg.Service.String()
@@ -264,7 +272,7 @@ func (w *World) tellPeers(now int64, tick bool) {
 	}
 	if s != c.lastState || !c.stateSent {
 		c.lastState, c.stateSent = s, true
-		w.do(Tell{s}) // even before there is a configuration: peers wait for it
+		w.do(Tell{s}) // even without a configuration, since peers wait for it
 	}
 	if w.cfg == nil {
 		return
@@ -284,10 +292,11 @@ func (w *World) tellPeers(now int64, tick bool) {
 	}
 }
 
-// setTimer has runTimers look again at t. Others may have it look earlier.
+// setTimer schedules runTimers for time t, unless it is already due earlier.
 func (c *clusterState) setTimer(t int64) { c.timer = min(c.timer, t) }
 
-// runTimers does what only time brings about, such as giving up a member that has been silent for long.
+// runTimers handles expired timeouts, such as dropping a member that has been unreachable for too
+// long.
 func (w *World) runTimers(now int64) {
 	c := &w.cluster
 	if now < c.timer {
@@ -299,7 +308,7 @@ func (w *World) runTimers(now int64) {
 		switch gone := c.givenUpAt(id); {
 		case p.heard:
 		case now < gone:
-			c.setTimer(gone) // the timer was for something else
+			c.setTimer(gone) // not expired yet
 		case c.manifest == nil || !slices.Contains(c.manifest.Voters, id):
 			delete(c.peers, id)
 		}

@@ -12,27 +12,28 @@ import (
 	"roost/internal/plan/place"
 )
 
-// How groups of long connections move. The table alone says where they belong, and engines move those that are elsewhere. So to set the
-// pace, the leader changes the table in small steps.
+// This file moves groups of long connections. The table alone determines where a group belongs, and
+// the engine moves connections that are elsewhere. The leader therefore controls the pace by
+// changing the table in small steps.
 //
-//	keepDraining, keepGroups   a new table leaves groups where they are (tables.go)
-//	moveGroups                 twice a second, for each pool:
-//	observeGroups              add up what balancers have counted (groups.go)
-//	followRebalance            learn of a rebalance, or start one
-//	takeStep                   the leader makes the next table
-//	pace                       engines follow it when all balancers have it (pace.go)
+//	keepDraining, keepGroups  a new table leaves groups in place (tables.go)
+//	moveGroups                twice a second, for each pool:
+//	  observeGroups           sum the balancers' connection counts (groups.go)
+//	  followRebalance         adopt a peer's rebalance state, or start a rebalance
+//	  takeStep                the leader builds the next table
+//	pace                      engines follow it once all balancers have it (pace.go)
 
-// mover is what control knows of the groups of one pool.
+// mover holds the control state for the groups of one pool.
 type mover struct {
 	moves.Planner
 	rebalance Rebalance
-	checkedAt int64        // whether nodes are uneven
-	pausedAt  int64        // when moves last were
-	next      *roost.Table // of the step that is being taken
+	checkedAt int64        // time of the last check for uneven nodes
+	pausedAt  int64        // when moves were last paused
+	next      *roost.Table // table of the step in progress
 	status    *roost.MovesStatus
-	counts    []roost.Census // of each balancer
+	counts    []roost.Census // census of each balancer
 	sum       roost.Census
-	raw       bool // as moves.Pool.Raw
+	raw       bool // see moves.Pool.Raw
 	recent    recentUse
 }
 
@@ -46,7 +47,7 @@ func (w *World) moveGroups(now int64) {
 	if now < w.nextStep {
 		return
 	}
-	w.nextStep = now + int64(moves.StepEvery-tickEvery/2) // ticks come a little early or late
+	w.nextStep = now + int64(moves.StepEvery-tickEvery/2) // allow for tick jitter
 	changed := false
 	for _, p := range w.pools {
 		if p.mover != nil {
@@ -68,7 +69,8 @@ func (w *World) moveGroups(now int64) {
 	w.tellGroups(now)
 }
 
-// observeGroups shows the planner the pool as it is under t, which p need not use yet.
+// observeGroups passes the pool's state under table t to the planner. t need not be p's current
+// table yet.
 func (w *World) observeGroups(now int64, p *pool, t *roost.Table) roost.Census {
 	w.collectUse(now, p)
 	in := w.groupsUnder(p, p.mover, t)
@@ -78,7 +80,7 @@ func (w *World) observeGroups(now int64, p *pool, t *roost.Table) roost.Census {
 	return in.Census
 }
 
-// groupsUnder returns what m is to observe.
+// groupsUnder returns the planner's input for pool p under table t.
 func (w *World) groupsUnder(p *pool, m *mover, t *roost.Table) moves.Pool {
 	in := moves.Pool{Table: t, Nodes: make([]moves.Node, len(t.Roster)), Dead: &roost.Liveness{Dead: make([]uint64, (len(t.Roster)+63)/64)},
 		Census: w.sumCensus(p.conf.ID, m), Settings: p.conf.Settings.Moves, Raw: m.raw}
@@ -106,7 +108,7 @@ func (w *World) followRebalance(now int64, p *pool) {
 		}
 	}
 	if now < w.cluster.calmAt || !w.decidesForAll() {
-		return // not all connections are counted
+		return // the census may be incomplete
 	}
 	cause := ""
 	if every := p.conf.Settings.Moves.Every; every > 0 && now-m.checkedAt >= int64(every) {
@@ -122,12 +124,13 @@ func (w *World) followRebalance(now int64, p *pool) {
 	}
 }
 
-// decidesForAll reports whether what this side of a split decides will stand.
+// decidesForAll reports whether the decisions of this side of a partition will prevail.
 func (w *World) decidesForAll() bool {
 	return w.cluster.self.ID == "" || w.cluster.hasStore() || w.cluster.hasMajority()
 }
 
-// operatorRevs is what an operator's word adds to Rebalance.Rev: it beats what balancers decide before they hear of it.
+// operatorRevs is added to Rebalance.Rev for an operator's request, so that the request wins over
+// concurrent automatic changes on other balancers.
 const operatorRevs = 1 << 16
 
 func (w *World) askRebalance(now int64, e RebalanceAsked) {
@@ -158,14 +161,15 @@ func (w *World) setRebalance(p *pool, to RebalanceState, cause string) {
 	w.log(slog.LevelInfo, "rebalance is "+to.String(), slog.String("pool", string(p.conf.ID)), slog.String("cause", cause))
 }
 
-// takeStep reports whether the pool needs a new table.
+// takeStep plans the next step if this balancer leads, and reports whether the pool needs a new
+// table.
 func (w *World) takeStep(now int64, p *pool) bool {
 	c, m := &w.cluster, p.mover
 	if !c.leads(now) || c.proposed != nil || c.tables[p.conf.ID] != p.table || now < w.censusBy {
 		return false
 	}
 	step, even := m.Keep(p.table), false
-	if now-m.pausedAt >= int64(moves.StepEvery/2) { // engines have had time for the last one
+	if now-m.pausedAt >= int64(moves.StepEvery/2) { // engines have had time to carry out the last step
 		all := w.decidesForAll()
 		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running})
 	}
@@ -176,17 +180,20 @@ func (w *World) takeStep(now int64, p *pool) bool {
 		m.next = next
 		return true
 	}
-	return slices.ContainsFunc(p.nodes, func(n *node) bool { // the last group has left a draining node
+	// A new table is also needed once the last group has left a draining node.
+	return slices.ContainsFunc(p.nodes, func(n *node) bool {
 		r := &p.table.Roster[n.ref]
 		return n.listed && roost.DutyOf(n.conf.Holds) == roost.DutyDraining && r.Share > 0 && !r.Closed && !m.DelaysDrain(r.ID)
 	})
 }
 
-// censusWait is how long after its start a process has heard of the connections at older processes and other balancers.
+// censusWait is how long a new process needs to learn the connection counts of the processes it
+// replaced and of other balancers.
 const censusWait = 1500 * time.Millisecond
 
-// awaitsCensus reports whether a pool keeps the table of the process before for a moment. All slots seem empty so far, and a drain that
-// is under way would end in one step. A table that names a node which can't serve does not wait.
+// awaitsCensus reports whether a pool should briefly keep the previous process's table. Until the
+// census arrives all slots look empty, so a drain in progress would finish in a single step. A
+// table that contains an unusable node is not kept.
 func (w *World) awaitsCensus(now int64, conf *roost.Pool, t *roost.Table) bool {
 	if conf.Settings.Moves.Rate == 0 || t.Policy != conf.Intent.Policy {
 		return false
@@ -204,13 +211,14 @@ func (w *World) awaitsCensus(now int64, conf *roost.Pool, t *roost.Table) bool {
 	return true
 }
 
-// groupsOf returns the mover of a pool and the table to go on from, which it has observed. The mover is nil if nothing is to be kept.
+// groupsOf returns a pool's mover and the table to build on, which the mover has observed. The
+// mover is nil if there are no groups to keep in place.
 func (w *World) groupsOf(now int64, conf *roost.Pool, current *roost.Table) (*mover, *roost.Table) {
 	if current == nil || conf.Settings.Moves.Rate == 0 {
 		return nil, current
 	}
 	p := w.poolOf(conf.ID)
-	if p == nil || p.mover == nil { // at a start: the history says where groups are
+	if p == nil || p.mover == nil { // at startup, only the history locates the groups
 		m := &mover{}
 		m.Observe(now, w.groupsUnder(&pool{conf: *conf}, m, current))
 		w.restoreHistories(conf.ID, m)
@@ -223,7 +231,8 @@ func (w *World) groupsOf(now int64, conf *roost.Pool, current *roost.Table) (*mo
 	return p.mover, current
 }
 
-// keepDraining has draining nodes stay open in the table while they own groups. To close one would move them all at once.
+// keepDraining returns nodes without the holds of draining nodes that still own groups, so that
+// those stay open in the table. Closing a node would move all its groups at once.
 func (m *mover) keepDraining(nodes []roost.Node) []roost.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
@@ -234,13 +243,13 @@ func (m *mover) keepDraining(nodes []roost.Node) []roost.Node {
 	return nodes
 }
 
-// keepGroups takes back what a table that was just built does to slots with connections.
+// keepGroups reverts the changes that a newly built table makes to occupied slots.
 func (m *mover) keepGroups(built *roost.Table) *roost.Table {
 	step := m.Keep(built)
 	return place.Move(built, step.Slots, step.Keys)
 }
 
-// showGroups brings the pool's status up to date, and logs nodes that have become full.
+// showGroups updates the pool's status and logs nodes that have become full.
 func (w *World) showGroups(p *pool, census *roost.Census) {
 	m := p.mover
 	s := &roost.MovesStatus{Rebalance: m.rebalance.State.String(), Strays: census.Strays, SplitGroups: len(census.Split), Waiting: census.Waiting, Nodes: m.Loads()}
@@ -256,7 +265,8 @@ func (w *World) showGroups(p *pool, census *roost.Census) {
 	m.status, p.facts = s, nil
 }
 
-// logLargeMoves names the large groups that have a new owner, so that operators can carry their state along.
+// logLargeMoves logs the large groups that have a new owner, so that operators can migrate their
+// state.
 func (w *World) logLargeMoves(p *pool) {
 	for _, m := range p.mover.TakeLargeMoves() {
 		attrs := []slog.Attr{slog.String("pool", string(p.conf.ID))}

@@ -8,15 +8,18 @@ import (
 )
 
 const (
-	// tableWait is how long moves wait for a balancer that lacks the table. It would send the clients back to where they came from.
+	// tableWait is how long moves pause for a balancer that lacks the current table. That balancer
+	// would send reconnecting clients back to their old node.
 	tableWait = 2 * time.Second
-	// calmTime is how long they wait after a lost balancer is heard again. Tables and verdicts settle meanwhile, or the network fails again.
+	// calmTime is how long moves pause after a lost balancer becomes reachable again. It lets
+	// tables and node health settle, and the network may fail again.
 	calmTime = 5 * time.Second
-	// standbyPart: balancers without connections have one such part of the rate together, until they tell of their first ones.
+	// Balancers without long connections share 1/standbyPart of the move rate until they report
+	// their first connections.
 	standbyPart = 20
 )
 
-// checkPace marks the view if its Pace or Minority is out of date.
+// checkPace marks the view for an urgent update if its Pace or Minority is out of date.
 func (w *World) checkPace(now int64, p *pool) {
 	if p.view.Pace.Paused {
 		p.mover.pausedAt = now
@@ -24,7 +27,7 @@ func (w *World) checkPace(now int64, p *pool) {
 	p.urgent = p.urgent || p.view.Pace != w.pace(now, p) || p.view.Minority != w.inMinority(p)
 }
 
-// pace returns what the engine may do with the long connections of a pool now.
+// pace returns this balancer's share of a pool's move rate, and whether moves are paused.
 func (w *World) pace(now int64, p *pool) roost.Pace {
 	rate, c := p.conf.Settings.Moves.Rate, &w.cluster
 	if rate == 0 {
@@ -39,7 +42,7 @@ func (w *World) pace(now int64, p *pool) roost.Pace {
 			standby++
 		}
 	}
-	count(self) // by what it has told, so that all divide alike
+	count(self) // use our published counts, so that all balancers divide the rate alike
 	for peer := range c.partners(p.conf.ID) {
 		if !peer.state.Draining {
 			count(peer)
@@ -66,7 +69,8 @@ func (c *clusterState) hasStrictOwners() bool {
 	return false
 }
 
-// inMinority reports whether a pool has strict owners, and another side of a split may be routing its keys.
+// inMinority reports whether a pool has strict owners and the other side of a partition may be
+// routing its keys.
 func (w *World) inMinority(p *pool) bool {
 	c := &w.cluster
 	switch {
@@ -79,12 +83,14 @@ func (w *World) inMinority(p *pool) bool {
 	case c.leaseTerm != 0 || slices.ContainsFunc(c.balancers, func(id roost.MemberID) bool { return c.peers[id].state.Lease && c.peers[id].state.Store == c.store }):
 		return false
 	}
-	// Nobody here has the lease. If all are here, it is the store that is away.
+	// No reachable balancer holds the lease. If all voters are reachable, the store is unavailable
+	// and there is no partition.
 	return slices.ContainsFunc(c.manifest.Voters, func(id roost.MemberID) bool { return !slices.Contains(c.balancers, id) && !c.willNotReturn(id) })
 }
 
-// lacksFirstTables reports whether this balancer has strict owners and started without state. It may replace a member of a cluster
-// that it cannot reach, so it makes no tables before it hears another balancer.
+// lacksFirstTables reports whether this balancer has a pool with strict owners and started without
+// saved state. It may be replacing a member of a cluster that it cannot reach, so it installs no
+// tables until it reaches another balancer.
 func (c *clusterState) lacksFirstTables() bool {
 	return c.manifest == nil && c.wantsStrict && c.hasSeeds && !c.hasStore()
 }

@@ -10,52 +10,53 @@ import (
 	"roost/internal/plan/health"
 )
 
-// pool is what control knows of one pool.
+// pool holds the control state of one pool.
 type pool struct {
 	conf           roost.Pool
 	unprobedHealth roost.HealthSettings // conf.Health for nodes that are not probed
 	table          *roost.Table
-	tableAt        int64  // when it came
-	mover          *mover // nil: connections do not move
-	homeSlots      []int  // how many slots have a node as first home, by NodeRef
+	tableAt        int64  // when table was adopted
+	mover          *mover // nil if moves are disabled
+	homeSlots      []int  // number of slots with each node as first home, by NodeRef
 	pins           int
-	notes          []string               // what of edits and listings could not be used
+	notes          []string               // problems with edits and listings
 	nodes          []*node                // by NodeRef
-	allNodes       map[roost.NodeID]*node // nodes, and those that left the table with requests or connections
+	allNodes       map[roost.NodeID]*node // nodes, plus removed nodes that are still in use
 	live           *roost.PoolLive
 
 	view     roost.PoolView // as last published
-	viewedAt int64          // when it was made
+	viewedAt int64          // when view was built
 	inPanic  bool           // no node takes traffic
-	cutOff   bool           // this balancer reaches no node: those that others reach take traffic through them
+	cutOff   bool           // no node is directly reachable, so relays through peers are used
 	stale    bool           // the view is out of date
-	urgent   bool           // it sends traffic to a node that takes none, or the other way round
-	facts    *poolFacts     // nil: out of date
+	urgent   bool           // a node has started or stopped taking traffic since the view was built
+	facts    *poolFacts     // nil if out of date
 }
 
-// node is what control knows of one node of a pool.
+// node holds the control state of one node in a pool.
 type node struct {
 	conf          roost.Node
 	sources       []string    // kinds of conf.Sources
-	hold          *roost.Held // the hold that decides its duty
+	hold          *roost.Held // the hold that determines the admin state
 	ref           roost.NodeRef
-	listed        bool // false: nobody lists it any more
+	listed        bool // false if no source lists the node any more
 	live          *roost.Live
-	counters      counters // of live, as last read
+	counters      counters // last values read from live
 	health        health.Node
-	deadByAnswers bool                     // health calls it dead for its answers to requests, not for silence
-	refuses       bool                     // its machine answered the last probe, and refused it
-	silence       struct{ from, to int64 } // first and last of the probes in a row without an answer; from is 0 after an answer
-	lastReach     Reach                    // as applyHealth last found it
-	serving       bool                     // as NodeReport.Serving
+	deadByAnswers bool                     // unhealthy because of bad responses, not silence
+	refuses       bool                     // the last probe failed, but the machine responded
+	silence       struct{ from, to int64 } // times of the first and last consecutive unanswered probes; from is 0 if none
+	lastReach     Reach                    // last Reach seen by applyHealth
+	serving       bool                     // see NodeReport.Serving
 	failure       failure
-	dead          bool // for all balancers: its keys have moved
+	dead          bool // dead for all balancers, so its keys have moved
 	ports         *roost.NodePorts
-	memory        float64    // as the last probe found it
-	via           *roost.Way // through another balancer; nil: directly, or not at all
+	memory        float64    // memory use reported by the last probe
+	via           *roost.Way // relay through a peer; nil if there is none
 }
 
-// reusePool takes the pool from those in use or removed, or makes it. A pool that returns keeps its live counters.
+// reusePool removes and returns the pool with the given ID from old or removedPools, or creates it.
+// A pool that returns thus keeps its live counters.
 func (w *World) reusePool(old *[]*pool, id roost.PoolID) *pool {
 	for _, from := range []*[]*pool{old, &w.removedPools} {
 		for i, p := range *from {
@@ -68,7 +69,7 @@ func (w *World) reusePool(old *[]*pool, id roost.PoolID) *pool {
 	return &pool{live: &roost.PoolLive{}, allNodes: map[roost.NodeID]*node{}}
 }
 
-// updatePool brings a pool in line with its configuration and its table.
+// updatePool applies a configuration and a table to a pool.
 func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table, notes []string) {
 	p.configure(conf)
 	if conf.Settings.Moves.Rate == 0 {
@@ -86,7 +87,7 @@ func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table,
 		p.table, p.tableAt = t, now
 		p.homeSlots, p.pins = countSlots(t)
 		if p.mover != nil && was != nil && pins == p.pins && slices.Equal(was.Roster, t.Roster) {
-			level = slog.LevelDebug // one of many steps
+			level = slog.LevelDebug // one of many small steps
 		}
 		message := "new table"
 		if w.restored[t.Digest] {
@@ -104,7 +105,7 @@ func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table,
 	p.notes = notes
 	w.updateNodes(now, p)
 	for _, n := range p.nodes {
-		if n.listed { // others may have reported it before it was listed here
+		if n.listed { // peers may have reported on it before it was listed here
 			w.suspect(now, nodeKey{p.conf.ID, n.conf.ID}, n.reach(p))
 		}
 		w.agreeOnDeath(now, p, n)
@@ -117,7 +118,7 @@ func (p *pool) configure(conf *roost.Pool) {
 	p.unprobedHealth.Kind = roost.HealthNone
 }
 
-// updateNodes gives a pool the nodes of its table.
+// updateNodes syncs a pool's nodes with the roster of its table.
 func (w *World) updateNodes(now int64, p *pool) {
 	conf, t := &p.conf, p.table
 	listed := make(map[roost.NodeID]*roost.Node, len(conf.Intent.Nodes))
@@ -138,7 +139,7 @@ func (w *World) updateNodes(now int64, p *pool) {
 	}
 }
 
-// updateNode brings a node in line with what is listed of it, or nil if nothing is.
+// updateNode applies the listed settings c to n. c is nil if no source lists the node.
 func (w *World) updateNode(now int64, p *pool, n *node, c *roost.Node) {
 	if c == nil {
 		n.listed = false
@@ -169,7 +170,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *roost.Node) {
 	w.log(slog.LevelInfo, "node is "+duty.String(), attrs...)
 }
 
-// reset forgets what is known of n's health: it is another process now.
+// reset clears n's health state, because the node is now a different process.
 func (n *node) reset(now int64) {
 	n.health = health.Node{Since: now}
 	n.deadByAnswers, n.refuses, n.serving, n.failure = false, false, false, failure{}
@@ -178,7 +179,7 @@ func (n *node) reset(now int64) {
 	n.counters = readCounters(n.live)
 }
 
-// sourceKinds returns the kinds of sources, each once.
+// sourceKinds returns the distinct kinds of the given node sources.
 func sourceKinds(sources []roost.Source) []string {
 	kinds := make([]string, 0, len(sources))
 	for _, s := range sources {
@@ -189,7 +190,7 @@ func sourceKinds(sources []roost.Source) []string {
 	return kinds
 }
 
-// decidingHold returns the hold that decides the duty, or nil.
+// decidingHold returns the hold that determines the admin state, or nil.
 func decidingHold(holds []roost.Hold) *roost.Held {
 	duty := roost.DutyOf(holds)
 	for _, h := range holds {
@@ -224,15 +225,16 @@ func countSlots(t *roost.Table) (share []int, pins int) {
 	return share, pins
 }
 
-// retire keeps of a pool that left the configuration only nodes with requests or connections.
+// retire clears a pool that was removed from the configuration. It keeps only the nodes that still
+// have requests or connections.
 func (p *pool) retire() {
 	p.table, p.homeSlots, p.nodes, p.notes, p.view, p.inPanic, p.facts = nil, nil, nil, nil, roost.PoolView{}, false, nil
 	p.mover = nil
 	p.dropUnusedNodes()
 }
 
-// dropUnusedNodes forgets nodes that left the table and have no request or connection any more. A node that is not listed
-// stays for as long as the table names it.
+// dropUnusedNodes drops nodes that have left the table and have no requests or connections. An
+// unlisted node is kept as long as it is in the table.
 func (p *pool) dropUnusedNodes() {
 	if len(p.allNodes) == len(p.nodes) {
 		return
@@ -247,7 +249,7 @@ func (p *pool) dropUnusedNodes() {
 	}
 }
 
-// inUse reports whether anything is still counted in the pool or its nodes.
+// inUse reports whether the pool still has requests or nodes.
 func (p *pool) inUse() bool {
 	return p.live.InFlight.Load() != 0 || p.live.Waiting.Load() != 0 || len(p.allNodes) > 0
 }
@@ -263,18 +265,19 @@ func (n *node) logAttrs(p *pool) []slog.Attr {
 	return []slog.Attr{slog.String("pool", string(p.conf.ID)), slog.String("node", string(n.conf.ID)), slog.String("address", n.conf.Addr)}
 }
 
-// weight returns what n takes now, in thousandths: its planned share by health's factor, and at least a thousandth unless it
-// takes nothing. The leader's table may name a node before its address is known here.
+// weight returns n's effective weight in thousandths: its share in the table scaled by its health
+// factor. The result is at least 1 unless the node takes no traffic. A node without an address
+// takes none; the leader's table may contain a node before its address is known here.
 func (p *pool) weight(now int64, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
 	if r.Closed || r.Share == 0 || n.conf.Addr == "" {
 		return 0
 	}
 	if p.conf.Announced && (!n.listed || roost.DutyOf(n.conf.Holds) >= roost.DutyDraining) {
-		return 0 // an agent's word counts at once, also while nobody leads
+		return 0 // an agent's update applies immediately, even without a leader
 	}
 	if p.mover != nil && roost.DutyOf(n.conf.Holds) >= roost.DutyDraining {
-		return 0 // it is open in the table only for the groups that have yet to move
+		return 0 // open in the table only for the groups that have yet to move
 	}
 	f := n.health.Factor(p.healthSettings(n), now)
 	if f == 0 && n.via != nil && (p.cutOff || p.conf.Settings.Relay == roost.RelayAlways) {
@@ -286,7 +289,7 @@ func (p *pool) weight(now int64, n *node) uint32 {
 	return uint32(max(1, uint64(r.Share)*uint64(f)/roost.WeightOne))
 }
 
-// checkView marks the view if it is out of date about n.
+// checkView marks the view as stale or urgent if its entry for n is out of date.
 func (p *pool) checkView(now int64, n *node) {
 	v := &p.view.Nodes[n.ref]
 	weight := p.weight(now, n)
@@ -294,7 +297,7 @@ func (p *pool) checkView(now int64, n *node) {
 	p.stale = p.stale || p.urgent || weight != v.Weight || n.health.Verdict != v.Verdict || n.dead != p.view.Liveness.IsDead(n.ref)
 }
 
-// buildView makes the view anew.
+// buildView rebuilds the pool's view.
 func (p *pool) buildView(now int64) {
 	v := roost.PoolView{ID: p.conf.ID, Table: p.table, Nodes: make([]roost.NodeView, len(p.nodes)), Live: p.live, Settings: p.conf.Settings}
 	dead := make([]uint64, (len(p.nodes)+63)/64)
@@ -305,7 +308,7 @@ func (p *pool) buildView(now int64) {
 		x := roost.NodeView{ID: n.conf.ID, Addr: n.conf.Addr, Verdict: n.health.Verdict, Duty: roost.DutyOf(n.conf.Holds), Live: n.live, Via: n.via, Ports: n.ports}
 		switch {
 		case !n.listed:
-			x.Duty = roost.DutyDown // but not cut: it may finish what it has
+			x.Duty = roost.DutyDown // but not cut, so open requests can finish
 			x.Barred = p.conf.Announced
 		case x.Duty == roost.DutyDown:
 			x.Cut = true
@@ -329,7 +332,7 @@ func (p *pool) buildView(now int64) {
 	p.view, p.viewedAt, p.stale, p.urgent, p.facts = v, now, false, false, nil
 }
 
-// nextLiveness returns last if it says the same.
+// nextLiveness returns last if dead is unchanged, and otherwise the next revision.
 func nextLiveness(last *roost.Liveness, dead []uint64) *roost.Liveness {
 	if last == nil {
 		return &roost.Liveness{Rev: 1, Dead: dead}

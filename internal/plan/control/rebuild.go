@@ -13,7 +13,8 @@ import (
 	"roost/internal/plan/replica"
 )
 
-// applyConfig takes a configuration, and what is listed with it, as a whole or not at all. Edits and other listings stay.
+// applyConfig applies a configuration and its accompanying listings atomically. Edits and other
+// listings are kept.
 func (w *World) applyConfig(now int64, cfg *roost.Config, listed []roost.Listing) {
 	listings, isNew := w.listings, w.cfg == nil || cfg.Digest != w.cfg.Digest || len(cfg.Announced) == 0
 	if len(listed) > 0 {
@@ -27,13 +28,14 @@ func (w *World) applyConfig(now int64, cfg *roost.Config, listed []roost.Listing
 		w.do(Refuse{fmt.Errorf("apply configuration %v: %w", cfg.Digest, err)})
 		return
 	}
-	if isNew { // else announced services have changed
+	if isNew { // otherwise only announced services have changed
 		w.log(slog.LevelInfo, "configuration applied", slog.String("digest", cfg.Digest.String()),
 			slog.Int("listeners", len(cfg.Listeners)), slog.Int("pools", len(cfg.Pools)))
 	}
 }
 
-// checkConfig checks what snapshots rely on. Package config has reported everything that people can get wrong.
+// checkConfig checks the invariants that snapshots rely on. Package config has already reported all
+// user errors.
 func checkConfig(cfg *roost.Config) error {
 	if len(cfg.Pools) > math.MaxUint16 {
 		return fmt.Errorf("%d pools; at most %d", len(cfg.Pools), math.MaxUint16)
@@ -63,14 +65,14 @@ func checkConfig(cfg *roost.Config) error {
 	return errors.Join(errs...)
 }
 
-// applyEdits takes the edits as a whole or not at all.
+// applyEdits applies the edits atomically.
 func (w *World) applyEdits(now int64, e *roost.Edits) {
 	if e == nil {
-		e = &roost.Edits{} // nothing was ever changed
+		e = &roost.Edits{} // there are no edits
 	}
 	before := w.cluster.editsDigest
 	if c := &w.cluster; c.self.ID != "" && !c.hasStore() {
-		c.editsDigest, _ = replica.Digest(e) // an error is reported by whoever sends the edits
+		c.editsDigest, _ = replica.Digest(e) // the code that sends the edits reports this error
 	}
 	if w.cfg == nil {
 		w.edits = e
@@ -81,11 +83,12 @@ func (w *World) applyEdits(now int64, e *roost.Edits) {
 		w.do(Refuse{fmt.Errorf("apply the changes made by operators: %w", err)})
 		return
 	}
-	// Whoever took the change logs what it was, and by whom.
+	// The code that accepted the change logs its content and author.
 	w.log(slog.LevelDebug, "changes applied", slog.Uint64("revision", e.Rev))
 }
 
-// applyListing takes what a source lists in one pool now. Sources are asked again and again, and mostly say the same.
+// applyListing applies a node source's listing for one pool. Sources are polled repeatedly, so most
+// listings are unchanged.
 func (w *World) applyListing(now int64, l roost.Listing) {
 	listings, was := replaceListings(w.listings, l)
 	if len(was) == len(l.Nodes) && (len(was) == 0 || reflect.DeepEqual(was, l.Nodes)) {
@@ -103,7 +106,8 @@ func (w *World) applyListing(now int64, l roost.Listing) {
 		slog.Int("nodes", len(l.Nodes)), slog.Int("before", len(was)))
 }
 
-// replaceListings returns all listings with each of news in the place of what its source listed in its pool before, which was.
+// replaceListings returns all with each listing in news replacing the earlier one from the same
+// source for the same pool. was holds the nodes of the replaced listings.
 func replaceListings(all []roost.Listing, news ...roost.Listing) (next []roost.Listing, was []roost.Node) {
 	type place struct {
 		pool roost.PoolID
@@ -124,7 +128,8 @@ func replaceListings(all []roost.Listing, news ...roost.Listing) (next []roost.L
 	return next, was
 }
 
-// rebuildSame rebuilds the tables when something beside configuration and edits changed, such as a member that left.
+// rebuildSame rebuilds with the current configuration, edits and listings after some other change,
+// such as a member leaving.
 func (w *World) rebuildSame(now int64) {
 	w.reportAnnouncers(now)
 	if w.cfg == nil {
@@ -135,8 +140,8 @@ func (w *World) rebuildSame(now int64) {
 	}
 }
 
-// rebuild makes tables, pools and listeners from configuration, edits, listings, and what other members list. All that can fail
-// comes first, so that an error changes nothing.
+// rebuild computes tables, pools and listeners from the configuration, edits, listings and other
+// members' lists. All steps that can fail come first, so that an error changes nothing.
 func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings []roost.Listing) error {
 	all, sources := w.cluster.addPeerLists(cfg, listings)
 	merged, notes := intent.Merge(all, e, sources, now)
@@ -153,7 +158,7 @@ func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings [
 		w.do(Listeners{w.listeners})
 	}
 	newLists := cfg != w.cfg || len(listings) != len(w.listings) || len(listings) > 0 && &listings[0] != &w.listings[0]
-	asked := newLists || e != w.edits // somebody waits for a snapshot, even if it says the same
+	asked := newLists || e != w.edits // the caller expects a snapshot, even an identical one
 	w.listsPending = w.listsPending || newLists
 	w.cfg, w.edits, w.listings, w.nextDrainEnd = cfg, e, listings, firstDrainEnd(merged)
 	w.overridden, w.unknownPools = intent.Beat(all, e, sources), w.cluster.unknownPools(all)
@@ -165,7 +170,7 @@ func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings [
 		p := w.reusePool(&old, id)
 		t := w.cluster.tables[id]
 		if t == nil {
-			t = plans[id].table // until somebody leads
+			t = plans[id].table // provisional, until there is a leader
 		}
 		w.updatePool(now, p, &merged[i], t, notes[id])
 		w.pools[i] = p
@@ -185,7 +190,7 @@ func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings [
 	return nil
 }
 
-// firstDrainEnd returns the earliest deadline of a drain.
+// firstDrainEnd returns the earliest drain deadline.
 func firstDrainEnd(pools []roost.Pool) int64 {
 	next := int64(never)
 	for i := range pools {
@@ -200,11 +205,11 @@ func firstDrainEnd(pools []roost.Pool) int64 {
 	return next
 }
 
-// endDrains cuts what is still open at nodes whose drain's deadline has passed.
+// endDrains cuts the remaining connections of nodes whose drain deadline has passed.
 func (w *World) endDrains(now int64) {
 	if now < w.nextDrainEnd {
 		return
 	}
-	w.nextDrainEnd = never // rebuild sets it again, unless it fails: then the next one that succeeds does
+	w.nextDrainEnd = never // the next successful rebuild sets it again
 	w.rebuildSame(now)
 }

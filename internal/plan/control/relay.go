@@ -2,9 +2,10 @@ package control
 
 import "roost"
 
-// findRelay returns how n is reached through another balancer while this one cannot reach it. Nil: there is no way, or no
-// need. Of the balancers that reach n it takes the first by rendezvous hashing. So connections to one node meet at one
-// balancer, and those to many nodes spread over all.
+// findRelay returns the peer through which to relay to n while this balancer cannot reach it, or
+// nil if no relay is needed or available. It chooses among the balancers that reach n by rendezvous
+// hashing, so that all connections to one node go through one balancer while different nodes are
+// spread over all of them.
 func (w *World) findRelay(p *pool, n *node) *roost.Way {
 	if p.conf.Settings.Relay == roost.RelayOff || n.dead || !n.reach(p).unreachable() {
 		return nil
@@ -23,7 +24,7 @@ func (w *World) findRelay(p *pool, n *node) *roost.Way {
 	case best == "":
 		return nil
 	case n.via != nil && n.via.Member == best:
-		return n.via // the same pointer: idle connections are kept for each
+		return n.via // keep the pointer, which is the key for idle connections
 	}
 	return &roost.Way{Member: best, Pool: p.conf.ID, Node: n.conf.ID}
 }

@@ -8,22 +8,24 @@ import (
 	"roost/internal/plan/intent"
 )
 
-// Facts are what Status tells beside live counters. They never change: anyone may hold them.
+// Facts holds the parts of the status that are not live counters. It is immutable and may be shared
+// freely.
 type Facts struct {
 	status roost.Status
 	pools  []*poolFacts
 	yields bool // for Loop.Yields
 }
 
-// poolFacts are the facts of one pool, and where its live counters are, in the order of the nodes.
+// poolFacts holds the facts of one pool and pointers to its live counters. The slices are in node
+// order.
 type poolFacts struct {
 	status  roost.PoolStatus
 	live    *roost.PoolLive
 	nodes   []*roost.Live
-	removed []bool // shown only while it has requests or connections
+	removed []bool // removed nodes are shown only while they have requests or connections
 }
 
-// updateFacts makes new facts if any changed.
+// updateFacts rebuilds the facts if they are out of date.
 func (w *World) updateFacts() {
 	changed := w.facts == nil
 	for _, p := range w.pools {
@@ -89,7 +91,8 @@ func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 	return f
 }
 
-// status returns how this balancer sees the others. config is the short digest of its own routes and pools.
+// status returns this balancer's view of the cluster. config is the short digest of its own routes
+// and pools.
 func (c *clusterState) status(config string) roost.MembersStatus {
 	s := roost.MembersStatus{Decides: "alone", Majority: c.hasMajority(), Epoch: c.epoch().String(), Members: []roost.MemberStatus{}}
 	shared := c.hasStore()
@@ -119,13 +122,13 @@ func (c *clusterState) status(config string) roost.MembersStatus {
 	for _, id := range c.knownMembers() {
 		p := c.peers[id]
 		if !p.heard && id != id.Name() {
-			continue // it ended, or has a name of its own by now
+			continue // a duplicate that has exited or been renamed
 		}
 		m := roost.MemberStatus{ID: id, NameTaken: p.member.NameTaken, Address: p.member.Addr, Roles: p.member.Roles.String(), Version: p.member.Version, Heard: p.heard,
 			Since: time.Unix(0, p.since).UTC(), Voter: c.manifest != nil && slices.Contains(c.manifest.Voters, id)}
 		if id == c.self.ID {
 			m.Epoch, m.Config = c.epoch().String(), config
-		} else if p.heard && p.state != (State{}) { // agents have none
+		} else if p.heard && p.state != (State{}) { // agents report no state
 			m.Epoch, m.Config, m.OtherStore = p.state.Epoch.String(), p.state.Config, p.state.Store != c.store
 		}
 		s.Members = append(s.Members, m)
@@ -134,12 +137,12 @@ func (c *clusterState) status(config string) roost.MembersStatus {
 	return s
 }
 
-// Status adds the live counters of this moment; now is in Unix nanoseconds. It leaves to its caller what control does
-// not know: Version, Started, Ready, Draining, Store, Reload, and the addresses, connections and certificates that
-// listeners really have, retired ones included.
+// Status returns the facts combined with the current live counters. now is in Unix nanoseconds. The
+// caller must fill in Version, Started, Ready, Draining, Store, Reload, and the actual addresses,
+// connections and certificates of the listeners, including retired ones.
 //
-// What it returns is its caller's, but for what does not change while a status is looked at and would be copied for
-// nothing: a pool's Notes and Moves.Nodes, a node's Sources, Ports and Held.
+// The caller owns the result, except for these read-only fields, which are shared to avoid copying:
+// a pool's Notes and Moves.Nodes, and a node's Sources, Ports and Held.
 func (f *Facts) Status(now int64) roost.Status {
 	s := f.status
 	s.Listeners = append([]roost.ListenerStatus{}, s.Listeners...)

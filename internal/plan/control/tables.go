@@ -10,15 +10,18 @@ import (
 	"roost/internal/plan/place"
 )
 
-// plan is the table that this balancer would give a pool, and what it was built from.
+// plan is the table that this balancer has built for a pool, together with its input.
 type plan struct {
 	intent roost.Intent
 	table  *roost.Table
 }
 
-// planTables returns the table that each pool should have. The leader builds it anew when its input has changed. The others take
-// the one in force, and build one only for a pool that has none yet. The first pools, as many as own, are in this balancer's
-// configuration: an error there refuses it, while one in another's pool is only logged.
+// planTables returns the table that each pool should have. The leader rebuilds a table when its
+// input has changed. Other balancers use the current table, and build one only for a pool that has
+// none yet.
+//
+// The first own pools are from this balancer's configuration, and errors in them are returned.
+// Errors in other balancers' pools are only logged.
 func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own int) (map[roost.PoolID]*plan, error) {
 	leads := w.cluster.leads(now)
 	hash := place.HashFor(cluster)
@@ -44,7 +47,7 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 		case err == nil:
 			plans[id] = made
 		case i < own:
-			errs = append(errs, err) // it names the pool
+			errs = append(errs, err) // err names the pool
 		default:
 			w.log(slog.LevelError, "the table of a pool that other balancers have cannot be built", slog.Any("error", err))
 		}
@@ -52,13 +55,13 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 	return plans, errors.Join(errs...)
 }
 
-// tableBase is what a pool's next table depends on, beside what is wanted.
+// tableBase holds the inputs to a pool's next table other than the intent.
 type tableBase struct {
 	hash        roost.Hash
-	current     *roost.Table // in force; nil: none is
-	prev        *roost.Table // to go on from
+	current     *roost.Table // table in effect; nil if there is none
+	prev        *roost.Table // table to build on
 	last        plan
-	groups      *mover // it has observed prev; nil: nothing is to be kept
+	groups      *mover // has observed prev; nil if there are no groups to keep
 	unconfirmed bool   // a voter has not sent its lists
 }
 
@@ -71,7 +74,8 @@ func (w *World) tableBase(id roost.PoolID, hash roost.Hash) tableBase {
 	return b
 }
 
-// plan makes the next table, for real changes and for previews. With an error the plan has its intent alone.
+// plan builds the next table, for both real changes and previews. On error, only the plan's intent
+// is set.
 func (b *tableBase) plan(conf *roost.Pool) (*plan, error) {
 	want := conf.Intent
 	if b.current != nil && b.unconfirmed && !conf.Announced {
@@ -81,7 +85,8 @@ func (b *tableBase) plan(conf *roost.Pool) (*plan, error) {
 		want.Nodes = b.groups.keepDraining(want.Nodes)
 	}
 	if last := &b.last; last.table != nil && last.table.Digest == cmp.Or(b.current, b.prev).Digest && b.prev.Hash == b.hash && sameTable(&last.intent, &want) {
-		return &plan{intent: want, table: b.prev}, nil // building a table takes time, and probe results wait meanwhile
+		// Skip the build, which is slow and would delay probe results.
+		return &plan{intent: want, table: b.prev}, nil
 	}
 	t, err := place.Build(b.prev, b.input(conf.ID, &want))
 	if err == nil && b.groups != nil {
@@ -94,8 +99,8 @@ func (b *tableBase) input(id roost.PoolID, want *roost.Intent) place.Input {
 	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins}
 }
 
-// keepUnconfirmed adds the nodes of the table in force that a silent balancer may still list. Without them their keys would
-// move, and move back when it is heard.
+// keepUnconfirmed adds the nodes of the current table that an unreachable balancer may still list.
+// Otherwise their keys would move away, and move back when that balancer returns.
 func keepUnconfirmed(t *roost.Table, nodes []roost.Node) []roost.Node {
 	nodes = slices.Clip(nodes)
 	for _, r := range t.Roster {
@@ -107,8 +112,8 @@ func keepUnconfirmed(t *roost.Table, nodes []roost.Node) []roost.Node {
 	return nodes
 }
 
-// allVotersListed reports whether every voter has sent its lists to this process. After a restart, silent ones have not: see
-// keepUnconfirmed.
+// allVotersListed reports whether every voter has sent its lists to this process. After a restart,
+// unreachable voters have not; see keepUnconfirmed.
 func (c *clusterState) allVotersListed() bool {
 	return c.manifest == nil || !slices.ContainsFunc(c.manifest.Voters, func(id roost.MemberID) bool {
 		p := c.peers[id]
@@ -116,7 +121,8 @@ func (c *clusterState) allVotersListed() bool {
 	})
 }
 
-// sameTable reports whether two intents give the same table. It may say no when they differ only in order.
+// sameTable reports whether two intents produce the same table. It may return false for intents
+// that differ only in order.
 func sameTable(a, b *roost.Intent) bool {
 	node := func(a, b roost.Node) bool {
 		open := func(n *roost.Node) bool { return roost.DutyOf(n.Holds) < roost.DutyDraining }
@@ -128,7 +134,7 @@ func sameTable(a, b *roost.Intent) bool {
 	return a.Policy == b.Policy && slices.EqualFunc(a.Nodes, b.Nodes, node) && slices.EqualFunc(a.Pins, b.Pins, pin)
 }
 
-// fromRoster returns a node of a table as it would be listed.
+// fromRoster converts a table's roster entry to a listed node.
 func fromRoster(r *roost.RosterNode) roost.Node {
 	n := roost.Node{ID: r.ID, Weight: r.Share, Zone: r.Zone}
 	if r.Closed {
@@ -137,8 +143,9 @@ func fromRoster(r *roost.RosterNode) roost.Node {
 	return n
 }
 
-// inForce reports whether the table in force has what a change asked for. It compares only what the change is about: others
-// change the rest meanwhile, or have it differently in their files. For a pool that this balancer does not have it reports true.
+// inForce reports whether the current table reflects a change. It compares only the subject of the
+// change, because other balancers may concurrently change the rest or have different configuration
+// files. It returns true for a pool that this balancer does not have.
 func (w *World) inForce(c roost.Change) bool {
 	i := slices.IndexFunc(w.pools, func(p *pool) bool { return p.conf.ID == c.On() })
 	if i < 0 {
@@ -181,7 +188,7 @@ func (w *World) inForce(c roost.Change) bool {
 		node(c.Node)
 	case roost.SetHold:
 		if m := w.pools[i].mover; m != nil && c.Hold.Kind == roost.Draining && m.DelaysDrain(c.Node) {
-			return true // the table says so when the last group has left
+			return true // the table closes the node only after its last group has left
 		}
 		node(c.Node)
 	case roost.LiftHold:
@@ -197,7 +204,7 @@ func (w *World) inForce(c roost.Change) bool {
 	return err == nil && t.Digest == current.Digest
 }
 
-// replaceMatching returns all, with the elements that match replaced by those of others.
+// replaceMatching replaces the elements of all that match with the elements of others that match.
 func replaceMatching[T any](all, others []T, match func(T) bool) []T {
 	all = slices.DeleteFunc(all, match)
 	for _, o := range others {

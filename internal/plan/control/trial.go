@@ -13,8 +13,9 @@ import (
 	"roost/internal/plan/preview"
 )
 
-// Try makes a change to a copy of its pool. The loop only copies; the table is built by the caller's goroutine. The error is a
-// *roost.ChangeError, or the end of ctx or of the loop. There must be a configuration.
+// Try applies a change to a copy of its pool. Only the copying runs in the loop; the table is built
+// on the caller's goroutine. The error is a *roost.ChangeError, the error of ctx, or ErrEnded. The
+// loop must already have a configuration.
 func (l *Loop) Try(ctx context.Context, c roost.Change) (*preview.Trial, error) {
 	f, err := read(ctx, l, func(w *World) *fork { return w.fork(l.now(), c) })
 	if err != nil {
@@ -23,7 +24,7 @@ func (l *Loop) Try(ctx context.Context, c roost.Change) (*preview.Trial, error) 
 	return f.try()
 }
 
-// fork has what it takes to try one change, and shares nothing with the world that either changes.
+// fork is a copy of the state needed to try one change. It shares no mutable data with the World.
 type fork struct {
 	now     int64
 	change  roost.Change
@@ -85,7 +86,8 @@ func (f *fork) try() (*preview.Trial, error) {
 	if !f.leads {
 		own, err := f.base.plan(before)
 		if t.Differs = err != nil || !own.explains(f.base.prev); !t.Differs {
-			f.base.last = plan{own.intent, f.base.prev} // as the leader has it, who builds nothing while the intent stays
+			// Mirror the leader, which does not rebuild while the intent is unchanged.
+			f.base.last = plan{own.intent, f.base.prev}
 		}
 	}
 	after := f.merge(next)
@@ -97,7 +99,9 @@ func (f *fork) try() (*preview.Trial, error) {
 	return t, nil
 }
 
-// explains reports whether t has the plan's nodes, policy and pins. Digests can't tell: rows have a history, and pins by number follow them.
+// explains reports whether t has the plan's nodes, policy and pins. Comparing digests would not
+// work, because rows depend on earlier tables, and pins that specify a number of homes depend on
+// the rows.
 func (p *plan) explains(t *roost.Table) bool {
 	_, pins := countSlots(t)
 	differs := func(pin roost.PinIntent) bool {
@@ -109,7 +113,7 @@ func (p *plan) explains(t *roost.Table) bool {
 		pins == len(p.intent.Pins) && !slices.ContainsFunc(p.intent.Pins, differs)
 }
 
-// merge returns the pool as it is wanted with e.
+// merge returns the desired state of the pool under the edits e.
 func (f *fork) merge(e *roost.Edits) *roost.Pool {
 	i := slices.IndexFunc(f.cfg.Pools, func(p roost.Pool) bool { return p.ID == f.change.On() })
 	one := *f.cfg
@@ -118,20 +122,20 @@ func (f *fork) merge(e *roost.Edits) *roost.Pool {
 	return &merged[0]
 }
 
-// view returns what requests would find, without live counters.
+// view returns the view that requests would see, without live counters.
 func (f *fork) view(conf *roost.Pool, t *roost.Table) roost.PoolView {
 	p, unused := &f.pool, &roost.Live{}
 	p.configure(conf)
 	p.table = t
 	was := make(map[*node]string, len(p.allNodes))
 	for _, n := range p.allNodes {
-		if n.live = unused; n.listed { // reset writes to the counters
+		if n.live = unused; n.listed { // node.reset writes to the counters
 			was[n] = n.conf.Addr
 		}
 	}
-	new(World).updateNodes(f.now, p) // what it logs is dropped
+	new(World).updateNodes(f.now, p) // a throwaway World discards the logs
 	for _, n := range p.nodes {
-		n.dead = n.dead && was[n] == n.conf.Addr // else it is another process
+		n.dead = n.dead && was[n] == n.conf.Addr // a new address means a different process
 	}
 	p.buildView(f.now)
 	return p.view

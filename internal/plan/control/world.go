@@ -14,64 +14,65 @@ import (
 )
 
 const (
-	// urgentGap is the least time between snapshots for verdicts that stop or start traffic to a node. A death alone is published
-	// at once; the deaths of a thousand nodes make 50 snapshots a second, and not a thousand.
+	// urgentGap is the minimum interval between snapshots for health changes that stop or start
+	// traffic to a node. A single failure is published immediately, while a thousand failures
+	// produce at most 50 snapshots a second.
 	urgentGap = 20 * time.Millisecond
 
-	// gentleGap is the least time between views of a pool for changes that only shift weight, such as slow start: four steps a
-	// second are smooth for ramps of seconds.
+	// gentleGap is the minimum interval between views of a pool for changes that only shift weight,
+	// such as slow start. Four steps a second are smooth enough for ramps that last seconds.
 	gentleGap = 250 * time.Millisecond
 )
 
-// World is all that control knows. It has one owner and no locks.
+// World holds the entire control state. It is not safe for concurrent use.
 type World struct {
 	startedAt        int64 // time of the first event
 	cluster          clusterState
 	cfg              *roost.Config
-	edits            *roost.Edits                   // nil: none came
-	listings         []roost.Listing                // one for each source and pool
-	overridden       map[roost.PoolID]intent.Beaten // what was listed and edits override, for people
+	edits            *roost.Edits                   // nil if none were received
+	listings         []roost.Listing                // one per node source and pool
+	overridden       map[roost.PoolID]intent.Beaten // listed values that edits override, for the status
 	unknownPools     map[roost.MemberID][]roost.PoolID
 	announcers       []roost.Announcer // as last reported
 	nextDrainEnd     int64
 	listeners        []roost.ListenerView
-	pools            []*pool // in the order of cfg.Pools: the index is the PoolRef
-	removedPools     []*pool // out of the configuration, with requests still in flight
+	pools            []*pool // in the order of cfg.Pools, so indexed by PoolRef
+	removedPools     []*pool // no longer configured, but with requests in flight
 	facts            *Facts
-	seq              uint64 // of the last snapshot
+	seq              uint64 // Seq of the last snapshot
 	publishedAt      int64
 	lastSnapshot     *roost.Snapshot
 	plans            map[roost.PoolID]*plan
 	restored         map[roost.Digest]bool // tables of the previous process that are not in use yet
-	reportsPending   bool                  // peers have not been told yet which nodes this balancer cannot reach
+	reportsPending   bool                  // our node reports need to be sent
 	reportedAt       int64
-	listsPending     bool           // peers have not been told yet what this balancer lists
-	census           []roost.Census // of this balancer
-	censusBy         int64          // when this process knows where connections are
-	nextStep         int64          // of groups
-	nextGroups       int64          // when peers may be told of them again
-	groupsGap        time.Duration  // between the last message about them and the next
-	historiesPending bool           // a balancer is heard that has not been sent the histories of groups
+	listsPending     bool           // our lists need to be sent
+	census           []roost.Census // this balancer's long connections
+	censusBy         int64          // when the startup wait for the census ends
+	nextStep         int64          // time of the next step of group moves
+	nextGroups       int64          // earliest time for the next Groups message
+	groupsGap        time.Duration  // current interval between Groups messages
+	historiesPending bool           // a new balancer needs the group histories
 	loads            loads.Tracker
-	actions          []Action // of this step
-	logs             []Action // of this step; they come last, when they are true
+	actions          []Action // actions of the current step
+	logs             []Action // logs of the current step, emitted after its actions
 }
 
-// never is a time that does not come.
+// never is a time later than any other.
 const never = math.MaxInt64
 
-// Origin is what a World begins with.
+// Origin is the initial state of a World.
 type Origin struct {
-	Self       roost.Member    // this process. Its incarnation is part of each epoch that it makes; without an ID it is alone
-	Store      roost.StoreID   // of the shared store, whose lease decides who leads; zero: there is none
-	Manifest   *roost.Manifest // what the previous process had in force; nil: there was none
-	Tables     []*roost.Table  // those that Manifest names
-	SavedPeers []SavedPeer     // what other members listed then
-	Histories  []moves.History // of the previous process
-	HasSeeds   bool            // its configuration says where other balancers are
+	Self       roost.Member    // this process, whose incarnation goes into its epochs; no ID if standalone
+	Store      roost.StoreID   // ID of the shared store; zero if there is none
+	Manifest   *roost.Manifest // the previous process's manifest; nil if there was none
+	Tables     []*roost.Table  // the tables of Manifest
+	SavedPeers []SavedPeer     // other members' lists, as the previous process saved them
+	Histories  []moves.History // group histories from the previous process
+	HasSeeds   bool            // the configuration has seeds for finding other balancers
 }
 
-// NewWorld makes a world without configuration.
+// NewWorld returns a World that has no configuration yet.
 func NewWorld(o Origin) *World {
 	w := &World{cluster: newClusterState(o), nextDrainEnd: never, plans: map[roost.PoolID]*plan{}, restored: map[roost.Digest]bool{}}
 	for _, t := range w.cluster.tables {
@@ -80,7 +81,8 @@ func NewWorld(o Origin) *World {
 	return w
 }
 
-// Step takes one event and returns what is to be done. now is in Unix nanoseconds, and never goes back.
+// Step processes one event and returns the resulting actions. now is in Unix nanoseconds and must
+// never decrease.
 func (w *World) Step(now int64, e Event) []Action {
 	w.actions, w.logs = nil, nil
 	w.startedAt = cmp.Or(w.startedAt, now)
@@ -154,7 +156,7 @@ func (w *World) measureLoads(now int64) {
 	}
 }
 
-// publishDue publishes the pools whose change is due.
+// publishDue updates the views that are due and publishes a snapshot.
 func (w *World) publishDue(now int64) {
 	due := false
 	for _, p := range w.pools {
@@ -166,12 +168,13 @@ func (w *World) publishDue(now int64) {
 			due = true
 		}
 	}
-	if due && !w.isPublished() { // it may have changed back
+	if due && !w.isPublished() { // the change may have been reverted
 		w.publish(now)
 	}
 }
 
-// updateView makes the view of p anew, and logs when the last node is gone or the first one returns.
+// updateView rebuilds p's view, and logs when the pool loses or regains its majority or its last
+// healthy node.
 func (w *World) updateView(now int64, p *pool) {
 	was, minority := p.inPanic, p.view.Minority
 	p.buildView(now)
@@ -192,14 +195,14 @@ func (w *World) updateView(now int64, p *pool) {
 	}
 }
 
-// isPublished reports whether the last snapshot says what is known now.
+// isPublished reports whether the last snapshot matches the current views.
 func (w *World) isPublished() bool {
 	return w.lastSnapshot != nil && slices.EqualFunc(w.pools, w.lastSnapshot.Pools, func(p *pool, v roost.PoolView) bool {
 		return p.table == v.Table && p.view.Liveness == v.Liveness && p.view.Pace == v.Pace && p.view.Minority == v.Minority && slices.Equal(p.view.Nodes, v.Nodes)
 	})
 }
 
-// publish makes the next snapshot.
+// publish builds and publishes the next snapshot.
 func (w *World) publish(now int64) {
 	w.seq++
 	w.publishedAt = now
