@@ -1,11 +1,12 @@
-// Package health judges a node by its probes and by how requests to it end.
+// Package health determines a node's health from its probes and from the outcomes of its requests.
 //
-// Guarantee: a node is dead only for a cause that its Reason names. It comes back when its probes are well, or without
-// probes on trial, but not before an ejection ends, which takes cfg.Eject, or 32 times that when it keeps failing. Only the
-// first ejection for a failed connection ends as soon as probes say so, since they prove just that.
+// A dead node always has a Reason. It recovers when its probes succeed or, if it has no probes, on
+// probation, but never before its ejection ends. An ejection lasts cfg.Eject, and up to 32 times as
+// long if the node keeps failing. The exception is the first ejection for a failed connection,
+// which ends as soon as probes show that the node accepts connections.
 //
-// Trap: times must come from a clock that does not step, and a Node must be told of them (Tick): untold, ejections do
-// not end and slow start does not rise.
+// Times must come from a monotonic clock. Callers must call Tick regularly; otherwise ejections do
+// not end and slow start does not advance.
 package health
 
 import (
@@ -15,61 +16,68 @@ import (
 	"roost"
 )
 
-// Node is the state of one node. The zero value is a node that was never probed: it is served, so that a start does not wait.
+// Node is the health state of one node. The zero value is a node that has not been probed yet. It
+// receives traffic, so that startup need not wait for probes.
 type Node struct {
 	Verdict roost.Verdict
-	Reason  string // why it is dead, ailing or on trial; "" when it is well
-	Since   int64  // when the verdict became what it is, Unix nanoseconds; 0: from the start
+	Reason  string // why the node is dead, ailing or on probation; empty if healthy
+	Since   int64  // time of the last verdict change in Unix nanoseconds; 0 if none
 
-	passes, failures int          // probes in a row
-	errorsInRow      uint64       // bad answers in a row
-	failingKeys      roost.KeySet // and whose they were
-	ejections        int          // since the last calm, at most maxDoublings
+	passes, failures int          // consecutive probe results
+	errorsInRow      uint64       // consecutive bad responses
+	failingKeys      roost.KeySet // the keys of those responses
+	ejections        int          // recent ejections, at most maxDoublings
 	ejectedUntil     int64
-	returnedAt       int64 // when slow start began; 0: it did not
+	returnedAt       int64 // when slow start began; 0 if it never did
 
-	served, servedBefore roost.KeySet // keys that were answered well, in this servedSpan and in the one before
-	servedSince          int64        // when this span began
+	served, servedBefore roost.KeySet // keys with good responses in this and the previous servedSpan
+	servedSince          int64        // start of the current span
 
-	reported struct { // what changed compared with last
+	reported struct { // state at the last call of changed
 		verdict   roost.Verdict
-		reduction uint32 // fullFactor less the factor
+		reduction uint32 // fullFactor minus the factor
 	}
 }
 
 const (
-	// fullFactor is the factor of a node that takes its share, in thousandths; ailingFactor that of one in doubt.
+	// fullFactor is the factor of a node that takes its full share, in thousandths. ailingFactor is
+	// the factor of an ailing node.
 	fullFactor, ailingFactor = 1000, 500
-	// slowSteps is in how many steps slow start rises. Each is a new snapshot; ten are smooth enough.
+	// slowSteps is the number of steps in slow start. Each needs a new snapshot, and ten are smooth
+	// enough.
 	slowSteps = 10
-	// maxDoublings bounds ejections that repeat: 10 s grow to 5 min, by when a person looks.
+	// maxDoublings caps the backoff of repeated ejections: 10 s grows to 5 min, by which time an
+	// operator will be looking.
 	maxDoublings = 5
-	// calmPeriods is how many times cfg.Eject a node must have been back for its next ejection to be a short one again.
+	// calmPeriods is how long a node must stay in service, in multiples of cfg.Eject, for the
+	// backoff to reset.
 	calmPeriods = 10
-	// servedSpan is how long a key that was answered well speaks for its node, and up to twice as long: functions that are
-	// called every few minutes are at home, too.
+	// servedSpan is how long a key with a good response counts in its node's favor, at least; it
+	// may count twice as long. The span is long enough to include functions that are called only
+	// every few minutes.
 	servedSpan = 5 * time.Minute
 )
 
-// Probe is what one probe found.
+// Probe is the result of one probe.
 type Probe struct {
 	OK     bool
-	Reason string // why not, in words for operators
+	Reason string // cause of a failure, for operators
 }
 
-// Passive is what requests met since the last call.
+// Passive holds the outcomes of a node's requests since the last call of RequestsEnded.
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
-	Failing, Served                   roost.KeySet // whose requests were Broken or Errors, and whose were Good
-	Others                            roost.KeySet // keys that the pool's nodes answered well lately
-	LastReason                        string       // of a failure, in words for operators; may be empty
+	Failing, Served                   roost.KeySet // keys of the Broken or Errors requests, and of the Good ones
+	Others                            roost.KeySet // keys with recent good responses from any node in the pool
+	LastReason                        string       // cause of a failure, for operators; may be empty
 }
 
-// Probed takes a probe's result and reports whether the verdict or the factor changed.
+// Probed records a probe result and reports whether the verdict or the factor changed.
 //
-// The first probe decides at once: nothing is known that it could contradict. Later, one failure makes a node ailing,
-// since a doubt costs only half its share; cfg.Fall in a row make it dead, and one success ends the doubt. A dead node
-// needs cfg.Rise successes in a row, and an end of its ejection, and comes back with slow start.
+// The first probe sets the verdict immediately, since there is no earlier evidence. After that, one
+// failure makes the node ailing, which only halves its share. cfg.Fall consecutive failures make it
+// dead, and one success makes an ailing node healthy again. A dead node recovers, with slow start,
+// after cfg.Rise consecutive successes once its ejection has ended.
 func (n *Node) Probed(cfg *roost.HealthSettings, now int64, p Probe) (changed bool) {
 	if p.OK {
 		n.passes, n.failures = n.passes+1, 0
@@ -83,7 +91,7 @@ func (n *Node) Probed(cfg *roost.HealthSettings, now int64, p Probe) (changed bo
 	}
 	n.passes, n.failures = 0, n.failures+1
 	switch {
-	case n.Verdict == roost.Dead && now < n.ejectedUntil: // the ejection's reason says more
+	case n.Verdict == roost.Dead && now < n.ejectedUntil: // keep the ejection's more specific reason
 	case n.Verdict == roost.Dead:
 		n.Reason = p.Reason
 	case n.Verdict == roost.Unproven || n.failures >= cfg.Fall:
@@ -94,14 +102,17 @@ func (n *Node) Probed(cfg *roost.HealthSettings, now int64, p Probe) (changed bo
 	return n.changed(cfg, now)
 }
 
-// RequestsEnded takes what requests met since the last call and reports whether the verdict or the factor changed.
+// RequestsEnded records the request outcomes since the last call and reports whether the verdict or
+// the factor changed.
 //
-// A failed connection ejects at once: nothing listens there. So do cfg.Burst bad answers in a row, broken connections among them,
-// if the node is at fault and not what was asked for (see isAtFault). What lies between two calls has no order, so a row consists
-// of calls without a good answer: a node that fails at everything is out within a call or two.
+// A failed connection ejects the node immediately, because nothing is listening. So do cfg.Burst
+// consecutive bad responses, including broken connections, if the node and not the key is at fault
+// (see isAtFault). Outcomes within one call are unordered, so errors count as consecutive only
+// across calls without a good response. A node that fails every request is ejected within a call or
+// two.
 func (n *Node) RequestsEnded(cfg *roost.HealthSettings, now int64, p Passive) (changed bool) {
 	if n.Verdict == roost.Dead {
-		return false // known; what still ends, or is tried in panic, must not make it longer
+		return false // late requests, or those tried in panic, must not extend the ejection
 	}
 	n.errorsInRow += p.Broken + p.Errors
 	n.failingKeys |= p.Failing
@@ -115,18 +126,20 @@ func (n *Node) RequestsEnded(cfg *roost.HealthSettings, now int64, p Passive) (c
 	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && n.isAtFault(cfg.Burst, p.Others):
 		n.eject(cfg, now, false, reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
 	case cfg.Kind == roost.HealthNone && p.Good > 0:
-		n.setVerdict(roost.Well, "", now) // there is no better proof
+		n.setVerdict(roost.Well, "", now) // without probes, this is the best evidence
 	}
 	return n.changed(cfg, now)
 }
 
-// isAtFault reports whether the errors in a row speak of the node. A function with a bug fails wherever it runs, and often; if
-// its node were ejected, all others that live there would lose their home. So where the node answered others well lately, each
-// key counts once: as many keys must fail as errors are asked for, or most of them.
+// isAtFault reports whether the consecutive errors are due to the node. A buggy function fails
+// often and on any node, and ejecting its node would move all other keys that live there. So if the
+// node has recently served other keys, each failing key counts only once: burst keys must fail, or
+// the majority of the node's keys.
 //
-// The errors of a single key speak of the node only where the pool has no other key, as when all of a site is one: nobody
-// else is moved, and the site may work elsewhere. On a node with many functions of which one fails, the function is the
-// likelier cause, and probes tell of the node.
+// Errors from a single key are blamed on the node only if the pool has no other key, as when a
+// whole site uses one key. Ejection then moves no other key, and the site may work elsewhere. If
+// one of many functions fails, the function is the likelier cause, and probes still detect a broken
+// node.
 func (n *Node) isAtFault(burst int, others roost.KeySet) bool {
 	failing := n.failingKeys.Len()
 	if failing <= 1 {
@@ -135,7 +148,7 @@ func (n *Node) isAtFault(burst int, others roost.KeySet) bool {
 	return failing >= burst || failing > (n.Served()&^n.failingKeys).Len()
 }
 
-// Served returns the keys that the node answered well lately.
+// Served returns the keys for which the node has recently returned good responses.
 func (n *Node) Served() roost.KeySet { return n.served | n.servedBefore }
 
 func reason(p Passive, what string) string {
@@ -145,9 +158,10 @@ func reason(p Passive, what string) string {
 	return what + ": " + p.LastReason
 }
 
-// eject takes a node out for a time that doubles while ejections repeat. Where probes can prove the cause wrong, the first
-// ejection lasts no longer than they take: one refused connection, of a node that restarts or whose queue was full for a moment,
-// must not keep its keys away for long.
+// eject takes a node out of service for a time that doubles with each repeated ejection. If probed
+// is set, probes can detect recovery, and the first ejection lasts only until they do. One refused
+// connection, caused by a restart or a briefly full backlog, must not displace the node's keys for
+// long.
 func (n *Node) eject(cfg *roost.HealthSettings, now int64, probed bool, reason string) {
 	doublings := n.ejections
 	if probed {
@@ -158,11 +172,12 @@ func (n *Node) eject(cfg *roost.HealthSettings, now int64, probed bool, reason s
 		n.ejectedUntil += int64(cfg.Eject) << doublings
 	}
 	n.ejections = min(n.ejections+1, maxDoublings)
-	n.passes = 0 // what was well before says nothing now
+	n.passes = 0 // earlier successes no longer count
 	n.setVerdict(roost.Dead, reason, now)
 }
 
-// Tick lets time pass: ejections end, slow start rises. It reports whether the verdict or the factor changed.
+// Tick ends expired ejections and advances slow start. It reports whether the verdict or the factor
+// changed.
 func (n *Node) Tick(cfg *roost.HealthSettings, now int64) (changed bool) {
 	if now-n.servedSince >= int64(servedSpan) {
 		n.served, n.servedBefore, n.servedSince = 0, n.served, now
@@ -176,8 +191,8 @@ func (n *Node) Tick(cfg *roost.HealthSettings, now int64) (changed bool) {
 	return n.changed(cfg, now)
 }
 
-// comeBack ends a death that is over: its ejection has ended and enough probes were well, or, where there are no
-// probes, the node goes on trial.
+// comeBack returns a dead node to service once its ejection has ended and enough probes have
+// succeeded. A node without probes returns on probation.
 func (n *Node) comeBack(cfg *roost.HealthSettings, now int64) {
 	if now < n.ejectedUntil {
 		return
@@ -201,8 +216,8 @@ func (n *Node) setVerdict(v roost.Verdict, reason string, now int64) {
 	n.Reason = reason
 }
 
-// Factor returns how much of its planned share the node takes now, in thousandths: none when dead, half when ailing, and in
-// slow start from a tenth to all of it.
+// Factor returns the fraction of its planned share that the node should receive, in thousandths:
+// none when dead, half when ailing, and from a tenth to all of it during slow start.
 func (n *Node) Factor(cfg *roost.HealthSettings, now int64) uint32 {
 	f := uint32(fullFactor)
 	switch n.Verdict {
@@ -218,7 +233,7 @@ func (n *Node) Factor(cfg *roost.HealthSettings, now int64) uint32 {
 	return f
 }
 
-// changed reports whether verdict or factor differ from when it was last asked.
+// changed reports whether the verdict or the factor has changed since the last call.
 func (n *Node) changed(cfg *roost.HealthSettings, now int64) bool {
 	before := n.reported
 	n.reported.verdict, n.reported.reduction = n.Verdict, fullFactor-n.Factor(cfg, now)
