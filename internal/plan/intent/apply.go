@@ -12,21 +12,25 @@ import (
 )
 
 const (
-	// MaxPins bounds the pins of one pool that are made through the API: more placed by hand is a job for another pool.
+	// MaxPins is the maximum number of pins per pool created through the API. More manual placement
+	// than that calls for a separate pool.
 	MaxPins = 10_000
-	// MaxEdits bounds nodes, weights, holds and pins of all pools together. A change rewrites no more than it touches, but
-	// all of them are read at each start and held in memory, at some 100 bytes each.
+	// MaxEdits is the maximum total number of edited nodes, weights, holds and pins in all pools. A
+	// change writes only the edits that it touches, but all edits are read at startup and held in
+	// memory, at about 100 bytes each.
 	MaxEdits = 100_000
-	// MaxDeadline bounds the deadline of a drain: beyond a year it is none.
+	// MaxDeadline is the longest allowed drain deadline. Anything over a year is effectively no
+	// deadline.
 	MaxDeadline = 365 * 24 * time.Hour
 )
 
-// causeOperator is the cause of holds that people make.
+// causeOperator is the cause of holds that operators set.
 const causeOperator = "operator"
 
-// Apply makes one change. It returns e itself when nothing changes, else new edits with the next Rev that share with e
-// what did not change; e is not touched and may be nil. The error is a *roost.ChangeError. What is accepted is in force at
-// once: Merge uses it.
+// Apply applies one change to the edits e, which it does not modify and which may be nil. It
+// returns e itself if nothing changes. Otherwise it returns new edits with the next Rev that share
+// their unchanged parts with e. The error is a *roost.ChangeError. Merge applies every change that
+// Apply accepts.
 func Apply(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, c roost.Change) (*roost.Edits, error) {
 	id := c.On()
 	i := slices.IndexFunc(cfg.Pools, func(p roost.Pool) bool { return p.ID == id })
@@ -75,13 +79,13 @@ func refuse(code, format string, args ...any) *roost.ChangeError {
 	return &roost.ChangeError{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// applier makes one change to the edits of one pool.
+// applier applies one change to the edits of one pool.
 type applier struct {
-	merger // the pool as it is in force before
+	merger // the merged pool before the change
 	conf   *roost.Pool
-	listed []roost.Listing // in this pool
-	edits  roost.PoolEdits // shared with the edits before: what changes is replaced
-	flag   string          // that commands need to find the pool
+	listed []roost.Listing // the listings for this pool
+	edits  roost.PoolEdits // shared with the previous edits, so copy before writing
+	flag   string          // --pool flag for the commands suggested in errors
 }
 
 func (a *applier) apply(c roost.Change) (changed bool, err error) {
@@ -129,7 +133,9 @@ func (a *applier) addNode(n roost.Node) (bool, error) {
 	}
 	if have := a.node(n.ID); have != nil {
 		if sameNode(have, &n) {
-			return false, nil // it stands as wished; listed twice, it would outlive a change of the configuration
+			// The node already exists as requested. A second listing would outlive its removal from
+			// the configuration.
+			return false, nil
 		}
 		return false, a.nodeExists(have, &n, sourceName(have))
 	}
@@ -144,13 +150,13 @@ func (a *applier) addNode(n roost.Node) (bool, error) {
 	return true, nil
 }
 
-// sameNode reports whether two nodes are the same wish.
+// sameNode reports whether two nodes have the same settings.
 func sameNode(a, b *roost.Node) bool {
 	return a.ID == b.ID && a.Addr == b.Addr && a.Weight == b.Weight && a.Zone == b.Zone && a.Host == b.Host && a.Sleeps == b.Sleeps &&
 		a.Public == b.Public && maps.Equal(a.Ports, b.Ports)
 }
 
-// nodeExists says why a node cannot be added that is there with other properties.
+// nodeExists returns the error for adding a node that already exists with different settings.
 func (a *applier) nodeExists(have, wish *roost.Node, who string) error {
 	id := quoted(string(have.ID))
 	switch {
@@ -162,7 +168,8 @@ func (a *applier) nodeExists(have, wish *roost.Node, who string) error {
 	return refuse(roost.CodeNodeExists, "node %s is there already, with other properties, as %s lists it; take that one out first", id, who)
 }
 
-// findNode finds a node, or where it belongs.
+// findNode returns the index of a node in a sorted slice, or its insertion point, and whether it
+// was found.
 func findNode(nodes []roost.Node, id roost.NodeID) (int, bool) {
 	return slices.BinarySearchFunc(nodes, id, func(n roost.Node, id roost.NodeID) int { return cmp.Compare(n.ID, id) })
 }
@@ -181,12 +188,14 @@ func (a *applier) removeNode(id roost.NodeID) (bool, error) {
 			quoted(string(id)), quoted(string(a.pool.ID)))
 	}
 	a.edits.Nodes = slices.Delete(slices.Clone(a.edits.Nodes), mine, mine+1)
-	// A node that comes back under this name is a new one; a pin is about its key and waits.
+	// A later node with this name is a new node, so drop its weight and hold. Pins belong to their
+	// keys and are kept.
 	a.edits.Weights, a.edits.Holds = without(a.edits.Weights, id), without(a.edits.Holds, id)
 	return true, nil
 }
 
-// listedElsewhere is the node as a source beside the API lists it, whether it is in force or not, or nil.
+// listedElsewhere returns the node as listed by a source other than the API, even if that listing
+// is not in effect. It returns nil if there is none.
 func (a *applier) listedElsewhere(id roost.NodeID) *roost.Node {
 	others := listedNodes(a.conf, roost.PoolEdits{}, a.listed)
 	if i := slices.IndexFunc(others, func(o listedNode) bool { return o.ID == id }); i >= 0 {
@@ -225,7 +234,7 @@ func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, erro
 	case a.node(id) == nil:
 		return false, a.noNode(id)
 	case held && was.Kind == h.Kind && was.Deadline == h.Deadline:
-		return false, nil // since then, or a deadline asked for twice would move
+		return false, nil // keep the existing hold, so that a repeated request does not extend the deadline
 	case !force && a.lastOpen(id):
 		return false, refuse(roost.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; use --force to do it anyway",
 			quoted(string(id)), quoted(string(a.pool.ID)))
@@ -234,7 +243,7 @@ func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, erro
 	return true, nil
 }
 
-// lastOpen reports whether a node takes new requests, as far as holds say, and no other of its pool does.
+// lastOpen reports whether a node is the only one in its pool whose holds allow new requests.
 func (a *applier) lastOpen(id roost.NodeID) bool {
 	open := func(n *roost.Node) bool { return roost.DutyOf(n.Holds) < roost.DutyDraining }
 	for i := range a.pool.Intent.Nodes {
@@ -310,7 +319,7 @@ func (a *applier) setHomes(homes uint8) (bool, error) {
 	return changed, nil
 }
 
-// with is a copy of m in which k is v.
+// with returns a copy of m in which k maps to v.
 func with[V any](m map[roost.NodeID]V, k roost.NodeID, v V) map[roost.NodeID]V {
 	next := make(map[roost.NodeID]V, len(m)+1)
 	maps.Copy(next, m)
@@ -318,7 +327,7 @@ func with[V any](m map[roost.NodeID]V, k roost.NodeID, v V) map[roost.NodeID]V {
 	return next
 }
 
-// without is a copy of m without k, nil when nothing is left.
+// without returns a copy of m without k, or nil if the copy would be empty.
 func without[V any](m map[roost.NodeID]V, k roost.NodeID) map[roost.NodeID]V {
 	next := maps.Clone(m)
 	if delete(next, k); len(next) == 0 {

@@ -1,11 +1,12 @@
-// Package intent folds what operators and node sources want into pools: [Merge] lays edits and listings over the
-// configuration, [Apply] makes one change to the edits.
+// Package intent computes the desired state of pools. [Merge] overlays operator edits and the
+// listings of node sources on the configuration, and [Apply] applies one change to the edits.
 //
-// Guarantee: both are pure, and the order of what they are given does not matter. Merge never fails: what cannot be used is
-// left out with a note. What Apply accepts, Merge uses and place.Build takes.
+// Both functions are pure, and independent of the order of their input. Merge never fails: it skips
+// unusable input and returns a note about it. Any change that Apply accepts is used by Merge and is
+// valid input for place.Build.
 //
-// Trap: edits are wishes, kept apart from what they are about. A weight, hold or pin of a node that no source lists any more
-// stays, and comes true when the node returns.
+// Edits are stored independently of the nodes that they refer to. A weight, hold or pin for a node
+// that is no longer listed is kept, and takes effect again when the node returns.
 package intent
 
 import (
@@ -19,16 +20,19 @@ import (
 	"roost/internal/format/sourcekind"
 )
 
-// maxNotes bounds the notes of one pool: nobody reads more than fifty, and a table of 60,000 broken
-// rows must not become a status of as many lines.
+// maxNotes is the maximum number of notes per pool. More would not be read, and a source with
+// 60,000 broken rows must not produce as many status lines.
 const maxNotes = 50
 
-// Merge gives the pools that are in force at now (Unix nanoseconds), in the order of cfg.Pools, and by pool what of edits
-// and listings could not be used, and why. A pool that neither says anything of is the configuration's, as it stands.
+// Merge returns the pools in effect at now (Unix nanoseconds), in the order of cfg.Pools, and notes
+// for each pool on the edits and listings that could not be used. A pool without edits or listings
+// is returned as configured.
 //
-// A pool's nodes are the union over all sources, by id, as the strongest source has them: the API, then file and flags,
-// then fnlb's table, agents, and what is looked up. One address under two ids is the stronger source's. The operators' weights, holds, pins
-// and homes come on top. A Draining hold whose deadline passed is Down.
+// A pool's nodes are the union of all node sources, by ID. Each node's settings come from the
+// source with the highest precedence: the API, then file and flags, fnlb's table, agents, and
+// finally service discovery. If two IDs have the same address, the source with the higher
+// precedence wins. The operators' weights, holds, pins and homes are applied last. A Draining hold
+// whose deadline has passed becomes Down.
 func Merge(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, now int64) (pools []roost.Pool, notes map[roost.PoolID][]string) {
 	pools, notes = make([]roost.Pool, len(cfg.Pools)), map[roost.PoolID][]string{}
 	in := map[roost.PoolID][]roost.Listing{}
@@ -46,14 +50,15 @@ func Merge(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, now int64)
 	return pools, notes
 }
 
-// Beaten is what sources say of a pool, where edits say otherwise and win.
+// Beaten holds the configured or listed values of a pool that edits override.
 type Beaten struct {
 	Weights map[roost.NodeID]uint32
-	Homes   uint8 // 0: the configuration's are in force
-	Pins    int   // of the configuration
+	Homes   uint8 // configured number of homes; 0 if not overridden
+	Pins    int   // number of configured pins that are overridden
 }
 
-// Beat returns what edits override, by pool. Pools where nothing is beaten are left out.
+// Beat returns the values that edits override, by pool. Pools without overridden values are
+// omitted.
 func Beat(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) map[roost.PoolID]Beaten {
 	all := map[roost.PoolID]Beaten{}
 	for i := range cfg.Pools {
@@ -65,7 +70,8 @@ func Beat(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) map[roost.P
 				if inForce[o.ID] == 0 {
 					inForce[o.ID] = cmp.Or(of.Weights[o.ID], o.Weight)
 				}
-				if was, known := says[o.ID]; !known || was.strength == strengthAPI { // the API counts only where no other source lists the node
+				// Use the API's entry only if no other source lists the node.
+				if was, known := says[o.ID]; !known || was.strength == strengthAPI {
 					says[o.ID] = o
 				}
 			}
@@ -91,7 +97,7 @@ func Beat(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) map[roost.P
 	return all
 }
 
-// editsOf are the edits of one pool. e may be nil: nothing was ever changed.
+// editsOf returns the edits of one pool. e may be nil.
 func editsOf(e *roost.Edits, pool roost.PoolID) roost.PoolEdits {
 	if e == nil {
 		return roost.PoolEdits{}
@@ -99,17 +105,18 @@ func editsOf(e *roost.Edits, pool roost.PoolID) roost.PoolEdits {
 	return e.Pools[pool]
 }
 
-// merger makes one pool.
+// merger builds one merged pool.
 type merger struct {
 	pool    roost.Pool
 	indexOf map[roost.NodeID]int // index into pool.Intent.Nodes
 	notes   notes
 }
 
-// merge makes one pool of its configuration, its edits and what is listed in it.
+// merge builds one pool from its configuration, edits and listings.
 func merge(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int64) merger {
 	m := merger{pool: *conf}
-	if len(listed) == 0 && isEmpty(e) && len(conf.Sources) == 0 && conf.Service == "" { // else pins may name what nobody lists yet
+	// With node sources, pins may name nodes that are not listed yet, so a full merge is needed.
+	if len(listed) == 0 && isEmpty(e) && len(conf.Sources) == 0 && conf.Service == "" {
 		m.indexNodes()
 		return m
 	}
@@ -129,19 +136,19 @@ func merge(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int6
 // isEmpty reports whether a pool has no edits.
 func isEmpty(e roost.PoolEdits) bool { return countEdits(e) == 0 && e.Homes == 0 }
 
-// countEdits counts the edits of a pool that can be many.
+// countEdits returns the number of node, weight, hold and pin edits of a pool.
 func countEdits(e roost.PoolEdits) int {
 	return len(e.Nodes) + len(e.Weights) + len(e.Holds) + len(e.Pins)
 }
 
 // listedNode is a node as one source lists it.
 type listedNode struct {
-	roost.Node // with that source alone
+	roost.Node // Sources holds only that source
 	strength   int
-	inConfig   bool // of the configuration itself, not of another balancer's
+	inConfig   bool // from the local configuration, not another balancer's
 }
 
-// The strengths of sources, the strongest first.
+// Precedence of node sources, highest first.
 const (
 	strengthAPI = iota
 	strengthConfiguration
@@ -153,7 +160,7 @@ const (
 )
 
 func strength(kind string) int {
-	scheme, _, _ := strings.Cut(kind, ":") // of a roost.NodeSource
+	scheme, _, _ := strings.Cut(kind, ":") // the scheme of a roost.NodeSource
 	switch scheme {
 	case "api":
 		return strengthAPI
@@ -174,7 +181,8 @@ func strength(kind string) int {
 	return strengthDNS
 }
 
-// listedNodes are the nodes of all sources, the strongest first, in an order that depends only on what they list.
+// listedNodes returns the nodes of all sources, highest precedence first. The order does not depend
+// on the order of the input.
 func listedNodes(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing) []listedNode {
 	var all []listedNode
 	for _, n := range conf.Intent.Nodes {
@@ -187,7 +195,9 @@ func listedNodes(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing) []
 			all = append(all, listedNode{n, rank, false})
 		}
 	}
-	if !conf.Announced { // any member can send edits, also one without the service's token
+	// Ignore API nodes in announced pools: any member can send edits, even without the service's
+	// token.
+	if !conf.Announced {
 		add(roost.Source{Kind: "api"}, e.Nodes)
 	}
 	for _, l := range listed {
@@ -205,8 +215,8 @@ func listedNodes(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing) []
 	return all
 }
 
-// compareSources puts what is known by several balancers in the order of its age, the latest first: a node may have moved since one of
-// them could last ask for it.
+// compareSources orders sources by kind, then newest first. If several balancers poll the same
+// source, the node may have moved since one of them last succeeded.
 func compareSources(a, b roost.Source) int {
 	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Rev, a.Rev), cmp.Compare(a.From, b.From))
 }
@@ -221,7 +231,7 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// mergeNodes builds the union of all sources, and notes what it leaves out.
+// mergeNodes builds the union of all sources, and adds a note for each node that it skips.
 func (m *merger) mergeNodes(offers []listedNode) {
 	offers = slices.DeleteFunc(offers, func(o listedNode) bool {
 		return m.leaveOut(&o, nodeProblem(&o.Node, m.pool.Settings.AllowLinkLocal || o.strength == strengthConfiguration))
@@ -264,9 +274,10 @@ func (m *merger) mergeNodes(offers []listedNode) {
 	m.pool.Intent.Nodes = nodes
 }
 
-// leaveOut reports whether an offer is left out for a problem, and notes that. The configuration was checked when it was read, and is
-// refused as a whole by place.Build. Another balancer's was, too, but maybe by a version that takes more: it must not keep the pool
-// from being built here.
+// leaveOut reports whether to skip a node because of a problem, and adds a note if so. Nodes from
+// the local configuration are never skipped: they were validated on load, and place.Build rejects
+// them as a whole. A peer's configuration may have been validated by a more permissive release, and
+// must not prevent building the pool here.
 func (m *merger) leaveOut(o *listedNode, problem string) bool {
 	if problem == "" || o.inConfig {
 		return false
@@ -275,7 +286,7 @@ func (m *merger) leaveOut(o *listedNode, problem string) bool {
 	return true
 }
 
-// addSources adds those of more that are not there.
+// addSources appends the elements of more that are not in sources.
 func addSources(sources, more []roost.Source) []roost.Source {
 	for _, s := range more {
 		if !slices.ContainsFunc(sources, func(o roost.Source) bool { return o.Kind == s.Kind && o.From == s.From }) {
@@ -285,7 +296,7 @@ func addSources(sources, more []roost.Source) []roost.Source {
 	return sources
 }
 
-// indexNodes indexes the nodes of a pool that is as configured.
+// indexNodes builds indexOf for a pool that needs no merging.
 func (m *merger) indexNodes() {
 	m.indexOf = make(map[roost.NodeID]int, len(m.pool.Intent.Nodes))
 	for i := range m.pool.Intent.Nodes {
@@ -293,7 +304,7 @@ func (m *merger) indexNodes() {
 	}
 }
 
-// node is a listed node, or nil.
+// node returns the listed node with the given ID, or nil.
 func (m *merger) node(id roost.NodeID) *roost.Node {
 	if i, ok := m.indexOf[id]; ok {
 		return &m.pool.Intent.Nodes[i]
@@ -339,13 +350,14 @@ func (m *merger) applyHolds(holds map[roost.NodeID]roost.Hold, now int64) {
 	}
 }
 
-// compareHolds puts the strongest first, which decides a node's duty, and of these the oldest.
+// compareHolds orders holds strongest first, then oldest first. The first hold determines the
+// node's admin state.
 func compareHolds(a, b roost.Hold) int {
 	return cmp.Or(cmp.Compare(b.Kind, a.Kind), cmp.Compare(a.Since.Wall, b.Since.Wall), cmp.Compare(a.Since.Count, b.Since.Count),
 		cmp.Compare(a.Since.By, b.Since.By), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Deadline, b.Deadline))
 }
 
-// mergePins takes the configuration's pins and those of operators, which beat them.
+// mergePins merges the configured pins with the operators' pins, which take precedence.
 func (m *merger) mergePins(configured, edited []roost.PinIntent) {
 	pins := map[string]roost.PinIntent{}
 	take := func(from []roost.PinIntent, by string) {
@@ -369,7 +381,8 @@ func comparePins(a, b roost.PinIntent) int {
 	return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Homes, b.Homes), slices.Compare(a.Nodes, b.Nodes))
 }
 
-// usablePin is a pin without the nodes that no source lists.
+// usablePin returns p without the nodes that no source lists, and reports whether the pin can be
+// used.
 func (m *merger) usablePin(p roost.PinIntent) (roost.PinIntent, bool) {
 	if why := pinProblem(&p); why != "" {
 		m.notes.add("the pin of key %s is left out: %s", quoted(p.Key), why)
@@ -389,7 +402,7 @@ func (m *merger) usablePin(p roost.PinIntent) (roost.PinIntent, bool) {
 	return p, true
 }
 
-// notes are what could not be used, as people read it.
+// notes collects messages for operators about input that could not be used.
 type notes struct {
 	lines []string
 	more  int

@@ -18,12 +18,13 @@ func hostOf(addr string) string {
 	return addr
 }
 
-// namedByAddress reports whether a node has one of the names that nodes get by default.
+// namedByAddress reports whether a node has a default name, which is its address or host.
 func namedByAddress(n *roost.Node) bool {
 	return string(n.ID) == n.Addr || string(n.ID) == strings.Trim(hostOf(n.Addr), "[]")
 }
 
-// completeAddress gives an address without a port the one that is probed, else the first by name. The default name is then the host.
+// completeAddress adds a port to an address that has none: the health check's port, or else the
+// first port by name. The node's name then defaults to the host.
 func completeAddress(n *roost.Node, pool *roost.Pool) {
 	ports := addPorts(n.Ports, pool.Ports)
 	if len(ports) == 0 || hostOf(n.Addr) != n.Addr || strings.HasPrefix(n.Addr, "unix:") {
@@ -33,7 +34,7 @@ func completeAddress(n *roost.Node, pool *roost.Pool) {
 	n.Addr = fmt.Sprintf("%s:%d", n.Addr, roost.MainPort(ports, pool.Health.Port))
 }
 
-// portsProblem says why the ports or the public host of a node cannot be used, or nothing.
+// portsProblem returns the reason why a node's ports or public host are invalid, or "".
 func portsProblem(n *roost.Node) string {
 	if n.Public != "" && !roost.IsPublicHost(n.Public) {
 		return fmt.Sprintf("public %s is not a host name in lower case or an IP address, without a port", quoted(n.Public))
@@ -50,7 +51,7 @@ func portsProblem(n *roost.Node) string {
 	return ""
 }
 
-// missingPort says which port a node lacks that its pool uses, or nothing.
+// missingPort returns a message if a node lacks a port that its pool uses, or "".
 func missingPort(n *roost.Node, pool *roost.Pool) string {
 	for _, name := range pool.UsedPorts {
 		if n.Ports[name] == 0 && pool.Ports[name] == 0 || strings.HasPrefix(n.Addr, "unix:") {
@@ -60,8 +61,9 @@ func missingPort(n *roost.Node, pool *roost.Pool) string {
 	return ""
 }
 
-// sharePorts gives all offers of one node on one host the ports and the public host that any of them has; the earlier offer wins. So
-// a balancer with an older file or version, which lists the node without them, hides nothing.
+// sharePorts merges the ports and public host of all offers for the same node and host; earlier
+// offers win conflicts. A balancer with an older configuration or release that lists the node
+// without them therefore does not hide them.
 func sharePorts(offers []listedNode) {
 	type key struct {
 		id   roost.NodeID
@@ -81,7 +83,7 @@ func sharePorts(offers []listedNode) {
 	}
 }
 
-// addPorts returns ports with those of more that it lacks. Neither is changed.
+// addPorts returns the union of ports and more, preferring ports. It modifies neither.
 func addPorts(ports, more map[string]uint16) map[string]uint16 {
 	if len(more) == 0 {
 		return ports

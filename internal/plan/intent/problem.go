@@ -13,14 +13,17 @@ import (
 )
 
 const (
-	// maxUnixPath is the longest that any system takes (Linux: sun_path less its final NUL). Whoever dials it knows its own.
+	// maxUnixPath is the longest socket path on any supported system (on Linux, sun_path without
+	// its final NUL). The dialing balancer enforces its own system's limit.
 	maxUnixPath = 107
-	// maxPinHomes bounds the homes of one key: a key that keeps 64 nodes busy is a pool of its own.
+	// maxPinHomes is the maximum number of homes of a pinned key. A key that keeps 64 nodes busy
+	// needs its own pool.
 	maxPinHomes = 64
 )
 
-// nodeProblem says why a node cannot be used, or nothing. Sources canonicalise what they list (package config, Node), so what is
-// not in canonical form is a mistake of theirs: two spellings of one address would be two nodes.
+// nodeProblem returns the reason why a node is invalid, or "". Node sources must canonicalize
+// addresses (see Node in package config). Non-canonical ones are rejected, because two spellings of
+// one address would become two nodes.
 func nodeProblem(n *roost.Node, linkLocal bool) string {
 	switch {
 	case n.ID == "":
@@ -61,7 +64,7 @@ func addressProblem(addr string, linkLocal bool) string {
 	case err != nil && !roost.IsHostName(host):
 		return "is neither a host and a port nor unix:/path"
 	case err != nil:
-		return "" // a name: its address is checked when it is dialled
+		return "" // a host name; its address is checked when dialing
 	case bracketed != ip.Is6() || ip.Is4In6() || ip.String() != inner || bracketed && host != "["+inner+"]":
 		return "is not in its shortest form"
 	case ip.IsUnspecified() || ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
@@ -72,7 +75,7 @@ func addressProblem(addr string, linkLocal bool) string {
 	return ""
 }
 
-// pinProblem says why a pin cannot be used, whichever nodes are listed, or nothing.
+// pinProblem returns the reason why a pin is invalid regardless of which nodes are listed, or "".
 func pinProblem(p *roost.PinIntent) string {
 	switch {
 	case p.Key == "" || len(p.Key) > roost.MaxKey:
@@ -94,7 +97,7 @@ func pinProblem(p *roost.PinIntent) string {
 	return ""
 }
 
-// maxQuoted bounds what of a text from elsewhere is repeated to people.
+// maxQuoted is the maximum length of untrusted text quoted in a message.
 const maxQuoted = 80
 
 func quoted(s string) string {
@@ -104,7 +107,7 @@ func quoted(s string) string {
 	return strconv.Quote(strings.ToValidUTF8(s[:maxQuoted], "")) + "..."
 }
 
-// sourceName is what people call the strongest source that lists a node.
+// sourceName returns the display name of the highest-precedence source that lists a node.
 func sourceName(n *roost.Node) string {
 	if len(n.Sources) == 0 {
 		return "the configuration"
