@@ -1,10 +1,9 @@
-// Package loads turns the live counters of a balancer into the loads of the last seconds, and exchanges those with other balancers.
-// It writes the results into the live counters, for package pick: the homes that each key needs, each node's requests from other balancers,
-// and whether a node is overloaded.
+// Package loads computes recent loads from a balancer's live counters and exchanges them with other
+// balancers. It writes the results back to the live counters for package pick: the number of homes
+// that each key needs, each node's load from other balancers, and whether a node is overloaded.
 //
-// Guarantee: an idle pool makes no reports and allocates nothing. Without fresh reports a balancer uses its own counts alone.
-//
-// Trap: a Tracker is for one goroutine. Reports are estimates, so hard limits must not use them.
+// An idle pool produces no reports and allocates nothing. Without fresh reports, a balancer uses
+// only its own counts. Reports are estimates, so hard limits must not depend on them.
 package loads
 
 import (
@@ -21,14 +20,16 @@ const (
 	ticksPerSecond = int(time.Second / TickEvery)
 )
 
-// Tracker follows the pools of one balancer. The zero value is ready for use.
+// Tracker tracks the loads of one balancer's pools. The zero value is ready for use. It is not safe
+// for concurrent use.
 type Tracker struct {
 	pools    []*pool
 	byRoster map[uint64]*pool
 	ticks    int
 }
 
-// Follow sets the pools. Call it before a snapshot is published, so that a new node never looks idle to requests.
+// Follow sets the pools to track. Call it before publishing a snapshot, so that a new node never
+// looks idle to requests.
 func (t *Tracker) Follow(views []roost.PoolView) {
 	old := make(map[*roost.PoolLive]*pool, len(t.pools))
 	for _, p := range t.pools {
@@ -53,8 +54,8 @@ func (t *Tracker) Follow(views []roost.PoolView) {
 	}
 }
 
-// Tick samples the counters. Once a second it returns reports for the other balancers, if send is set. now is in nanoseconds, and never
-// goes back.
+// Tick samples the counters. If send is set, it returns reports for the other balancers once a
+// second. now is in nanoseconds and must never decrease.
 func (t *Tracker) Tick(now int64, send bool) (reports []Report) {
 	t.ticks++
 	second := t.ticks%ticksPerSecond == 0

@@ -10,11 +10,13 @@ import (
 )
 
 const (
-	// smoothTicks is the time constant of a node's load.
+	// smoothTicks is the time constant for smoothing a node's load.
 	smoothTicks = 3 * ticksPerSecond
-	// idleTicks without a request in flight make a pool idle: its loads are zero from then on.
+	// idleTicks is the number of ticks without a request in flight after which a pool is idle and
+	// its loads are set to zero.
 	idleTicks = 3 * ticksPerSecond
-	// overload is how many times its share of the pool's load makes a node overloaded.
+	// overload is the multiple of its fair share of the pool's load above which a node is
+	// overloaded.
 	overload = 1.5
 )
 
@@ -26,18 +28,18 @@ type pool struct {
 	peers  []peerLoads
 	keys   keyload.Meter
 
-	activeTicks int  // left until the pool is idle
-	published   bool // the live counters may have other values than zero
+	activeTicks int  // ticks remaining until the pool is idle
+	published   bool // the live counters may hold nonzero values
 }
 
 // node is the load of one node.
 type node struct {
 	recent    float64 // requests in flight from this balancer, smoothed
 	elsewhere float64 // the sum of the peers' reports
-	weight    float64 // its effective weight, smoothed like the loads: the weight that they reflect
+	weight    float64 // effective weight, smoothed so that it lags as the loads do
 }
 
-// follow takes a new view. Nodes keep their loads if their places in the roster change.
+// follow switches to a new view. Nodes keep their loads if their positions in the roster change.
 func (p *pool) follow(view *roost.PoolView) {
 	old := p.view
 	p.view = view
@@ -59,7 +61,7 @@ func rosterID(view *roost.PoolView) uint64 {
 	return h.Sum64()
 }
 
-// reorder moves all values that are indexed by NodeRef from their places in old to those in p.view.
+// reorder moves all values indexed by NodeRef from their positions in old to those in p.view.
 func (p *pool) reorder(old *roost.PoolView) {
 	if old == nil {
 		p.nodes = make([]node, len(p.view.Nodes))
@@ -88,7 +90,7 @@ func reordered[T any](values []T, places map[roost.NodeID]int, nodes []roost.Nod
 	return out
 }
 
-// sample moves the smoothed loads one tick towards the present ones.
+// sample advances the smoothed loads by one tick.
 func (p *pool) sample(now int64) {
 	live := p.view.Live
 	if live.InFlight.Load() > 0 {
@@ -116,7 +118,7 @@ func smooth(mean, sample float64) float64 {
 	return mean + (sample-mean)/float64(smoothTicks)
 }
 
-// sumPeers adds up the reports that are fresh, and drops the others.
+// sumPeers sums the fresh reports and drops the stale ones.
 func (p *pool) sumPeers(now int64) {
 	if len(p.peers) == 0 {
 		return
@@ -141,7 +143,7 @@ func (p *pool) publish() keyload.Pool {
 	}
 	p.published = active
 
-	var own, others, settledWeight float64 // of the nodes that take requests
+	var own, others, settledWeight float64 // totals over the nodes that take requests
 	for i, n := range p.nodes {
 		if p.view.Nodes[i].Weight > 0 {
 			own += n.recent
@@ -150,19 +152,20 @@ func (p *pool) publish() keyload.Pool {
 		}
 	}
 	weight := float64(max(p.view.Weight, 1))
-	settledWeight = max(settledWeight, weight/2) // it is near zero when all nodes are new
+	settledWeight = max(settledWeight, weight/2) // the sum is near zero if all nodes are new
 	var sum int64
 	for i, n := range p.nodes {
 		v := &p.view.Nodes[i]
-		// The reports lag behind a node that joins, returns or gains weight. All balancers would find it idle and flood it, so the
-		// new part of its weight counts as loaded like the other nodes.
+		// Reports lag behind when a node joins, returns or gains weight. All balancers would see it
+		// as idle and flood it, so assume that the new part of its weight is as loaded as the other
+		// nodes.
 		assumed := max(float64(v.Weight)-n.weight, 0) * others / settledWeight
 		elsewhere := int64((n.elsewhere + assumed) * 1000)
 		if v.Weight > 0 {
 			sum += elsewhere
 		}
 		overloaded := n.recent+n.elsewhere > overload*(own+others)*float64(v.Weight)/weight
-		// Requests read this cache line, so it is only written for a change.
+		// Requests read this cache line, so write it only on a change.
 		if v.Live.Elsewhere.Load() != elsewhere || v.Live.Overloaded.Load() != overloaded {
 			v.Live.Elsewhere.Store(elsewhere)
 			v.Live.Overloaded.Store(overloaded)
@@ -172,7 +175,7 @@ func (p *pool) publish() keyload.Pool {
 	return keyload.Pool{Own: own * roost.WeightOne / weight, All: (own + others) * roost.WeightOne / weight, Balancers: 1 + len(p.peers)}
 }
 
-// reset clears the live counters of a pool that is no longer followed.
+// reset clears the live counters of a pool that is no longer tracked.
 func (p *pool) reset() {
 	clear(p.nodes)
 	p.activeTicks, p.peers = 0, nil

@@ -9,16 +9,17 @@ import (
 )
 
 const (
-	// staleAfter is how long a report counts: one or two may be lost.
+	// staleAfter is how long a report is valid. It tolerates the loss of one or two reports.
 	staleAfter = 3500 * time.Millisecond
 
-	// The parts of a Report take at most maxReport bytes in the encoding of package wire, so that it fits a packet. A node takes one.
+	// maxReport is the maximum size of a Report as encoded by package wire, chosen so that it fits
+	// in a packet. Each node takes one byte.
 	maxReport = 1100
 	partBytes = 17
 	tagBytes  = 4
 )
 
-// Report is the recent load that one balancer puts on some nodes. Each Report can be used without the others.
+// Report is the recent load that one balancer puts on some nodes. Each Report is self-contained.
 type Report struct {
 	Parts []Part
 }
@@ -38,13 +39,13 @@ func (r *Report) size() (size int) {
 	return size
 }
 
-// appendReports adds the loads of the pool, unless it is idle.
+// appendReports appends the pool's loads to reports, unless the pool is idle.
 func (p *pool) appendReports(reports []Report, overlaps []keyload.Tag) []Report {
 	if p.activeTicks == 0 {
 		return reports
 	}
 	for first := 0; first < len(p.nodes); {
-		if p.nodes[first].recent == 0 && p.view.Table.Roster[first].Share == 0 { // rosters keep the nodes that were removed
+		if p.nodes[first].recent == 0 && p.view.Table.Roster[first].Share == 0 { // skip removed nodes, which stay in the roster
 			first++
 			continue
 		}
@@ -67,7 +68,7 @@ func (p *pool) appendReports(reports []Report, overlaps []keyload.Tag) []Report 
 // peerLoads are the loads that another balancer reported for a pool.
 type peerLoads struct {
 	from    roost.Incarnation
-	staleAt int64        // of the latest
+	staleAt int64        // expiry of the latest report
 	nodes   []peerReport // by NodeRef
 }
 
@@ -76,7 +77,8 @@ type peerReport struct {
 	staleAt int64
 }
 
-// Receive takes a report from another balancer; it counts from the next Tick on. Parts for pools that have other nodes here are dropped.
+// Receive records a report from another balancer. It takes effect at the next Tick. Parts whose
+// roster differs from the local one are dropped.
 func (t *Tracker) Receive(from roost.Incarnation, r Report, now int64) {
 	for _, part := range r.Parts {
 		if p := t.byRoster[part.Roster]; p != nil && int(part.First)+len(part.Loads) <= len(p.nodes) {
