@@ -6,7 +6,8 @@ import (
 	"roost"
 )
 
-// Clone returns a planner that remembers what p does, and shares nothing with it that either changes. Observe must be called first on it.
+// Clone returns a copy of p that shares no mutable state with it. Call Observe on the copy before
+// any other method.
 func (p *Planner) Clone() Planner {
 	c := *p
 	c.slots, c.used, c.recent, c.seen = slices.Clone(p.slots), slices.Clone(p.used), slices.Clone(p.recent), slices.Clone(p.seen)

@@ -6,11 +6,13 @@ import (
 	"slices"
 )
 
-// Groups that share a slot share their node. So when many slots are occupied, new groups follow old ones to a node that should get
-// none, and a new node finds few slots that it may take. The table then gets more slots, up to one for each key range.
+// Groups that share a slot share a node. When many slots are occupied, new groups therefore follow
+// old ones to nodes that should get none, and few empty slots are left for a new node. The table
+// then grows, up to one slot per key range.
 
 const (
-	// A table is crowded when more than one in crowdedPart of its slots is occupied. It grows to slotsPerGroup slots for each group.
+	// A table is crowded when more than 1/crowdedPart of its slots are occupied. It then grows to
+	// slotsPerGroup slots per group.
 	crowdedPart   = 8
 	slotsPerGroup = 16
 )
@@ -31,7 +33,7 @@ func (p *Planner) growTo() uint8 {
 // saturated reports whether most key ranges are in use, so that more slots would not help.
 func (p *Planner) saturated() bool { return len(p.seen) > 1<<rangeBits/2 }
 
-// settled returns how many of a node's units a rebalance of connections leaves alone.
+// settled returns the number of a node's units that a rebalance of connections does not move.
 func (p *Planner) settled(n *node) int {
 	if p.pool.Settings.WhenIdle {
 		return n.groups
@@ -39,7 +41,8 @@ func (p *Planner) settled(n *node) int {
 	return len(n.sleepers)
 }
 
-// settledShares returns how many settled units each unit of weight would have if open nodes were even, and their total.
+// settledShares returns the fair number of settled units per unit of weight among the open nodes,
+// and the total number of their settled units.
 func (p *Planner) settledShares() (perWeight float64, total int) {
 	weight := 0
 	for _, n := range p.nodes {
@@ -50,7 +53,8 @@ func (p *Planner) settledShares() (perWeight float64, total int) {
 	return float64(total) / float64(max(1, weight)), total
 }
 
-// newcomer returns a node that has less than half its share of the settled units, if those crowd the table.
+// newcomer returns a node that has less than half its share of the settled units, if those units
+// crowd the table. Otherwise it returns nil.
 func (p *Planner) newcomer() *node {
 	perWeight, total := p.settledShares()
 	if total <= len(p.slots)/crowdedPart {
@@ -64,7 +68,8 @@ func (p *Planner) newcomer() *node {
 	return nil
 }
 
-// needsSleepers returns a newcomer that can get its share of the keys only by taking groups that are asleep.
+// needsSleepers returns a newcomer that can get its share of the keys only by taking sleeping
+// groups, or nil.
 func (p *Planner) needsSleepers() *node {
 	if _, total := p.settledShares(); !p.saturated() || total <= len(p.slots)/2 {
 		return nil
@@ -72,7 +77,7 @@ func (p *Planner) needsSleepers() *node {
 	return p.newcomer()
 }
 
-// shareSleepers gives a node its share of the sleeping groups, those first that have slept longest.
+// shareSleepers gives a node its share of the sleeping groups, longest idle first.
 func (p *Planner) shareSleepers(to *node) {
 	perWeight, _ := p.settledShares()
 	share := func(n *node) int { return int(perWeight * float64(n.weight)) }

@@ -6,10 +6,12 @@ import (
 	"roost"
 )
 
-// minRefill is how many empty slots a node must lack before it gets some. Where nearly all are occupied, the few others come and go.
+// minRefill is the minimum deficit of empty slots at which a node is given more. It avoids churn in
+// a nearly full table, where the few empty slots keep changing.
 const minRefill = 16
 
-// moveEmptySlots decides where new groups go: not to nodes that are full, unhealthy or draining, and to those again that are no longer.
+// moveEmptySlots steers new groups by reassigning empty slots. It takes them from nodes that are
+// full, unhealthy or draining, and returns them when those nodes recover.
 func (p *Planner) moveEmptySlots() {
 	t := p.pool.Table
 	takes := func(n *node) bool { return n.open() && !n.Doubted }
@@ -17,7 +19,7 @@ func (p *Planner) moveEmptySlots() {
 	if fallback == nil {
 		return
 	}
-	// In a pool that has only requests, slots that look empty hold its keys.
+	// In a pool with only requests and no long connections, slots that look empty do hold keys.
 	reallyEmpty := p.hasUnits() || p.pool.Raw || p.pool.Settings.WhenIdle
 	empty := make([]int, len(p.nodes))
 	for i := range p.slots {
@@ -51,7 +53,8 @@ func (p *Planner) moveEmptySlots() {
 	}
 }
 
-// keepEmptySlots takes back the slots that a table which was just built gives to full and draining nodes, because they had so few.
+// keepEmptySlots reverts the slots that a newly built table gives to full or draining nodes because
+// they are below their share.
 func (p *Planner) keepEmptySlots(next *roost.Table, step Step) {
 	t := p.pool.Table
 	for slot := range uint32(next.Slots()) {
@@ -66,7 +69,8 @@ func (p *Planner) keepEmptySlots(next *roost.Table, step Step) {
 	}
 }
 
-// refill gives a node that has less than half its share of the empty slots the rest, first those in whose rows it stands early.
+// refill tops up one node that has less than half its share of the empty slots. It prefers slots in
+// whose rows the node ranks high.
 func (p *Planner) refill(empty []int) {
 	var slots, weight int64
 	for _, n := range p.nodes {

@@ -7,15 +7,16 @@ import (
 )
 
 const (
-	// A rebalance starts when a node is off its share by startOff, and ends when all are within endOff.
+	// A rebalance starts when a node deviates from its share by startOff, and ends when all nodes
+	// are within endOff.
 	startOff = 0.10
 	endOff   = 0.05
-	// minOff is by how many connections a node must be off for a rebalance without a cause.
+	// minOff is the minimum deviation, in connections, for a routine rebalance.
 	minOff = 100
 )
 
-// setShares divides the connections of open nodes by weight. A node that is above that with one group, or with its pins, keeps those,
-// and the others share the rest.
+// setShares divides the connections among the open nodes by weight. If a node's largest group or
+// its pinned groups exceed its share, it keeps that load, and the other nodes divide the rest.
 func (p *Planner) setShares() {
 	var open []*node
 	var conns, weight float64
@@ -38,7 +39,8 @@ func (p *Planner) setShares() {
 	}
 }
 
-// least is the load below which it is no use to bring a node.
+// least returns the lowest load worth reducing a node to: its pinned connections or its largest
+// unit.
 func (n *node) least() float64 {
 	if len(n.units) == 0 {
 		return float64(n.pinned)
@@ -48,8 +50,9 @@ func (n *node) least() float64 {
 
 func (n *node) excess() float64 { return float64(n.load) - n.share }
 
-// Arrived reports, once, that a node has joined or changed its weight, has been healthy since, and is off its share. A node that
-// returns counts as one that joins if it has no groups to get back.
+// Arrived reports, once per event, that a node has joined or changed its weight, has been healthy
+// since, and deviates from its share. A returning node counts as joining if it has no groups to get
+// back.
 func (p *Planner) Arrived() (some bool) {
 	displaced := slices.ContainsFunc(p.nodes, func(n *node) bool { return n.away > 0 })
 	for _, n := range p.nodes {
@@ -61,7 +64,7 @@ func (p *Planner) Arrived() (some bool) {
 	return some && !p.pool.Settings.WhenIdle
 }
 
-// Uneven reports whether a rebalance is worth it without a cause.
+// Uneven reports whether the nodes are uneven enough for a routine rebalance.
 func (p *Planner) Uneven() bool {
 	if p.pool.Settings.WhenIdle || p.displacedAt != 0 && p.now-p.displacedAt < int64(outageRest) {
 		return false
@@ -69,7 +72,8 @@ func (p *Planner) Uneven() bool {
 	return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.open() && math.Abs(n.excess()) > max(minOff, startOff*n.share) })
 }
 
-// evenOut moves groups from nodes above their share to those below. It reports whether there was nothing to move.
+// evenOut moves groups from nodes above their share to those below. It reports whether there was
+// nothing to move.
 func (p *Planner) evenOut() (even bool) {
 	even = true
 	if to := p.needsSleepers(); to != nil && !to.Doubted {
@@ -93,7 +97,8 @@ func (p *Planner) evenOut() (even bool) {
 	return even
 }
 
-// donor returns the node with the largest excess that has a unit for another one, or nil.
+// donor returns the node with the largest excess that has a suitable unit for to, and the unit's
+// index. It returns nil if there is none.
 func (p *Planner) donor(to *node) (best *node, unit int) {
 	for _, n := range p.nodes {
 		off := n.excess() > endOff*n.share || -to.excess() > endOff*to.share
@@ -107,17 +112,22 @@ func (p *Planner) donor(to *node) (best *node, unit int) {
 	return best, unit
 }
 
-// bestUnit is the largest that takes neither node past its share, else the smallest if it brings them closer together, else -1.
+// bestUnit returns the index of the largest unit that takes neither node past its share. Failing
+// that, it returns the smallest unit if moving it narrows the gap between the nodes, or else -1.
 func (p *Planner) bestUnit(from, to *node) int {
 	if len(from.units) == 1 && from.pinned == 0 {
-		return -1 // what else it has is in the slot of that large group, and mostly parts of it that balancers did not name
+		// Any other load of the node is in this large group's slot, and is mostly connections of
+		// that group that balancers did not report by key.
+		return -1
 	}
 	best, room, gap := -1, min(from.excess(), -to.excess()), from.excess()-to.excess()
 	for i, u := range from.units {
 		if size := float64(u.size); size > room && (best >= 0 || size > 0.9*gap) || !p.fits(u, from, to) {
 			break
 		}
-		if p.now >= u.restUntil || !u.shed && float64(to.load) < to.share/2 { // a second join within a minute
+		// Ignore the cooldown for a node far below its share, as after a second join within a
+		// minute.
+		if p.now >= u.restUntil || !u.shed && float64(to.load) < to.share/2 {
 			best = i
 		}
 	}

@@ -12,19 +12,20 @@ import (
 // rangeBits is the number of bits of roost.KeyHash.Range.
 const rangeBits = 16
 
-// rangeUse is when a key of a range was last in use.
+// rangeUse records when a key range was last in use.
 type rangeUse struct {
 	index uint16
 	at    int64
 }
 
-// observeRanges adds the ranges of the census to those that are remembered, and forgets the oldest.
+// observeRanges remembers the key ranges in the census and drops expired ones.
 func (p *Planner) observeRanges() {
 	p.noteUse(p.pool.Census.Ranges, p.now, p.now)
 	p.seen = slices.DeleteFunc(p.seen, func(s rangeUse) bool { return p.now-s.at > int64(p.pool.Settings.Remember) })
 }
 
-// noteUse records that ranges were in use at a time. It skips those that are known to have been in use at or after unless.
+// noteUse records that ranges were in use at time at. It does not update ranges whose recorded use
+// is at or after unless.
 func (p *Planner) noteUse(ranges roost.KeyRanges, at, unless int64) {
 	known, i := len(p.seen), 0
 	for _, r := range ranges {
@@ -50,8 +51,8 @@ func (p *Planner) lastUse(r uint16) (at int64, remembered bool) {
 	return p.seen[i].at, true
 }
 
-// rememberSlots adds the slots of all remembered ranges to p.used. The range of a key with an exception does not occupy its slot,
-// because that key is elsewhere.
+// rememberSlots adds the slots of all remembered ranges to p.used. The range of a key with an
+// exception does not occupy its slot, because that key is placed elsewhere.
 func (p *Planner) rememberSlots() {
 	t := p.pool.Table
 	elsewhere := map[uint16]bool{}
@@ -79,23 +80,25 @@ func (p *Planner) rememberSlots() {
 	}
 }
 
-// History is the part of a planner's state that a new process cannot observe: the groups without connections, and those that will
-// return to another node. It is saved in the state directory, and sent to balancers that join.
+// History is the part of a planner's state that a new process cannot observe: the groups without
+// connections, and those that will return to another node. It is saved in the state directory and
+// sent to balancers that join.
 type History struct {
 	Pool      roost.PoolID  `json:"Pool"`
-	Hash      roost.KeyHash `json:"Hash"` // of the empty key: it differs if keys are hashed differently
+	Hash      roost.KeyHash `json:"Hash"` // hash of the empty key, to detect a different hash function
 	SlotBits  uint8         `json:"SlotBits"`
 	Idle      []IdleRanges  `json:"Idle,omitempty"`
 	Displaced []Displaced   `json:"Displaced,omitempty"`
 }
 
-// IdleRanges are key ranges that were last in use about the same time ago. Ages are relative, because clocks may differ.
+// IdleRanges holds key ranges that have been idle for about the same time. It uses a duration
+// instead of a timestamp because clocks may differ.
 type IdleRanges struct {
 	For    time.Duration   `json:"For"`
 	Ranges roost.KeyRanges `json:"Ranges"`
 }
 
-// Displaced are the slots and large groups that will return from one node to another.
+// Displaced lists the slots and large groups on node At that will return to node Home.
 type Displaced struct {
 	At    roost.NodeID    `json:"At"`
 	Home  roost.NodeID    `json:"Home"`
@@ -103,12 +106,13 @@ type Displaced struct {
 	Keys  []roost.KeyHash `json:"Keys,omitempty"`
 }
 
-// ageClasses is how many different ages a History has. They are rounded down, so no group is forgotten early.
+// ageClasses is the number of distinct ages in a History. Ages are rounded down, so no group
+// expires early.
 const ageClasses = 16
 
 func (p *Planner) ageStep() int64 { return max(1, int64(p.pool.Settings.Remember)/ageClasses) }
 
-// History returns false if there is nothing to remember.
+// History returns the planner's history, or false if it is empty.
 func (p *Planner) History() (History, bool) {
 	t := p.pool.Table
 	if len(p.seen) == 0 {
@@ -143,7 +147,7 @@ func (p *Planner) History() (History, bool) {
 	return h, true
 }
 
-// Restore adds another planner's history to that of p. It ignores groups that have changed their owner since.
+// Restore merges another planner's history into p. It ignores groups whose owner has changed since.
 func (p *Planner) Restore(h History) {
 	t := p.pool.Table
 	if h.Hash != t.Hash.Sum(nil) || h.SlotBits < roost.MinSlotBits || h.SlotBits > roost.MaxSlotBits {
@@ -151,7 +155,8 @@ func (p *Planner) Restore(h History) {
 	}
 	for _, idle := range h.Idle[:min(len(h.Idle), ageClasses+1)] {
 		at := p.now - int64(max(0, idle.For))
-		p.noteUse(idle.Ranges, at, at-p.ageStep()) // rounding must not make a group younger with every exchange
+		// Allow for rounding, so that a group does not get younger with every exchange.
+		p.noteUse(idle.Ranges, at, at-p.ageStep())
 	}
 	p.Observe(p.now, p.pool)
 	for _, d := range h.Displaced {

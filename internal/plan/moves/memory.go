@@ -7,15 +7,15 @@ import (
 	"roost"
 )
 
-// Parts of a node's memory.
+// Thresholds as fractions of a node's memory.
 const (
 	fullUntil    = 0.70
-	fullFrom     = 0.75 // it gets no new groups
+	fullFrom     = 0.75 // the node gets no new groups
 	relieveTo    = 0.80
-	relieveAbove = 0.85 // it gives groups away
-	urgentAbove  = 0.95 // whatever has moved in the last minute, and to full nodes if there are no others
+	relieveAbove = 0.85 // the node sheds groups
+	urgentAbove  = 0.95 // it sheds despite the per-minute limit and cooldowns, even to full nodes
 
-	// memoryLag is how long it takes until a move shows in what nodes report.
+	// memoryLag is how long a move takes to show in the nodes' memory reports.
 	memoryLag = 10 * time.Second
 )
 
@@ -29,8 +29,9 @@ func (p *Planner) observeMemory(n *node) {
 	n.short = n.Memory >= fullFrom || n.short && n.Memory >= fullUntil
 }
 
-// relieve has a node that is short of memory give away its smallest groups. It acts as if connections took all of the memory, which
-// moves too few, and then waits for the next report.
+// relieve moves the smallest groups off a node that is short of memory. It assumes that connections
+// account for all of the memory, which errs toward moving too few, and then waits for the next
+// report.
 func (p *Planner) relieve(from *node) {
 	switch {
 	case from.Memory <= relieveTo || !from.serves || from.Unhealthy == roost.UnhealthyInGrace:
@@ -58,13 +59,14 @@ func (p *Planner) relieve(from *node) {
 	}
 }
 
-// fits reports whether a node can take a unit without having to give groups away itself.
+// fits reports whether a node can take a unit without having to shed groups itself.
 func (p *Planner) fits(u *unit, from, to *node) bool {
 	return to.Memory+to.expected+memoryFor(u, from, to) <= relieveAbove
 }
 
-// memoryFor estimates what a unit will take at another node. Memory divided by connections is too much at both, so the lower one counts,
-// unless the node has been full before.
+// memoryFor estimates the memory that a unit will use on node to. Memory divided by connections is
+// an overestimate on both nodes, so it uses the lower figure, unless to has been full before and
+// shown a higher cost.
 func memoryFor(u *unit, from, to *node) float64 {
 	here := from.Memory / float64(max(1, from.load)) * float64(from.weight) / float64(to.weight)
 	there := (to.Memory + to.expected) / float64(max(1, to.load))

@@ -1,9 +1,12 @@
-// Package moves decides which groups of long connections change their nodes next. It goes by the table in force, by what balancers
-// have counted, and by its History. It keeps no plan: every balancer observes the same, so any of them can take the next step.
+// Package moves decides which groups of long connections move to another node next. Its inputs are
+// the current table, the balancers' connection counts, and its History. It stores no plan: every
+// balancer observes the same state, so any of them can take the next step.
 //
-// Guarantee: groups move whole and pinned ones never; a node is sent the rate at most, on average; the same calls give the same steps.
+// Groups move as a whole, and pinned groups never move. On average, no node receives connections
+// faster than the configured rate. The planner is deterministic.
 //
-// Trap: unless MoveSettings.WhenIdle is set, a key that has nothing but requests counts as a group that is not there.
+// Unless MoveSettings.WhenIdle is set, a key that has only requests and no long connections counts
+// as an absent group.
 package moves
 
 import (
@@ -13,90 +16,94 @@ import (
 )
 
 const (
-	// StepEvery is the time between two steps. Each is a table, which has to be stored and sent to all balancers.
+	// StepEvery is the interval between steps. Each step is a new table that must be stored and
+	// sent to all balancers.
 	StepEvery = 500 * time.Millisecond
-	// steadyAfter is how long a node must have been well before it gets groups that need not move.
+	// steadyAfter is how long a node must have been healthy before it receives optional moves.
 	steadyAfter = 5 * time.Second
 )
 
-// Pool is what is known of a pool now.
+// Pool is the current state of a pool, as input to the planner.
 type Pool struct {
 	Table    *roost.Table
 	Dead     *roost.Liveness
 	Nodes    []Node       // by NodeRef
-	Census   roost.Census // of all balancers
+	Census   roost.Census // summed over all balancers
 	Settings roost.MoveSettings
-	Raw      bool // a TCP listener sends it connections, so it will have groups even if it has none yet
+	Raw      bool // a TCP listener routes to the pool, so groups are expected
 }
 
-// Node is what is known of a node beside the table.
+// Node is the state of a node that the table does not contain.
 type Node struct {
 	Draining bool
-	Doubted  bool    // some balancer finds it unwell
-	Memory   float64 // in use; 0: it does not say
-	// Unhealthy is as in roost.NodeLoad: the node has failed for all balancers, but keeps its groups.
+	Doubted  bool    // some balancer finds the node degraded or unhealthy
+	Memory   float64 // fraction of memory in use; 0 if not reported
+	// Unhealthy is set if the node has failed for all balancers but keeps its groups. See
+	// roost.NodeLoad.
 	Unhealthy string
 }
 
-// Step has new first homes for place.Move, and then the size of the table for place.Divide.
+// Step holds the new first homes to pass to place.Move, and the table size to pass to place.Divide
+// afterwards.
 type Step struct {
 	Slots    map[uint32]roost.NodeRef
 	Keys     map[roost.KeyHash]roost.NodeRef
-	SlotBits uint8 // 0: unchanged
+	SlotBits uint8 // 0 if unchanged
 }
 
-// Planner follows one pool. The zero value is ready for Observe, on which all other methods rest.
+// Planner plans the moves of one pool. The zero value is ready for use. Call Observe before any
+// other method.
 type Planner struct {
 	now     int64
 	pool    Pool
 	slots   []unit
-	used    []uint32 // the occupied slots, in order
+	used    []uint32 // the occupied slots, sorted
 	keys    map[roost.KeyHash]*unit
 	nodes   []*node // by NodeRef
 	byID    map[roost.NodeID]*node
-	total   int // connections
-	counted int // of these; the others are on their way
+	total   int // connections of all units
+	counted int // connections in the census; the rest are reconnecting
 
-	seen        []rangeUse // the key ranges that were in use within MoveSettings.Remember, in order
+	seen        []rangeUse // key ranges in use within MoveSettings.Remember, sorted
 	displacedAt int64      // when a failure or drain last moved a group
 	moved       []LargeMove
 
-	step   Step    // that is being made
-	recent []batch // moves of the last minute that count against its limit
-	lastAt int64   // of the last step
+	step   Step    // the step being built
+	recent []batch // moves that count against the per-minute limit
+	lastAt int64   // time of the last step
 }
 
 type node struct {
 	Node
 	ref     roost.NodeRef
 	weight  uint32
-	serves  bool // it can own keys
-	short   bool // of memory
+	serves  bool // the node can own keys
+	short   bool // the node is short of memory
 	wellAt  int64
-	arrived bool // it has joined or changed its weight, and nobody has asked since
-	recheck bool // it arrived while groups were displaced, so its share will be different when they have returned
-	back    bool // it has just begun to serve, or ended a drain
+	arrived bool // joined or changed its weight; cleared by Arrived
+	recheck bool // arrived while groups were displaced; check its share again when they return
+	back    bool // has just started serving or stopped draining
 
-	outage      Cause // why it cannot keep groups now, or could not a moment ago
+	outage      Cause // why the node cannot keep groups, now or within tableLag
 	outageAt    int64
-	away        int   // groups that will return to it
-	returning   int   // of these: it has room for them now
-	displacedAt int64 // when the last of them left
+	away        int   // groups that will return to the node
+	returning   int   // those of away that it has room for now
+	displacedAt int64 // when the last of those groups left
 
-	units  []*unit // that it owns and can give away, the smallest first
-	load   int     // connections of all that it owns
-	pinned int     // of these
+	units  []*unit // movable units that the node owns, smallest first
+	load   int     // connections of all its units
+	pinned int     // connections of its pinned units
 	share  float64
 
-	sleepers []*unit // that it owns and that have no connections
-	groups   int     // units that it owns
-	pins     int     // of these
+	sleepers []*unit // its units without connections
+	groups   int     // number of units that it owns
+	pins     int     // number of those that are pinned
 
-	credit   float64 // connections that it may be sent now
-	owed     int     // connections that it has to give away for its memory
-	relieved int64   // when it last did
-	expected float64 // memory that what it was sent will take
-	cost     float64 // memory for a connection when it became full, or less if it has shown that since
+	credit   float64 // connections that may be moved to the node now
+	owed     int     // connections that it must shed to free memory
+	relieved int64   // when it last shed connections
+	expected float64 // estimated memory of the connections recently moved to it
+	cost     float64 // memory per connection when it became full, or a lower later value
 	sentAt   int64
 }
 
@@ -108,7 +115,7 @@ func (n *node) full() bool { return n.short || n.Unhealthy == roost.UnhealthySer
 
 func (p *Planner) steady(n *node) bool { return p.now-n.wellAt >= int64(steadyAfter) }
 
-// Observe takes what is known at now, in Unix nanoseconds.
+// Observe updates the planner with the state of the pool at now, in Unix nanoseconds.
 func (p *Planner) Observe(now int64, pool Pool) {
 	last := p.pool.Table
 	p.now, p.pool = now, pool
@@ -147,13 +154,14 @@ func (p *Planner) hasUnits() bool { return len(p.seen) > 0 || p.total > 0 }
 
 func (p *Planner) id(n *node) roost.NodeID { return p.pool.Table.Roster[n.ref].ID }
 
-// inRoster is false for a node that only the table of the other side of a split had.
+// inRoster reports whether n is in the current table. It is false for a node that existed only in
+// the table of the other side of a partition.
 func (p *Planner) inRoster(n *node) bool { return int(n.ref) < len(p.nodes) && p.nodes[n.ref] == n }
 
-// Counted returns how many connections with a key the census has.
+// Counted returns the number of connections with a key in the census.
 func (p *Planner) Counted() int { return p.counted }
 
-// Loads returns the nodes for a status.
+// Loads returns the load of each node, for the status.
 func (p *Planner) Loads() []roost.NodeLoad {
 	loads := []roost.NodeLoad{}
 	for _, n := range p.nodes {

@@ -8,18 +8,20 @@ import (
 )
 
 const (
-	// returnWithin is how long a node's groups will still return to it. After that, most of their state is where they are.
+	// returnWithin is how long displaced groups remain eligible to return to their node. After
+	// that, most of their state is on the new node.
 	returnWithin = 24 * time.Hour
-	// outageRest is how long routine rebalances wait after a failure or drain. Nodes are uneven in a rolling restart.
+	// outageRest is how long routine rebalances pause after a failure or drain, because nodes are
+	// uneven during a rolling restart.
 	outageRest = 10 * time.Minute
-	// tableLag is how long after the end of a drain or failure its last step may still arrive.
+	// tableLag is how long after a drain or failure has ended its last step may still arrive.
 	tableLag = 2 * time.Second
 )
 
-// Cause is why a group changed its owner.
+// Cause is the reason why a group changed its owner.
 type Cause string
 
-// The causes, as the log names them.
+// The causes, as they appear in the log.
 const (
 	Failure   Cause = "failure"
 	Drain     Cause = "drain"
@@ -40,7 +42,8 @@ func (p *Planner) observeOutage(n *node) {
 		n.outage = Removal
 	case n.Draining || p.pool.Table.Roster[n.ref].Closed:
 		n.outage = Drain
-	case !n.serves || n.Unhealthy == roost.UnhealthyInGrace: // the leader's grace time may end first
+	// The grace time may end earlier on the leader than here.
+	case !n.serves || n.Unhealthy == roost.UnhealthyInGrace:
 		n.outage = Failure
 	default:
 		if p.now-n.outageAt >= int64(tableLag) {
@@ -51,7 +54,8 @@ func (p *Planner) observeOutage(n *node) {
 	n.outageAt = p.now
 }
 
-// causeOf infers the cause of a move from the state of the nodes, because only the leader knows what it planned.
+// causeOf infers the cause of a move from the state of the nodes, because the table does not record
+// the leader's reason.
 func (p *Planner) causeOf(u *unit, from, to *node) Cause {
 	switch {
 	case from.outage != "" && (from.outageAt == p.now || !from.short):
@@ -66,12 +70,15 @@ func (p *Planner) causeOf(u *unit, from, to *node) Cause {
 	return Rebalance
 }
 
-// noteHome remembers the first node that a group had to leave. An optional move to another node is for good.
+// noteHome remembers the first node that a group was forced to leave. An optional move is permanent
+// and clears that record.
 func (p *Planner) noteHome(u *unit, from, to *node, cause Cause) {
 	switch {
 	case cause.forced() && u.home == nil:
 		u.home, from.displacedAt, p.displacedAt = from, p.now, p.now
-	case !cause.forced() && to.open(): // else this is the older table again, while a store takes its time with the newer one
+	// If to is not open, the group did not move: we are observing the old table again while the
+	// store commits the new one.
+	case !cause.forced() && to.open():
 		u.home = nil
 	}
 }
@@ -80,12 +87,13 @@ func (p *Planner) mayReturn(u *unit) bool {
 	return p.inRoster(u.home) && u.home != u.owner && p.now-u.home.displacedAt < int64(returnWithin) && !p.pinned(u) && !p.pool.Settings.WhenIdle
 }
 
-// homeTakes reports whether a unit has a home that has room for it.
+// homeTakes reports whether a unit is displaced and its home can take it back.
 func (p *Planner) homeTakes(u *unit) bool {
 	return u.home != nil && u.home.open() && !u.home.Doubted && p.fits(u, u.owner, u.home)
 }
 
-// returnGroups sends groups back to the nodes that they had to leave. It reports whether any have yet to go.
+// returnGroups moves displaced groups back to their homes. It reports whether any returns are
+// pending.
 func (p *Planner) returnGroups() (pending bool) {
 	for _, from := range p.nodes {
 		for _, u := range from.sleepers {
@@ -119,7 +127,7 @@ func (p *Planner) Awaited() map[roost.NodeID]int {
 // LargeMove is a change of owner of a large group.
 type LargeMove struct {
 	Key         roost.KeyHash
-	Name        string // empty if this balancer has too few of its connections to know
+	Name        string // empty if this balancer has too few of the group's connections
 	Connections int
 	From, To    roost.NodeID
 	Cause       Cause
@@ -129,7 +137,7 @@ func (p *Planner) noteLargeMove(u *unit, from, to *node, cause Cause) {
 	if u.lastSize < largeGroup {
 		return
 	}
-	// A proposed table is observed before it is in force, so a move may be taken back.
+	// A proposed table is observed before it takes effect, so a move may be undone.
 	undone := slices.IndexFunc(p.moved, func(m LargeMove) bool { return m.Key == u.key && m.From == p.id(to) })
 	if undone >= 0 {
 		p.moved = slices.Delete(p.moved, undone, undone+1)

@@ -8,17 +8,19 @@ import (
 )
 
 const (
-	// restTime is how long a group stays after a move that could have waited.
+	// restTime is the cooldown of a group after an optional move.
 	restTime = time.Minute
-	// minPerMinute is how many connections may move in a minute in any case: a small fleet need not be spared.
+	// minPerMinute is the floor of the per-minute limit on moved connections. A small fleet needs
+	// no such protection.
 	minPerMinute = 1000
-	// maxHoldUp is how long steps wait for connections of earlier ones. Others may keep the nodes busy for ever.
+	// maxHoldUp is the longest that a step waits for the connections of earlier steps to move.
+	// Without a limit, unrelated connections could delay steps forever.
 	maxHoldUp = 5 * time.Second
 )
 
-// Scope says what a step may do beside drains.
+// Scope selects the kinds of move that a step may make in addition to drains.
 type Scope struct {
-	Relieve bool // nodes that are short of memory, and return groups to nodes that are back
+	Relieve bool // relieve nodes that are short of memory, and return displaced groups
 	Even    bool
 }
 
@@ -27,7 +29,8 @@ type batch struct {
 	conns int
 }
 
-// Next returns the next step, and whether the nodes are as even as it can make them. Observe must be called before each.
+// Next returns the next step, and whether the nodes are as even as the planner can make them. Call
+// Observe before each call.
 func (p *Planner) Next(scope Scope) (step Step, even bool) {
 	p.step = p.Keep(p.pool.Table)
 	for k, u := range p.keys {
@@ -60,7 +63,7 @@ func (p *Planner) Next(scope Scope) (step Step, even bool) {
 	return p.step, scope.Even && !returning && p.evenOut()
 }
 
-// receivers counts the nodes that the last step sent something to.
+// receivers counts the nodes that received groups in the last step.
 func (p *Planner) receivers() (count int) {
 	for _, n := range p.nodes {
 		if n.sentAt == p.lastAt {
@@ -70,8 +73,9 @@ func (p *Planner) receivers() (count int) {
 	return count
 }
 
-// drain gives a node's connected groups to their homes, or else to the least loaded of the others. The largest go first, so that small
-// ones fill the gaps. Sleeping groups leave when the node is closed.
+// drain moves a node's connected groups to their homes, or else to the least loaded other node. The
+// largest go first, so that small ones fill the gaps. Sleeping groups leave when the node is
+// closed.
 func (p *Planner) drain(from *node) {
 	for i := len(from.units) - 1; i >= 0; i-- {
 		to := p.leastLoaded(func(n *node) bool { return n.open() && !n.Doubted && p.fits(from.units[i], from, n) })
@@ -91,14 +95,16 @@ func (p *Planner) drain(from *node) {
 	}
 }
 
-// hasCredit reports whether a node may be sent a unit now. One that takes over a second goes alone: in the engines' order it might come
-// before the rest of a group that has half left.
+// hasCredit reports whether the rate limit allows moving a unit to a node now. A unit that takes
+// more than a second to move needs the node's full credit and goes alone. Otherwise the engines
+// might admit it ahead of the rest of a half-moved group.
 func (p *Planner) hasCredit(to *node, u *unit) bool {
 	rate := p.pool.Settings.Rate
 	return to.credit > 0 && (u.size <= rate || to.credit >= float64(rate)*StepEvery.Seconds())
 }
 
-// leastLoaded returns nil if no node that serves and stays is suitable.
+// leastLoaded returns the suitable node with the lowest load per weight among those that serve and
+// are not draining, or nil.
 func (p *Planner) leastLoaded(suitable func(*node) bool) (best *node) {
 	for _, n := range p.nodes {
 		if n.serves && !n.Draining && (best == nil || int64(n.load)*int64(best.weight) < int64(best.load)*int64(n.weight)) && suitable(n) {
@@ -108,7 +114,7 @@ func (p *Planner) leastLoaded(suitable func(*node) bool) (best *node) {
 	return best
 }
 
-// move adds the i-th unit of a node to the step.
+// move adds the move of from.units[i] to the step.
 func (p *Planner) move(from *node, i int, to *node) *unit {
 	u := from.units[i]
 	p.assign(u, to)
@@ -129,7 +135,7 @@ func (p *Planner) assign(u *unit, to *node) {
 	}
 }
 
-// charge counts a move that could have waited.
+// charge counts an optional move against the per-minute limit.
 func (p *Planner) charge(u *unit) {
 	if len(p.recent) == 0 || p.recent[len(p.recent)-1].at != p.now {
 		p.recent = append(p.recent, batch{at: p.now})
@@ -137,7 +143,7 @@ func (p *Planner) charge(u *unit) {
 	p.recent[len(p.recent)-1].conns += u.size
 }
 
-// capped reports whether as many connections as allowed have moved in the last minute.
+// capped reports whether the per-minute limit on moved connections has been reached.
 func (p *Planner) capped() bool {
 	moved := 0
 	for _, b := range p.recent {

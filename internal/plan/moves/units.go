@@ -11,38 +11,42 @@ import (
 )
 
 const (
-	// largeGroup is the size from which a group moves without the others of its slot.
+	// largeGroup is the number of connections at which a group moves independently of its slot.
 	largeGroup = 100
-	// reconnectTime is how long the connections of a unit may be missing before that is believed. Clients wait up to 10 s by default.
+	// reconnectTime is how long a unit's connections may be missing before they count as gone. By
+	// default, clients wait up to 10 s before reconnecting.
 	reconnectTime = 15 * time.Second
-	// keepException is the least time for which a moved group without connections keeps its exception.
+	// keepException is the minimum time for which a moved group without connections keeps its
+	// exception.
 	keepException = 5 * time.Minute
 )
 
-// unit is what moves together: the groups of a slot, or one group that is large or has an exception.
+// unit is a set of connections that move together: all groups of a slot, or a single group that is
+// large or has an exception.
 type unit struct {
-	key        roost.KeyHash // 0: it is the slot
+	key        roost.KeyHash // 0 if the unit is a slot
 	slot       uint32
 	large      bool // the slot has a large group without an exception, which would move with it
-	remembered bool // it was in use within MoveSettings.Remember
-	shed       bool // its last move was from a node that was short of memory
+	remembered bool // in use within MoveSettings.Remember
+	shed       bool // last moved off a node that was short of memory
 	size       int
 	owner      *node // as last observed
-	home       *node // that it had to leave in a failure or drain, and returns to
-	lender     *node // of an empty slot: the node that gets it back when it has room again
+	home       *node // node that it left in a failure or drain, and will return to
+	lender     *node // for an empty slot, the node that gets it back once it has room
 
-	seenAt      int64 // when it was last counted
-	usedAt      int64 // when it was last in use, also by connections too short to be counted
-	movingUntil int64 // until then counts say nothing of its size
+	seenAt      int64 // when it last had connections in the census
+	usedAt      int64 // when it was last in use, including connections too brief for the census
+	movingUntil int64 // until then, counts are ignored because it is still moving
 	restUntil   int64 // end of the cooldown after an optional move
 
-	name     string // of a large group, if this balancer has its connections
-	lastSize int    // of a large group, when it last had connections
+	name     string // key of a large group, if this balancer has its connections
+	lastSize int    // last nonzero size of a large group
 }
 
 func (u *unit) occupied() bool { return u.size > 0 || u.large || u.remembered }
 
-// observe takes a count. certain: if it is 0, that is not because the connections are on their way.
+// observe updates the unit's size from a count. certain means that a count of 0 is final, and not
+// due to clients that are reconnecting.
 func (u *unit) observe(now int64, conns uint32, certain bool) {
 	if conns > 0 {
 		u.seenAt = now
@@ -55,7 +59,7 @@ func (u *unit) observe(now int64, conns uint32, certain bool) {
 	}
 }
 
-// followTable fits the units to the table. last is the table of the call before, or nil.
+// followTable adapts the units to the current table. last is the previously observed table, or nil.
 func (p *Planner) followTable(last *roost.Table) {
 	t := p.pool.Table
 	if last == nil || last.Hash != t.Hash {
@@ -80,7 +84,8 @@ func (p *Planner) followTable(last *roost.Table) {
 	}
 }
 
-// rescale returns which of 1<<to equal parts of all hashes overlap with the i-th of 1<<from.
+// rescale maps the i-th of 1<<from equal parts of the hash space to the range [first, end) of the
+// 1<<to parts that overlap it.
 func rescale(i uint32, from, to uint8) (first, end uint32) {
 	if to < from {
 		return i >> (from - to), i>>(from-to) + 1
@@ -88,7 +93,7 @@ func rescale(i uint32, from, to uint8) (first, end uint32) {
 	return i << (to - from), (i + 1) << (to - from)
 }
 
-// observeSizes makes units of the census and the remembered ranges.
+// observeSizes updates the units from the census and the remembered ranges.
 func (p *Planner) observeSizes() {
 	counts := p.pool.Census.Spread(len(p.slots))
 	apart, large := p.observeKeys(counts)
@@ -108,8 +113,8 @@ func (p *Planner) observeSizes() {
 	}
 }
 
-// observeKeys updates the groups that are units of their own. It returns their connections by slot, and the slots that have one
-// without an exception.
+// observeKeys updates the groups that are separate units. It returns their connection counts by
+// slot, and the slots that contain such a group without an exception.
 func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large map[uint32]bool) {
 	t, census := p.pool.Table, &p.pool.Census
 	add := func(k roost.KeyHash) {
@@ -135,7 +140,7 @@ func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large m
 	apart, large = map[uint32]uint32{}, map[uint32]bool{}
 	for k, u := range p.keys {
 		ex := t.Exception(k)
-		shrunk := ex == nil && counts[u.slot] > 0 // if the census does not name it
+		shrunk := ex == nil && counts[u.slot] > 0 // applies if the census does not list the key
 		u.usedAt, u.remembered = p.lastUse(k.Range())
 		u.observe(p.now, census.Keys[k], shrunk || p.pool.Settings.WhenIdle)
 		if u.size == 0 && (ex == nil && (shrunk || !u.remembered) || ex != nil && ex.Cause != roost.MovedGroup) {
@@ -161,7 +166,7 @@ func exceptions(t *roost.Table) iter.Seq[*roost.Exception] {
 	}
 }
 
-// assignUnits gives each node what it owns.
+// assignUnits assigns each unit to its owner and recomputes the nodes' totals.
 func (p *Planner) assignUnits() {
 	p.total = 0
 	for _, n := range p.nodes {
@@ -179,7 +184,7 @@ func (p *Planner) assignUnits() {
 			n.pinned += u.size
 			n.pins++
 		case u.large, u.size == 0 && u.key != 0 && p.exception(u) == nil:
-			return // a large group and its slot are one group here: the key while it is connected, else the slot
+			return // Count a large group and its slot once: as the key while connected, otherwise as the slot.
 		case u.size == 0:
 			n.sleepers = append(n.sleepers, u)
 		default:
@@ -192,7 +197,8 @@ func (p *Planner) assignUnits() {
 	})
 	for _, n := range p.nodes {
 		slices.SortStableFunc(n.units, func(a, b *unit) int { return cmp.Compare(a.size, b.size) })
-		// A node that is back has its own groups or gets them, and no others. Only one that has none is like a new node.
+		// A returning node has or gets back its own groups, and no others. It counts as a new node
+		// only if it has none.
 		n.arrived = n.arrived || n.back && n.away == 0 && n.groups == n.pins || returned && n.recheck
 		for _, units := range [...][]*unit{n.units, n.sleepers} {
 			for _, u := range units {
@@ -204,7 +210,8 @@ func (p *Planner) assignUnits() {
 	}
 }
 
-// observeOwner notes a move, also one that a death or another leader has made: this balancer may take the next step.
+// observeOwner records a change of owner. That includes moves caused by a node failure or made by
+// another leader, because this balancer may take the next step.
 func (p *Planner) observeOwner(u *unit, owner *node) {
 	from := u.owner
 	u.owner = owner
@@ -225,7 +232,7 @@ func (p *Planner) observeOwner(u *unit, owner *node) {
 	}
 }
 
-// eachOccupied calls f with the units that are occupied and have an owner, always in the same order.
+// eachOccupied calls f for each occupied unit that has an owner, in a deterministic order.
 func (p *Planner) eachOccupied(f func(*unit, *node)) {
 	t := p.pool.Table
 	for _, slot := range p.used {
@@ -240,7 +247,8 @@ func (p *Planner) eachOccupied(f func(*unit, *node)) {
 	}
 }
 
-// exception returns nil for a slot, and for a group that is where its slot is.
+// exception returns the unit's exception, or nil if the unit is a slot or a group that follows its
+// slot.
 func (p *Planner) exception(u *unit) *roost.Exception {
 	if u.key == 0 {
 		return nil
@@ -253,9 +261,10 @@ func (p *Planner) pinned(u *unit) bool {
 	return ex != nil && ex.Cause != roost.MovedGroup
 }
 
-// Keep returns the step that leaves groups where they are, in a table that was built from the one observed. So only empty slots go
-// to a new node at once. In the observed table itself it writes down the successors of dead and closed nodes, whose groups then
-// return in steps.
+// Keep returns the step that keeps groups on their current nodes in next, a table built from the
+// observed one. Only empty slots therefore go to a new node immediately. If next is the observed
+// table itself, the step records the successors of dead and closed nodes as owners, so that the
+// groups later return in steps.
 func (p *Planner) Keep(next *roost.Table) Step {
 	step, t := Step{Slots: map[uint32]roost.NodeRef{}, Keys: map[roost.KeyHash]roost.NodeRef{}}, p.pool.Table
 	if next.Hash != t.Hash {
@@ -284,8 +293,8 @@ func (p *Planner) Keep(next *roost.Table) Step {
 	return step
 }
 
-// DelaysDrain reports whether a draining node must stay open in the table: it owns groups that steps will move to another node, or
-// that may stay until they are idle.
+// DelaysDrain reports whether a draining node must stay open in the table: it owns groups that
+// steps will move to another node, or that may stay until they are idle.
 func (p *Planner) DelaysDrain(id roost.NodeID) bool {
 	n := p.byID[id]
 	if n == nil || !slices.ContainsFunc(p.nodes, func(o *node) bool { return o != n && o.serves && !o.Draining }) {
