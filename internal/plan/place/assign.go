@@ -8,8 +8,9 @@ import (
 	"roost"
 )
 
-// rebalance gives their share to nodes that gained weight since prev, and homes to the slots that lost theirs. A node that
-// came while it was draining has no share until that ends: its keys would only go on to others.
+// rebalance gives nodes that gained weight since prev their share of slots, and assigns homes to
+// the slots that lost theirs. A node that was added while draining gets no slots until the drain
+// ends, because its keys would only pass on to other nodes.
 func (d *draft) rebalance(prev *roost.Table) {
 	in := func(ref roost.NodeRef) bool { return d.slots[ref] > 0 || !d.roster[ref].Closed }
 	d.setLimits(in)
@@ -32,8 +33,8 @@ func (d *draft) rebalance(prev *roost.Table) {
 	d.trim(d.trimLimit)
 }
 
-// nextHome is the first node in a slot's order, after its home, that is not full. There is one: together, full nodes hold
-// more than all slots.
+// nextHome returns the highest-ranked node for a slot that is not full. Such a node always exists,
+// because the fill limits add up to more than the number of slots.
 func (d *draft) nextHome(slot uint32) roost.NodeRef {
 	full := func(ref roost.NodeRef) bool { return d.slots[ref] >= d.fillLimit[ref] }
 	for _, ref := range d.rows[slot] {
@@ -51,10 +52,10 @@ func (d *draft) nextHome(slot uint32) roost.NodeRef {
 	return ref[0]
 }
 
-// trim moves slots away from nodes that hold more than the limit, until they are no more than full: those where the
-// node drew worst, each to the next node that is not full.
+// trim reduces nodes that hold more slots than limit to their fill limit. A node loses the slots in
+// which its hash is lowest, each to the next node that is not full.
 func (d *draft) trim(limit []int) {
-	own := make([][]uint32, len(d.slots)) // by NodeRef: the slots of those above the limit
+	own := make([][]uint32, len(d.slots)) // by NodeRef, the slots of nodes above the limit
 	for slot, home := range d.homes {
 		if home != roost.NoNode && d.slots[home] > limit[home] {
 			own[home] = append(own[home], uint32(slot))
@@ -77,15 +78,16 @@ func (d *draft) trim(limit []int) {
 	}
 }
 
-// need is how many slots a node is to hold at least.
+// need is the minimum number of slots that a node should hold.
 type need struct {
 	ref    roost.NodeRef
 	enough int
 }
 
-// fillAll fills nodes, one after the other. It looks at all slots once, to know those near each node.
+// fillAll fills the nodes one after another. It first scans all slots once to find those that have
+// each node in their row.
 func (d *draft) fillAll(needs []need) {
-	// No node loses slots that it needs while others are filled.
+	// Filling one node never takes slots that another node needs.
 	needs = slices.DeleteFunc(needs, func(n need) bool { return d.slots[n.ref] >= n.enough })
 	if len(needs) == 0 {
 		return
@@ -108,7 +110,8 @@ func (d *draft) fillAll(needs []need) {
 	d.near = nil
 }
 
-// noteNear notes a slot for those nodes yet to be filled that are in its row and were not in the one before.
+// noteNear adds a slot to d.near for each node still to be filled that is in the slot's row but not
+// in before.
 func (d *draft) noteNear(slot uint32, before []roost.NodeRef) {
 	for _, ref := range d.rows[slot] {
 		if ref == roost.NoNode {
@@ -120,17 +123,18 @@ func (d *draft) noteNear(slot uint32, before []roost.NodeRef) {
 	}
 }
 
-// fill gives a node slots until it holds enough: first those without a home, then those of nodes that are over-full,
-// then of nodes above their share. Of each it takes those where it ranks best.
+// fill gives a node slots until it holds enough. It takes slots without a home first, then slots of
+// overfull nodes, then slots of nodes above their share. Within each class it prefers the slots in
+// which the node ranks best.
 func (d *draft) fill(ref roost.NodeRef, enough int) {
 	for _, step := range []struct {
 		near  bool // only slots with the node in their row
 		limit []int
 	}{
 		{true, nil},
-		{false, nil}, // they move in any case
+		{false, nil}, // these slots must move anyway
 		{true, d.fillLimit},
-		{false, d.trimLimit}, // else they would go to others
+		{false, d.trimLimit}, // otherwise trim would give them to other nodes
 		{true, d.fairShare},
 		{false, d.fairShare},
 	} {
@@ -148,7 +152,8 @@ func (d *draft) fill(ref roost.NodeRef, enough int) {
 	}
 }
 
-// free reports whether slots may be taken from a home: from nodes that hold more than their limit, or with nil, from none at all.
+// free reports whether a slot may be taken from home, which requires that home holds more than its
+// limit. If limit is nil, only slots without a home are free.
 func (d *draft) free(home roost.NodeRef, limit []int) bool {
 	if home == roost.NoNode || limit == nil {
 		return home == roost.NoNode && limit == nil
@@ -170,12 +175,13 @@ func (d *draft) anyFree(limit []int) bool {
 // slotRank is how well a node ranks in a slot.
 type slotRank struct {
 	slot uint32
-	rank int    // how many of the slot's row rank before the node
-	hash uint64 // of the node in the slot
+	rank int    // number of nodes in the slot's row that rank higher
+	hash uint64 // the node's hash in the slot
 }
 
-// slotsFor are the slots that are free, those where the node ranks best first. With near they are those that have the node in
-// their row, without it all others; of those without a home it may leave out some beyond enough.
+// slotsFor returns the free slots, ordered by how well the node ranks in them. If near is set, it
+// returns only slots that have the node in their row, otherwise only the others. Among slots
+// without a home, it may omit some beyond the first enough.
 func (d *draft) slotsFor(ref roost.NodeRef, enough int, near bool, limit []int) []slotRank {
 	var out []slotRank
 	consider := func(slot uint32) {
@@ -188,7 +194,7 @@ func (d *draft) slotsFor(ref roost.NodeRef, enough int, near bool, limit []int) 
 			return
 		}
 		if near && home != roost.NoNode && d.beats(slot, ref, home) {
-			rank-- // the home stands first whatever its rank
+			rank-- // the home comes first in the row regardless of its rank
 		}
 		out = append(out, slotRank{slot, rank, d.hash(slot, ref)})
 	}
@@ -203,7 +209,7 @@ func (d *draft) slotsFor(ref roost.NodeRef, enough int, near bool, limit []int) 
 			consider(slot)
 		}
 		out = keepBest(out, enough)
-	default: // hardly ever
+	default: // rare
 		for slot := range d.homes {
 			consider(uint32(slot))
 		}
@@ -211,10 +217,11 @@ func (d *draft) slotsFor(ref roost.NodeRef, enough int, near bool, limit []int) 
 	slices.SortFunc(out, func(a, b slotRank) int {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(b.hash, a.hash), cmp.Compare(a.slot, b.slot))
 	})
-	return slices.Compact(out) // a slot is noted again when the node comes back into its row
+	return slices.Compact(out) // a slot appears twice if the node reentered its row
 }
 
-// keepBest shortens a long list to those of the highest hashes, at least n: to sort all would take long. Hashes fall evenly.
+// keepBest shortens a long list to at least n entries with the highest hashes, to avoid sorting all
+// of it. It relies on hashes being uniformly distributed.
 func keepBest(list []slotRank, n int) []slotRank {
 	likely := 2*n + 32
 	if len(list) < 2*likely {

@@ -12,25 +12,28 @@ import (
 	"roost"
 )
 
-// An encoded table is, in this order: magic; the fields of the table, its digest among them; its exceptions; the row
-// entries that could not be guessed, in whole bytes; all row entries as guesses, deflated; the SHA-256 of all that.
-// Numbers are unsigned varints, texts follow their length.
+// An encoded table consists of, in order: magic; the table's fields, including its digest; its
+// exceptions; the row entries that could not be predicted, bit-packed and padded to whole bytes;
+// the prediction indexes of all row entries, deflated; and the SHA-256 of all that. Numbers are
+// unsigned varints, and strings are length-prefixed.
 //
-// Rows are nearly all of a table, and most can be computed: nodes stand in them by rank. What a slot's row holds is thus
-// guessed, and an entry is one byte, its place among the guesses that are left, mostly 0. Only what history left behind
-// in slots that were split costs more.
+// Rows make up nearly all of a table, and most can be recomputed because they list nodes by rank.
+// The codec therefore predicts each row, and writes each entry as one byte: its index among the
+// remaining predictions, usually 0. Only entries left over from earlier tables in slots that were
+// split cost more.
 const (
 	magic = "roost table v1\x00"
-	// maxRanked is how many nodes times slots are ranked to guess rows: 1,024 nodes in 65,536 slots, a quarter of a
-	// second for Encode and for Decode, three of them when weights differ. The rows of larger tables are written as they
-	// are.
+	// maxRanked is the largest product of nodes and slots for which rows are predicted by ranking:
+	// 1,024 nodes in 65,536 slots. At that size Encode and Decode each take a quarter of a second,
+	// or three times as long if weights differ. The rows of larger tables are written without
+	// ranking.
 	maxRanked = 1 << 26
-	// explicit stands for an entry that no guess has.
+	// explicit marks an entry that is not among the predictions.
 	explicit = 2 * roost.RowLen
 )
 
-// Encode returns a table as bytes, for a store or another balancer. What Build makes comes back from [Decode] as it was;
-// Stride is not written, it follows from the roster's length.
+// Encode serializes a table for a store or another balancer. Any table from Build round-trips
+// through [Decode]. Stride is omitted because it follows from the roster's length.
 func Encode(t *roost.Table) []byte {
 	w := writer{[]byte(magic)}
 	w.b = append(w.b, t.Digest[:]...)
@@ -55,7 +58,7 @@ func encodeRows(t *roost.Table) (refs, guesses []byte) {
 	var out bytes.Buffer
 	deflate, err := flate.NewWriter(&out, flate.DefaultCompression)
 	if err != nil {
-		panic(err) // the level is a constant
+		panic(err) // the compression level is a valid constant
 	}
 	g := newGuesser(t)
 	var packed bitWriter
@@ -73,7 +76,7 @@ func encodeRows(t *roost.Table) (refs, guesses []byte) {
 			list = slices.Delete(list, at, at+1)
 		}
 		if slot%roost.PageSlots == roost.PageSlots-1 {
-			deflate.Write(page) // a bytes.Buffer takes all
+			deflate.Write(page) // writes to a bytes.Buffer cannot fail
 			page = page[:0]
 		}
 	}
@@ -81,12 +84,12 @@ func encodeRows(t *roost.Table) (refs, guesses []byte) {
 	return packed.bytes(), out.Bytes()
 }
 
-// guesser says which nodes a slot's row likely holds, from what comes before the row in an encoded table.
+// guesser predicts a slot's row from the data that precedes the row in an encoded table.
 type guesser struct {
 	t       *roost.Table
-	ranking *ranking // nil: of too many nodes in too many slots
-	rowLen  int      // entries of a row that hold a node: all have as many
-	refBits int      // of an explicit NodeRef
+	ranking *ranking // nil if the table exceeds maxRanked
+	rowLen  int      // number of nodes in each row
+	refBits int      // width of an explicit NodeRef
 	list    []roost.NodeRef
 }
 
@@ -99,8 +102,9 @@ func newGuesser(t *roost.Table) *guesser {
 	return g
 }
 
-// row returns the guesses for a row, the likeliest first: the slot's best nodes, then those of the slot that it was last
-// split from. The caller may change the slice and must not keep it.
+// row returns the predictions for a row, most likely first: the slot's top-ranked nodes, then the
+// row of the slot that it was last split from. The caller may modify the slice but must not retain
+// it.
 func (g *guesser) row(slot uint32) []roost.NodeRef {
 	var best [roost.RowLen]roost.NodeRef
 	n := 0
@@ -118,9 +122,9 @@ func (g *guesser) row(slot uint32) []roost.NodeRef {
 	return g.list
 }
 
-// Decode returns the table that Encode was given. It takes any bytes: what is damaged, of another version, or no table
-// that could be routed by, is an error. It uses memory for 64 MiB of rows at most, beside a small multiple of len(b),
-// and time for ranking maxRanked nodes.
+// Decode parses the output of Encode. It is safe on arbitrary input, and returns an error if the
+// data is corrupt, has another version, or is not a usable table. It allocates at most 64 MiB for
+// rows plus a small multiple of len(b), and its ranking work is bounded by maxRanked.
 func Decode(b []byte) (*roost.Table, error) {
 	body, err := unseal(magic, b)
 	if err != nil {
@@ -136,7 +140,7 @@ func Decode(b []byte) (*roost.Table, error) {
 	return t, nil
 }
 
-// decode reads what stands between magic and checksum. The digest is as written.
+// decode parses the bytes between magic and checksum. It does not verify the digest.
 func decode(body []byte) (*roost.Table, error) {
 	d := decoder{b: body}
 	t := &roost.Table{}

@@ -12,22 +12,23 @@ import (
 	"roost"
 )
 
-// A delta is, in this order: magic; the digests of the two tables; the fields of the later one that are short; the places
-// in its roster that changed; its slot bits; the exceptions that went and those that came; the rows that changed, deflated;
-// the SHA-256 of all that.
+// A delta consists of, in order: magic; the digests of the two tables; the new table's scalar
+// fields; the changed roster entries; the slot bits; the removed and added exceptions; the changed
+// rows, deflated; and the SHA-256 of all that.
 //
-// Nothing is ranked, as [Encode] does to be short: the table before is the guess. A row that changed is the distance from
-// the one before, then for each entry its place among what is left of the old row, mostly 0, or explicit; then the nodes
-// that explicit stands for.
+// Unlike [Encode], a delta uses no ranking; the old table serves as the prediction. A changed row
+// is written as its distance from the previous changed row, then one byte per entry, then the
+// NodeRefs of new entries. Each byte is the entry's index among the remaining entries of the old
+// row, usually 0, or newEntry.
 const (
 	magicDelta = "roost delta v1\x00"
-	// newEntry stands for an entry that the row before does not have.
+	// newEntry marks an entry that is not in the old row.
 	newEntry = roost.RowLen
 )
 
-// Delta returns what leads from one table to a later one of the same pool, for a balancer that has the first. One node
-// more or less among 1,000 takes a few KB and milliseconds; for tables that have little in common, such as after a change
-// of the hash, Encode's bytes are fewer.
+// Delta encodes the changes from old to next, a later table of the same pool, for a balancer that
+// has old. Adding or removing one of 1,000 nodes takes a few KB and a few milliseconds. For tables
+// that have little in common, as after a change of the hash, Encode's output is smaller.
 func Delta(old, next *roost.Table) []byte {
 	w := writer{[]byte(magicDelta)}
 	w.b = append(append(w.b, old.Digest[:]...), next.Digest[:]...)
@@ -47,7 +48,7 @@ func Delta(old, next *roost.Table) []byte {
 	return w.seal()
 }
 
-// roster writes how long a roster is, and which of its places are not as they were.
+// roster writes the new roster's length and its changed entries.
 func (w *writer) roster(old, next []roost.RosterNode) {
 	var changed []int
 	for ref := range next {
@@ -63,7 +64,8 @@ func (w *writer) roster(old, next []roost.RosterNode) {
 	}
 }
 
-// exceptionsDiffer are the keys whose exceptions went, and the exceptions that came or changed, both by key.
+// exceptionsDiffer returns the keys of removed exceptions, and the added or changed exceptions,
+// both sorted by key.
 func exceptionsDiffer(old, next *roost.Table) (gone []roost.KeyHash, came []roost.Exception) {
 	a, b := exceptionsOf(old), exceptionsOf(next)
 	for len(a) > 0 || len(b) > 0 {
@@ -84,8 +86,9 @@ func exceptionsDiffer(old, next *roost.Table) (gone []roost.KeyHash, came []roos
 	return gone, came
 }
 
-// rowBefore is what a slot's row is compared with: that of the slot that it was split from. When there are fewer slots
-// than before, which only a new era brings, it is that of the first that went into it.
+// rowBefore returns the old row to compare a slot's row with: that of the slot it was split from.
+// If the table has shrunk, which happens only in a new era, it returns the row of the first slot
+// that was merged into this one.
 func rowBefore(old, next *roost.Table, slot uint32) *roost.Row {
 	if next.SlotBits < old.SlotBits {
 		return old.Row(slot << (old.SlotBits - next.SlotBits))
@@ -95,13 +98,14 @@ func rowBefore(old, next *roost.Table, slot uint32) *roost.Row {
 
 func rowsDiffer(old, next *roost.Table) []byte {
 	var out bytes.Buffer
-	// To look for repetitions, too, would take ten times as long when slots double, and save a quarter.
+	// Searching for repeats as well would save a quarter of the size, but take ten times as long
+	// when the slots double.
 	deflate, err := flate.NewWriter(&out, flate.HuffmanOnly)
 	if err != nil {
-		panic(err) // the level is a constant
+		panic(err) // the compression level is a valid constant
 	}
 	var row []byte
-	passed := uint64(0) // rows as before since the last that changed
+	passed := uint64(0) // unchanged rows since the last changed one
 	for slot := range uint32(next.Slots()) {
 		was, is := *rowBefore(old, next, slot), next.Row(slot)
 		if was == *is {
@@ -123,15 +127,16 @@ func rowsDiffer(old, next *roost.Table) []byte {
 			row[places+i] = byte(at)
 			left = slices.Delete(left, at, at+1)
 		}
-		deflate.Write(row) // a bytes.Buffer takes all
+		deflate.Write(row) // writes to a bytes.Buffer cannot fail
 	}
 	deflate.Close()
 	return out.Bytes()
 }
 
-// Patch returns the table that [Delta] led to from old, which it does not touch and with which it shares the pages that
-// did not change. It takes any bytes: what is damaged, from another table than old, or leads to no table that could be
-// routed by, is an error, and then the caller asks for the whole table. It uses no more memory than [Decode].
+// Patch applies the output of [Delta] to old and returns the new table, which shares unchanged
+// pages with old. It does not modify old. It is safe on arbitrary input, and returns an error if
+// the delta is corrupt, has a different base table, or does not yield a usable table. The caller
+// should then fetch the whole table. Patch uses no more memory than [Decode].
 func Patch(old *roost.Table, delta []byte) (*roost.Table, error) {
 	body, err := unseal(magicDelta, delta)
 	if err != nil {
@@ -147,7 +152,7 @@ func Patch(old *roost.Table, delta []byte) (*roost.Table, error) {
 	return t, nil
 }
 
-// patch reads what stands between magic and checksum. The digest is as written.
+// patch parses the bytes between magic and checksum. It does not verify the new table's digest.
 func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 	d := decoder{b: body}
 	t := &roost.Table{}
@@ -163,7 +168,8 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 	}
 	t.Roster = d.roster(old.Roster)
 	t.SlotBits = d.slotBits()
-	if t.SlotBits > max(old.SlotBits, slotBits(len(t.Roster))) { // or a few bytes would make millions of slots
+	// Without this check, a few bytes could allocate millions of slots.
+	if t.SlotBits > max(old.SlotBits, slotBits(len(t.Roster))) {
 		d.fail("%d slot bits are too many for %d nodes", t.SlotBits, len(t.Roster))
 	}
 	gone := make(map[roost.KeyHash]bool)
@@ -216,8 +222,9 @@ func (d *decoder) roster(old []roost.RosterNode) []roost.RosterNode {
 	return roster
 }
 
-// inheritPages gives a table the pages of the one before, each slot's row that of rowBefore. own returns a page of t that
-// may be changed: before the first call with a page, old may share it.
+// inheritPages initializes t's pages from old, setting each slot's row to rowBefore. Pages may be
+// shared with old, so it returns a copy-on-write function that yields a page of t that may be
+// modified.
 func inheritPages(old, t *roost.Table) (own func(page uint32) *roost.Page) {
 	if t.SlotBits == old.SlotBits {
 		t.Pages = slices.Clone(old.Pages)
@@ -275,7 +282,7 @@ func patchRow(from *bufio.Reader, was roost.Row, row *roost.Row) error {
 			row[i] = left[at]
 			left = slices.Delete(left, int(at), int(at)+1)
 		case at == newEntry:
-			high, _ := from.ReadByte() // an error comes again
+			high, _ := from.ReadByte() // the next read repeats any error
 			low, err := from.ReadByte()
 			if err != nil {
 				return fmt.Errorf("it is cut off: %w", err)

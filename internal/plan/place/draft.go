@@ -6,36 +6,39 @@ import (
 	"roost"
 )
 
-// draft is a table that is being built: each slot's home, which here is its first one, and its row.
+// draft is a table under construction. It holds each slot's row and its home, which in this package
+// means the first home.
 //
-// Rows follow from homes: a slot's home, then the other nodes by rank. Only a row that a slot's second half
-// inherited keeps the order of the whole; nodes that enter it later do so where they rank.
+// A row lists the slot's home and then the other nodes by rank. The exception is a row inherited by
+// the second half of a split slot: it keeps the order of the original slot, and nodes added later
+// are inserted by rank.
 type draft struct {
 	ranking
 	rows      []roost.Row
-	homes     []roost.NodeRef // by slot; NoNode while it has none
-	slots     []int           // by NodeRef: slots whose home it is
-	fairShare []int           // by NodeRef: its share of slots, rounded down
-	fillLimit []int           // by NodeRef: slots at which it is given no more
-	trimLimit []int           // by NodeRef: slots above which some are taken away
-	reranked  []bool          // by NodeRef: rebuildRow ranks it anew
-	near      []*[]uint32     // by NodeRef, while nodes are filled: the slots that have or had such a node in their row
-	homeless  []uint32        // while nodes are filled: the slots that have or had no home
+	homes     []roost.NodeRef // by slot; NoNode if unassigned
+	slots     []int           // by NodeRef: number of slots with this home
+	fairShare []int           // by NodeRef: share of the slots, rounded down
+	fillLimit []int           // by NodeRef: slot count at which the node gets no more
+	trimLimit []int           // by NodeRef: slot count above which the node loses slots
+	reranked  []bool          // by NodeRef: rebuildRow must rank the node again
+	near      []*[]uint32     // by NodeRef, during fillAll: slots that have or had the node in their row
+	homeless  []uint32        // during fillAll: slots that have or had no home
 }
 
-// Slack around a node's share of slots, in hundredths.
+// Tolerances around a node's share of slots, in percent.
 const (
-	// slackFill is how far a node is filled, and in a first table how little less than its share it gets. Pure
-	// rendezvous leaves 64 nodes at up to 1.28 of their share. Keys fall unevenly into slots, too: with a slack of 5
-	// above only, 5 of 4,000 sets of ten names gave a node more than 1.15 of 10,000 keys; with 2 both ways, none more
-	// than 1.13.
+	// slackFill is how far above its share a node may be filled and, in a first table, how far
+	// below its share it may stay. Pure rendezvous hashing gives some of 64 nodes up to 1.28 times
+	// their share, and keys also fall unevenly into slots. With a 5% upper tolerance only, 5 of
+	// 4,000 sets of ten node names gave some node more than 1.15 times its share of 10,000 keys.
+	// With 2% in both directions, none exceeded 1.13.
 	slackFill = 2
-	// slackTrim, and one slot, is how far above its share a node may get as shares shrink, before it loses slots for
-	// that reason alone. It is above slackFill so that rounding moves nothing.
+	// slackTrim is how far a node may exceed its share, plus one slot, before it loses slots merely
+	// because shares have shrunk. It is larger than slackFill so that rounding moves nothing.
 	slackTrim = 5
 )
 
-// emptyRow has no node.
+// emptyRow returns a row without nodes.
 func emptyRow() (r roost.Row) {
 	for i := range r {
 		r[i] = roost.NoNode
@@ -57,7 +60,8 @@ func newDraft(t *roost.Table) *draft {
 	}
 }
 
-// setLimits sets how many slots each node is to have. Nodes for which in is false get none.
+// setLimits computes each node's share of slots and its limits. Nodes for which in returns false
+// get none.
 func (d *draft) setLimits(in func(roost.NodeRef) bool) {
 	var sum uint64
 	for _, c := range d.nodes {
@@ -77,7 +81,8 @@ func (d *draft) setLimits(in func(roost.NodeRef) bool) {
 	}
 }
 
-// buildFirst gives every slot its home in a first table: the best node, except where a node would get too much or too little.
+// buildFirst assigns the homes of a first table. Each slot gets its top-ranked node, except where a
+// node would get too many or too few slots.
 func (d *draft) buildFirst() {
 	d.setLimits(func(roost.NodeRef) bool { return true })
 	for slot := range d.rows {
@@ -87,7 +92,8 @@ func (d *draft) buildFirst() {
 	d.trim(d.fillLimit)
 	var needs []need
 	for _, c := range d.nodes {
-		least := min(1, d.fairShare[c.ref]) // with none, the next table would give it one, although nothing changed
+		// With no slot, the node would get one in the next table although nothing changed.
+		least := min(1, d.fairShare[c.ref])
 		needs = append(needs, need{c.ref, max(least, d.fairShare[c.ref]*(100-slackFill)/100)})
 	}
 	d.fillAll(needs)
@@ -95,8 +101,9 @@ func (d *draft) buildFirst() {
 
 func none(roost.NodeRef) bool { return false }
 
-// inherit takes over homes and rows from the table before, each slot split into as many as the new table has.
-// changed are the nodes whose share differs. It returns false, and does nothing, when no home is left.
+// inherit copies homes and rows from prev, splitting slots if the new table has more. changed lists
+// the nodes whose share differs. It returns false and does nothing if none of the old homes
+// remains.
 func (d *draft) inherit(prev *roost.Table, changed []roost.NodeRef) bool {
 	lives := func(ref roost.NodeRef) bool { return ref != roost.NoNode && d.roster[ref].Share > 0 }
 	left := func(p *roost.Page) bool {
@@ -133,7 +140,7 @@ func (d *draft) setHome(slot uint32, ref roost.NodeRef) {
 	}
 }
 
-// changeHome makes ref a slot's home. The one before goes back to its rank among the others.
+// changeHome makes ref a slot's home. The previous home returns to its ranked position in the row.
 func (d *draft) changeHome(slot uint32, ref roost.NodeRef) {
 	old, row := d.homes[slot], d.rows[slot]
 	d.setHome(slot, ref)
@@ -151,8 +158,9 @@ func (d *draft) changeHome(slot uint32, ref roost.NodeRef) {
 	}
 }
 
-// rebuildRow builds a slot's row again: its home, if it has one; then the nodes that still have a share, in their old order; among
-// them those of reranked, by rank; and at the end the best of the rest.
+// rebuildRow rebuilds a slot's row. The home comes first, if there is one, followed by the nodes
+// that still have a share, in their old order. The nodes in reranked are inserted by rank, and the
+// best remaining nodes fill up the row.
 func (d *draft) rebuildRow(slot uint32, reranked *group) {
 	old, row, n := d.rows[slot], emptyRow(), 0
 	home := d.homes[slot]
@@ -166,14 +174,16 @@ func (d *draft) rebuildRow(slot uint32, reranked *group) {
 			n++
 		}
 	}
-	var scores [roost.RowLen]score // of the row's nodes, as far as they were needed
+	var scores [roost.RowLen]score // scores of the row's nodes, computed lazily
 	scoreAt := func(i int) *score {
 		if scores[i].weight == 0 {
 			scores[i] = d.scoreIn(slot, row[i])
 		}
 		return &scores[i]
 	}
-	for i := 0; n > head; i++ { // a node that ranks after all in the row may rank after others that are not in it yet
+	// Never append here: a node that ranks below the whole row may also rank below nodes that are
+	// not in it yet.
+	for i := 0; n > head; i++ {
 		last := thresholdOf(scoreAt(n - 1))
 		var hash uint64
 		if i, hash = reranked.next(i, d.slotSeed(slot), &last); i == len(reranked.nodes) {

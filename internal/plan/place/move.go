@@ -6,8 +6,10 @@ import (
 	"roost"
 )
 
-// Move returns the table in which slots and keys have other first homes, which must have a share. A slot's former home becomes its
-// second. A key gets the exception [roost.MovedGroup], or loses it by [roost.NoNode]. With nothing to move it returns prev.
+// Move returns a table in which the given slots and keys have new first homes, which must have a
+// share. A slot's former home becomes its second home. A key gets a [roost.MovedGroup] exception,
+// or loses its exception if its home is [roost.NoNode]. Move returns prev if there is nothing to
+// move.
 func Move(prev *roost.Table, slots map[uint32]roost.NodeRef, keys map[roost.KeyHash]roost.NodeRef) *roost.Table {
 	if len(slots)+len(keys) == 0 {
 		return prev
@@ -44,8 +46,9 @@ func Move(prev *roost.Table, slots map[uint32]roost.NodeRef, keys map[roost.KeyH
 	return &t
 }
 
-// Divide returns the table with 1<<bits slots, in which every key has the same homes. It returns prev if that has as many.
-// The result must be sent by [Encode]: [Patch], also that of earlier releases, adds slots only for more nodes.
+// Divide returns a table with 1<<bits slots in which every key keeps its homes. It returns prev if
+// prev already has that many. The result must be sent with [Encode], because [Patch], in this and
+// earlier releases, accepts more slots only for more nodes.
 func Divide(prev *roost.Table, bits uint8) *roost.Table {
 	if bits <= prev.SlotBits {
 		return prev

@@ -11,7 +11,7 @@ import (
 	"roost"
 )
 
-// pages cuts the rows into pages.
+// pages splits the rows into pages.
 func (d *draft) pages() []*roost.Page {
 	pages := make([]*roost.Page, 0, len(d.rows)/roost.PageSlots)
 	for rows := range slices.Chunk(d.rows, roost.PageSlots) {
@@ -20,8 +20,8 @@ func (d *draft) pages() []*roost.Page {
 	return pages
 }
 
-// placeExceptions puts the exceptions into their pages: one for each pin, and those of other causes from the table before, where
-// no pin is in their way and the keys' hashes still mean the same.
+// placeExceptions adds an exception for each pin to t's pages. It carries over prev's other
+// exceptions, unless a pin replaces them or the hash function has changed.
 func placeExceptions(t, prev *roost.Table, pins []roost.PinIntent) error {
 	placed := map[roost.KeyHash]roost.Exception{}
 	if prev != nil && prev.Hash == t.Hash {
@@ -58,8 +58,8 @@ func placeExceptions(t, prev *roost.Table, pins []roost.PinIntent) error {
 	return nil
 }
 
-// pinException makes a pin's exception. A node that is in the roster without a share may be named: the pin outlives its
-// absence.
+// pinException builds a pin's exception. The pin may name a roster node that has no share, so that
+// it survives the node's absence.
 func pinException(t *roost.Table, refs map[roost.NodeID]roost.NodeRef, pin roost.PinIntent) (roost.Exception, error) {
 	key := t.Hash.Sum([]byte(pin.Key))
 	ex := roost.Exception{Key: key, Cause: roost.Pin, Name: pin.Key}
@@ -87,7 +87,8 @@ func pinException(t *roost.Table, refs map[roost.NodeID]roost.NodeRef, pin roost
 	return ex, nil
 }
 
-// firstNodes is the first n nodes of a key's own order, or all when there are fewer. t has no exceptions yet.
+// firstNodes returns the first n nodes in a key's natural order, or all nodes if there are fewer. t
+// must have no exceptions yet.
 func firstNodes(t *roost.Table, key roost.KeyHash, n int) []roost.NodeRef {
 	var homes []roost.NodeRef
 	w := t.Walk(key)
@@ -109,7 +110,8 @@ func sameException(a, b roost.Exception) bool {
 
 func byKey(ex roost.Exception, k roost.KeyHash) int { return cmp.Compare(ex.Key, k) }
 
-// exceptionsOf are all of a table, by key: pages follow the keys.
+// exceptionsOf returns all exceptions of a table. They are sorted by key, because pages are in key
+// order.
 func exceptionsOf(t *roost.Table) (out []roost.Exception) {
 	for _, p := range t.Pages {
 		out = append(out, p.Exceptions...)
@@ -117,8 +119,8 @@ func exceptionsOf(t *roost.Table) (out []roost.Exception) {
 	return out
 }
 
-// setExceptions gives a table's pages their exceptions, which are sorted by key. open returns a page that may be changed;
-// it is asked for those alone that have others.
+// setExceptions distributes exceptions, which must be sorted by key, over t's pages. open returns a
+// page that may be modified, and is called only for pages whose exceptions change.
 func setExceptions(t *roost.Table, exceptions []roost.Exception, open func(page uint32) *roost.Page) {
 	for i, p := range t.Pages {
 		n := 0
@@ -134,8 +136,8 @@ func setExceptions(t *roost.Table, exceptions []roost.Exception, open func(page 
 	}
 }
 
-// checkRows reports whether one can route by a table's rows: each has as many nodes as there are, up to its length, none
-// twice and none that was removed.
+// checkRows verifies that a table's rows are usable for routing. Each row must hold as many nodes
+// as fit, with no duplicates and no removed nodes.
 func checkRows(t *roost.Table) error {
 	live, nodes := make([]bool, len(t.Roster)), 0
 	for ref := range t.Roster {
@@ -154,7 +156,7 @@ func checkRows(t *roost.Table) error {
 	return nil
 }
 
-// reusePages takes over pages of the table before that are the same, so that tables in use together cost little memory.
+// reusePages makes t share identical pages with prev, to save memory while both tables are in use.
 func reusePages(t, prev *roost.Table) {
 	if prev == nil || prev.SlotBits != t.SlotBits {
 		return
@@ -166,7 +168,8 @@ func reusePages(t, prev *roost.Table) {
 	}
 }
 
-// digest is the SHA-256 of all of a table but its epoch: numbers big-endian, texts and lists after their length.
+// digest returns the SHA-256 of the whole table except its epoch. Numbers are hashed big-endian,
+// and strings and lists are length-prefixed.
 func digest(t *roost.Table) (sum roost.Digest) {
 	e := encoder{sum: sha256.New()}
 	e.text("roost table v1")
@@ -223,7 +226,7 @@ func (e *encoder) text(s string) {
 	e.buf = append(e.buf, s...)
 }
 
-// row is apart from refs because rows are nearly all of a table.
+// row is a specialized version of refs, because rows make up nearly all of a table.
 func (e *encoder) row(row *roost.Row) {
 	var b [2 * roost.RowLen]byte
 	for i, ref := range row {
@@ -234,7 +237,7 @@ func (e *encoder) row(row *roost.Row) {
 	}
 }
 
-// refs gives no length: callers do, where it is not fixed.
+// refs writes no length prefix. Callers write one where the length is variable.
 func (e *encoder) refs(refs []roost.NodeRef) {
 	for _, r := range refs {
 		e.buf = binary.BigEndian.AppendUint16(e.buf, uint16(r))

@@ -1,10 +1,11 @@
-// Package place builds the tables of pools: which nodes are the homes of which slots.
+// Package place builds the tables that assign the slots of a pool to their home nodes.
 //
-// Guarantee: the same input gives the same table, bit for bit, on every platform: only integers are used. A later table
-// moves only what must move, and no node is the first home of more than its share of slots and a small slack.
+// It uses only integer arithmetic, so the same input produces a bit-identical table on every
+// platform. A later table moves only the slots that must move, and no node is the first home of
+// more than its share of slots plus a small tolerance.
 //
-// Trap: a table is history. Only a first table is a function of the nodes alone; later ones depend on the table before,
-// so balancers copy tables and do not each compute their own.
+// Only a first table is a function of the nodes alone. Each later table also depends on the
+// previous one, so balancers must copy tables instead of computing their own.
 package place
 
 import (
@@ -17,7 +18,8 @@ import (
 	"roost"
 )
 
-// Input is all that a table is built from, besides the table before it. The order of Nodes and Pins has no meaning.
+// Input holds everything that a table is built from, other than the previous table. The order of
+// Nodes and Pins does not matter.
 type Input struct {
 	Pool   roost.PoolID
 	Hash   roost.Hash
@@ -26,11 +28,12 @@ type Input struct {
 	Pins   []roost.PinIntent
 }
 
-// SlotsPerNode is how many slots a table has for each node, at least: a slot is then at most 1.6 % of a node's load,
-// the grain by which load can be moved. Slicer keeps 50 to 150, Dicer 32 to 64.
+// SlotsPerNode is the minimum number of slots per node. A slot, the granularity at which load
+// moves, is then at most 1.6% of a node's load. Slicer uses 50 to 150, and Dicer 32 to 64.
 const SlotsPerNode = 64
 
-// HashFor derives a cluster's default hash from its name, so that balancers that share no more than flags agree.
+// HashFor derives a cluster's default hash from its name, so that balancers agree on it even if
+// they share only their flags.
 func HashFor(cluster string) roost.Hash {
 	h := roost.Hash{Algo: roost.SipHash13}
 	sum := sha256.Sum256([]byte("roost hash key v1\x00" + cluster))
@@ -38,27 +41,34 @@ func HashFor(cluster string) roost.Hash {
 	return h
 }
 
-// Build makes the table that follows prev; with prev nil, the first one. It returns prev itself when nothing changed.
-// The epoch is that of prev: the caller stamps a new one. The errors name what is wrong in the input.
+// Build returns the table that follows prev, or a first table if prev is nil. It returns prev
+// itself if nothing has changed. The result has prev's epoch; the caller must set a new one. Errors
+// describe invalid input.
 //
-// A first table ranks all nodes in each slot by weighted rendezvous hashing (Thaler and Ravishankar, 1998). A slot's
-// first home is the best of them, but for the few slots that keep every node within 2 % of its share. Later:
-//   - slots double in place as nodes are added, and keep their rows;
-//   - a removed node's slots go each to the next candidate that is not full, and only they move;
-//   - a node that came, came back or gained weight takes slots, up to its share, where it ranks best, from nodes above
-//     theirs, and nothing else moves;
-//   - a node that lost weight gives its excess away;
-//   - draining, down, pins and policy move no slot.
+// A first table ranks all nodes in each slot by weighted rendezvous hashing (Thaler and
+// Ravishankar, 1998). A slot's first home is its top-ranked node, except in the few slots that are
+// reassigned to keep every node within 2% of its share. In later tables:
 //
-// In every table a node is first home of at most 1.05 of its share of slots, rounded up, and one more, unless [Move] gave it more.
+//   - slots are split in two as nodes are added, and keep their rows;
+//   - each slot of a removed node goes to the next candidate that is not full,
+//     and no other slot moves;
+//   - a node that was added, returned or gained weight takes slots up to its
+//     share from nodes above theirs, preferring those where it ranks best, and
+//     no other slot moves;
+//   - a node that lost weight gives up its excess slots;
+//   - drains, down nodes, pins and policy changes move no slots.
 //
-// A removed node stays in the roster with no share, so that its NodeRef is never given to another; it takes it up again
-// when it comes back. A roster thus grows by every name that was ever used. At roost.MaxNodes Build refuses further
-// names: dropping the old ones renumbers all nodes, which is a new era.
+// In every table, a node is the first home of at most 1.05 times its share of slots, rounded up,
+// plus one, unless [Move] gave it more.
 //
-// A first table looks at every node in every slot once. Slots grow with nodes, so that its cost grows by the square: 1 s of CPU
-// time for 3,000 nodes, 10 s for 10,000. A later one costs little more than to look at every slot once while few nodes
-// change, and about as much as a first one when most do.
+// A removed node stays in the roster without a share, so that its NodeRef is never reused for
+// another node and is restored if it returns. The roster therefore grows with every name ever used.
+// At roost.MaxNodes, Build rejects new names; dropping old ones would renumber all nodes, which
+// requires a new era.
+//
+// A first table examines every node in every slot. Since slots grow with nodes, the cost is
+// quadratic: 1 s of CPU time for 3,000 nodes and 10 s for 10,000. A later table costs little more
+// than one pass over the slots if few nodes change, and about as much as a first table if most do.
 func Build(prev *roost.Table, in Input) (*roost.Table, error) {
 	if prev != nil && prev.Pool != in.Pool {
 		return nil, fmt.Errorf("build table of pool %q: the table before is of pool %q", in.Pool, prev.Pool)
@@ -96,7 +106,8 @@ func build(prev *roost.Table, in *Input) (*roost.Table, error) {
 	d := newDraft(t)
 	if prev == nil || prev.Hash != in.Hash || !d.inherit(prev, changed) {
 		d.buildFirst()
-	} else if len(changed) > 0 || in.Policy.Owner == roost.Shared || reopens(prev, t) { // else what Move did stands
+	} else if len(changed) > 0 || in.Policy.Owner == roost.Shared || reopens(prev, t) {
+		// Skipped in an exclusive pool whose nodes are unchanged, to preserve the effects of Move.
 		d.rebalance(prev)
 	}
 	t.Pages = d.pages()
@@ -128,8 +139,8 @@ func check(in *Input) error {
 	return nil
 }
 
-// buildRoster makes the roster: nodes of the table before keep their places, new ones follow by name. changed are the nodes
-// whose share is not what it was.
+// buildRoster builds the roster. Nodes from prev keep their positions, and new nodes are appended
+// in name order. changed lists the nodes whose share has changed.
 func buildRoster(prev *roost.Table, nodes []roost.Node) (roster []roost.RosterNode, changed []roost.NodeRef, err error) {
 	nodes = slices.SortedFunc(slices.Values(nodes), func(a, b roost.Node) int { return cmp.Compare(a.ID, b.ID) })
 	refs := map[roost.NodeID]int{}
@@ -172,7 +183,7 @@ func slotBits(nodes int) uint8 {
 	return uint8(min(max(bits.Len(uint(max(1, nodes)*SlotsPerNode-1)), roost.MinSlotBits), roost.MaxSlotBits))
 }
 
-// strides are up to MaxStrides numbers coprime to n, spread over 1 to n-1.
+// strides returns up to MaxStrides numbers coprime to n, spread between 1 and n-1.
 func strides(n int) []uint32 {
 	var out []uint32
 	for i := range roost.MaxStrides {

@@ -7,35 +7,36 @@ import (
 	"roost"
 )
 
-// ranking orders the nodes of a pool in each slot by weighted rendezvous hashing: a node with weight w and a number u
-// drawn evenly from (0, 1] by hashing slot and node ranks by -log2(u)/w, the smallest first. It is the first with a
-// probability in proportion to its weight, and what one node does never changes the order of two others (Efraimidis and
-// Spirakis, 2006; Schindler and Karoulis, 2005, the logarithmic method).
+// ranking orders the nodes of a pool in each slot by weighted rendezvous hashing. Hashing slot and
+// node yields a draw u that is uniform in (0, 1], and a node with weight w ranks by -log2(u)/w,
+// smallest first. A node ranks first with a probability proportional to its weight, and changing
+// one node never changes the order of two others (Efraimidis and Spirakis, 2006; Schindler and
+// Karoulis, 2005, the logarithmic method).
 type ranking struct {
 	roster   []roost.RosterNode
 	seeds    []uint64    // by NodeRef
-	nodes    []candidate // with a share, the heaviest first
-	groups   []group     // of nodes
-	first    threshold   // where best begins
-	weighted bool        // not all weigh the same
-	bits     uint8       // of slots
+	nodes    []candidate // nodes with a share, heaviest first
+	groups   []group     // nodes, grouped by similar weight
+	first    threshold   // initial threshold for best
+	weighted bool        // the weights are not all equal
+	bits     uint8       // the table's SlotBits
 }
 
-// candidate is what the inner loop needs of a node.
+// candidate holds the fields of a node that the inner loop needs.
 type candidate struct {
 	seed   uint64
 	weight uint32
 	ref    roost.NodeRef
 }
 
-// group is a list of nodes as the inner loop needs it.
+// group is a list of nodes, laid out for the inner loop.
 type group struct {
 	nodes              []candidate
-	seeds              []uint64 // of nodes, after premix
+	seeds              []uint64 // premix of each node's seed
 	heaviest, lightest uint32
 }
 
-// score is what a node drew in one slot: the larger hash is the better for nodes of one weight.
+// score is a node's draw in one slot. Among nodes of equal weight, the larger hash ranks higher.
 type score struct {
 	candidate
 	hash uint64
@@ -51,14 +52,14 @@ func newRanking(t *roost.Table) ranking {
 			k.weighted = k.weighted || n.Share != k.nodes[0].weight
 		}
 	}
-	// The heaviest first: they raise the threshold of best early.
+	// Sort the heaviest nodes first, because they tighten the threshold in best early.
 	slices.SortStableFunc(k.nodes, func(a, b candidate) int { return int(b.weight) - int(a.weight) })
 	k.groups = groupsOf(k.nodes)
 	k.first = firstThreshold(k.nodes)
 	return k
 }
 
-// groupsOf cuts nodes, the heaviest first, into runs of about the same weight.
+// groupsOf splits nodes, which are sorted heaviest first, into runs of similar weight.
 func groupsOf(nodes []candidate) (out []group) {
 	for len(nodes) > 0 {
 		least := nodes[0].weight - nodes[0].weight/8
@@ -81,7 +82,8 @@ func newGroup(nodes []candidate) group {
 	return g
 }
 
-// firstThreshold is one that about 20 nodes pass in a slot: enough for a row in all but one of a thousand.
+// firstThreshold returns a threshold that about 20 nodes pass in each slot. That is enough to fill
+// the row in 999 of 1,000 slots.
 func firstThreshold(nodes []candidate) threshold {
 	const pass = 20
 	if len(nodes) <= 2*pass {
@@ -96,34 +98,36 @@ func firstThreshold(nodes []candidate) threshold {
 		if uint64(c.weight)*more < rest {
 			break
 		}
-		rest -= uint64(c.weight) // so heavy that it always passes
+		rest -= uint64(c.weight) // this node is so heavy that it always passes
 		more--
 	}
 	return threshold{loss: anyLoss / rest * more}
 }
 
-// slotSeed depends on where the slot's keys begin, so that the first of the two halves of a slot ranks as the whole
-// did.
+// slotSeed returns the seed of a slot. It depends on the slot's first key hash, so that the first
+// half of a split slot keeps the ranking of the original.
 func (k *ranking) slotSeed(slot uint32) uint64 {
 	return mix(uint64(slot)<<(64-k.bits) + 0x9e3779b97f4a7c15)
 }
 
-// mix is the finalizer of SplitMix64 (Steele, Lea and Flood, 2014; constants of Stafford's variant 13).
+// mix is the finalizer of SplitMix64 (Steele, Lea and Flood, 2014; constants of Stafford's variant
+// 13).
 func mix(x uint64) uint64 {
 	x = multiply(premix(x))
 	return x ^ x>>31
 }
 
-// premix is the first step of mix. premix(a^b) is premix(a)^premix(b), so that it need not be done for each pair.
+// premix is the first step of mix. Since premix(a^b) == premix(a)^premix(b), it can be precomputed
+// per node and per slot instead of per pair.
 func premix(x uint64) uint64 { return x ^ x>>30 }
 
-// multiply is the middle of mix. Its result has the same upper 31 bits as that of mix.
+// multiply is the middle step of mix. Its result has the same upper 31 bits as that of mix.
 func multiply(x uint64) uint64 {
 	x *= 0xbf58476d1ce4e5b9
 	return (x ^ x>>27) * 0x94d049bb133111eb
 }
 
-// hash is what a node draws in a slot.
+// hash returns a node's draw in a slot.
 func (k *ranking) hash(slot uint32, ref roost.NodeRef) uint64 {
 	return mix(k.seeds[ref] ^ k.slotSeed(slot))
 }
@@ -140,10 +144,12 @@ func (k *ranking) scoreOf(c candidate, hash uint64) score {
 	return d
 }
 
-// ranksBefore reports whether a ranks before b. It is a total order: equal costs per weight go by hash, equal hashes by name.
+// ranksBefore reports whether a ranks before b. It is a total order: ties in cost per weight are
+// broken by hash, then by name.
 func (k *ranking) ranksBefore(a, b *score) bool {
 	if a.weight != b.weight {
-		if x, y := a.cost*uint64(b.weight), b.cost*uint64(a.weight); x != y { // below 2^39 times MaxWeight: no overflow
+		// The products are below 2^39 * MaxWeight, so they cannot overflow.
+		if x, y := a.cost*uint64(b.weight), b.cost*uint64(a.weight); x != y {
 			return x < y
 		}
 	}
@@ -157,18 +163,19 @@ func (k *ranking) scoreIn(slot uint32, ref roost.NodeRef) score {
 	return k.scoreOf(k.candidate(ref), k.hash(slot, ref))
 }
 
-// beats reports whether node a ranks before node b in a slot. Both have a share.
+// beats reports whether node a ranks before node b in a slot. Both must have a share.
 func (k *ranking) beats(slot uint32, a, b roost.NodeRef) bool {
 	x, y := k.scoreIn(slot, a), k.scoreIn(slot, b)
 	return k.ranksBefore(&x, &y)
 }
 
-// best fills dst with the first nodes of a slot's order, but for those that skip refuses, and returns how many there
-// were.
+// best fills dst with a slot's top-ranked nodes, omitting those for which skip returns true, and
+// returns their number.
 func (k *ranking) best(slot uint32, dst []roost.NodeRef, skip func(roost.NodeRef) bool) int {
 	var found [roost.RowLen]score
 	n := k.scan(slot, found[:len(dst)], k.first, skip)
-	if k.first.loss < anyLoss && (n < len(dst) || thresholdOf(&found[n-1]).loss > k.first.loss) { // it may have dropped too many
+	// Scan again if the initial threshold may have excluded too many nodes.
+	if k.first.loss < anyLoss && (n < len(dst) || thresholdOf(&found[n-1]).loss > k.first.loss) {
 		n = k.scan(slot, found[:len(dst)], threshold{loss: anyLoss}, skip)
 	}
 	for i := range n {
@@ -177,7 +184,8 @@ func (k *ranking) best(slot uint32, dst []roost.NodeRef, skip func(roost.NodeRef
 	return n
 }
 
-// scan fills found with the first nodes of a slot's order among those that pass a threshold.
+// scan fills found with a slot's top-ranked nodes among those that pass a threshold, and returns
+// their number.
 func (k *ranking) scan(slot uint32, found []score, least threshold, skip func(roost.NodeRef) bool) int {
 	n, s := 0, k.slotSeed(slot)
 	for g := range k.groups {
@@ -209,13 +217,14 @@ func (k *ranking) scan(slot uint32, found []score, least threshold, skip func(ro
 	return n
 }
 
-// next is the first node from i on that passes a threshold in the slot with seed s, and what it draws; or the number of nodes.
+// next returns the index and hash of the first node at or after i that passes the threshold in the
+// slot with seed s. It returns len(g.nodes) if there is none.
 //
-// This is nearly all the cost of a first table, which looks at every node in every slot. So a node is dropped by one
-// comparison, before its hash is complete, where that can be.
+// This loop is nearly all the cost of a first table, which examines every node in every slot. It
+// therefore rejects most nodes with a single comparison, before their hash is complete.
 func (g *group) next(i int, s uint64, least *threshold) (int, uint64) {
 	half := premix(s)
-	lowest := least.hashForAll(g) &^ (1<<33 - 1) // without the bits in which multiply differs from mix
+	lowest := least.hashForAll(g) &^ (1<<33 - 1) // clear the bits in which multiply differs from mix
 	for ; i < len(g.seeds); i++ {
 		if multiply(g.seeds[i]^half) < lowest {
 			continue
@@ -227,27 +236,28 @@ func (g *group) next(i int, s uint64, least *threshold) (int, uint64) {
 	return i, 0
 }
 
-// threshold is what a node must draw to rank before another.
+// threshold is the draw that a node needs in order to rank before a reference node.
 type threshold struct {
-	hash   uint64 // of the other
-	weight uint32 // of the other
-	loss   uint64 // 1-u, in units of 2^-64 for each unit of weight, beyond which a draw u costs too much
+	hash   uint64 // the reference node's hash
+	weight uint32 // the reference node's weight
+	loss   uint64 // maximum 1-u of a passing draw u, in units of 2^-64 per unit of weight
 }
 
 // anyLoss lets all nodes pass.
 const anyLoss = 1<<64 - 1
 
-// thresholdOf uses that a draw u costs -log2(u), which is at least (1-u)/ln(2).
+// thresholdOf returns the threshold for ranking before d. It uses the bound -log2(u) >=
+// (1-u)/ln(2).
 func thresholdOf(d *score) threshold {
 	const ln2 = 0xb17217f8 // in units of 2^-32, rounded up
 	b := threshold{hash: d.hash, weight: d.weight, loss: anyLoss}
-	if d.cost < 1<<32 { // else the bound is beyond 0.69 and would drop little
+	if d.cost < 1<<32 { // otherwise the bound exceeds 0.69 and would reject few nodes
 		b.loss = d.cost*ln2/uint64(d.weight) + 1
 	}
 	return b
 }
 
-// hashFor is the least hash with which a node of a weight may pass.
+// hashFor returns the lowest hash with which a node of the given weight may pass.
 func (b *threshold) hashFor(weight uint32) uint64 {
 	if weight == b.weight {
 		return b.hash
@@ -259,17 +269,18 @@ func (b *threshold) hashFor(weight uint32) uint64 {
 	return ^loss
 }
 
-// hashForAll is a hash below which no node of a group passes.
+// hashForAll returns a hash below which no node of g passes.
 func (b *threshold) hashForAll(g *group) uint64 {
 	if g.heaviest == g.lightest {
 		return b.hashFor(g.heaviest)
 	}
-	others := threshold{loss: b.loss} // b.hash is for one weight only
+	others := threshold{loss: b.loss} // b.hash applies to only one weight
 	return others.hashFor(g.heaviest)
 }
 
-// negLog2 is -log2 of the draw (hash+1)/2^64 in units of 2^-32, rounded up by less than one. It never rises with the
-// hash. Each squaring of the mantissa gives one more bit of its logarithm.
+// negLog2 returns -log2 of the draw (hash+1)/2^64 in units of 2^-32, rounded up by less than one
+// unit. It never increases as hash increases. Each squaring of the mantissa yields one more bit of
+// the logarithm.
 func negLog2(hash uint64) uint64 {
 	if hash == 1<<64-1 {
 		return 0
@@ -279,7 +290,7 @@ func negLog2(hash uint64) uint64 {
 	log := uint64(63 - n)
 	for range 32 {
 		hi, lo := bits.Mul64(m, m)
-		bit := hi >> 63 // a branch would be mispredicted every other time
+		bit := hi >> 63 // branchless, since a branch would be mispredicted half the time
 		m = hi<<(1-bit) | lo>>63&(1-bit)
 		log = log<<1 | bit
 	}

@@ -11,7 +11,8 @@ import (
 	"roost"
 )
 
-// writer puts together what [decoder] takes apart: numbers are unsigned varints, texts follow their length.
+// writer produces the format that [decoder] reads. Numbers are unsigned varints, and strings are
+// length-prefixed.
 type writer struct{ b []byte }
 
 func (w *writer) num(v uint64) { w.b = binary.AppendUvarint(w.b, v) }
@@ -21,7 +22,7 @@ func (w *writer) text(s string) {
 	w.b = append(w.b, s...)
 }
 
-// head is all of a table but its digest, roster, slots and exceptions.
+// head writes the table's pool, epoch, hash and policy.
 func (w *writer) head(t *roost.Table) {
 	w.text(string(t.Pool))
 	w.num(t.Epoch.Era)
@@ -58,13 +59,13 @@ func (w *writer) exception(ex *roost.Exception) {
 	}
 }
 
-// seal ends an encoding with the SHA-256 of all before.
+// seal appends the SHA-256 of the bytes written so far and returns the result.
 func (w *writer) seal() []byte {
 	sum := sha256.Sum256(w.b)
 	return append(w.b, sum[:]...)
 }
 
-// unseal returns what stands between magic and checksum.
+// unseal verifies the magic and checksum and returns the bytes between them.
 func unseal(magic string, b []byte) ([]byte, error) {
 	body, ok := bytes.CutPrefix(b, []byte(magic))
 	if !ok {
@@ -80,10 +81,11 @@ func unseal(magic string, b []byte) ([]byte, error) {
 	return body[:len(body)-sha256.Size], nil
 }
 
-// decoder takes an encoding apart. After the first failure it yields zeros.
+// decoder reads the format that writer produces. After the first error, all reads return zero
+// values.
 type decoder struct {
 	b   []byte
-	err error // the first
+	err error // the first error
 }
 
 func (d *decoder) fail(format string, args ...any) {
@@ -112,7 +114,8 @@ func (d *decoder) upTo(what string, most uint64) uint64 {
 	return v
 }
 
-// count is the length of a list, each entry of which takes a byte at least.
+// count reads the length of a list. Each entry takes at least one byte, so the length cannot exceed
+// the remaining input.
 func (d *decoder) count(what string) int {
 	return int(d.upTo("number of "+what, uint64(len(d.b))))
 }
@@ -160,7 +163,8 @@ func (d *decoder) node() roost.RosterNode {
 	return n
 }
 
-// checkNames checks that nodes have names, each its own, and that references can tell them apart.
+// checkNames checks that all nodes have unique, nonempty names and that the roster is small enough
+// for NodeRefs.
 func (d *decoder) checkNames(roster []roost.RosterNode) {
 	if len(roster) > roost.MaxNodes {
 		d.fail("%d nodes, at most %d can be", len(roster), roost.MaxNodes)
@@ -189,9 +193,9 @@ func (d *decoder) key() roost.KeyHash {
 	return roost.KeyHash(binary.BigEndian.Uint64(key[:]))
 }
 
-// exceptions are sorted by key, and no key has two.
+// exceptions reads a list of exceptions, which must be sorted by key and have no duplicate keys.
 func (d *decoder) exceptions(nodes int) (out []roost.Exception) {
-	last := make([]int, nodes) // by NodeRef: the exception that named it last, from 1
+	last := make([]int, nodes) // by NodeRef: 1-based index of the last exception that named the node
 	for i := range d.count("exceptions") {
 		ex := roost.Exception{Key: d.key()}
 		ex.Cause = roost.Cause(d.upTo("cause", uint64(roost.Quarantined)))
@@ -214,11 +218,11 @@ func (d *decoder) exceptions(nodes int) (out []roost.Exception) {
 	return out
 }
 
-// bitWriter packs numbers, the first bit highest.
+// bitWriter packs numbers, most significant bit first.
 type bitWriter struct {
 	b    []byte
 	word uint64 // bits not yet in b, at the low end
-	n    int    // how many
+	n    int    // number of pending bits in word
 }
 
 func (w *bitWriter) put(v uint64, width int) {
@@ -253,5 +257,5 @@ func (r *bitReader) take(width int) (v uint64, ok bool) {
 	return r.word >> r.n & (1<<width - 1), true
 }
 
-// empty reports whether only the bits that fill the last byte are left, and that they are zero.
+// empty reports whether only the last byte's padding bits remain, and they are all zero.
 func (r *bitReader) empty() bool { return len(r.b) == 0 && r.n < 8 && r.word&(1<<r.n-1) == 0 }
