@@ -7,9 +7,11 @@ import (
 	"roost"
 )
 
-// ETag is the revision, and a digest of tables and unhealthy nodes before and after. Older balancers refuse this form.
+// ETag returns the revision together with a digest of the tables and unhealthy nodes before and
+// after the change. Older balancers reject this form.
 //
-// In a pool with moves it leaves out what steps change: they come twice a second, and nobody could take back a drain that is under way.
+// In a pool with moves, the digest omits the parts of the table that steps change. Steps occur
+// twice a second, so an operator could otherwise never cancel a drain in progress.
 func (t *Trial) ETag() string {
 	h := sha256.New()
 	for _, p := range []*roost.PoolView{&t.Before, &t.After} {

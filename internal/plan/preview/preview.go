@@ -1,8 +1,8 @@
-// Package preview compares a pool before and after a change, and says which keys move.
+// Package preview compares a pool before and after a change and reports which keys move.
 //
-// Guarantee: it names exactly the slots and pinned keys for which Table.Homes differs. That no key moves is never concluded from a sample.
-//
-// Trap: rows say little. A drain changes none of them: keys move because closed nodes are skipped.
+// It reports exactly the slots and pinned keys for which Table.Homes differs, and never concludes
+// from a sample that no key moves. Comparing rows would not be enough: a drain changes no row, and
+// keys move because closed nodes are skipped.
 package preview
 
 import (
@@ -14,39 +14,41 @@ import (
 	"roost"
 )
 
-// Trial is a change that was made to a copy of its pool. A node has the same NodeRef before and after.
+// Trial is the result of applying a change to a copy of its pool. A node has the same NodeRef
+// before and after.
 type Trial struct {
 	Change        roost.Change
-	Edits, Next   *roost.Edits // the same if the change is in force already
+	Edits, Next   *roost.Edits // identical if the change is already in effect
 	Before, After roost.PoolView
 
 	Loads   []roost.NodeLoad     // long connections, in a pool with moves
 	Awaited map[roost.NodeID]int // groups that left a node in a failure or drain, and will return to it
 	Stopped bool                 // an operator has stopped rebalances
 	Foreign bool                 // only other balancers serve the pool
-	Differs bool                 // another balancer leads, and this one would make another table even without the change
+	Differs bool                 // the leader's table differs from the one this balancer would build
 }
 
-// tally counts keys or slots by what becomes of their first home.
+// tally counts keys or slots by how their first home changes.
 type tally struct {
 	all, moved float64
-	others     float64 // of moved: the change is not about them
-	stranded   float64 // of moved: no healthy node takes them
-	later      float64 // they are still at the node that drains
+	others     float64 // moved, although the change is not about them or their node
+	stranded   float64 // moved, but left without a healthy node
+	later      float64 // still on the draining node, to move later
 	to         map[roost.NodeRef]float64
 }
 
 type comparison struct {
 	*Trial
 	roost.Preview
-	node roost.NodeRef // that the change is about, or NoNode
-	key  string        // that it is about, or ""
+	node roost.NodeRef // the subject of the change, or NoNode
+	key  string        // the subject of the change, or ""
 
 	keys, slots, exceptions tally
-	before, after           []roost.NodeRef // of the last call of homesDiffer
+	before, after           []roost.NodeRef // homes computed by the last call of homesDiffer
 }
 
-// Compare says what the change does. inUse yields a sample of the keys in use, each with the number of keys that it stands for.
+// Compare returns a preview of the change's effects. inUse yields a sample of the keys in use, each
+// with the number of keys that it represents.
 func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview {
 	c := comparison{Trial: t}
 	c.findSubject()
@@ -54,7 +56,7 @@ func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview 
 	c.compareExceptions()
 	for k, n := range inUse {
 		c.About = c.About || n != 1
-		if c.isException(k) { // the keys that it stands for go by their slots
+		if c.isException(k) { // the other keys that k represents follow their slots
 			c.count(&c.keys, c.plainKey(c.After.Table.SlotOf(k)), n-1)
 			n = 1
 		}
@@ -108,7 +110,7 @@ func (c *comparison) compareSlots() {
 }
 
 func (c *comparison) compareExceptions() {
-	pins := map[roost.KeyHash]string{} // "": another kind of exception
+	pins := map[roost.KeyHash]string{} // empty for exceptions that are not pins
 	for _, page := range slices.Concat(c.Before.Table.Pages, c.After.Table.Pages) {
 		for _, ex := range page.Exceptions {
 			if ex.Cause != roost.Pin {
@@ -126,7 +128,8 @@ func (c *comparison) compareExceptions() {
 	slices.SortFunc(c.Pins, func(a, b roost.PinMoved) int { return cmp.Compare(a.Key, b.Key) })
 }
 
-// plainKey returns a key that goes by a slot of the next table. Slots only ever split, so it speaks for all such keys in both tables.
+// plainKey returns a key without an exception in a slot of the new table. Slots are only ever
+// split, so it represents all such keys of that slot in both tables.
 func (c *comparison) plainKey(slot uint32) roost.KeyHash {
 	k := roost.KeyHash(slot) << (64 - c.After.Table.SlotBits)
 	for c.isException(k) {
@@ -145,7 +148,7 @@ func (c *comparison) homesDiffer(k roost.KeyHash) bool {
 	return !slices.Equal(c.before, c.after)
 }
 
-// count adds n keys that fare as k does.
+// count adds n keys that behave like k to t.
 func (c *comparison) count(t *tally, k roost.KeyHash, n float64) {
 	t.all += n
 	from, to := firstHome(&c.Before, k), firstHome(&c.After, k)
@@ -170,7 +173,8 @@ func (c *comparison) count(t *tally, k roost.KeyHash, n float64) {
 	t.to[to] += n
 }
 
-// firstHome returns where a key's requests go while no node is busy, or NoNode. An owner keeps its keys until all agree on its death.
+// firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In an
+// exclusive pool, an owner keeps its keys until all balancers agree that it is dead.
 func firstHome(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
 	if p.Table.Policy.Owner != roost.Shared {
 		return p.Table.Owner(p.Liveness, k)
@@ -186,20 +190,23 @@ func firstHome(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
 	}
 }
 
-// unhealthy is false for a node that is served through another balancer.
+// unhealthy reports whether a node is unhealthy. A node that is relayed through a peer counts as
+// healthy.
 func unhealthy(p *roost.PoolView, ref roost.NodeRef) bool {
 	n := &p.Nodes[ref]
 	relayed := n.Via != nil && (n.Weight > 0 || p.Table.Policy.Owner != roost.Shared)
 	return p.Liveness.IsDead(ref) || n.Verdict == roost.Dead && !relayed
 }
 
-// drainsInSteps reports whether the change drains a node that stays open in the table for its groups.
+// drainsInSteps reports whether the change drains a node that stays open in the table for its
+// groups.
 func (c *comparison) drainsInSteps() bool {
 	_, hold := c.Change.(roost.SetHold)
 	return hold && len(c.Loads) > 0 && c.node != roost.NoNode && !c.After.Table.Roster[c.node].Closed
 }
 
-// startsRebalance reports whether a node joins, returns or changes its weight in a pool that has groups.
+// startsRebalance reports whether a node joins, returns or changes its weight in a pool that has
+// groups.
 func (c *comparison) startsRebalance() bool {
 	if c.node == roost.NoNode || c.After.Nodes[c.node].Duty != roost.Up || c.After.Liveness.IsDead(c.node) || !c.hasGroups() || c.After.Settings.Moves.WhenIdle {
 		return false
@@ -208,7 +215,8 @@ func (c *comparison) startsRebalance() bool {
 		c.Before.Table.Roster[c.node].Share != c.After.Table.Roster[c.node].Share
 }
 
-// returning returns how many groups go back to a node that the change puts into service again.
+// returning returns the number of groups that return to a node that the change puts back into
+// service.
 func (c *comparison) returning() int {
 	if !c.startsRebalance() || int(c.node) >= len(c.Before.Nodes) || c.Before.Nodes[c.node].Duty == roost.Up {
 		return 0
@@ -220,7 +228,7 @@ func (c *comparison) hasGroups() bool {
 	return slices.ContainsFunc(c.Loads, func(n roost.NodeLoad) bool { return n.Connections > 0 })
 }
 
-// counted returns the tally that numbers are taken from.
+// counted returns the tally to report: keys if any are in use, otherwise slots.
 func (c *comparison) counted() *tally {
 	if c.keys.all == 0 {
 		return &c.slots
@@ -235,7 +243,7 @@ func (c *comparison) part(n float64) roost.KeyCount {
 	return roost.KeyCount{Keys: c.round(n), Share: n / c.keys.all}
 }
 
-// round keeps two digits of a number from a sample.
+// round rounds n to an integer, and to two significant digits if it is estimated from a sample.
 func (c *comparison) round(n float64) int {
 	unit := 1.0
 	for c.About && n >= 100*unit {

@@ -9,7 +9,7 @@ import (
 	"roost/internal/format/human"
 )
 
-// maxNamed is how many nodes a sentence names.
+// maxNamed is the maximum number of nodes named in a sentence.
 const maxNamed = 3
 
 func (c *comparison) sentences() []string {
@@ -69,7 +69,7 @@ func (c *comparison) sayMoved() string {
 	moved := c.subject(keys, slots, "gets", "get") + " a new home."
 	switch {
 	case keys > 0:
-		whose, cold := "Their", "may be" // they may have been there a moment ago
+		whose, cold := "Their", "may be" // the keys may still be warm on their new node
 		if c.round(keys) == 1 {
 			whose = "Its"
 		}
@@ -112,7 +112,7 @@ func (c *comparison) sayWhere() string {
 		return ""
 	case len(nodes) == 1 && c.To[0].Keys == 1:
 		return fmt.Sprintf("It goes to %s.", c.To[0].Node)
-	case c.About && len(c.slots.to) > len(nodes): // the sample is too small to say more
+	case c.About && len(c.slots.to) > len(nodes): // the sample is too small for details
 		return fmt.Sprintf("They spread over up to %s nodes.", human.Thousands(len(c.slots.to)))
 	case len(nodes) == 1:
 		return fmt.Sprintf("They go to %s.", c.To[0].Node)
@@ -129,7 +129,8 @@ func (c *comparison) sayStranded() string {
 	return c.subject(c.keys.stranded, c.slots.stranded, "is", "are") + " left without a healthy home."
 }
 
-// sayPins names no key: sentences stand on screens, and a key may be a session cookie.
+// sayPins reports only the number of pinned keys, because the text is displayed and a key may be a
+// session cookie.
 func (c *comparison) sayPins() string {
 	if len(c.Pins) == 0 {
 		return ""
@@ -137,7 +138,7 @@ func (c *comparison) sayPins() string {
 	return fmt.Sprintf("The homes of %s change.", human.Plural(len(c.Pins), "pinned key", "pinned keys"))
 }
 
-// sayUnhealthy explains why a node does not get what the change gives it.
+// sayUnhealthy explains why a node will not receive the keys that the change assigns to it.
 func (c *comparison) sayUnhealthy() string {
 	ref := c.node
 	if ex := c.After.Table.Exception(c.keyHash()); c.key != "" && ex != nil && len(ex.Homes) > 0 {
@@ -169,7 +170,7 @@ func (c *comparison) sayOthers() string {
 	return ""
 }
 
-// sayOpen says what becomes of requests and connections that are open.
+// sayOpen describes the effect on open requests and connections.
 func (c *comparison) sayOpen() string {
 	hold, held := c.Change.(roost.SetHold)
 	switch {
@@ -207,7 +208,8 @@ func (c *comparison) sayDoubt() string {
 	return ""
 }
 
-// subject begins a sentence about so many keys, or without any about so many slots. It ends with the verb.
+// subject returns the start of a sentence, up to and including the verb, about a number of keys, or
+// about slots if keys is zero.
 func (c *comparison) subject(keys, slots float64, one, many string) string {
 	if keys == 0 {
 		return human.PercentNonzero(slots/c.slots.all) + " of the slots " + many
