@@ -23,18 +23,20 @@ import (
 )
 
 const (
-	maxHead   = 16 << 10 // bytes of a response head: a node that needs more to say that it is well, is not
-	maxBody   = 64 << 10 // bytes of a response body that are read: a version fits many times
-	maxReason = 200      // bytes of a reason: one line of a log or a table
+	maxHead   = 16 << 10 // maximum bytes in a response head; a larger one fails the probe
+	maxBody   = 64 << 10 // maximum bytes read from a response body; ample for a version
+	maxReason = 200      // maximum bytes in a reason, to fit one line of a log or table
 )
 
-// tlsHandshake names the step in reasons.
+// tlsHandshake is the name of the handshake step in failure reasons.
 const tlsHandshake = "TLS handshake"
 
-// check makes one probe of t. An error says why it is not well, in words for operators. memory is as in roost.ProbeResult.
+// check probes t once. The error explains a failure to operators. For memory, see
+// roost.ProbeResult.
 //
-// Each probe opens its own connection. It asks what a new request would ask: whether the node still accepts. On a
-// connection kept open a node that can no longer accept looks well, and one that closes idle connections looks ill.
+// Each probe opens a new connection, to test whether the node still accepts connections as a new
+// request would need. With a persistent connection, a node that can no longer accept would look
+// healthy, and one that closes idle connections would look unhealthy.
 func (p *Prober) check(ctx context.Context, t *roost.Target) (memory float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Settings.Timeout)
 	defer cancel()
@@ -69,8 +71,10 @@ func (p *Prober) check(ctx context.Context, t *roost.Target) (memory float64, er
 	return p.get(ctx, c, t)
 }
 
-// startTLS makes the TLS handshake, and trusts the node as requests do. No session is resumed, so that a certificate that expires
-// is found out. Trap: in TLS 1.3 a node that refuses our certificate says so later, to a probe that asks it for something.
+// startTLS performs the TLS handshake and verifies the node in the same way as for requests. It
+// never resumes a session, so that an expired certificate is detected. In TLS 1.3, a node's
+// rejection of our client certificate arrives after the handshake, so only probes that send a
+// request detect it.
 func (p *Prober) startTLS(ctx context.Context, c net.Conn, t *roost.Target) (net.Conn, error) {
 	conf, err := p.tlsConfig(t.Settings.TLS)
 	if err != nil {
@@ -88,7 +92,7 @@ func (p *Prober) startTLS(ctx context.Context, c net.Conn, t *roost.Target) (net
 	return secure, nil
 }
 
-// tlsConfig returns what the targets of one pool have in common, made once.
+// tlsConfig returns the cached TLS configuration that the targets of one pool share.
 func (p *Prober) tlsConfig(t *roost.NodeTLS) (*tls.Config, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,7 +106,8 @@ func (p *Prober) tlsConfig(t *roost.NodeTLS) (*tls.Config, error) {
 	return conf, err
 }
 
-// get asks for the path and judges the answer. It follows no redirect: where a node sends others says nothing about it.
+// get requests the health check path and validates the response. It does not follow redirects,
+// because their target's health is not the node's.
 func (p *Prober) get(ctx context.Context, c net.Conn, t *roost.Target) (memory float64, err error) {
 	u, err := url.ParseRequestURI(t.Settings.Path)
 	if err != nil {
@@ -142,7 +147,7 @@ func (p *Prober) get(ctx context.Context, c net.Conn, t *roost.Target) (memory f
 	return memoryOf(body), nil
 }
 
-// sendHTTP1 sends a request on a new connection in HTTP/1.1.
+// sendHTTP1 sends an HTTP/1.1 request on a new connection.
 func sendHTTP1(c net.Conn, req *http.Request) (*http.Response, error) {
 	if err := req.Write(c); err != nil {
 		return nil, err
@@ -152,21 +157,23 @@ func sendHTTP1(c net.Conn, req *http.Request) (*http.Response, error) {
 	switch b, err := buf.Peek(4); {
 	case len(b) == 0:
 		return nil, err
-	case len(b) == 4 && b[0] == 0 && b[3] == 4: // SETTINGS, by which a server begins in HTTP/2 (RFC 9113, 3.4)
+	case len(b) == 4 && b[0] == 0 && b[3] == 4: // a SETTINGS frame, the HTTP/2 server preface (RFC 9113, 3.4)
 		return nil, errOnlyHTTP2
 	}
 	res, err := http.ReadResponse(buf, req)
 	for err == nil && res.StatusCode < 200 && res.StatusCode != http.StatusSwitchingProtocols {
-		res, err = http.ReadResponse(buf, req) // after an interim response; from bounds how many (RFC 9110, 15.2)
+		// Skip interim responses (RFC 9110, 15.2). The limit on from bounds their number.
+		res, err = http.ReadResponse(buf, req)
 	}
 	if err != nil && from.N == 0 {
 		return nil, fmt.Errorf("response head over %d KiB", maxHead>>10)
 	}
-	from.N = 8 * maxBody // a body in chunks of one byte is six times as long
+	from.N = 8 * maxBody // one-byte chunks make a body six times as long
 	return res, err
 }
 
-// checkVersion is fnlb's check: the body is a JSON object whose "version" is a semantic version of at least minVersion.
+// checkVersion implements fnlb's check: the body must be a JSON object whose "version" is a
+// semantic version of at least minVersion.
 func checkVersion(body []byte, minVersion string) error {
 	var answer struct{ Version string }
 	if err := json.NewDecoder(bytes.NewReader(body)).Decode(&answer); err != nil || answer.Version == "" {
@@ -186,8 +193,9 @@ func checkVersion(body []byte, minVersion string) error {
 	return nil
 }
 
-// expectedStatuses returns the ranges of statuses that are well. Nil means any: fnlb, which checks the version, ignores the
-// status, and fn servers were run that way.
+// expectedStatuses returns the status ranges that count as healthy, or nil if any status does. A
+// version check accepts any status by default, because fnlb ignores the status and fn servers were
+// deployed that way.
 func expectedStatuses(s *roost.HealthSettings) [][2]int {
 	if len(s.Expect) == 0 && s.MinVersion == "" {
 		return [][2]int{{200, 299}}
@@ -229,7 +237,8 @@ func host(t *roost.Target) string {
 	return t.Addr
 }
 
-// dial connects to t's host:port or unix:/path, and begins with a PROXY header where the node wants one. Names are resolved each time: a node by name may move.
+// dial connects to t's host:port or unix:/path and sends a PROXY header if configured. Host names
+// are resolved on every call, because the node's address may change.
 func dial(ctx context.Context, t *roost.Target) (net.Conn, error) {
 	network, addr := "tcp", t.Addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
@@ -244,19 +253,21 @@ func dial(ctx context.Context, t *roost.Target) (net.Conn, error) {
 		return c, err
 	}
 	header := proxyproto.AppendV2(nil, &proxyproto.Header{Local: true})
-	if t.Settings.SendProxy == 1 { // many servers refuse UNKNOWN, so it names the probe's own connection, as HAProxy does
+	// Many servers reject UNKNOWN, so send the probe's own addresses, as HAProxy does.
+	if t.Settings.SendProxy == 1 {
 		from, _ := netip.ParseAddrPort(c.LocalAddr().String())
 		to, _ := netip.ParseAddrPort(c.RemoteAddr().String())
 		header = proxyproto.AppendV1(nil, &proxyproto.Header{Src: from, Dst: to})
 	}
-	if _, err := c.Write(header); err != nil { // into the empty buffer of a new connection, so that it never waits
+	if _, err := c.Write(header); err != nil { // never blocks: the send buffer is empty
 		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// refuseForbidden keeps a dialer from forbidden addresses. It sees the address that a name resolved to, just before it is dialled.
+// refuseForbidden is a net.Dialer.Control function that rejects forbidden addresses. It runs after
+// name resolution, just before connecting.
 func refuseForbidden(network, addr string, _ syscall.RawConn) error {
 	if !strings.HasPrefix(network, "tcp") {
 		return nil
@@ -277,8 +288,8 @@ func (e forbiddenError) Error() string {
 	return e.addr.String() + " is a link-local or metadata address, which is not dialled"
 }
 
-// explain says in plain words what a probe did and what came of it. It leaves out addresses: they stand beside the reason in a
-// node's status.
+// explain returns a readable error that names the failed step and its cause. It omits addresses,
+// because the node's status shows them next to the reason.
 func explain(ctx context.Context, t *roost.Target, what string, err error) error {
 	var (
 		forbidden forbiddenError
@@ -302,13 +313,13 @@ func explain(ctx context.Context, t *roost.Target, what string, err error) error
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// noAnswerError is the error of a probe that got no answer.
+// noAnswerError is the error of a probe that got no response.
 type noAnswerError string
 
 func (s noAnswerError) Error() string { return string(s) }
 
-// machineAnswered reports whether a failed probe reached the node's own machine. Then one balancer's word is enough, since the
-// network works.
+// machineAnswered reports whether a failed probe reached the node's machine. If so, the network
+// works, and one balancer's report is enough to declare the node dead.
 func machineAnswered(err error) bool {
 	if _, quiet := errors.AsType[noAnswerError](err); quiet {
 		return false
@@ -321,7 +332,8 @@ func machineAnswered(err error) bool {
 	return true
 }
 
-// isLocal reports whether this machine failed. That says nothing about the node, and must not look like the death of all.
+// isLocal reports whether err is a resource failure on this machine. Such an error is no evidence
+// about the node, and must not make all nodes look dead.
 func isLocal(err error) bool {
 	for _, e := range [...]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
 		syscall.EADDRNOTAVAIL} {
@@ -332,7 +344,7 @@ func isLocal(err error) bool {
 	return false
 }
 
-// sanitize shortens a reason, and takes out what a node could hide in it.
+// sanitize truncates a reason and replaces unprintable characters, which a node could inject.
 func sanitize(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {

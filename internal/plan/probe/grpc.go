@@ -12,17 +12,19 @@ import (
 	"roost"
 )
 
-// healthPath is gRPC's own way to ask a server whether it is well. A service may be named, as in ?service=shop.Cart; without
-// one the whole server is meant. https://github.com/grpc/grpc/blob/master/doc/health-checking.md
+// healthPath is the method of the gRPC health checking protocol. A query such as ?service=shop.Cart
+// selects a gRPC service; without one, the whole server is checked. See
+// https://github.com/grpc/grpc/blob/master/doc/health-checking.md.
 const healthPath = "/grpc.health.v1.Health/Check"
 
-// asksGRPC reports whether a target is probed by gRPC, which is always HTTP/2.
+// asksGRPC reports whether a target is probed with gRPC, which always uses HTTP/2.
 func asksGRPC(t *roost.Target) bool {
 	path, _, _ := strings.Cut(t.Settings.Path, "?")
 	return t.Settings.Kind == roost.HealthHTTP && path == healthPath
 }
 
-// makeHealthCall turns a request into a call of healthPath. Its message, a HealthCheckRequest, has the service as field 1.
+// makeHealthCall turns a request into a call of healthPath. Its message, a HealthCheckRequest, has
+// the service as field 1.
 func makeHealthCall(req *http.Request) {
 	var message []byte
 	if service := req.URL.Query().Get("service"); service != "" {
@@ -35,9 +37,11 @@ func makeHealthCall(req *http.Request) {
 	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 }
 
-// checkHealthAnswer checks the answer to such a call. For another request it only looks for a gRPC error.
+// checkHealthAnswer validates the response to a gRPC health call. For any other request it only
+// checks for a gRPC error.
 func checkHealthAnswer(req *http.Request, res *http.Response, body []byte) error {
-	status, message := res.Header.Get("Grpc-Status"), res.Header.Get("Grpc-Message") // of a call that failed at once
+	// A call that fails immediately has its status in the header.
+	status, message := res.Header.Get("Grpc-Status"), res.Header.Get("Grpc-Message")
 	if status == "" {
 		status, message = res.Trailer.Get("Grpc-Status"), res.Trailer.Get("Grpc-Message")
 	}
@@ -56,14 +60,16 @@ func checkHealthAnswer(req *http.Request, res *http.Response, body []byte) error
 	case status != "0":
 		return fmt.Errorf("grpc-status %s: %s", status, message)
 	}
-	// A HealthCheckResponse has the status as field 1, behind the message's length. 1 is SERVING; 0 is left out.
+	// After the 5-byte message prefix, a HealthCheckResponse has the status as field 1. The value 1
+	// is SERVING, and 0 is omitted.
 	if len(body) < 5 || !bytes.Equal(body[5:], []byte{1 << 3, 1}) {
 		return errors.New("the server says that it is not serving")
 	}
 	return nil
 }
 
-// hint says how to probe a gRPC server, when one did not understand the request.
+// hint returns advice on probing gRPC servers if a plain HTTP probe got a gRPC response, or ""
+// otherwise.
 func hint(req *http.Request, res *http.Response) string {
 	if req.URL.Path == healthPath || res.Header.Get("Grpc-Status") == "" && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/grpc") {
 		return ""

@@ -12,7 +12,7 @@ import (
 	"roost"
 )
 
-// h2 is HTTP/2 in ALPN (RFC 9113, 3.2).
+// h2 is the ALPN identifier of HTTP/2 (RFC 9113, 3.2).
 const h2 = "h2"
 
 var (
@@ -20,8 +20,9 @@ var (
 	errOnlyHTTP2 = errors.New("the node speaks HTTP/2 only; the pool needs protocol: h2c")
 )
 
-// alpnProtocols returns what a probe offers a node under TLS (ALPN, RFC 7301). Where the pool leaves it open, gRPC goes to nodes
-// by HTTP/2 and all else by HTTP/1.1, so that a node may speak either: it chooses.
+// alpnProtocols returns the protocols that a probe offers over TLS (ALPN, RFC 7301). A pool with an
+// automatic protocol sends gRPC over HTTP/2 and everything else over HTTP/1.1, so its nodes may
+// support either, and the probe offers both.
 func alpnProtocols(t *roost.Target) []string {
 	switch {
 	case t.Settings.Kind != roost.HealthHTTP:
@@ -34,7 +35,8 @@ func alpnProtocols(t *roost.Target) []string {
 	return []string{"http/1.1"}
 }
 
-// speaksHTTP2 reports whether a probe speaks HTTP/2 on c: in clear text by the pool's setting, under TLS as agreed with the node.
+// speaksHTTP2 reports whether a probe uses HTTP/2 on c. That depends on the pool's settings for
+// cleartext, and on ALPN for TLS.
 func speaksHTTP2(c net.Conn, t *roost.Target) bool {
 	if secure, ok := c.(*tls.Conn); ok {
 		return secure.ConnectionState().NegotiatedProtocol == h2
@@ -42,8 +44,8 @@ func speaksHTTP2(c net.Conn, t *roost.Target) bool {
 	return t.Settings.Protocol == roost.ProtocolH2C || asksGRPC(t)
 }
 
-// sendHTTP2 sends a request on a new connection in HTTP/2, which begins with its preface (RFC 9113, 3.3). The goroutine by which
-// net/http reads ends when c is closed.
+// sendHTTP2 sends an HTTP/2 request on a new connection, starting with the preface (RFC 9113, 3.3).
+// The reading goroutine of net/http exits when c is closed.
 func sendHTTP2(c net.Conn, req *http.Request) (*http.Response, error) {
 	var protocols http.Protocols
 	protocols.SetHTTP2(true)
@@ -63,7 +65,8 @@ func sendHTTP2(c net.Conn, req *http.Request) (*http.Response, error) {
 	return res, err
 }
 
-// http1Detector notices a node that answers in HTTP/1.1. Of that, net/http only says that it could not go on.
+// http1Detector detects a node that responds in HTTP/1.1, for which net/http returns only a generic
+// error.
 type http1Detector struct {
 	net.Conn
 	started bool

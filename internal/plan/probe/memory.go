@@ -6,10 +6,10 @@ import (
 	"strconv"
 )
 
-// memoryOf returns the fraction in a body such as {"memory": 0.98}, or 0. Health pages use that name for other things too, so whole
-// numbers say nothing: 1 may be a gigabyte, or mean "well".
+// memoryOf returns the fraction in a body such as {"memory": 0.98}, or 0. It ignores integers,
+// because health pages also use that name for other things: 1 may mean a gigabyte, or "OK".
 func memoryOf(body []byte) float64 {
-	var members map[string]json.RawMessage // a struct would also take "Memory"
+	var members map[string]json.RawMessage // a struct would also match "Memory"
 	if !bytes.Contains(body, []byte(`"memory"`)) || json.Unmarshal(body, &members) != nil {
 		return 0
 	}

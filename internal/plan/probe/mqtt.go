@@ -6,10 +6,10 @@ import (
 	"io"
 )
 
-// Packets of MQTT 3.1.1, which brokers of version 5 speak too.
+// MQTT 3.1.1 packets, which MQTT 5 brokers also accept.
 const (
-	// mqttConnect asks for a clean session with a keep-alive of 60 s. A client id of 23 letters and digits follows, the most that
-	// every broker must take (MQTT-3.1.3-5).
+	// mqttConnect requests a clean session with a keep-alive of 60 s. It is followed by a client ID
+	// of 23 letters and digits, the longest that every broker must accept (MQTT-3.1.3-5).
 	mqttConnect    = "\x10\x23" + "\x00\x04MQTT\x04" + "\x02" + "\x00\x3c" + "\x00\x17"
 	mqttConnack    = 0x20
 	mqttDisconnect = "\xe0\x00"
@@ -17,10 +17,11 @@ const (
 
 var errNoConnack = errors.New("the answer is not a CONNACK")
 
-// askBroker takes any CONNACK for a sign of life, since the probe has no credentials. That includes "server unavailable": brokers say
-// it when they are full or busy, and a death would send all their devices to the others.
+// askBroker sends a CONNECT and accepts any CONNACK as success, because the probe has no
+// credentials. That includes "server unavailable", which brokers return when they are full or busy;
+// marking such a broker dead would send all its devices to the others.
 func askBroker(c io.ReadWriter) error {
-	id := "roostprobe" + rand.Text()[:13] // a broker throws out the earlier of two clients with one id
+	id := "roostprobe" + rand.Text()[:13] // a broker disconnects the older of two clients with the same ID
 	if _, err := io.WriteString(c, mqttConnect+id); err != nil {
 		return err
 	}
@@ -33,7 +34,7 @@ func askBroker(c io.ReadWriter) error {
 		return errNoConnack
 	}
 	if code == 0 {
-		io.WriteString(c, mqttDisconnect) // keeps an error out of the broker's log; it is alive whether or not this arrives
+		io.WriteString(c, mqttDisconnect) // avoids an error in the broker's log; failure is harmless
 	}
 	return nil
 }

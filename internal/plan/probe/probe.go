@@ -1,9 +1,10 @@
-// Package probe asks nodes whether they are well, over the network, on a schedule.
+// Package probe runs periodic health checks against nodes.
 //
-// Guarantee: two probes of a target never overlap, nor do those before and after a change of it; what was found of
-// a removed target is not reported; and Run returns only after every goroutine it started has ended.
+// Two probes of a target never overlap, even across a change of its settings. Results for a removed
+// target are not reported, and Run returns only after all its goroutines have exited.
 //
-// Trap: a result is one finding, not a verdict. Package health judges, with thresholds.
+// A result is a single observation. Package health applies thresholds to turn results into a
+// verdict.
 package probe
 
 import (
@@ -22,49 +23,53 @@ import (
 )
 
 const (
-	// maxProbes is how many probes run at once. A probe of a silent node holds its place for the whole timeout, so with
-	// a timeout of half the interval 500 nodes may fall silent together before the probes of the others come late; and
-	// 256 descriptors are a small part of the 1,024 that is the least common limit.
+	// maxProbes is the maximum number of concurrent probes. A probe of an unresponsive node holds
+	// its slot for the whole timeout, so with a timeout of half the interval, 500 nodes can hang
+	// before other probes are delayed. 256 descriptors are also a small part of 1,024, the lowest
+	// common limit.
 	maxProbes = 256
 
-	// firstWithin spreads the first probes of all targets: soon, so that a start knows its nodes, and not in one burst.
+	// firstWithin is the period over which the first probes are spread. It is short so that node
+	// health is known soon after startup, but avoids a single burst.
 	firstWithin = 500 * time.Millisecond
 
-	// jitter is the part of the interval by which each wait is longer or shorter, so that balancers that started
-	// together do not probe together forever.
+	// jitter is the fraction by which each interval is randomly lengthened or shortened, so that
+	// balancers that start together do not stay synchronized.
 	jitter = 0.15
 
-	// minInterval keeps a target whose settings have no interval from being probed in a loop.
+	// minInterval prevents a busy loop for a target whose settings have no interval.
 	minInterval = 10 * time.Millisecond
 
-	// An urged node is probed urgedProbes times, urgedGap apart: enough for any usual rise or fall within 300 ms, and a
-	// gap in which a restarting process gets on. Further urges within one interval add nothing: a node that keeps
-	// failing costs at most four times its probes.
+	// Urge triggers urgedProbes probes, urgedGap apart. That satisfies any usual rise or fall
+	// threshold within 300 ms, and the gap lets a restarting process make progress. Further calls
+	// within one interval are ignored, so a node that keeps failing gets at most four times its
+	// usual probes.
 	urgedProbes = 3
 	urgedGap    = 100 * time.Millisecond
 )
 
-// Options are what a Prober is given.
+// Options configures a Prober.
 type Options struct {
-	Report  func(roost.ProbeResult) // gets every result, from many goroutines at once; it must not block for long
-	Log     *slog.Logger            // nil: discarded
-	Version string                  // of Roost, for the User-Agent
+	Report  func(roost.ProbeResult) // receives every result; called concurrently and must not block for long
+	Log     *slog.Logger            // nil discards the log
+	Version string                  // Roost's version, for the User-Agent
 }
 
-// Prober probes a set of targets, each on its own schedule. Make one with New, give it targets with Set, run it once.
+// Prober probes a set of targets, each on its own schedule. Create it with New, set the targets
+// with Set, and call Run once.
 type Prober struct {
 	report      func(roost.ProbeResult)
 	log         *slog.Logger
 	userAgent   string
 	dial        func(context.Context, *roost.Target) (net.Conn, error)
-	running     chan struct{} // one for each probe that runs
-	cannotProbe atomic.Bool   // this machine lacks what a probe needs; logged once
-	changed     chan struct{} // targets are new
+	running     chan struct{} // semaphore for running probes
+	cannotProbe atomic.Bool   // a local resource shortage has been logged
+	changed     chan struct{} // signals that targets has changed
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	targets    []roost.Target
 	schedules  map[nodeKey]*schedule
-	tlsConfigs map[roost.Digest]*tls.Config // by NodeTLS.ID; those of targets that are gone go with the next Set
+	tlsConfigs map[roost.Digest]*tls.Config // cache by NodeTLS.ID, cleared after each Set
 }
 
 type nodeKey struct {
@@ -72,16 +77,16 @@ type nodeKey struct {
 	node roost.NodeID
 }
 
-// schedule is when one target is probed. One goroutine runs it.
+// schedule is the probe schedule of one target. Each runs on its own goroutine.
 type schedule struct {
 	target roost.Target
 	cancel context.CancelFunc
-	urge   chan struct{}   // room for one: urged again is urged
+	urge   chan struct{}   // capacity 1, so repeated calls of Urge coalesce
 	after  <-chan struct{} // closed when the schedule that this one replaces has ended
 	done   chan struct{}
 }
 
-// New makes a Prober without targets.
+// New returns a Prober without targets.
 func New(o Options) *Prober {
 	p := &Prober{report: o.Report, log: o.Log, userAgent: "roost-probe/" + o.Version, dial: dial,
 		running: make(chan struct{}, maxProbes), changed: make(chan struct{}, 1), schedules: map[nodeKey]*schedule{}, tlsConfigs: map[roost.Digest]*tls.Config{}}
@@ -91,7 +96,8 @@ func New(o Options) *Prober {
 	return p
 }
 
-// Run probes until ctx ends; then it ends all probes, waits for them and returns nil.
+// Run probes the targets until ctx is done. It then cancels all probes, waits for them and returns
+// nil.
 func (p *Prober) Run(ctx context.Context) error {
 	var watches sync.WaitGroup
 	defer watches.Wait()
@@ -105,20 +111,21 @@ func (p *Prober) Run(ctx context.Context) error {
 	}
 }
 
-// Set replaces the targets. One that did not change keeps its schedule; one that is gone, or whose address or settings
-// changed, is given up at once. A target of kind HealthNone is not probed. Set never blocks and may be called before
-// Run.
+// Set replaces the targets. An unchanged target keeps its schedule. The schedule of a target that
+// was removed, or whose address or settings changed, is canceled immediately. Targets of kind
+// HealthNone are not probed. Set never blocks and may be called before Run.
 func (p *Prober) Set(targets []roost.Target) {
 	p.mu.Lock()
 	p.targets = slices.Clone(targets)
 	p.mu.Unlock()
 	select {
 	case p.changed <- struct{}{}:
-	default: // Run has not seen the last change yet and will see this one with it
+	default: // a signal is already pending
 	}
 }
 
-// Urge asks for a probe of a node now, because requests met trouble there. It never blocks; an unknown node is ignored.
+// Urge requests an immediate probe of a node that appears to be failing. It never blocks, and
+// ignores unknown nodes.
 func (p *Prober) Urge(pool roost.PoolID, node roost.NodeID) {
 	p.mu.Lock()
 	s := p.schedules[nodeKey{pool, node}]
@@ -132,7 +139,7 @@ func (p *Prober) Urge(pool roost.PoolID, node roost.NodeID) {
 	}
 }
 
-// apply starts schedules for new targets, and ends those of targets that are gone.
+// apply starts schedules for new targets and cancels those of removed targets.
 func (p *Prober) apply(ctx context.Context, watches *sync.WaitGroup) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +170,7 @@ func (p *Prober) apply(ctx context.Context, watches *sync.WaitGroup) {
 	}
 }
 
-// run probes one target until ctx ends.
+// run probes one target until ctx is done.
 func (s *schedule) run(ctx context.Context, p *Prober) {
 	defer close(s.done)
 	defer s.cancel()
@@ -173,8 +180,8 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 	interval := max(s.target.Settings.Interval, minInterval)
 	timer := time.NewTimer(rand.N(min(interval, firstWithin)))
 	defer timer.Stop()
-	urged := 0                // probes of the current burst still to come
-	var noUrgeUntil time.Time // until then urges add nothing
+	urged := 0                // probes remaining in the current burst
+	var noUrgeUntil time.Time // Urge is ignored until then
 	for {
 		select {
 		case <-ctx.Done():
@@ -187,7 +194,7 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 			urged, noUrgeUntil = urgedProbes, time.Now().Add(interval)
 		}
 		if ctx.Err() != nil {
-			return // both were ready, and select took the timer
+			return // select chose another ready case over ctx.Done
 		}
 		began := time.Now()
 		p.probe(ctx, &s.target)
@@ -199,8 +206,9 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 	}
 }
 
-// Check makes one probe, for a caller with a schedule of its own, and says why it failed. It needs no Run. ok is false if the probe
-// says nothing about the node.
+// Check probes t once, for callers that have their own schedule, and returns the reason for a
+// failure or "". It does not require Run. ok is false if the probe was canceled or failed for a
+// local reason, and so is no evidence about the node.
 func (p *Prober) Check(ctx context.Context, t *roost.Target) (reason string, ok bool) {
 	_, err := p.check(ctx, t)
 	if err == nil {
@@ -209,7 +217,8 @@ func (p *Prober) Check(ctx context.Context, t *roost.Target) (reason string, ok 
 	return sanitize(err.Error()), ctx.Err() == nil && !isLocal(err)
 }
 
-// probe makes one probe and reports it, unless ctx ended meanwhile or the probe says nothing about the node.
+// probe probes t once and reports the result, unless ctx is done or the probe failed for a local
+// reason.
 func (p *Prober) probe(ctx context.Context, t *roost.Target) {
 	select {
 	case p.running <- struct{}{}:

@@ -5,8 +5,8 @@ import (
 	"net"
 )
 
-// timedOut reports whether an error means that time was up. The network's clock may strike a moment before the context's,
-// and that must not pass for an answer.
+// timedOut reports whether err is a network timeout. The connection's deadline may expire just
+// before the context's, and that must not be mistaken for a response.
 func timedOut(err error) bool {
 	e, ok := errors.AsType[net.Error](err)
 	return ok && e.Timeout()

@@ -6,13 +6,15 @@ import (
 	"strings"
 )
 
-// version is a semantic version (semver.org 2.0.0) without its build metadata, which has no rank.
+// version is a semantic version (semver.org 2.0.0) without its build metadata, which does not
+// affect precedence.
 type version struct {
 	core [3]uint64
-	pre  []string // identifiers of the pre-release; none ranks above any
+	pre  []string // pre-release identifiers; a version without any ranks higher
 }
 
-// parseVersion reads MAJOR.MINOR.PATCH with an optional -PRERELEASE and +BUILD. A leading v, as in tags, is allowed.
+// parseVersion reads MAJOR.MINOR.PATCH with an optional -PRERELEASE and +BUILD. A leading v, as in
+// tags, is allowed.
 func parseVersion(s string) (v version, ok bool) {
 	s, build, has := strings.Cut(strings.TrimPrefix(s, "v"), "+")
 	if has && !areIdentifiers(build, false) {
@@ -57,8 +59,9 @@ func (v version) compare(w version) int {
 	return cmp.Compare(len(v.pre), len(w.pre))
 }
 
-// compareIdentifiers ranks numbers by value and below words, and words by their octets. Numbers may be longer than any
-// integer: without leading zeros the longer one is the larger.
+// compareIdentifiers compares numeric identifiers by value and others bytewise; numeric ones rank
+// lower. Numbers may overflow any integer type, so it compares their lengths first, which works
+// because they have no leading zeros.
 func compareIdentifiers(a, b string) int {
 	an, bn := isDigits(a), isDigits(b)
 	switch {
@@ -72,7 +75,8 @@ func compareIdentifiers(a, b string) int {
 	return cmp.Compare(a, b)
 }
 
-// areIdentifiers reports whether s is identifiers joined by dots; in a pre-release numbers have no leading zero.
+// areIdentifiers reports whether s is a dot-separated list of identifiers. If pre is set, numbers
+// must have no leading zeros.
 func areIdentifiers(s string, pre bool) bool {
 	for id := range strings.SplitSeq(s, ".") {
 		if id == "" || pre && isDigits(id) && !isNumber(id) {
