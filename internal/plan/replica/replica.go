@@ -1,13 +1,15 @@
-// Package replica keeps operators' edits the same on balancers that share no store: each has all of them, takes changes, and
-// merges its own with what others send, whenever it can reach them.
+// Package replica replicates operator edits among balancers that share no store. Each balancer
+// holds all edits, accepts changes, and merges its edits with those of any peer that it can reach.
 //
-// Guarantee: of two changes to one edit the later one wins ([roost.Stamp]: wall clock, counter, member), on every balancer,
-// in whatever order and however often they merge; changes to different edits are all kept.
+// Of two changes to the same edit, the later one wins ([roost.Stamp]: wall clock, counter, member).
+// Changes to different edits are all kept. The result is the same on every balancer, regardless of
+// the order and number of merges.
 //
-// An edit that was taken back leaves a tombstone: its mark without a value, so that merging does not bring it back.
+// A deleted edit leaves a tombstone, a mark without a value, so that merging does not bring it
+// back. Tombstones last 30 days. After a longer partition with several balancers on each side, an
+// edit that one side deleted early on can reappear.
 //
-// Trap: tombstones last 30 days. After a longer split with several balancers on both sides, what one side took back early in it
-// can return. And a revision means the same edits on two balancers only while they reach each other.
+// Equal revisions on two balancers imply equal edits only while the two can reach each other.
 package replica
 
 import (
@@ -22,21 +24,26 @@ import (
 )
 
 const (
-	// TombstoneTTL is how long tombstones are kept. A balancer that met no other one for as long may have edits whose
-	// tombstones are gone. It takes the others' edits, and keeps of its own only what changed after the day when it last met one.
+	// TombstoneTTL is how long tombstones are kept. A balancer that has not merged with a peer for
+	// that long may hold edits whose tombstones have expired. It adopts the peer's edits, and keeps
+	// only those of its own that changed after the day of its last merge.
 	TombstoneTTL = 30 * 24 * time.Hour
-	// MaxTombstones bounds the tombstones, of 100 bytes each, to as many as there can be edits (intent.MaxEdits). The latest stay.
+	// MaxTombstones is the maximum number of tombstones, which take 100 bytes each. It equals
+	// intent.MaxEdits. The newest are kept.
 	MaxTombstones = 100_000
-	// MaxAhead is how far ahead of this machine's clock a change may be marked. Beyond that one of the clocks is wrong, and its
-	// changes would win over all others until that time has come. NTP keeps clocks within a second.
+	// MaxAhead is how far a change's mark may be ahead of the local clock. A larger difference
+	// means that one of the clocks is wrong, and the change would win over all others until that
+	// time. NTP keeps clocks within a second.
 	MaxAhead = 5 * time.Minute
 
-	// day is how exactly Met says when balancers met, so that it is written once a day.
+	// day is the granularity of Edits.Met, the time of the last merge, so that it is written only
+	// once a day.
 	day = 24 * time.Hour
 )
 
-// Mark returns next, which one change made of prev (nil: there was nothing), with marks for what differs between them:
-// made now (Unix nanoseconds), by self, and later than all that prev has seen, even if the clock was set back.
+// Mark returns next, the result of one change to prev, with new marks on the edits that differ.
+// prev may be nil. The marks carry self and now (Unix nanoseconds), and are later than all marks in
+// prev even if the clock was set back.
 func Mark(prev, next *roost.Edits, now int64, self roost.MemberID) (*roost.Edits, error) {
 	if prev == nil {
 		prev = &roost.Edits{}
@@ -59,7 +66,8 @@ func Mark(prev, next *roost.Edits, now int64, self roost.MemberID) (*roost.Edits
 	return &marked, nil
 }
 
-// nextStamp is a stamp later than all of e: a hybrid logical clock (Kulkarni et al., 2014).
+// nextStamp returns a stamp later than all marks in e, using a hybrid logical clock (Kulkarni et
+// al., 2014).
 func nextStamp(e *roost.Edits, now int64, self roost.MemberID) roost.Stamp {
 	s := roost.Stamp{Wall: uint64(max(now, 0)), By: self}
 	for _, seen := range e.Marks {
@@ -70,9 +78,9 @@ func nextStamp(e *roost.Edits, now int64, self roost.MemberID) roost.Stamp {
 	return s
 }
 
-// Mend returns e with new marks in place of those that are more than [MaxAhead] ahead of the clock, because other balancers would
-// refuse e until that time has come. Operators ask for it after they have set a clock right. On a machine whose clock is behind,
-// its changes would then lose.
+// Mend returns e with new marks in place of those that are more than [MaxAhead] ahead of the clock,
+// because peers would reject e until that time. Operators run it after correcting a clock. If it
+// runs on a machine whose clock is behind, the affected changes would lose conflicts.
 func Mend(e *roost.Edits, now int64, self roost.MemberID) *roost.Edits {
 	right := *e
 	right.Marks = maps.Clone(e.Marks)
@@ -95,15 +103,15 @@ func tooFarAhead(wall uint64, now int64) bool { return wall > uint64(max(now, 0)
 
 func startOfDay(now int64) uint64 { return uint64(max(now, 0)) / uint64(day) * uint64(day) }
 
-// stampedEdit is one edit as the last change left it. Edits without a mark, from before there were other balancers, have the zero
-// stamp: any change beats them.
+// stampedEdit is one edit with the stamp of its last change. Unmarked edits, made before the
+// balancer had peers, have the zero stamp and lose to any change.
 type stampedEdit struct {
 	stamp roost.Stamp
-	value string // of its record; "" for a tombstone
+	value string // the record's value; empty for a tombstone
 }
 
-// compare orders what two balancers have of one edit. Equal stamps with different values mean damage; they are ordered too, so that
-// all balancers end with the same value.
+// compare orders two versions of one edit. Equal stamps with different values indicate corruption;
+// they are ordered too, so that all balancers converge on the same value.
 func compare(a, b stampedEdit) int {
 	return cmp.Or(a.stamp.Compare(b.stamp), cmp.Compare(a.value, b.value))
 }
@@ -127,9 +135,10 @@ func byKey(e *roost.Edits) (map[roost.EditKey]stampedEdit, error) {
 	return all, nil
 }
 
-// Merge returns what two balancers have together at now (Unix nanoseconds). Both sides get the same, revision included. It is mine
-// itself when theirs adds nothing, except for the first time in a day, when Met moves on; when anything else changed, its revision is
-// above that of mine. theirs is refused as a whole when a mark is too far ahead.
+// Merge merges the edits of two balancers at now (Unix nanoseconds). Both sides compute the same
+// result, including the revision. It returns mine itself if theirs adds nothing, except on the
+// first merge of a day, when Met advances. If anything changed, the result has a higher revision
+// than mine. theirs is rejected as a whole if any mark is too far ahead.
 func Merge(mine, theirs *roost.Edits, now int64) (*roost.Edits, error) {
 	if err := checkClock(theirs, now); err != nil {
 		return nil, err
@@ -160,9 +169,10 @@ func Merge(mine, theirs *roost.Edits, now int64) (*roost.Edits, error) {
 	return toEdits(merged, rev, met)
 }
 
-// dropStale drops old edits of a side that was away for so long that the other may have dropped tombstones of them (a day less, because
-// clocks differ). What changed after the side last met another balancer stays, because the other side can't know it. A side that never
-// met one has only edits of its own, and they all stay.
+// dropStale drops the old edits of a side that has been out of contact for so long that the other
+// side may have expired their tombstones. The limit is a day less than TombstoneTTL, because clocks
+// differ. Edits changed after the side's last merge are kept, because the other side cannot have
+// seen them. A side that has never merged has only its own edits, and keeps them all.
 func dropStale(edits map[roost.EditKey]stampedEdit, met, othersMet uint64) map[roost.EditKey]stampedEdit {
 	if met == 0 || othersMet < met+uint64(TombstoneTTL-day) {
 		return edits
@@ -172,9 +182,10 @@ func dropStale(edits map[roost.EditKey]stampedEdit, met, othersMet uint64) map[r
 	return edits
 }
 
-// dropTombstones drops tombstones that are too old, and the oldest when there are too many. Their age counts to met, which is part of the
-// edits and so the same on both balancers. By their own clocks one would drop a tombstone that the other still has, and take it back
-// with the next merge, for as long as the clocks differ.
+// dropTombstones drops expired tombstones, and the oldest ones if there are too many. Age is
+// measured against met, which is part of the edits and so equal on both balancers. With local
+// clocks, one balancer would drop a tombstone and get it back in every merge for as long as the
+// clocks differ.
 func dropTombstones(edits map[roost.EditKey]stampedEdit, met uint64) {
 	var gone []roost.EditKey
 	for k, e := range edits {
@@ -197,7 +208,8 @@ func dropTombstones(edits map[roost.EditKey]stampedEdit, met uint64) {
 	}
 }
 
-// revision is that of merged edits: on each side it rises if anything else changes there, and the two end with one.
+// revision returns the revision of merged edits. Both sides get the same revision, and it increases
+// on any side whose edits change.
 func revision(mine, theirs uint64, asMine, asTheirs bool) uint64 {
 	switch {
 	case asMine && (asTheirs || mine > theirs):
@@ -226,7 +238,8 @@ func toEdits(edits map[roost.EditKey]stampedEdit, rev, met uint64) (*roost.Edits
 	return e, nil
 }
 
-// checkClock returns an error when a change is marked too far ahead; it names the member whose clock that was.
+// checkClock returns an error if a change is marked too far in the future. The error names the
+// member that made the change.
 
 func checkClock(e *roost.Edits, now int64) error {
 	last := roost.Stamp{Wall: e.Met}

@@ -13,26 +13,31 @@ import (
 	"roost/internal/store"
 )
 
-// Encoded edits are magic, then deflated: the revision, and the four texts of each record of package store, sorted. Numbers
-// are unsigned varints, texts follow their length.
+// Encoded edits consist of magic followed by a deflated payload: the revision, then the four
+// strings of each store.Record, in sorted order. Numbers are unsigned varints, and strings are
+// length-prefixed.
 const (
 	magic = "roost edits v1\x00"
-	// maxPlain bounds what is inflated: 400,000 records of 160 bytes, which two sides of a split have together when each
-	// reached intent.MaxEdits, with a mark for each.
+	// maxPlain is the maximum inflated size. It fits 400,000 records of 160 bytes, which is the
+	// total of two sides of a partition that each reached intent.MaxEdits, with a mark for every
+	// edit.
 	maxPlain = 64 << 20
-	// maxRev and maxCount are far above what counting changes one by one comes to, and as far below where numbers end: a balancer that
-	// sends more is broken, and no change could follow it.
+	// maxRev and maxCount are far above any value reached by normal counting, and far below
+	// overflow. A peer that sends larger values is broken, and accepting them could leave no room
+	// for later changes.
 	maxRev, maxCount = 1 << 62, 1 << 32
 )
 
-// Digest reports whether two balancers have the same edits, marks and revision: if not, they send each other all of them.
-// It costs as much as Encode without deflating; edits are immutable, so that once for each is enough.
+// Digest returns a hash of the edits, marks and revision. Balancers with different digests exchange
+// their complete edits. It costs as much as Encode without compression, but edits are immutable, so
+// it is needed only once for each value.
 func Digest(e *roost.Edits) (roost.Digest, error) {
 	b, err := encodePlain(e)
 	return sha256.Sum256(b), err
 }
 
-// Encode returns edits as bytes for another balancer. It fails when they are more than [Decode] takes.
+// Encode serializes edits for another balancer. It fails if they exceed the size that [Decode]
+// accepts.
 func Encode(e *roost.Edits) ([]byte, error) {
 	b, err := encodePlain(e)
 	if err != nil {
@@ -44,9 +49,9 @@ func Encode(e *roost.Edits) ([]byte, error) {
 	out := bytes.NewBufferString(magic)
 	deflate, err := flate.NewWriter(out, flate.DefaultCompression)
 	if err != nil {
-		panic(err) // the level is a constant
+		panic(err) // the compression level is a valid constant
 	}
-	deflate.Write(b) // a bytes.Buffer takes all
+	deflate.Write(b) // writes to a bytes.Buffer cannot fail
 	deflate.Close()
 	return out.Bytes(), nil
 }
@@ -65,10 +70,11 @@ func encodePlain(e *roost.Edits) ([]byte, error) {
 	return b, nil
 }
 
-// Decode returns the edits that [Encode] was given. It takes any bytes. What is damaged, too much, or has one record that
-// this version does not know is an error, and nothing of it is taken: edits without that record would be merged as if it
-// had never been. What is well formed and of no use, such as a node without an address, is kept as every balancer keeps
-// it; intent.Merge leaves it out with a note.
+// Decode parses the output of [Encode]. It is safe on arbitrary input. It rejects the whole input
+// if it is corrupt, too large, or contains a record unknown to this version, because merging
+// without that record would treat it as never having existed. Well-formed but unusable edits, such
+// as a node without an address, are kept, as on every other balancer; intent.Merge skips them with
+// a note.
 func Decode(b []byte) (*roost.Edits, error) {
 	deflated, ok := bytes.CutPrefix(b, []byte(magic))
 	if !ok {
