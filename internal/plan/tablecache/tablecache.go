@@ -1,9 +1,9 @@
-// Package tablecache holds the tables in force with their bytes, for the store and for other balancers.
+// Package tablecache caches the tables in effect and their encodings, for the store and for other
+// balancers.
 //
-// Guarantee: from Put on, all tables of the manifest in force are here.
-//
-// Trap: a table that is neither in force, nor proposed, nor in one of the last manifests is dropped. Whoever still has such a table
-// gets whole tables instead of what changed.
+// After Put, the cache holds all tables of the current manifest. It drops tables that are not in
+// the current, proposed or a recent manifest. A peer that still has a dropped table receives a
+// whole table instead of a delta.
 package tablecache
 
 import (
@@ -15,26 +15,28 @@ import (
 	"roost/internal/plan/place"
 )
 
-// maxPrevious is how many manifests back others may be and still get only what changed.
+// maxPrevious is the number of manifests by which a peer may lag and still receive deltas.
 const maxPrevious = 4
 
-// Cache is used by several goroutines. Its zero value is empty.
+// Cache holds tables by digest. It is safe for concurrent use, and the zero value is an empty
+// cache.
 type Cache struct {
-	mu       sync.Mutex // guards all below
+	mu       sync.Mutex // guards the fields below
 	inForce  *roost.Manifest
 	previous []*roost.Manifest // oldest first
-	proposed *roost.Manifest   // the latest. The one before it may still be Put
+	proposed *roost.Manifest   // the latest proposal; the previous one may still be Put
 	tables   map[roost.Digest]*Table
-	changed  chan struct{} // closed by the next Put; nil: nobody waits for it
+	changed  chan struct{} // closed by the next Put; nil if there are no waiters
 }
 
-// Table encodes itself when it is first asked to: that takes longer than to send it.
+// Table is a table with a lazily computed, cached encoding. Encoding a table takes longer than
+// sending it.
 type Table struct {
 	*roost.Table
 	Encode func() []byte
 }
 
-// Propose adds what may be in force soon.
+// Propose adds a manifest and tables that may take effect soon.
 func (c *Cache) Propose(m *roost.Manifest, tables []*roost.Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -42,7 +44,7 @@ func (c *Cache) Propose(m *roost.Manifest, tables []*roost.Table) {
 	c.add(tables)
 }
 
-// add is called with mu held.
+// add caches the tables that are not cached yet. Called with mu held.
 func (c *Cache) add(tables []*roost.Table) {
 	if c.tables == nil {
 		c.tables = map[roost.Digest]*Table{}
@@ -54,7 +56,7 @@ func (c *Cache) add(tables []*roost.Table) {
 	}
 }
 
-// Put sets what is in force. tables are those that the manifest before did not have.
+// Put sets the manifest in effect. tables holds the tables that were not in the previous manifest.
 func (c *Cache) Put(m *roost.Manifest, tables []*roost.Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,14 +83,14 @@ func (c *Cache) Put(m *roost.Manifest, tables []*roost.Table) {
 	maps.DeleteFunc(c.tables, func(d roost.Digest, _ *Table) bool { return !used[d] })
 }
 
-// InForce is nil before the first Put.
+// InForce returns the manifest in effect, or nil before the first Put.
 func (c *Cache) InForce() *roost.Manifest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.inForce
 }
 
-// Changed is closed when something else is in force.
+// Changed returns a channel that is closed by the next Put.
 func (c *Cache) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,14 +102,14 @@ func (c *Cache) Changed() <-chan struct{} {
 
 func (c *Cache) Has(d roost.Digest) bool { return c.Get(d) != nil }
 
-// Get returns nil for a table that is not here.
+// Get returns the table with digest d, or nil if it is not cached.
 func (c *Cache) Get(d roost.Digest) *Table {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.tables[d]
 }
 
-// Missing returns the bytes of those tables of m for which has returns false.
+// Missing returns the encodings of those tables of m for which has returns false.
 func (c *Cache) Missing(m *roost.Manifest, has func(roost.Digest) bool) map[roost.Digest][]byte {
 	missing := map[roost.Digest][]byte{}
 	for _, d := range m.Tables {
