@@ -11,11 +11,11 @@ import (
 	"roost/internal/plan/loads"
 )
 
-// LoadsTopic is the topic of load reports. They are sent each second, so they are binary, with one byte for a node. Another layout needs
-// another topic.
+// LoadsTopic is the topic of load reports. They are sent every second, so they use a binary format
+// with one byte per node. A change of the format needs a new topic.
 const LoadsTopic = "loads"
 
-// maxLoad is more requests than a balancer can have in flight at one node.
+// maxLoad is an upper bound on the requests that a balancer can have in flight at one node.
 const maxLoad = 1e8
 
 var errShortLoads = errors.New("decode load report: truncated")
@@ -26,10 +26,10 @@ type partHeader struct {
 	First   roost.NodeRef
 	Nodes   uint16
 	Tags    uint8
-	Largest float32 // a byte b stands for Largest * (b/255)², which keeps small loads apart
+	Largest float32 // a byte b encodes Largest * (b/255)², for finer resolution at small loads
 }
 
-// EncodeLoads returns the parts of a report, in big-endian order.
+// EncodeLoads encodes the parts of a report in big-endian byte order.
 func EncodeLoads(r loads.Report) []byte {
 	var b []byte
 	for _, part := range r.Parts {
@@ -52,7 +52,8 @@ func EncodeLoads(r loads.Report) []byte {
 	return b
 }
 
-// DecodeLoads reads what EncodeLoads wrote. A load is off by at most 0.4 % of the largest in its part.
+// DecodeLoads decodes the output of EncodeLoads. A load's rounding error is at most 0.4% of the
+// largest load in its part.
 func DecodeLoads(b []byte) (loads.Report, error) {
 	var r loads.Report
 	for len(b) > 0 {

@@ -1,10 +1,12 @@
-// Package wire encodes what balancers send each other: messages to all, by topic, and questions to one with their answers.
+// Package wire encodes the messages between balancers: topics published to all of them, and
+// requests to one with their responses.
 //
-// Guarantee: what is read back is what was written, or an error; no input makes a decoder panic, or take more memory than a few
-// times its length.
+// A decoder returns either the value that was encoded or an error. No input makes it panic or
+// allocate more than a few times the input's length. Names and addresses are not validated here,
+// but by the code that uses them (package intent).
 //
-// Trap: a new field must mean nothing when it is missing, since both versions talk while a cluster is upgraded. Names and
-// addresses are not checked here, but by whoever uses them (package intent).
+// Different releases communicate during a rolling upgrade, so the absence of a new field must be
+// harmless.
 package wire
 
 import (
@@ -18,7 +20,7 @@ import (
 	"roost/internal/store"
 )
 
-// Topics of messages to all.
+// Topics of published messages.
 const (
 	stateTopic    = "state"
 	listsTopic    = "lists"
@@ -29,7 +31,8 @@ const (
 	memoryTopic   = "memory"
 )
 
-// Encode returns a message to all balancers as its topic and its bytes. It is the body of a control.PeerMessage.
+// Encode returns the topic and encoding of a message to publish. message is the Body of a
+// control.PeerMessage.
 func Encode(message any) (topic string, body []byte) {
 	switch message.(type) {
 	case control.State:
@@ -51,12 +54,13 @@ func Encode(message any) (topic string, body []byte) {
 	}
 	body, err := json.Marshal(message)
 	if err != nil {
-		panic(err) // these types have nothing that JSON does not
+		panic(err) // these types always marshal
 	}
 	return topic, body
 }
 
-// Decode reads what Encode wrote. For a topic that only a later version knows it returns nil.
+// Decode decodes the output of Encode. It returns nil for an unknown topic, which comes from a
+// newer version.
 func Decode(topic string, body []byte) (message any, err error) {
 	switch topic {
 	case stateTopic:
@@ -88,17 +92,19 @@ func unmarshal[T any](body []byte) (T, error) {
 	return v, err
 }
 
-// Question asks one balancer for one of these things.
+// Question is a request to one balancer. Exactly one field should be set.
 type Question struct {
-	Tables *Tables        `json:"Tables,omitempty"` // what it has in force: an Answer
-	Edits  bool           `json:"Edits,omitempty"`  // its edits, as package replica encodes them
-	Keys   bool           `json:"Keys,omitempty"`   // fingerprints of its gossip keys, in JSON; it encrypts with the first
-	Forget roost.MemberID `json:"Forget,omitempty"` // to strike off a voter that will not return; the answer is empty
+	Tables *Tables        `json:"Tables,omitempty"` // get its current manifest and tables, as an Answer
+	Edits  bool           `json:"Edits,omitempty"`  // get its edits, encoded by package replica
+	Keys   bool           `json:"Keys,omitempty"`   // get its gossip key fingerprints as JSON, encryption key first
+	Forget roost.MemberID `json:"Forget,omitempty"` // remove a voter permanently; the response is empty
 
-	Announced bool `json:"Announced,omitempty"` // the services of the agent that asks: a slice of roost.AnnouncedStatus, in JSON
+	// Announced gets the status of the requesting agent's services, as a JSON array of
+	// roost.AnnouncedStatus.
+	Announced bool `json:"Announced,omitempty"`
 }
 
-// Tables says which tables the asker has already.
+// Tables lists the tables that the requester already has.
 type Tables struct {
 	Have map[roost.PoolID]roost.Digest `json:"Have"`
 }
@@ -107,7 +113,7 @@ type Tables struct {
 func (q Question) Encode() []byte {
 	b, err := json.Marshal(q)
 	if err != nil {
-		panic(err) // texts
+		panic(err) // these types always marshal
 	}
 	return b
 }
@@ -115,21 +121,22 @@ func (q Question) Encode() []byte {
 // DecodeQuestion reads what Encode wrote.
 func DecodeQuestion(b []byte) (Question, error) { return unmarshal[Question](b) }
 
-// Answer is what a balancer has in force.
+// Answer is the response to a request for tables. It holds the manifest in effect on the responder.
 type Answer struct {
 	Manifest *roost.Manifest
-	Tables   []EncodedTable // those that the asker does not have, in the order of their pools
+	Tables   []EncodedTable // the tables that the requester lacks, sorted by pool
 }
 
-// EncodedTable is a table: whole, or as the delta from the one that the asker has.
+// EncodedTable is a table encoded either in full or as a delta against the requester's version.
 type EncodedTable struct {
 	Delta bool
-	Bytes []byte // of place.Encode or place.Delta
+	Bytes []byte // output of place.Encode or place.Delta
 }
 
 var errTruncated = errors.New("the answer is cut off")
 
-// Encode returns the manifest and the tables as bytes, each after its length. A table's length is doubled, and odd for a delta.
+// Encode encodes the manifest and the tables, each with a length prefix. A table's length is
+// shifted left by one bit, and the low bit is set for a delta.
 func (a Answer) Encode() ([]byte, error) {
 	manifest, err := store.EncodeManifest(a.Manifest)
 	if err != nil {
