@@ -1,13 +1,15 @@
-// Package sim plays whole clusters from one seed: many balancers, their nodes, stores, clients and operators, in virtual time,
-// while processes crash and stop, networks split and lose, clocks differ, and backups are restored.
+// Package sim simulates whole clusters in virtual time: balancers, nodes, stores, clients and
+// operators. During a run, processes crash and pause, networks partition and drop packets, clocks
+// are skewed, and backups are restored.
 //
-// What decides is the production code: control.World.Step, the stores' decisions about leases and publications, pick and census.
-// What is around it are models: of gossip, of connections, of a database, of probes, of devices.
+// Production code makes all decisions: control.World.Step, the stores' logic for leases and
+// publications, and packages pick and census. Gossip, connections, the database, health checks and
+// devices are models.
 //
-// The simulator is in the test files: run_test.go plays one history, and sim_test.go has the tests and their flags.
+// The simulator lives in the test files: run_test.go performs one run, and sim_test.go has the
+// tests and their flags. A given seed produces the same run, step by step, on every machine, which
+// Result.Digest can confirm.
 //
-// Guarantee: the same seed gives the same history, step by step, on every machine, and Result.Digest tells it.
-//
-// Trap: a model may be kinder than the world. What it leaves out is not tested here: bytes on the wire, real databases, and
-// time that a decision itself takes.
+// A model may be more forgiving than reality. The simulation does not cover wire formats, real
+// databases, or the time that decisions take to compute.
 package sim
