@@ -21,7 +21,8 @@ var (
 	announcedLeftOutDesc = newDesc("announced_left_out", "Services, domains and files of agents that are left out; 'roost services' says why.")
 )
 
-// collectAnnounced makes no label of a name that is left out: anybody may have made it up.
+// collectAnnounced sends the metrics of announced services. Names of rejected services are
+// untrusted, so they never become labels.
 func collectAnnounced(ch chan<- prometheus.Metric, services []roost.AnnouncedStatus) {
 	leftOut := 0
 	for i := range services {

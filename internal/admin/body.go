@@ -18,11 +18,12 @@ import (
 	"roost/internal/admin/api"
 )
 
-// maxBody bounds a request body: an explain request with the 16 KiB of a long head fits several times.
+// maxBody is the maximum size of a request body. It is several times the size of an explain request
+// with a long (16 KiB) head.
 const maxBody = 64 << 10
 
-// readBody reads the whole body before anything looks at it, so that what comes after meets no error of the network. It
-// returns nil when all is well.
+// readBody buffers the whole request body, so that handlers never see network errors. It returns
+// nil on success.
 func readBody(w http.ResponseWriter, r *http.Request, wanted bool) *failure {
 	if r.ContentLength > maxBody {
 		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body has %d bytes; at most %d are read", r.ContentLength, maxBody)
@@ -42,15 +43,15 @@ func readBody(w http.ResponseWriter, r *http.Request, wanted bool) *failure {
 	case len(body) > 0 && !isJSON(r.Header):
 		return refuse(http.StatusUnsupportedMediaType, api.CodeMediaType,
 			"the body is read as JSON only: send Content-Type: application/json, not %q", strings.Join(r.Header.Values("Content-Type"), ", "))
-	case !utf8.Valid(body): // encoding/json would put U+FFFD for what is none: another key
+	case !utf8.Valid(body): // encoding/json would substitute U+FFFD, which changes keys
 		return refuse(http.StatusBadRequest, api.CodeBadBody, "the body is not UTF-8, as JSON is (RFC 8259, 8.1)")
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return nil
 }
 
-// isJSON reports whether a head announces JSON. No web page can send that to another origin without asking first, as CORS
-// calls it, and we never say yes.
+// isJSON reports whether h declares a JSON body. Browsers send that content type cross-origin only
+// after a CORS preflight, which this server never approves.
 func isJSON(h http.Header) bool {
 	fields := h.Values("Content-Type")
 	if len(fields) != 1 {
@@ -61,7 +62,7 @@ func isJSON(h http.Header) bool {
 	return err == nil && kind == jsonType && (!given || strings.EqualFold(charset, "utf-8"))
 }
 
-// jsonFormat is JSON for huma.
+// jsonFormat returns the JSON codec for huma.
 func jsonFormat() huma.Format {
 	return huma.Format{
 		Marshal: func(w io.Writer, v any) error {
@@ -69,16 +70,16 @@ func jsonFormat() huma.Format {
 			if err := writeJSON(&b, v); err != nil {
 				return err
 			}
-			w.Write(b.Bytes()) // fails when the client is gone
+			w.Write(b.Bytes()) // fails only if the client has disconnected
 			return nil
 		},
 		Unmarshal: readJSON,
 	}
 }
 
-// readJSON is stricter than encoding/json: a name that stands twice in an object, or is written in another case, is an
-// error, since two readers could understand such a text differently (RFC 8259, 4). huma calls it twice for a body: into
-// an any, to validate it, and into the type.
+// readJSON is a stricter json.Unmarshal. It rejects duplicate names and names in the wrong case,
+// because parsers may interpret them differently (RFC 8259, 4). huma calls it twice per body: first
+// with an any, for validation, and then with the target type.
 func readJSON(text []byte, v any) error {
 	if _, first := v.(*any); first {
 		if err := checkNames(text); err != nil {
@@ -89,16 +90,16 @@ func readJSON(text []byte, v any) error {
 	}
 	err := json.Unmarshal(text, v)
 	var kind *json.UnmarshalTypeError
-	if errors.As(err, &kind) { // says nothing of Go's types, as its own text does
+	if errors.As(err, &kind) { // reword the error to hide Go type names
 		return errors.New(strings.TrimPrefix(kind.Field+": "+kind.Value+" does not fit", ": "))
 	}
 	return err
 }
 
-// checkNames refuses an object that has a name twice.
+// checkNames rejects objects with duplicate names.
 func checkNames(text []byte) error {
 	type object struct {
-		names map[string]bool // nil: an array
+		names map[string]bool // nil for an array
 		value bool            // the next token is a value, not a name
 	}
 	var open []object
@@ -106,7 +107,7 @@ func checkNames(text []byte) error {
 	for {
 		token, err := d.Token()
 		if err != nil {
-			return nil // the end, or an error for which json.Unmarshal has a better text
+			return nil // EOF, or an error that json.Unmarshal describes better
 		}
 		in := len(open) - 1
 		name, isString := token.(string)
@@ -131,7 +132,8 @@ func checkNames(text []byte) error {
 	}
 }
 
-// checkCase refuses names that encoding/json would take for those of t although their case differs. Bodies are flat.
+// checkCase rejects names that do not match a field of t exactly, since encoding/json ignores case.
+// It checks only the top level, because request bodies are flat.
 func checkCase(text []byte, t reflect.Type) error {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -153,8 +155,9 @@ func checkCase(text []byte, t reflect.Type) error {
 	return nil
 }
 
-// emptyLists replaces lists that are nil, and would become null, by empty ones: scripts iterate over them. v points to what a
-// function of Options made for this answer, so that it may be written to.
+// emptyLists replaces nil slices with empty ones, so that scripts can iterate over them without
+// checking for null. v must point to a value that an Options function created for this response,
+// because it is modified in place.
 func emptyLists(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -171,7 +174,7 @@ func emptyLists(v reflect.Value) {
 		}
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
-			return // bytes are no list
+			return // byte slices are not JSON arrays
 		}
 		if v.IsNil() && v.CanSet() {
 			v.Set(reflect.MakeSlice(v.Type(), 0, 0))

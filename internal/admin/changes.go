@@ -11,10 +11,10 @@ import (
 	"roost/internal/admin/api"
 )
 
-// causeOperator is the cause of a hold that the API makes.
+// causeOperator is the cause recorded for holds set through the API.
 const causeOperator = "operator"
 
-// changeRoutes are the routes that change pools, nodes and keys.
+// changeRoutes registers the routes that change pools, nodes and keys.
 func (r *router) changeRoutes() {
 	errors := []int{http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusServiceUnavailable}
 	offered := r.options.Change != nil
@@ -107,7 +107,7 @@ func (r *router) changeRoutes() {
 		})
 }
 
-// change makes one change, or says what it would do.
+// change applies one change, or previews it in a dry run.
 func (s *Server) change(ctx context.Context, how Changing, c roost.Change) (*answerWithETag[api.Changed], error) {
 	rev, etag, err := how.condition()
 	var done api.Changed
@@ -137,7 +137,7 @@ func (s *Server) preview(ctx context.Context, c roost.Change, rev *uint64, etag 
 	if rev != nil && *rev != shown.Revision || etag != "" && etag != shown.Preview.ETag {
 		return shown, &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed, and If-Match fits no longer: look again"}
 	}
-	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // a key may be somebody's cookie
+	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // keys may be secrets, such as cookies
 		for i := range shown.Preview.Pins {
 			shown.Preview.Pins[i].Key = ""
 		}
@@ -145,11 +145,12 @@ func (s *Server) preview(ctx context.Context, c roost.Change, rev *uint64, etag 
 	return shown, nil
 }
 
-// condition reads If-Match (RFC 9110, 13.1.1): one revision, the etag of a preview, or neither. A weak one never matches.
+// condition parses If-Match (RFC 9110, 13.1.1) and returns a revision, the ETag of a preview, or
+// neither. A weak ETag never matches.
 func (m Changing) condition() (*uint64, string, error) {
 	text := strings.TrimSpace(m.IfMatch)
 	switch {
-	case text == "" || text == "*": // whatever it is
+	case text == "" || text == "*": // unconditional
 		return nil, "", nil
 	case strings.HasPrefix(text, "W/"):
 		return nil, "", refuse(http.StatusPreconditionFailed, roost.CodeRevMoved, "a weak ETag in If-Match never matches")
@@ -167,8 +168,8 @@ func (m Changing) condition() (*uint64, string, error) {
 	return &rev, "", nil
 }
 
-// newNode is the node that a body describes. Name and address are checked by Options.Node, which knows them as the short
-// form; what that form has beside them is refused here.
+// newNode converts a request body to a node. Options.Node validates the name and address by parsing
+// them as a node's short form, so the rest of that syntax is rejected here.
 func (s *Server) newNode(n api.Node) (roost.Node, error) {
 	text := n.Address
 	if n.Name != "" {
@@ -192,10 +193,11 @@ func (s *Server) newNode(n api.Node) (roost.Node, error) {
 	return made, nil
 }
 
-// thousandths is a weight as package roost has it. Its range is in the schema.
+// thousandths converts a weight to the fixed-point form of package roost. The schema checks its
+// range.
 func thousandths(weight float64) uint32 { return uint32(weight*roost.WeightOne + 0.5) }
 
-// deadline reads how long a drain may take; "" is for ever.
+// deadline parses the time limit of a drain. An empty string means no limit.
 func deadline(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil

@@ -12,7 +12,7 @@ import (
 	"roost"
 )
 
-// The series; what each means stands in its help. Nothing writes to these.
+// Metric descriptors, each documented by its help text. They are read-only.
 var (
 	requestsDesc = newDesc("requests_total", "Finished exchanges and raw connections, by class of status (none for raw ones) and by why they went to their node.",
 		"listener", "route", "pool", "code_class", "why")
@@ -95,10 +95,11 @@ func newDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("roost_"+name, help, labels, nil)
 }
 
-// Describe sends nothing: which series there are depends on the configuration. The registry checks each scrape instead.
+// Describe sends nothing, because the set of series depends on the configuration. The registry
+// validates each scrape instead.
 func (m *Metrics) Describe(chan<- *prometheus.Desc) {}
 
-// Collect sends what was counted and what the sources say now.
+// Collect sends the counters and the current values from Sources.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	m.collectCounts(ch)
 	st := m.sources.Status()
@@ -159,13 +160,14 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// collectCounts sends what Observe counted. Series without a count are left out, or each route would have 84 of them.
+// collectCounts sends the counters of Observe. It omits series that are zero, or each route would
+// have 84 of them.
 func (m *Metrics) collectCounts(ch chan<- prometheus.Metric) {
 	t := m.counters.Load()
 	sent := map[*listener]bool{}
 	for _, l := range t.listeners {
 		if sent[l] {
-			continue // two of one name
+			continue // listeners with the same name share counters
 		}
 		sent[l] = true
 		for to, w := range l.rows {
@@ -193,14 +195,15 @@ func (m *Metrics) collectCounts(ch chan<- prometheus.Metric) {
 func className(class int) string {
 	switch class {
 	case 0:
-		return "none" // the client was gone before an answer
+		return "none" // the client disconnected before a response
 	case classes - 1:
 		return "other"
 	}
 	return fmt.Sprintf("%dxx", class)
 }
 
-// maxMistakeSeries bounds the series of one bad configuration; the log and the API tell all of them.
+// maxMistakeSeries limits the number of series for an invalid configuration. The log and the API
+// list all errors.
 const maxMistakeSeries = 20
 
 func (m *Metrics) collectReloads(ch chan<- prometheus.Metric, last *roost.ReloadStatus) {
@@ -215,11 +218,11 @@ func (m *Metrics) collectReloads(ch chan<- prometheus.Metric, last *roost.Reload
 		counter(ch, reloadsDesc, n, kind.by, result)
 	}
 	if last.At.IsZero() {
-		return // none yet
+		return // no reload yet
 	}
 	gauge(ch, reloadOKDesc, boolValue(last.OK))
 	gauge(ch, reloadAtDesc, float64(last.At.UnixMilli())/1000)
-	sent := map[[4]string]bool{} // one place may have two mistakes of a kind, a series may not
+	sent := map[[4]string]bool{} // errors may repeat, but series must be unique
 	for _, e := range last.Errors {
 		labels := [4]string{e.File, lineOrNothing(e.Line), lineOrNothing(e.Column), e.Code}
 		if !sent[labels] && len(sent) < maxMistakeSeries {
@@ -229,7 +232,7 @@ func (m *Metrics) collectReloads(ch chan<- prometheus.Metric, last *roost.Reload
 	}
 }
 
-// lineOrNothing is a line or a column; mistakes in flags have none.
+// lineOrNothing formats a line or column number. It returns "" for 0, as in errors in flags.
 func lineOrNothing(n int) string {
 	if n == 0 {
 		return ""
@@ -238,7 +241,9 @@ func lineOrNothing(n int) string {
 }
 
 func collectCerts(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus) {
-	sent := map[[2]string]bool{} // a file may be listed twice, and a name while its listener moves; a series may not
+	// Series must be unique, but a file may be listed twice, and so is a listener whose address is
+	// changing.
+	sent := map[[2]string]bool{}
 	for _, l := range listeners {
 		for _, c := range l.Certificates {
 			if labels := [2]string{l.Name, c.File}; !sent[labels] {
@@ -250,7 +255,7 @@ func collectCerts(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus)
 }
 
 func collectStreamLimits(ch chan<- prometheus.Metric, listeners []roost.ListenerStatus) {
-	reached := map[string]uint64{} // a name is listed twice while its listener moves
+	reached := map[string]uint64{} // a listener is listed twice while its address changes
 	for _, l := range listeners {
 		reached[l.Name] += l.StreamLimitReached
 	}
@@ -275,7 +280,7 @@ func collectLoops(ch chan<- prometheus.Metric, loops []roost.LoopStats) {
 	}
 }
 
-// collectMembers sends nothing when the balancer is alone.
+// collectMembers sends the cluster metrics. It sends nothing for a standalone balancer.
 func (m *Metrics) collectMembers(ch chan<- prometheus.Metric, s *roost.MembersStatus) {
 	if len(s.Members) > 0 {
 		silent, epoch, config := s.Apart()
@@ -304,7 +309,7 @@ func (m *Metrics) collectMembers(ch chan<- prometheus.Metric, s *roost.MembersSt
 	}
 }
 
-// epochOf reads an epoch as roost.Epoch writes itself.
+// epochOf parses the string form of a roost.Epoch.
 func epochOf(text string) (era, term, seq uint64, ok bool) {
 	_, err := fmt.Sscanf(text, "%d.%d.%d", &era, &term, &seq)
 	return era, term, seq, err == nil
@@ -364,7 +369,7 @@ func counterIfAny(ch chan<- prometheus.Metric, d *prometheus.Desc, n *atomic.Uin
 	}
 }
 
-// validUTF8 makes label values valid UTF-8, as Prometheus wants them. It changes labels.
+// validUTF8 converts labels in place to valid UTF-8, which Prometheus requires.
 func validUTF8(labels ...string) []string {
 	for i, l := range labels {
 		labels[i] = strings.ToValidUTF8(l, "\ufffd")

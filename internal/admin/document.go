@@ -11,7 +11,8 @@ import (
 	"roost/internal/admin/api"
 )
 
-// humaConfig is huma's configuration. Its pages, its formats and its links are left out: what is answered stands here.
+// humaConfig returns huma's configuration. It omits huma's default pages, formats and links, so
+// that this package defines every response.
 func humaConfig() huma.Config {
 	c := huma.Config{OpenAPI: &huma.OpenAPI{
 		OpenAPI: "3.1.0",
@@ -32,7 +33,7 @@ func humaConfig() huma.Config {
 	return c
 }
 
-// completeDocument adds to the document what huma cannot know.
+// completeDocument adds the details that huma cannot infer to the OpenAPI document.
 func completeDocument(doc *huma.OpenAPI) {
 	doc.Components.Responses = map[string]*huma.Response{}
 	asked := map[*huma.Schema]bool{}
@@ -56,7 +57,7 @@ func completeDocument(doc *huma.OpenAPI) {
 	}
 	for _, schema := range doc.Components.Schemas.Map() {
 		if !asked[schema] {
-			schema.AdditionalProperties = nil // answers may grow
+			schema.AdditionalProperties = nil // responses may gain fields
 		}
 		for _, property := range schema.Properties {
 			notNull(property)
@@ -64,7 +65,7 @@ func completeDocument(doc *huma.OpenAPI) {
 	}
 }
 
-// shareResponse puts a response into shared, for all routes, and returns a reference to it.
+// shareResponse adds r to the responses shared by all routes and returns a reference to it.
 func shareResponse(shared map[string]*huma.Response, status string, r *huma.Response) *huma.Response {
 	name := strings.NewReplacer(" ", "", "-", "").Replace(r.Description)
 	if shared[name] == nil {
@@ -77,7 +78,7 @@ func shareResponse(shared map[string]*huma.Response, status string, r *huma.Resp
 	return &huma.Response{Ref: "#/components/responses/" + name}
 }
 
-// notNull: no list is ever null, see lists.
+// notNull marks the arrays in s as not nullable; see emptyLists.
 func notNull(s *huma.Schema) {
 	for ; s != nil; s = s.Items {
 		if s.Type == huma.TypeArray {
@@ -86,7 +87,7 @@ func notNull(s *huma.Schema) {
 	}
 }
 
-// codesOf lists the codes that a status is answered with.
+// codesOf returns the problem codes that may accompany an HTTP status.
 func codesOf(status string) []string {
 	codes := map[string][]string{
 		"400": {api.CodeBadRequest, api.CodeBadBody},

@@ -14,38 +14,41 @@ import (
 )
 
 const (
-	// maxKept is how many events are kept for later readers. A balancer writes some hundred lines in a bad hour.
+	// maxKept is the number of events retained for later readers. A balancer logs a few hundred
+	// lines in a bad hour.
 	maxKept = 1024
-	// maxMessage and maxAttrs bound one event's bytes, so that all that are kept are a few MiB at the very most.
+	// maxMessage and maxAttrs limit the size of one event in bytes, so that the retained events use
+	// at most a few MiB.
 	maxMessage = 1 << 10
 	maxAttrs   = 8 << 10
 )
 
-// Events keep the latest operators' log lines, those of level info and above, for the API's stream. They are a
-// slog.Handler that stands before another one. Handlers derived from it keep into the same ring.
+// Events is a slog.Handler that wraps another handler and retains the latest records of level info
+// and above for the API's event stream. Derived handlers share the same ring buffer.
 type Events struct {
 	next   slog.Handler
 	ring   *ring
 	scopes []scope // outermost first
 }
 
-// scope is what WithGroup and WithAttrs added: one of both is set.
+// scope records one call of WithGroup or WithAttrs. Exactly one field is set.
 type scope struct {
 	group string
 	attrs []slog.Attr
 }
 
-// NewEvents returns Events that pass everything on to next.
+// NewEvents returns an Events handler that forwards records to next.
 func NewEvents(next slog.Handler) *Events {
 	return &Events{next: next, ring: newRing(time.Now())}
 }
 
-// Enabled reports whether next or the ring takes lines of a level.
+// Enabled reports whether the wrapped handler or the ring buffer accepts records of a level.
 func (e *Events) Enabled(ctx context.Context, level slog.Level) bool {
 	return level >= slog.LevelInfo || e.next.Enabled(ctx, level)
 }
 
-// Handle keeps a line, and passes it on if next takes its level. The error is next's.
+// Handle retains a record and forwards it if the wrapped handler accepts its level. It returns the
+// wrapped handler's error.
 func (e *Events) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level >= slog.LevelInfo {
 		e.ring.add(r.Time.UTC(), r.Level, truncate(r.Message), e.attrs(r))
@@ -56,7 +59,7 @@ func (e *Events) Handle(ctx context.Context, r slog.Record) error {
 	return e.next.Handle(ctx, r)
 }
 
-// WithAttrs returns Events whose lines have attrs.
+// WithAttrs returns a handler that adds attrs to every record.
 func (e *Events) WithAttrs(attrs []slog.Attr) slog.Handler {
 	if len(attrs) == 0 {
 		return e
@@ -64,7 +67,7 @@ func (e *Events) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return &Events{e.next.WithAttrs(attrs), e.ring, append(slices.Clip(e.scopes), scope{attrs: attrs})}
 }
 
-// WithGroup returns Events whose lines have their attrs in a group.
+// WithGroup returns a handler that puts subsequent attributes in the named group.
 func (e *Events) WithGroup(name string) slog.Handler {
 	if name == "" {
 		return e
@@ -84,7 +87,7 @@ func (e *Events) Latest(n int) []api.Event {
 	return events
 }
 
-// attrs are a line's as one JSON object.
+// attrs returns the attributes of r as one JSON object.
 func (e *Events) attrs(r slog.Record) json.RawMessage {
 	whole := map[string]any{}
 	in := whole
@@ -102,7 +105,7 @@ func (e *Events) attrs(r slog.Record) json.RawMessage {
 	})
 	prune(whole)
 	text, err := json.Marshal(whole)
-	if err != nil { // put makes nothing that does not marshal
+	if err != nil { // setAttr stores only values that can be marshaled
 		panic(err)
 	}
 	if len(text) > maxAttrs {
@@ -111,8 +114,8 @@ func (e *Events) attrs(r slog.Record) json.RawMessage {
 	return text
 }
 
-// setAttr puts an attribute into an object as slog's own handlers do: empty ones are left out, groups are objects, one without
-// a name goes into its parent.
+// setAttr adds an attribute to an object as slog's built-in handlers do: it omits empty attributes,
+// turns groups into objects, and inlines unnamed groups.
 func setAttr(in map[string]any, a slog.Attr) {
 	v := a.Value.Resolve()
 	if a.Key == "" && v.Kind() != slog.KindGroup {
@@ -137,9 +140,10 @@ func setAttr(in map[string]any, a slog.Attr) {
 	}
 }
 
-// toJSONValue converts what is no plain number or group: to JSON when that is possible, else to text.
+// toJSONValue converts a value other than an integer, bool or group to JSON if possible, and
+// otherwise to a string.
 func toJSONValue(v slog.Value) (out any) {
-	defer func() { // a nil pointer with a method that does not expect it, as slog's own handlers allow
+	defer func() { // like slog's handlers, tolerate methods that panic on a nil receiver
 		if bug := recover(); bug != nil {
 			out = fmt.Sprintf("!PANIC: %v", bug)
 		}
@@ -159,7 +163,7 @@ func toJSONValue(v slog.Value) (out any) {
 	return v.String()
 }
 
-// subObject is the object of that name in another one.
+// subObject returns the nested object in[name], creating it if necessary.
 func subObject(in map[string]any, name string) map[string]any {
 	inner, ok := in[name].(map[string]any)
 	if !ok {
@@ -187,19 +191,19 @@ func truncate(s string) string {
 	return s
 }
 
-// ring keeps the latest events. Their ids are consecutive, and begin with the microseconds since 1970 at the start: a
-// balancer's that was started later are higher than all that were seen of the one before.
+// ring holds the latest events. IDs are consecutive and start at the process's start time in Unix
+// microseconds, so they keep increasing across restarts.
 type ring struct {
 	mu     sync.Mutex // guards all below
-	first  uint64     // id of the first event ever
-	next   uint64     // id of the next one
+	first  uint64     // ID of the first event since startup
+	next   uint64     // ID of the next event
 	events [maxKept]api.Event
-	added  chan struct{} // closed when there is a new one, and then replaced
+	added  chan struct{} // closed and replaced when an event is added
 	counts map[string]uint64
 }
 
 func newRing(start time.Time) *ring {
-	id := uint64(max(start.UnixMicro(), 2)) // so that the one before it is not 0
+	id := uint64(max(start.UnixMicro(), 2)) // keep id-1 nonzero
 	return &ring{first: id, next: id, added: make(chan struct{}), counts: map[string]uint64{}}
 }
 
@@ -224,16 +228,17 @@ func levelName(l slog.Level) string {
 	return "info"
 }
 
-// after copies the kept events that follow the one with the given id (0: all), at most n of them, and says by which id to
-// go on, and when there will be more. lost is the id of the last event between that is not kept any more, or was another
-// process's; 0: none is missing.
+// after returns up to n retained events that follow id, or the oldest events if id is 0. last is
+// the ID to pass to the next call, and added is closed when a new event arrives. If events after id
+// were overwritten or belonged to another process, lost is the ID of the last missing event;
+// otherwise it is 0.
 func (r *ring) after(id uint64, n int) (events []api.Event, last, lost uint64, added <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	from := max(r.first, r.next-min(r.next, maxKept))
 	switch {
 	case id == 0:
-	case id+1 < from, id >= r.next: // the latter is of a process whose clock was ahead
+	case id+1 < from, id >= r.next: // the latter: from a process whose clock was ahead
 		lost = from - 1
 	default:
 		from = id + 1
@@ -244,7 +249,7 @@ func (r *ring) after(id uint64, n int) (events []api.Event, last, lost uint64, a
 	return events, from - 1, lost, r.added
 }
 
-// levelCounts are the numbers of events since the start, by level.
+// levelCounts returns the number of events since startup, by level.
 func (r *ring) levelCounts() map[string]uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

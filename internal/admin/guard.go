@@ -19,7 +19,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-// handle answers one request.
+// handle serves one request.
 func (s *Server) handle(out http.ResponseWriter, r *http.Request, in connInfo) {
 	w := &response{ResponseWriter: out}
 	w.limit()
@@ -32,24 +32,24 @@ func (s *Server) handle(out http.ResponseWriter, r *http.Request, in connInfo) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	who := s.identify(r, in)
 	if !who.known {
-		h.Set("Connection", "close") // clients without the token must not keep connections open: there are few
+		h.Set("Connection", "close") // unauthenticated clients must not hold the few connections
 	}
 	if f := s.check(w, r, in, who); f != nil {
 		f.write(w)
 		return
 	}
-	http.NewResponseController(out).SetReadDeadline(time.Time{}) // all is read; from here a read only sees the client go
-	r.Header.Del("Accept")                                       // there is one kind of answer to everything
+	http.NewResponseController(out).SetReadDeadline(time.Time{}) // the body is read; later reads only detect a disconnect
+	r.Header.Del("Accept")                                       // every route has a single response type
 	if who.session != nil {
 		r = r.WithContext(context.WithValue(r.Context(), sessionKey{}, who.session))
 	}
-	if s.pattern(r) == viewStream { // it writes every second, and ends when a write fails
+	if s.pattern(r) == viewStream { // the stream writes every second and ends on a write error
 		w.allowed = func() bool { return s.identify(r, in).known }
 	}
 	s.mux.ServeHTTP(w, r)
 }
 
-// check returns why a request is refused, or nil.
+// check returns the reason to reject a request, or nil.
 func (s *Server) check(w *response, r *http.Request, in connInfo, who caller) *failure {
 	settings := s.settings()
 	pattern := s.pattern(r)
@@ -77,7 +77,8 @@ func (s *Server) check(w *response, r *http.Request, in connInfo, who caller) *f
 	return readBody(w.ResponseWriter, r, op.body)
 }
 
-// pattern is the mux's for a request, "" when there is none. A path that is not clean is no route's, rather than redirected.
+// pattern returns the mux pattern that matches r, or "" if there is none. An unclean path matches
+// nothing instead of being redirected.
 func (s *Server) pattern(r *http.Request) string {
 	if p := r.URL.EscapedPath(); !strings.HasPrefix(p, "/") || p != path.Clean(p) {
 		return ""
@@ -86,7 +87,8 @@ func (s *Server) pattern(r *http.Request) string {
 	return pattern
 }
 
-// refuseUnrouted refuses what no route takes: 405 when another method would find one, else 404.
+// refuseUnrouted rejects a request that matches no route: with 405 if another method would match,
+// and otherwise with 404.
 func (s *Server) refuseUnrouted(w *response, r *http.Request) *failure {
 	var allowed []string
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
@@ -103,7 +105,7 @@ func (s *Server) refuseUnrouted(w *response, r *http.Request) *failure {
 	return refuse(http.StatusMethodNotAllowed, api.CodeMethod, "%s takes %s, not %s", r.URL.Path, strings.Join(allowed, ", "), r.Method)
 }
 
-// checkQuery refuses what could be read in two ways. Which names there are, huma checks.
+// checkQuery rejects ambiguous queries. huma checks the parameter names.
 func checkQuery(query string, op operation) *failure {
 	values, err := url.ParseQuery(query)
 	if err != nil {
@@ -120,9 +122,10 @@ func checkQuery(query string, op operation) *failure {
 	return nil
 }
 
-// isOurHost reports whether a Host field can be meant for us. A web page whose own name was made to resolve to this machine
-// (DNS rebinding) sends that name; it cannot make its browser send an address, localhost or a name we were given.
-// Clients without Host are no browsers.
+// isOurHost reports whether a Host field can refer to this server. It prevents DNS rebinding: a
+// page whose domain resolves to this machine sends that domain, and cannot make the browser send an
+// IP address, localhost or a configured name. An empty Host is allowed, since browsers always send
+// one.
 func isOurHost(host string, settings roost.Admin) bool {
 	name := hostname(host)
 	if _, err := netip.ParseAddr(name); err == nil || host == "" {
@@ -136,7 +139,7 @@ func isOurHost(host string, settings roost.Admin) bool {
 	return false
 }
 
-// hostname is host:port without port and brackets.
+// hostname strips the port and brackets from host.
 func hostname(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		return name
@@ -144,11 +147,12 @@ func hostname(host string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 }
 
-// sameOrigin reports whether a request is not from a web page of another origin. Clients that are no browsers send no Origin.
+// sameOrigin reports whether r is not a cross-origin request. Clients other than browsers send no
+// Origin.
 func sameOrigin(r *http.Request, in connInfo) bool {
 	for _, origin := range r.Header.Values("Origin") {
 		scheme, host, _ := strings.Cut(origin, "://")
-		fits := scheme == "http" && !in.secure || scheme == "https" && (in.secure || in.socket) // a socket may have TLS before it
+		fits := scheme == "http" && !in.secure || scheme == "https" && (in.secure || in.socket) // a unix socket may be behind a TLS proxy
 		if !fits || !strings.EqualFold(host, r.Host) {
 			return false
 		}
@@ -156,10 +160,10 @@ func sameOrigin(r *http.Request, in connInfo) bool {
 	return true
 }
 
-// caller is who sent a request.
+// caller describes the sender of a request.
 type caller struct {
-	known   bool     // by a valid token, or because the listener demands none
-	session *session // nil unless the token is a session's
+	known   bool     // the token is valid, or the listener requires none
+	session *session // nil unless the token is a session token
 }
 
 func (s *Server) identify(r *http.Request, in connInfo) caller {
@@ -174,7 +178,7 @@ func (s *Server) identify(r *http.Request, in connInfo) caller {
 	return caller{known: !in.token || token.fits(text)}
 }
 
-// challenge is the WWW-Authenticate of every 401.
+// challenge is the WWW-Authenticate value of every 401 response.
 const challenge = `Bearer realm="roost"`
 
 func (s *Server) refuseUnknown(w *response, r *http.Request) *failure {
@@ -187,14 +191,15 @@ func (s *Server) refuseUnknown(w *response, r *http.Request) *failure {
 		"send Authorization: Bearer and the token, which stands in admin.token in the state directory; the unix socket asks for none")
 }
 
-// refusals logs requests without the token, with few lines, so that guessing does not fill the log.
+// refusals logs unauthenticated requests, with a rate limit so that token guessing cannot flood the
+// log.
 type refusals struct {
-	mu    sync.Mutex // guards both
+	mu    sync.Mutex // guards next and count
 	next  time.Time
 	count int // requests refused since the last line
 }
 
-// refusalsEvery is how long one line stands for all.
+// refusalsEvery is the minimum interval between log lines about rejected requests.
 const refusalsEvery = 10 * time.Second
 
 func (f *refusals) log(log *slog.Logger, now time.Time, client string, shown bool) {
@@ -212,11 +217,11 @@ func (f *refusals) log(log *slog.Logger, now time.Time, client string, shown boo
 	f.next, f.count = now.Add(refusalsEvery), 0
 }
 
-// response is a ResponseWriter that knows its status, and gives each answer its time.
+// response is a ResponseWriter that records its status and sets write deadlines.
 type response struct {
 	http.ResponseWriter
-	status  int         // 0: not yet answered
-	allowed func() bool // asked before each write; nil: always
+	status  int         // 0 until the header is written
+	allowed func() bool // if not nil, checked before each write
 }
 
 func (w *response) WriteHeader(status int) {
@@ -235,15 +240,15 @@ func (w *response) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap returns the underlying writer, for http.ResponseController.
 func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// limit gives the client time to take what is written from now on.
+// limit resets the write deadline.
 func (w *response) limit() {
 	http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(writeTimeout))
 }
 
-// finish counts an answer. A panic, which is a bug of ours, costs no more than this one request.
+// finish counts a response. It also recovers from a panic, so that a bug fails only this request.
 func (s *Server) finish(w *response, r *http.Request) {
 	if bug := recover(); bug != nil {
 		if err, ok := bug.(error); ok && errors.Is(err, http.ErrAbortHandler) {
@@ -251,7 +256,7 @@ func (s *Server) finish(w *response, r *http.Request) {
 		}
 		s.log.Error("admin request panicked", "method", r.Method, "path", r.URL.Path, "panic", fmt.Sprint(bug), "stack", string(debug.Stack()))
 		if w.status != 0 {
-			panic(http.ErrAbortHandler) // too late to say so: the answer is broken off
+			panic(http.ErrAbortHandler) // the header is already sent, so abort the response
 		}
 		refuse(http.StatusInternalServerError, api.CodeInternal, "a bug of this balancer; its log says more").write(w)
 	}

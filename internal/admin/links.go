@@ -9,21 +9,21 @@ import (
 
 const (
 	linkLifetime = time.Minute
-	maxLinks     = 64 // that are neither used nor expired
+	maxLinks     = 64 // maximum number of unused, unexpired links
 )
 
-// links are the links to the web page that nobody has used yet. They end with the process.
+// links holds the unused login links to the web page. They do not survive the process.
 type links struct {
 	mu     sync.Mutex
-	unused map[[sha256.Size]byte]link // by the hash of the secret, so that the time of a lookup tells nothing of it
+	unused map[[sha256.Size]byte]link // keyed by the secret's hash, to prevent timing attacks
 }
 
 type link struct {
 	expires time.Time
-	token   string // of the session that it begins
+	token   string // token of the session that the link starts
 }
 
-// add reports whether there was room for the link.
+// add stores a link and reports whether there was room for it.
 func (ls *links) add(secret string, l link, now time.Time) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -38,7 +38,7 @@ func (ls *links) add(secret string, l link, now time.Time) bool {
 	return true
 }
 
-// take uses a link up and returns its token; "" if it is unknown, used or expired.
+// take consumes a link and returns its token, or "" if the link is unknown, used or expired.
 func (ls *links) take(secret string, now time.Time) string {
 	hash := sha256.Sum256([]byte(secret))
 	ls.mu.Lock()

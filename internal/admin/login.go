@@ -16,7 +16,8 @@ import (
 	"roost/internal/admin/api"
 )
 
-// loginRoutes let a browser in without cookies: the socket makes a link, and the page trades the link's secret for a token.
+// loginRoutes registers the routes for browser logins, which use no cookies. A link is created over
+// the unix socket, and the page exchanges the link's secret for a token.
 func (r *router) loginRoutes() {
 	offered := r.options.Token != nil
 	add(r, http.MethodPost, "/links", "link", "Make a link that logs in to the web page", offered,
@@ -59,7 +60,8 @@ func (s *Server) makeLink(_ context.Context, in *struct{ Body api.LinkRequest })
 	return &answer[api.Link]{api.Link{URL: target.String(), Expires: l.expires, Address: address, Session: begins.show()}}, nil
 }
 
-// pageURL returns where browsers find the page, and where this machine reaches its listener.
+// pageURL returns the URL of the web page for browsers, and the address at which this machine
+// reaches the admin listener.
 func (s *Server) pageURL(settings roost.Admin) (target url.URL, address string) {
 	host, port, _ := net.SplitHostPort(settings.Address)
 	if host == "" || net.ParseIP(host).IsUnspecified() {
@@ -72,7 +74,7 @@ func (s *Server) pageURL(settings roost.Admin) (target url.URL, address string) 
 	target = url.URL{Scheme: "http", Host: address, Path: "/ui"}
 	if settings.TLS != nil {
 		target.Scheme = "https"
-		if len(settings.Names) > 0 { // certificates are seldom for addresses
+		if len(settings.Names) > 0 { // certificates rarely cover IP addresses
 			target.Host = net.JoinHostPort(settings.Names[0], port)
 		}
 	}
@@ -84,7 +86,7 @@ type loginInput struct {
 	client string
 }
 
-// Resolve is called by huma.
+// Resolve records the client's address. It is called by huma.
 func (in *loginInput) Resolve(c huma.Context) []error {
 	in.client = c.RemoteAddr()
 	return nil

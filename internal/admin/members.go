@@ -11,10 +11,10 @@ import (
 	"roost/internal/admin/api"
 )
 
-// keySize is that of a key for gossip.
+// keySize is the size of a gossip key in bytes.
 const keySize = 32
 
-// memberRoutes are the routes about the cluster.
+// memberRoutes registers the cluster routes.
 func (r *router) memberRoutes() {
 	o := r.options
 	add(r, http.MethodGet, "/members", "members", "The cluster as this balancer sees it", o.Status != nil, nil,
@@ -79,7 +79,8 @@ func (r *router) memberRoutes() {
 		})
 }
 
-// checkKeyChange refuses what is not one change. It does not repeat what may be a key.
+// checkKeyChange checks that c holds exactly one valid change. Its errors never include the input,
+// which may be a key.
 func checkKeyChange(c api.KeyChange) error {
 	given := 0
 	for _, text := range []string{c.Add, c.Use, c.Remove} {

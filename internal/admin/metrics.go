@@ -16,73 +16,77 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// maxScrapes bounds scrapes at once: each holds the text of all series in memory.
+// maxScrapes limits concurrent scrapes, since each holds the text of all series in memory.
 const maxScrapes = 4
 
-// Sources are what a scrape reads, besides the counts of Metrics itself.
+// Sources provides the values that a scrape reports in addition to the counters of Metrics. Metrics
+// of nil fields are omitted. Status is required.
 type Sources struct {
 	Status      func() roost.Status
-	Connections func() map[string]int64        // open client connections by listener name; nil: not shown
-	LogDropped  func() uint64                  // lines that the access log lost; nil: not shown
-	Events      *Events                        // nil: not shown
-	Loops       func() []roost.LoopStats       // of the engine's event loops, by loop; nil: it has none
-	Gossip      func() roost.GossipStats       // nil: the balancer is alone
-	Abuses      func() map[string]uint64       // HTTP/2 connections that were ended for what their clients did, by reason; nil: not known
-	CameHome    func(roost.PoolID) warm.Counts // nil: not shown
-	// Relays are the connections that are carried for other balancers now, those that were since the start, and those refused; nil: not
-	// shown.
+	Connections func() map[string]int64 // open client connections by listener name
+	LogDropped  func() uint64           // lines dropped by the access log
+	Events      *Events
+	Loops       func() []roost.LoopStats // statistics of each event loop
+	Gossip      func() roost.GossipStats // nil for a standalone balancer
+	Abuses      func() map[string]uint64 // HTTP/2 connections closed for client abuse, by reason
+	CameHome    func(roost.PoolID) warm.Counts
+	// Relays returns the number of connections currently relayed for peers, and the totals relayed
+	// and refused since startup.
 	Relays func() (open int, carried, refused uint64)
-	// Spans are those that were sent to the collector since the start, and those dropped; nil: not shown.
+	// Spans returns the number of spans sent to the collector and dropped since startup.
 	Spans func() (sent, queueFull, failed uint64)
-	// Reasons are the codes that Record.Reason can have. Others count as "other", so that series stay bounded.
+	// Reasons lists the possible values of Record.Reason. Other values count as "other", to bound
+	// the number of series.
 	Reasons []string
 }
 
-// Metrics counts finished exchanges. Series are bounded by what is configured: listeners × their routes × whys × classes
-// of status; no label ever holds a key or anything else that a client can choose.
+// Metrics counts finished exchanges. The configuration bounds the number of series: listeners ×
+// their routes × roost.Why values × status classes. No label holds a key or any other value that a
+// client controls.
 type Metrics struct {
 	sources  Sources
 	reasons  map[string]int // code to index into listener.refusals; 0 is "other"
 	registry *prometheus.Registry
 	counters atomic.Pointer[counters]
 
-	admin   [classes]atomic.Uint64 // answers of a Server, by class
-	relayed atomic.Uint64          // exchanges and raw connections that went through another balancer
+	admin   [classes]atomic.Uint64 // admin API responses by status class
+	relayed atomic.Uint64          // exchanges and raw connections relayed through a peer
 
-	mu      sync.Mutex // guards reloads, and lets one Configure run at a time
+	mu      sync.Mutex // guards reloads and serializes Configure
 	reloads map[reload]uint64
 }
 
-// reload is a kind of reload.
+// reload holds the labels of a reload counter.
 type reload struct {
 	by string
 	ok bool
 }
 
-// counters is where counts go under one configuration. It is immutable; the counters that it points to are handed from one
-// configuration to the next.
+// counters indexes the counters of one configuration. It is immutable, but the counters that it
+// points to are carried over to the next configuration.
 type counters struct {
-	listeners []*listener // by ListenerID; the last one is for ids that are not known (any more)
+	listeners []*listener // by ListenerID; the last entry is for unknown or removed IDs
 	routes    map[string]*histogram
 	pools     map[string]*poolCounts
 }
 
-// listener is one listener's counters.
+// listener holds the counters of one listener.
 type listener struct {
 	name     string
-	rows     map[routing]*row      // the zero routing when no route matched
-	current  map[*roost.Route]*row // those of the configuration's own routes, which are nearly all that is asked for
-	refusals []atomic.Uint64       // by Metrics.reasons
+	rows     map[routing]*row      // the zero key counts requests that matched no route
+	current  map[*roost.Route]*row // fast path for routes of the current configuration
+	refusals []atomic.Uint64       // indexed by Metrics.reasons
 }
 
-// routing is a route and the pool it led to. A route that was reconfigured may still be reported with its old pool.
+// routing identifies a route and its pool. A reconfigured route may still be reported with its old
+// pool.
 type routing struct{ route, pool string }
 
-// row is what is counted of one routing on one listener.
+// row holds the counters of one routing on one listener.
 type row struct {
 	requests          [classes][whys]atomic.Uint64
 	bytesIn, bytesOut atomic.Uint64
-	whole             *histogram // of the route, over all listeners
+	whole             *histogram // request durations of the route, across all listeners
 	pool              *poolCounts
 }
 
@@ -91,7 +95,7 @@ const (
 	classes = 7 // "none" for status 0, 1xx to 5xx, "other"
 )
 
-// NewMetrics returns Metrics that know no listener yet.
+// NewMetrics returns a Metrics with no listeners configured.
 func NewMetrics(s Sources) *Metrics {
 	m := &Metrics{sources: s, reasons: map[string]int{}, reloads: map[reload]uint64{}, registry: prometheus.NewRegistry()}
 	for _, code := range s.Reasons {
@@ -106,9 +110,10 @@ func NewMetrics(s Sources) *Metrics {
 	return m
 }
 
-// Configure takes the listeners, by ListenerID, and their routes. Call it before the first exchange under a new
-// configuration. What keeps its name keeps its counts, whether it is retired or not; what is gone is forgotten, so that
-// reloads do not add up. Listeners of one name, such as one that moves and the one it leaves, count together.
+// Configure sets the listeners, indexed by ListenerID, and their routes. Call it before the first
+// exchange under a new configuration. Counters are kept for names that remain, even on retired
+// listeners, and dropped for names that are gone, so that reloads do not accumulate series.
+// Listeners with the same name, as when a listener changes its address, share counters.
 func (m *Metrics) Configure(listeners []roost.ListenerView) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -143,7 +148,7 @@ func (m *Metrics) Configure(listeners []roost.ListenerView) {
 	m.counters.Store(t)
 }
 
-// takeOver returns the counts of that name: those in next, else those in old, else new ones.
+// takeOver returns next[name], first setting it from old or to a new value if it is missing.
 func takeOver[T any](next, old map[string]*T, name string) *T {
 	if next[name] == nil {
 		next[name] = cmp.Or(old[name], new(T))
@@ -151,8 +156,8 @@ func takeOver[T any](next, old map[string]*T, name string) *T {
 	return next[name]
 }
 
-// Observe counts one finished exchange. It takes no lock and allocates nothing. One that began before a reload and whose
-// listener or route is gone counts under an empty name.
+// Observe counts one finished exchange, without locking or allocating. If a reload has removed the
+// exchange's listener or route, it is counted under an empty name.
 func (m *Metrics) Observe(r *roost.Record) {
 	t := m.counters.Load()
 	l := t.listeners[min(int(r.Listener), len(t.listeners)-1)]
@@ -167,7 +172,7 @@ func (m *Metrics) Observe(r *roost.Record) {
 	if r.BytesOut > 0 {
 		w.bytesOut.Add(uint64(r.BytesOut))
 	}
-	if !r.Upgraded && r.Proto != roost.ProtoTCP { // how long a connection stayed open is no latency
+	if !r.Upgraded && r.Proto != roost.ProtoTCP { // the lifetime of a tunnel is not a latency
 		w.whole.add(r.Nanos)
 	}
 	w.pool.add(r)
@@ -179,7 +184,7 @@ func (m *Metrics) Observe(r *roost.Record) {
 	}
 }
 
-// row is for a route that is not, or not any more, one of the configuration's own.
+// row returns the counters for a route that is nil or not part of the current configuration.
 func (l *listener) row(rt *roost.Route) *row {
 	if rt != nil {
 		if w := l.rows[routing{rt.Name, string(rt.PoolID)}]; w != nil {
@@ -189,7 +194,8 @@ func (l *listener) row(rt *roost.Route) *row {
 	return l.rows[routing{}]
 }
 
-// Reloaded counts a reload: what asked for it (signal, api, file), and whether it was done.
+// Reloaded counts a reload. by is its trigger (signal, api or file), and ok reports whether it
+// succeeded.
 func (m *Metrics) Reloaded(by string, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

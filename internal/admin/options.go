@@ -11,69 +11,75 @@ import (
 	"roost/internal/admin/api"
 )
 
-// Options connect a Server to the balancer, by a function for each thing that the API shows or changes. All may be called by
-// several goroutines, and what they return is the Server's own. The API answers 501 where a function is nil, unless its line
-// says otherwise.
+// Options connects a Server to the balancer, with one function for each thing that the API shows or
+// changes. The functions must be safe for concurrent use, and the Server may modify the values they
+// return. If a function is nil, its routes respond with 501, unless noted otherwise.
 type Options struct {
-	Settings func() roost.Admin // as configured now: names and address accepted in Host, open metrics; nil: none
-	Token    func() Token       // that is valid now; nil: none is
-	Log      *slog.Logger       // for refusals and trouble with serving; nil: discarded
-	Metrics  *Metrics           // nil: no /metrics
+	Settings func() roost.Admin // current settings, such as names accepted in Host; may be nil
+	Token    func() Token       // currently valid token; if nil, no token is valid
+	Log      *slog.Logger       // for rejected requests and serving errors; may be nil
+	Metrics  *Metrics           // if nil, /metrics is unavailable
 	Events   *Events
 
 	Status func() roost.Status
-	Ready  func() error // why the balancer is not ready; nil: it always is
+	Ready  func() error // returns why the balancer is not ready; if nil, it is always ready
 	Config func() api.Config
 
-	// Node reads a node's short form, [NAME=]ADDRESS. Clients get its error.
+	// Node parses a node's short form, [NAME=]ADDRESS. Its error is sent to the client.
 	Node func(text string) (roost.Node, error)
-	// Change makes one change; with rev only if nothing was changed since that revision. A *roost.ChangeError says
-	// which status to answer.
+	// Change applies one change. If rev is not nil, it fails if anything has changed since that
+	// revision. A *roost.ChangeError determines the response status.
 	Change func(ctx context.Context, c roost.Change, rev *uint64) (api.Changed, error)
-	// Preview says what Change would do, and ChangeAsShown does it if the preview's etag still fits. Their errors are those of Change.
+	// Preview reports the effect of a change, and ChangeAsShown applies the change if the preview's
+	// etag still matches. Both return the same errors as Change.
 	Preview       func(ctx context.Context, c roost.Change) (api.Changed, error)
 	ChangeAsShown func(ctx context.Context, c roost.Change, etag string) (api.Changed, error)
-	// Rebalance starts or stops to even out a pool. Its errors are those of Change.
+	// Rebalance starts or stops rebalancing a pool. It returns the same errors as Change.
 	Rebalance func(ctx context.Context, pool roost.PoolID, stop bool) error
 
-	// Key, Table and Explain return a *roost.ChangeError when there is no such pool; other errors say what is wrong with
-	// the question.
+	// Key, Table and Explain return a *roost.ChangeError if the pool does not exist. Other errors
+	// indicate an invalid request.
 	Key     func(pool roost.PoolID, key string) (api.Key, error)
 	Table   func(pool roost.PoolID, rows bool) (api.Table, error)
 	Explain func(api.Request) (api.Explanation, error)
 
-	// View and FollowView show a pool, with "" the busiest; their errors are those of Key. FollowView yields the names and data of
-	// events until ctx ends. Viewers share the data, so it must not be changed.
+	// View and FollowView show a pool, or the busiest pool if pool is empty, and return the same
+	// errors as Key. FollowView yields event names and data until ctx is done. Viewers share the
+	// data, so it must not be modified.
 	View       func(pool roost.PoolID) (*api.View, error)
 	FollowView func(ctx context.Context, pool roost.PoolID) (iter.Seq2[string, []byte], error)
 
-	// Join looks for members at addresses, now and whenever none is heard, and returns how many had one; the error says why
-	// others had none. Forget strikes a member off that will not return, or returns a *roost.ChangeError. All four are nil when
-	// the balancer is alone.
+	// Join contacts addresses, now and whenever no member is reachable, and returns how many of
+	// them had a member; the error describes the rest. Forget removes a member that will not
+	// return, or returns a *roost.ChangeError. All four functions are nil for a standalone
+	// balancer.
 	Join          func(ctx context.Context, addresses []string) (int, error)
 	Forget        func(context.Context, roost.MemberID) error
 	Keyring       func(context.Context) (api.Keyring, error)
 	ChangeKeyring func(context.Context, api.KeyChange) (api.Keyring, error)
-	// Leave begins the balancer's end as SIGTERM does, and has the others forget it at once. It returns before the end.
+	// Leave starts a graceful shutdown, like SIGTERM, and makes peers forget this balancer
+	// immediately. It does not wait for the shutdown.
 	Leave func(context.Context) error
-	// Mend has other balancers take changes that they refuse because a clock was far ahead when they were made.
+	// Mend repairs edits that peers reject because they were made while a clock was far ahead.
 	Mend func(context.Context) (api.Mended, error)
 
-	// Services are those on this host, in order of their names; other errors than a *roost.ChangeError say why nobody knows. AskService
-	// wants one to wake, sleep, stop or restart. ServiceLogs copies the last lines of what its programs wrote, and then what follows.
+	// Services returns the local services, sorted by name. An error other than a *roost.ChangeError
+	// means that their state is unavailable. AskService sends a service the command wake, sleep,
+	// stop or restart. ServiceLogs copies the last lines of a service's output, and then new output
+	// if follow is set.
 	Services    func(context.Context) ([]roost.ServiceStatus, error)
 	AskService  func(ctx context.Context, id roost.ServiceID, what string) error
 	ServiceLogs func(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error
 
 	Reload func(ctx context.Context, by string, dry bool) api.Reload // by is "api"
-	// Upgrade starts the program's new binary; its error says why the old one goes on. Asked for over the unix socket only:
-	// who can use that can run the binary anyway.
+	// Upgrade starts the new binary. If it returns an error, the old process keeps serving. It is
+	// available only over the unix socket, whose users can run the binary anyway.
 	Upgrade func(context.Context) (api.Upgrade, error)
 }
 
-// Door is what a listener demands of its clients.
+// Door holds the access requirements of a listener.
 type Door struct {
-	Public bool               // nothing: it serves metrics, health and readiness alone, in clear text
-	Token  bool               // the bearer token; only a unix socket, which has its file mode, can do without
-	TLS    func() *tls.Config // asked for each connection; nil, or its result nil: clear text
+	Public bool               // serve only metrics, health and readiness, without token or TLS
+	Token  bool               // require the bearer token; a unix socket can rely on its file mode instead
+	TLS    func() *tls.Config // called for each connection; no TLS if it is nil or returns nil
 }

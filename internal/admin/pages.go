@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// pageRoutes are the routes outside the API, for people, probes and scrapers.
+// pageRoutes registers the routes outside the API, for browsers, probes and scrapers.
 func (r *router) pageRoutes() {
 	r.get("index", "/", "What there is", page{kind: textPlain, operation: operation{page: true}}, r.index)
 	r.get("ui", "/ui", "The live view as a web page; it holds no data", page{kind: textHTML, operation: operation{page: true, tokenRule: tokenFree}}, uiHandler())

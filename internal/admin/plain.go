@@ -11,15 +11,16 @@ import (
 	"roost/internal/admin/api"
 )
 
-// problemListener accepts connections whose refusals are problem details, also those that net/http writes by itself, before it
-// has a request to hand over.
+// problemListener wraps its connections so that all error responses are problem details, including
+// those that net/http writes itself before it calls a handler.
 type problemListener struct {
 	net.Listener
-	tls func() *tls.Config // nil, or its result nil: clear text
+	tls func() *tls.Config // no TLS if it is nil or returns nil
 }
 
-// Accept returns the next connection. One from another machine that would be in clear text is closed: a reload may take
-// the certificates away while the listener stays.
+// Accept returns the next connection. On a listener that other machines can reach, it closes
+// connections that would not use TLS, since a reload may remove the certificates but keep the
+// listener.
 func (l *problemListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -48,8 +49,9 @@ type problemConn struct {
 	secure bool
 }
 
-// plain is how the heads of net/http's own refusals end (server.go: errorHeaders). It writes each of them at once, head and
-// text. No answer of ours is like it: all of them have a Cache-Control.
+// plain is the end of the header in net/http's own error responses (errorHeaders in its server.go).
+// net/http sends each such response in a single write. Responses from this package never match,
+// because they all have a Cache-Control field.
 const plain = "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
 
 func (c *problemConn) Write(b []byte) (int, error) {

@@ -20,11 +20,12 @@ import (
 
 const problemType = "application/problem+json"
 
-// maxMistakes bounds the mistakes that are listed of one body: 64 KiB can have ten thousand unknown fields.
+// maxMistakes limits the errors listed for one body. 64 KiB can hold ten thousand unknown fields.
 const maxMistakes = 20
 
-// failure is a problem as an error: what handlers return, and what everything else that goes wrong becomes. Its type is
-// about:blank (RFC 9457, 4.2.1): the code says which one it is.
+// failure is an api.Problem that implements error. Handlers return it, and all other errors are
+// converted to it. Its problem type is about:blank (RFC 9457, 4.2.1); the code identifies the
+// problem.
 type failure struct{ api.Problem }
 
 func (f *failure) Error() string             { return f.Detail }
@@ -35,13 +36,13 @@ func refuse(status int, code, format string, args ...any) *failure {
 	return &failure{api.Problem{Title: http.StatusText(status), Status: status, Code: code, Detail: fmt.Sprintf(format, args...)}}
 }
 
-// write answers with the problem.
+// write sends the problem as the response.
 func (f *failure) write(w http.ResponseWriter) {
 	body := f.json()
 	w.Header().Set("Content-Type", problemType)
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(f.Status)
-	w.Write(body) // fails when the client is gone
+	w.Write(body) // fails only if the client has disconnected
 }
 
 func (f *failure) json() []byte {
@@ -52,7 +53,7 @@ func (f *failure) json() []byte {
 	return b.Bytes()
 }
 
-// statuses are the HTTP statuses of ChangeErrors. Nothing writes to it.
+// statuses maps ChangeError codes to HTTP statuses. It is read-only.
 var statuses = map[string]int{
 	roost.CodeNoPool: http.StatusNotFound, roost.CodeNoNode: http.StatusNotFound, roost.CodeNoPin: http.StatusNotFound, roost.CodeNoService: http.StatusNotFound,
 	roost.CodeNoMember: http.StatusNotFound, roost.CodeMemberHeard: http.StatusConflict,
@@ -62,7 +63,8 @@ var statuses = map[string]int{
 	roost.CodeStoreAway: http.StatusServiceUnavailable, roost.CodeEnding: http.StatusServiceUnavailable,
 }
 
-// failed makes a failure of an Options function's error. Errors that are none of the above have the given status and code.
+// failed converts the error of an Options function to a failure. Errors other than a known
+// ChangeError or a context error get the given status and code.
 func failed(err error, status int, code string) error {
 	var c *roost.ChangeError
 	switch {
@@ -75,7 +77,7 @@ func failed(err error, status int, code string) error {
 	return refuse(status, code, "%s", err)
 }
 
-// transform makes our problems of huma's own errors, which are about parameters and bodies.
+// transform converts huma's errors about parameters and bodies to failures.
 func transform(_ huma.Context, _ string, v any) (any, error) {
 	m, ok := v.(*huma.ErrorModel)
 	if !ok {
@@ -89,7 +91,7 @@ func transform(_ huma.Context, _ string, v any) (any, error) {
 		code = api.CodeInternal
 	}
 	f := refuse(m.Status, code, "%s", m.Detail)
-	for _, e := range m.Errors { // without e.Value, which repeats what was sent
+	for _, e := range m.Errors { // omit e.Value, which echoes the input
 		f.Errors = append(f.Errors, roost.Mistake{Path: e.Location, Code: code, Message: e.Message})
 	}
 	slices.SortFunc(f.Errors, func(a, b roost.Mistake) int {
@@ -109,7 +111,7 @@ func transform(_ huma.Context, _ string, v any) (any, error) {
 	return f, nil
 }
 
-// writeJSON is JSON for scripts, not for pages: no character is escaped for HTML's sake.
+// writeJSON encodes v without HTML escaping, since the output is for scripts.
 func writeJSON(b *bytes.Buffer, v any) error {
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)

@@ -11,7 +11,8 @@ import (
 	"roost/internal/admin/api"
 )
 
-// processRoutes are the routes about the process: its configuration, its events, its binary, its logins; and what it would do.
+// processRoutes registers the routes for configuration, reloads, explanations, upgrades, events and
+// logins.
 func (r *router) processRoutes() {
 	add(r, http.MethodGet, "/config", "config", "The configuration in use", r.options.Config != nil, nil,
 		func(context.Context, *noInput) (*answer[api.Config], error) {
@@ -45,7 +46,8 @@ func (r *router) processRoutes() {
 	r.loginRoutes()
 }
 
-// eventRoute adds the stream of events. huma's own streams have no heartbeat and no end.
+// eventRoute registers the event stream. It does not use huma's streams, which have no heartbeat
+// and no end.
 func (r *router) eventRoute() {
 	type input struct {
 		LastEventID uint64 `header:"Last-Event-ID" doc:"the last event that was seen: the next ones follow. Without it, all that are kept"`

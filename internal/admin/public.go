@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// publicHandler serves what probes and scrapers on other machines ask for, and nothing else. It shares no routes with the API, so a
-// route that is added there never appears here.
+// publicHandler serves only the endpoints for remote probes and scrapers. It has its own mux, so
+// new API routes are never exposed here.
 func (s *Server) publicHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", s.healthz)
@@ -16,7 +16,7 @@ func (s *Server) publicHandler() http.Handler {
 		http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout))
 		h := w.Header()
 		h.Set("Cache-Control", "no-store")
-		h.Set("Connection", "close") // idle connections must not keep a probe out
+		h.Set("Connection", "close") // idle connections must not block probes
 		h.Set("X-Content-Type-Options", "nosniff")
 		mux.ServeHTTP(w, r)
 	})

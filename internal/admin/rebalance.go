@@ -10,7 +10,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-// rebalanceRoutes are the routes about pools whose connections follow their owners.
+// rebalanceRoutes registers the routes for pools that move connections to their keys' owners.
 func (r *router) rebalanceRoutes() {
 	o := r.options
 	add(r, http.MethodGet, "/pools/{pool}/rebalance", "rebalance", "How the groups of a pool are placed", o.Status != nil, []int{http.StatusNotFound},

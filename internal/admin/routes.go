@@ -16,24 +16,24 @@ import (
 	"roost/internal/admin/api"
 )
 
-// root is where the API begins. A change that breaks clients begins another one.
+// root is the path prefix of the API. An incompatible change requires a new prefix.
 const root = "/api/v1"
 
-// operation is what is known of a route before its handler runs.
+// operation holds the properties of a route that are checked before its handler runs.
 type operation struct {
-	page       bool // not of the API: its query is its own
-	body       bool // it takes one
+	page       bool // outside the API; the handler interprets the query itself
+	body       bool // accepts a request body
 	socketOnly bool
 	tokenRule  tokenRule
 }
 
-// tokenRule says when a route needs no token.
+// tokenRule specifies when a route needs no token.
 type tokenRule uint8
 
 const (
 	tokenNeeded      tokenRule = iota
-	freeWithoutQuery           // without a query
-	freeIfConfigured           // when admin.open_metrics says so
+	freeWithoutQuery           // no token needed if the query is empty
+	freeIfConfigured           // no token needed if admin.open_metrics is set
 	tokenFree
 )
 
@@ -47,7 +47,7 @@ func (o operation) needsNoToken(r *http.Request, settings roost.Admin) bool {
 	return o.tokenRule == tokenFree
 }
 
-// New returns a Server that shows and changes what o says.
+// New returns a Server backed by the functions in o.
 func New(o Options) *Server {
 	s := &Server{options: o, log: o.Log, mux: http.NewServeMux(), operations: map[string]operation{}, streams: make(chan struct{}, maxStreams)}
 	if s.log == nil {
@@ -71,26 +71,26 @@ func New(o Options) *Server {
 	completeDocument(a.OpenAPI())
 	var err error
 	if s.document, err = json.MarshalIndent(a.OpenAPI(), "", "  "); err != nil {
-		panic(err) // it depends on nothing but this package
+		panic(err) // the document depends only on this package
 	}
 	return s
 }
 
-// router puts routes into the mux and into the document, so that none is in one alone.
+// router registers each route in both the mux and the OpenAPI document, to keep them in sync.
 type router struct {
 	*Server
 	api huma.API
 }
 
-// page is how a route answers that is not huma's.
+// page describes the responses of a route that huma does not handle.
 type page struct {
 	kind     string // media type
-	others   []int  // statuses beside 200, in that type
-	problems []int  // statuses beside those of all routes
+	others   []int  // statuses other than 200 that use this media type
+	problems []int  // error statuses in addition to commonStatuses
 	operation
 }
 
-// get adds a page that is read by GET.
+// get registers a page for the GET method.
 func (r *router) get(id, path, summary string, p page, h http.HandlerFunc) {
 	op := &huma.Operation{OperationID: id, Method: http.MethodGet, Path: path, Summary: summary, Responses: map[string]*huma.Response{}}
 	document := func(statuses []int, kind string, schema *huma.Schema) {
@@ -123,16 +123,16 @@ func (r *router) get(id, path, summary string, p page, h http.HandlerFunc) {
 
 const jsonType = "application/json"
 
-// commonStatuses are the statuses that any route can answer.
+// commonStatuses lists the error statuses that any route can return.
 var commonStatuses = []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusRequestTimeout,
 	http.StatusRequestEntityTooLarge, http.StatusInternalServerError}
 
-// add adds a route of the API. offered says that the balancer has what it needs; errors are the statuses it can answer
-// beside those of all routes.
+// add registers an API route. offered reports whether the balancer supports the route, and errors
+// lists its statuses in addition to those common to all routes.
 func add[I, O any](r *router, method, path, id, summary string, offered bool, errors []int,
 	h func(context.Context, *I) (*O, error), with ...func(*huma.Operation, *operation)) {
 	op := huma.Operation{OperationID: id, Method: method, Path: root + path, Summary: summary,
-		MaxBodyBytes: maxBody + 1, BodyReadTimeout: -1, // the body is read already, and no longer than maxBody
+		MaxBodyBytes: maxBody + 1, BodyReadTimeout: -1, // readBody has already read and limited the body
 		Errors: slices.Concat(commonStatuses, []int{http.StatusUnprocessableEntity, http.StatusNotImplemented}, errors)}
 	var needs operation
 	if _, needs.body = reflect.TypeFor[I]().FieldByName("Body"); needs.body {

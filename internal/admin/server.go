@@ -1,10 +1,13 @@
-// Package admin shows a balancer from outside, and changes it, over HTTP: whether it lives (/healthz), whether it is ready
-// (/readyz), its metrics for Prometheus (/metrics), and the API (/api/v1, described by its own /api/v1/openapi.json).
+// Package admin is the HTTP interface for monitoring and changing a balancer. It serves liveness
+// (/healthz), readiness (/readyz), Prometheus metrics (/metrics) and the API (/api/v1, described by
+// /api/v1/openapi.json).
 //
-// Guarantee: what is asked for is checked before anything happens: name, origin, token, route, body, in this order. Whatever
-// is refused is answered with problem details (RFC 9457) and a code for scripts. A token is never logged.
+// Before a handler runs, the request's host name, origin, token, route and body are checked, in
+// that order. Every rejection is sent as problem details (RFC 9457) with a code for scripts. Tokens
+// are never logged.
 //
-// Trap: a process that can connect to the unix socket may do everything. Its file mode is the only guard there.
+// Any process that can connect to the unix socket has full access. Only the socket's file mode
+// protects it.
 package admin
 
 import (
@@ -23,32 +26,33 @@ import (
 	"roost"
 )
 
-// Limits of an admin listener. Its file descriptors and its time are taken from the traffic's.
+// Limits of an admin listener, which competes with traffic for file descriptors and CPU time.
 const (
-	maxConns      = 2 * maxStreams // people and scrapers; further ones wait in the backlog. Streams take at most half
-	maxHead       = 16 << 10       // bytes of a request head
+	maxConns      = 2 * maxStreams // more wait in the backlog; streams use at most half
+	maxHead       = 16 << 10       // maximum size of a request head, in bytes
 	headTimeout   = 5 * time.Second
 	readTimeout   = 10 * time.Second
-	writeTimeout  = 30 * time.Second // from each answer's first byte: the metrics of the largest pools take a slow reader some seconds
+	writeTimeout  = 30 * time.Second // from a response's first byte; large metrics take a slow reader seconds
 	idleTimeout   = 2 * time.Minute  // longer than the usual interval between scrapes
-	shutdownLimit = 5 * time.Second  // for requests under way when the end comes
+	shutdownLimit = 5 * time.Second  // for requests in flight at shutdown
 )
 
-// Server answers admin requests, on any number of listeners.
+// Server serves admin requests on any number of listeners.
 type Server struct {
 	options    Options
 	log        *slog.Logger
 	mux        *http.ServeMux
-	operations map[string]operation // by pattern of the mux
+	operations map[string]operation // keyed by mux pattern
 	document   []byte               // OpenAPI
-	streams    chan struct{}        // holds one for each stream of events
+	streams    chan struct{}        // semaphore that limits open streams
 	refusals   refusals
 	links      links
-	port       atomic.Int32 // of the latest TCP listener, for a configuration that says port 0
+	port       atomic.Int32 // port of the latest TCP listener, used if port 0 is configured
 }
 
-// Serve answers on ln until ctx ends, then lets requests under way finish, for five seconds at most. It closes ln, and
-// refuses one that other machines reach unless it demands the token and TLS, or is public.
+// Serve serves ln until ctx is done, and then waits up to five seconds for requests in flight. It
+// closes ln. It rejects a listener that other machines can reach, unless d is public or requires
+// both the token and TLS.
 func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
 	limited := netutil.LimitListener(ln, maxConns)
 	if d.Public {
@@ -62,7 +66,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
 	if tcp, ok := ln.Addr().(*net.TCPAddr); ok {
 		s.port.Store(int32(tcp.Port))
 	}
-	// A change goes on when the client that asked for it is gone, until the server ends.
+	// A change continues after its client disconnects, until the server stops.
 	finishing, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	socket := ln.Addr().Network() == "unix"
@@ -75,7 +79,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
 	}), cancel)
 }
 
-// serve runs a server on ln. cancel ends the handlers that outlast its shutdown.
+// serve runs an HTTP server on ln. It calls cancel to stop handlers that outlast the shutdown.
 func (s *Server) serve(ctx context.Context, ln net.Listener, h http.Handler, cancel func()) error {
 	var conns connTracker
 	server := &http.Server{
@@ -88,12 +92,12 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, h http.Handler, can
 			return ctx
 		},
 		ConnState:                    conns.changed,
-		DisableGeneralOptionsHandler: true, // OPTIONS * is ours to refuse
+		DisableGeneralOptionsHandler: true, // let our handler reject OPTIONS *
 		ReadHeaderTimeout:            headTimeout,
 		ReadTimeout:                  readTimeout,
 		IdleTimeout:                  idleTimeout,
 		MaxHeaderBytes:               maxHead,
-		ErrorLog:                     slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // clients that break off
+		ErrorLog:                     slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), // mostly client disconnects
 	}
 	server.RegisterOnShutdown(conns.closeUnused)
 	done := make(chan error, 1)
@@ -117,13 +121,13 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, h http.Handler, can
 
 // connTracker tracks the connections of a listener, by the states that net/http reports.
 type connTracker struct {
-	open   sync.WaitGroup // until their goroutines are about to end
+	open   sync.WaitGroup // counts connections until they reach StateClosed
 	mu     sync.Mutex     // guards all below
 	unused map[net.Conn]bool
 	ending bool
 }
 
-// changed is called for a new connection before the next one is accepted.
+// changed is the ConnState hook. For a new connection, net/http calls it before the next Accept.
 func (cs *connTracker) changed(c net.Conn, state http.ConnState) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -144,7 +148,8 @@ func (cs *connTracker) changed(c net.Conn, state http.ConnState) {
 	cs.unused[c] = true
 }
 
-// closeUnused closes connections on which nothing was asked yet: a Shutdown would wait five seconds for each to begin.
+// closeUnused closes connections that have not sent a request yet. Shutdown would otherwise wait
+// five seconds for them.
 func (cs *connTracker) closeUnused() {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -157,14 +162,14 @@ func (cs *connTracker) closeUnused() {
 // tlsKey is the context key of connections with TLS.
 type tlsKey struct{}
 
-// connInfo is what is known of a request's connection.
+// connInfo describes the connection of a request.
 type connInfo struct {
-	token  bool // is demanded
-	socket bool // a unix socket
-	secure bool // TLS
+	token  bool // the listener requires the token
+	socket bool // the connection is on a unix socket
+	secure bool // the connection uses TLS
 }
 
-// local reports whether only this machine reaches addr.
+// local reports whether addr is reachable only from this machine.
 func local(addr net.Addr) bool {
 	switch addr := addr.(type) {
 	case *net.TCPAddr:

@@ -13,14 +13,15 @@ import (
 	"roost/internal/admin/api"
 )
 
-// InService is a service in a path.
+// InService is the path parameter that names a local service.
 type InService struct {
 	Service roost.ServiceID `path:"service" doc:"its name in the configuration" example:"shop"`
 }
 
 const textType = "text/plain; charset=utf-8"
 
-// serviceRoutes are the routes about services on this host. None changes what is started: commands come from the configuration.
+// serviceRoutes registers the routes for local services. None of them can change the command that a
+// service runs, which comes only from the configuration.
 func (r *router) serviceRoutes() {
 	o := r.options
 	away := []int{http.StatusNotFound, http.StatusServiceUnavailable}
@@ -55,7 +56,7 @@ func (r *router) serviceRoutes() {
 	r.announcedRoute()
 }
 
-// services lists them, in order of their names.
+// services returns the local services, sorted by name.
 func (s *Server) services(ctx context.Context) ([]roost.ServiceStatus, error) {
 	all, err := s.options.Services(ctx)
 	if err != nil {
@@ -76,12 +77,12 @@ func (s *Server) service(ctx context.Context, id roost.ServiceID) (roost.Service
 	return all[i], nil
 }
 
-// noServices is an error of the supervisor, or of asking it.
+// noServices converts an error from the supervisor, or from contacting it, to a failure.
 func noServices(err error) error {
 	return failed(err, http.StatusServiceUnavailable, api.CodeNoSupervisor)
 }
 
-// outputRoute adds what programs write, as it is.
+// outputRoute registers the route that streams a local service's raw output.
 func (r *router) outputRoute() {
 	type input struct {
 		InService
@@ -109,9 +110,9 @@ func (r *router) outputRoute() {
 				}
 				if err := r.options.ServiceLogs(q.Context(), in.Service, in.Lines, in.Follow, to); err != nil && q.Context().Err() == nil {
 					r.log.Warn("the output of a service was cut off", "service", in.Service, "error", err)
-					panic(http.ErrAbortHandler) // else it would look whole
+					panic(http.ErrAbortHandler) // otherwise the response would look complete
 				}
-				to.c.SetWriteDeadline(time.Now().Add(writeTimeout)) // the last one may be long over
+				to.c.SetWriteDeadline(time.Now().Add(writeTimeout)) // the previous deadline may have passed
 			}}, nil
 		}, func(op *huma.Operation, _ *operation) {
 			op.Description = "Standard output and error together. The supervisor keeps the end of it in memory, and more in its state directory."
@@ -120,7 +121,7 @@ func (r *router) outputRoute() {
 		})
 }
 
-// flushWriter gives each piece to the client at once, within the time for that.
+// flushWriter flushes every write to the client, each with a new write deadline.
 type flushWriter struct {
 	w http.ResponseWriter
 	c *http.ResponseController

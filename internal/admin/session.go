@@ -14,8 +14,9 @@ import (
 	"roost/internal/admin/api"
 )
 
-// session is a login of the web page. Its token is web1.EXPIRES.MODE.MAC, signed with the admin token. So nothing is stored: the
-// process after an upgrade accepts it, and another admin token ends all sessions.
+// session is a web page login. Its token has the form web1.EXPIRES.MODE.MAC and is signed with the
+// admin token, so no state is stored. Sessions survive an upgrade, and changing the admin token
+// ends them all.
 type session struct {
 	expires  time.Time
 	readOnly bool
@@ -38,7 +39,7 @@ func (t Token) sign(s session) string {
 	return claims + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// verify returns the session of a token that t signed and that has not expired, else nil.
+// verify returns the session for a token, or nil if t did not sign the token or it has expired.
 func (t Token) verify(text string, now time.Time) *session {
 	expires, rest, _ := strings.Cut(strings.TrimPrefix(text, sessionPrefix), ".")
 	millis, err := strconv.ParseInt(expires, 10, 64)
@@ -49,17 +50,19 @@ func (t Token) verify(text string, now time.Time) *session {
 	return &s
 }
 
-// viewStream is the pattern of the one stream that sessions open.
+// viewStream is the mux pattern of the only stream that sessions may open.
 const viewStream = "GET " + root + "/view/stream"
 
-// check returns why the session may not use a route, or nil. A route is closed until it is listed here.
+// check returns the reason that the session may not use a route, or nil. Only the routes listed
+// here are allowed.
 func (s *session) check(r *http.Request, pattern string) *failure {
 	const pool = root + "/pools/{pool}"
 	switch pattern {
 	case "GET " + root + "/session", "GET " + root + "/view", viewStream, "GET " + pool + "/keys/where":
 		return nil
 	case "POST " + pool + "/nodes/{node}/drain", "POST " + pool + "/nodes/{node}/undrain", "PUT " + pool + "/pins", "DELETE " + pool + "/pins":
-		// This spelling only, so that the route reads the same. checkQuery refuses a second dry_run.
+		// Accept only this exact spelling, so that the handler cannot parse it differently.
+		// checkQuery rejects a second dry_run.
 		if s.readOnly && !slices.Contains(strings.Split(r.URL.RawQuery, "&"), "dry_run=true") {
 			return refuse(http.StatusForbidden, api.CodeReadOnly, "this login is read-only; 'roost web' without --read-only makes one that can change things")
 		}
@@ -68,7 +71,7 @@ func (s *session) check(r *http.Request, pattern string) *failure {
 	return refuse(http.StatusForbidden, api.CodeAdminOnly, "a login of the web page does not open %s %s; use the admin token or the unix socket", r.Method, r.URL.Path)
 }
 
-// show describes a session; nil is the admin token, or the socket.
+// show converts s to its API form. A nil s stands for the admin token or the unix socket.
 func (s *session) show() api.Session {
 	if s == nil {
 		return api.Session{}

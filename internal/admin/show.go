@@ -10,7 +10,8 @@ import (
 	"roost/internal/admin/api"
 )
 
-// InPool, InNode and Changing are what requests have in common; huma finds them by their tags.
+// InPool, InNode and Changing are parameters shared by several routes. huma binds them by their
+// tags.
 type (
 	InPool struct {
 		Pool roost.PoolID `path:"pool" doc:"name of a pool" example:"default"`
@@ -26,10 +27,10 @@ type (
 	noInput struct{}
 )
 
-// answer is the output of a route, as huma wants it.
+// answer wraps a response body in the form that huma expects.
 type answer[T any] struct{ Body T }
 
-// answerWithETag is an answer about what the API can change.
+// answerWithETag is a response about state that the API can change.
 type answerWithETag[T any] struct {
 	ETag string `header:"ETag" doc:"counts all changes, for If-Match"`
 	Body T
@@ -39,7 +40,7 @@ func revision[T any](rev uint64, body T) *answerWithETag[T] {
 	return &answerWithETag[T]{fmt.Sprintf(`"%d"`, rev), body}
 }
 
-// showRoutes are the routes that show pools, nodes, keys and tables.
+// showRoutes registers the routes that show pools, nodes, keys and tables.
 func (r *router) showRoutes() {
 	noPool := []int{http.StatusNotFound}
 	known := r.options.Status != nil
@@ -89,7 +90,8 @@ func (r *router) showRoutes() {
 		})
 	add(r, http.MethodGet, "/pools/{pool}/pins", "pins", "The pinned keys", known && r.options.Table != nil, noPool,
 		func(_ context.Context, in *InPool) (*answerWithETag[[]api.Pin], error) {
-			rev := r.options.Status().Revision // read before the table, so that a newer pin never comes with this revision
+			// Read the revision before the table, so that it is never newer than the pins.
+			rev := r.options.Status().Revision
 			t, err := r.options.Table(in.Pool, false)
 			if err != nil {
 				return nil, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
@@ -106,7 +108,7 @@ func (r *router) showRoutes() {
 		})
 }
 
-// answerOrRefuse answers with v, or with the error.
+// answerOrRefuse returns v as the response, or converts err to a failure.
 func answerOrRefuse[T any](v T, err error) (*answer[T], error) {
 	if err != nil {
 		return nil, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
@@ -114,7 +116,7 @@ func answerOrRefuse[T any](v T, err error) (*answer[T], error) {
 	return &answer[T]{v}, nil
 }
 
-// pool is a pool's status, and the revision that it is of.
+// pool returns a pool's status and the revision of that status.
 func (s *Server) pool(id roost.PoolID) (roost.PoolStatus, uint64, error) {
 	st := s.options.Status()
 	i := slices.IndexFunc(st.Pools, func(p roost.PoolStatus) bool { return p.ID == id })

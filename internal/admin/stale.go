@@ -10,7 +10,7 @@ var staleDesc = newDesc("tls_file_stale_since_seconds", "Since when a file of a 
 	"listener", "setting", "file")
 
 func collectStale(ch chan<- prometheus.Metric, files []roost.StaleFile) {
-	sent := map[[3]string]bool{} // a certificate may be listed twice, a series may not
+	sent := map[[3]string]bool{} // a certificate may be listed twice, but series must be unique
 	for _, f := range files {
 		if labels := [3]string{f.Listener, f.Setting, f.File}; !sent[labels] {
 			gauge(ch, staleDesc, float64(f.Since.Unix()), labels[:]...)

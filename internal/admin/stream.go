@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	maxStreams  = 64               // of events and output at once: dashboards and terminals of one team
-	maxBatch    = 64               // events copied at once; what a slow reader does not take waits in the ring, and is lost there
-	heartbeat   = 15 * time.Second // below the minute after which proxies and NAT forget a silent connection
+	maxStreams  = 64               // open streams of all kinds; enough for one team's dashboards and terminals
+	maxBatch    = 64               // events copied at once; a slow reader's backlog stays in the ring until overwritten
+	heartbeat   = 15 * time.Second // below the one-minute idle timeout of proxies and NATs
 	eventStream = "text/event-stream"
 )
 
-// takeStream lets one more stream be open until release is called.
+// takeStream reserves one of the maxStreams slots until release is called.
 func (s *Server) takeStream() (release func(), err error) {
 	select {
 	case s.streams <- struct{}{}:
@@ -28,7 +28,8 @@ func (s *Server) takeStream() (release func(), err error) {
 	}
 }
 
-// stream writes the events after the given one, and with follow all that come, until ctx ends or the client is gone.
+// stream writes the events that follow the ID after. If follow is set, it keeps writing new events
+// until ctx is done or the client disconnects.
 func stream(ctx context.Context, w http.ResponseWriter, e *Events, after uint64, follow bool) {
 	c := http.NewResponseController(w)
 	c.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -41,7 +42,7 @@ func stream(ctx context.Context, w http.ResponseWriter, e *Events, after uint64,
 		events, last, lost, added := e.ring.after(after, maxBatch)
 		after = last
 		b.Reset()
-		if lost > 0 { // it counts as the last of those that are missing
+		if lost > 0 { // the gap event takes the ID of the last missing event
 			send(&b, "gap", api.Event{ID: lost, Time: time.Now().UTC(), Level: "warn",
 				Message: "events before this one are not kept any more", Attrs: json.RawMessage("{}")})
 		}
@@ -75,13 +76,13 @@ func send(b *bytes.Buffer, kind string, e api.Event) {
 		fmt.Fprintf(b, "event: %s\n", kind)
 	}
 	b.WriteString("data: ")
-	if err := writeJSON(b, e); err != nil { // one line, and a line feed
-		panic(err) // attrs are JSON
+	if err := writeJSON(b, e); err != nil { // writes one line, including the line feed
+		panic(err) // Attrs is always valid JSON
 	}
 	b.WriteByte('\n')
 }
 
-// flush writes b to the client, within the time for that, and reports whether it is still there.
+// flush writes and flushes b with a new write deadline, and reports whether it succeeded.
 func flush(c *http.ResponseController, w http.ResponseWriter, b []byte) bool {
 	c.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if _, err := w.Write(b); err != nil {

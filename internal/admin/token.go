@@ -18,12 +18,12 @@ import (
 
 const (
 	tokenBytes = 32   // 256 bits: too long to guess
-	minToken   = 16   // characters; an operator's own token may be shorter than ours, but not a word
-	maxToken   = 4096 // bytes of a token's file
+	minToken   = 16   // characters; a custom token may be shorter than a generated one
+	maxToken   = 4096 // maximum size of a token file, in bytes
 )
 
-// Token is a bearer token (RFC 6750), of which only the hash is kept: it cannot be shown by mistake. The zero Token fits
-// nothing.
+// Token is a bearer token (RFC 6750). It stores only the hash, so the token cannot be printed by
+// mistake. The zero Token matches nothing.
 type Token struct {
 	sum   [sha256.Size]byte
 	known bool
@@ -31,13 +31,14 @@ type Token struct {
 
 func (Token) String() string { return "(a token)" }
 
-// OpenToken reads the token from a file, and makes the file, for its owner alone, when there is none.
+// OpenToken reads the token from a file. If the file does not exist, OpenToken creates it with a
+// new token, readable only by its owner.
 func OpenToken(path string) (t Token, created bool, err error) {
 	text, err := readToken(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		text, err = makeToken(path)
 		created = err == nil
-		if errors.Is(err, fs.ErrExist) { // another process was faster
+		if errors.Is(err, fs.ErrExist) { // another process created it first
 			text, err = readToken(path)
 		}
 	}
@@ -47,7 +48,7 @@ func OpenToken(path string) (t Token, created bool, err error) {
 	return Token{sha256.Sum256([]byte(text)), true}, created, nil
 }
 
-// readToken reads an existing file. None of its errors shows what stands in it.
+// readToken reads an existing token file. Its errors never include the file's contents.
 func readToken(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -56,7 +57,7 @@ func readToken(path string) (string, error) {
 	switch mode := info.Mode(); {
 	case !mode.IsRegular():
 		return "", fmt.Errorf("read the admin token: %s is not a file", path)
-	case mode&0o027 != 0: // its group may read it: operators may have one
+	case mode&0o027 != 0: // allow group read access, for a group of operators
 		return "", fmt.Errorf("read the admin token: others can read or change %s (its mode is %#o): chmod 600 %s, and make a new token if they may have read it",
 			path, mode.Perm(), path)
 	case info.Size() > maxToken:
@@ -78,10 +79,10 @@ func readToken(path string) (string, error) {
 	return text, nil
 }
 
-// makeToken writes a new token into a new file, which is there whole or not at all.
+// makeToken atomically creates a file with a new token.
 func makeToken(path string) (string, error) {
 	var raw [tokenBytes]byte
-	rand.Read(raw[:]) // never fails: crypto/rand ends the process instead
+	rand.Read(raw[:]) // never fails: crypto/rand crashes the process instead
 	text := base64.RawURLEncoding.EncodeToString(raw[:])
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // with O_EXCL and mode 0600
 	if err != nil {
@@ -90,7 +91,7 @@ func makeToken(path string) (string, error) {
 	defer os.Remove(f.Name())
 	_, err = f.WriteString(text + "\n")
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Link(f.Name(), path) // fails when it is there, unlike a rename
+		err = os.Link(f.Name(), path) // unlike a rename, fails if path exists
 	}
 	if err == nil {
 		err = syncDir(filepath.Dir(path))
@@ -101,7 +102,7 @@ func makeToken(path string) (string, error) {
 	return text, nil
 }
 
-// syncDir makes a new name in a directory last.
+// syncDir makes new directory entries durable.
 func syncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
@@ -110,7 +111,7 @@ func syncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// bearer is the token that a request shows, "" when it shows none, or several.
+// bearer returns the request's bearer token, or "" if it has none or more than one.
 func bearer(r *http.Request) string {
 	fields := r.Header.Values("Authorization")
 	if len(fields) != 1 {
@@ -123,7 +124,7 @@ func bearer(r *http.Request) string {
 	return strings.TrimSpace(text)
 }
 
-// fits compares in a time that depends on neither token.
+// fits reports whether text matches the token, using a constant-time comparison.
 func (t Token) fits(text string) bool {
 	sum := sha256.Sum256([]byte(text))
 	return t.known && subtle.ConstantTimeCompare(sum[:], t.sum[:]) == 1

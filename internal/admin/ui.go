@@ -15,7 +15,8 @@ var uiFiles embed.FS
 
 const textHTML = "text/html; charset=utf-8"
 
-// uiHandler serves the web page as one file, under a policy that allows its own style and script and no others.
+// uiHandler serves the web page as one file, with a Content Security Policy that allows only the
+// page's own style and script.
 func uiHandler() http.HandlerFunc {
 	style := joinUI("page.css")
 	script := joinUI("text.js", "session.js", "picture.js", "panels.js", "dialogs.js", "main.js")
@@ -37,11 +38,12 @@ func joinUI(names ...string) string {
 	for _, name := range names {
 		data, err := uiFiles.ReadFile("ui/" + name)
 		if err != nil {
-			panic(err) // it is embedded
+			panic(err) // the files are embedded
 		}
 		b.Write(data)
 	}
-	return strings.ReplaceAll(b.String(), "\r\n", "\n") // as browsers do before they hash; a checkout may have either
+	// Browsers normalize line endings before hashing, and a checkout may use CRLF.
+	return strings.ReplaceAll(b.String(), "\r\n", "\n")
 }
 
 func hashSource(text string) string {

@@ -14,7 +14,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-// viewRoutes are the routes of 'roost top' and the web page.
+// viewRoutes registers the routes used by 'roost top' and the web page.
 func (r *router) viewRoutes() {
 	type input struct {
 		Pool roost.PoolID `query:"pool" doc:"name of a pool; without it, the one that is busiest now" example:"default"`
@@ -38,7 +38,7 @@ func (r *router) viewRoutes() {
 				defer release()
 				q, w := humago.Unwrap(c)
 				w.Header().Set("Content-Type", eventStream)
-				w.Header().Set("X-Accel-Buffering", "no") // for an nginx in between
+				w.Header().Set("X-Accel-Buffering", "no") // disable buffering in an nginx proxy
 				if q.Method == http.MethodHead {
 					return
 				}
@@ -46,7 +46,7 @@ func (r *router) viewRoutes() {
 				for name, data := range events {
 					control.SetWriteDeadline(time.Now().Add(writeTimeout))
 					fmt.Fprintf(w, "event: %s\ndata: ", name)
-					w.Write(data) // flush sees an error, too
+					w.Write(data) // flush below detects write errors
 					if !flush(control, w, []byte("\n\n")) {
 						return
 					}

@@ -14,7 +14,7 @@ var (
 	ratioDesc    = newDesc("came_home_ratio", "The share of requests that came home in the last ten seconds. Absent while no key comes a second time.", "pool")
 )
 
-// collectCameHome sends nothing for a pool that never had a key.
+// collectCameHome sends a pool's affinity metrics, unless the pool never had a key.
 func (m *Metrics) collectCameHome(ch chan<- prometheus.Metric, p *roost.PoolStatus) {
 	pool := string(p.ID)
 	if p.CameHome != nil {
@@ -31,10 +31,11 @@ func (m *Metrics) collectCameHome(ch chan<- prometheus.Metric, p *roost.PoolStat
 	}
 }
 
-// poolCounts is what is counted of a pool, over all routes. An ordinary request adds to the histogram alone.
+// poolCounts holds a pool's counters across all routes. An ordinary request updates only the
+// histogram.
 type poolCounts struct {
 	node            histogram
-	long            atomic.Uint64 // upgraded and raw connections among those in node
+	long            atomic.Uint64 // upgraded and raw connections counted in node
 	refused, failed atomic.Uint64
 }
 
@@ -55,7 +56,7 @@ func (p *poolCounts) add(r *roost.Record) {
 	}
 }
 
-// Outcomes are counted for as long as a route leads to the pool.
+// Outcomes returns a pool's request counts. They are kept only while some route leads to the pool.
 func (m *Metrics) Outcomes(pool roost.PoolID) roost.Outcomes {
 	p := m.counters.Load().pools[string(pool)]
 	if p == nil {

@@ -1,9 +1,8 @@
-// Package api is the admin API's words on the wire, version 1: what package admin answers, package client asks, and the
-// command line prints. Types only.
+// Package api defines the wire types of the admin API, version 1. Package admin serves them,
+// package client requests them, and the command line prints them.
 //
-// Guarantee: names and meanings of fields do not change within a version; fields may be added.
-//
-// Trap: roost.Status and what it holds are sent as well, though they stand in package roost.
+// Field names and meanings do not change within a version, but fields may be added. The API also
+// sends roost.Status and the types it contains, which are defined in package roost.
 package api
 
 import (
@@ -25,13 +24,13 @@ type Node struct {
 	Public string            `json:"public,omitempty" example:"b1.example.com" doc:"host to which clients are redirected; that of its address when left out"`
 }
 
-// PoolNode is a node of a list over all pools.
+// PoolNode is an entry in the list of the nodes of all pools.
 type PoolNode struct {
 	Pool roost.PoolID `json:"pool"`
 	roost.NodeStatus
 }
 
-// PoolMoves is how the groups of a pool are placed.
+// PoolMoves describes the placement of a pool's device groups.
 type PoolMoves struct {
 	Pool roost.PoolID `json:"pool"`
 	roost.MovesStatus
@@ -48,7 +47,7 @@ type Hold struct {
 	Force    bool   `json:"force,omitempty" doc:"allow it for the last available node of the pool"`
 }
 
-// Pin places a key by hand: by nodes, or by how many homes it has.
+// Pin overrides a key's placement with either a list of nodes or a number of homes.
 type Pin struct {
 	Key   string         `json:"key" minLength:"1" example:"acme/billing"`
 	Nodes []roost.NodeID `json:"nodes,omitempty" doc:"its homes, best first"`
@@ -64,7 +63,7 @@ type Homes struct {
 	Homes *uint8 `json:"homes" minimum:"1" maximum:"255" example:"3" doc:"null: back to the configured number"`
 }
 
-// Changed answers a change.
+// Changed is the response to a change.
 type Changed struct {
 	Revision uint64       `json:"revision" doc:"counts the changes made through the API"`
 	Pool     roost.PoolID `json:"pool"`
@@ -72,10 +71,10 @@ type Changed struct {
 	Preview  *Preview     `json:"preview,omitempty" doc:"result of a dry run: nothing was changed, and the other fields show the current state"`
 }
 
-// Preview is what a change would do.
+// Preview describes the effect of a change without applying it.
 type Preview = roost.Preview
 
-// Key says where a key lives now.
+// Key describes the current placement of a key.
 type Key struct {
 	Pool      roost.PoolID   `json:"pool"`
 	Key       string         `json:"key"`
@@ -96,7 +95,7 @@ type Spread struct {
 	Text   string `json:"text" doc:"the reason in words" example:"the key has many requests in flight"`
 }
 
-// String returns the number of homes and the reason, for people.
+// String returns the number of homes and the reason in human-readable form.
 func (s Spread) String() string {
 	if s.Homes == 1 {
 		return "1 home, because " + s.Text
@@ -104,7 +103,7 @@ func (s Spread) String() string {
 	return strconv.Itoa(s.Homes) + " homes, because " + s.Text
 }
 
-// Table is a pool's table in short, or whole.
+// Table summarizes a pool's table, and optionally includes all of its rows.
 type Table struct {
 	Pool   roost.PoolID     `json:"pool"`
 	Epoch  string           `json:"epoch"`
@@ -116,7 +115,7 @@ type Table struct {
 	Rows   [][]roost.NodeID `json:"rows,omitempty" doc:"homes by slot, when asked for"`
 }
 
-// Share is what a table gives one node.
+// Share describes one node's part of a table.
 type Share struct {
 	Node   roost.NodeID `json:"node"`
 	Weight float64      `json:"weight"`
@@ -132,7 +131,7 @@ type Config struct {
 	Reload roost.ReloadStatus `json:"reload" doc:"the last one"`
 }
 
-// Reload answers a reload, tried or done.
+// Reload is the result of a reload or of its dry run.
 type Reload struct {
 	OK       bool            `json:"ok"`
 	Digest   string          `json:"digest" doc:"checksum of the configuration in use afterwards"`
@@ -141,25 +140,26 @@ type Reload struct {
 	Warnings []roost.Mistake `json:"warnings,omitempty"`
 }
 
-// Upgrade answers an upgrade.
+// Upgrade is the result of an upgrade.
 type Upgrade struct {
 	Version string `json:"version" doc:"of the process that serves now"`
 	PID     int    `json:"pid"`
 	Left    int64  `json:"left" doc:"connections that the process before still serves until they end"`
 }
 
-// Join says where other balancers may be.
+// Join lists addresses at which to look for other balancers.
 type Join struct {
 	Addresses []string `json:"addresses" minItems:"1" maxItems:"64" example:"lb2.internal:7946" doc:"each host:port of a member's gossip; of one cluster one suffices"`
 }
 
-// Joined answers a Join.
+// Joined is the response to a Join.
 type Joined struct {
 	Members int    `json:"members" doc:"how many of the addresses had a member of this cluster"`
 	Missed  string `json:"missed,omitempty" doc:"why the others had none"`
 }
 
-// Keyring lists the keys that gossip is encrypted with, by fingerprint. The keys themselves are never shown.
+// Keyring lists the keys that gossip is encrypted with, by fingerprint. The keys themselves are
+// never shown.
 type Keyring struct {
 	Members int              `json:"members" doc:"that are heard, this balancer included"`
 	Keys    []GossipKey      `json:"keys" doc:"the one that this balancer encrypts with first"`
@@ -173,15 +173,16 @@ type GossipKey struct {
 	Using       int    `json:"using" doc:"how many encrypt with it"`
 }
 
-// KeyChange changes the keys of all members: one of the three. A key rotates by adding the new one, using it, and removing the
-// old one.
+// KeyChange changes the keyring of all members. Exactly one field must be set. To rotate a key, add
+// the new key, use it, and then remove the old key.
 type KeyChange struct {
 	Add    string `json:"add,omitempty" doc:"a key, as 'roost keygen' prints it: 32 bytes in base64"`
 	Use    string `json:"use,omitempty" doc:"fingerprint of the key to encrypt with from now on; all members have it before"`
 	Remove string `json:"remove,omitempty" doc:"fingerprint of the key to remove"`
 }
 
-// Mended answers a mend of changes that other balancers refuse, because a clock was far ahead when they were made.
+// Mended is the result of repairing edits that peers reject because they were made while a clock
+// was far ahead.
 type Mended struct {
 	Merges   bool      `json:"merges" doc:"whether this balancer merges changes with others; one that is alone, or shares a store with them, has nothing to mend"`
 	Changes  []string  `json:"changes" doc:"what was mended, a line each; it wins over what was changed elsewhere until now"`
@@ -199,7 +200,7 @@ type Request struct {
 	Given    []string `json:"given,omitempty" doc:"parts of the key that a URL cannot say, each 'SOURCE=value'"`
 }
 
-// Explanation says what would happen to a request, and why.
+// Explanation describes how a request would be routed, and why.
 type Explanation struct {
 	Listener   string         `json:"listener"`
 	Route      string         `json:"route"`
@@ -223,7 +224,7 @@ type Explanation struct {
 	Notes      []string       `json:"notes,omitempty"`
 }
 
-// Candidate is one node of an Explanation, in the order in which nodes would be asked.
+// Candidate is one node of an Explanation. Candidates are listed in the order they would be tried.
 type Candidate struct {
 	Node       roost.NodeID `json:"node"`
 	Address    string       `json:"address"`
@@ -238,7 +239,7 @@ type Candidate struct {
 	Chosen     bool         `json:"chosen"`
 }
 
-// Event is a change of state, as operators' log lines tell it.
+// Event is a state change, as recorded in the operator log.
 type Event struct {
 	ID      uint64          `json:"id"`
 	Time    time.Time       `json:"time"`

@@ -1,30 +1,30 @@
 package api
 
-// Codes of a Problem, beside those of a [roost.ChangeError]. They are stable, for scripts.
+// Codes of a Problem, in addition to those of a [roost.ChangeError]. Scripts may rely on them.
 const (
-	CodeBadRequest     = "bad_request"        // 400: a target, query or field that cannot be read
-	CodeBadBody        = "body_invalid"       // 400: no JSON where there should be, or something where there should be nothing
-	CodeUnauthorized   = "unauthorized"       // 401: no token, or a wrong one
-	CodeLinkInvalid    = "link_invalid"       // 401: a link to the web page is used, too old, or unknown
-	CodeHostUnknown    = "host_unknown"       // 403: a name in Host that is not the admin listener's
-	CodeOriginForeign  = "origin_foreign"     // 403: a web page of another origin asks
-	CodeSocketOnly     = "socket_only"        // 403: answered over the unix socket only
-	CodeAdminOnly      = "admin_only"         // 403: a login of the web page does not open this route
-	CodeReadOnly       = "read_only"          // 403: a read-only login asks for a change
+	CodeBadRequest     = "bad_request"        // 400: malformed target, query or header field
+	CodeBadBody        = "body_invalid"       // 400: the body is not JSON, or the route takes no body
+	CodeUnauthorized   = "unauthorized"       // 401: missing or wrong token
+	CodeLinkInvalid    = "link_invalid"       // 401: the login link is used, expired or unknown
+	CodeHostUnknown    = "host_unknown"       // 403: Host is not a name of the admin listener
+	CodeOriginForeign  = "origin_foreign"     // 403: cross-origin request
+	CodeSocketOnly     = "socket_only"        // 403: available only over the unix socket
+	CodeAdminOnly      = "admin_only"         // 403: not available to web page logins
+	CodeReadOnly       = "read_only"          // 403: a read-only login requested a change
 	CodeNoRoute        = "no_such_route"      // 404
-	CodeMethod         = "method_not_allowed" // 405; Allow lists those that are
-	CodeNobodyJoined   = "nobody_joined"      // 409: no address has a member of this cluster
-	CodeKeyring        = "keyring_unchanged"  // 409: the keys are as they were
-	CodeUpgradeFailed  = "upgrade_failed"     // 409: the process that was serves on
-	CodeNoListener     = "no_admin_listener"  // 409: nothing serves the web page
+	CodeMethod         = "method_not_allowed" // 405: Allow lists the supported methods
+	CodeNobodyJoined   = "nobody_joined"      // 409: no cluster member found at any address
+	CodeKeyring        = "keyring_unchanged"  // 409: the keyring was not changed
+	CodeUpgradeFailed  = "upgrade_failed"     // 409: the old process keeps serving
+	CodeNoListener     = "no_admin_listener"  // 409: no listener serves the web page
 	CodeTooLarge       = "too_large"          // 413
-	CodeMediaType      = "media_type"         // 415: only application/json is read
-	CodeInvalid        = "invalid"            // 422: readable, and not what can be; the same code as roost.CodeBadChange
+	CodeMediaType      = "media_type"         // 415: only application/json is accepted
+	CodeInvalid        = "invalid"            // 422: well-formed but invalid; equals roost.CodeBadChange
 	CodeHeadTooLarge   = "head_too_large"     // 431
-	CodeInternal       = "internal"           // 500: a bug; the log says more
-	CodeNotOffered     = "not_offered"        // 501: this process has no such thing
-	CodeTooManyStreams = "too_many_streams"   // 503: of events
-	CodeTooManyLinks   = "too_many_links"     // 503: unused ones, to the web page
-	CodeNoSupervisor   = "no_supervisor"      // 503: the process that keeps services running does not answer
-	CodeUnfinished     = "unfinished"         // 503: the balancer ended, or took too long; it may be done all the same
+	CodeInternal       = "internal"           // 500: a bug; see the log
+	CodeNotOffered     = "not_offered"        // 501: this process lacks the feature
+	CodeTooManyStreams = "too_many_streams"   // 503: too many open streams
+	CodeTooManyLinks   = "too_many_links"     // 503: too many unused login links
+	CodeNoSupervisor   = "no_supervisor"      // 503: the supervisor of local services is unreachable
+	CodeUnfinished     = "unfinished"         // 503: shutdown or timeout; the operation may have succeeded
 )

@@ -2,20 +2,20 @@ package api
 
 import "time"
 
-// How long a login of the web page may last.
+// Default and limits of a web page login's lifetime.
 const (
 	DefaultLifetime = 12 * time.Hour
 	MinLifetime     = time.Second
 	MaxLifetime     = 90 * 24 * time.Hour
 )
 
-// LinkRequest asks for a Link.
+// LinkRequest is a request to create a Link.
 type LinkRequest struct {
 	ReadOnly bool   `json:"read_only,omitempty" doc:"the login can change nothing"`
 	Lifetime string `json:"lifetime,omitempty" doc:"of the login, from now: 1s to 2160h; 12h when left out" example:"12h"`
 }
 
-// Link opens the web page and logs in, once.
+// Link is a single-use login link to the web page.
 type Link struct {
 	URL     string    `json:"url" doc:"its secret stands behind #"`
 	Expires time.Time `json:"expires" doc:"in a minute, or with the session if that is sooner"`
@@ -23,12 +23,12 @@ type Link struct {
 	Session Session   `json:"session" doc:"that the link begins"`
 }
 
-// LinkSecret is traded for a Login.
+// LinkSecret is exchanged for a Login.
 type LinkSecret struct {
 	Secret string `json:"secret" doc:"what stands behind # in a link"`
 }
 
-// Session is what the bearer of a token may do, and how long.
+// Session describes a token's permissions and expiry.
 type Session struct {
 	Expires  *time.Time `json:"expires,omitempty" doc:"left out for the admin token, which does not expire"`
 	ReadOnly bool       `json:"read_only"`

@@ -6,8 +6,9 @@ import (
 	"roost"
 )
 
-// View is what 'roost top' and the web page draw: one pool, as one balancer sees it. Rates, shares and latencies are of the last ten
-// seconds. Its texts may come from clients and nodes.
+// View is one balancer's live view of one pool, as drawn by 'roost top' and the web page. Rates,
+// shares and latencies cover the last ten seconds. Its strings may contain text from clients and
+// nodes.
 type View struct {
 	Time    time.Time    `json:"time"`
 	Cluster string       `json:"cluster"`
@@ -26,7 +27,8 @@ type View struct {
 	Balancers []ViewBalancer `json:"balancers" doc:"none when the balancer is alone"`
 }
 
-// ViewChange turns a View into the next one. When nodes come or go, a whole View is sent instead.
+// ViewChange is the delta from one View to the next. When nodes are added or removed, a full View
+// is sent instead.
 type ViewChange struct {
 	Set     map[string]any   `json:"set" doc:"the fields of the view that changed, each whole; never nodes"`
 	Nodes   map[int]ViewNode `json:"nodes,omitempty" doc:"by their places: nodes of which more than figures changed"`
@@ -40,7 +42,7 @@ const (
 	LevelError = "error"
 )
 
-// Headline says what matters most.
+// Headline summarizes the most important condition.
 type Headline struct {
 	Level string `json:"level" enum:"info,warn,error"`
 	Text  string `json:"text" example:"node-06 failed 7 s ago: connection refused. 84 keys moved to 11 other nodes; all others stayed."`
@@ -53,7 +55,7 @@ type ViewPool struct {
 	Level string       `json:"level" enum:"info,warn,error" doc:"warn: some of its nodes are not healthy; error: none is"`
 }
 
-// Totals are the figures of a whole pool.
+// Totals holds the statistics of a whole pool.
 type Totals struct {
 	CameHome *roost.CameHome `json:"came_home,omitempty" doc:"left out while no key was asked for a second time"`
 	Keys     int             `json:"keys" doc:"of the last ten minutes"`
@@ -68,7 +70,8 @@ type Totals struct {
 	Connections int64   `json:"connections" doc:"upgraded and raw ones"`
 }
 
-// History is the last hour, or the time since the start, in equal steps. The oldest comes first, and the last is under way.
+// History covers the last hour, or the time since startup, in equal steps. The oldest step comes
+// first, and the last step is still in progress.
 type History struct {
 	StepSeconds int       `json:"step_seconds"`
 	CameHome    []float64 `json:"came_home" doc:"the lowest share of each step, 0 to 1; -1: no request counted"`
@@ -97,7 +100,7 @@ type ViewNode struct {
 	Figures
 }
 
-// Figures are what changes at a node from second to second.
+// Figures holds the statistics of a node that change from second to second.
 type Figures struct {
 	Rate        float64 `json:"rate" doc:"requests a second"`
 	Warm        int     `json:"warm" doc:"keys that it served in the last ten minutes, less those that have moved away"`
@@ -110,7 +113,7 @@ type Figures struct {
 	Left        int     `json:"left" doc:"keys that it lost in the last hour; they are not among the warm ones"`
 }
 
-// BusyKey is one of the keys that keep nodes busy for the longest time.
+// BusyKey is one of the keys that use the most node time.
 type BusyKey struct {
 	Key    string         `json:"key"`
 	Masked bool           `json:"masked,omitempty" doc:"key is not the key itself, but its hash or its beginning: it cannot be pinned or looked up by that"`
@@ -122,7 +125,7 @@ type BusyKey struct {
 	About  bool           `json:"about,omitempty" doc:"rate and busy are from a sample"`
 }
 
-// Move is keys that changed their node for one cause.
+// Move describes the keys that changed nodes for one cause.
 type Move struct {
 	Time  time.Time    `json:"time" doc:"of the first"`
 	Cause string       `json:"cause" enum:"failed,drained,removed,returned,pinned,placed"`
@@ -139,7 +142,7 @@ type MovedKeys struct {
 	Keys int          `json:"keys"`
 }
 
-// Happening is an Event in one line.
+// Happening is an Event formatted as one line.
 type Happening struct {
 	Time  time.Time `json:"time"`
 	Level string    `json:"level" enum:"info,warn,error"`

@@ -8,13 +8,13 @@ import (
 	"slices"
 )
 
-// The events of a stream of views.
+// Event names in a stream of views.
 const (
 	EventView   = "view"
 	EventChange = "change"
 )
 
-// ChangeTo returns what turns v into next. There is no such change if they have different pools or nodes.
+// ChangeTo returns the delta from v to next. ok is false if their pools or node lists differ.
 func (v *View) ChangeTo(next *View) (c ViewChange, ok bool) {
 	if v.Pool != next.Pool || !slices.EqualFunc(v.Nodes, next.Nodes, func(a, b ViewNode) bool { return a.ID == b.ID }) {
 		return c, false
@@ -40,7 +40,8 @@ func (v *View) ChangeTo(next *View) (c ViewChange, ok bool) {
 	return c, true
 }
 
-// Apply changes v by a ViewChange in JSON. Fields and figures that a later release adds are ignored. After an error v is of no use.
+// Apply applies a JSON-encoded ViewChange to v. It ignores fields and figures added by later
+// releases. After an error, v must be discarded.
 func (v *View) Apply(change []byte) error {
 	var c struct {
 		ViewChange
@@ -51,7 +52,7 @@ func (v *View) Apply(change []byte) error {
 	}
 	for name, field := range v.settableFields() {
 		if text, ok := c.Set[name]; ok {
-			field.SetZero() // else what the text leaves out would stay
+			field.SetZero() // otherwise omitted fields would keep their old values
 			if err := json.Unmarshal(text, field.Addr().Interface()); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
@@ -72,7 +73,7 @@ func (v *View) Apply(change []byte) error {
 	return nil
 }
 
-// settableFields returns the fields that ViewChange.Set can have, by their names in JSON.
+// settableFields returns the fields that ViewChange.Set may contain, keyed by JSON name.
 func (v *View) settableFields() map[string]reflect.Value {
 	fields := map[string]reflect.Value{}
 	for field, value := range reflect.ValueOf(v).Elem().Fields() {
@@ -98,7 +99,7 @@ func figuresOf(row []float64) Figures {
 		Connections: int64(r[7]), Errors: r[8], Left: int(r[9])}
 }
 
-// Clone returns a copy that shares nothing with v.
+// Clone returns a deep copy of v.
 func (v *View) Clone() *View {
 	c := *v
 	c.Pools, c.Nodes, c.Keys = slices.Clone(v.Pools), slices.Clone(v.Nodes), slices.Clone(v.Keys)

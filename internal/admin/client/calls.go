@@ -16,7 +16,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-// Status is what the balancer says of itself.
+// Status returns the balancer's status.
 func (c *Client) Status(ctx context.Context) (*roost.Status, error) {
 	s, err := get[roost.Status](ctx, c, "/status")
 	if err != nil {
@@ -28,7 +28,7 @@ func (c *Client) Status(ctx context.Context) (*roost.Status, error) {
 	return s, nil
 }
 
-// Pools are all pools with their nodes.
+// Pools returns all pools with their nodes.
 func (c *Client) Pools(ctx context.Context) ([]roost.PoolStatus, error) {
 	s, err := c.Status(ctx)
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *Client) Pools(ctx context.Context) ([]roost.PoolStatus, error) {
 	return s.Pools, nil
 }
 
-// Pool is one pool with its nodes.
+// Pool returns one pool with its nodes.
 func (c *Client) Pool(ctx context.Context, pool roost.PoolID) (*roost.PoolStatus, error) {
 	p, err := get[roost.PoolStatus](ctx, c, poolPath(pool))
 	if err != nil {
@@ -47,7 +47,7 @@ func (c *Client) Pool(ctx context.Context, pool roost.PoolID) (*roost.PoolStatus
 	return p, nil
 }
 
-// Node is one node of a pool.
+// Node returns one node of a pool.
 func (c *Client) Node(ctx context.Context, pool roost.PoolID, node roost.NodeID) (*roost.NodeStatus, error) {
 	n, err := get[roost.NodeStatus](ctx, c, nodePath(pool, node))
 	if err != nil {
@@ -63,63 +63,65 @@ func completeNodes(nodes []roost.NodeStatus) {
 	}
 }
 
-// completeNode adds health and admin state, for which older balancers send only verdict and duty.
+// completeNode fills in Health and AdminState for older balancers, which send only Verdict and
+// Duty.
 func completeNode(n *roost.NodeStatus) {
 	n.Health, n.AdminState = cmp.Or(n.Health, roost.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
 }
 
-// AddNode lists a node in a pool.
+// AddNode adds a node to a pool.
 func (c *Client) AddNode(ctx context.Context, pool roost.PoolID, n api.Node) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, poolPath(pool)+"/nodes", n)
 }
 
-// RemoveNode takes back an AddNode.
+// RemoveNode removes a node that was added with AddNode.
 func (c *Client) RemoveNode(ctx context.Context, pool roost.PoolID, node roost.NodeID) (*api.Changed, error) {
 	return c.change(ctx, http.MethodDelete, nodePath(pool, node), nil)
 }
 
-// SetWeight weighs a node; nil takes the wish back.
+// SetWeight sets a node's weight. A nil weight restores the configured value.
 func (c *Client) SetWeight(ctx context.Context, pool roost.PoolID, node roost.NodeID, weight *float64) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPatch, nodePath(pool, node), api.Weight{Weight: weight})
 }
 
-// Drain gives a node nothing new. In a pool with moves its groups move away.
+// Drain stops sending new traffic to a node. In a pool with moves, the node's device groups move to
+// other nodes.
 func (c *Client) Drain(ctx context.Context, pool roost.PoolID, node roost.NodeID, h api.Hold) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, nodePath(pool, node)+"/drain", h)
 }
 
-// Down gives a node nothing and ends the connections that are open there.
+// Down stops all traffic to a node and closes its open connections.
 func (c *Client) Down(ctx context.Context, pool roost.PoolID, node roost.NodeID, h api.Hold) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, nodePath(pool, node)+"/down", h)
 }
 
-// Undrain takes back a Drain or Down.
+// Undrain undoes a Drain or Down.
 func (c *Client) Undrain(ctx context.Context, pool roost.PoolID, node roost.NodeID) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPost, nodePath(pool, node)+"/undrain", nil)
 }
 
-// SetHomes sets how many homes a key of the pool has; nil takes the wish back.
+// SetHomes sets the number of homes per key in a pool. nil restores the configured value.
 func (c *Client) SetHomes(ctx context.Context, pool roost.PoolID, homes *uint8) (*api.Changed, error) {
 	return c.change(ctx, http.MethodPatch, poolPath(pool), api.Homes{Homes: homes})
 }
 
-// Moves is how the groups of a pool are placed.
+// Moves returns the placement of a pool's device groups.
 func (c *Client) Moves(ctx context.Context, pool roost.PoolID) (*api.PoolMoves, error) {
 	return get[api.PoolMoves](ctx, c, poolPath(pool)+"/rebalance")
 }
 
-// Rebalance has the balancers "start" or "stop" to even out a pool.
+// Rebalance starts or stops rebalancing a pool. verb is "start" or "stop".
 func (c *Client) Rebalance(ctx context.Context, pool roost.PoolID, verb string) (*api.PoolMoves, error) {
 	var m api.PoolMoves
 	return &m, c.call(ctx, callTimeout, http.MethodPost, poolPath(pool)+"/rebalance/"+verb, nil, &m)
 }
 
-// Where says where a key lives.
+// Where returns the current placement of a key.
 func (c *Client) Where(ctx context.Context, pool roost.PoolID, key string) (*api.Key, error) {
 	return get[api.Key](ctx, c, poolPath(pool)+"/keys/where?key="+url.QueryEscape(key))
 }
 
-// Pins are the keys of a pool that were placed by hand.
+// Pins returns the pinned keys of a pool.
 func (c *Client) Pins(ctx context.Context, pool roost.PoolID) ([]api.Pin, error) {
 	pins, err := get[[]api.Pin](ctx, c, poolPath(pool)+"/pins")
 	if err != nil {
@@ -128,7 +130,7 @@ func (c *Client) Pins(ctx context.Context, pool roost.PoolID) ([]api.Pin, error)
 	return *pins, nil
 }
 
-// SetPin places a key by hand.
+// SetPin pins a key.
 func (c *Client) SetPin(ctx context.Context, pool roost.PoolID, p api.Pin) (*api.Changed, error) {
 	if err := checkUTF8("key", p.Key); err != nil {
 		return nil, err
@@ -136,12 +138,12 @@ func (c *Client) SetPin(ctx context.Context, pool roost.PoolID, p api.Pin) (*api
 	return c.change(ctx, http.MethodPut, poolPath(pool)+"/pins", p)
 }
 
-// RemovePin takes back a SetPin.
+// RemovePin undoes a SetPin.
 func (c *Client) RemovePin(ctx context.Context, pool roost.PoolID, key string) (*api.Changed, error) {
 	return c.change(ctx, http.MethodDelete, poolPath(pool)+"/pins?key="+url.QueryEscape(key), nil)
 }
 
-// Table is a pool's table, with the homes of every slot when rows is set.
+// Table returns a pool's table. If rows is set, it includes the homes of every slot.
 func (c *Client) Table(ctx context.Context, pool roost.PoolID, rows bool) (*api.Table, error) {
 	if rows {
 		return get[api.Table](ctx, c, poolPath(pool)+"/table?rows=true")
@@ -149,7 +151,7 @@ func (c *Client) Table(ctx context.Context, pool roost.PoolID, rows bool) (*api.
 	return get[api.Table](ctx, c, poolPath(pool)+"/table")
 }
 
-// Members is the cluster as the balancer sees it.
+// Members returns the balancer's view of the cluster.
 func (c *Client) Members(ctx context.Context) (*roost.MembersStatus, error) {
 	return get[roost.MembersStatus](ctx, c, "/members")
 }
@@ -160,19 +162,19 @@ func (c *Client) Join(ctx context.Context, addresses []string) (*api.Joined, err
 	return &j, c.call(ctx, callTimeout, http.MethodPost, "/members", api.Join{Addresses: addresses}, &j)
 }
 
-// Forget strikes off a member that will not return.
+// Forget removes a member that will not return from the cluster.
 func (c *Client) Forget(ctx context.Context, member roost.MemberID) (*roost.MembersStatus, error) {
 	var s roost.MembersStatus
 	return &s, c.call(ctx, callTimeout, http.MethodDelete, "/members/"+url.PathEscape(string(member)), nil, &s)
 }
 
-// Leave begins the balancer's end, and has the others forget it.
+// Leave starts a graceful shutdown of the balancer and makes its peers forget it.
 func (c *Client) Leave(ctx context.Context) (*roost.MembersStatus, error) {
 	var s roost.MembersStatus
 	return &s, c.call(ctx, callTimeout, http.MethodPost, "/leave", nil, &s)
 }
 
-// Mend has others take changes that they refuse because a clock was far ahead when they were made.
+// Mend repairs edits that peers reject because they were made while a clock was far ahead.
 func (c *Client) Mend(ctx context.Context) (*api.Mended, error) {
 	var m api.Mended
 	return &m, c.call(ctx, callTimeout, http.MethodPost, "/store/mend", nil, &m)
@@ -189,7 +191,7 @@ func (c *Client) ChangeKeyring(ctx context.Context, change api.KeyChange) (*api.
 	return &k, c.call(ctx, callTimeout, http.MethodPatch, "/keyring", change, &k)
 }
 
-// Services are those on the balancer's host.
+// Services returns the local services on the balancer's host.
 func (c *Client) Services(ctx context.Context) ([]roost.ServiceStatus, error) {
 	all, err := get[[]roost.ServiceStatus](ctx, c, "/services")
 	if err != nil {
@@ -198,18 +200,20 @@ func (c *Client) Services(ctx context.Context) ([]roost.ServiceStatus, error) {
 	return *all, nil
 }
 
-// Service is one of them.
+// Service returns one local service.
 func (c *Client) Service(ctx context.Context, id roost.ServiceID) (*roost.ServiceStatus, error) {
 	return get[roost.ServiceStatus](ctx, c, servicePath(id))
 }
 
-// AskService wants a service to wake, sleep, stop or restart, and returns what it does next.
+// AskService wakes, freezes, stops or restarts a local service and returns its resulting state.
+// what is "wake", "sleep", "stop" or "restart".
 func (c *Client) AskService(ctx context.Context, id roost.ServiceID, what string) (*roost.ServiceStatus, error) {
 	var s roost.ServiceStatus
 	return &s, c.call(ctx, callTimeout, http.MethodPost, servicePath(id)+"/"+what, nil, &s)
 }
 
-// ServiceLogs copies the last lines of what a service's programs wrote, and with follow what they write from then on, until ctx ends.
+// ServiceLogs copies the last lines of a local service's output. If follow is set, it keeps copying
+// new output until ctx is done.
 func (c *Client) ServiceLogs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
 	path := fmt.Sprintf("%s/logs?lines=%d&follow=%t", servicePath(id), lines, follow)
 	resp, err := c.send(ctx, http.MethodGet, path, nil, nil)
@@ -224,7 +228,7 @@ func (c *Client) ServiceLogs(ctx context.Context, id roost.ServiceID, lines int,
 	return out.err
 }
 
-// output keeps an error of writing apart from one of reading.
+// output records write errors, to distinguish them from read errors in io.Copy.
 type output struct {
 	to  io.Writer
 	err error
@@ -235,13 +239,13 @@ func (o *output) Write(b []byte) (n int, err error) {
 	return n, o.err
 }
 
-// Config is the configuration in use.
+// Config returns the configuration in use.
 func (c *Client) Config(ctx context.Context) (*api.Config, error) {
 	return get[api.Config](ctx, c, "/config")
 }
 
-// Reload reads the configuration again, or only says what that would change. A configuration with mistakes is an answer,
-// not an error.
+// Reload reloads the configuration or, if dry is set, only reports the changes. An invalid
+// configuration is reported in the result, not as an error.
 func (c *Client) Reload(ctx context.Context, dry bool) (*api.Reload, error) {
 	path := "/reload"
 	if dry || c.dryRun {
@@ -251,7 +255,7 @@ func (c *Client) Reload(ctx context.Context, dry bool) (*api.Reload, error) {
 	return &r, c.call(ctx, slowTimeout, http.MethodPost, path, nil, &r)
 }
 
-// Explain says where a request would go, and why.
+// Explain reports how a request would be routed, and why.
 func (c *Client) Explain(ctx context.Context, q api.Request) (*api.Explanation, error) {
 	for _, text := range slices.Concat([]string{q.URL}, q.Fields, q.Given) {
 		if err := checkUTF8("request", text); err != nil {
@@ -260,14 +264,14 @@ func (c *Client) Explain(ctx context.Context, q api.Request) (*api.Explanation, 
 	}
 	var e api.Explanation
 	err := c.call(ctx, callTimeout, http.MethodPost, "/explain", q, &e)
-	for i := range e.Candidates { // as completeNode
+	for i := range e.Candidates { // for older balancers, as in completeNode
 		n := &e.Candidates[i]
 		n.Health, n.AdminState = cmp.Or(n.Health, roost.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
 	}
 	return &e, err
 }
 
-// Upgrade starts the program's new binary and gives it the listeners.
+// Upgrade makes the balancer start the new binary and hand over its listeners.
 func (c *Client) Upgrade(ctx context.Context) (*api.Upgrade, error) {
 	var u api.Upgrade
 	return &u, c.call(ctx, slowTimeout, http.MethodPost, "/upgrade", nil, &u)
@@ -286,7 +290,9 @@ func (c *Client) change(ctx context.Context, method, path string, body any) (*ap
 	if c.etag != "" {
 		header.Set("If-Match", c.etag)
 	}
-	if c.dryRun { // in the query, where older balancers refuse what they do not know. They would ignore a header field
+	// Use a query parameter, because older balancers reject unknown parameters but would ignore an
+	// unknown header field.
+	if c.dryRun {
 		separator := "?"
 		if strings.Contains(path, "?") {
 			separator = "&"
@@ -306,7 +312,7 @@ func (c *Client) change(ctx context.Context, method, path string, body any) (*ap
 	return &a, nil
 }
 
-// checkUTF8 refuses what JSON can't carry: it would arrive as another text.
+// checkUTF8 rejects invalid UTF-8, which JSON encoding would silently alter.
 func checkUTF8(what, text string) error {
 	if !utf8.ValidString(text) {
 		return fmt.Errorf("the %s %q is not text in UTF-8", what, text)
@@ -322,7 +328,7 @@ func nodePath(pool roost.PoolID, node roost.NodeID) string {
 	return poolPath(pool) + "/nodes/" + url.PathEscape(string(node))
 }
 
-// Announced are the services that agents announce.
+// Announced returns the services announced by agents.
 func (c *Client) Announced(ctx context.Context) ([]roost.AnnouncedStatus, error) {
 	all, err := get[[]roost.AnnouncedStatus](ctx, c, "/announced")
 	if err != nil {

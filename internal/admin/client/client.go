@@ -1,10 +1,11 @@
-// Package client asks a running balancer's admin API, over its unix socket or over TCP with a token.
+// Package client calls the admin API of a running balancer, over its unix socket or over TCP with a
+// token.
 //
-// Guarantee: every call ends, by an answer or by its time limit; a balancer's refusal is a *Problem in its own words, and
-// that none answers is ErrNobody with every place that was tried.
+// Every call except a stream has a timeout. If the balancer rejects a request, the error is a
+// *Problem with the balancer's message. If no balancer responds, the error matches ErrNobody and
+// lists every address that was tried.
 //
-// Trap: a call that ran out of time may have been done all the same. Whoever changes something looks again before he
-// repeats it.
+// A call that timed out may still have taken effect, so check the state before retrying a change.
 package client
 
 import (
@@ -26,63 +27,64 @@ import (
 
 // Limits of a call.
 const (
-	dialTimeout = 2 * time.Second  // the balancer is on this machine, or near
+	dialTimeout = 2 * time.Second  // the balancer is local or nearby
 	callTimeout = 15 * time.Second // a change waits for the store (2 s) and for the next snapshot
 
-	// slowTimeout is for calls that do a lot before they answer: a reload reads every file and opens listeners, an
-	// upgrade waits for the new process.
+	// slowTimeout applies to long-running calls: a reload reads every file and opens listeners, and
+	// an upgrade waits for the new process.
 	slowTimeout = 2 * time.Minute
 
-	// maxAnswer bounds what is read of an answer: the rows of the largest table (2^22 slots, 4 homes each) with names of 12
-	// bytes fit.
+	// maxAnswer is the maximum response size. It fits the rows of the largest table (2^22 slots, 4
+	// homes each) with node names of 12 bytes.
 	maxAnswer = 256 << 20
 )
 
-// Options say where the balancer is. Address wins over Sockets.
+// Options specifies how to reach the balancer. Address takes precedence over Sockets.
 type Options struct {
-	Sockets []string // paths of unix sockets, tried in this order until one answers
+	Sockets []string // unix socket paths, tried in order
 	Address string   // host:port, http://host:port or https://host:port
-	Token   string   // file with the bearer token; "": none is sent
-	CA      string   // file with the certificates (PEM) that vouch for an https address; "": the system's
-	Version string   // of the program that asks, for the balancer's log
+	Token   string   // file with the bearer token; empty to send none
+	CA      string   // PEM file with the CAs for https; empty for the system roots
+	Version string   // version of the calling program, for the balancer's log
 }
 
-// Client asks one balancer. It may be used by several goroutines.
+// Client calls the admin API of one balancer. It is safe for concurrent use.
 type Client struct {
 	base      string // scheme://host
 	token     string
 	agent     string
-	addresses []string // that are dialled, as people know them
+	addresses []string // addresses to dial, as shown in error messages
 	http      *http.Client
 
 	dryRun bool
 	etag   string
 }
 
-// DryRun returns a client whose calls that answer api.Changed only say what they would do, in its Preview. It refuses all other calls
-// that change something.
+// DryRun returns a client whose methods that return api.Changed only fill in its Preview and change
+// nothing. The client rejects all other calls that would make a change.
 func (c *Client) DryRun() *Client {
 	dry := *c
 	dry.dryRun = true
 	return &dry
 }
 
-// IfMatch returns a client whose calls that answer api.Changed fail with status 412 unless etag, that of a preview, still fits.
+// IfMatch returns a client whose methods that return api.Changed fail with status 412 unless etag,
+// taken from a preview, still matches.
 func (c *Client) IfMatch(etag string) *Client {
 	guarded := *c
 	guarded.etag = etag
 	return &guarded
 }
 
-// ErrNobody is what errors are when no balancer answers.
+// ErrNobody is matched by the errors returned when no balancer responds.
 var ErrNobody = errors.New("no balancer answers")
 
-// Problem is a balancer's refusal.
+// Problem is an error response from the balancer.
 type Problem struct{ Problem api.Problem }
 
 func (p *Problem) Error() string { return p.Problem.Detail }
 
-// call sends body as JSON, unless it is nil, and reads the answer into answer.
+// call sends body as JSON, unless it is nil, and decodes the response into answer.
 func (c *Client) call(ctx context.Context, limit time.Duration, method, path string, body, answer any) error {
 	if c.dryRun && method != http.MethodGet && path != "/explain" && path != "/reload?dry_run=true" {
 		return fmt.Errorf("%s %s has no dry run", method, path)
@@ -104,7 +106,7 @@ func (c *Client) callWith(ctx context.Context, limit time.Duration, method, path
 	return nil
 }
 
-// send makes a request and returns an answer of success, or an error.
+// send performs a request. It returns an error unless the response status is 2xx.
 func (c *Client) send(ctx context.Context, method, path string, body any, header http.Header) (*http.Response, error) {
 	var r io.Reader
 	if body != nil {
@@ -139,7 +141,7 @@ func (c *Client) send(ctx context.Context, method, path string, body any, header
 	return nil, c.responseError(resp)
 }
 
-// responseError makes an error of an answer whose status is not a success.
+// responseError converts an unsuccessful response to an error.
 func (c *Client) responseError(resp *http.Response) error {
 	var p api.Problem
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
@@ -151,7 +153,7 @@ func (c *Client) responseError(resp *http.Response) error {
 		c.where(), resp.Status)
 }
 
-// transportError makes an error for people out of one of the connection.
+// transportError converts a connection error to an error that is readable by operators.
 func (c *Client) transportError(ctx context.Context, method, path string, err error) error {
 	var none *unreachable
 	var untrusted *tls.CertificateVerificationError

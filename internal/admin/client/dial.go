@@ -17,15 +17,15 @@ import (
 	"roost/internal/format/pki"
 )
 
-// New reads what o names. Nothing is dialled yet.
+// New returns a client for o. It reads the token and CA files but does not connect.
 func New(o Options) (*Client, error) {
 	c := &Client{agent: strings.TrimSuffix("roost/"+o.Version, "/")}
-	// No proxy from the environment; and each call by a connection of its own, so that it reaches the process that serves
-	// now when an upgrade came in between.
+	// Ignore proxies from the environment. Use a new connection for each call, so that calls after
+	// an upgrade reach the new process.
 	tr := &http.Transport{DisableKeepAlives: true}
 	c.http = &http.Client{Transport: tr, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if o.Address == "" {
-		c.addresses, c.base = o.Sockets, "http://localhost" // a name that every admin listener answers to
+		c.addresses, c.base = o.Sockets, "http://localhost" // every admin listener accepts this Host
 		tr.DialContext = c.dialSockets
 		return c, nil
 	}
@@ -51,7 +51,7 @@ func New(o Options) (*Client, error) {
 	return c, nil
 }
 
-// address reads host:port, with a scheme or without.
+// address parses host:port with an optional scheme.
 func address(text string) (*url.URL, error) {
 	full := text
 	if !strings.Contains(text, "://") {
@@ -70,7 +70,7 @@ func loopback(host string) bool {
 	return err == nil && ip.IsLoopback() || strings.EqualFold(host, "localhost")
 }
 
-// maxToken bounds a token's file: a token has 43 characters.
+// maxToken is the maximum length of a token. Generated tokens have 43 characters.
 const maxToken = 4096
 
 func token(file string) (string, error) {
@@ -100,10 +100,10 @@ func authority(file string) (*tls.Config, error) {
 	return &tls.Config{RootCAs: pool}, nil
 }
 
-// maxUnixPath is how long the path of a unix socket can be: sun_path less its final NUL.
+// maxUnixPath is the maximum length of a unix socket path: the size of sun_path without the NUL.
 const maxUnixPath = len(syscall.RawSockaddrUnix{}.Path) - 1
 
-// unreachable lists the addresses where no balancer answered, and why.
+// unreachable is an error that lists each address tried and the reason it failed.
 type unreachable struct {
 	addresses []string
 	errs      []error
@@ -120,7 +120,7 @@ func (n *unreachable) Error() string {
 
 func (n *unreachable) Is(target error) bool { return target == ErrNobody }
 
-// dialReason says in short what the errors of dialling mean here.
+// dialReason returns a short explanation of a dial error.
 func dialReason(err error) string {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -137,7 +137,7 @@ func dialReason(err error) string {
 	return err.Error()
 }
 
-// dialSockets connects to the first socket that answers.
+// dialSockets connects to the first socket that accepts the connection.
 func (c *Client) dialSockets(ctx context.Context, _, _ string) (net.Conn, error) {
 	d := net.Dialer{Timeout: dialTimeout}
 	n := &unreachable{addresses: c.addresses}

@@ -16,18 +16,19 @@ import (
 	"roost/internal/admin/api"
 )
 
-// retryEvery is how long Events waits before it asks again.
+// retryEvery is the delay before Events reconnects.
 const retryEvery = 250 * time.Millisecond
 
-// Patience is how long a balancer that answered before may be away, before those who wait for something of it give up:
-// longer than its restart takes, with the drain before it.
+// Patience is how long callers keep retrying after a previously reachable balancer stops
+// responding. It is longer than a restart, including the drain before it.
 const Patience = 30 * time.Second
 
-// Events calls f with every event after the one with the id after (0: with all that the balancer still keeps), in order.
-// With follow it goes on with what happens from now on until ctx ends, f fails or the balancer refuses, and a stream that
-// breaks is resumed where it broke.
+// Events calls f, in order, for every event whose ID is greater than after. If after is 0, it
+// starts with the oldest retained event. If follow is set, it continues with new events until ctx
+// is done, f fails or the balancer returns an error, and it resumes a broken stream after the last
+// event received.
 func (c *Client) Events(ctx context.Context, after uint64, follow bool, f func(api.Event) error) error {
-	var lost time.Time // when the balancer last broke off
+	var lost time.Time // when the last stream ended
 	for {
 		opened, err := c.stream(ctx, after, follow, func(e api.Event) error {
 			after = e.ID
@@ -50,7 +51,7 @@ func (c *Client) Events(ctx context.Context, after uint64, follow bool, f func(a
 	}
 }
 
-// stream reads one stream to its end, and says whether there was one.
+// stream reads one event stream to its end and reports whether the stream could be opened.
 func (c *Client) stream(ctx context.Context, after uint64, follow bool, f func(api.Event) error) (opened bool, err error) {
 	h := http.Header{}
 	if after > 0 {
@@ -98,17 +99,17 @@ func (c *Client) openStream(ctx context.Context, path string, h http.Header) (io
 	return resp.Body, nil
 }
 
-// maxEvent bounds the data of one event: a log line and what belongs to it.
+// maxEvent is the maximum size of one event's data: a log line with its attributes.
 const maxEvent = 1 << 20
 
 var errTooLong = errors.New("an event is longer than 1 MiB, or a view longer than 64 MiB")
 
-// reader reads server-sent events (HTML Living Standard, 9.2.6) whose lines end with LF or CRLF. Of their fields only data
-// and event count here: an event's id stands in it.
+// reader reads server-sent events (HTML Living Standard, 9.2.6) with LF or CRLF line endings. It
+// uses only the data and event fields, since the data includes the event's ID.
 type reader struct {
 	lines *bufio.Scanner
 	limit int
-	event string // the name of the one that next returned
+	event string // name of the event last returned by next
 }
 
 func newReader(r io.Reader) *reader { return newReaderSize(r, maxEvent) }
@@ -119,7 +120,8 @@ func newReaderSize(r io.Reader, limit int) *reader {
 	return &reader{lines: s, limit: limit}
 }
 
-// next returns the data of the next event that has any, or io.EOF. What the end cuts off is no event.
+// next returns the data of the next event that has data, or io.EOF. It discards a truncated final
+// event.
 func (r *reader) next() ([]byte, error) {
 	var data []byte
 	has := false

@@ -7,7 +7,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-// Link makes a link to the web page. Only the unix socket answers.
+// Link creates a login link to the web page. It works only over the unix socket.
 func (c *Client) Link(ctx context.Context, r api.LinkRequest) (*api.Link, error) {
 	var l api.Link
 	return &l, c.call(ctx, callTimeout, http.MethodPost, "/links", r, &l)

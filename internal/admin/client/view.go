@@ -14,10 +14,10 @@ import (
 	"roost/internal/admin/api"
 )
 
-// maxView bounds one view: that of the largest pool fits.
+// maxView is the maximum size of one view. It fits the view of the largest pool.
 const maxView = 64 << 20
 
-// View returns the live view of a pool; with "" that of the busiest.
+// View returns the live view of a pool, or of the busiest pool if pool is empty.
 func (c *Client) View(ctx context.Context, pool roost.PoolID) (*api.View, error) {
 	var v api.View
 	if err := c.call(ctx, callTimeout, http.MethodGet, "/view"+poolQuery(pool), nil, &v); err != nil {
@@ -26,8 +26,9 @@ func (c *Client) View(ctx context.Context, pool roost.PoolID) (*api.View, error)
 	return &v, nil
 }
 
-// FollowView calls f with the view of a pool, at once and then each second. Each view is f's own. It uses one connection, and always
-// returns an error: ctx's, a refusal, or ErrNobody if the stream ends or falls silent, as it does at an upgrade.
+// FollowView calls f with the view of a pool, immediately and then every second. f may keep and
+// modify each view. FollowView uses a single connection and always returns an error: ctx's error,
+// an error response, or ErrNobody if the stream ends or stalls, as it does during an upgrade.
 func (c *Client) FollowView(ctx context.Context, pool roost.PoolID, f func(*api.View)) error {
 	reading, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -64,7 +65,7 @@ func readViews(stream io.Reader, f func(*api.View)) error {
 			v = new(api.View)
 			err = json.Unmarshal(data, v)
 		case r.event != api.EventChange:
-			continue // of a later release
+			continue // event type from a later release
 		case v == nil:
 			err = errors.New("a change came first")
 		default:

@@ -7,13 +7,14 @@ import (
 	"roost/internal/admin/api"
 )
 
-// AddConfigNotes adds notes on the settings that limit an explanation, and that a snapshot does not contain.
+// AddConfigNotes adds notes about settings that qualify an explanation but are not part of a
+// snapshot.
 func AddConfigNotes(a *api.Explanation, cfg *roost.Config) {
 	for i := range cfg.Listeners {
 		switch l := &cfg.Listeners[i]; {
 		case l.Name != a.Listener:
 		case l.Service != "":
-			// This replaces the note about a 404, which clients of a service do not get.
+			// Replace the note about a 404, which clients of a local service never get.
 			a.Notes = []string{fmt.Sprintf("the program of service %s accepts this listener's connections, so no route applies", l.Service)}
 		case l.ServedBy != "":
 			a.Notes = append(a.Notes, fmt.Sprintf("%s serves this listener and may choose another node; this is what Roost would do", l.ServedBy))

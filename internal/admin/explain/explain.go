@@ -1,11 +1,10 @@
-// Package explain says what would happen to one request, and why: route, key, slot, homes, choice. It also says where one
-// key lives, and what a pool's table holds.
+// Package explain reports how a request would be routed and why: its route, key, slot, homes and
+// chosen node. It also reports the placement of a key and the contents of a pool's table.
 //
-// Guarantee: it asks the same functions that carry traffic (route.Match, route.Extract, Table.Walk, pick.Begin), so it
-// cannot differ from what the balancer does; and it counts nothing in the snapshot it is given, so that a running
-// balancer may explain by its own.
-//
-// Trap: loads move. An explanation is of the moment it was made.
+// It calls the same functions as the data path (route.Match, route.Extract, Table.Walk,
+// pick.Begin), so its results cannot differ from the balancer's. It changes no counters in the
+// snapshot, so a running balancer may pass its own. Load changes constantly, so an explanation is
+// valid only for the moment it was made.
 package explain
 
 import (
@@ -26,15 +25,17 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// DefaultClient is the client of a request that names none: an address of the network for documentation (RFC 5737).
+// DefaultClient is the client address used if a request specifies none. It is in a range reserved
+// for documentation (RFC 5737).
 const DefaultClient = "192.0.2.1"
 
-// maxCandidates bounds the list: homes, and enough successors to see which would take over. A hot key may have more homes.
+// maxCandidates limits the list of candidates to the homes plus enough successors to show which
+// would take over. A hot key may have more homes.
 const maxCandidates = roost.RowLen
 
-// Explain runs the request through snap. live tells that snap is a running balancer's, so that its loads and verdicts mean
-// something. The error is a *roost.ChangeError that says which part of the request cannot be read; that nothing matches
-// is an answer, not an error.
+// Explain routes the request q using snap. live indicates that snap comes from a running balancer,
+// so that its load and health are meaningful. The error is a *roost.ChangeError that names the
+// invalid part of the request. A request that matches no route is not an error.
 func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, error) {
 	lv, err := findListener(snap, q.Listener)
 	if err != nil {
@@ -99,7 +100,7 @@ func isRedirected(lv *roost.ListenerView, r *roost.Request, fields []string) boo
 	return lv.Settings.RedirectPort != 0 && !(trusted && saysHTTPS)
 }
 
-// outcome says what becomes of a request that is refused.
+// outcome describes how the listener rejects a request.
 func outcome(lv *roost.ListenerView, status int, code string) string {
 	if lv.Settings.Protocol == roost.ServesTCP {
 		return "the connection is closed, as " + code
@@ -111,8 +112,8 @@ func badRequest(format string, args ...any) error {
 	return &roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf(format, args...)}
 }
 
-// findListener finds the one of a name, among those that are in the configuration. Without a name it is the first, if
-// possible one that does not redirect.
+// findListener returns the configured listener with the given name. If name is empty, it returns
+// the first listener, preferring one that does not redirect.
 func findListener(snap *roost.Snapshot, name string) (*roost.ListenerView, error) {
 	var names []string
 	var first *roost.ListenerView
@@ -132,7 +133,7 @@ func findListener(snap *roost.Snapshot, name string) (*roost.ListenerView, error
 	return nil, badRequest("there is no listener %q; there is %s", name, strings.Join(names, ", "))
 }
 
-// parseRequest turns q into what an engine makes of a request head.
+// parseRequest converts q to the Request that the engine would build from the request head.
 func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error) {
 	u, err := url.Parse(q.URL)
 	if err != nil {
@@ -183,7 +184,8 @@ func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error)
 	return r, nil
 }
 
-// copyPool copies the counters that pick reads and changes, so that explaining counts nothing.
+// copyPool copies the counters that pick reads and updates, so that Explain does not affect the
+// live counters.
 func copyPool(p *roost.PoolView) *roost.PoolView {
 	s := *p
 	s.Live, s.Nodes = &roost.PoolLive{}, make([]roost.NodeView, len(p.Nodes))
@@ -214,7 +216,7 @@ func copyCounters(to, from []atomic.Uint64) {
 	}
 }
 
-// choose lists the candidates and asks pick.
+// choose lists the candidates and calls pick to select one.
 func choose(a *api.Explanation, p *roost.PoolView, key []byte, now int64) {
 	var k *roost.Key
 	if a.HasKey {

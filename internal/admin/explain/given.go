@@ -10,7 +10,8 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// withGiven returns a copy of rt in which parts of keys have the values that are given, each as SOURCE=value.
+// withGiven returns a copy of rt in which key parts are replaced by the given values, each written
+// as SOURCE=value.
 func withGiven(rt *roost.Route, given []string) (*roost.Route, error) {
 	own := *rt
 	own.Keys = slices.Clone(rt.Keys)
@@ -34,7 +35,7 @@ func replacePart(keys []roost.KeyProgram, part *roost.KeyOp, value string) (foun
 	for i := range keys {
 		keys[i].Ops = slices.Clone(keys[i].Ops)
 		for j, op := range keys[i].Ops {
-			// The Index of a field is the slot that its listener gave it.
+			// For a header field, Index is a slot assigned by the listener, so it is not compared.
 			if op.From == part.From && op.Name == part.Name && op.End == part.End && (op.Field != "" || op.Index == part.Index) {
 				keys[i].Ops[j], found = roost.KeyOp{From: roost.FromLiteral, Name: value}, true
 			}
@@ -43,7 +44,7 @@ func replacePart(keys []roost.KeyProgram, part *roost.KeyOp, value string) (foun
 	return found
 }
 
-// findKey says what the key is, and how it came about.
+// findKey extracts the key and records in a how it was derived.
 func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) []byte {
 	key, ok := route.Extract(rt, r, nil, now)
 	a.Key, a.HasKey = string(key), ok
@@ -66,7 +67,7 @@ func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now i
 	for _, p := range rt.Keys {
 		lookup := p.Lookup
 		if lookup != nil {
-			p.Lookup = &roost.Lookup{} // lists nothing, so that the value comes out
+			p.Lookup = &roost.Lookup{} // an empty lookup yields the unmapped value
 		}
 		if value, ok := route.Extract(&roost.Route{Keys: []roost.KeyProgram{p}}, r, nil, now); ok {
 			a.KeyProgram, a.Unverified = p.Text, p.Unverified()
@@ -79,7 +80,7 @@ func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now i
 	a.KeyProgram = "client_ip (on_missing_key)"
 }
 
-// lookupNote never names a URL, which may hold a secret.
+// lookupNote describes a group lookup. It never includes the URL, which may contain a secret.
 func lookupNote(lookup *roost.Lookup, value string) string {
 	if lookup.URL != "" {
 		return fmt.Sprintf("the group of %q is looked up by HTTP, which is not done here; this is where it goes if it is not listed", value)

@@ -9,14 +9,15 @@ import (
 	"roost/internal/admin/api"
 )
 
-// Key says where a key of a pool lives. The error is a *roost.ChangeError: there is no such pool.
+// Key returns the placement of a key in a pool. If the pool does not exist, the error is a
+// *roost.ChangeError.
 func Key(snap *roost.Snapshot, pool roost.PoolID, key string) (api.Key, error) {
 	p, err := findPool(snap, pool)
 	if err != nil {
 		return api.Key{}, err
 	}
 	t := p.Table
-	key = key[:min(len(key), roost.MaxKey)] // as routes cut it
+	key = key[:min(len(key), roost.MaxKey)] // truncate as routes do
 	hash := t.Hash.Sum([]byte(key))
 	a := api.Key{Pool: pool, Key: key, Hash: fmt.Sprintf("%016x", uint64(hash)), Slot: t.SlotOf(hash), Epoch: t.Epoch.String()}
 	if ex := t.Exception(hash); ex != nil {
@@ -42,8 +43,8 @@ func Key(snap *roost.Snapshot, pool roost.PoolID, key string) (api.Key, error) {
 	return a, nil
 }
 
-// Table is a pool's table in short, or with the homes of every slot. The error is a *roost.ChangeError: there is no such
-// pool.
+// Table summarizes a pool's table and, if rows is set, includes the homes of every slot. If the
+// pool does not exist, the error is a *roost.ChangeError.
 func Table(snap *roost.Snapshot, pool roost.PoolID, rows bool) (api.Table, error) {
 	p, err := findPool(snap, pool)
 	if err != nil {
@@ -55,7 +56,7 @@ func Table(snap *roost.Snapshot, pool roost.PoolID, rows bool) (api.Table, error
 	if rows {
 		a.Rows = make([][]roost.NodeID, t.Slots())
 	}
-	first := make([]int, len(t.Roster)) // slots by node
+	first := make([]int, len(t.Roster)) // per node, the slots whose first home it is
 	for slot := range t.Slots() {
 		row := t.Row(uint32(slot))
 		if row[0] != roost.NoNode {
@@ -90,7 +91,7 @@ func findPool(snap *roost.Snapshot, pool roost.PoolID) (*roost.PoolView, error) 
 	return nil, &roost.ChangeError{Code: roost.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", pool)}
 }
 
-// nodeIDs are the ids of refs, places without a node left out.
+// nodeIDs returns the IDs of refs, skipping roost.NoNode.
 func nodeIDs(t *roost.Table, refs []roost.NodeRef) []roost.NodeID {
 	ids := make([]roost.NodeID, 0, len(refs))
 	for _, r := range refs {

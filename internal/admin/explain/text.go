@@ -9,7 +9,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-// Text writes an explanation for people.
+// Text writes an explanation in human-readable form.
 func Text(w io.Writer, a *api.Explanation) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "listener\t%s\n", a.Listener)

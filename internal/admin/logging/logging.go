@@ -1,9 +1,9 @@
-// Package logging writes the log that operators read. Its level and format change while loggers use it.
+// Package logging writes the operator log. Its level and format can be changed while loggers are in
+// use.
 //
-// Guarantee: logging blocks for a second at most, once. Standard error may be a pipe that is full because its reader has stopped, and
-// health, changes and the end of the process all log.
-//
-// Trap: while a line is not taken, those that follow are dropped. The next one that is written says how many.
+// Standard error may be a full pipe whose reader has stopped, and health checks, changes and
+// shutdown all log. A stalled write therefore blocks logging only once, for at most a second. Later
+// lines are dropped until that write completes, and the number of dropped lines is then logged.
 package logging
 
 import (
@@ -22,10 +22,10 @@ import (
 type Handler struct {
 	out     *output
 	current *atomic.Pointer[slog.Handler]
-	with    []func(slog.Handler) slog.Handler // what With added to it, in order
+	with    []func(slog.Handler) slog.Handler // WithAttrs and WithGroup calls, in order
 }
 
-// New writes to w in the way that l says. nil: nothing is written.
+// New returns a Handler that writes to w with the settings l. If w is nil, output is discarded.
 func New(w io.Writer, l roost.Log) *Handler {
 	if w == nil {
 		w = io.Discard
@@ -38,7 +38,7 @@ func New(w io.Writer, l roost.Log) *Handler {
 // Configure changes level and format.
 func (h *Handler) Configure(l roost.Log) {
 	opts := &slog.HandlerOptions{}
-	var level slog.Level // info, also for the zero Log; config has validated the others
+	var level slog.Level // defaults to info; package config has validated l.Level
 	if level.UnmarshalText([]byte(l.Level)) == nil {
 		opts.Level = level
 	}
@@ -78,28 +78,31 @@ func (h *Handler) and(add func(slog.Handler) slog.Handler) *Handler {
 	return &Handler{out: h.out, current: h.current, with: append(h.with[:len(h.with):len(h.with)], add)}
 }
 
-// output lets one line through at a time, whichever handler wrote it.
+// output serializes the writes of all handlers.
 type output struct {
 	w       io.Writer
-	mu      sync.Mutex      // guards the two below, and w as long as nothing is late
-	late    <-chan struct{} // closed when a line that was not waited for any longer is written; nil: there is none
-	dropped int             // lines since then
+	mu      sync.Mutex      // guards late and dropped, and w while late is nil
+	late    <-chan struct{} // closed when a timed-out write completes; nil if there is none
+	dropped int             // lines dropped since that write timed out
 }
 
-// lineLimit is how long a line may take. A disk that writes at all takes milliseconds.
+// lineLimit is the timeout for writing one line. A working disk takes milliseconds.
 const lineLimit = time.Second
 
 func (o *output) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.late != nil { // takeDropped ends that: a line that came before it could say so would hide what is lost
+	// Only takeDropped clears late, so that no line is written before the loss is reported.
+	if o.late != nil {
 		o.dropped++
 		return len(b), nil
 	}
 	line, done := bytes.Clone(b), make(chan struct{})
-	go func() { // a system's write cannot be called off; one that never ends is left to the end of the process
+	// A write system call cannot be canceled. If it never returns, the goroutine remains until
+	// exit.
+	go func() {
 		defer close(done)
-		o.w.Write(line) // there is nowhere to tell that a log cannot be written
+		o.w.Write(line) // there is nowhere to report a failure to log
 	}()
 	limit := time.NewTimer(lineLimit)
 	defer limit.Stop()
@@ -111,7 +114,8 @@ func (o *output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// takeDropped returns, once lines are written again, how many were not, and forgets it.
+// takeDropped returns the number of dropped lines and resets it. It returns 0 while a write is
+// still stalled.
 func (o *output) takeDropped() (n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

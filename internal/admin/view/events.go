@@ -14,7 +14,7 @@ import (
 
 const (
 	maxEvents = 20
-	maxText   = 240 // bytes of an event, or of a reason in the headline
+	maxText   = 240 // maximum bytes of an event's text, or of a reason in the headline
 )
 
 func (s *scene) happenings() []api.Happening {
@@ -25,13 +25,13 @@ func (s *scene) happenings() []api.Happening {
 	return all
 }
 
-// eventText makes one line of a log message and its attributes.
+// eventText formats a log message and its attributes as one line.
 func (s *scene) eventText(text string, attributes json.RawMessage) string {
 	var attrs map[string]json.RawMessage
-	json.Unmarshal(attributes, &attrs) // an object; else the message stands alone
+	json.Unmarshal(attributes, &attrs) // on error, only the message is shown
 	take := func(name string) string {
 		value := string(attrs[name])
-		json.Unmarshal(attrs[name], &value) // what is no string stays JSON
+		json.Unmarshal(attrs[name], &value) // values other than strings stay as JSON
 		delete(attrs, name)
 		return value
 	}
@@ -59,7 +59,8 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 	return text
 }
 
-// hideKey takes the key out of a line about a pin: the log does not say whether it is a secret.
+// hideKey removes the key from a log line about a pin, since the log does not record whether the
+// key is secret.
 func (s *scene) hideKey(text string) string {
 	before, _, _ := strings.Cut(text, `"`)
 	key, err := strconv.QuotedPrefix(text[len(before):])

@@ -10,18 +10,19 @@ import (
 	"roost/internal/admin/api"
 )
 
-// feed is what the viewers of one pool share. It exists only while there are some.
+// feed is the state shared by the viewers of one pool. It exists only while there are viewers.
 type feed struct {
 	viewers int
-	latest  *frame // nil: the pool is gone
+	latest  *frame // nil once the pool is removed
 }
 
-// frame is one second of a feed. Each of its two forms is encoded once, by the first viewer that needs it.
+// frame is one second of a feed. The full view and the delta are each encoded once, by the first
+// viewer that needs them.
 type frame struct {
 	number   uint64
 	view     *api.View
 	whole    func() []byte
-	change   func() []byte // from the frame before; nil: there is no such change
+	change   func() []byte // delta from the previous frame; nil if there is none
 	replaced chan struct{}
 }
 
@@ -46,8 +47,9 @@ func encodeOnce(v any) func() []byte {
 	})
 }
 
-// Follow yields the names and data of events until ctx ends or the pool is removed: a whole view, and each second its change. A viewer
-// that falls behind holds up nobody, and gets a whole view again. The error is that of View.
+// Follow yields event names and data until ctx is done or the pool is removed: first a full view,
+// then a delta every second. A slow viewer does not block others, and gets a full view again after
+// it misses a frame. Follow returns the same errors as View.
 func (m *Monitor) Follow(ctx context.Context, id roost.PoolID) (iter.Seq2[string, []byte], error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,7 +61,7 @@ func (m *Monitor) Follow(ctx context.Context, id roost.PoolID) (iter.Seq2[string
 	return func(yield func(string, []byte) bool) {
 		fd := m.join(id)
 		defer m.leave(id, fd)
-		var expected uint64 // frame 0 has no change
+		var expected uint64 // frame 0 has no delta
 		for f := m.latest(fd); f != nil; f = m.latest(fd) {
 			name, data := api.EventView, f.whole
 			if f.change != nil && f.number == expected {
@@ -112,7 +114,9 @@ func (m *Monitor) publish(f *facts) {
 	defer m.mu.Unlock()
 	for id, fd := range m.feeds {
 		close(fd.latest.replaced)
-		if v, err := m.view(fd.latest.view.Pool, f); err == nil { // not id: a feed that began without pools stays with its first
+		// Do not use id: a feed that started before any pool existed stays with the first pool it
+		// showed.
+		if v, err := m.view(fd.latest.view.Pool, f); err == nil {
 			fd.latest = newFrame(v, fd.latest)
 		} else {
 			fd.latest = nil

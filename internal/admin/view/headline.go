@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	fewErrors  = 0.01 // up to this share of the requests they are no headline
+	fewErrors  = 0.01 // error rates up to this are not reported in the headline
 	manyErrors = 0.5
 	mostlyHome = 0.9
-	newsFor    = time.Minute // a move is told for so long after its cause is over
+	newsFor    = time.Minute // how long a move stays in the headline after its cause has ended
 )
 
-// headline tells the worst thing, and the next in short. If nothing is wrong, it tells how the keys do.
+// headline describes the worst problem, followed by the short form of the next worst. If nothing is
+// wrong, it describes key affinity.
 func (s *scene) headline(v *api.View, own *roost.PoolStatus) api.Headline {
 	nodes := func(state string) api.Headline { return s.nodesIn(v, state) }
 	found := []api.Headline{s.outage(v, own), s.failingRequests(v)}
@@ -33,14 +34,14 @@ func (s *scene) headline(v *api.View, own *roost.PoolStatus) api.Headline {
 	if len(found) == 0 {
 		return s.calm(v)
 	}
-	slices.SortStableFunc(found, func(a, b api.Headline) int { return cmp.Compare(a.Level, b.Level) }) // error, then warn
+	slices.SortStableFunc(found, func(a, b api.Headline) int { return cmp.Compare(a.Level, b.Level) }) // "error" sorts before "warn"
 	if len(found) > 1 {
 		found[0].Text += " " + found[1].Short
 	}
 	return found[0]
 }
 
-// say makes a sentence whose short form lacks the detail.
+// say returns a headline whose short form omits the detail.
 func say(level, what, detail string) api.Headline {
 	return api.Headline{Level: level, Text: what + detail + ".", Short: what + "."}
 }
@@ -105,7 +106,7 @@ func (s *scene) failingRequests(v *api.View) api.Headline {
 	return say(level, human.PercentFloor(v.Totals.Errors)+" of the requests fail", detail)
 }
 
-// stateWords tell that nodes are in a state.
+// stateWords holds the phrases that describe nodes in one state.
 type stateWords struct {
 	one, several, became string
 	moves                warm.Cause
@@ -125,7 +126,7 @@ func wordsOf(state string) stateWords {
 	return stateWords{"is " + state, "are " + state, "became " + state, ""}
 }
 
-// nodesIn tells of the nodes in a state, and of their keys.
+// nodesIn returns a headline about the nodes in a state and their keys.
 func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 	var nodes []api.ViewNode
 	for i := range v.Nodes {
@@ -147,15 +148,15 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 	return followedBy(h, s.keysOf(nodes, words.moves))
 }
 
-// keysOf tells what became of the keys of nodes that are out; "" if none has moved.
+// keysOf describes where the keys of unavailable nodes went. It returns "" if no key has moved.
 func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 	var moves []*warm.Move
-	var waiting bool // a key moves with its next request
+	var waiting bool // some keys will move only with their next request
 	for _, n := range nodes {
 		var moved float64
 		for i := range s.report.Moves {
 			if m := &s.report.Moves[i]; m.Node == n.ID {
-				if m.Cause != cause || m.Last < n.Since.Add(-time.Minute).UnixNano() { // retries move keys before health decides
+				if m.Cause != cause || m.Last < n.Since.Add(-time.Minute).UnixNano() { // retries move keys before a node is marked unhealthy
 					break
 				}
 				moves, moved = append(moves, m), moved+m.Keys
@@ -220,7 +221,7 @@ func (s *scene) balancerTrouble() api.Headline {
 	return api.Headline{}
 }
 
-// calm is the headline while nodes and balancer are in order.
+// calm returns the headline for when the nodes and the balancer are healthy.
 func (s *scene) calm(v *api.View) api.Headline {
 	t, nodes := &v.Totals, ". "+healthText(v.Nodes)
 	switch {
@@ -243,7 +244,7 @@ func (s *scene) calm(v *api.View) api.Headline {
 		return say(api.LevelInfo, "No requests yet", nodes)
 	case t.Rate == 0:
 		return say(api.LevelInfo, "No requests in the last ten seconds", nodes)
-	case t.Keys == 0 && (s.meter.recent().served > 0 || t.Connections > 0): // a key is known when its response has ended
+	case t.Keys == 0 && (s.meter.recent().served > 0 || t.Connections > 0): // keys are recorded only when their response ends
 		return say(api.LevelInfo, "Requests have no key, so they have no home", "; 'roost explain' tells why"+nodes)
 	}
 	return say(api.LevelInfo, "No key came a second time in the last ten seconds", nodes)

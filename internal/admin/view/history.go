@@ -12,16 +12,17 @@ const (
 	historySteps = int(time.Hour / historyStep)
 )
 
-// history is the last hour of a pool. Steps are numbered from the start of the balancer.
+// history holds a pool's statistics for the last hour. Steps are numbered from the balancer's
+// start.
 type history struct {
-	steps  *[historySteps]step // a ring; nil after an hour without requests
+	steps  *[historySteps]step // ring buffer; nil after an hour without requests
 	latest int                 // the last step that was written
 }
 
 type step struct {
 	requests float32
-	lowest   uint16 // share that came home, in ten thousandths
-	counted  bool   // there is one
+	lowest   uint16 // lowest share of requests that came home, in ten-thousandths
+	counted  bool   // whether lowest is set
 }
 
 func (h *history) add(uptime time.Duration, requests float64, cameHome *roost.CameHome) {
@@ -53,7 +54,8 @@ func (s *step) lower(to *roost.CameHome) {
 	}
 }
 
-// view ends with the present totals, since the step under way may be too short for a rate of its own.
+// view returns the history in API form. The last step uses the current totals, because it may still
+// be too short for a meaningful rate.
 func (h *history) view(uptime time.Duration, present *api.Totals) api.History {
 	v, now := api.History{StepSeconds: int(historyStep / time.Second)}, int(uptime/historyStep)
 	for i := max(now-historySteps+1, 0); i <= now; i++ {

@@ -17,7 +17,7 @@ import (
 const (
 	maxKeys   = 20
 	maxHomes  = 3
-	maxMoves  = 8 // all are sent again while one of them grows
+	maxMoves  = 8 // kept small, because all moves are resent when one changes
 	maxShares = 16
 )
 
@@ -52,10 +52,11 @@ func (s *scene) busyKeys() []api.BusyKey {
 	return keys
 }
 
-// keyName is what operators see of a key. The hash is the beginning of the one in [api.Key].
+// keyName returns the display name of a key. A masked key is shown as a prefix of the hash in
+// [api.Key].
 func keyName(k *warm.BusyKey, show roost.ShowKeys) (name string, masked bool) {
 	name = k.Name
-	for i := 1; k.Cut && i < utf8.UTFMax && !utf8.ValidString(name); i++ { // cut within a character
+	for i := 1; k.Cut && i < utf8.UTFMax && !utf8.ValidString(name); i++ { // drop a truncated final character
 		name = name[:len(name)-1]
 	}
 	switch {
@@ -67,14 +68,15 @@ func keyName(k *warm.BusyKey, show roost.ShowKeys) (name string, masked bool) {
 	return name, false
 }
 
-// homes are those of a key that take requests, or else the node that stands in for them.
+// homes returns the key's homes that accept requests or, if there are none, the successor that
+// takes over.
 func homes(p *roost.PoolView, key roost.KeyHash) []roost.NodeID {
 	ids, most := []roost.NodeID{}, maxHomes
 	if p.Table.Policy.Owner != roost.Shared {
 		most = 1
 	}
 	for _, ref := range p.Table.Homes(p.Liveness, key, nil) {
-		if len(ids) < most && (p.Nodes[ref].Weight > 0 || p.Table.Policy.Owner != roost.Shared) { // keys wait for their owner
+		if len(ids) < most && (p.Nodes[ref].Weight > 0 || p.Table.Policy.Owner != roost.Shared) { // in an exclusive pool, keys wait for their owner
 			ids = append(ids, p.Nodes[ref].ID)
 		}
 	}
@@ -120,13 +122,13 @@ func causeText(m *warm.Move) string {
 	return "Nodes, weights or pins changed"
 }
 
-// movedText tells moves of one cause together.
+// movedText summarizes moves that have the same cause.
 func (s *scene) movedText(moves ...*warm.Move) string {
 	var keys float64
 	var takers []roost.NodeID
 	for _, m := range moves {
 		for _, to := range m.To {
-			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // else they count there
+			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // avoid counting keys that moved twice
 				keys, takers = keys+to.Keys, append(takers, to.Node)
 			}
 		}
@@ -135,7 +137,7 @@ func (s *scene) movedText(moves ...*warm.Move) string {
 	switch takers = slices.Compact(takers); {
 	case moves[0].Cause == warm.Returned:
 		return s.countKeys(keys) + " moved back"
-	case s.meter.sampled: // a sample does not meet all who took some
+	case s.meter.sampled: // a sample may miss some destination nodes
 		return s.countKeys(keys) + " moved to other nodes"
 	case len(takers) == 1:
 		return s.countKeys(keys) + " moved to " + string(takers[0])

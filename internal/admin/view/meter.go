@@ -8,37 +8,39 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// latencyEvery is how many ticks lie between two notes of a node's latencies, which are large. So their window is up to that much longer.
+// latencyEvery is the number of ticks between samples of a node's latency histogram, which is
+// large. The latency window is therefore up to this many ticks longer than the others.
 const latencyEvery = 5
 
-// poolCounts are the counters of a pool, or their growth.
+// poolCounts holds the counters of a pool, or the difference between two readings.
 type poolCounts struct {
 	served, refused, failed float64 // as in [roost.Outcomes]
-	responses, retries      float64 // of all nodes that it ever had
+	responses, retries      float64 // summed over all current and former nodes
 	home, busy, gone, moved float64 // as in [warm.Counts]
 }
 
 func (c poolCounts) since(o poolCounts) poolCounts {
-	grown := func(now, before float64) float64 { return max(now-before, 0) } // outcomes begin anew after a pool had no route
+	grown := func(now, before float64) float64 { return max(now-before, 0) } // outcomes reset after a pool had no route
 	return poolCounts{grown(c.served, o.served), grown(c.refused, o.refused), grown(c.failed, o.failed),
 		grown(c.responses, o.responses), grown(c.retries, o.retries),
 		grown(c.home, o.home), grown(c.busy, o.busy), grown(c.gone, o.gone), grown(c.moved, o.moved)}
 }
 
-// requests are those of clients. served lacks long connections, which nodes count when they begin. Nodes also count responses that were
-// retried. Neither number is too high, so the greater is the better.
+// requests estimates the number of client requests. served omits open long connections, which nodes
+// count when they start, and nodes also count responses that were retried. Both estimates are lower
+// bounds, so the greater is used.
 func (c poolCounts) requests() float64 { return c.refused + max(c.served, c.responses-c.retries) }
 
-// poolMeter is the recent past of a pool.
+// poolMeter holds the recent statistics of a pool.
 type poolMeter struct {
 	total   poolCounts
 	sampled bool
-	nodes   []*nodeMeter // by NodeRef; nil for one that was never asked
+	nodes   []*nodeMeter // by NodeRef; nil for nodes that never had a request
 
-	noted        uint32 // tick
+	noted        uint32 // tick of the last call to note
 	window       window[poolCounts]
 	history      history
-	failingSince time.Time // more than fewErrors of the requests; zero: not now
+	failingSince time.Time // since when the error rate has exceeded fewErrors; zero if it does not
 }
 
 func wasAsked(n roost.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
@@ -74,7 +76,7 @@ func (p *poolMeter) rearrange(nodes []roost.NodeView) {
 	}
 }
 
-// note moves the windows on by a tick, after read.
+// note advances the windows by one tick. Call it after read.
 func (p *poolMeter) note(c *clock, now time.Time) {
 	requests := p.total.since(p.window.last()).requests()
 	p.noted = c.tick
@@ -94,7 +96,7 @@ func (p *poolMeter) note(c *clock, now time.Time) {
 
 func (p *poolMeter) recent() poolCounts { return p.total.since(p.window.start) }
 
-// cameHome is nil if no request in the window counts.
+// cameHome returns the affinity statistics of the window, or nil if it has no counted requests.
 func (p *poolMeter) cameHome() *roost.CameHome {
 	r := p.recent()
 	all := r.home + r.busy + r.gone + r.moved
@@ -109,18 +111,19 @@ func (p *poolMeter) cameHome() *roost.CameHome {
 	return &roost.CameHome{Share: s[0], Busy: s[1], Gone: s[2], Moved: s[3], About: p.sampled}
 }
 
-// nodeCounts wrap around, as latencies do.
+// nodeCounts holds a node's counters. Like latencies, they wrap around.
 type nodeCounts struct{ requests, errors uint32 }
 
-// nodeMeter is the recent past of a node.
+// nodeMeter holds the recent statistics of a node.
 type nodeMeter struct {
 	live      *roost.Live
-	responses uint32 // that its pool has counted
+	responses uint32 // responses already added to the pool's total
 	counts    window[nodeCounts]
 	latencies window[latencies]
 }
 
-// newResponses may be negative for a moment, because a failure is counted before its request.
+// newResponses returns the number of responses since the last call. It may briefly be negative,
+// because a failure is counted before its request.
 func (n *nodeMeter) newResponses() float64 {
 	before := n.responses
 	n.responses = uint32(n.live.Requests.Load() - n.live.ConnectFail.Load() - n.live.Broken.Load())
@@ -145,7 +148,7 @@ func (n *nodeMeter) readLatencies() (l latencies) {
 	return l
 }
 
-// recent returns what was counted within the windows.
+// recent returns the counts within the current windows.
 func (n *nodeMeter) recent() (c nodeCounts, l latencies) {
 	now := n.readCounts()
 	if c = (nodeCounts{now.requests - n.counts.start.requests, now.errors - n.counts.start.errors}); c.requests > 0 {
@@ -156,10 +159,11 @@ func (n *nodeMeter) recent() (c nodeCounts, l latencies) {
 	return c, l
 }
 
-// latencies are the counts of [roost.Latencies].
+// latencies is a copy of the bucket counts of [roost.Latencies].
 type latencies [roost.LatencyBuckets]uint32
 
-// quantile is in milliseconds, and 0 if nothing was counted. It takes durations to be spread evenly within their bucket.
+// quantile returns the q-quantile in milliseconds, or 0 if l is empty. It interpolates linearly
+// within a bucket.
 func (l *latencies) quantile(q float64) float64 {
 	var rank float64
 	for _, n := range l {

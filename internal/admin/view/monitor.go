@@ -1,6 +1,8 @@
-// Package view makes what 'roost top' and the web page draw: all figures and sentences of an [api.View], and the stream of its changes.
+// Package view computes the figures and text of an [api.View], which 'roost top' and the web page
+// draw, and the stream of its changes.
 //
-// Counters are read each second whether anybody watches or not, so that the first view has rates. All else is done only for viewers.
+// Counters are sampled every second even without viewers, so that the first view already has rates.
+// All other work is done only while there are viewers.
 package view
 
 import (
@@ -18,7 +20,7 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// Tracker is what a Monitor needs of a [warm.Tracker].
+// Tracker is the subset of [warm.Tracker] that a Monitor uses.
 type Tracker interface {
 	Collect(s *roost.Snapshot, now int64) (wait time.Duration)
 	Counts(roost.PoolID) warm.Counts
@@ -26,32 +28,32 @@ type Tracker interface {
 	Keys(roost.PoolID) iter.Seq2[roost.KeyHash, float64]
 }
 
-// Options are where a Monitor reads. All are needed.
+// Options holds the data sources of a Monitor. All fields are required.
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
-	Warm     Tracker             // nobody else may call these methods
+	Warm     Tracker             // only the Monitor may call these methods
 	Status   func() roost.Status // may call Describe
 	Settings func() roost.Admin
-	Events   func(n int) []api.Event // the latest first
+	Events   func(n int) []api.Event // returns the newest event first
 	Outcomes func(roost.PoolID) roost.Outcomes
 }
 
-// Monitor keeps the recent past of all pools. Its methods may be called by several goroutines.
+// Monitor keeps the recent statistics of all pools. It is safe for concurrent use.
 type Monitor struct {
 	opts Options
 
 	mu    sync.Mutex // guards opts.Warm and all below
 	clock clock
-	pools map[*roost.PoolLive]*poolMeter // those that have had requests
+	pools map[*roost.PoolLive]*poolMeter // only pools that have had requests
 	feeds map[roost.PoolID]*feed
 }
 
-// New returns a Monitor. Run must follow.
+// New returns a Monitor. The caller must then call Run.
 func New(o Options) *Monitor {
 	return &Monitor{opts: o, clock: newClock(time.Now()), pools: map[*roost.PoolLive]*poolMeter{}, feeds: map[roost.PoolID]*feed{}}
 }
 
-// Run collects keys, reads counters and feeds viewers until ctx ends.
+// Run collects keys, samples counters and publishes to viewers until ctx is done.
 func (m *Monitor) Run(ctx context.Context) error {
 	second, collect := time.NewTicker(time.Second), time.NewTimer(0)
 	defer second.Stop()
@@ -72,7 +74,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-// sample notes all counters as they are now.
+// sample records all counters and reports whether there are viewers.
 func (m *Monitor) sample(now time.Time) (watched bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,7 +96,7 @@ func (m *Monitor) snapshot() *roost.Snapshot {
 	return &roost.Snapshot{}
 }
 
-// read brings the meter of a pool up to date. A pool that never had a request has none.
+// read updates and returns the meter of a pool. It returns nil if the pool never had a request.
 func (m *Monitor) read(pool *roost.PoolView) *poolMeter {
 	p, outcomes := m.pools[pool.Live], m.opts.Outcomes(pool.ID)
 	if p == nil {
@@ -108,19 +110,20 @@ func (m *Monitor) read(pool *roost.PoolView) *poolMeter {
 	return p
 }
 
-// facts are what a view tells beside counters and keys.
+// facts holds the inputs of a view other than counters and keys.
 type facts struct {
 	status   roost.Status
 	events   []api.Event
 	showKeys roost.ShowKeys
 }
 
-// gather must be called without mu.
+// gather collects the facts. m.mu must not be held.
 func (m *Monitor) gather() *facts {
 	return &facts{m.opts.Status(), m.opts.Events(maxEvents), m.opts.Settings().ShowKeys}
 }
 
-// View returns the view of a pool; with "" that of the busiest. The error is a *roost.ChangeError: there is no such pool.
+// View returns the view of a pool, or of the busiest pool if pool is empty. If the pool does not
+// exist, the error is a *roost.ChangeError.
 func (m *Monitor) View(pool roost.PoolID) (*api.View, error) {
 	f := m.gather()
 	m.mu.Lock()
@@ -129,7 +132,7 @@ func (m *Monitor) View(pool roost.PoolID) (*api.View, error) {
 }
 
 func (m *Monitor) view(id roost.PoolID, f *facts) (*api.View, error) {
-	m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()) // else keys would lag behind their requests
+	m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()) // otherwise keys would lag behind their requests
 	pool, err := m.find(id)
 	if err != nil {
 		return nil, err
@@ -144,7 +147,8 @@ func (m *Monitor) view(id roost.PoolID, f *facts) (*api.View, error) {
 	return s.view(), nil
 }
 
-// find returns the busiest pool for "", and an empty one if the balancer has none.
+// find returns the pool with the given ID. If id is empty, it returns the busiest pool, or an empty
+// PoolView if there are no pools.
 func (m *Monitor) find(id roost.PoolID) (*roost.PoolView, error) {
 	s, busiest, most := m.snapshot(), &roost.PoolView{}, []float64(nil)
 	for i := range s.Pools {
@@ -182,14 +186,15 @@ func (m *Monitor) Describe(pools []roost.PoolStatus) {
 	}
 }
 
-// Counts are the requests of a pool since the start, by whether they came home.
+// Counts returns a pool's request counts since startup, by whether they came home.
 func (m *Monitor) Counts(pool roost.PoolID) warm.Counts {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.opts.Warm.Counts(pool)
 }
 
-// Keys returns a copy of the followed keys of a pool, each with the number of keys that it stands for.
+// Keys returns a copy of a pool's tracked keys, each with the number of keys that it represents in
+// the sample.
 func (m *Monitor) Keys(pool roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
 	m.mu.Lock()
 	defer m.mu.Unlock()

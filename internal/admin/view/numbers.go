@@ -2,7 +2,8 @@ package view
 
 import "math"
 
-// significant rounds to so many digits. What is no positive number becomes 0.
+// significant rounds x to the given number of significant digits. It returns 0 unless x is positive
+// and finite.
 func significant(x float64, digits int) float64 {
 	if !(x > 1e-12) || math.IsInf(x, 0) {
 		return 0
@@ -21,7 +22,7 @@ func roundRate(x float64) float64 {
 	return math.Round(x)
 }
 
-// shareOf is 0 only if part is, and 1 only if it is the whole.
+// shareOf returns the rounded ratio part/whole. It never rounds to exactly 0 or 1.
 func shareOf(part, whole float64) float64 {
 	if part > 0 && part >= whole {
 		return 1

@@ -12,7 +12,7 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// scene is all that one view is made of. Its methods read counters, and nothing else that changes.
+// scene holds the inputs of one view. The only changing data that its methods read are counters.
 type scene struct {
 	*facts
 	now    time.Time
@@ -89,10 +89,11 @@ func plainReason(text string) string {
 	return strings.Replace(text, "connect: connection", "connection", 1)
 }
 
-// stateOf puts what operators said before health: it is no news when a drained node is stopped.
+// stateOf returns the display state of a node. The admin state takes precedence over health, since
+// a drained node is expected to stop.
 func stateOf(n *roost.NodeStatus) string {
 	switch {
-	case n.Duty == roost.DutyDraining.String(), n.Duty == roost.DutyDown.String() && n.Held == nil: // removed, and not yet idle
+	case n.Duty == roost.DutyDraining.String(), n.Duty == roost.DutyDown.String() && n.Held == nil: // no hold: removed, but not yet idle
 		return api.StateDraining
 	case n.Duty == roost.DutyDown.String():
 		return api.StateDown
@@ -106,7 +107,8 @@ func stateOf(n *roost.NodeStatus) string {
 	return api.StateHealthy
 }
 
-// levelOf does not hold it against a node that it was never checked.
+// levelOf returns the severity level of a pool. Nodes that have never been checked count as
+// healthy.
 func (s *scene) levelOf(p *roost.PoolStatus) string {
 	level, serves := api.LevelInfo, len(p.Nodes) == 0 && s.isAnnounced(p.ID)
 	for i := range p.Nodes {
@@ -125,7 +127,7 @@ func (s *scene) levelOf(p *roost.PoolStatus) string {
 	return level
 }
 
-// isAnnounced reports whether agents have nodes for a pool, which may not have reached it yet.
+// isAnnounced reports whether agents announce nodes for a pool. The pool may not contain them yet.
 func (s *scene) isAnnounced(pool roost.PoolID) bool {
 	return slices.ContainsFunc(s.status.Announced, func(a roost.AnnouncedStatus) bool { return string(a.ID) == string(pool) && len(a.Nodes) > 0 })
 }
@@ -156,7 +158,7 @@ func balancers(s *roost.MembersStatus) (scope string, all []api.ViewBalancer) {
 	switch {
 	case len(all) > 1:
 		return fmt.Sprintf("%s only, 1 of %d balancers", s.Self, len(all)), all
-	case s.Decides == "store" && s.Self == "": // without gossip it is not known who else uses the store
+	case s.Decides == "store" && s.Self == "": // without gossip, other users of the store are unknown
 		scope = "this balancer only"
 	}
 	return scope, []api.ViewBalancer{}

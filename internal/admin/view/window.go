@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// windowTicks is how far rates and shares look back. A tick is a second, unless the process was held up.
+// windowTicks is the length of the window for rates and shares. A tick is one second, unless the
+// process was stalled.
 const windowTicks = 10
 
-// clock knows when the last ticks were.
+// clock records the times of the most recent ticks.
 type clock struct {
 	started time.Time
 	tick    uint32
@@ -28,15 +29,16 @@ func (c *clock) advance(now time.Time) {
 	c.times[c.tick%(windowTicks+1)] = now
 }
 
-// seconds is the length of the windows.
+// seconds returns the current length of the window in seconds.
 func (c *clock) seconds(now time.Time) float64 {
 	return max(now.Sub(c.times[(c.tick+1)%(windowTicks+1)]).Seconds(), 1)
 }
 
-// window remembers what counters were some ticks ago. While they stand still it has no memory beyond itself.
+// window holds the values of counters over the last ticks. It allocates no memory while the
+// counters are unchanged.
 type window[T comparable] struct {
-	start T         // at its beginning
-	later []mark[T] // the changes since
+	start T         // value at the start of the window
+	later []mark[T] // changes since then
 }
 
 type mark[T any] struct {
@@ -44,7 +46,8 @@ type mark[T any] struct {
 	value T
 }
 
-// note is called at each tick. The window then begins length ticks ago.
+// note records the value at a tick and moves the start of the window to length ticks ago. It must
+// be called on every tick.
 func (w *window[T]) note(tick, length uint32, value T) {
 	if len(w.later) > 0 && tick-w.later[0].tick >= length {
 		w.start = w.later[0].value
