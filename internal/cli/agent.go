@@ -19,7 +19,8 @@ import (
 	"roost/internal/discover/agent"
 )
 
-// agentDrain is how long requests of nodes that leave may take: most end within a second or two.
+// agentDrain is the default drain time for an agent's nodes. Most requests finish within a second
+// or two.
 const agentDrain = 10 * time.Second
 
 func agentCommand() *cobra.Command {
@@ -103,13 +104,13 @@ func agentCommand() *cobra.Command {
 			f.Nodes = nil
 		}
 		f.State, f.Admin = "off", "off"
-		cfg, diags := config.FromFlags(f) // nodes and gossip are what serve makes of these flags
+		cfg, diags := config.FromFlags(f) // parse nodes and gossip flags as 'roost serve' does
 		diags = slices.DeleteFunc(diags, func(g config.Diagnostic) bool { return g.Code == config.CodeEmptyPool })
 		if service.Domains != nil {
 			all, found := config.ServiceFromFlags(service)
 			o.Services, diags = all, append(diags, found...)
 		}
-		for _, path := range o.Files { // in a directory, one bad file must not stop the others
+		for _, path := range o.Files { // skip directories, where one bad file must not block the others
 			if info, err := os.Stat(path); err != nil || !info.IsDir() {
 				if _, _, found := config.LoadServices(path); found.Failed() {
 					diags = append(diags, found...)
@@ -126,11 +127,11 @@ func agentCommand() *cobra.Command {
 		}
 		if o.State = cmp.Or(o.State, config.AgentState()); o.State == "off" {
 			o.State = ""
-		} else if abs, err := filepath.Abs(o.State); err == nil && o.State != "" { // the supervisor runs elsewhere
+		} else if abs, err := filepath.Abs(o.State); err == nil && o.State != "" { // the supervisor has another working directory
 			o.State = abs
 		}
 		o.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
-		lighten() // it shares a machine with what it speaks for
+		lighten() // the agent shares its machine with the services
 		if err := agent.Run(cmd.Context(), o); err != nil {
 			return &failure{code: exitFail, err: err}
 		}
@@ -139,7 +140,8 @@ func agentCommand() *cobra.Command {
 	return cmd
 }
 
-// nodesWithPorts reads --nodes beside --ports. An address without a port gets the first by name.
+// nodesWithPorts parses --nodes together with --ports. An address without a port gets the port
+// whose name sorts first.
 func nodesWithPorts(nodesFlag, portsFlag string) (nodes []roost.Node, err error) {
 	ports, err := roost.ParsePorts(portsFlag)
 	if err != nil {

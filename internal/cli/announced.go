@@ -10,7 +10,8 @@ import (
 	"roost"
 )
 
-// showAnnounced returns a table of the services that are served, the nodes that are down, and what was left out. Each may be "".
+// showAnnounced returns up to three sections: a table of the announced services, the nodes that are
+// down, and the rejected announcements. Any section may be empty.
 func showAnnounced(all []roost.AnnouncedStatus) []string {
 	var served, down, leftOut strings.Builder
 	var rows [][]string
@@ -44,7 +45,7 @@ func showAnnounced(all []roost.AnnouncedStatus) []string {
 	return parts
 }
 
-// firstFew keeps a cell of a table short.
+// firstFew joins the first few items, to keep a table cell short.
 func firstFew(all []string) string {
 	const most = 3
 	if len(all) <= most {
@@ -80,7 +81,7 @@ func announcedProblems(s *roost.Status, _ time.Time) (lines []string) {
 	return append(lines, leftOut...)
 }
 
-// unknownPools are those that agents list nodes for, and that are in no balancer's file.
+// unknownPools reports pools that agents announce nodes for, but that no balancer has configured.
 func unknownPools(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Members.Members {
 		for _, pool := range s.Members.Members[i].UnknownPools {

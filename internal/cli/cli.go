@@ -1,4 +1,4 @@
-// Package cli is the command line of Roost.
+// Package cli implements the roost command line.
 package cli
 
 import (

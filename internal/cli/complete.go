@@ -10,12 +10,13 @@ import (
 	"roost/internal/admin/client"
 )
 
-// completeTimeout bounds what a key press may cost.
+// completeTimeout limits how long shell completion may block.
 const completeTimeout = 500 * time.Millisecond
 
-// complete asks the balancer for words. When none answers in time there are none, and nothing is said: a shell is waiting.
+// complete fetches completions from the balancer. On an error or timeout it silently returns none,
+// since a shell is waiting.
 func (o *online) complete(cmd *cobra.Command, words func(context.Context, *client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
-	o.output = "json" // whatever is half typed there
+	o.output = "json" // ignore a partly typed -o value
 	c, err := o.client()
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -45,7 +46,8 @@ func (o *online) completePool(cmd *cobra.Command, args []string, typed string) (
 	return o.completePools(cmd, args, typed)
 }
 
-// completeNodes completes arguments from the given place on with nodes of the pool, or of all pools.
+// completeNodes completes the arguments at positions [from, to) with the nodes of --pool, or of all
+// pools.
 func (o *online) completeNodes(from, to int) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) < from || len(args) >= to {
@@ -68,7 +70,7 @@ func (o *online) completeNodes(from, to int) cobra.CompletionFunc {
 	}
 }
 
-// completePins completes the only argument of a command with keys that were placed by hand.
+// completePins completes the only argument of a command with pinned keys.
 func (o *online) completePins(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -81,7 +83,7 @@ func (o *online) completePins(cmd *cobra.Command, args []string, _ string) ([]st
 		pins, err := c.Pins(ctx, pool)
 		var words []string
 		for i := range pins {
-			if pins[i].Key == clean(pins[i].Key) { // else it would be several words, or none that can be typed
+			if pins[i].Key == clean(pins[i].Key) { // skip keys that would split into words or cannot be typed
 				words = append(words, pins[i].Key)
 			}
 		}
@@ -89,7 +91,7 @@ func (o *online) completePins(cmd *cobra.Command, args []string, _ string) ([]st
 	})
 }
 
-// completeSilent completes the only argument of a command with members that are not heard.
+// completeSilent completes the only argument of a command with unreachable members.
 func (o *online) completeSilent(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -108,7 +110,7 @@ func (o *online) completeSilent(cmd *cobra.Command, args []string, _ string) ([]
 	})
 }
 
-// completeKeys completes the only argument of a command with fingerprints of keys.
+// completeKeys completes the only argument of a command with fingerprints of gossip keys.
 func (o *online) completeKeys(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp

@@ -32,7 +32,7 @@ func demoCommand() *cobra.Command {
 		if o.For < 0 {
 			return usage("--for: %v is not a time; write for example 20s", o.For)
 		}
-		if !(o.Rate > 0 && o.Rate <= demo.MaxRate) { // so that NaN is none either
+		if !(o.Rate > 0 && o.Rate <= demo.MaxRate) { // negated to reject NaN
 			return usage("--rate: %v is not above 0 and at most %d calls per second", o.Rate, demo.MaxRate)
 		}
 		o.Out = cmd.OutOrStdout()
@@ -44,7 +44,7 @@ func demoCommand() *cobra.Command {
 	return cmd
 }
 
-// balance is the balancer that the demo shows: the real one, as flags alone would start it.
+// balance runs a real balancer for the demo, configured as if by flags.
 func balance(ctx context.Context, nodes []demo.Node, listening func(addr string)) error {
 	f := config.Flags{Listen: []string{"127.0.0.1:0"}, State: "off", Admin: "off"}
 	for _, n := range nodes {

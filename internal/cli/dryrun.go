@@ -13,7 +13,7 @@ import (
 	"roost/internal/admin/client"
 )
 
-// changing is inPool for a command that makes one change. It adds --dry-run.
+// changing is like inPool, for a command that makes one change. It adds the --dry-run flag.
 func (o *online) changing(cmd *cobra.Command, f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
 	dry := cmd.Flags().Bool("dry-run", false, "only show which keys would move")
 	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {

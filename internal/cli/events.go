@@ -37,17 +37,17 @@ func eventsCommand() *cobra.Command {
 			return showEvent(cmd.OutOrStdout(), &e)
 		})
 		if follow && errors.Is(err, context.Canceled) {
-			return nil // the way to end it
+			return nil // Ctrl-C is the normal way to stop
 		}
 		return err
 	})
 	return cmd
 }
 
-// showEvent writes an event as the log does.
+// showEvent writes an event in the format of the log.
 func showEvent(w io.Writer, e *api.Event) error {
 	message := e.Message
-	if verdict, ok := strings.CutPrefix(message, "node is "); ok { // older balancers say it in older words
+	if verdict, ok := strings.CutPrefix(message, "node is "); ok { // older balancers use the old health names
 		message = "node is " + roost.HealthOf(verdict)
 	}
 	_, err := fmt.Fprintf(w, "%s %-5s %s%s\n", e.Time.UTC().Format("2006-01-02T15:04:05.000Z"), strings.ToUpper(clean(e.Level)), clean(message), attrs(e.Attrs))
@@ -57,7 +57,8 @@ func showEvent(w io.Writer, e *api.Event) error {
 	return nil
 }
 
-// attrs writes the members of an object as key=value, in their order; what is no object, as it is.
+// attrs formats the members of a JSON object as key=value, in order. It returns "" for anything
+// else.
 func attrs(object json.RawMessage) string {
 	d := json.NewDecoder(bytes.NewReader(object))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {

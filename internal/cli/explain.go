@@ -35,7 +35,7 @@ func explainCommand() *cobra.Command {
 	o.register(cmd.Flags())
 	s.register(cmd.Flags())
 	for _, name := range []string{"state", "store", "engine", "loops", "admin", "admin-socket", "access-log", "log-level", "log-format", "tls-cert", "tls-key"} {
-		cmd.Flags().MarkHidden(name) // they are taken, as part of a command line of serve, and explain nothing
+		cmd.Flags().MarkHidden(name) // accepted so that serve's arguments can be reused, but irrelevant here
 	}
 	cmd.Flags().StringArrayVarP(&q.Fields, "header", "H", nil, "header field of the request, 'Name: value'; repeatable")
 	cmd.Flags().StringArrayVar(&q.Given, "given", nil, "part of the key that is not in the URL, e.g. mqtt:username=acme/7 or cert:o=Acme; repeatable")
@@ -72,7 +72,7 @@ func explainCommand() *cobra.Command {
 	return cmd
 }
 
-// configured tells whether flags were given that make a configuration.
+// configured reports whether any configuration flag was given.
 func configured(fs *pflag.FlagSet) (given bool) {
 	mine := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(source).register(mine)
@@ -80,7 +80,7 @@ func configured(fs *pflag.FlagSet) (given bool) {
 	return given
 }
 
-// explainFile explains by the snapshot with which a balancer would start.
+// explainFile explains a request using the snapshot that a balancer would start with.
 func explainFile(cmd *cobra.Command, s *source, q api.Request) (*api.Explanation, error) {
 	cfg, err := s.load(cmd.Flags(), cmd.ErrOrStderr())
 	if err != nil {
@@ -98,12 +98,12 @@ func explainFile(cmd *cobra.Command, s *source, q api.Request) (*api.Explanation
 	return a, nil
 }
 
-// explainLive lets the running balancer explain.
+// explainLive requests an explanation from the running balancer.
 func explainLive(ctx context.Context, c *client.Client, q api.Request) (*api.Explanation, error) {
 	a, err := c.Explain(ctx, q)
 	var p *client.Problem
 	if errors.As(err, &p) && p.Problem.Code == roost.CodeBadChange {
-		return nil, usage("%w", err) // as it would be by a file
+		return nil, usage("%w", err) // same exit code as in explainFile
 	}
 	return a, failed(err)
 }

@@ -11,7 +11,7 @@ import (
 	"roost/internal/config"
 )
 
-// several is a flag that is a list. Package config takes apart what each of its texts has.
+// several is a repeatable flag. Package config splits each of its values further.
 type several []string
 
 func (s *several) String() string { return strings.Join(*s, ",") }
@@ -23,13 +23,14 @@ func (s *several) Set(text string) error {
 	return nil
 }
 
-// single is a flag that has one value. Scripts put theirs behind a default, so that the last one counts; a key or a health check
-// that is dropped by mistake should not go without a word.
+// single wraps a flag that takes one value. If the flag is repeated, the last value wins, so that
+// scripts can override defaults. A warning is printed, so that a key or health check is not dropped
+// silently.
 type single struct {
 	pflag.Value
 	given  *string
 	repeat func()
-	path   bool // of a file
+	path   bool // the value is a file path
 }
 
 func (s *single) Set(text string) error {
@@ -39,7 +40,7 @@ func (s *single) Set(text string) error {
 	}
 	s.given = &text
 	plain, err := config.FlagText(s.Type(), text)
-	if s.path { // of --flag=~/file no shell makes the home directory
+	if s.path { // shells do not expand the ~ in --flag=~/file
 		plain, err = config.ExpandHome(text)
 	}
 	if err != nil {
@@ -48,7 +49,8 @@ func (s *single) Set(text string) error {
 	return s.Value.Set(plain)
 }
 
-// readFlags has all commands below root read flags as settings are read, and say when one that is no list is given twice.
+// readFlags makes all commands under root parse flag values like configuration settings, and warn
+// if a single-valued flag is repeated.
 func readFlags(root *cobra.Command) {
 	var visit func(*cobra.Command)
 	watch := func(f *pflag.Flag) {
@@ -59,9 +61,9 @@ func readFlags(root *cobra.Command) {
 		}
 		if !isList {
 			if f.DefValue == "0s" {
-				f.DefValue = "" // pflag leaves it out of helps only where it knows the type
+				f.DefValue = "" // pflag hides zero defaults only for types that it knows
 			}
-			// The paths of a configuration are read with it.
+			// Paths within a configuration are expanded by package config.
 			path := slices.Contains([]string{"config", "socket", "token-file", "ca"}, f.Name)
 			f.Value = &single{Value: f.Value, path: path, repeat: func() {
 				fmt.Fprintf(root.ErrOrStderr(), "roost: warning: --%s is given more than once; the last one counts\n", f.Name)
@@ -78,7 +80,7 @@ func readFlags(root *cobra.Command) {
 	visit(root)
 }
 
-// misplaced explains an error about what stands behind the flags of a command that takes nothing there.
+// misplaced improves the error for a positional argument to a command that takes none.
 func misplaced(cmd *cobra.Command, err error) error {
 	if cmd == nil || cmd.HasSubCommands() || cmd.Flags().NArg() == 0 || !strings.HasPrefix(err.Error(), "unknown command") {
 		return err

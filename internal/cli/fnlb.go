@@ -13,7 +13,7 @@ import (
 	"roost/internal/compat/fnlb"
 )
 
-// calledAs is the command that the program's own name stands for: fnlb or scrimplb.
+// calledAs prepends the command fnlb or scrimplb to args if the binary has that name.
 func calledAs(name string, args []string) []string {
 	name = strings.TrimSuffix(filepath.Base(name), ".exe")
 	if (name == "fnlb" || name == "scrimplb") && (len(args) == 0 || args[0] != name) {
@@ -28,7 +28,7 @@ func fnlbCommand() *cobra.Command {
 		Short: "Balance fn servers, with fnlb's flags and API",
 		Long: "Fnlb replaces fnproject's load balancer, with the same flags, /1/lb/nodes, /1/lb/stats, /1/lb/dash and table of nodes.\n" +
 			"The binary does the same when it is named fnlb.",
-		DisableFlagParsing: true, // they are Go's, with one dash
+		DisableFlagParsing: true, // parsed by package flag, with single dashes
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := fnlb.Parse(args, os.Getenv, cmd.OutOrStdout())
 			if errors.Is(err, flag.ErrHelp) {

@@ -24,7 +24,7 @@ func keygenCommand() *cobra.Command {
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			key := make([]byte, 32)
-			rand.Read(key) // never fails: crypto/rand ends the process instead
+			rand.Read(key) // never fails: crypto/rand crashes the process instead
 			if _, err := fmt.Fprintln(cmd.OutOrStdout(), base64.StdEncoding.EncodeToString(key)); err != nil {
 				return fmt.Errorf("write: %w", err)
 			}
@@ -109,7 +109,7 @@ func changeKey(o *online, verb, short, long string, change func(string) api.KeyC
 	return cmd
 }
 
-// showKeyring prints the keys as they are now, unless err says why nobody knows.
+// showKeyring prints the current keyring, unless err is not nil.
 func (o *online) showKeyring(cmd *cobra.Command, k *api.Keyring, err error) error {
 	if err != nil {
 		return alone(err)

@@ -58,7 +58,7 @@ func (o *online) listPins(cmd *cobra.Command, c *client.Client, pool roost.PoolI
 	return table(cmd.OutOrStdout(), []string{"KEY", "FROM", "HOMES"}, rows)
 }
 
-// placed says where a pin places its key.
+// placed describes the placement that a pin specifies.
 func placed(p *api.Pin) string {
 	if len(p.Nodes) == 0 {
 		return human.Count(int(p.Homes), "home")
@@ -120,7 +120,8 @@ func where(o *online) *cobra.Command {
 	return cmd
 }
 
-// keyAnd demands a key, and as many arguments behind it.
+// keyAnd requires a key followed by least to most further arguments. A negative most means no
+// limit.
 func keyAnd(least, most int) cobra.PositionalArgs {
 	if most >= 0 {
 		most++
@@ -137,7 +138,7 @@ func keyAnd(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// maxPinHomes is what an api.Pin can ask for.
+// maxPinHomes is the maximum of api.Pin.Homes.
 const maxPinHomes = 255
 
 func pin(o *online) *cobra.Command {

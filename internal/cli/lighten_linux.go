@@ -10,19 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lighten gives back what only starting needed. All packages of this program start, whatever runs of it, and most of its file counts
-// as memory of this process from then on: 15 MB, where an agent needs a third. What is needed again is mapped again, from the page
-// cache (madvise(2), MADV_DONTNEED). Garbage is collected before there are 4 MB of it, which an idle agent has after some minutes.
+// lighten releases memory that was needed only at startup. Every package of the binary is
+// initialized, whichever command runs, which leaves most of the executable resident: 15 MB, of
+// which an agent needs a third. Pages that are needed again are faulted back in from the page cache
+// (madvise(2), MADV_DONTNEED). lighten also makes the GC run before the heap reaches 4 MB, as an
+// idle agent's does after a few minutes.
 func lighten() {
-	runtime.GOMAXPROCS(1) // it has little to do, and to wake a second thread for it costs more
+	runtime.GOMAXPROCS(1) // there is little work, and waking a second thread costs more
 	debug.SetGCPercent(25)
 	debug.FreeOSMemory()
 	maps, err := os.ReadFile("/proc/self/smaps") // proc(5)
 	self, err2 := os.Readlink("/proc/self/exe")
 	if err != nil || err2 != nil {
-		return // then it stays as it is
+		return // best effort
 	}
-	var from, to uintptr // the mapping that lines speak of; 0 to 0 if it is not one of the file, to read or run only
+	var from, to uintptr // the current mapping; both 0 unless it is a read-only part of the executable
 	for line := range strings.Lines(string(maps)) {
 		var a, b uintptr
 		var perms string
@@ -31,7 +33,7 @@ func lighten() {
 				from, to = 0, 0
 			}
 		}
-		changed := 0 // by the dynamic linker: that is nowhere else
+		changed := 0 // pages modified by the dynamic linker cannot be reloaded
 		if n, _ := fmt.Sscanf(line, "Anonymous: %d kB", &changed); n == 1 && changed == 0 && to > 0 {
 			unix.Syscall(unix.SYS_MADVISE, from, to-from, unix.MADV_DONTNEED)
 		}

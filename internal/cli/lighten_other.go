@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 )
 
-// lighten gives back what only starting needed, and has garbage collected early.
+// lighten releases memory that was needed only at startup, and makes the GC run earlier.
 func lighten() {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(25)

@@ -82,7 +82,7 @@ func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
 	return table(w, []string{"MEMBER", "ADDRESS", "STATE", "FOR", "TABLE VERSION", "CONFIG", "ROOST"}, rows)
 }
 
-// memberState is what a member is, in a few words.
+// memberState describes a member's reachability and roles in a few words.
 func memberState(s *roost.MembersStatus, m *roost.MemberStatus) string {
 	words := []string{"silent"}
 	if m.Heard {
@@ -100,7 +100,7 @@ func memberState(s *roost.MembersStatus, m *roost.MemberStatus) string {
 	return strings.Join(words, ", ")
 }
 
-// joinCommand is the short form of 'members join'.
+// joinCommand returns the shorthand for 'members join'.
 func joinCommand() *cobra.Command {
 	var o online
 	cmd := joinMembers(&o)
@@ -198,7 +198,7 @@ func leaveCommand() *cobra.Command {
 	return cmd
 }
 
-// alone says how a balancer that has no others gets some.
+// alone replaces the error of a standalone balancer with a hint on how to form a cluster.
 func alone(err error) error {
 	if p := (*client.Problem)(nil); errors.As(err, &p) && p.Problem.Code == api.CodeNotOffered {
 		return errors.New("this balancer is alone, and listens to no others: start it with --join or --gossip, or give its configuration a gossip block")

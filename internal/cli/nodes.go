@@ -79,8 +79,8 @@ func poolNodes(ps []roost.PoolStatus) []api.PoolNode {
 	return nodes
 }
 
-// showNodes leaves out what says nothing: the pool when it is one, addresses when nodes have no other names, and ports
-// and public hosts when no node has any.
+// showNodes prints a table of nodes. It omits columns that add nothing: the pool if there is only
+// one, addresses if nodes have no separate names, and ports and public hosts if no node has any.
 func showNodes(w io.Writer, nodes []api.PoolNode) error {
 	var pools, named, ports, public bool
 	for i := range nodes {
@@ -114,7 +114,7 @@ func showNodes(w io.Writer, nodes []api.PoolNode) error {
 	return table(w, add(head, "POOL", "ADDRESS", "PUBLIC", "PORTS"), rows)
 }
 
-// portsOf is a node's named ports, as --ports takes them.
+// portsOf formats a node's named ports in the syntax of --ports.
 func portsOf(n *roost.NodeStatus) string {
 	names := slices.Sorted(maps.Keys(n.Ports))
 	for i, name := range names {
@@ -124,7 +124,7 @@ func portsOf(n *roost.NodeStatus) string {
 	return strings.Join(names, ",")
 }
 
-// weighed is a node's weight, and what its source says where a command set another.
+// weighed formats a node's weight, followed by its node source's weight if a command overrode it.
 func weighed(n *roost.NodeStatus) string {
 	if n.ListedWeight == 0 {
 		return weight(n.Weight)
@@ -132,7 +132,8 @@ func weighed(n *roost.NodeStatus) string {
 	return fmt.Sprintf("%s (%s: %s)", weight(n.Weight), lister(n), weight(n.ListedWeight))
 }
 
-// lister is the source whose word ListedWeight is: the strongest beside commands.
+// lister returns the node source that ListedWeight comes from: the highest-priority source other
+// than the API.
 func lister(n *roost.NodeStatus) string {
 	for _, s := range n.Sources {
 		if s != "api" {
@@ -142,7 +143,7 @@ func lister(n *roost.NodeStatus) string {
 	return "api"
 }
 
-// state is health and admin state in a word or two.
+// state formats a node's health and admin state.
 func state(n *roost.NodeStatus) string {
 	if n.Duty == roost.Up.String() {
 		return roost.HealthOf(n.Verdict)
@@ -187,7 +188,7 @@ func addNode(o *online) *cobra.Command {
 		}
 		done, err := c.AddNode(cmd.Context(), pool, wire)
 		if p, ok := errors.AsType[*client.Problem](err); ok && p.Problem.Code == roost.CodeBadChange {
-			if _, noPort := config.Node(args[0]); noPort != nil { // only the balancer knows whether the pool has ports
+			if _, noPort := config.Node(args[0]); noPort != nil { // only the balancer can check whether the pool has named ports
 				return usage("%w", err)
 			}
 		}
@@ -217,7 +218,7 @@ func removeNode(o *online) *cobra.Command {
 	return cmd
 }
 
-// hold makes the commands drain and down, which differ in what becomes of what is open.
+// hold returns the drain or the down command, which differ in how they treat open connections.
 func hold(o *online, verb string) *cobra.Command {
 	var h api.Hold
 	var deadline time.Duration
@@ -310,19 +311,19 @@ func weigh(o *online) *cobra.Command {
 	return cmd
 }
 
-// readWeight reads a weight, or nil for the default.
+// readWeight parses a weight. It returns nil for "default".
 func readWeight(text string) (*float64, error) {
 	if text == "default" {
 		return nil, nil
 	}
 	w, err := strconv.ParseFloat(text, 64)
-	if err != nil || !(w >= 1.0/roost.WeightOne && w <= roost.MaxWeight/roost.WeightOne) { // so that NaN is none either
+	if err != nil || !(w >= 1.0/roost.WeightOne && w <= roost.MaxWeight/roost.WeightOne) { // negated to reject NaN
 		return nil, usage("%q is not a weight, which is a number from 0.001 to 1000, or default", text)
 	}
 	return &w, nil
 }
 
-// changed prints what a change did, unless err says why it was not made.
+// changed prints the result of a change, unless err is not nil.
 func (o *online) changed(cmd *cobra.Command, done *api.Changed, err error, format string, args ...any) error {
 	if err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 	"roost/internal/admin/client"
 )
 
-// online is how a command finds a running balancer, and in which form it prints what that says.
+// online holds the flags that locate a running balancer and select the output format.
 type online struct {
 	socket, url, token, ca string
 	output                 string
@@ -33,13 +33,14 @@ func (o *online) register(fs *pflag.FlagSet) {
 	fs.StringVarP(&o.output, "output", "o", "table", "table or json")
 }
 
-// registerPool adds the flag of commands that mean one pool.
+// registerPool adds the --pool flag, for commands that act on one pool.
 func (o *online) registerPool(cmd *cobra.Command, fs *pflag.FlagSet) {
 	fs.StringVar(&o.pool, "pool", "", "name of the pool; needed only when there are several")
 	cmd.RegisterFlagCompletionFunc("pool", o.completePools)
 }
 
-// client is the balancer that flags or environment name; a flag wins over every variable.
+// client returns a client for the balancer specified by flags or the environment. Flags take
+// precedence.
 func (o *online) client() (*client.Client, error) {
 	if o.output != "table" && o.output != "json" {
 		return nil, usage("-o: %q is not known; write table or json", o.output)
@@ -65,10 +66,10 @@ func (o *online) client() (*client.Client, error) {
 	return cl, nil
 }
 
-// named tells whether flags say which balancer to ask.
+// named reports whether a flag specifies the balancer.
 func (o *online) named() bool { return o.socket != "" || o.url != "" }
 
-// sockets are the places where serve puts its socket when nobody says where.
+// sockets returns the default paths of the admin socket of 'roost serve'.
 func sockets() []string {
 	var dirs []string
 	if os.Geteuid() != 0 {
@@ -85,10 +86,10 @@ func sockets() []string {
 	return dirs
 }
 
-// usualRunSocket is where 'roost run' puts its socket, beside that of serve.
+// usualRunSocket returns the default socket path of 'roost run', next to that of 'roost serve'.
 func usualRunSocket() string { return filepath.Join(filepath.Dir(sockets()[0]), "run.sock") }
 
-// run makes a command's RunE of what it does with the balancer.
+// run adapts a function that needs a client to a command's RunE.
 func (o *online) run(f func(*cobra.Command, *client.Client, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		c, err := o.client()
@@ -99,8 +100,8 @@ func (o *online) run(f func(*cobra.Command, *client.Client, []string) error) fun
 	}
 }
 
-// inPool makes a command's RunE of what it does in one pool: the one that --pool names, or the only one there is. What can
-// be refused without asking anybody, a command refuses before, in Args and PreRunE.
+// inPool is like run, for a command that acts on one pool: the pool named by --pool, or the only
+// pool. Checks that need no balancer belong in Args and PreRunE, which run first.
 func (o *online) inPool(f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
 	return o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		pool, err := o.one(cmd.Context(), c, o.pool)
@@ -111,7 +112,7 @@ func (o *online) inPool(f func(*cobra.Command, *client.Client, roost.PoolID, []s
 	})
 }
 
-// failed gives an error of a balancer, or of asking it, its exit code and what to do about it.
+// failed adds an exit code and advice to an API or connection error.
 func failed(err error) error {
 	var f *failure
 	var p *client.Problem
@@ -128,7 +129,7 @@ func failed(err error) error {
 	return &failure{exitFail, err}
 }
 
-// one is the pool that a command means: the one it names, or the only one there is.
+// one returns the named pool, or the only pool if name is empty.
 func (o *online) one(ctx context.Context, c *client.Client, name string) (roost.PoolID, error) {
 	if name != "" {
 		return roost.PoolID(name), nil
@@ -159,7 +160,8 @@ func pools(ctx context.Context, c *client.Client) ([]string, error) {
 	return ids, nil
 }
 
-// arguments demands as many arguments as a command's usage line says.
+// arguments requires least to most arguments, and otherwise reports the command's usage line. A
+// negative most means no limit.
 func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least || most >= 0 && len(args) > most {
@@ -169,12 +171,12 @@ func arguments(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// verbs refuses what is none of a noun's verbs.
+// verbs rejects arguments that are not subcommands.
 func verbs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	cmd.SuggestionsMinimumDistance = 2 // as cobra has it for the first word
+	cmd.SuggestionsMinimumDistance = 2 // cobra's default for top-level commands
 	near := cmd.SuggestionsFor(args[0])
 	if len(near) == 0 {
 		return usage("unknown command %q for '%s'; see '%s --help'", args[0], cmd.CommandPath(), cmd.CommandPath())

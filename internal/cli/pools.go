@@ -102,7 +102,7 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 	return showNodes(w, poolNodes([]roost.PoolStatus{*p}))
 }
 
-// cameHomeOf rounds down, so that 100 % means all.
+// cameHomeOf formats the share of requests that came home. It rounds down, so that 100 % means all.
 func cameHomeOf(p *roost.PoolStatus) string {
 	if p.CameHome == nil {
 		return ""
@@ -114,7 +114,8 @@ func cameHomeOf(p *roost.PoolStatus) string {
 	return text
 }
 
-// homesOf is how many homes a pool's keys have, and what the configuration says where a command set another number.
+// homesOf formats a pool's number of homes per key, followed by the configured number if a command
+// overrode it.
 func homesOf(p *roost.PoolStatus) string {
 	if p.ListedHomes == 0 {
 		return strconv.Itoa(p.Homes)
@@ -122,7 +123,7 @@ func homesOf(p *roost.PoolStatus) string {
 	return fmt.Sprintf("%d (configured: %d)", p.Homes, p.ListedHomes)
 }
 
-// first is the first of the arguments, or "".
+// first returns the first argument, or "" if there is none.
 func first(args []string) string {
 	if len(args) == 0 {
 		return ""
@@ -162,7 +163,7 @@ func homes(o *online) *cobra.Command {
 	return cmd
 }
 
-// readHomes reads a number of homes.
+// readHomes parses a number of homes.
 func readHomes(text string, most int) (*uint8, error) {
 	n, err := strconv.ParseUint(text, 10, 8)
 	if err != nil || n < 1 || n > uint64(most) {

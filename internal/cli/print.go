@@ -16,9 +16,9 @@ import (
 	"roost"
 )
 
-const maxCell = 48 // of a column before the last: an IPv6 address with its port
+const maxCell = 48 // maximum width of all columns but the last; fits an IPv6 address with port
 
-// columns is the width of a terminal. Other programs, which read a pipe or a file, get whole lines.
+// columns returns the width of the terminal w. For pipes and files the width is unlimited.
 func columns(w io.Writer) int {
 	if f, ok := w.(*os.File); ok {
 		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && size.Col > 0 {
@@ -28,7 +28,8 @@ func columns(w io.Writer) int {
 	return math.MaxInt
 }
 
-// table writes rows in aligned columns below their head, and cuts what is too long; as JSON it is whole.
+// table writes head and rows in aligned columns. It truncates long text, which the JSON output has
+// in full.
 func table(w io.Writer, head []string, rows [][]string) error {
 	width := columns(w)
 	var b strings.Builder
@@ -56,7 +57,7 @@ func table(w io.Writer, head []string, rows [][]string) error {
 	return nil
 }
 
-// clip cuts s to n characters.
+// clip truncates s to n characters.
 func clip(s string, n int) string {
 	if r := []rune(s); len(r) > n {
 		return string(r[:n-1]) + "…"
@@ -64,7 +65,7 @@ func clip(s string, n int) string {
 	return s
 }
 
-// clean replaces what a terminal would obey: what is shown may be anybody's.
+// clean replaces control and other unprintable characters, since the text may be untrusted.
 func clean(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -77,7 +78,7 @@ func clean(s string) string {
 	}, s)
 }
 
-// asJSON writes one of the API's types for programs.
+// asJSON writes an API value as indented JSON.
 func asJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
@@ -88,10 +89,11 @@ func asJSON(w io.Writer, v any) error {
 	return nil
 }
 
-// weight is a weight without needless digits.
+// weight formats a weight without trailing zeros.
 func weight(w float64) string { return strconv.FormatFloat(w, 'f', -1, 64) }
 
-// tableVersion puts the one version that texts show into format; JSON calls it epoch. Before the first table there is none.
+// tableVersion formats the table version, called epoch in JSON, using format. It returns "" before
+// the first table exists.
 func tableVersion(format, epoch string) string {
 	if epoch == "" || epoch == (roost.Epoch{}).String() {
 		return ""

@@ -13,13 +13,13 @@ import (
 // Exit codes, the same for every command.
 const (
 	exitOK     = 0
-	exitFail   = 1 // it was understood and did not succeed
-	exitUsage  = 2 // it was not understood, or cannot be read
-	exitWait   = 3 // it was accepted, but --wait ended before it was done
-	exitNobody = 4 // no balancer answers
+	exitFail   = 1 // the command was valid but failed
+	exitUsage  = 2 // wrong usage or unreadable input
+	exitWait   = 3 // accepted, but --wait timed out or was interrupted
+	exitNobody = 4 // no balancer responded
 )
 
-// failure ends a command with a code of its own. Its text was already shown when err is nil.
+// failure is an error with an exit code. If err is nil, the message has already been printed.
 type failure struct {
 	code int
 	err  error
@@ -38,7 +38,7 @@ func usage(format string, args ...any) error {
 	return &failure{code: exitUsage, err: fmt.Errorf(format, args...)}
 }
 
-// program is the whole command line.
+// program returns the root command.
 func program() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "roost",
@@ -78,13 +78,13 @@ func program() *cobra.Command {
 	return root
 }
 
-// run is everything but signals and exit.
+// run executes the command line and returns the exit code. Signals are handled by the caller.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := program()
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.InitDefaultCompletionCmd() // cobra's own takes any shell for help
+	root.InitDefaultCompletionCmd() // by default, cobra answers an unknown shell with help, not an error
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
 		c.Args, c.RunE = verbs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	}
@@ -93,7 +93,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitOK
 	}
 	var f *failure
-	if !errors.As(err, &f) { // cobra's own errors are all about how the command was called
+	if !errors.As(err, &f) { // cobra's own errors are all usage errors
 		f = &failure{code: exitUsage, err: fmt.Errorf("%w; see 'roost --help'", misplaced(cmd, err))}
 	}
 	if text := f.Error(); text != "" {
@@ -105,7 +105,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 // releaseVersion is set by the linker in a release.
 var releaseVersion string
 
-// version is what the build knows of itself.
+// version returns the version of this binary.
 func version() string {
 	if releaseVersion != "" {
 		return releaseVersion

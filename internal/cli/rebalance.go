@@ -80,7 +80,7 @@ func askRebalance(o *online, w *waiting, done string) func(*cobra.Command, []str
 	})
 }
 
-// poolMoves are those of one pool, or without a name those of all that have moves.
+// poolMoves returns the move status of one pool or, if pool is empty, of all pools with moves.
 func poolMoves(ctx context.Context, c *client.Client, pool roost.PoolID) ([]api.PoolMoves, error) {
 	if pool != "" {
 		m, err := c.Moves(ctx, pool)

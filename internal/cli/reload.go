@@ -45,7 +45,7 @@ func configCommand() *cobra.Command {
 	return cmd
 }
 
-// showConfig also tells what of it is beaten by commands.
+// showConfig prints the configuration, and lists the settings that commands have overridden.
 func showConfig(w io.Writer, conf *api.Config, beat []beaten) error {
 	var b strings.Builder
 	from := "from flags"
@@ -109,7 +109,7 @@ func reloadCommand() *cobra.Command {
 	return cmd
 }
 
-// showReload writes changes to out, and what is wrong to notes.
+// showReload writes the changes to out, and errors and warnings to notes.
 func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 	if err := diagnostics(r.Errors, r.Warnings).Text(notes); err != nil || !r.OK {
 		return err
@@ -130,7 +130,8 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 	return err
 }
 
-// diagnostics are mistakes as 'roost check' has them. Their lines are in the balancer's files, not here.
+// diagnostics converts mistakes to the form that 'roost check' prints. It includes no source lines,
+// because the files are on the balancer's machine.
 func diagnostics(errs, warnings []roost.Mistake) config.Diagnostics {
 	var ds config.Diagnostics
 	for i, ms := range [][]roost.Mistake{errs, warnings} {

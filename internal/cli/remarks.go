@@ -9,23 +9,25 @@ import (
 	"roost/internal/format/human"
 )
 
-// heldFor is how long a node may be held without a remark: longer than it takes to change what runs there.
+// heldFor is how long a node may be drained or down before status remarks on it. It is longer than
+// a typical deployment.
 const heldFor = 10 * time.Minute
 
-// drainsFor is how long a drain may take without one, when nobody gave it a deadline.
+// drainsFor is how long a drain without a deadline may take before status remarks on it.
 const drainsFor = 24 * time.Hour
 
-// remarks says what is not wrong, and may be forgotten: what was done by hand and holds on, and what waits.
+// remarks lists conditions that are not problems but are easy to forget, such as manual changes
+// still in effect and pending settings.
 func remarks(s *roost.Status, now time.Time) []string {
 	return all([]check{dearServices, forgottenHolds, oneNodeLeft, movesUnderWay, beatenSettings, waitingSettings, fleetingChanges, versions}, s, now)
 }
 
-// dearServices are those whose connections cost more than they need to.
+// dearServices reports local services whose connections are relayed, which adds overhead.
 func dearServices(s *roost.Status, _ time.Time) []string {
 	return relayedServices(s.Services, "service ")
 }
 
-// inPool is the flag that a command needs to find a pool.
+// inPool returns the --pool flag for a suggested command, or "" if there is only one pool.
 func inPool(s *roost.Status, pool roost.PoolID) string {
 	if len(s.Pools) < 2 {
 		return ""
@@ -33,7 +35,7 @@ func inPool(s *roost.Status, pool roost.PoolID) string {
 	return " --pool " + string(pool)
 }
 
-// forgottenHolds are nodes that are kept out though nothing is open there any more.
+// forgottenHolds reports nodes that have been down, drained or draining for a long time.
 func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
@@ -61,7 +63,7 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 	return lines
 }
 
-// oneNodeLeft are pools in which the next failure is the last.
+// oneNodeLeft reports pools in which only one of several nodes takes traffic.
 func oneNodeLeft(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
@@ -78,7 +80,8 @@ func oneNodeLeft(s *roost.Status, _ time.Time) (lines []string) {
 	return lines
 }
 
-// beaten is a setting of the configuration, or of another source, that a command beats.
+// beaten describes a setting from the configuration or a node source that a command has overridden,
+// and how to undo that.
 type beaten struct{ what, lift string }
 
 func findBeaten(s *roost.Status) (found []beaten) {
@@ -92,7 +95,7 @@ func findBeaten(s *roost.Status) (found []beaten) {
 		for j := range p.Nodes {
 			if n := &p.Nodes[j]; n.ListedWeight > 0 {
 				back := "default"
-				if slices.Contains(n.Sources, "api") && lister(n) != "api" { // the default is that of the command by which it was added
+				if slices.Contains(n.Sources, "api") && lister(n) != "api" { // "default" would restore the weight given to 'nodes add'
 					back = weight(n.ListedWeight)
 				}
 				found = append(found, beaten{line("node %s in pool %s: a command set weight %s, overriding %s (%s)", n.ID, p.ID, weight(n.Weight), weight(n.ListedWeight),
@@ -113,7 +116,8 @@ func beatenSettings(s *roost.Status, _ time.Time) (lines []string) {
 	return lines
 }
 
-// waitingSettings are what the last reload warned of: also what takes effect with the next start.
+// waitingSettings reports the warnings of the last reload, including settings that take effect only
+// after a restart.
 func waitingSettings(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Reload.Warnings {
 		w := &s.Reload.Warnings[i]
@@ -126,7 +130,7 @@ func waitingSettings(s *roost.Status, _ time.Time) (lines []string) {
 	return lines
 }
 
-// fleetingChanges are those that a restart undoes.
+// fleetingChanges reports changes that would be lost at a restart.
 func fleetingChanges(s *roost.Status, _ time.Time) []string {
 	if s.Store.Kind != "memory" || s.Revision == 0 || len(s.Members.Members) > 1 {
 		return nil
@@ -134,7 +138,7 @@ func fleetingChanges(s *roost.Status, _ time.Time) []string {
 	return []string{"changes made by commands will be lost at a restart: no store is configured"}
 }
 
-// versions are told while they differ: an upgrade that somebody did not finish.
+// versions reports a member that runs a different version, which suggests an unfinished upgrade.
 func versions(s *roost.Status, _ time.Time) []string {
 	for i := range s.Members.Members {
 		if m := &s.Members.Members[i]; m.Heard && m.Version != "" && m.Version != s.Version && s.Version != "" {

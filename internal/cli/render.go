@@ -37,7 +37,8 @@ func renderCommand() *cobra.Command {
 	return cmd
 }
 
-// renderText writes a program's file, by its entry of render if there is one.
+// renderText renders the configuration file for another program, using its entry under render if
+// there is one.
 func renderText(name string, cfg *roost.Config) (*render.Output, error) {
 	switch i := slices.IndexFunc(cfg.Render, func(r roost.Render) bool { return strings.EqualFold(r.Name, name) }); {
 	case i >= 0:
@@ -105,7 +106,8 @@ func renderFor(name, program, what string) *cobra.Command {
 	return cmd
 }
 
-// inForce is the configuration of a running balancer, with the nodes that commands, agents and sources brought.
+// inForce returns the configuration of a running balancer, including nodes added by commands,
+// agents and node sources.
 func inForce(ctx context.Context, c *client.Client) (*roost.Config, config.Diagnostics, error) {
 	answer, err := c.Config(ctx)
 	if err != nil {
@@ -122,7 +124,7 @@ func inForce(ctx context.Context, c *client.Client) (*roost.Config, config.Diagn
 	return render.WithNodes(cfg, pools), diags, nil
 }
 
-// renderProblems tells the files that other programs do not serve by.
+// renderProblems reports rendered files that are not in effect in their programs.
 func renderProblems(s *roost.Status, _ time.Time) (lines []string) {
 	for _, r := range s.Render {
 		if r.Problem == "" {

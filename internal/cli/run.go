@@ -47,7 +47,7 @@ func runCommand() *cobra.Command {
 		},
 	}
 	fs := cmd.Flags()
-	fs.SetInterspersed(false) // what follows the program is the program's
+	fs.SetInterspersed(false) // flags after the program's name belong to the program
 	fs.StringVar(&listen, "listen", "", "address to listen on (default :8080)")
 	fs.StringVar(&f.Port, "port", "", "port that the program binds")
 	fs.StringVar(&f.Freeze, "freeze", "", "idle time after which it is frozen, or off (default off)")
@@ -84,14 +84,15 @@ func runCommand() *cobra.Command {
 	return cmd
 }
 
-// runService is a balancer with one service, whose supervisor and output are in dir.
+// runService runs a balancer with one local service. The supervisor's socket and the program's
+// output are in dir.
 func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 	cfg, diags := config.FromFlags(f)
 	diags.Text(cmd.ErrOrStderr())
 	if diags.Failed() {
 		return &failure{code: exitFail}
 	}
-	if err := supervisor.Check(cfg.Services[0]); err != nil { // else the first client would hear of it
+	if err := supervisor.Check(cfg.Services[0]); err != nil { // fail now, not on the first connection
 		return &failure{code: exitFail, err: err}
 	}
 	cfg.State = dir
@@ -99,7 +100,7 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(signals)
 	ctx := cmd.Context()
-	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it. Else it ends with its terminal
+	if !signal.Ignored(syscall.SIGHUP) { // exit with the terminal, unless running under nohup
 		var stop func()
 		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer stop()
@@ -123,9 +124,10 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 				return
 			}
 			for {
-				// It ends with the supervisor, which has the program's last words by then. After one that was killed there is another.
+				// ServiceLogs returns when the supervisor exits, after the program's final output.
+				// If the supervisor was killed, a new one starts, so retry.
 				err := b.ServiceLogs(context.WithoutCancel(ctx), cfg.Services[0].ID, maxLogLines, true, cmd.OutOrStdout())
-				if errors.Is(err, syscall.EPIPE) { // nobody reads
+				if errors.Is(err, syscall.EPIPE) { // stdout was closed
 					return
 				}
 				select {
@@ -153,7 +155,8 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 	return nil
 }
 
-// plainLog writes a log as commands say things, without time, level and quotes. People read it between the lines of their program.
+// plainLog rewrites log lines as plain messages, without time, level and quotes, since they are
+// interleaved with the program's output.
 type plainLog struct{ to io.Writer }
 
 func (p plainLog) Write(line []byte) (int, error) {
@@ -166,16 +169,16 @@ func (p plainLog) Write(line []byte) (int, error) {
 	return len(line), err
 }
 
-// showAgain is how long to wait for another supervisor before its output is asked for.
+// showAgain is the delay before requesting output from a new supervisor.
 const showAgain = 100 * time.Millisecond
 
 // drainTime is how long the supervisor waits for open connections before SIGTERM.
 const drainTime = 10 * time.Second
 
-// endsSoon is how long an end may take without a word.
+// endsSoon is how long shutdown may take before a notice is printed.
 const endsSoon = 1500 * time.Millisecond
 
-// introduce says where the program is reached, and how to look at it.
+// introduce prints the program's listeners and the command that shows its state.
 func introduce(w io.Writer, cfg *roost.Config, f config.Flags) {
 	s := cfg.Services[0]
 	ask := ""
@@ -189,7 +192,8 @@ func introduce(w io.Writer, cfg *roost.Config, f config.Flags) {
 	fmt.Fprintf(w, "roost: the first connection to %s starts %s%s\n", strings.Join(s.Listeners, ", "), clip(clean(strings.Join(s.Command, " ")), maxCell), ask)
 }
 
-// runSocket returns where 'roost run' is asked: where 'roost services' looks, or in dir if another one is asked there, or we may not.
+// runSocket returns the admin socket path for 'roost run'. It is the default path, which 'roost
+// services' tries, unless that is in use or not writable; then it is in dir.
 func runSocket(dir string) string {
 	path := usualRunSocket()
 	if os.MkdirAll(filepath.Dir(path), 0o700) != nil {

@@ -16,7 +16,7 @@ func scrimplbCommand() *cobra.Command {
 		Short: "Keep nginx up to date, with scrimplb's files and gossip",
 		Long: "Scrimplb replaces scrimplb on balancers and backends, one machine at a time. The binary does the same when it is named\n" +
 			"scrimplb. Gossip is unencrypted until $ROOST_GOSSIP_KEY is set.",
-		DisableFlagParsing: true, // they are Go's, with one dash
+		DisableFlagParsing: true, // parsed by package flag, with single dashes
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var f scrimplb.Flags
 			fs := f.FlagSet()

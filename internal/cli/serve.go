@@ -52,7 +52,7 @@ func serveCommand() *cobra.Command {
 		serve.LimitMemory()
 		parent := upgrade.FromParent()
 		err := s.serve(cmd, o, parent, signals)
-		if err != nil && err.Error() != "" { // else the diagnostics on standard error say it
+		if err != nil && err.Error() != "" { // an empty message means diagnostics were already printed
 			parent.Fail(err)
 		}
 		return err

@@ -76,7 +76,7 @@ func worstFirst(all []roost.ServiceStatus) {
 	slices.SortStableFunc(all, func(a, b roost.ServiceStatus) int { return cmp.Compare(badness(&b), badness(&a)) })
 }
 
-// badness is highest where clients are refused.
+// badness ranks a service by severity. It is highest if clients are refused.
 func badness(s *roost.ServiceStatus) int {
 	switch {
 	case s.Refusing:
@@ -89,7 +89,8 @@ func badness(s *roost.ServiceStatus) int {
 	return 0
 }
 
-// serviceProblems says what is wrong with services, in whole sentences: they say what to do.
+// serviceProblems lists the problems of local services. The messages are not truncated, since they
+// include advice.
 func serviceProblems(all []roost.ServiceStatus, begin string) (lines []string) {
 	for i := range all {
 		if s := &all[i]; s.Problem != "" {
@@ -99,7 +100,7 @@ func serviceProblems(all []roost.ServiceStatus, begin string) (lines []string) {
 	return lines
 }
 
-// relayedServices says which do not accept connections themselves.
+// relayedServices lists the local services whose connections are relayed through the balancer.
 func relayedServices(all []roost.ServiceStatus, begin string) (lines []string) {
 	for i := range all {
 		if s := &all[i]; s.Relayed != "" {
@@ -109,7 +110,7 @@ func relayedServices(all []roost.ServiceStatus, begin string) (lines []string) {
 	return lines
 }
 
-// awakeServices explains why services have woken, and why they do not stop.
+// awakeServices lists the reasons that local services woke up or are kept running.
 func awakeServices(all []roost.ServiceStatus) (lines []string) {
 	for i := range all {
 		s := &all[i]
@@ -164,14 +165,15 @@ func (o *online) completeService(cmd *cobra.Command, args []string, _ string) ([
 	})
 }
 
-// serviceWish is what an operator can want of a service.
+// serviceWish describes a subcommand that changes the state of a local service.
 type serviceWish struct {
 	verb, short, long string
-	// look says in words that it came true, or "". before is from when nobody had asked. An error: it won't come true.
+	// look compares the status s with the status before the command. It returns a message if the
+	// command has completed, "" if it is pending, or an error if it has failed.
 	look func(before, s *roost.ServiceStatus) (string, error)
 }
 
-// serviceWishes are never written to.
+// serviceWishes lists the subcommands. It is read-only.
 var serviceWishes = []serviceWish{
 	{"wake", "Start or thaw a service", "Wake starts or thaws a service before a client connects.", func(before, s *roost.ServiceStatus) (string, error) {
 		switch {
@@ -212,7 +214,8 @@ var serviceWishes = []serviceWish{
 	}},
 }
 
-// cannotStart returns what is wrong with a start since before.
+// cannotStart returns the service's problem as an error if the problem is new since before or the
+// service is paused.
 func cannotStart(before, s *roost.ServiceStatus) error {
 	if s.Problem != "" && (s.State == "paused" || s.Problem != before.Problem) {
 		return errors.New(s.Problem)
@@ -221,8 +224,8 @@ func cannotStart(before, s *roost.ServiceStatus) error {
 }
 
 const (
-	defaultServiceWait = time.Minute           // a slow start, or the 20 s that an end may take
-	serviceStep        = 20 * time.Millisecond // most start in less than a tenth of a second
+	defaultServiceWait = time.Minute           // covers a slow start, or the 20 s that a stop may take
+	serviceStep        = 20 * time.Millisecond // poll interval; most services start in under 100 ms
 )
 
 func askService(o *online, wish *serviceWish) *cobra.Command {
@@ -311,7 +314,7 @@ func serviceLogs(o *online) *cobra.Command {
 		err := c.ServiceLogs(cmd.Context(), roost.ServiceID(args[0]), lines, follow, cmd.OutOrStdout())
 		switch {
 		case follow && cmd.Context().Err() != nil:
-			return nil // the way to end it
+			return nil // Ctrl-C is the normal way to stop
 		case follow && err == nil:
 			return errors.New("the balancer or the service has ended")
 		}
@@ -320,5 +323,5 @@ func serviceLogs(o *online) *cobra.Command {
 	return cmd
 }
 
-// maxLogLines is what the API gives at most.
+// maxLogLines is the maximum number of lines that the API returns.
 const maxLogLines = 10_000

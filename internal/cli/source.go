@@ -10,13 +10,14 @@ import (
 	"roost/internal/config"
 )
 
-// source is where a command's configuration comes from: a file, or flags alone.
+// source holds the origin of a command's configuration: either a file or flags.
 type source struct {
 	file  string
 	flags config.Flags
 }
 
-// register adds the flags. They stand for a configuration file with one listener set, one route and one pool.
+// register adds the flags, which are equivalent to a configuration file with one set of listeners,
+// one route and one pool.
 func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVarP(&s.file, "config", "c", "", "configuration file, instead of the flags below")
 	fs.Var((*several)(&s.flags.Listen), "listen", "address to listen on, e.g. :8080 or unix:/run/roost.sock; repeatable (default :8080)")
@@ -44,8 +45,8 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.flags.LogFormat, "log-format", "", "text or json (default text)")
 }
 
-// load reads the configuration and shows what is wrong with it. A failure with diagnostics shown has no text of its
-// own.
+// load reads the configuration and prints its diagnostics. If they include errors, the returned
+// failure has no message of its own.
 func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*roost.Config, error) {
 	var cfg *roost.Config
 	var diags config.Diagnostics

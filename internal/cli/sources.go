@@ -8,7 +8,8 @@ import (
 	"roost/internal/format/human"
 )
 
-// silentSources tells the sources of nodes that don't answer, and what others list that can't be used.
+// silentSources reports node sources that do not respond, and entries from node sources that cannot
+// be used.
 func silentSources(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for _, from := range s.Pools[i].Sources {

@@ -8,7 +8,7 @@ import (
 	"roost/internal/format/human"
 )
 
-// fileProblems tells the files that listeners cannot use since they changed.
+// fileProblems reports TLS files that listeners cannot use since they changed.
 func fileProblems(s *roost.Status, now time.Time) (lines []string) {
 	for _, f := range s.StaleFiles {
 		what, effect := "the certificate", "the old one is still served"

@@ -48,11 +48,11 @@ func statusCommand() *cobra.Command {
 }
 
 const (
-	maxProblems    = 10 // shown by status; who has more starts with the first
-	maxStatusNodes = 20 // shown by status; more have a command of their own
+	maxProblems    = 10 // maximum number of problems or remarks shown
+	maxStatusNodes = 20 // with more nodes, status leaves them to 'roost nodes'
 )
 
-// showStatus tells a status on one screen.
+// showStatus prints a status that fits on one screen.
 func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 	var b strings.Builder
 	var nodes int
@@ -106,7 +106,7 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 	return showNodes(w, poolNodes(s.Pools))
 }
 
-// balancers counts who serves.
+// balancers formats the number of reachable balancers.
 func balancers(s *roost.MembersStatus) string {
 	n := 0
 	for i := range s.Members {
@@ -117,7 +117,7 @@ func balancers(s *roost.MembersStatus) string {
 	return human.Count(max(n, 1), "balancer")
 }
 
-// some writes the first of lines.
+// some writes up to maxProblems lines, and the number of lines omitted.
 func some(b *strings.Builder, lines []string) {
 	for i, line := range lines {
 		if i == maxProblems {
@@ -128,7 +128,8 @@ func some(b *strings.Builder, lines []string) {
 	}
 }
 
-// check looks for one kind of thing in a status, and says what it found: a line each, clean for a terminal.
+// check looks for one kind of condition in a status. It returns one line per finding, safe to print
+// on a terminal.
 type check func(s *roost.Status, now time.Time) []string
 
 func all(checks []check, s *roost.Status, now time.Time) (lines []string) {
@@ -138,8 +139,8 @@ func all(checks []check, s *roost.Status, now time.Time) (lines []string) {
 	return lines
 }
 
-// problems says what is wrong, worst first: what fails requests, what cannot be changed, what serves less, and what was
-// asked for and left out. What is not wrong and yet worth a word is a remark.
+// problems lists all problems, worst first: those that fail requests, block changes, reduce
+// capacity, or cause a setting to be ignored. See remarks for conditions that are not problems.
 func problems(s *roost.Status, now time.Time) []string {
 	return all([]check{notReady, minorities, renderProblems, emptyPools, silentSources, badServices, announcedProblems, unknownPools,
 		storeFault, apart, seedProblems, failedReload, fileProblems, fullListeners, nodeProblems, moveProblems, oldCertificates, unused}, s, now)
@@ -210,7 +211,7 @@ func oldCertificates(s *roost.Status, now time.Time) (lines []string) {
 	return lines
 }
 
-// unused is what of commands and sources could not be used.
+// unused reports edits and node source entries that could not be applied.
 func unused(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		for _, n := range s.Pools[i].Notes {
@@ -220,10 +221,11 @@ func unused(s *roost.Status, _ time.Time) (lines []string) {
 	return lines
 }
 
-// expirySoon is when a certificate's end becomes a problem: those who renew by themselves do so a month before.
+// expirySoon is how long before its expiry a certificate becomes a problem. Automatic renewal
+// typically happens a month before.
 const expirySoon = 14 * 24 * time.Hour
 
-// nodeProblems tells the dead nodes, then the ailing ones.
+// nodeProblems reports unhealthy nodes, then degraded nodes.
 func nodeProblems(s *roost.Status, now time.Time) (lines []string) {
 	for _, verdict := range []roost.Verdict{roost.Dead, roost.Ailing} {
 		for i := range s.Pools {

@@ -73,7 +73,8 @@ func splitGroups(m *roost.MovesStatus) string {
 	return text
 }
 
-// clusterConnections counts the long connections of all balancers that are at a node, or belong there. Without moves nobody knows.
+// clusterConnections returns the number of long connections, across all balancers, that are open at
+// a node or belong to it. It returns 0 for a pool without moves, where they are not counted.
 func clusterConnections(p *roost.PoolStatus, node roost.NodeID) int64 {
 	n := loadOf(p, node)
 	return int64(max(n.Open, n.Connections))
@@ -90,7 +91,7 @@ func loadOf(p *roost.PoolStatus, node roost.NodeID) roost.NodeLoad {
 	return roost.NodeLoad{}
 }
 
-// returningGroups counts the groups that are on their way back to a node that takes traffic again.
+// returningGroups counts the device groups that are moving back to a node that takes traffic again.
 func returningGroups(m *roost.MovesStatus) (groups int) {
 	for _, n := range m.Nodes {
 		groups += n.Returning

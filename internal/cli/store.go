@@ -16,7 +16,7 @@ import (
 	"roost/internal/store/stores"
 )
 
-// copyLimit bounds a copy: the largest stores hold some megabytes.
+// copyLimit is the timeout for a copy. The largest stores hold a few megabytes.
 const copyLimit = time.Minute
 
 func storeCommand() *cobra.Command {
@@ -36,7 +36,9 @@ func storeCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, name := range args {
 				user, _, _ := strings.Cut(name, ":")
-				if name == "memory" || !strings.Contains(name, "://") && !strings.ContainsAny(user, "./") && strings.Contains(name, "@") { // not a file, and it may have a password
+				// Reject a database URL without a scheme. Do not print it, since it may contain a
+				// password.
+				if name == "memory" || !strings.Contains(name, "://") && !strings.ContainsAny(user, "./") && strings.Contains(name, "@") {
 					return usage("FROM and TO are each the path of a SQLite database, or a URL such as postgres://user:password@host/database")
 				}
 			}
@@ -98,7 +100,7 @@ func showMended(w io.Writer, m *api.Mended) error {
 func copyStore(ctx context.Context, from, to string) (tables int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, copyLimit)
 	defer cancel()
-	if _, err := os.Stat(from); err != nil && !strings.Contains(from, "://") { // it would be made
+	if _, err := os.Stat(from); err != nil && !strings.Contains(from, "://") { // Open would create a missing file
 		return 0, err
 	}
 	source, err := stores.Open(ctx, from)

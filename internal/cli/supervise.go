@@ -7,9 +7,10 @@ import (
 	"roost/internal/services/supervisor"
 )
 
-// superviseCommand is for service managers, and for balancers that start it themselves.
+// superviseCommand returns the hidden command that runs the supervisor. A service manager or a
+// balancer starts it.
 func superviseCommand() *cobra.Command {
-	o := supervisor.Options{Version: version(), Ready: func() { systemd.Ready() }} // without a service manager nobody hears it
+	o := supervisor.Options{Version: version(), Ready: func() { systemd.Ready() }} // no effect without systemd
 	cmd := &cobra.Command{
 		Use:    "supervise",
 		Short:  "Keep services running across restarts of the balancer",

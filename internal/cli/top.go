@@ -56,7 +56,7 @@ func topCommand() *cobra.Command {
 	return cmd
 }
 
-// isScreen reports whether w is a terminal that can move its cursor.
+// isScreen reports whether w is a terminal that supports cursor movement.
 func isScreen(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb"

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// versionTimeout bounds the question to a balancer: most who ask for the version do not mean that one.
+// versionTimeout is the timeout for querying the balancer. It is short because most users want only
+// the binary's version.
 const versionTimeout = time.Second
 
 func versionCommand() *cobra.Command {

@@ -14,15 +14,15 @@ import (
 	"roost/internal/format/human"
 )
 
-// waiting is how long a command waits for what it asked to come true.
+// waiting holds the --wait and --timeout flags.
 type waiting struct {
 	on      bool
 	timeout time.Duration
 }
 
 const (
-	defaultWait = 5 * time.Minute        // longer than ordinary requests take, shorter than a deploy's patience
-	waitStep    = 100 * time.Millisecond // between two looks
+	defaultWait = 5 * time.Minute        // longer than typical requests, shorter than a deploy's timeout
+	waitStep    = 100 * time.Millisecond // poll interval
 )
 
 func (w *waiting) register(fs *pflag.FlagSet, until string) {
@@ -40,20 +40,22 @@ func (w *waiting) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// wish is what is waited for. It says what is still missing, or "" when it came true; an error when it no longer can. The
-// node is nil when it is not listed any more.
+// wish is a node condition to wait for. Its missing method describes what is still pending, returns
+// "" once the condition holds, or returns an error if it no longer can. n is nil if the node has
+// been removed.
 type wish interface {
 	missing(n *roost.NodeStatus) (string, error)
-	done(node roost.NodeID) string  // that it came true
-	stays(node roost.NodeID) string // what goes on when nobody waits any more
+	done(node roost.NodeID) string  // message for success
+	stays(node roost.NodeID) string // message for the state that remains after a timeout
 }
 
-// wait looks at the node until the wish comes true.
+// wait polls the node until the condition holds.
 func (w *waiting) wait(cmd *cobra.Command, c *client.Client, pool roost.PoolID, node roost.NodeID, want wish) error {
 	return w.until(cmd, want.done(node), want.stays(node), func(ctx context.Context) (string, error) { return look(ctx, c, pool, node, want) })
 }
 
-// until looks until nothing is missing. What it waits for goes to standard error when that changes.
+// until calls look repeatedly until nothing is missing. It prints the pending condition to standard
+// error whenever that changes.
 func (w *waiting) until(cmd *cobra.Command, done, stays string, look func(context.Context) (missing string, err error)) error {
 	if !w.on {
 		return nil
@@ -114,7 +116,8 @@ func look(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.N
 	return missing, err
 }
 
-// groupsLeft describes what keeps a node of a pool with moves from being drained. local is what this balancer has open there.
+// groupsLeft describes what still keeps a node from being drained in a pool with moves. local
+// describes this balancer's open requests and connections at the node.
 func groupsLeft(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.NodeID, local string) (string, error) {
 	p, err := c.Pool(ctx, pool)
 	if err != nil || p.Moves == nil {
@@ -129,7 +132,7 @@ func groupsLeft(ctx context.Context, c *client.Client, pool roost.PoolID, node r
 	if open := clusterConnections(p, node); open > 0 {
 		return human.Count(open, "connection") + " over all balancers", nil
 	}
-	t, err := c.Table(ctx, pool, false) // counts come late, and until the node is closed new clients may go there
+	t, err := c.Table(ctx, pool, false) // counts lag, and new clients may arrive until the node is closed
 	if err != nil {
 		return "", err
 	}
@@ -141,7 +144,7 @@ func groupsLeft(ctx context.Context, c *client.Client, pool roost.PoolID, node r
 	return "", nil
 }
 
-// untilIdle waits until nothing is open at a node that is held.
+// untilIdle waits until a drained or down node has no open requests or connections.
 type untilIdle struct{ duty string }
 
 func (u untilIdle) missing(n *roost.NodeStatus) (string, error) {
@@ -168,7 +171,7 @@ func (u untilIdle) stays(node roost.NodeID) string {
 	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.duty, node)
 }
 
-// untilWell waits until health has found a node well.
+// untilWell waits until a node is healthy.
 type untilWell struct{}
 
 func (untilWell) missing(n *roost.NodeStatus) (string, error) {

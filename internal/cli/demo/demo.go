@@ -1,13 +1,14 @@
-// Package demo shows in half a minute what Roost is for: the same load of functions goes through Roost and through
-// round robin, each over five nodes of its own, and the cold starts of both are counted side by side, before and after
-// one node dies. In the last quarter of the time, one more function suddenly becomes hot.
+// Package demo implements 'roost demo', which shows the benefit of key affinity in half a minute.
+// It sends the same function calls through Roost and through round robin, each with five nodes, and
+// compares their cold starts before and after one node dies. In the last quarter of the run, an
+// additional function suddenly becomes hot.
 //
-// Guarantee: nothing is staged. Nodes, balancers and load are real and talk HTTP over loopback; cold starts are counted
-// by the nodes, latencies and failures by the clients. Round robin is no straw man: it keeps connections, and passes
-// over nodes that refuse them.
+// Nodes, balancers and clients are real and use HTTP over loopback. The nodes count cold starts,
+// and the clients measure latencies and failures. The round-robin proxy is a fair comparison: it
+// reuses connections and skips nodes that refuse them.
 //
-// Trap: the load is open: calls are due when they are due, and latencies count from then. On a machine that cannot carry
-// the rate, both sides show it.
+// The load is open-loop: calls follow a fixed schedule, and latency is measured from the scheduled
+// time. If the machine cannot sustain the rate, both sides show it.
 package demo
 
 import (
@@ -22,38 +23,40 @@ import (
 	"time"
 )
 
-// Options say what to show. Zero fields take the defaults that are named with them.
+// Options configures the demo. Zero fields take the listed defaults.
 type Options struct {
-	// Balance is the balancer that is shown; required.
+	// Balance runs the balancer to demonstrate. It is required.
 	Balance Balance
-	// Out gets it: drawn in place on a terminal, else a line each second.
+	// Out receives the output: redrawn in place on a terminal, and otherwise one line per second.
 	Out   io.Writer
-	Plain bool // a line each second on a terminal, too
+	Plain bool // print one line per second even on a terminal
 
-	For       time.Duration // 0: until the context ends
-	Rate      float64       // calls per second on each side; 400, which two busy cores carry
-	Seed      uint64        // of the load; the same seed gives the same calls
-	Nodes     int           // on each side; 5
-	Functions int           // 200
-	Cold      time.Duration // how long a cold start takes; 250 ms, a small container's
-	// Capacity is how many functions a node keeps warm; two fifths of them all: more than any node's part, even with one
-	// node dead, and less than all, as memory is.
+	For       time.Duration // duration; 0 runs until the context is done
+	Rate      float64       // calls per second per side; default 400, which two busy cores sustain
+	Seed      uint64        // random seed; the same seed gives the same calls
+	Nodes     int           // nodes per side; default 5
+	Functions int           // default 200
+	Cold      time.Duration // duration of a cold start; default 250 ms, like a small container
+	// Capacity is the number of functions that a node keeps warm. The default is two fifths of all
+	// functions: more than a node's share even with one node dead, but limited, like real memory.
 	Capacity int
 }
 
-// Balance runs a balancer for the nodes on a free port of loopback until ctx ends. It calls listening once, with its
-// address.
+// Balance runs a balancer for nodes on a free loopback port until ctx is done. It calls listening
+// once, with the balancer's address.
 type Balance func(ctx context.Context, nodes []Node, listening func(addr string)) error
 
-// Node is a node by its name, which stays the same from run to run, and its address, which does not.
+// Node identifies a demo node. Its name is the same in every run, but its address is not.
 type Node struct{ Name, Addr string }
 
 const (
-	// MaxRate is far more than the demo needs, and less than what would only measure this machine.
+	// MaxRate is the maximum of Options.Rate. It is far more than the demo needs; much higher rates
+	// would only benchmark the machine.
 	MaxRate = 2000
-	// MaxFunctions bounds what is kept of each function.
+	// MaxFunctions is the maximum of Options.Functions. It bounds the per-function state.
 	MaxFunctions = 10_000
-	// killAfter is when a node dies if no end is known; else it is halfway.
+	// killAfter is when a node is killed if the run has no fixed duration. Otherwise the node is
+	// killed halfway through.
 	killAfter = 10 * time.Second
 )
 
@@ -75,12 +78,13 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Result is what came out.
+// Result holds the statistics of both sides.
 type Result struct {
 	Roost, RoundRobin Side
 }
 
-// Run shows the demo until its time is over or ctx ends, which is no error, and prints the result.
+// Run runs the demo until its time is over or ctx is done, and prints the result. Cancellation is
+// not an error.
 func Run(ctx context.Context, o Options) (Result, error) {
 	o = o.withDefaults()
 	if !(o.Rate > 0 && o.Rate <= MaxRate) || o.Functions < 1 || o.Functions > MaxFunctions || o.Nodes < 2 || o.Capacity < 1 {
@@ -95,7 +99,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	return s.result(), err
 }
 
-// demoRun is one run of the demo: two sides, the load on both, and what was counted.
+// demoRun holds the state of one run of the demo.
 type demoRun struct {
 	opts   Options
 	victim int
@@ -104,11 +108,11 @@ type demoRun struct {
 	killed bool
 }
 
-// side is one balancer with nodes of its own.
+// side is one balancer with its own nodes.
 type side struct {
 	stats *stats
 	nodes []*node
-	addr  string // of the balancer
+	addr  string // address of the balancer
 }
 
 const (
@@ -152,8 +156,8 @@ func (s *demoRun) stopNodes() error {
 	return errors.Join(errs...)
 }
 
-// startRoost runs the balancer that is shown. It outlives ctx, so that the last calls are answered; broke is closed
-// when it ended, asked or not.
+// startRoost starts the balancer under demonstration. It outlives ctx, so that the last calls
+// complete. broke is closed when the balancer exits for any reason.
 func (s *demoRun) startRoost(ctx context.Context) (stop func() error, broke <-chan struct{}, err error) {
 	var nodes []Node
 	for _, n := range s.sides[sideRoost].nodes {
@@ -186,7 +190,7 @@ func (s *demoRun) startRoost(ctx context.Context) (stop func() error, broke <-ch
 	}
 }
 
-// startRobin runs what Roost is compared with.
+// startRobin starts the round-robin proxy.
 func (s *demoRun) startRobin() (stop func() error, err error) {
 	var addrs []string
 	for _, n := range s.sides[sideRobin].nodes {
@@ -205,7 +209,7 @@ func (s *demoRun) startRobin() (stop func() error, err error) {
 	}, nil
 }
 
-// serveHTTP serves until stop is called, which cuts what is left.
+// serveHTTP serves h until stop is called, which closes all connections.
 func serveHTTP(ln net.Listener, h http.Handler) (stop func() error) {
 	srv := &http.Server{Handler: h, ErrorLog: discard, ReadHeaderTimeout: callTimeout}
 	ended := make(chan error, 1)
@@ -219,7 +223,8 @@ func serveHTTP(ln net.Listener, h http.Handler) (stop func() error) {
 	})
 }
 
-// play runs load, view and kill until the time is over, then lets the last calls end.
+// play generates load, updates the display and kills a node. When the time is over, it waits for
+// the last calls.
 func (s *demoRun) play(ctx context.Context, broke <-chan struct{}) error {
 	if s.opts.For > 0 {
 		var cancel context.CancelFunc
@@ -268,10 +273,10 @@ func (s *demoRun) killTime() time.Duration {
 	return killAfter
 }
 
-// hotTime is when the hot function gets its first call.
+// hotTime returns when the hot function gets its first call.
 func (s *demoRun) hotTime() time.Duration { return s.killTime() * 3 / 2 }
 
-// kill takes the same node from both sides: its listener and all its connections close at once.
+// kill kills the same node on both sides, closing its listener and all its connections.
 func (s *demoRun) kill() {
 	s.killed = true
 	at := time.Since(s.start)
@@ -279,7 +284,7 @@ func (s *demoRun) kill() {
 		s.sides[i].stats.kill(s.victim, at)
 	}
 	for i := range s.sides {
-		s.sides[i].nodes[s.victim].kill() // closing cannot matter any more
+		s.sides[i].nodes[s.victim].kill() // close errors are irrelevant
 	}
 }
 
@@ -291,7 +296,7 @@ func (s *demoRun) result() Result {
 	return Result{s.sides[sideRoost].stats.snapshot(now), s.sides[sideRobin].stats.snapshot(now)}
 }
 
-// state is what the view shows.
+// state returns the data to display.
 func (s *demoRun) state() state {
 	st := state{opts: s.opts, at: time.Since(s.start), victim: s.victim, killed: s.killed, Result: s.result()}
 	for i, sd := range s.sides {

@@ -9,17 +9,17 @@ import (
 	"roost/internal/format/human"
 )
 
-// state is all that is shown at one moment.
+// state holds the data displayed at one moment.
 type state struct {
 	Result
 	opts   Options
 	at     time.Duration
 	victim int
 	killed bool
-	warm   [2][]int // functions on each node; -1: the node is dead
+	warm   [2][]int // warm functions per node; -1 if the node is dead
 }
 
-// paint colours text, or leaves it when false.
+// paint colours text if it is true.
 type paint bool
 
 const (
@@ -37,14 +37,14 @@ func (p paint) as(style, text string) string {
 	return "\x1b[" + style + "m" + text + "\x1b[0m"
 }
 
-// Widths of the frame: within 80 columns.
+// Widths within a frame, which fits in 80 columns.
 const (
 	labelWidth  = 25
 	columnWidth = 26
 	barWidth    = 20
 )
 
-// title says to a newcomer what is seen.
+// title returns the lines that introduce the demo.
 func title(s state, p paint) []string {
 	return []string{
 		p.as(bold, fmt.Sprintf("A function's first call on a node is slow: a cold start, %s.", human.Millis(s.opts.Cold))),
@@ -120,7 +120,7 @@ func progress(s state) string {
 const plainHead = "          ----------------- Roost -----------------   -------------- round robin --------------\n" +
 	"   time    calls failed   cold per fn      p50      p99    calls failed   cold per fn      p50      p99\n"
 
-// plainLine is a state on one line, for files and pipes.
+// plainLine formats a state as one line, for files and pipes.
 func plainLine(s state) string {
 	side := func(d *Side) string {
 		return fmt.Sprintf("%8s %6s %6s %6s %8s %8s", human.Thousands(d.Calls), human.Thousands(d.Failed), human.Thousands(d.Cold), twoDigits(d.PerFunction()), human.Millis(d.P50),
@@ -129,7 +129,7 @@ func plainLine(s state) string {
 	return fmt.Sprintf("%7s %s %s\n", human.Seconds(s.at), side(&s.Roost), side(&s.RoundRobin))
 }
 
-// summary says the result in figures.
+// summary formats the final result.
 func summary(s state) string {
 	var b strings.Builder
 	a, r := &s.Roost, &s.RoundRobin
@@ -166,7 +166,7 @@ func summary(s state) string {
 	return b.String()
 }
 
-// spark draws a number of each second as a bar of up to eight eighths; a number above zero is never drawn as none.
+// spark draws a sparkline with eight levels. A positive value is never drawn as blank.
 func spark(ns []int, top int) string {
 	const eighths = " ▁▂▃▄▅▆▇█"
 	var b strings.Builder
@@ -189,7 +189,7 @@ func highest(nss ...[]int) (top int) {
 	return top
 }
 
-// bar draws n of a full capacity.
+// bar draws a bar for the fraction n/of, followed by n.
 func bar(n, of int) string {
 	full := 0
 	if of > 0 {

@@ -14,23 +14,27 @@ import (
 )
 
 const (
-	// maxQueue bounds the calls of one side that are due and wait for a client, because the machine or a side is too slow;
-	// those beyond it fail. At the default rate it is five seconds' worth.
+	// maxQueue limits the calls per side that are due and waiting for a client, because the machine
+	// or the side is too slow. Further calls fail. At the default rate it holds five seconds of
+	// calls.
 	maxQueue = 2048
-	// lateAfter is when a call that was due and did not go out says that the machine is too busy: a scheduler's slices.
+	// lateAfter is the delay after which an unsent call indicates an overloaded machine. It allows
+	// for a few scheduler time slices.
 	lateAfter = 50 * time.Millisecond
-	// callTimeout bounds one call: many times a cold start.
+	// callTimeout is the timeout of one call, many times longer than a cold start.
 	callTimeout = 10 * time.Second
-	// skew is the Zipf exponent of the functions' popularity: the first of 200 gets 13 % of the calls, the last 0.1 %.
+	// skew is the Zipf exponent of the functions' popularity: the first of 200 gets 13 % of the
+	// calls, the last 0.1 %.
 	skew = 0.9
 
-	// hotFunction is not one of the numbered functions. From its start it has 16 calls in flight, far more than all others together.
+	// hotFunction is separate from the numbered functions. Once started, it has 16 calls in flight,
+	// far more than all others together.
 	hotFunction = -1
 	hotRate     = 80 // calls per second
 	hotDuration = 200 * time.Millisecond
 )
 
-// popularity is the cumulated share of calls of each function, the most popular first.
+// popularity returns the cumulative share of calls per function, most popular first.
 func popularity(functions int) []float64 {
 	shares := make([]float64, functions)
 	sum := 0.0
@@ -44,19 +48,19 @@ func popularity(functions int) []float64 {
 	return shares
 }
 
-// choose draws a function by its popularity.
+// choose picks a random function, weighted by popularity.
 func choose(shares []float64, rnd *rand.Rand) int {
 	i, _ := slices.BinarySearch(shares, rnd.Float64())
 	return min(i, len(shares)-1)
 }
 
-// load calls functions on both sides, the same at the same time, until ctx ends; then it waits for the last answers.
-// Calls come at random and independently (a Poisson process), as those of many clients do.
+// load sends the same calls to both sides at the same times until ctx is done, and then waits for
+// the last responses. Arrivals are a Poisson process, like those of many independent clients.
 func (s *demoRun) load(ctx context.Context) {
 	rnd, shares := s.rand(), popularity(s.opts.Functions)
 	tr := keepAlive(s.clients())
 	defer tr.CloseIdleConnections()
-	// The last calls end by themselves: a call cut by the end of the demo would count as failed.
+	// Do not cancel the last calls, or they would count as failed.
 	calls := context.WithoutCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -96,25 +100,26 @@ func (s *demoRun) load(ctx context.Context) {
 	}
 }
 
-// clients is how many calls can be under way on one side: if all of them wait for a cold start, as many again.
+// clients returns the maximum number of concurrent calls per side. It is twice the number needed if
+// every call had a cold start.
 func (s *demoRun) clients() int {
 	return 32 + int(2*(s.opts.Rate*s.opts.Cold.Seconds()+hotRate*(s.opts.Cold+hotDuration).Seconds()))
 }
 
-// call is a call of a function that is due at a time from the start.
+// call is a function call scheduled at an offset from the start.
 type call struct {
 	fn  int
 	due time.Duration
 }
 
-// caller is the clients of one side.
+// caller holds the state shared by the clients of one side.
 type caller struct {
 	side  *side
 	tr    *http.Transport
 	start time.Time
 }
 
-// work is one client: it makes calls, one after the other.
+// work runs one client, which makes calls sequentially.
 func (c *caller) work(ctx context.Context, queue <-chan call) {
 	for next := range queue {
 		if time.Since(c.start)-next.due > lateAfter {

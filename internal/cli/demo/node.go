@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// node runs functions: the first call of one waits for its cold start, as do the calls that come in meanwhile; then it
-// is warm, until it was not called for longest and the node needs its place.
+// node simulates a function host. The first call of a function waits for a cold start, as do calls
+// that arrive during it. The function then stays warm until it is evicted from an LRU cache.
 type node struct {
 	name     string
 	index    int
@@ -23,11 +23,11 @@ type node struct {
 	stats    *stats
 	start    time.Time
 	ln       net.Listener
-	kill     func() error // closes the listener and every connection; further calls do nothing
+	kill     func() error // closes the listener and all connections; idempotent
 
-	mu  sync.Mutex // guards what follows
+	mu  sync.Mutex // guards the fields below
 	fns map[int]*list.Element
-	lru *list.List // of *instance, the last called in front
+	lru *list.List // of *instance, most recently called first
 }
 
 // instance is a function on a node.
@@ -36,7 +36,8 @@ type instance struct {
 	ready time.Time
 }
 
-// serviceTime is how long a warm call takes: a short function's. It keeps calls in flight, as real ones are.
+// serviceTime is the duration of a warm call of a short function. It is nonzero so that calls are
+// in flight, as in a real system.
 const serviceTime = time.Millisecond
 
 func startNode(i int, o Options, l *stats) (*node, error) {
@@ -54,7 +55,7 @@ func nodeName(i int) string { return fmt.Sprintf("node-%d", i+1) }
 
 func (n *node) addr() string { return n.ln.Addr().String() }
 
-// warm counts the functions that are on the node.
+// warm returns the number of warm functions on the node.
 func (n *node) warm() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -63,10 +64,10 @@ func (n *node) warm() int {
 
 const pathPrefix = "/r/demo/"
 
-// path is what a function is called by; its last part is also its answer.
+// path returns the URL path of a function. Its last segment is also the response body.
 func path(fn int) string { return pathPrefix + strconv.Itoa(fn) }
 
-// ServeHTTP is one call of a function.
+// ServeHTTP serves one function call.
 func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, pathPrefix)
 	fn, err := strconv.Atoi(name)
@@ -87,7 +88,7 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// call brings a function to the node if it is not there, and returns when it is ready.
+// call starts a function if it is not warm, and returns the time at which it is ready.
 func (n *node) call(fn int) (ready time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -105,5 +106,5 @@ func (n *node) call(fn int) (ready time.Time) {
 	return e.Value.(*instance).ready
 }
 
-// discard is for servers whose clients and connections end in the middle, on purpose.
+// discard silences servers whose connections are closed mid-request on purpose.
 var discard = log.New(io.Discard, "", 0)

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// robin is what Roost is compared with: round robin as it usually is. It keeps connections, leaves a node out for a
-// while that refuses them, and gives the call to the next one.
+// robin is a typical round-robin proxy, for comparison with Roost. It reuses connections. If a node
+// refuses a connection, robin tries the next node and skips the failed node for a while.
 type robin struct {
 	httputil.ReverseProxy
 	nodes []robinNode
@@ -21,13 +21,13 @@ type robin struct {
 
 type robinNode struct {
 	addr string
-	out  atomic.Int64 // Unix nanoseconds until which it is left out
+	out  atomic.Int64 // the node is skipped until this time, in Unix nanoseconds
 }
 
-// robinOut is how long a node is left out: nginx's fail_timeout.
+// robinOut is how long a failed node is skipped, like nginx's fail_timeout.
 const robinOut = 10 * time.Second
 
-// newRobin balances over addresses, and keeps up to conns connections to each.
+// newRobin returns a proxy for addrs that keeps up to conns idle connections to each.
 func newRobin(addrs []string, conns int) *robin {
 	r := &robin{nodes: make([]robinNode, len(addrs)), tr: keepAlive(conns)}
 	for i, addr := range addrs {
@@ -44,7 +44,7 @@ func newRobin(addrs []string, conns int) *robin {
 	return r
 }
 
-// RoundTrip tries nodes in turn until one takes the connection.
+// RoundTrip tries nodes in turn until one accepts the connection.
 func (r *robin) RoundTrip(req *http.Request) (resp *http.Response, err error) {
 	err = errors.New("no node takes connections")
 	for range r.nodes {
@@ -53,7 +53,7 @@ func (r *robin) RoundTrip(req *http.Request) (resp *http.Response, err error) {
 		if n.out.Load() > now.UnixNano() {
 			continue
 		}
-		req.URL.Host = n.addr // ours: ReverseProxy made it for this call
+		req.URL.Host = n.addr // safe: ReverseProxy cloned the request for this call
 		resp, err = r.tr.RoundTrip(req)
 		var op *net.OpError
 		if err == nil || !errors.As(err, &op) || op.Op != "dial" {
@@ -64,7 +64,7 @@ func (r *robin) RoundTrip(req *http.Request) (resp *http.Response, err error) {
 	return nil, err
 }
 
-// keepAlive is a transport that keeps connections, and goes through no proxy.
+// keepAlive returns a transport that reuses connections and uses no proxy.
 func keepAlive(conns int) *http.Transport {
 	return &http.Transport{MaxIdleConnsPerHost: conns, DisableCompression: true}
 }

@@ -7,26 +7,27 @@ import (
 	"time"
 )
 
-// Side is what was counted on one side.
+// Side holds the statistics of one side.
 type Side struct {
-	Calls     int // answered or failed
+	Calls     int // completed or failed calls
 	Failed    int
-	Late      int           // calls that went out late: this machine was too busy
+	Late      int           // calls sent late because the machine was too busy
 	Called    int           // functions called at least once
 	Cold      int           // cold starts
-	P50, P99  time.Duration // latency over the last two seconds, from when a call was due
+	P50, P99  time.Duration // latency over the last two seconds, from the scheduled time
 	PerSecond []int         // cold starts in each of the last seconds, oldest first
-	Kill      *Kill         // nil: not yet
-	Hot       *Hot          // nil: not yet
+	Kill      *Kill         // nil before the kill
+	Hot       *Hot          // nil before the hot function starts
 }
 
-// Hot is what was counted since one function became hot. That function is in no other count but Calls and Failed.
+// Hot holds the statistics since the hot function started. Apart from these, the hot function is
+// counted only in Side.Calls and Side.Failed.
 type Hot struct {
-	Calls  map[int]int // by node
+	Calls  map[int]int // calls of the hot function, by node
 	Others int         // cold starts of the other functions
 }
 
-// Busiest is the share of the hot function's calls that the node with the most got.
+// Busiest returns the busiest node's share of the hot function's calls.
 func (h *Hot) Busiest() float64 {
 	most, all := 0, 0
 	for _, n := range h.Calls {
@@ -43,27 +44,27 @@ func (s *Side) coldAfterKill() int {
 	return s.Cold - s.Kill.Cold
 }
 
-// PerFunction is cold starts per function called: 1 is the least there can be.
+// PerFunction returns the number of cold starts per function called. The minimum is 1.
 func (s *Side) PerFunction() float64 { return share(s.Cold, s.Called) }
 
-// Kill is what was counted before a node died, and afterwards until a function became hot.
+// Kill holds the statistics up to a node's death, and from then until the hot function starts.
 type Kill struct {
 	At       time.Duration
-	Cold     int // cold starts until then
-	Called   int // functions called until then
+	Cold     int // cold starts before the kill
+	Called   int // functions called before the kill
 	P50, P99 time.Duration
 	Homes    int // functions whose last call went to the dead node
-	Back     int // of those, functions called again
-	Restarts int // cold starts of those
-	Moved    int // functions of living nodes that were called on another node since
-	Again    int // cold starts of functions of living nodes
+	Back     int // of Homes, the functions that were called again
+	Restarts int // cold starts of those functions
+	Moved    int // functions of surviving nodes later called on another node
+	Again    int // cold starts of functions of surviving nodes
 	First    int // cold starts of functions that were never called before
 }
 
-// PerFunction is cold starts per function called, until the kill.
+// PerFunction returns the number of cold starts per function called, before the kill.
 func (k *Kill) PerFunction() float64 { return share(k.Cold, k.Called) }
 
-// asKill is what a kill at this moment would start from.
+// asKill returns the initial statistics for a kill at this moment.
 func (s *Side) asKill() *Kill { return &Kill{Cold: s.Cold, Called: s.Called, P50: s.P50, P99: s.P99} }
 
 func share(n, of int) float64 {
@@ -73,32 +74,33 @@ func share(n, of int) float64 {
 	return float64(n) / float64(of)
 }
 
-// stats are what is counted on one side. Nodes and clients write them, the view reads them.
+// stats collects the statistics of one side. Nodes and clients write them, and the view reads them.
 type stats struct {
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	side   Side
 	fns    []function
-	recent []answer // of the last window, oldest first
-	dead   int      // node; -1: none
+	recent []answer // responses within the window, oldest first
+	dead   int      // index of the killed node, or -1
 	start  time.Time
-	second int              // that was counted in last
+	second int              // most recent second in colds
 	colds  [lastSeconds]int // cold starts by second, modulo lastSeconds
 }
 
-// lastSeconds is how far back cold starts are kept by the second.
+// lastSeconds is the number of seconds for which cold starts are kept per second.
 const lastSeconds = 24
 
-// function is what is known of one function.
+// function holds the state of one function.
 type function struct {
-	last  int  // node of the last call; -1: never called
-	home  int  // last, when a node died; -1: never called until then
-	since bool // called since
-	moved bool // since, to another node although its home lives
+	last  int  // node of the last call; -1 if never called
+	home  int  // value of last at the kill
+	since bool // called since the kill
+	moved bool // called on another node since the kill, although its home survived
 }
 
 type answer struct{ at, took time.Duration }
 
-// window is what latencies are shown of: long enough to hold some calls, short enough to show a change.
+// window is the period that latencies cover. It is long enough to hold some calls and short enough
+// to show changes.
 const window = 2 * time.Second
 
 func newStats(functions int) *stats {
@@ -109,14 +111,14 @@ func newStats(functions int) *stats {
 	return l
 }
 
-// begin sets the time that all others are counted from.
+// begin sets the start time, to which all other times are relative.
 func (l *stats) begin(start time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.start = start
 }
 
-// countCall counts a call where it arrives.
+// countCall counts a call that arrived at a node.
 func (l *stats) countCall(fn, node int, cold bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -128,7 +130,7 @@ func (l *stats) countCall(fn, node int, cold bool) {
 		return
 	}
 	if fn < 0 || fn >= len(l.fns) {
-		return // not of this load: nodes take calls from anyone on this host
+		return // not our load; any local process can call the nodes
 	}
 	f := &l.fns[fn]
 	if f.last < 0 {
@@ -148,7 +150,7 @@ func (l *stats) countCall(fn, node int, cold bool) {
 	}
 }
 
-// advance goes on to the current second.
+// advance moves the per-second counters to the current second.
 func (l *stats) advance(now time.Duration) {
 	second := int(now / time.Second)
 	for s := max(l.second+1, second-lastSeconds+1); s <= second; s++ {
@@ -157,7 +159,7 @@ func (l *stats) advance(now time.Duration) {
 	l.second = max(l.second, second)
 }
 
-// count counts a call after a node died, by what became of the function's home.
+// count counts a call after the kill, classified by whether the function's home survived.
 func (k *Kill) count(f *function, dead int, cold bool) {
 	n := 0
 	if cold {
@@ -181,7 +183,7 @@ func (k *Kill) count(f *function, dead int, cold bool) {
 	f.since = true
 }
 
-// countAnswer counts a call where it came from.
+// countAnswer counts a call that completed or failed at the client.
 func (l *stats) countAnswer(fn int, at, took time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -196,14 +198,14 @@ func (l *stats) countAnswer(fn int, at, took time.Duration, ok bool) {
 	}
 }
 
-// countLate counts a call that went out late.
+// countLate counts a call that was sent late.
 func (l *stats) countLate() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.side.Late++
 }
 
-// dropOld drops answers that are older than the window.
+// dropOld drops responses that are older than the window.
 func (l *stats) dropOld(now time.Duration) {
 	i := 0
 	for i < len(l.recent) && l.recent[i].at < now-window {
@@ -212,7 +214,7 @@ func (l *stats) dropOld(now time.Duration) {
 	l.recent = slices.Delete(l.recent, 0, i)
 }
 
-// kill begins to count what follows a node's death.
+// kill starts collecting the statistics that follow a node's death.
 func (l *stats) kill(node int, at time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -230,7 +232,7 @@ func (l *stats) kill(node int, at time.Duration) {
 	l.side.Kill = k
 }
 
-// snapshot returns what has been counted.
+// snapshot returns a copy of the statistics.
 func (l *stats) snapshot(now time.Duration) Side {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -238,7 +240,7 @@ func (l *stats) snapshot(now time.Duration) Side {
 	s.P50, s.P99 = l.quantiles(now)
 	l.advance(now)
 	s.PerSecond = nil
-	for i := max(0, l.second-lastSeconds+1); i < l.second; i++ { // without the one that is not over
+	for i := max(0, l.second-lastSeconds+1); i < l.second; i++ { // omit the current, incomplete second
 		s.PerSecond = append(s.PerSecond, l.colds[i%lastSeconds])
 	}
 	if s.Kill != nil {

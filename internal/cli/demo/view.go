@@ -10,13 +10,13 @@ import (
 	"roost/internal/format/human"
 )
 
-// view prints states: in place on a terminal, else a line each second.
+// view prints states: in place on a terminal, and otherwise one line per second.
 type view struct {
 	out    io.Writer
 	redraw bool
 	paint  paint
-	lines  int   // of the frame that stands on the terminal
-	failed error // of the first write that failed
+	lines  int   // height of the frame currently on the terminal
+	failed error // first write error
 }
 
 func newView(o Options) *view {
@@ -24,7 +24,8 @@ func newView(o Options) *view {
 	return &view{out: o.Out, redraw: redraw, paint: paint(redraw && os.Getenv("NO_COLOR") == "")} // no-color.org
 }
 
-// isTerminal reports whether w is a terminal that can move its cursor. /dev/null looks like one, which does no harm.
+// isTerminal reports whether w is a terminal that supports cursor movement. It also reports true
+// for /dev/null, which is harmless.
 func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok || os.Getenv("TERM") == "dumb" {
@@ -34,7 +35,7 @@ func isTerminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// every is how often to show.
+// every returns the refresh interval.
 func (v *view) every() time.Duration {
 	if v.redraw {
 		return 100 * time.Millisecond
@@ -50,7 +51,7 @@ func (v *view) print(text string) {
 
 func (v *view) begin(s state) {
 	if v.redraw {
-		v.print("\x1b[?25l") // no cursor
+		v.print("\x1b[?25l") // hide the cursor
 		v.show(s)
 		return
 	}
@@ -65,10 +66,10 @@ func (v *view) show(s state) {
 	lines := frame(s, v.paint)
 	var b strings.Builder
 	if v.lines > 0 {
-		fmt.Fprintf(&b, "\x1b[%dA", v.lines) // up to the frame's first line
+		fmt.Fprintf(&b, "\x1b[%dA", v.lines) // move up to the frame's first line
 	}
 	for _, line := range lines {
-		b.WriteString(line + "\x1b[K\n") // and nothing after it
+		b.WriteString(line + "\x1b[K\n") // clear the rest of the line
 	}
 	v.lines = len(lines)
 	v.print(b.String())

@@ -2,14 +2,15 @@ package top
 
 import "slices"
 
-// dialog lies over the frame and gets all keys.
+// dialog is a modal window over the frame. It receives all key presses.
 type dialog interface {
 	press(s *state, key rune) call
 	// draw returns lines that fit s.dialogSize.
 	draw(s *state) []line
 }
 
-// dialogSize is the room inside the border. The last row of the screen stays free for notices.
+// dialogSize returns the size inside the border. The last row of the screen is reserved for
+// notices.
 func (s *state) dialogSize() (width, height int) { return min(s.width-4, 72), s.height - 3 }
 
 func (s *state) overlay(frame []line) {
@@ -21,14 +22,14 @@ func (s *state) overlay(frame []line) {
 	box = append(box, join(accent.of("└"), accent.repeat("─", width+2), accent.of("┘")))
 	x, y := (s.width-width-4)/2, min(6, height+2-len(box))
 	for i, l := range box {
-		side := when(x > 4, x-1) // a few letters beside the border would only be noise
+		side := when(x > 4, x-1) // blank out narrow margins, which would show only fragments
 		under := frame[y+i].left(s.width)
 		before, _ := under.split(side)
 		frame[y+i] = join(before.left(x), l, under.last(side).right(s.width-x-l.width()))
 	}
 }
 
-// scroller shows as much of a text as a dialog has room for.
+// scroller scrolls text that does not fit in a dialog.
 type scroller struct{ offset int }
 
 func (sc *scroller) scroll(s *state, text []line, key rune) bool {
@@ -61,13 +62,13 @@ func (s *state) titled(title string, body []line) []line {
 	return slices.Concat([]line{bold.of(title)}, when(s.height >= 16, []line{nil}), body)
 }
 
-// page is a dialog to read.
+// page is a dialog that displays text.
 type page struct {
 	scroller
 	title   string
 	content func(*state) []line
-	act     func(s *state, key rune) call // for d, u and p; may be nil
-	hints   []line                        // of those
+	act     func(s *state, key rune) call // handles d, u and p; may be nil
+	hints   []line                        // hints for those keys
 }
 
 func (p *page) press(s *state, key rune) call {

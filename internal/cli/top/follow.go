@@ -16,15 +16,16 @@ const (
 	maxSilence = 5 * time.Second // a view is due every second
 )
 
-// ErrGone is the error when the balancer stopped answering.
+// ErrGone is returned when the balancer has stopped responding.
 var ErrGone = errors.New("the balancer is gone")
 
-// source is the client's FollowView.
+// source is the type of [client.Client.FollowView].
 type source func(context.Context, roost.PoolID, func(*api.View)) error
 
-// follow reports the views of a pool, over upgrades and restarts, until ctx ends, the balancer refuses, or it is away for retryFor.
+// follow reports the views of a pool, reconnecting after upgrades and restarts. It returns when ctx
+// is done, the balancer rejects the request, or the balancer has been unreachable for retryFor.
 func follow(ctx context.Context, stream source, pool roost.PoolID, retryFor time.Duration, report func(func(*state))) error {
-	var broke time.Time // when the stream did; zero while it works
+	var broke time.Time // when the stream broke; zero while it works
 	for {
 		attempt, cancel := context.WithCancel(ctx)
 		watchdog := time.AfterFunc(maxSilence, cancel)
@@ -57,7 +58,7 @@ func follow(ctx context.Context, stream source, pool roost.PoolID, retryFor time
 		case time.Since(broke) >= retryFor:
 			return fmt.Errorf("%w since %s: %w", ErrGone, broke.Format(time.TimeOnly), err)
 		}
-		if silent || !first { // an upgrade ends one stream, which is no cause for alarm
+		if silent || !first { // ignore the first break, which is normal during an upgrade
 			report(func(s *state) { s.lost = true })
 		}
 		select {

@@ -26,7 +26,7 @@ func names(ids []roost.NodeID, between string) string {
 	return strings.Join(texts, between)
 }
 
-// when is v if ok, else nothing.
+// when returns v if ok is true, and otherwise the zero value.
 func when[T any](ok bool, v T) (zero T) {
 	if ok {
 		return v
@@ -34,13 +34,14 @@ func when[T any](ok bool, v T) (zero T) {
 	return zero
 }
 
-// block is a column of the height share, from 0 to 1.
+// block returns a block character whose height represents share, from 0 to 1.
 func block(share float64) string {
 	blocks := []rune("▁▂▃▄▅▆▇")
 	return string(blocks[min(max(int(share*6), 0), 6)])
 }
 
-// sparkline draws values between low and high, the latest at the right. Where several share a column, pick chooses. Negative ones are gaps.
+// sparkline draws values on a scale from low to high, newest at the right. pick combines values
+// that share a column. Negative values are drawn as gaps.
 func sparkline(values []float64, width int, low, high float64, pick func(a, b float64) float64, st style) line {
 	n := min(len(values), width)
 	l := dim.repeat("·", width-n)
@@ -56,13 +57,13 @@ func sparkline(values []float64, width int, low, high float64, pick func(a, b fl
 		if shown < 0 {
 			l = append(l, dim.of("·")...)
 		} else {
-			l = append(l, st.of(block((shown-low)/(high-low)+0.08))...) // to the nearest height
+			l = append(l, st.of(block((shown-low)/(high-low)+0.08))...) // round to the nearest height
 		}
 	}
 	return l
 }
 
-// levelled is a text with the sign and the colour of its level.
+// levelled returns text with the marker and colour of its level.
 func levelled(level, text string) line {
 	switch level {
 	case api.LevelError:
@@ -73,7 +74,7 @@ func levelled(level, text string) line {
 	return plain.of(text)
 }
 
-// states are those of a node, the worst first.
+// states returns the node states, worst first.
 func states() []string {
 	return []string{api.StateUnhealthy, api.StateDegraded, api.StateDown, api.StateDraining, api.StateChecking, api.StateHealthy}
 }

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	wideFrom    = 140 // columns: keys and events stand beside the nodes
-	roomyFrom   = 18  // rows: parts stand apart, and both lists are shown
-	detailsRows = 7   // of the selected node, without its keys
+	wideFrom    = 140 // minimum columns to show keys and events beside the nodes
+	roomyFrom   = 18  // minimum rows to add spacing and show both lists
+	detailsRows = 7   // rows for the selected node's details, excluding its keys
 )
 
-// frame is the screen: s.height lines of s.width columns.
+// frame renders the screen: s.height lines of s.width columns.
 func (s *state) frame() []line {
 	var lines []line
 	if s.tooSmall() {
@@ -33,7 +33,8 @@ func (s *state) frame() []line {
 	return lines
 }
 
-// summary is one sentence, the number, and why that is not 100 %. Its height does not depend on the view, so the lists stay in place.
+// summary renders the title, the headline and the totals. Its height does not depend on the view,
+// so the lists below stay in place.
 func (s *state) summary(mode string) []line {
 	h := s.view.Headline
 	if s.lost {
@@ -109,7 +110,7 @@ func (s *state) totals() []line {
 
 func (s *state) bodyRows() int { return s.height - 5 - when(s.height >= roomyFrom, 3) }
 
-// listRows is the room of both lists. In a low window only the one with the focus has any.
+// listRows returns the heights of the two lists. In a short window, only the focused list is shown.
 func (s *state) listRows() (nodes, keys int) {
 	rows := s.bodyRows()
 	switch {
@@ -142,7 +143,7 @@ func (s *state) body() []line {
 	return left
 }
 
-// stack puts parts below each other, while there is room for more than a heading.
+// stack appends parts vertically, as long as more than a part's heading fits.
 func stack(rows int, first []line, parts ...[]line) []line {
 	for _, p := range parts {
 		if room := rows - len(first) - 1; min(room, len(p)) >= 2 {

@@ -6,7 +6,7 @@ import (
 	"roost"
 )
 
-// Keys that are no characters.
+// Keys that are not characters.
 const (
 	keyEnter rune = -iota - 1
 	keyEscape
@@ -24,7 +24,7 @@ const (
 	keyInterrupt
 )
 
-// distance is by how many rows a key moves.
+// distance returns the number of rows by which a key moves the cursor.
 func distance(key rune, page int) int {
 	const all = 1 << 30
 	switch key {
@@ -44,7 +44,7 @@ func distance(key rune, page int) int {
 	return 0
 }
 
-// press acts on a key, and returns what to ask the balancer, if anything.
+// press handles a key press and returns the API call to make, if any.
 func (s *state) press(key rune) call {
 	s.notice = nil
 	if key == keyInterrupt || s.tooSmall() {
@@ -96,7 +96,7 @@ func (s *state) press(key rune) call {
 	return nil
 }
 
-// paste is text for the prompt, or for nobody.
+// paste adds pasted text to the picker's prompt. Without an open picker, the text is ignored.
 func (s *state) paste(text string) {
 	if p, ok := s.dialog.(*picker); ok {
 		p.setText(s, p.text+strings.Trim(text, "\r\n"))
@@ -150,7 +150,7 @@ func (s *state) actOnKey(name string, key rune) call {
 	return nil
 }
 
-// refuseChange reports whether changes are off, and tells the user why.
+// refuseChange reports whether changes are disabled and, if so, shows a notice.
 func (s *state) refuseChange() bool {
 	if s.readOnly {
 		s.say(warn.of("Changes are off: --read-only."))

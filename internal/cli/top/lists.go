@@ -14,7 +14,7 @@ const (
 	signLeft  = "·"
 )
 
-// entry is a name in a list, after a column for the cursor.
+// entry renders a name in a list, preceded by a column for the cursor.
 func entry(name string, width int, current bool) line {
 	if current {
 		return join(selected.of(">"), selected.of(name).name(width))
@@ -34,7 +34,8 @@ func (s *state) keys(n int) string {
 	return when(s.view.Totals.About && n > 0, "~") + human.Thousands(n)
 }
 
-// cells is the length of a bar for n, where most fills the width. Only nothing has none.
+// cells returns the length of a bar for n, scaled so that most fills width. A positive n gets at
+// least one cell.
 func cells(n, most, width int) int {
 	if n <= 0 {
 		return 0
@@ -56,7 +57,7 @@ func errorShare(share, rate float64) line {
 	return when(share >= 0.01, bad).of(human.PercentClamped(share, 2))
 }
 
-// nodeList has at most so many rows: a head, nodes, and what is not shown.
+// nodeList renders a header, the nodes and a summary of hidden nodes, in at most rows lines.
 func (s *state) nodeList(width, rows int) []line {
 	most, connections := 0, false
 	for _, n := range s.view.Nodes {
@@ -126,7 +127,8 @@ func (s *state) notShown(from, to int) line {
 	return l
 }
 
-// overview is all nodes in one row, by name. A column's height is the warm keys of its nodes; it is a ! if one of them is not healthy.
+// overview renders all nodes in one row, sorted by name. A column's height shows the warm keys of
+// its nodes; a column is "!" if any of its nodes is not healthy.
 func (s *state) overview(width int) line {
 	nodes := s.view.Nodes
 	l := dim.of(" all " + human.Thousands(len(nodes)) + " ")
@@ -149,7 +151,7 @@ func (s *state) overview(width int) line {
 	return l
 }
 
-// homes names the first n homes of a key.
+// homes renders the first n homes of a key.
 func homes(k api.BusyKey, n int) line {
 	switch {
 	case len(k.Homes) == 0:
@@ -167,7 +169,7 @@ func homes(k api.BusyKey, n int) line {
 
 func keyRate(k api.BusyKey) string { return when(k.About, "~") + human.Rate(k.Rate) }
 
-// keyList has at most so many rows, two or more.
+// keyList renders the busiest keys in at most rows lines. rows must be at least 2.
 func (s *state) keyList(width, rows int) []line {
 	workWidth := when(width >= 56, 8)
 	room := width - 12 - workWidth

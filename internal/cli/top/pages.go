@@ -128,7 +128,7 @@ func (s *state) keyDetails(k *api.Key) []line {
 	return lines
 }
 
-// history tells who comes late what moved where.
+// history renders the recent moves and events.
 func (s *state) history() (lines []line) {
 	width, _ := s.dialogSize()
 	nameWidth := s.nameWidth(width / 3)

@@ -13,11 +13,12 @@ import (
 
 const maxTyped = 4096 // bytes
 
-// picker is a dialog to choose from a list, which typing narrows. The list stays as it was at first, so nothing moves under the cursor.
+// picker is a dialog for choosing from a list, which typing filters. The list is fixed when the
+// dialog opens, so entries do not move under the cursor.
 type picker struct {
 	title, verb string
 	choices     []choice
-	anyKey      bool // the text itself can be chosen, as a key
+	anyKey      bool // the typed text itself can be chosen as a key
 	several     bool
 	chosen      func(*state, []choice) call
 
@@ -28,11 +29,12 @@ type picker struct {
 
 type choice struct {
 	name, note string
-	also       string // by which it is found
+	also       string // additional text to match against
 	isKey      bool
 }
 
-// matches puts names before addresses, and what was typed before keys that only contain it.
+// matches returns the choices that match the typed text. Name matches rank before address matches,
+// and the typed text ranks before keys that merely contain it.
 func (p *picker) matches() []choice {
 	var exact, named, others, keys []choice
 	typed := when(p.anyKey && p.text != "", []choice{{name: p.text, note: "key, as typed", isKey: true}})

@@ -10,9 +10,11 @@ import (
 	"roost/internal/admin/client"
 )
 
-// A change goes: ask, preview, (the user says yes), apply. If the preview no longer holds, apply goes back to preview.
+// A change goes through ask, preview, confirmation by the user, and apply. If the preview is stale
+// by then, apply returns to preview.
 
-// call asks the balancer, in a goroutine of its own. It leaves the state alone: that is for the update that it returns.
+// call makes an API request in its own goroutine. It must not modify the state; the update that it
+// returns does that.
 type call func(context.Context, *client.Client) update
 
 type update func(*state) call
@@ -46,14 +48,14 @@ func unpin(pool roost.PoolID, key string) change {
 		func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.RemovePin(ctx, pool, key) }}
 }
 
-// short keeps a long key from pushing the preview out of sight.
+// short truncates a long key, so that it does not push the preview off the screen.
 func short(key string) string { return plain.of(key).name(56).String() }
 
-// question is the dialog before a change.
+// question is the dialog that confirms a change.
 type question struct {
 	change
 	scroller
-	shown *api.Preview // nil until it is here
+	shown *api.Preview // nil until the preview arrives
 	again bool
 	onYes bool
 	sent  bool
@@ -69,7 +71,7 @@ func (q *question) preview(ctx context.Context, c *client.Client) update {
 	answer, err := q.send(ctx, c.DryRun())
 	return func(s *state) call {
 		switch {
-		case s.dialog != q: // the user did not wait
+		case s.dialog != q: // the user has closed the dialog
 		case err != nil:
 			s.dialog = errorPage("Cannot "+q.verb, err)
 		case answer.Preview == nil:
@@ -101,7 +103,7 @@ func (q *question) apply(ctx context.Context, c *client.Client) update {
 	}
 }
 
-// status is that of a balancer's refusal, and 0 for other errors.
+// status returns the HTTP status of an error response, or 0 for other errors.
 func status(err error) int {
 	if p, ok := errors.AsType[*client.Problem](err); ok {
 		return p.Problem.Status
@@ -109,7 +111,8 @@ func status(err error) int {
 	return 0
 }
 
-// press takes every other key for a no. So text changes nothing where the terminal does not mark it as pasted.
+// press treats any unrecognized key as "no", so that pasted text changes nothing on terminals
+// without bracketed paste.
 func (q *question) press(s *state, key rune) call {
 	switch {
 	case q.sent:

@@ -9,38 +9,38 @@ import (
 	"roost/internal/admin/api"
 )
 
-// state is all that a frame is made of. Its methods do no I/O and read no clock.
+// state holds all inputs of a frame. Its methods do no I/O and read no clock.
 type state struct {
 	view          *api.View
-	pool          roost.PoolID // that the user chose; the view follows
-	lost          bool         // the balancer does not answer, and the view is old
+	pool          roost.PoolID // pool chosen by the user; view catches up later
+	lost          bool         // the balancer is not responding, and view is stale
 	width, height int
 	zone          *time.Location
 
-	readOnly bool // by the flag, for good
-	locked   bool // by the user, until they unlock
+	readOnly bool // set permanently by --read-only
+	locked   bool // read-only mode toggled by the user
 
 	order        order
 	onlyProblems bool
-	nodes        []api.ViewNode // of the view, filtered and sorted
+	nodes        []api.ViewNode // the view's nodes, filtered and sorted
 	node, key    cursor
 	inKeys       bool // the list of keys has the focus
 
 	dialog   dialog
-	notice   line // stands in for the hints, until the next key or for noticeFor
+	notice   line // replaces the hints until the next key press, or for noticeFor
 	noticeAt time.Time
 	quit     bool
 }
 
 const noticeFor = 6 * time.Second
 
-// cursor sticks to an entry of a list, wherever that goes. While the entry is not listed nothing is selected: a key that was meant for it
-// must not hit its neighbour.
+// cursor tracks a list entry as it changes position. While the entry is not listed, nothing is
+// selected, so that a key press cannot act on a neighbour by mistake.
 type cursor struct {
 	id     string
-	row    int // where it was last
+	row    int // last known position
 	listed bool
-	chosen bool // by the user
+	chosen bool // selected explicitly by the user
 }
 
 func (c *cursor) follow(ids []string) {
@@ -59,7 +59,8 @@ func (c *cursor) move(ids []string, by int) {
 	}
 }
 
-// window is the part of a list of n entries that is shown in so many rows.
+// window returns the visible range of a list of n entries, given the current entry and the number
+// of rows.
 func window(current, n, rows int) (from, to int) {
 	rows = max(rows, 0)
 	from = max(min(current-rows*2/3, n-rows), 0)
@@ -95,13 +96,13 @@ func (o order) compare(a, b api.ViewNode) int {
 	case byLatency:
 		return cmp.Compare(b.P99, a.P99)
 	}
-	return 0 // a view is sorted by name
+	return 0 // the view is already sorted by name
 }
 
 func (s *state) show(v *api.View) {
 	if s.view != nil && s.view.Pool != v.Pool {
 		s.node, s.key, s.inKeys = cursor{}, cursor{}, false
-		if _, asking := s.dialog.(*question); !asking { // which knows its own pool
+		if _, asking := s.dialog.(*question); !asking { // a question stores its own pool, so it can stay open
 			s.dialog = nil
 		}
 	}
@@ -117,7 +118,8 @@ func (s *state) arrange() {
 	slices.SortStableFunc(s.nodes, s.order.compare)
 	s.node.follow(s.nodeIDs())
 	s.key.follow(s.keyIDs())
-	// The list scrolls away from its top, where the problems are, only after a node that the user chose.
+	// Problems are at the top of the list, so scroll down only to follow a node that the user
+	// chose.
 	if rows, _ := s.listRows(); !s.node.chosen && len(s.nodes) > rows-2 && s.node.row > max(rows-3, 0)*2/3 {
 		s.node.row, s.node.listed = 0, false
 	}
@@ -135,7 +137,7 @@ func (s *state) nodeIDs() (ids []string) {
 func (s *state) keyIDs() (ids []string) {
 	for _, k := range s.view.Keys {
 		id := k.Key
-		for slices.Contains(ids, id) { // masked keys may look alike
+		for slices.Contains(ids, id) { // masked keys may be identical
 			id += "\x00"
 		}
 		ids = append(ids, id)
@@ -152,5 +154,5 @@ func (s *state) findNode(id roost.NodeID) *api.ViewNode {
 
 func (s *state) mayChange() bool { return !s.readOnly && !s.locked }
 
-// tooSmall reports whether a question could not be read.
+// tooSmall reports whether the screen is too small to show a confirmation dialog.
 func (s *state) tooSmall() bool { return s.width < 32 || s.height < 8 }

@@ -25,14 +25,14 @@ type terminal struct {
 
 func openTerminal(colour bool) (*terminal, error) {
 	info, err := tcell.LookupTerminfo(os.Getenv("TERM"))
-	if err != nil { // servers often lack the description of a new terminal, and those all speak xterm
+	if err != nil { // servers often lack terminfo for new terminals, which all emulate xterm
 		info, _ = tcell.LookupTerminfo("xterm")
 	}
 	plainer := *info
-	plainer.AltChars = "" // few terminals have its block and arrows
+	plainer.AltChars = "" // few terminals support the alternate set's block and arrows
 	tcell.SetEncodingFallback(tcell.EncodingFallbackASCII)
 	for _, name := range []string{"utf-8", "utf8"} {
-		tcell.RegisterEncoding(name, unicode.UTF8) // tcell's own decoder never gets past an invalid byte
+		tcell.RegisterEncoding(name, unicode.UTF8) // tcell's own decoder hangs at an invalid byte
 	}
 	tty := &gatedTty{turn: make(chan struct{}, 1)}
 	if tty.Tty, err = tcell.NewDevTty(); err != nil {
@@ -57,11 +57,11 @@ func openTerminal(colour bool) (*terminal, error) {
 func (t *terminal) close() {
 	t.restore()
 	t.Fini()
-	for range t.events { // until ChannelEvents has ended
+	for range t.events { // wait for ChannelEvents to return
 	}
 }
 
-// restore puts the terminal back as it was, and drops keys that wait.
+// restore restores the terminal's original state and discards pending input.
 func (t *terminal) restore() error {
 	done := make(chan error)
 	go func() { done <- t.tty.muted(t.Suspend) }()
@@ -74,7 +74,8 @@ func (t *terminal) restore() error {
 	}
 }
 
-// look takes colours from the terminal's own palette, which suits its background.
+// look converts a style to a tcell style. It uses the terminal's own palette, which suits its
+// background.
 func (t *terminal) look(st style) tcell.Style {
 	look := tcell.StyleDefault.Bold(st == bold || st == bad).Reverse(st == selected)
 	if !t.colour {
@@ -108,7 +109,7 @@ func (t *terminal) handle(s *state, event tcell.Event) (call, error) {
 		}
 	case *tcell.EventKey:
 		switch key := keyOf(e); {
-		case t.pasting && (key != keyInterrupt || pause < time.Second): // Ctrl-C gets out of a paste whose end was lost
+		case t.pasting && (key != keyInterrupt || pause < time.Second): // Ctrl-C exits a paste whose end marker was lost
 			t.collect(e)
 		case e.Key() == tcell.KeyCtrlL:
 			t.Sync()
@@ -123,7 +124,7 @@ func (t *terminal) handle(s *state, event tcell.Event) (call, error) {
 
 func (t *terminal) collect(e *tcell.EventKey) {
 	switch {
-	case len(t.pasted) > 2*maxTyped: // enough to be refused
+	case len(t.pasted) > 2*maxTyped: // already long enough to be rejected
 	case e.Key() == tcell.KeyRune:
 		t.pasted = utf8.AppendRune(t.pasted, e.Rune())
 	case e.Key() == tcell.KeyTab:
@@ -133,7 +134,7 @@ func (t *terminal) collect(e *tcell.EventKey) {
 	}
 }
 
-// suspend gives the terminal back to the shell until fg.
+// suspend returns the terminal to the shell until the job is resumed.
 func (t *terminal) suspend() error {
 	continued := make(chan os.Signal, 1)
 	signal.Notify(continued, syscall.SIGCONT)
@@ -141,18 +142,18 @@ func (t *terminal) suspend() error {
 	if err := t.restore(); err != nil {
 		return err
 	}
-	syscall.Kill(0, syscall.SIGTSTP) // the whole job, as the terminal would
+	syscall.Kill(0, syscall.SIGTSTP) // stop the whole process group, as the terminal would
 	select {
 	case <-continued:
-	case <-time.After(time.Second): // without a shell the signal is dropped
+	case <-time.After(time.Second): // without job control, the signal is ignored
 	}
 	return t.Resume()
 }
 
-// keyOf is 0 for keys without a meaning.
+// keyOf converts an event to a key. It returns 0 for unused keys.
 func keyOf(e *tcell.EventKey) rune {
 	if e.Key() == tcell.KeyRune {
-		if e.Modifiers()&^tcell.ModShift == tcell.ModAlt { // so arrives Escape with a letter right after it
+		if e.Modifiers()&^tcell.ModShift == tcell.ModAlt { // Escape quickly followed by a letter arrives as Alt
 			return keyEscape
 		}
 		return when(e.Modifiers()&^tcell.ModShift == 0, e.Rune())

@@ -10,7 +10,7 @@ import (
 	"github.com/rivo/uniseg"
 )
 
-// style adds to what signs and words say. A frame says the same without it.
+// style is decoration only. A frame conveys the same information without it.
 type style uint8
 
 const (
@@ -29,7 +29,7 @@ type span struct {
 	style style
 }
 
-// line is a row of the screen, or a part of one. All its text has passed [style.of].
+// line is a row of the screen, or part of a row. All its text has been escaped by [style.of].
 type line []span
 
 func (st style) of(text string) line { return line{{escape(text), st}} }
@@ -40,12 +40,13 @@ func gap(n int) line { return plain.repeat(" ", n) }
 
 func join(parts ...line) line { return slices.Concat(parts...) }
 
-// escape writes in Go's notation what a terminal would obey or hide, and what terminals give different widths.
+// escape uses Go escape sequences for control characters, invisible characters, and characters
+// whose width varies between terminals.
 func escape(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return text
 	}
-	const maxBytes = 12 // of a letter with its marks: more of them pile up into other rows
+	const maxBytes = 12 // per grapheme; more combining marks would spill into other rows
 	var b strings.Builder
 	for text != "" {
 		char, rest, width, _ := uniseg.FirstGraphemeClusterInString(text, -1)
@@ -80,7 +81,7 @@ func (l line) width() (columns int) {
 	return columns
 }
 
-// split cuts l after at most n columns.
+// split splits l after at most n columns.
 func (l line) split(n int) (head, tail line) {
 	for i, s := range l {
 		for rest := s.text; rest != ""; {
@@ -94,7 +95,7 @@ func (l line) split(n int) (head, tail line) {
 	return l, nil
 }
 
-// last is the end of l, at most n columns of it.
+// last returns at most the last n columns of l.
 func (l line) last(n int) line {
 	over := l.width() - n
 	_, tail := l.split(over)
@@ -104,7 +105,7 @@ func (l line) last(n int) line {
 	return tail
 }
 
-// left makes l exactly n columns wide.
+// left aligns l to the left, padded or truncated to exactly n columns.
 func (l line) left(n int) line {
 	if n <= 0 {
 		return nil
@@ -118,7 +119,7 @@ func (l line) left(n int) line {
 
 func (l line) right(n int) line { return join(gap(n-l.width()), l).left(n) }
 
-// name is left for names. It cuts out the middle, because they often differ only at the end.
+// name is like left, but truncates in the middle, because names often differ only at the end.
 func (l line) name(n int) line {
 	if l.width() > n {
 		head, _ := l.split(n / 3)
@@ -127,10 +128,10 @@ func (l line) name(n int) line {
 	return l.left(n)
 }
 
-// spread puts a at the left and b at the right of n columns. a gives way.
+// spread aligns a to the left and b to the right of n columns, truncating a if necessary.
 func spread(a, b line, n int) line { return join(a.left(n-b.width()-1), gap(1), b) }
 
-// fitting joins as many of the first parts as fit into n columns.
+// fitting joins the leading parts that fit in n columns.
 func fitting(n int, parts ...line) (l line) {
 	for _, p := range parts {
 		if l.width()+p.width() > n {
@@ -158,7 +159,7 @@ func (l line) wrap(n int) (lines []line) {
 	}
 }
 
-// exactly cuts or fills lines to n.
+// exactly truncates or pads lines to n lines.
 func exactly(lines []line, n int) []line {
 	out := make([]line, max(n, 0))
 	copy(out, lines)

@@ -1,7 +1,8 @@
-// Package top is 'roost top': the live view of a pool in a terminal.
+// Package top implements 'roost top', the live view of a pool in a terminal.
 //
-// One loop owns the state. Keys (input.go), views (follow.go) and answers (question.go) change it, and a frame is a pure function of it
-// (frame.go). All text is escaped on its way into a frame (text.go).
+// One loop owns the state. Key presses (input.go), views (follow.go) and API responses
+// (question.go) update the state, and a frame is a pure function of it (frame.go). All text is
+// escaped before it enters a frame (text.go).
 package top
 
 import (
@@ -19,18 +20,18 @@ import (
 	"roost/internal/admin/client"
 )
 
-// Options are those of Run.
+// Options configures Run.
 type Options struct {
 	ReadOnly bool
 	Colour   bool
-	RetryFor time.Duration // how long the balancer may be away
+	RetryFor time.Duration // how long to keep retrying an unreachable balancer
 }
 
 // Print writes one frame as plain text, with all nodes and keys.
 func Print(w io.Writer, v *api.View) error {
 	s := &state{height: roomyFrom, zone: time.Local}
 	s.show(v)
-	s.width = max(100, s.nameWidth(64)*10/3+1) // names are whole, for grep
+	s.width = max(100, s.nameWidth(64)*10/3+1) // do not truncate names, so that grep works
 	s.node.listed = false
 	var b strings.Builder
 	nodes := append(s.summary(""), s.nodeList(s.width, len(v.Nodes)+2)...)
@@ -43,8 +44,8 @@ func Print(w io.Writer, v *api.View) error {
 	return nil
 }
 
-// Run shows first and the views after it on the process's terminal, until the user quits, ctx ends or the balancer is gone. It leaves the
-// terminal as it found it.
+// Run displays first and the subsequent views on the process's terminal, until the user quits, ctx
+// is done or the balancer is gone. It restores the terminal before returning.
 func Run(ctx context.Context, c *client.Client, first *api.View, o Options) error {
 	t, err := openTerminal(o.Colour)
 	if err != nil {
@@ -76,7 +77,8 @@ func (l *loop) run(ctx context.Context, t *terminal, s *state) (err error) {
 	unfollow := l.follow(ctx, s.pool)
 	for !s.quit && err == nil {
 		s.width, s.height = t.Size()
-		// Keys that wait come first: they were not typed in answer to a preview that is yet to be drawn.
+		// Handle pending key presses first, so that they cannot confirm a preview that the user has
+		// not seen yet.
 		idle := len(t.events) == 0
 		if idle {
 			t.draw(s.frame())
@@ -107,7 +109,7 @@ func (l *loop) follow(ctx context.Context, pool roost.PoolID) context.CancelFunc
 	l.tasks.Go(func() {
 		err := follow(ctx, l.client.FollowView, pool, l.retryFor, func(change func(*state)) {
 			send(ctx, l.updates, func(s *state) call {
-				if ctx.Err() == nil { // else the user has left this pool
+				if ctx.Err() == nil { // otherwise the user has switched pools
 					change(s)
 				}
 				return nil

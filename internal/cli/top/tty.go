@@ -2,10 +2,11 @@ package top
 
 import "github.com/gdamore/tcell/v2"
 
-// gatedTty is a terminal whose input can be muted. tcell waits for ever if it is stopped while its queues are full of input.
+// gatedTty is a terminal whose input can be muted. It exists because tcell deadlocks if it is
+// stopped while its input queues are full.
 type gatedTty struct {
 	tcell.Tty
-	turn       chan struct{} // taken while tcell queues what it has read, or while muted
+	turn       chan struct{} // held while tcell queues input, or while muted
 	delivering bool
 }
 
