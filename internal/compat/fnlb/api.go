@@ -15,16 +15,17 @@ import (
 var dash []byte
 
 const (
-	// maxBody bounds a request's body, and so a row: it names one node.
+	// maxBody limits the size of a request body, which names one node, and so the size of a row.
 	maxBody = 4 << 10
-	// maxRows is how many rows the API fills the table with. It asks for no token: any client that may call a function could
-	// otherwise add nodes until placing them takes longer (6 s for 4,000, and four times that for twice as many) than
-	// anyone waits.
+	// maxRows limits the rows that the API adds to the table. The API is unauthenticated, so any
+	// client could otherwise add nodes until placement takes too long (6 s for 4,000 nodes, and
+	// four times as long for twice as many).
 	maxRows = 4096
 )
 
-// Handler answers /1/lb/nodes, /1/lb/stats and /1/lb/dash as fnlb does: JSON and a line end, without a Content-Type of
-// its own (net/http finds text/plain in it). What fnlb does not know is a 404 with a message.
+// Handler serves /1/lb/nodes, /1/lb/stats and /1/lb/dash as fnlb does: JSON with a trailing newline
+// and no explicit Content-Type, so net/http detects text/plain. Other paths get a 404 with a
+// message.
 func (l *LB) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/1/lb/nodes", l.nodes)
@@ -54,7 +55,7 @@ func (l *LB) nodes(w http.ResponseWriter, r *http.Request) {
 	case http.MethodDelete:
 		l.change(w, r, l.opts.Table.Remove, "node deleted")
 	}
-	// Any other method: 200 and nothing.
+	// Other methods get an empty 200 response.
 }
 
 func (l *LB) change(w http.ResponseWriter, r *http.Request, do func(context.Context, string) error, done string) {
@@ -76,14 +77,15 @@ func (l *LB) change(w http.ResponseWriter, r *http.Request, do func(context.Cont
 		writeMessage(w, http.StatusInternalServerError, err.Error())
 		return
 	}
-	// In fnlb the change waits for the next look; here it is asked for at once, and if that fails the next look does it.
+	// fnlb applies a change at its next poll. Apply it immediately, and fall back to the next poll
+	// on failure.
 	if err := l.refresh(ctx, time.Now(), true); err != nil {
 		l.opts.Log.Warn("a change of the table takes effect at the next look", "error", err)
 	}
 	writeMessage(w, http.StatusOK, done)
 }
 
-// add adds a node unless the table, as last read, has enough.
+// add adds a node unless the table, as last read, is full.
 func (l *LB) add(ctx context.Context, node string) error {
 	if rows := *l.rows.Load(); len(rows) >= maxRows && !slices.Contains(rows, node) {
 		return fmt.Errorf("the table has %d nodes; delete some first", len(rows))
@@ -99,5 +101,5 @@ func writeMessage(w http.ResponseWriter, status int, msg string) {
 
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(v) // fails only when the client is gone
+	json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }

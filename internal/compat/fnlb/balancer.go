@@ -14,47 +14,48 @@ import (
 	"roost/internal/discover/nodelist"
 )
 
-// Table is where the addresses of nodes are kept, shared with other balancers.
+// Table stores node addresses and is shared with other balancers.
 type Table interface {
 	List(ctx context.Context) ([]string, error)
-	Add(ctx context.Context, address string) error // one that is there already is no error
+	Add(ctx context.Context, address string) error // adding an existing address is not an error
 	Remove(ctx context.Context, address string) error
 }
 
-// Options are what an LB is given.
+// Options configures an LB.
 type Options struct {
 	Table Table
-	Every time.Duration // between two looks at the table
-	// Node reads an address. It refuses what no node can have as its address.
+	Every time.Duration // interval between polls of the table
+	// Node parses and validates a node address.
 	Node func(address string) (roost.Node, error)
-	// Listed passes the nodes that the table lists now to the balancer.
+	// Listed passes the table's current nodes to the balancer.
 	Listed func(context.Context, roost.Listing) error
-	Status func() roost.Status // of the balancer
+	Status func() roost.Status // returns the balancer's status
 	Log    *slog.Logger
 }
 
-// LB is fnlb's view of a balancer: its nodes and its statistics.
+// LB presents a balancer's nodes and statistics in fnlb's terms.
 type LB struct {
 	opts  Options
 	stats stats
 
-	mu    sync.Mutex // one look at the table at a time
+	mu    sync.Mutex // serializes reads of the table
 	guard nodelist.Guard
-	rows  atomic.Pointer[[]string] // of the table, as last read
-	fault string                   // why the table could not be read; logged when it changes
+	rows  atomic.Pointer[[]string] // the table's rows, as last read
+	fault string                   // last error reading the table; logged when it changes
 }
 
-// New makes an LB. Its Table is read by Begin, and while Run runs.
+// New returns an LB. Begin and Run read its Table.
 func New(o Options) *LB {
 	l := &LB{opts: o}
 	l.rows.Store(new([]string))
 	return l
 }
 
-// tableTimeout bounds one query of the table, for databases that hang.
+// tableTimeout is the timeout for one table query, in case the database hangs.
 const tableTimeout = 10 * time.Second
 
-// Begin writes nodes into the table, as fnlb does at each start, and returns what it then lists. An error is the table's.
+// Begin adds nodes to the table, as fnlb does at startup, and returns all nodes that the table then
+// lists.
 func (l *LB) Begin(ctx context.Context, nodes []string) (roost.Listing, error) {
 	for _, n := range nodes {
 		if _, err := l.opts.Node(n); err != nil {
@@ -78,7 +79,7 @@ func (l *LB) Begin(ctx context.Context, nodes []string) (roost.Listing, error) {
 	return l.listing(rows), nil
 }
 
-// Run looks at the table and gathers statistics until ctx ends.
+// Run polls the table and gathers statistics until ctx is done.
 func (l *LB) Run(ctx context.Context) error {
 	look := time.NewTicker(l.opts.Every)
 	defer look.Stop()
@@ -91,7 +92,7 @@ func (l *LB) Run(ctx context.Context) error {
 		case now := <-gather.C:
 			l.stats.gather(now)
 		case now := <-look.C:
-			// The table may be slow; statistics wait for it in their ring.
+			// The table may be slow; samples queue in their ring buffer meanwhile.
 			if err := l.refresh(ctx, now, false); err != nil && ctx.Err() == nil {
 				l.logFault(err.Error())
 			} else {
@@ -101,7 +102,8 @@ func (l *LB) Run(ctx context.Context) error {
 	}
 }
 
-// refresh reads the table and passes its nodes to the balancer. asked: the table was just changed through this API.
+// refresh reads the table and passes its nodes to the balancer. asked means that the table was just
+// changed through this API.
 func (l *LB) refresh(ctx context.Context, now time.Time, asked bool) error {
 	ctx, cancel := context.WithTimeout(ctx, tableTimeout)
 	defer cancel()
@@ -121,8 +123,8 @@ func (l *LB) refresh(ctx context.Context, now time.Time, asked bool) error {
 	return nil
 }
 
-// listing makes nodes of rows. A row that no node can have as its address stays a row: offline for ever, as in fnlb.
-// l.mu is held.
+// listing converts rows to nodes. A row with an invalid address is kept and always shown as
+// offline, as in fnlb. l.mu must be held.
 func (l *LB) listing(rows []string) roost.Listing {
 	kept := slices.Clone(rows)
 	l.rows.Store(&kept)
@@ -137,7 +139,7 @@ func (l *LB) listing(rows []string) roost.Listing {
 	return list
 }
 
-// logFault logs a problem with the table once, and its end. Only Run calls it.
+// logFault logs a table error once, and logs the recovery. Only Run calls it.
 func (l *LB) logFault(fault string) {
 	switch {
 	case fault == l.fault:
@@ -149,7 +151,7 @@ func (l *LB) logFault(fault string) {
 	l.fault = fault
 }
 
-// Observe counts one finished exchange for the statistics. It takes no lock and allocates nothing.
+// Observe records one finished exchange for the statistics, without locking or allocating.
 func (l *LB) Observe(r *roost.Record) {
 	if r.Pool == Pool && r.Node != "" && r.Status != 0 {
 		path, _, _ := strings.Cut(r.Target, "?")
@@ -157,7 +159,7 @@ func (l *LB) Observe(r *roost.Record) {
 	}
 }
 
-// states are the table's rows and whether each is online.
+// states maps each row of the table to "online" or "offline".
 func (l *LB) states() map[string]string {
 	online := map[roost.NodeID]bool{}
 	for _, p := range l.opts.Status().Pools {

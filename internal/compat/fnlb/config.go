@@ -8,34 +8,36 @@ import (
 	"strings"
 )
 
-// Names in the configuration that fnlb's flags are turned into.
+// Names in the configuration generated from fnlb's flags.
 const (
-	Pool        = "fn"        // of fn's servers
-	ownPool     = "fnlb"      // of this process, for its API
-	rewritePool = "endpoints" // of this process, for answers that it rewrites
+	Pool        = "fn"        // pool of the fn servers
+	ownPool     = "fnlb"      // pool for this process's /1/lb/ API
+	rewritePool = "endpoints" // pool for responses that this process rewrites
 	mgmt        = "mgmt"
 )
 
-// noTimeout is how long an answer may take: fnlb has no limit of its own, fn's servers do.
+// noTimeout effectively disables response timeouts. fnlb has none; the fn servers enforce their
+// own.
 const noTimeout = "24h"
 
-// Sockets are the unix sockets by which this process talks to itself: /1/lb/, and answers whose endpoints are rewritten,
-// are pools of one node, this process.
+// Sockets holds the unix sockets through which this process proxies to itself. The /1/lb/ API and
+// the endpoint rewriter are each a pool whose only node is this process.
 type Sockets struct {
-	Own     string // answers /1/lb/
-	Rewrite string // asks Inner and rewrites the answer
-	Inner   string // a listener of the balancer, whose only pool is that of fn's servers
+	Own     string // serves /1/lb/
+	Rewrite string // proxies to Inner and rewrites the response
+	Inner   string // balancer listener that routes only to the fn servers
 }
 
-// SocketsIn names the sockets in dir. Those that a process opens itself have its number, because after an upgrade two
-// processes live; the listener goes from one to the next.
+// SocketsIn returns the socket paths in dir. Own and Rewrite include the PID, because two processes
+// coexist after an upgrade. Inner does not, because listeners are handed over.
 func SocketsIn(dir string, pid int) Sockets {
 	own := func(name string) string { return filepath.Join(dir, fmt.Sprintf("%s.%d.sock", name, pid)) }
 	return Sockets{Own: own("own"), Rewrite: own("rewrite"), Inner: filepath.Join(dir, "inner.sock")}
 }
 
-// Config is the configuration that means what the flags mean, as a file of package config (JSON is YAML). beside is where
-// management answers beside the port that it shares, or ""; level is that of the log.
+// Config returns a configuration file for package config that is equivalent to the flags. It is
+// JSON, which is valid YAML. beside is an extra management address to use if management shares the
+// traffic port, or "". level is the log level.
 func (f *Flags) Config(s Sockets, beside, level string) ([]byte, error) {
 	type m = map[string]any
 	var routes []m
@@ -89,10 +91,10 @@ func (f *Flags) Config(s Sockets, beside, level string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("write the configuration behind the flags: %w", err)
 	}
-	return bytes.ReplaceAll(text, []byte("${"), []byte("$${")), nil // a flag's text holds no variables
+	return bytes.ReplaceAll(text, []byte("${"), []byte("$${")), nil // prevent variable expansion in flag values
 }
 
-// FlagOf names the flag that a setting of Config comes from, or "".
+// FlagOf returns the flag from which a setting of Config is derived, or "".
 func FlagOf(setting string) string {
 	for _, at := range []struct{ prefix, flag string }{
 		{"listeners.web", "-listen"}, {"listeners." + mgmt, "-mgmt-listen"}, {"pools." + Pool + ".health.min_version", "-min-api-version"},

@@ -11,27 +11,27 @@ import (
 	"time"
 )
 
-// Flags are fnlb's flags, in their final version, and three of Roost's.
+// Flags holds the flags of fnlb's last version, plus three of Roost's own.
 type Flags struct {
 	Nodes      []string // -nodes; written to the table at each start
 	Listen     string
-	MgmtListen string // the same text as Listen, or none: both on one port
+	MgmtListen string // if empty or equal to Listen, management shares the traffic port
 	DB         string // URL of the table of nodes
 	Shutdown   time.Duration
 	HC         HealthCheck
-	Rewrite    bool // of fn's invoke endpoints
+	Rewrite    bool // rewrite fn's invoke endpoints
 
-	State string // Roost's: directory of what lasts, "off" for none
-	Admin string // Roost's: address of its own admin listener, or off
+	State string // Roost only: state directory, or "off"
+	Admin string // Roost only: address of the admin listener, or "off"
 
-	Delay      time.Duration // Roost's: how long new connections are still taken after SIGTERM
-	DelayGiven bool          // else Roost decides
+	Delay      time.Duration // Roost only: how long to keep accepting connections after SIGTERM
+	DelayGiven bool          // if false, Roost chooses Delay
 
-	Ignored  []string // flags that were given and have no effect: each changes what is shown, not where traffic goes
-	Repeated []string // flags that were given more than once though they are no lists; the last one counts
+	Ignored  []string // unsupported flags that were given; none affects routing
+	Repeated []string // single-valued flags given more than once; the last value wins
 }
 
-// HealthCheck says how nodes are probed.
+// HealthCheck configures the health checks of nodes.
 type HealthCheck struct {
 	Interval, Timeout  time.Duration
 	Path               string
@@ -39,12 +39,12 @@ type HealthCheck struct {
 	MinVersion         string
 }
 
-// maxSeconds bounds what flags give in seconds: ten years.
+// maxSeconds is the maximum of flags given in seconds: ten years.
 const maxSeconds = 10 * 365 * 24 * 3600
 
-// Parse reads the arguments after the command's name, with one dash or two. What they leave out is taken from variables of env,
-// FNLB_HC_PATH for -hc-path. After -h it returns flag.ErrHelp, with the help written to out. Every other error says which flag or
-// variable is wrong, and why.
+// Parse parses the arguments after the command's name. Flags may have one dash or two. Missing
+// flags are read from env, for example FNLB_HC_PATH for -hc-path. For -h, Parse writes the help to
+// out and returns flag.ErrHelp. Other errors name the invalid flag or variable.
 func Parse(args []string, env func(name string) string, out io.Writer) (Flags, error) {
 	var f Flags
 	var nodes list
@@ -52,7 +52,7 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	var targetPort int
 	shutdown, interval, timeout := seconds(0), seconds(3), seconds(5)
 	fs := flag.NewFlagSet("fnlb", flag.ContinueOnError)
-	fs.SetOutput(io.Discard) // errors are the caller's to show, once
+	fs.SetOutput(io.Discard) // the caller prints errors
 	fs.Var(&nodes, "nodes", "`nodes` to begin with, host:port separated by commas; they are added to the table")
 	fs.StringVar(&f.Listen, "listen", oldPort, "`address` that takes traffic")
 	fs.StringVar(&f.MgmtListen, "mgmt-listen", "", "`address` of /1/lb/ alone; without it, or when it is the same text as -listen, both share that. Without it also :8081, when that is free")
@@ -145,17 +145,19 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	return f, nil
 }
 
-// InMemory reports whether a table's URL is that of one that ends with its process.
+// InMemory reports whether url refers to an in-memory table.
 func InMemory(url string) bool { return strings.Contains(url, ":memory:") }
 
-// oldPort is where fnlb answers, traffic and management, unless flags say otherwise.
+// oldPort is fnlb's default address for both traffic and management.
 const oldPort = ":8081"
 
-// Shared reports whether traffic and management have one port: fnlb compares the texts.
+// Shared reports whether traffic and management share a port. Like fnlb, it compares the addresses
+// as strings.
 func (f *Flags) Shared() bool { return f.MgmtListen == "" || f.Listen == f.MgmtListen }
 
-// Beside is where management answers too, if that is free: fnlb has it at its old port unless told otherwise, though its own
-// documentation asks for it at -listen. "": nowhere else.
+// Beside returns an additional management address to use if it is free, or "". Without
+// -mgmt-listen, fnlb serves management on its default port, although its documentation sends
+// management requests to -listen.
 func (f *Flags) Beside() string {
 	if f.MgmtListen != "" || strings.HasSuffix(f.Listen, oldPort) || f.Listen == oldPort[1:] {
 		return ""
@@ -163,7 +165,7 @@ func (f *Flags) Beside() string {
 	return oldPort
 }
 
-// offOr reads the words that YAML and people have for off.
+// offOr normalizes the usual synonyms of "off".
 func offOr(text string) string {
 	switch strings.ToLower(text) {
 	case "off", "false", "no", "n", "none":
@@ -172,7 +174,7 @@ func offOr(text string) string {
 	return text
 }
 
-// list is a flag that may be repeated, and have commas and spaces.
+// list is a repeatable flag whose items are separated by commas, semicolons or spaces.
 type list []string
 
 func (l *list) String() string { return strings.Join(*l, ",") }
@@ -182,7 +184,7 @@ func (l *list) Set(text string) error {
 	return nil
 }
 
-// seconds is a flag that fnlb has in seconds. A duration with a unit says the same.
+// seconds is a flag in whole seconds, as in fnlb. It also accepts a duration with a unit.
 type seconds int
 
 func (s *seconds) String() string { return strconv.Itoa(int(*s)) }
@@ -211,7 +213,7 @@ func (c *counter) Set(text string) error {
 	return c.Value.Set(text)
 }
 
-// IsBoolFlag is asked by package flag: then -flag alone is true.
+// IsBoolFlag tells package flag whether the wrapped flag may be given without a value.
 func (c *counter) IsBoolFlag() bool {
 	b, ok := c.Value.(interface{ IsBoolFlag() bool })
 	return ok && b.IsBoolFlag()

@@ -15,16 +15,16 @@ import (
 	"time"
 )
 
-// fn's servers say in annotations under which URL a function or trigger is called. Without help from their own
-// configuration (FN_PUBLIC_LB_URL) they name themselves, and fn's clients go past the balancer. The rewriter lets answers
-// name the host that the client has asked.
+// fn servers return the URL of a function or trigger in an annotation. Unless FN_PUBLIC_LB_URL is
+// set, that URL names the server itself, so fn clients would bypass the balancer. The rewriter
+// substitutes the host that the client requested.
 
-// endpoint finds scheme and authority of such a URL. Quotes within JSON strings are escaped, so that nothing a user wrote
-// into a description can match.
+// endpoint matches the scheme and authority of such a URL. Quotes within JSON strings are escaped,
+// so text in a user's description cannot match.
 var endpoint = regexp.MustCompile(`("fnproject\.io/(?:fn/invokeEndpoint|trigger/httpEndpoint)"\s*:\s*")https?:(?:\\?/){2}[^/"\\]+`)
 
-// maxAnswer bounds an answer that is held to be rewritten; a page of fn's lists has 100 entries of a few KiB. A longer one
-// passes as it is.
+// maxAnswer is the maximum size of a response that is buffered for rewriting. Larger responses pass
+// unchanged. A page of an fn list has 100 entries of a few KiB each.
 const maxAnswer = 8 << 20
 
 // rewrite replaces scheme and host of all endpoints in a JSON text.
@@ -32,10 +32,11 @@ func rewrite(body []byte, scheme, host string) []byte {
 	return endpoint.ReplaceAll(body, []byte("${1}"+scheme+"://"+strings.ReplaceAll(host, "$", "$$")))
 }
 
-// hostname is what a Host may consist of to be written into JSON.
+// hostname matches Host values that are safe to insert into JSON.
 var hostname = regexp.MustCompile(`^[A-Za-z0-9._:\[\]-]+$`)
 
-// Rewriter passes requests on to the balancer's inner listener, and rewrites the endpoints in what comes back.
+// Rewriter returns a handler that proxies to the balancer's inner listener and rewrites the
+// endpoints in the responses.
 func Rewriter(inner string, log *slog.Logger) http.Handler {
 	var d net.Dialer
 	return &httputil.ReverseProxy{
@@ -50,11 +51,11 @@ func Rewriter(inner string, log *slog.Logger) http.Handler {
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", "roost"
 			r.Out.Host = r.In.Host
-			r.Out.Header.Del("Accept-Encoding") // what is compressed cannot be rewritten
+			r.Out.Header.Del("Accept-Encoding") // compressed responses cannot be rewritten
 			for _, h := range []string{"If-None-Match", "If-Modified-Since", "Range"} {
-				r.Out.Header.Del(h) // they are about the answer before it is rewritten
+				r.Out.Header.Del(h) // these refer to the original response
 			}
-			const proto = "X-Forwarded-Proto" // written by our own traffic listener
+			const proto = "X-Forwarded-Proto" // set by our own traffic listener
 			r.Out.Header[proto] = r.In.Header[proto]
 		},
 		ModifyResponse: func(resp *http.Response) error { return rewriteAnswer(resp) },

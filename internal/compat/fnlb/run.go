@@ -23,8 +23,8 @@ import (
 	"roost/internal/store/sqlstore"
 )
 
-// Run serves traffic and fnlb's API until ctx ends or an upgrade replaces the process. It handles the signals of the process, and logs
-// to stderr.
+// Run serves traffic and fnlb's API until ctx ends or an upgrade replaces the process. It handles
+// the signals of the process, and logs to stderr.
 func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err error) {
 	level := logrusLevel(os.Getenv("LOG_LEVEL"))
 	signals := serve.NotifySignals() // SIGHUP must not terminate the process, although there is no file to reload
@@ -152,8 +152,9 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 	return err
 }
 
-// extraAPIAddress returns the address at which the API listens in addition to the traffic port, or "" if there is none or it is in use.
-// After an upgrade the address is used only if the old process passed on its socket.
+// extraAPIAddress returns the address at which the API listens in addition to the traffic port, or
+// "" if there is none or it is in use. After an upgrade, the address is used only if the old
+// process handed over its socket.
 func extraAPIAddress(f *Flags, replaces bool) string {
 	address := f.Beside()
 	if address == "" {
@@ -173,7 +174,8 @@ func extraAPIAddress(f *Flags, replaces bool) string {
 	return address
 }
 
-// loadConfig builds the configuration from the flags. It writes errors to stderr under the names of the flags that caused them.
+// loadConfig builds the configuration from the flags. It writes errors to stderr under the names of
+// the flags that caused them.
 func loadConfig(f *Flags, sockets Sockets, beside, level string, stderr io.Writer) (*roost.Config, error) {
 	text, err := f.Config(sockets, beside, level)
 	if err != nil {
@@ -192,8 +194,8 @@ func loadConfig(f *Flags, sockets Sockets, beside, level string, stderr io.Write
 	return nil, errors.New("the flags cannot be used")
 }
 
-// socketDirectory creates a private directory for the internal sockets. It is below state, so that it survives an upgrade, or temporary
-// if state is "off".
+// socketDirectory creates a private directory for the internal sockets. It is below state, so that
+// it survives an upgrade, or temporary if state is "off".
 func socketDirectory(state string) (dir string, done func(), err error) {
 	if state == "off" {
 		if dir, err = os.MkdirTemp("", "fnlb-"); err != nil {
@@ -210,7 +212,8 @@ func socketDirectory(state string) (dir string, done func(), err error) {
 	return dir, func() {}, nil
 }
 
-// ignoreShutdown drops the error that a balancer returns for changes during a shutdown or after an upgrade.
+// ignoreShutdown drops the error that a balancer returns for changes during a shutdown or after an
+// upgrade.
 func ignoreShutdown(err error) error {
 	if e := (*roost.ChangeError)(nil); errors.As(err, &e) && e.Code == roost.CodeEnding {
 		return nil
@@ -240,8 +243,8 @@ func logrusLevel(text string) string {
 	return "info"
 }
 
-// openTable opens fnlb's table of nodes. If wait is set, it retries while the database is unreachable, and returns a nil table if ctx
-// ends first.
+// openTable opens fnlb's table of nodes. If wait is set, it retries while the database is
+// unreachable, and returns a nil table if ctx ends first.
 func openTable(ctx context.Context, db string, wait bool, log *slog.Logger) (*sqlstore.LbNodes, error) {
 	const logEvery = time.Minute
 	tick := time.NewTicker(time.Second)

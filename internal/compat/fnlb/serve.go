@@ -19,10 +19,10 @@ const (
 	headTimeout   = 5 * time.Second
 	readTimeout   = 30 * time.Second
 	idleTimeout   = 2 * time.Minute
-	shutdownLimit = 5 * time.Second // for requests under way when the end comes
+	shutdownLimit = 5 * time.Second // for requests in flight at shutdown
 )
 
-// Open opens one of Sockets that are this process's own.
+// Open listens on one of the per-process [Sockets].
 func Open(path string) (net.Listener, error) {
 	ln, err := net.Listen("unix", path)
 	if err != nil {
@@ -31,7 +31,7 @@ func Open(path string) (net.Listener, error) {
 	return ln, nil
 }
 
-// Serve answers on ln until ctx ends. It closes ln.
+// Serve serves h on ln until ctx is done. It closes ln.
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	server := &http.Server{Handler: h, ReadHeaderTimeout: headTimeout, ReadTimeout: readTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: maxHead, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}

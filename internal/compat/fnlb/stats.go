@@ -12,38 +12,42 @@ import (
 )
 
 const (
-	// ringLen is how many exchanges may wait to be gathered: at gatherEvery, 80,000 requests/s. Beyond it they are not
-	// counted, which fnlb's statistics, read by people, can bear.
+	// ringLen is the number of exchanges that can wait to be gathered. At gatherEvery, that allows
+	// 80,000 requests/s. Further exchanges are not counted, which is acceptable for statistics that
+	// only people read.
 	ringLen     = 4096
 	gatherEvery = 50 * time.Millisecond
-	// pathLen is how much of a path is kept: fn's names have 255 bytes at most, and a ring of long ones would be large.
+	// pathLen is the number of bytes kept of a path. fn names have at most 255 bytes, and longer
+	// paths would make the ring large.
 	pathLen = 256
 
-	// window is what one entry sums up.
+	// window is the period that one entry covers.
 	window = time.Second
-	// keepFor is how long entries wait for a reader, as in fnlb.
+	// keepFor is how long unread entries are kept, as in fnlb.
 	keepFor = time.Minute
-	// maxEntries bounds them, because clients may call any number of paths. The oldest go first.
+	// maxEntries limits the number of entries, since clients may request any number of paths. The
+	// oldest entries are dropped first.
 	maxEntries = 1 << 14
 )
 
 // sample is one exchange.
 type sample struct {
-	at, wait int64 // nanoseconds, the first in Unix time
+	at, wait int64 // in nanoseconds; at is Unix time
 	node     roost.NodeID
 }
 
-// stats sums samples up by node, path and second. Writers put samples into a ring without waiting; one goroutine gathers.
+// stats aggregates samples by node, path and second. Writers add samples to a ring buffer without
+// blocking, and one goroutine gathers them.
 type stats struct {
 	next atomic.Uint64
 	ring [ringLen]slot
 
-	mu   sync.Mutex // guards the two below; requests never take it
+	mu   sync.Mutex // guards open and done; never taken on the request path
 	open map[entryKey]*Entry
 	done []Entry
 }
 
-// slot is a place of the ring. state guards the rest.
+// slot is an element of the ring buffer. state guards the other fields.
 type slot struct {
 	state atomic.Uint32 // empty, taken or full
 	sample
@@ -59,13 +63,13 @@ const (
 
 type entryKey struct{ node, path string }
 
-// Entry is what the API shows of one node, one path and one second.
+// Entry holds the statistics of one node and path for one second.
 type Entry struct {
-	Timestamp time.Time `json:"timestamp"` // of the first answer
-	TP        int       `json:"tp"`        // answers
+	Timestamp time.Time `json:"timestamp"` // time of the first response
+	TP        int       `json:"tp"`        // number of responses
 	Node      string    `json:"node"`
 	Func      string    `json:"func"`
-	Wait      float64   `json:"wait"` // mean of what the node reported, in seconds
+	Wait      float64   `json:"wait"` // mean wait reported by the node, in seconds
 
 	sum int64
 }
@@ -79,7 +83,7 @@ func (s *stats) record(x sample, path string) {
 	p.state.Store(full)
 }
 
-// gather sums up what waits in the ring, and closes the seconds that passed.
+// gather aggregates the samples in the ring buffer, and closes entries whose second has passed.
 func (s *stats) gather(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +110,7 @@ func (s *stats) gather(now time.Time) {
 	}
 }
 
-// add sums one sample up. s.mu is held.
+// add adds one sample to its entry. s.mu must be held.
 func (s *stats) add(at time.Time, wait int64, k entryKey) {
 	e := s.open[k]
 	if e == nil {
@@ -123,7 +127,8 @@ func (s *stats) add(at time.Time, wait int64, k entryKey) {
 	e.Wait = time.Duration(e.sum).Seconds() / float64(e.TP)
 }
 
-// takeAll returns all entries, oldest first, and forgets them: so it is in fnlb, which has one reader.
+// takeAll removes and returns all entries, oldest first. Reading is destructive as in fnlb, which
+// assumes a single reader.
 func (s *stats) takeAll(now time.Time) []Entry {
 	s.gather(now)
 	s.mu.Lock()

@@ -18,22 +18,25 @@ const (
 	typeBalancer = "load-balancer"
 	typeBackend  = "backend"
 
-	// maxUnpacked bounds an announcement after gzip. As many real applications as fit take 4 KB.
+	// maxUnpacked limits the size of a decompressed announcement. The largest realistic
+	// announcement takes 4 KB.
 	maxUnpacked = 32 << 10
-	// maxAnnounced bounds the applications of one member.
+	// maxAnnounced is the maximum number of applications per member.
 	maxAnnounced = 128
-	// maxName leaves room for a port and a number in the names of pools and routes.
+	// maxName is the maximum length of an application's name. It leaves room for a port and a
+	// number in pool and route names.
 	maxName = 52
 )
 
-// announcement is what a member says of itself, as memberlist's metadata.
+// announcement describes a member. It is sent as memberlist metadata.
 type announcement struct {
 	Type         string        `json:"type"`
 	Applications []Application `json:"applications,omitempty"`
 }
 
-// Application is announced just as it was written. An old balancer takes two spellings for two applications of one name, and nginx
-// refuses its file.
+// Application is an application exactly as written in the file. It is announced without
+// normalization, because an old balancer would treat two spellings as two applications with the
+// same name, and nginx would reject the resulting file.
 type Application struct {
 	Name       string   `json:"name"`
 	ListenPort string   `json:"listen-port"`
@@ -43,7 +46,7 @@ type Application struct {
 }
 
 func (a announcement) encode() ([]byte, error) {
-	text, _ := json.Marshal(a) // texts and buffers can't fail
+	text, _ := json.Marshal(a) // marshaling strings and writing to a buffer cannot fail
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
 	w.Write(text)
@@ -55,7 +58,7 @@ func (a announcement) encode() ([]byte, error) {
 }
 
 func decode(packed []byte) (a announcement, err error) {
-	if len(packed) > memberlist.MetaMaxSize { // memberlist checks that only when it sends
+	if len(packed) > memberlist.MetaMaxSize { // memberlist checks the size only when sending
 		return a, fmt.Errorf("it has more than %d bytes", memberlist.MetaMaxSize)
 	}
 	r, err := gzip.NewReader(bytes.NewReader(packed))
@@ -69,7 +72,7 @@ func decode(packed []byte) (a announcement, err error) {
 	if len(text) > maxUnpacked {
 		return a, fmt.Errorf("it unpacks to more than %d bytes", maxUnpacked)
 	}
-	// A value of the wrong type stays empty, so check refuses that application alone.
+	// A value of the wrong type is left empty, so that check rejects only that application.
 	if err := json.Unmarshal(text, &a); err != nil && !errors.As(err, new(*json.UnmarshalTypeError)) {
 		return announcement{}, err
 	}
@@ -84,10 +87,10 @@ func decode(packed []byte) (a announcement, err error) {
 	return a, nil
 }
 
-// anyHost is how users of nginx name a server for all other hosts.
+// anyHost is nginx's conventional name for a catch-all server.
 const anyHost = "_"
 
-// checked is an application in one spelling.
+// checked is a validated application in normalized form.
 type checked struct {
 	name, protocol   string
 	listenPort, port uint16
@@ -95,7 +98,7 @@ type checked struct {
 	patterns         []string // domains that only nginx could match
 }
 
-// check calls fail for each key that is wrong.
+// check validates and normalizes a. It calls fail for each invalid key.
 func (a *Application) check(fail func(key, format string, args ...any)) checked {
 	c := checked{name: strings.ToLower(a.Name), protocol: strings.ToLower(a.Protocol)}
 	if !isWord(c.name, "._-") || len(c.name) > maxName {

@@ -23,33 +23,36 @@ import (
 )
 
 const (
-	// lookEvery puts the changes of members together.
+	// lookEvery is the poll interval for member changes, which batches them.
 	lookEvery = 250 * time.Millisecond
-	// redoEvery is for what changes without them: a port that became free, or a change that the balancer refused.
+	// redoEvery is the interval for updates without a member change, in case a port has become free
+	// or the balancer rejected a change.
 	redoEvery = 10 * time.Second
-	// awaitFormer is how long the backends in nginx's file are waited for after the first one was heard. All members exchange what they
-	// know once in that time.
+	// awaitFormer is how long to wait for the remaining backends in nginx's file after the first
+	// backend has joined. All members do one full state exchange in that time.
 	awaitFormer = 30 * time.Second
 )
 
-// Options are what a Balancer needs beside the file.
+// Options holds the settings of a Balancer that are not in the configuration file.
 type Options struct {
-	State        string // a directory that exists
-	Test, Reload string // commands for nginx; "": the defaults of render
+	State        string // an existing directory
+	Test, Reload string // nginx commands; empty for the defaults of render
 	Stdout       io.Writer
 
-	// These reach the running balancer, and are called by Run alone. Configure makes it call Load.
+	// These callbacks control the running balancer, and only Run calls them. Configure makes the
+	// balancer call Load.
 	Configure func(context.Context) error
 	List      func(context.Context, roost.Listing) error
 	Status    func() roost.Status
 }
 
-// Balancer makes a balancer's configuration and nodes of what a member hears.
+// Balancer derives a balancer's configuration and nodes from the announcements that a Member
+// receives.
 type Balancer struct {
 	o      Options
 	member *Member
-	text   atomic.Pointer[[]byte]       // for Load
-	loaded atomic.Pointer[roost.Config] // from that, for generator-stdout
+	text   atomic.Pointer[[]byte]       // the configuration that Load parses
+	loaded atomic.Pointer[roost.Config] // parsed from text, for generator-stdout
 	served atomic.Pointer[outcome]
 	heard  atomic.Bool
 
@@ -58,7 +61,8 @@ type Balancer struct {
 	printed    []byte
 }
 
-// NewBalancer is called before the member runs: it tells it of the backends in nginx's file. Old ones would never come by themselves.
+// NewBalancer returns a Balancer for m. Call it before m runs: it passes m the backends listed in
+// nginx's file, because backends that run the old program never rejoin on their own.
 func NewBalancer(m *Member, o Options) (*Balancer, error) {
 	b := &Balancer{o: o, member: m, listed: map[roost.ServiceID][]roost.Node{}}
 	if m.file.Target != "" {
@@ -73,14 +77,14 @@ func NewBalancer(m *Member, o Options) (*Balancer, error) {
 	return b, atomicfile.Replace(o.templateFile(), m.file.template())
 }
 
-// Load returns the configuration.
+// Load returns the current configuration.
 func (b *Balancer) Load() (*roost.Config, config.Diagnostics, error) {
 	cfg, err := parseConfiguration(*b.text.Load())
 	if err != nil {
 		return nil, nil, err
 	}
 	own := *cfg
-	own.Listeners = slices.Clone(cfg.Listeners) // the balancer writes into them
+	own.Listeners = slices.Clone(cfg.Listeners) // the balancer modifies them
 	b.loaded.Store(&own)
 	if b.member.file.Target == "" {
 		cfg.Render = nil
@@ -88,10 +92,11 @@ func (b *Balancer) Load() (*roost.Config, config.Diagnostics, error) {
 	return cfg, nil, nil
 }
 
-// Heard reports whether an application was ever served, so that a lack of them can be believed.
+// Heard reports whether any application has been served since startup. Until then, an empty list of
+// applications is not trusted.
 func (b *Balancer) Heard() bool { return b.heard.Load() }
 
-// Describe adds what only scrimplb's gossip knows.
+// Describe adds the announced applications and gossip warnings to s.
 func (b *Balancer) Describe(s *roost.Status) {
 	s.Announced = b.served.Load().Status
 	if !b.member.keyed {
@@ -99,7 +104,7 @@ func (b *Balancer) Describe(s *roost.Status) {
 	}
 }
 
-// Run follows the members until ctx ends.
+// Run applies member changes until ctx is done.
 func (b *Balancer) Run(ctx context.Context) {
 	var before []peer
 	var updated time.Time
@@ -123,7 +128,8 @@ func (b *Balancer) Run(ctx context.Context) {
 	}
 }
 
-// awaitsFormer keeps the first backend that is heard after a start from pushing all others out of the file.
+// awaitsFormer reports whether updates must still wait after startup. Otherwise the first backend
+// to join would displace all others from nginx's file.
 func (b *Balancer) awaitsFormer(peers []peer, now time.Time) bool {
 	if b.Heard() || len(unheard(b.member.former, peers)) == 0 {
 		return false
@@ -135,11 +141,12 @@ func (b *Balancer) awaitsFormer(peers []peer, now time.Time) bool {
 	return b.firstHeard.IsZero() || now.Sub(b.firstHeard) < awaitFormer
 }
 
-// freePorts returns a test for the ports that nginx has from us, or can get.
+// freePorts returns a function that reports whether a port is free or is already assigned to nginx
+// by our file.
 func (b *Balancer) freePorts() func(port uint16) bool {
 	target, served := b.member.file.Target, slices.Collect(maps.Values(b.served.Load().ports))
 	written := sync.OnceValue(func() []uint16 {
-		text, _ := readFile(target, maxTarget) // without a file nginx has none
+		text, _ := readFile(target, maxTarget) // without a file, nginx has no ports from us
 		_, ports := scanTarget(text)
 		return ports
 	})
@@ -148,7 +155,8 @@ func (b *Balancer) freePorts() func(port uint16) bool {
 	}
 }
 
-// update lists nodes before their pool comes and after it went, so that nginx never gets an empty one.
+// update applies next. It lists nodes before their pool is added and unlists them after it is
+// removed, so that nginx never gets an empty pool.
 func (b *Balancer) update(ctx context.Context, next *outcome) error {
 	before := b.served.Load()
 	both := maps.Clone(b.listed)
@@ -176,7 +184,7 @@ func (b *Balancer) update(ctx context.Context, next *outcome) error {
 	return b.list(ctx, next.Nodes)
 }
 
-// list tells the balancer of the pools whose nodes differ from those it has.
+// list sends the balancer the nodes of each pool whose nodes have changed.
 func (b *Balancer) list(ctx context.Context, nodes map[roost.ServiceID][]roost.Node) error {
 	for _, l := range (&apps.Outcome{Nodes: nodes}).Listings(&apps.Outcome{Nodes: b.listed}) {
 		l.Source.Kind = "scrimplb"
@@ -189,7 +197,7 @@ func (b *Balancer) list(ctx context.Context, nodes map[roost.ServiceID][]roost.N
 	return nil
 }
 
-// print is generator-stdout.
+// print implements the generator-stdout setting.
 func (b *Balancer) print() {
 	if !b.member.file.Stdout {
 		return

@@ -19,7 +19,8 @@ import (
 //go:embed nginx.tmpl
 var nginxTemplate string
 
-// template has the certificate's files. They are nginx's alone to read, so the configuration does not name them.
+// template returns the nginx template with the certificate paths filled in. Only nginx reads those
+// files, so they are kept out of Roost's configuration.
 func (f *File) template() []byte {
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace
 	lines := fmt.Sprintf("ssl_certificate \"%s\";\n\tssl_certificate_key \"%s\";", escape(f.TLSChain), escape(f.TLSKey))
@@ -28,7 +29,8 @@ func (f *File) template() []byte {
 
 func (o *Options) templateFile() string { return filepath.Join(o.State, "scrimplb.tmpl") }
 
-// configuration writes the file of package config that serves an outcome (JSON is YAML). Its pools get their nodes by listings.
+// configuration returns a file for package config that serves an outcome. It is JSON, which is
+// valid YAML. The pools get their nodes from listings.
 func configuration(f *File, o *Options, served *outcome) []byte {
 	type m = map[string]any
 	listeners := m{"http": m{"address": ":80", "redirect": "https"}}
@@ -56,7 +58,8 @@ func configuration(f *File, o *Options, served *outcome) []byte {
 		}
 		routes = append(routes, m{"name": r.name, "match": match, "key": "none", "on_missing_key": "balance", "pool": r.pool})
 	}
-	// Without a target there is an entry too, since it keeps Roost from binding nginx's ports. Load drops it.
+	// Add the entry even without a target, since it keeps Roost from binding nginx's ports. Load
+	// then removes it.
 	nginx := m{"file": cmp.Or(f.Target, filepath.Join(o.State, "unused.conf")), "template": o.templateFile()}
 	for name, command := range map[string]string{"test": o.Test, "reload": o.Reload} {
 		if command != "" {
@@ -67,11 +70,12 @@ func configuration(f *File, o *Options, served *outcome) []byte {
 	if len(routes) > 0 {
 		root["routes"], root["pools"] = routes, pools
 	}
-	text, _ := json.MarshalIndent(root, "", " ")               // maps of texts can't fail
-	return bytes.ReplaceAll(text, []byte("${"), []byte("$${")) // users' paths hold no variables
+	text, _ := json.MarshalIndent(root, "", " ")               // cannot fail for maps of strings
+	return bytes.ReplaceAll(text, []byte("${"), []byte("$${")) // prevent variable expansion in user paths
 }
 
-// parseConfiguration reports mistakes under the keys and flags that they come from. Warnings would be about a text that no user wrote.
+// parseConfiguration parses a generated configuration and reports errors under the originating keys
+// and flags. It drops warnings, since the user did not write the text.
 func parseConfiguration(text []byte) (*roost.Config, error) {
 	cfg, diags := config.Parse("scrimplb", text)
 	if mistakes, _ := diags.Mistakes(); len(mistakes) > 0 {
@@ -81,7 +85,7 @@ func parseConfiguration(text []byte) (*roost.Config, error) {
 	cfg.Files = nil
 	for i := range cfg.Listeners {
 		if l := &cfg.Listeners[i]; l.Settings.RedirectPort == 0 {
-			l.TLS = &roost.TLS{} // for the status
+			l.TLS = &roost.TLS{} // only so that the status shows TLS
 		}
 	}
 	return cfg, nil
@@ -90,8 +94,8 @@ func parseConfiguration(text []byte) (*roost.Config, error) {
 type route struct {
 	name  string
 	pool  roost.ServiceID
-	hosts []string // nil: any
-	rank  int      // the highest comes first: whole names, then the longest wildcard, as in nginx
+	hosts []string // nil matches any host
+	rank  int      // highest first: exact names, then the longest wildcard, as in nginx
 }
 
 func routesOf(a apps.Application) (routes []route) {

@@ -14,22 +14,25 @@ import (
 
 const (
 	httpsPort = 443
-	// maxPorts leaves nginx's worker_connections to clients: each port takes two.
+	// maxPorts limits listening ports. Each takes two of nginx's worker_connections away from
+	// clients.
 	maxPorts = 64
-	// maxServers bounds server blocks, for each of which nginx loads the certificate. An application has one, and so has each wildcard.
+	// maxServers limits server blocks, for each of which nginx loads the certificate. Each
+	// application and each wildcard needs one.
 	maxServers = 1000
 	maxDomains = 10_000
-	// maxLeftOut bounds the status and the log.
+	// maxLeftOut limits the rejected announcements in the status and the log.
 	maxLeftOut = 200
 )
 
-// outcome is what is served of all announcements. Each application has the name of its pool, which begins with its port.
+// outcome holds the applications to serve. Each is named like its pool, with its port as a prefix.
 type outcome struct {
 	apps.Outcome
 	ports map[roost.ServiceID]uint16
 }
 
-// decide gives the same outcome on every balancer that has the same ports free. Each port has its own names and domains, as in nginx.
+// decide selects the applications to serve. The outcome is the same on all balancers that have the
+// same free ports. As in nginx, names and domains are scoped by port.
 func decide(peers []peer, isFree func(port uint16) bool) *outcome {
 	o := &outcome{apps.Outcome{Nodes: map[roost.ServiceID][]roost.Node{}}, map[roost.ServiceID]uint16{}}
 	byPort := map[uint16][]roost.Announcer{}
@@ -66,7 +69,8 @@ func (o *outcome) leftOut() (all []roost.LeftOut) {
 	return all
 }
 
-// services returns a member's applications in Roost's words, by listen-port. Wrong ones are under port 0.
+// services converts a member's applications to announcements, grouped by listen-port. Invalid
+// applications are listed under port 0.
 func (p *peer) services() map[uint16][]roost.Announcement {
 	if p.unreadable != nil {
 		return map[uint16][]roost.Announcement{0: {{Service: "everything", Mistake: "the announcement can't be read: " + p.unreadable.Error()}}}
@@ -74,7 +78,7 @@ func (p *peer) services() map[uint16][]roost.Announcement {
 	all := map[uint16][]roost.Announcement{}
 	var since int64
 	if !p.lost.IsZero() {
-		since = 1 // its domains go to an application that is heard
+		since = 1 // applications of reachable members win its domains
 	}
 	for _, a := range p.Applications {
 		var mistake string
@@ -92,10 +96,10 @@ func (p *peer) services() map[uint16][]roost.Announcement {
 	return all
 }
 
-// limits is the apps.Checker for what nginx can serve.
+// limits is an apps.Checker that enforces the limits of nginx.
 type limits struct {
 	isFree           func(port uint16) bool
-	port             uint16 // that is being decided
+	port             uint16 // the port currently being decided
 	ports            []uint16
 	servers, domains int
 }

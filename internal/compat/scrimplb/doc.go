@@ -1,9 +1,10 @@
-// Package scrimplb takes the place of scrimplb: it reads its files, speaks its gossip, and makes a configuration of what backends
-// announce.
+// Package scrimplb is a drop-in replacement for scrimplb. It reads scrimplb's files, implements its
+// gossip, and builds a configuration from the backends' announcements.
 //
-// Guarantee: an application that can't be served is left out and named, and hides no other. A file for nginx that has servers stays as
-// it is until a backend is heard.
+// An application that cannot be served is skipped and reported, without affecting other
+// applications. An existing nginx file that lists servers is left unchanged until a backend has
+// joined.
 //
-// Trap: other members may run the old program, with memberlist 0.1.0. They join once and never again, and their balancers put what we
-// announce into nginx's file unchecked.
+// Other members may still run the old program, which uses memberlist 0.1.0. They join only once, at
+// startup, and their balancers write our announcements into nginx's file without validation.
 package scrimplb

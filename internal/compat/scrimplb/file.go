@@ -19,23 +19,23 @@ import (
 
 const (
 	defaultPort = "9999"
-	// maxDirEntries bounds the search of application-config-dir, which may name the wrong tree.
+	// maxDirEntries limits the walk of application-config-dir, in case it names the wrong tree.
 	maxDirEntries = 10_000
 )
 
-// File is what a scrimp.json says, with defaults filled in.
+// File is a parsed scrimp.json, with defaults filled in.
 type File struct {
 	LB       bool
 	Bind     netip.AddrPort
 	Provider string // "", dummy, manual or s3
 	Resolver string // "", dummy, ec2, ipv6 or ipv4
 
-	Seed                string // of the provider manual, as host:port
-	Bucket, Region, Key string // of the provider s3
+	Seed                string // host:port, for the manual provider
+	Bucket, Region, Key string // for the s3 provider
 
 	PushPeriod, Jitter time.Duration
 	Generator          string // dummy or nginx
-	Target             string // "": no file is written
+	Target             string // path of nginx's file; empty if none is written
 	Stdout             bool
 	TLSChain, TLSKey   string
 
@@ -44,7 +44,8 @@ type File struct {
 	Warnings []string
 }
 
-// Load reads a file, and the directory of applications that it names. The error has a line for each wrong key.
+// Load reads a configuration file and the directory of applications that it names. The error has
+// one line per invalid key.
 func Load(name string) (*File, error) {
 	text, err := readFile(name, maxFile)
 	if err != nil {
@@ -61,13 +62,13 @@ func Load(name string) (*File, error) {
 		}
 	}
 	if err := r.err(); err != nil {
-		return nil, errors.New(strings.Join(append(r.errors, r.warnings...), "\n")) // a misspelled key is often why another is missing
+		return nil, errors.New(strings.Join(append(r.errors, r.warnings...), "\n")) // a misspelled key often explains a missing one
 	}
 	f.Warnings = r.warnings
 	return f, nil
 }
 
-// parse also returns the directory of applications, or "".
+// parse parses a configuration file. It also returns the directory of applications, or "".
 func parse(r *report, text []byte) (f *File, dir string) {
 	f = &File{}
 	root := r.document(text)
@@ -120,7 +121,7 @@ func (f *File) readProvider(o *object) {
 	o.warnOfUnread()
 }
 
-// seedAddress takes IPv6 with or without brackets.
+// seedAddress joins and validates host and port. An IPv6 host may have brackets.
 func seedAddress(host, port string) (address string, ok bool) {
 	address, err := config.Member(net.JoinHostPort(strings.Trim(host, "[]"), port))
 	return address, err == nil && host != ""
@@ -128,7 +129,7 @@ func seedAddress(host, port string) (address string, ok bool) {
 
 func (f *File) readBalancer(o *object) {
 	f.PushPeriod = max(o.duration("push-period", time.Minute), time.Second)
-	f.Jitter = o.duration("jitter", o.duration("push-jitter", 5*time.Second)) // scrimplb's own examples have the second
+	f.Jitter = o.duration("jitter", o.duration("push-jitter", 5*time.Second)) // scrimplb's own examples use push-jitter
 	f.Generator = o.choice("generator", "dummy", "dummy", "nginx")
 	if f.Target = o.path("generator-target"); f.Target != "" && f.Generator == "dummy" {
 		f.Target = ""
@@ -149,7 +150,7 @@ func readApplication(o *object) Application {
 	return a
 }
 
-// readDirectory adds an application for each file below dir. A wrong one gets a warning.
+// readDirectory adds an application for each file under dir. Invalid files only cause warnings.
 func (f *File) readDirectory(r *report, dir string) {
 	if dir == "" {
 		return

@@ -17,10 +17,11 @@ import (
 	"roost/internal/format/pki"
 )
 
-// maxFile bounds a JSON file. Those of users have a few hundred bytes.
+// maxFile is the maximum size of a JSON file. Typical files have a few hundred bytes.
 const maxFile = 1 << 20
 
-// readFile refuses pipes and devices, which would hold up the start.
+// readFile reads a regular file of at most limit bytes. It rejects pipes and devices, which could
+// block startup.
 func readFile(name string, limit int64) ([]byte, error) {
 	info, err := os.Stat(name)
 	if err != nil {
@@ -32,7 +33,7 @@ func readFile(name string, limit int64) ([]byte, error) {
 	return os.ReadFile(name)
 }
 
-// report collects what is wrong with one file.
+// report collects the errors and warnings for one file.
 type report struct {
 	file             string
 	errors, warnings []string
@@ -53,7 +54,7 @@ func (r *report) err() error {
 	return errors.New(strings.Join(r.errors, "\n"))
 }
 
-// document returns the object that a file holds.
+// document parses a file's top-level object.
 func (r *report) document(text []byte) *object {
 	text = pki.Text(text)
 	var syntax *json.SyntaxError
@@ -64,7 +65,8 @@ func (r *report) document(text []byte) *object {
 	return r.object("", text)
 }
 
-// object returns an empty one if text is missing or wrong. Nothing more is reported about a wrong one.
+// object parses text as an object. If text is missing or invalid, it returns an empty object. For
+// invalid text, further errors within the object are suppressed.
 func (r *report) object(key string, text []byte) *object {
 	var values map[string]json.RawMessage
 	if text != nil && json.Unmarshal(text, &values) != nil {
@@ -78,7 +80,8 @@ func (r *report) object(key string, text []byte) *object {
 	return o
 }
 
-// object is a JSON object whose keys are read one by one, in any letter case. null and "" stand for the default.
+// object is a JSON object whose keys are read one by one, ignoring case. null and "" select the
+// default.
 type object struct {
 	report *report
 	prefix string
@@ -86,7 +89,7 @@ type object struct {
 	failed []string
 }
 
-// fail reports the first mistake of each key.
+// fail reports an error, but only the first for each key.
 func (o *object) fail(key, format string, args ...any) {
 	if !slices.Contains(o.failed, key) {
 		o.failed = append(o.failed, key)
@@ -149,7 +152,7 @@ func (o *object) duration(key string, def time.Duration) time.Duration {
 	return min(d, 24*time.Hour)
 }
 
-// path is relative to the working directory, as it was for scrimplb.
+// path reads a path, which is relative to the working directory as in scrimplb.
 func (o *object) path(key string) string {
 	path, err := config.ExpandHome(o.text(key, ""))
 	if err == nil && path != "" {

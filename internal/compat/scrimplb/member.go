@@ -19,32 +19,33 @@ import (
 )
 
 const (
-	// A member that misses others tries to join them every seekEvery. Else it visits its seeds every visitEvery, because an old balancer
-	// knows nobody after a restart.
+	// A member tries to join missing members every seekEvery. Even if none is missing, it rejoins
+	// its seeds every visitEvery, because an old balancer has no members after a restart.
 	seekEvery  = 2 * time.Second
 	visitEvery = 30 * time.Second
-	// maxJoins is how many addresses are tried at a time.
+	// maxJoins is the maximum number of addresses tried concurrently.
 	maxJoins = 64
 )
 
-// clearText is what operators are told while there is no key.
+// clearText is the warning shown while gossip has no key.
 const clearText = "gossip is in clear text, as scrimplb's was: whoever reaches its port can announce any name; " +
 	"set $ROOST_GOSSIP_KEY on all machines once none runs the old program"
 
-// Member is this machine in scrimplb's gossip.
+// Member represents this machine in scrimplb's gossip.
 type Member struct {
 	file   *File
 	log    *slog.Logger
 	keyed  bool
 	list   *memberlist.Memberlist
-	hangUp context.CancelFunc // ends the connections that list has made
+	hangUp context.CancelFunc // closes the connections dialed by list
 	meta   metadata
 	roster roster
 	seeds  *seeds
-	former []netip.Addr // backends from before the start; set before Run
+	former []netip.Addr // backends known before startup; set before Run
 }
 
-// Listen opens the port for gossip, which is encrypted if there are keys. Close must follow.
+// Listen opens the gossip port. Gossip is encrypted if keys is not empty. The caller must call
+// Close.
 func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Member, err error) {
 	m = &Member{file: f, log: log, keyed: len(keys) > 0,
 		roster: roster{self: name, onLoopback: f.Bind.Addr().IsLoopback(), log: log, peers: map[string]peer{}}}
@@ -58,7 +59,7 @@ func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Mem
 	c.Name, c.Logger = name, slog.NewLogLogger(log.Handler(), slog.LevelDebug)
 	c.Delegate, c.Events, c.Alive, c.Conflict = &m.meta, &m.roster, &m.roster, &m.roster
 	c.TCPTimeout = 5 * time.Second
-	c.DeadNodeReclaimTime = time.Second // a machine may come back with another address
+	c.DeadNodeReclaimTime = time.Second // a machine may return with a new address
 	if m.keyed {
 		var ring [][]byte
 		for _, key := range keys {
@@ -68,7 +69,7 @@ func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Mem
 			return nil, err
 		}
 	}
-	if f.Bind.Addr() == netip.IPv6Unspecified() { // memberlist would tell others to find us at ::
+	if f.Bind.Addr() == netip.IPv6Unspecified() { // memberlist would advertise ::
 		ip, err := resolve(context.Background(), "ipv6")
 		if err != nil {
 			return nil, fmt.Errorf("bind-address: %w", err)
@@ -92,16 +93,17 @@ func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Mem
 	return m, nil
 }
 
-// Close stops answering.
+// Close stops gossiping.
 func (m *Member) Close() {
 	m.hangUp()
 	m.list.Shutdown() // logs its own errors
 }
 
-// Run finds the others until ctx ends.
+// Run joins other members until ctx is done.
 //
-// Like the old program, it neither leaves nor takes its applications back, so a restart costs no request. Balancers check the
-// applications themselves, and drop them when the member stays silent.
+// Like the old program, it neither leaves the cluster nor withdraws its applications, so no request
+// fails during a restart. Balancers check the applications' health themselves, and drop them if the
+// member stays unreachable.
 func (m *Member) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.seeds.run(ctx, m.alone) })
@@ -116,12 +118,13 @@ func (m *Member) Announce(applications []Application) error {
 	if err := m.meta.set(announcement{typeBackend, applications}); err != nil {
 		return err
 	}
-	m.list.UpdateNode(time.Millisecond) // its error only says that gossip is still under way
+	m.list.UpdateNode(time.Millisecond) // an error only means that the broadcast is still in progress
 	m.tellBalancers()
 	return nil
 }
 
-// tellBalancers is needed because old members pass news on only twice: gossip often misses somebody for 30 s.
+// tellBalancers syncs state directly with each balancer. Old members retransmit updates only twice,
+// so gossip alone often misses a member for 30 s.
 func (m *Member) tellBalancers() {
 	var balancers []string
 	for _, p := range m.roster.list(0) {
@@ -132,7 +135,7 @@ func (m *Member) tellBalancers() {
 	m.join(balancers, func(string, error) {})
 }
 
-// alone reports whether no member of the other role is heard.
+// alone reports whether no member of the opposite role (balancer or backend) is reachable.
 func (m *Member) alone() bool {
 	return !slices.ContainsFunc(m.roster.list(0), func(p peer) bool { return (p.Type == typeBalancer) != m.file.LB })
 }
@@ -151,7 +154,7 @@ func (m *Member) seek(ctx context.Context) {
 				return
 			}
 			if m.seeds.tried(address, err); err == nil && alone {
-				told.Do(m.tellBalancers) // by now we have objected to what is said of an earlier process
+				told.Do(m.tellBalancers) // by now we have refuted stale state from an earlier process
 			}
 		})
 		select {
@@ -163,7 +166,7 @@ func (m *Member) seek(ctx context.Context) {
 	}
 }
 
-// missing returns the addresses of the silent members that matter to this one.
+// missing returns the addresses of the unreachable members that this member needs.
 func (m *Member) missing(uptime time.Duration) (addresses []string) {
 	peers := m.roster.list(seekLost)
 	for _, p := range peers {
@@ -185,14 +188,14 @@ func unheard(ips []netip.Addr, peers []peer) []netip.Addr {
 	})
 }
 
-// join tries addresses at once, so that a dead one holds up no other.
+// join contacts addresses concurrently, so that a dead address does not delay the others.
 func (m *Member) join(addresses []string, done func(address string, err error)) {
 	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
 	var wg sync.WaitGroup
 	for _, i := range rand.Perm(len(addresses))[:min(len(addresses), maxJoins)] {
 		wg.Go(func() {
 			_, err := m.list.Join(addresses[i : i+1])
-			if first := errors.Unwrap(err); first != nil { // of a list with several lines
+			if first := errors.Unwrap(err); first != nil { // unwrap memberlist's multi-line error list
 				err = errors.New(strings.TrimSpace(first.Error()))
 			}
 			done(addresses[i], err)
@@ -201,7 +204,7 @@ func (m *Member) join(addresses []string, done func(address string, err error)) 
 	wg.Wait()
 }
 
-// metadata is all that scrimplb uses of a memberlist.Delegate.
+// metadata implements the only part of memberlist.Delegate that scrimplb uses.
 type metadata struct{ packed atomic.Pointer[[]byte] }
 
 func (d *metadata) set(a announcement) error {

@@ -13,10 +13,11 @@ import (
 	"time"
 )
 
-// metadataTimeout bounds a request to EC2's metadata service. In a container the one for a token may get no response.
+// metadataTimeout is the timeout for EC2 metadata requests. In a container, the token request may
+// get no response.
 const metadataTimeout = 2 * time.Second
 
-// resolve returns the address under which a balancer is a seed.
+// resolve returns the address that a balancer publishes as a seed.
 func resolve(ctx context.Context, resolver string) (netip.Addr, error) {
 	switch resolver {
 	case "dummy":
@@ -31,7 +32,7 @@ func resolve(ctx context.Context, resolver string) (netip.Addr, error) {
 	return firstGlobal(all, resolver)
 }
 
-// Addresses returns those of this machine.
+// Addresses returns this machine's IP addresses.
 func Addresses() (all []netip.Addr, err error) {
 	networks, err := net.InterfaceAddrs()
 	if err != nil {
@@ -81,7 +82,7 @@ func askEC2(ctx context.Context, endpoint string) (netip.Addr, error) {
 		firstLine, _, _ = strings.Cut(string(body), "\n")
 		return strings.TrimSpace(firstLine), err
 	}
-	token, _ = ask(http.MethodPut, "api/token") // IMDSv1 works without
+	token, _ = ask(http.MethodPut, "api/token") // IMDSv1 needs no token
 	mac, err := ask(http.MethodGet, "meta-data/mac")
 	if err != nil {
 		return netip.Addr{}, err

@@ -16,12 +16,14 @@ import (
 )
 
 const (
-	// maxMembers bounds what strangers can make us remember.
+	// maxMembers limits the state that untrusted members can create.
 	maxMembers = 1024
-	// keepLost is how long the applications of a silent member stay, while probes decide. scrimplb's timeouts are so short that a busy
-	// member is called dead, and its systemd unit takes 10 s to start it again.
+	// keepLost is how long an unreachable member's applications are kept, subject to health checks.
+	// scrimplb's timeouts are so short that busy members are declared dead, and its systemd unit
+	// takes 10 s to restart it.
 	keepLost = 15 * time.Second
-	// seekLost is how long we try to join a silent member. Later its address may belong to another cluster.
+	// seekLost is how long we try to rejoin an unreachable member. After that, its address may
+	// belong to another cluster.
 	seekLost = 10 * time.Minute
 )
 
@@ -31,10 +33,10 @@ type peer struct {
 	addr netip.AddrPort
 	announcement
 	unreadable error
-	lost       time.Time // zero: it is heard
+	lost       time.Time // when it became unreachable; zero while it is reachable
 }
 
-// roster is who else is there. memberlist calls it with its own locks held, so it never waits.
+// roster tracks the other members. memberlist calls it with locks held, so it must not block.
 type roster struct {
 	self       string
 	onLoopback bool
@@ -44,7 +46,7 @@ type roster struct {
 	peers map[string]peer
 }
 
-// list returns the members that are heard, or were within the given time, by name.
+// list returns the members that are reachable or were lost less than within ago, sorted by name.
 func (r *roster) list(within time.Duration) []peer {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,7 +63,7 @@ func (r *roster) NotifyAlive(n *memberlist.Node) error {
 	switch ip, ok := netip.AddrFromSlice(n.Addr); {
 	case !ok || roost.Forbidden(ip):
 		return errors.New("its address is link-local or a metadata service")
-	case ip.IsLoopback() && !r.onLoopback: // nginx would publish what listens only on its own machine
+	case ip.IsLoopback() && !r.onLoopback: // nginx would expose ports that are local to its machine
 		return errors.New("its address is loopback, and ours is not")
 	case len(n.Name) > 255:
 		return errors.New("its name is longer than a host name")

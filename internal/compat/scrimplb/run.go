@@ -48,8 +48,8 @@ type runner struct {
 	log            *slog.Logger
 }
 
-// Run runs a balancer or a backend, depending on the configuration file, until ctx ends. It handles the signals of the process, and
-// logs to stderr.
+// Run runs a balancer or a backend, depending on the configuration file, until ctx ends. It handles
+// the signals of the process, and logs to stderr.
 func Run(ctx context.Context, flags Flags, version string, stdout, stderr io.Writer) error {
 	r := &runner{Flags: flags, version: version, stdout: stdout, stderr: stderr, log: slog.New(slog.NewTextHandler(stderr, nil))}
 	signals := serve.NotifySignals()
@@ -109,7 +109,7 @@ func (r *runner) load() (*File, error) {
 func (r *runner) backend(ctx context.Context, member *Member, signals <-chan os.Signal) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	running, stop := context.WithCancel(context.WithoutCancel(ctx)) // the member leaves only after this loop has ended
+	running, stop := context.WithCancel(context.WithoutCancel(ctx)) // the member stops only after this loop has ended
 	defer stop()
 	wg.Go(func() { member.Run(running) })
 	for {
@@ -173,8 +173,9 @@ func (r *runner) balancer(ctx context.Context, member *Member, signals <-chan os
 	return b.RunWithSignals(ctx, signals)
 }
 
-// stateDirectory finds a writable directory for state. It falls back to the directory of the configuration file, because the user that
-// scrimplb's package creates owns that directory and has no home.
+// stateDirectory finds a writable directory for state. It falls back to the directory of the
+// configuration file, because the user that scrimplb's package creates owns that directory and has
+// no home.
 func (r *runner) stateDirectory() (dir string, remove func(), err error) {
 	use := func(path string) bool {
 		if dir, err = config.ExpandHome(path); err == nil {

@@ -20,24 +20,26 @@ import (
 )
 
 const (
-	// A backend reads the bucket every readEvery, and every retryEvery while it hears no balancer.
+	// A backend reads the bucket every readEvery, or every retryEvery while no balancer is
+	// reachable.
 	readEvery  = 5 * time.Minute
 	retryEvery = 5 * time.Second
-	// dropAfter is how long a seed may be silent before a balancer takes it out of the bucket. One that lives puts itself back.
+	// dropAfter is how long a seed may be unreachable before a balancer removes it from the bucket.
+	// A live seed adds itself again.
 	dropAfter = time.Hour
-	// maxSeeds are used, the last ones: scrimplb only ever added to them.
+	// maxSeeds limits the seeds used. The last entries are used, since scrimplb only ever appended.
 	maxSeeds = 256
 )
 
-// seeds are the addresses that the provider names.
+// seeds holds the seed addresses from the provider.
 type seeds struct {
 	file    *File
 	log     *slog.Logger
-	object  *bucket.Object // nil: they never change
+	object  *bucket.Object // nil if the seeds are static
 	changed chan struct{}
 
 	mu     sync.Mutex           // guards silent
-	silent map[string]time.Time // has each seed, and since when it can't be joined
+	silent map[string]time.Time // by seed, since when joins have failed; zero if they succeed
 }
 
 func newSeeds(f *File, log *slog.Logger) (s *seeds, err error) {
@@ -60,7 +62,7 @@ func (s *seeds) list() []string {
 	return slices.Sorted(maps.Keys(s.silent))
 }
 
-// tried notes how joining an address went, if it is a seed.
+// tried records the result of joining address, if it is a seed.
 func (s *seeds) tried(address string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,7 +82,7 @@ func (s *seeds) isDead(entry seed) bool {
 	return !ok || !s.silent[address].IsZero() && time.Since(s.silent[address]) > dropAfter
 }
 
-// run reads the bucket until ctx ends. A balancer keeps its own address there.
+// run polls the bucket until ctx is done. A balancer also keeps its own address listed there.
 func (s *seeds) run(ctx context.Context, alone func() bool) {
 	if s.object == nil {
 		return
@@ -147,7 +149,7 @@ func (s *seeds) set(entries []seed) {
 	}
 }
 
-// seedObject is what the bucket holds.
+// seedObject is the format of the object in the bucket.
 type seedObject struct {
 	Seeds []seed `json:"seeds"`
 }
@@ -165,7 +167,8 @@ func parseSeeds(text []byte) ([]seed, error) {
 	return o.Seeds, nil
 }
 
-// withSeed returns the object with self and without the dead. What can't be read is replaced, since no old member starts while it is there.
+// withSeed returns the object with self added and dead seeds removed. It replaces an unparsable
+// object, which would keep old members from starting.
 func withSeed(text []byte, self netip.AddrPort, isDead func(seed) bool) []byte {
 	own := seed{self.Addr().String(), strconv.Itoa(int(self.Port()))}
 	if self.Addr().Is6() {
@@ -176,6 +179,6 @@ func withSeed(text []byte, self netip.AddrPort, isDead func(seed) bool) []byte {
 	if !slices.Contains(entries, own) {
 		entries = append(entries, own)
 	}
-	text, _ = json.Marshal(seedObject{entries}) // texts can't fail
+	text, _ = json.Marshal(seedObject{entries}) // cannot fail for strings
 	return text
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// maxTarget bounds what is read of nginx's file.
+// maxTarget is the maximum size of nginx's file.
 const maxTarget = 64 << 20
 
 var (
@@ -20,7 +20,7 @@ var (
 	listenLine = regexp.MustCompile(`(?m)^\s*listen (\d+) ssl`)
 )
 
-// scanTarget returns the backends and the ports in a file for nginx, scrimplb's or ours.
+// scanTarget returns the backends and ports in an nginx file written by scrimplb or by Roost.
 func scanTarget(text []byte) (backends []netip.Addr, ports []uint16) {
 	for _, match := range serverLine.FindAllSubmatch(text, -1) {
 		if ip, err := netip.ParseAddr(string(match[1])); err == nil && len(backends) < maxMembers && !slices.Contains(backends, ip) {
@@ -35,13 +35,14 @@ func scanTarget(text []byte) (backends []netip.Addr, ports []uint16) {
 	return backends, ports
 }
 
-// isListening reports whether a program of this machine has a port. nginx -t does not mind that, but every reload would fail.
+// isListening reports whether a local process listens on port. nginx -t does not detect such a
+// conflict, but every reload would fail.
 func isListening(port uint16) bool {
 	address := fmt.Sprint(":", port)
 	ln, err := net.Listen("tcp", address)
 	if err == nil {
 		ln.Close()
-	} else if errors.Is(err, syscall.EACCES) { // only root may bind it
+	} else if errors.Is(err, syscall.EACCES) { // privileged port
 		if c, err := net.DialTimeout("tcp", address, 100*time.Millisecond); err == nil {
 			c.Close()
 			return true

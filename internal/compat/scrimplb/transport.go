@@ -12,7 +12,8 @@ import (
 	"roost"
 )
 
-// transport is memberlist's own, with connections that can be ended: a dead seed must not hold up a restart.
+// transport wraps memberlist's transport to make its connections cancelable, so that a dead seed
+// cannot delay a restart.
 type transport struct {
 	*memberlist.NetTransport
 	dial func(address string, timeout time.Duration) (net.Conn, error)
@@ -21,7 +22,7 @@ type transport struct {
 func newTransport(sockets *memberlist.NetTransport) (_ transport, hangUp context.CancelFunc) {
 	ctx, hangUp := context.WithCancel(context.Background())
 	return transport{sockets, func(address string, timeout time.Duration) (net.Conn, error) {
-		if to, err := netip.ParseAddrPort(address); err != nil || roost.Forbidden(to.Addr()) { // memberlist has resolved names
+		if to, err := netip.ParseAddrPort(address); err != nil || roost.Forbidden(to.Addr()) { // memberlist has already resolved names
 			return nil, fmt.Errorf("%s is link-local or a metadata service", address)
 		}
 		c, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address)
