@@ -11,13 +11,14 @@ import (
 	"time"
 )
 
-// With one of these as its first argument, the program runs a test binary as its guard.
+// With one of these flags as its first argument, testrun runs a test binary under guard.
 const (
 	guardFlag   = "-guard"
 	isolateFlag = "-isolate" // in a new network namespace
 )
 
-// guard runs a test binary and returns its exit code. It returns 1 if a process of the tests outlives the binary.
+// guard runs a test binary and returns its exit code. It returns 1 if a process of the tests
+// outlives the binary.
 func guard(args []string, isolate bool) int {
 	code, err := supervise(args, isolate, 5*time.Second)
 	if err != nil {
@@ -27,7 +28,8 @@ func guard(args []string, isolate bool) int {
 	return code
 }
 
-// supervise runs a program and adopts its orphans. Those that still run after the grace time are killed and named in the error.
+// supervise runs a program and adopts its orphans. Orphans that still run after the grace period
+// are killed and listed in the error.
 func supervise(args []string, isolate bool, grace time.Duration) (code int, err error) {
 	if err := adoptOrphans(); err != nil {
 		return 0, fmt.Errorf("adopt orphans: %w", err)
@@ -39,7 +41,7 @@ func supervise(args []string, isolate bool, grace time.Duration) (code int, err 
 		if err := newNetwork(); err != nil {
 			return 0, fmt.Errorf("create a network namespace: %w", err)
 		}
-		// Downloads need the original network, where our parent still is.
+		// Downloads need the original network namespace, which our parent is still in.
 		cmd.Env = append(os.Environ(), fmt.Sprintf("ROOST_E2E_NETWORK=/proc/%d/ns/net", os.Getppid()))
 	}
 	signals := make(chan os.Signal, 1)
@@ -64,7 +66,7 @@ func supervise(args []string, isolate bool, grace time.Duration) (code int, err 
 		}
 	}
 	var survivors string
-	for seen := map[int]bool{}; ; grace = 10 * time.Millisecond { // the children of a killed orphan become ours in turn
+	for seen := map[int]bool{}; ; grace = 10 * time.Millisecond { // the children of a killed orphan are adopted in turn
 		select {
 		case <-childless:
 			if survivors != "" {
@@ -83,7 +85,7 @@ func supervise(args []string, isolate bool, grace time.Duration) (code int, err 
 	}
 }
 
-// reap collects children until there are none, and sends the exit code of the one with that pid.
+// reap waits for children until none is left, and sends the exit code of pid to ended.
 func reap(pid int, ended chan<- int) {
 	for {
 		var status syscall.WaitStatus

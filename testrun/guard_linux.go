@@ -27,7 +27,8 @@ func children() map[int]string {
 	return found
 }
 
-// newNetwork moves the calling thread into a new network namespace, and brings its loopback interface up.
+// newNetwork moves the calling thread into a new network namespace, and brings its loopback
+// interface up.
 func newNetwork() error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return err

@@ -1,8 +1,9 @@
 package main
 
-// These lists are never written to. TestListedNamesExist keeps them in step with the tests.
+// These lists are read-only. TestListedNamesExist checks that their entries exist.
 var (
-	// smokeTests are the end-to-end tests of make test. They need nothing but Go, and no privileges.
+	// smokeTests are the end-to-end tests of make test. They need nothing but Go, and no
+	// privileges.
 	smokeTests = []string{
 		"TestDemoSaysWhatItShows",                                          // functions and caches
 		"TestSocketsOfOneRoomMeetOnOneNode",                                // rooms
@@ -26,7 +27,7 @@ var (
 		"TestSilentNodeDoesBoundedDamage",
 	}
 
-	// slowTests and slowPackages start first, so that a suite does not end by waiting for one of them.
+	// slowTests and slowPackages start first, so that they do not delay the end of a suite.
 	slowTests = []string{
 		"TestARelease",
 		"TestTheReleasedVersionStandsAnywhereAmongUpgrades",
@@ -39,8 +40,9 @@ var (
 	}
 	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim"}
 
-	// sequentialPackages share no memory between goroutines, and are slow under the race detector, so the race suite leaves them out.
-	// Tests of the packages that call them concurrently, such as serve and control, still run their code with it.
+	// sequentialPackages share no memory between goroutines, and are slow under the race detector,
+	// so the race suite leaves them out. Tests of the packages that call them concurrently, such as
+	// serve and control, still run their code with it.
 	sequentialPackages = []string{"./bench/replay", "./sim", "./internal/config", "./internal/render", "./internal/plan/intent",
 		"./internal/plan/place", "./internal/services/lifecycle", "./internal/traffic/h1"}
 )

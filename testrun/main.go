@@ -1,7 +1,8 @@
-// Command testrun runs the test suites for the Makefile. It adds three things to go test: end-to-end tests run side by side, each in
-// its own network namespace; a process that outlives its test is a failure; and the output ends with what was skipped or failed.
+// Command testrun runs the test suites for the Makefile. It adds three things to go test:
+// end-to-end tests run in parallel, each in its own network namespace; a process that outlives its
+// test is a failure; and the output ends with a summary of skipped and failed tests.
 //
-// Usage, in the top folder:
+// Usage, from the repository root:
 //
 //	go run ./testrun SUITE...
 package main

@@ -23,7 +23,7 @@ type event struct {
 
 // report collects the results of all suites. It prints a line for each package as it ends.
 type report struct {
-	mu       sync.Mutex // guards all below
+	mu       sync.Mutex // guards the fields below
 	out      io.Writer
 	passed   map[string]bool   // by test, so a test that runs in two suites counts once
 	skipped  map[string]string // the reason, by test
@@ -34,7 +34,8 @@ func newReport(out io.Writer) *report {
 	return &report{out: out, passed: map[string]bool{}, skipped: map[string]string{}}
 }
 
-// follow runs a command that prints test events, and records them. It returns an error if the command fails without a failed test.
+// follow runs a command that prints test events, and records them. It returns an error if the
+// command fails without a failed test.
 func (r *report) follow(cmd *exec.Cmd) error {
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -55,7 +56,7 @@ func (r *report) follow(cmd *exec.Cmd) error {
 // read records one stream of events, and reports whether it had a failure.
 func (r *report) read(events io.Reader) (failed bool, err error) {
 	type subject struct{ pkg, test string }
-	output := map[subject][]string{} // of everything that has not ended yet
+	output := map[subject][]string{} // output of unfinished tests and packages
 	for in := bufio.NewReader(events); ; {
 		line, err := in.ReadBytes('\n')
 		if err == io.EOF {
@@ -95,7 +96,7 @@ var logLine = regexp.MustCompile(`(?m)^\s+\S+\.go:\d+: (?:SKIP: )?(.*)$`)
 func (r *report) record(e event, output string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	pkg, _, _ := strings.Cut(e.Package, " ") // the label of a shard also has its test
+	pkg, _, _ := strings.Cut(e.Package, " ") // a shard's label also includes its test name
 	name := pkg[strings.LastIndexByte(pkg, '/')+1:] + "." + e.Test
 	switch {
 	case strings.HasSuffix(e.Action, "fail"):
@@ -115,7 +116,8 @@ func (r *report) record(e event, output string) {
 	}
 }
 
-// summarize prints the tests that no suite ran, by reason, and then the failures. It reports whether there were none.
+// summarize prints the skipped tests by reason, and then the failures. It reports whether there
+// were no failures.
 func (r *report) summarize() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

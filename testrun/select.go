@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// packages returns the folders of this module that have tests, except e2e. The slow ones come first.
+// packages returns the folders of this module that have tests, except e2e. The slow ones come
+// first.
 func packages() (dirs []string, err error) {
 	err = filepath.WalkDir(".", func(path string, d os.DirEntry, err error) error {
 		switch dir := "./" + filepath.Dir(path); {
@@ -28,8 +29,8 @@ func packages() (dirs []string, err error) {
 	return first(slowPackages, dirs), err
 }
 
-// longTests returns the tests in dir that -short may change: those that mention Short, directly or through other declarations of the
-// test files. It compares only names, so it may return too many.
+// longTests returns the tests in dir that -short may change: those that mention Short, directly or
+// through other declarations of the test files. It compares only names, so it may return too many.
 func longTests(dir string) (tests []string, err error) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	users := map[string][]string{} // by identifier, the declarations that mention it
@@ -78,7 +79,7 @@ func longTests(dir string) (tests []string, err error) {
 	return within(all, reached), nil
 }
 
-// first returns all with the members of some in front.
+// first returns all, with the elements that are also in some moved to the front.
 func first(some, all []string) []string {
 	return append(within(some, all), without(all, some)...)
 }

@@ -14,22 +14,25 @@ import (
 	"syscall"
 )
 
-// hangLimit ends a test binary that hangs.
+// hangLimit is the timeout for a test binary.
 const hangLimit = "20m"
 
-// raceExclusion leaves SQLite, which is translated from C, without instrumentation. .ci/compile has the same flag.
+// raceExclusion disables race instrumentation for SQLite, which is translated from C. .ci/compile
+// has the same flag.
 const raceExclusion = "-gcflags=modernc.org/...=-race=false -dwarf=false"
 
-// runner runs suites. A failed test goes into the report; an error means that the tests could not be run.
+// runner runs suites. A failed test goes into the report; an error means that the tests could not
+// be run.
 type runner struct {
 	jobs   int
-	only   *regexp.Regexp // the tests to run
-	self   string         // this program, which guards each test binary
-	dir    string         // for the programs that end-to-end tests share
+	only   *regexp.Regexp // selects the tests to run
+	self   string         // path of this program, which guards each test binary
+	dir    string         // directory for programs shared by end-to-end tests
 	report *report
 }
 
-// command prepares a program that gets SIGTERM when ctx ends, so that it can end its own children.
+// command returns a command that receives SIGTERM when ctx is done, so that it can stop its own
+// children.
 func command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
@@ -51,7 +54,7 @@ func (r *runner) chosen(tests []string) []string {
 	return slices.DeleteFunc(tests, func(name string) bool { return !r.only.MatchString(name) })
 }
 
-// goTest prepares go test for packages. make lint runs vet.
+// goTest returns a go test command. It skips vet, which make lint runs.
 func (r *runner) goTest(ctx context.Context, args ...string) *exec.Cmd {
 	return command(ctx, "go", append([]string{"test", "-json", "-vet=off", "-timeout", hangLimit, "-run", r.only.String(),
 		"-p", strconv.Itoa(r.jobs), "-parallel", strconv.Itoa(r.jobs), "-exec", "'" + r.self + "' " + guardFlag}, args...)...)
@@ -95,7 +98,7 @@ func (r *runner) long(ctx context.Context) error {
 			return err
 		}
 	}
-	release := r.goTest(ctx, ".") // a module of its own
+	release := r.goTest(ctx, ".") // a separate module
 	release.Dir = "packaging/release"
 	return r.report.follow(release)
 }
@@ -108,8 +111,9 @@ func (r *runner) endToEnd(ctx context.Context) error {
 	return r.shards(ctx, func(all []string) []string { return first(slowTests, without(all, smokeTests)) })
 }
 
-// shards runs the chosen end-to-end tests. Each gets a process and a network namespace. Where namespaces are not allowed, one process
-// runs them all, and only those that call t.Parallel overlap.
+// shards runs the chosen end-to-end tests, each in its own process and network namespace. If
+// namespaces are not allowed, one process runs them all, and only tests that call t.Parallel
+// overlap.
 func (r *runner) shards(ctx context.Context, choose func(all []string) []string) error {
 	binary := filepath.Join(r.dir, "e2e.test")
 	if _, err := lines(command(ctx, "go", "test", "-c", "-vet=off", "-o", binary, "./e2e")); err != nil {

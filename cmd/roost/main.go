@@ -1,7 +1,7 @@
 //go:build !manual
 
-// Command roost is a load balancer that keeps what belongs together together: all traffic of a key comes home to the
-// same few servers.
+// Command roost is a load balancer with key affinity: it sends all traffic for a key to the same
+// few servers.
 package main
 
 import (

@@ -17,8 +17,8 @@ import (
 	"roost/internal/cli"
 )
 
-// With the tag "manual" the program writes its man pages and completions into a folder, for a release. Cobra takes their date from
-// SOURCE_DATE_EPOCH.
+// With the build tag "manual", the program writes its man pages and shell completions to a
+// directory, for a release. Cobra takes their date from SOURCE_DATE_EPOCH.
 func main() {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: go run -tags manual ./cmd/roost FOLDER")
@@ -45,10 +45,11 @@ func writeManual(dir string) error {
 		root.GenFishCompletionFile(filepath.Join(completions, "roost.fish"), true))
 }
 
-// escapeHelp makes Markdown of plain help texts, because Cobra reads them as that: *.example.com would lose its star.
+// escapeHelp escapes plain help texts, because Cobra parses them as Markdown and would drop the
+// star of *.example.com.
 func escapeHelp(cmd *cobra.Command) {
 	escape := strings.NewReplacer(`\`, `\\`, "*", `\*`, "_", `\_`, "[", `\[`, "<", `\<`, "`", "\\`").Replace
-	indented := regexp.MustCompile(`(?m)(^  .*\n?)+`) // tables and examples keep their lines
+	indented := regexp.MustCompile(`(?m)(^  .*\n?)+`) // preserve line breaks in tables and examples
 	var long strings.Builder
 	done := 0
 	for _, block := range indented.FindAllStringIndex(cmd.Long, -1) {

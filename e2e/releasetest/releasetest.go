@@ -1,4 +1,5 @@
-// Package releasetest gives compatibility tests the source of earlier releases, from the git history.
+// Package releasetest gives compatibility tests the source of earlier releases, from the git
+// history.
 package releasetest
 
 import (
@@ -17,7 +18,8 @@ func All() []string { return []string{First, "ae14ebb"} }
 // Latest returns the commit of the latest release.
 func Latest() string { return All()[len(All())-1] }
 
-// Source extracts a release into a temporary directory. It skips the test if the history lacks the commit.
+// Source extracts a release into a temporary directory. It skips the test if the history lacks the
+// commit.
 func Source(t testing.TB, commit string) (dir string) {
 	t.Helper()
 	root, dir := checkout(t, commit), t.TempDir()
@@ -27,7 +29,8 @@ func Source(t testing.TB, commit string) (dir string) {
 	return dir
 }
 
-// checkout returns the top directory of the git checkout, or skips the test if there is none with the commit.
+// checkout returns the root of the git checkout. It skips the test if there is no checkout that
+// contains the commit.
 func checkout(t testing.TB, commit string) string {
 	t.Helper()
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()

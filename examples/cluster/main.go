@@ -1,9 +1,11 @@
-// Command cluster runs three balancers as one cluster. Each of them sends a key to the same node. It kills one balancer, and clients of the
-// others notice nothing. The balancer returns, and no key moves.
+// Command cluster runs three balancers as one cluster, in which every balancer sends a given key to
+// the same node. It then kills one balancer, without affecting clients of the others, and restarts
+// it. No key moves.
 //
 //	go run ./examples/cluster
 //
-// It prints the commands that it runs. A real cluster needs the same ones, with each balancer on its own machine.
+// It prints the commands that it runs. A real cluster uses the same commands, with each balancer on
+// its own machine.
 package main
 
 import (
@@ -42,13 +44,14 @@ func main() {
 }
 
 const (
-	// agreeWithin is much longer than three balancers need to find each other, even on a busy machine.
+	// agreeWithin is the timeout for the balancers to converge. It is generous even for a busy
+	// machine.
 	agreeWithin = 30 * time.Second
-	// callTime limits a call. These nodes respond within a millisecond.
+	// callTime is the timeout for one request. The nodes respond within a millisecond.
 	callTime = 5 * time.Second
 )
 
-// show is the cluster. All its files are in one directory.
+// show is the example cluster. All its files are in one directory.
 type show struct {
 	dir       string
 	out       io.Writer
@@ -58,13 +61,13 @@ type show struct {
 
 type balancer struct {
 	name    string
-	address string // for clients
+	address string // listen address for clients
 	args    []string
-	cmd     *exec.Cmd // nil: it was killed
+	cmd     *exec.Cmd // nil after it was killed
 }
 
 func run(ctx context.Context, out io.Writer, lasts time.Duration) (err error) {
-	dir, err := os.MkdirTemp("", "roost") // short: it holds the paths of sockets
+	dir, err := os.MkdirTemp("", "roost") // keep it short, since socket paths are limited in length
 	if err != nil {
 		return err
 	}
@@ -105,7 +108,7 @@ func ignoreEnd(ctx context.Context, err error) error {
 	return err
 }
 
-// startNodes starts servers that respond with their names. list is for --nodes.
+// startNodes starts servers that respond with their names. list is the value for --nodes.
 func startNodes(n int) (list string, stop func(), err error) {
 	var servers []*http.Server
 	var ended sync.WaitGroup
@@ -130,7 +133,7 @@ func startNodes(n int) (list string, stop func(), err error) {
 	return strings.Join(all, ","), stop, nil
 }
 
-// plan makes the key, and the command of each balancer. The first one joins nobody; the others join it.
+// plan generates the gossip key and each balancer's arguments. The other balancers join the first.
 func (s *show) plan(nodes string) error {
 	ports, err := free(6)
 	if err != nil {
@@ -163,7 +166,7 @@ func free(n int) (addresses []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		defer ln.Close() // only when all are found, so that they differ
+		defer ln.Close() // keep it open until all are found, so that the ports differ
 		addresses = append(addresses, ln.Addr().String())
 	}
 	return addresses, nil
@@ -195,7 +198,7 @@ func (s *show) play(ctx context.Context) error {
 	asked := make(chan [2]int, 1)
 	go func() { asked <- s.ask(asking, rest) }()
 	first.cmd.Process.Kill()
-	first.cmd.Wait() // its error says that it was killed
+	first.cmd.Wait() // the error only reports the kill
 	first.cmd = nil
 	err = s.agree(ctx, 2)
 	stop()
@@ -224,10 +227,12 @@ func (s *show) start(b *balancer) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child has its own descriptor
 	b.cmd = exec.Command(filepath.Join(s.dir, "roost"), b.args...)
 	b.cmd.Dir, b.cmd.Stderr = s.dir, log
-	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // else Ctrl-C reaches it too, and a second signal cuts requests off
+	// Keep Ctrl-C from reaching the balancer, where our SIGTERM would be a second signal and abort
+	// requests.
+	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := b.cmd.Start(); err != nil {
 		b.cmd = nil
 		return err
@@ -240,7 +245,7 @@ func (s *show) end() error {
 	var errs []error
 	for _, b := range s.balancers {
 		if b.cmd != nil {
-			b.cmd.Process.Signal(syscall.SIGTERM) // fails if it has ended, which Wait reports
+			b.cmd.Process.Signal(syscall.SIGTERM) // fails if it has exited, which Wait reports
 		}
 	}
 	for _, b := range s.balancers {
@@ -267,7 +272,8 @@ func (s *show) roost(ctx context.Context, args ...string) ([]byte, error) {
 	return text, nil
 }
 
-// agree waits until each running balancer hears n members, itself included, and all use the tables of the same epoch.
+// agree waits until every running balancer reaches n members, including itself, and all have the
+// same table version.
 func (s *show) agree(ctx context.Context, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, agreeWithin)
 	defer cancel()
@@ -308,7 +314,7 @@ func (s *show) see(ctx context.Context, b *balancer) (v view, err error) {
 	return v, json.Unmarshal(text, &v)
 }
 
-// epochs returns the epoch of each member that b hears, or none if b does not respond.
+// epochs returns the table version of each member that b reaches, or nil if b does not respond.
 func (s *show) epochs(ctx context.Context, b *balancer) (epochs []string) {
 	v, _ := s.see(ctx, b)
 	for _, m := range v.Members {
@@ -364,7 +370,8 @@ func (s *show) call(ctx context.Context, b *balancer, path string) (node string,
 	return strings.TrimSpace(string(body)), err
 }
 
-// ask calls balancers in turn, up to 200 times a second, until ctx ends. It returns the number of calls, and how many of them failed.
+// ask sends requests to the balancers in turn, up to 200 per second, until ctx is done. It returns
+// the number of requests and the number of failures.
 func (s *show) ask(ctx context.Context, whom []*balancer) (calls [2]int) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

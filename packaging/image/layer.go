@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// user is who runs the program: the number that distroless images use, too, and that no system gives to people.
+// user is the UID that runs the program. Distroless images use the same UID, which systems do not
+// assign to people.
 const user = 65532
 
 // file is an entry of the layer.
@@ -18,10 +19,10 @@ type file struct {
 	mode  int64
 	owner int
 	text  []byte
-	link  string // of a symbolic link: where it leads
+	link  string // target of a symbolic link
 }
 
-// files are the whole root file system, sorted. There is no shell and nothing else that can be run.
+// files returns the whole root file system, sorted. It contains no shell or other executable.
 func files(program []byte) []file {
 	return []file{
 		{name: "etc/", mode: 0o755},
@@ -41,7 +42,7 @@ func files(program []byte) []file {
 // stateDir is where roost keeps its state in a container.
 const stateDir = "/var/lib/roost"
 
-// layer packs a program's root file system. diffID is the digest of what unpacks to it.
+// layer packs a program's root file system. diffID is the digest of the uncompressed layer.
 func layer(program []byte, at time.Time) (packed []byte, diffID string, err error) {
 	var text bytes.Buffer
 	w := tar.NewWriter(&text)

@@ -1,9 +1,8 @@
-// Command image packs static binaries into an OCI image, without a daemon and without a network: one tar file that
-// skopeo, podman, containerd and Docker load.
+// Command image packs static binaries into an OCI image, without a daemon or network access. The
+// result is one tar file that skopeo, podman, containerd and Docker can load.
 //
-// Guarantee: the same binaries give the same bytes, so that everyone who builds a release can compare digests.
-//
-// Trap: "the same" includes the version of Go that this program is built with: it compresses the layers.
+// The output is reproducible, so that anyone who builds a release can compare digests. This
+// requires the same binaries and the same Go version for this command, which compresses the layers.
 package main
 
 import (
@@ -80,10 +79,10 @@ type program struct {
 	info *buildinfo.BuildInfo
 }
 
-// machines are the architectures that images are made for. Nothing writes to it.
+// machines lists the supported architectures. It is read-only.
 var machines = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
 
-// readProgram reads a binary, and refuses one that an otherwise empty image could not run.
+// readProgram reads a binary and checks that it can run in an otherwise empty image.
 func readProgram(name, arch string) (program, error) {
 	machine, ok := machines[arch]
 	if !ok {
@@ -112,14 +111,14 @@ func readProgram(name, arch string) (program, error) {
 	return program{arch, text, info}, nil
 }
 
-// release is what binaries say of themselves.
+// release holds the version information embedded in the binaries.
 type release struct {
 	version  string
-	revision string    // of the source; "": not known
-	time     time.Time // of the source: the time of everything in the image, so that building it later changes nothing
+	revision string    // VCS revision; empty if unknown
+	time     time.Time // commit time; used for all timestamps, for reproducibility
 }
 
-// releaseOf reads the release that all programs are of.
+// releaseOf returns the release of the programs, which must all be the same.
 func releaseOf(programs []program) (release, error) {
 	var r release
 	for i, p := range programs {
@@ -147,7 +146,7 @@ func releaseOf(programs []program) (release, error) {
 	return r, nil
 }
 
-// writeWhole writes a file that is there whole or not at all.
+// writeWhole writes a file atomically.
 func writeWhole(name string, text []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(name), ".image-*")
 	if err != nil {

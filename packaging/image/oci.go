@@ -19,21 +19,22 @@ const (
 	typeLayer    = "application/vnd.oci.image.layer.v1.tar+gzip"
 )
 
-// image is one of the images in the file: they differ in how the program is called alone.
+// image is one of the images in the file. They contain the same program, with different
+// entrypoints.
 type image struct {
 	name       string
 	entrypoint []string
-	port       string // that it listens on by default
+	port       string // default listening port
 	title      string
 }
 
-// The images that are made. Nothing writes to these.
+// The images to build. They are read-only.
 var (
 	roostImage = image{"roost", []string{"/usr/bin/roost"}, "8080/tcp", "Roost, a load balancer that keeps what belongs together together"}
 	fnlbImage  = image{"fnlb", []string{"/usr/bin/roost", "fnlb"}, "8081/tcp", "Roost in place of fnlb"}
 )
 
-// tag is what the image is called, in the characters that registries allow.
+// tag returns the image's name and tag, using only characters that registries allow.
 func (i image) tag(r release) string {
 	return i.name + ":" + strings.Map(func(c rune) rune {
 		if c == '.' || c == '_' || c == '-' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
@@ -57,7 +58,8 @@ type platform struct {
 	OS           string `json:"os"`
 }
 
-// index lists images: those of one name by platform, or those of the file by name (OCI image index).
+// index is an OCI image index. It lists either one image's manifests by platform, or the file's
+// images by name.
 type index struct {
 	SchemaVersion int          `json:"schemaVersion"`
 	MediaType     string       `json:"mediaType"`
@@ -73,7 +75,7 @@ type manifest struct {
 	Annotations   map[string]string `json:"annotations,omitempty"`
 }
 
-// config says how the image is run (OCI image configuration).
+// config is an OCI image configuration.
 type config struct {
 	Created time.Time `json:"created"`
 	platform
@@ -101,14 +103,16 @@ type history struct {
 	CreatedBy string    `json:"created_by"`
 }
 
-// archived is an image as the image loader of Docker finds it that does not know the OCI layout: by architecture at most.
+// archived is an entry of manifest.json, for Docker loaders without OCI layout support. Each entry
+// covers one architecture.
 type archived struct {
 	Config   string
 	RepoTags []string
 	Layers   []string
 }
 
-// pack makes the file: an OCI image layout, and beside it the list that older loaders of Docker look for.
+// pack builds the tar file: an OCI image layout, plus the manifest.json that older Docker loaders
+// need.
 func pack(programs []program, r release) ([]byte, error) {
 	blobs := map[string][]byte{} // by digest
 	keep := func(mediaType string, b []byte) descriptor {
@@ -143,7 +147,7 @@ func pack(programs []program, r release) ([]byte, error) {
 			list = append(list, archived{Config: blobName(c.Digest), RepoTags: []string{tag}, Layers: []string{blobName(layers[i].Digest)}})
 		}
 		d := keepJSON(typeIndex, platforms)
-		// containerd, and Docker with it, wants the name with its registry; all others know it by the reference.
+		// containerd, and thus Docker, needs the name with its registry. Other tools use ref.name.
 		d.Annotations = map[string]string{"org.opencontainers.image.ref.name": im.tag(r), "io.containerd.image.name": "docker.io/library/" + im.tag(r)}
 		top.Manifests = append(top.Manifests, d)
 	}
@@ -154,13 +158,13 @@ func pack(programs []program, r release) ([]byte, error) {
 	}, r.time)
 }
 
-// config is how the image is run on one architecture.
+// config returns the image configuration for one architecture.
 func (i image) config(arch, diffID string, r release) config {
 	return config{
 		Created:  r.time,
 		platform: platform{arch, "linux"},
 		Config: process{
-			User:         fmt.Sprintf("%d:%[1]d", user), // numbers: Kubernetes cannot tell from a name that it is not root
+			User:         fmt.Sprintf("%d:%[1]d", user), // numeric, so that Kubernetes can verify it is not root
 			ExposedPorts: map[string]struct{}{i.port: {}},
 			Env:          []string{"PATH=/usr/bin", "STATE_DIRECTORY=" + stateDir},
 			Entrypoint:   i.entrypoint,
@@ -172,7 +176,7 @@ func (i image) config(arch, diffID string, r release) config {
 	}
 }
 
-// labels say what the image is (OCI predefined annotation keys).
+// labels returns the image's labels, using the predefined OCI annotation keys.
 func (i image) labels(r release) map[string]string {
 	m := map[string]string{
 		"org.opencontainers.image.title":    i.title,
@@ -186,7 +190,7 @@ func (i image) labels(r release) map[string]string {
 	return m
 }
 
-// archive writes a layout as one file, sorted by name.
+// archive writes a layout as a tar file, sorted by name.
 func archive(blobs, top map[string][]byte, at time.Time) ([]byte, error) {
 	entries := map[string][]byte{"blobs/": nil, "blobs/sha256/": nil}
 	maps.Copy(entries, top)
@@ -213,10 +217,10 @@ func archive(blobs, top map[string][]byte, at time.Time) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// blobName is where a layout keeps a blob.
+// blobName returns the path of a blob in the layout.
 func blobName(digest string) string { return "blobs/" + strings.Replace(digest, ":", "/", 1) }
 
-// encode writes what has no cycles, channels or functions in it.
+// encode marshals v, which must not contain cycles, channels or functions.
 func encode(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {

@@ -1,8 +1,8 @@
-// Command module renames the Go module in the current folder: its go.mod, and every import of its packages.
+// Command module renames the Go module in the current directory. It rewrites go.mod and every
+// import of the module's packages, and writes nothing unless all files can be read and parsed.
 //
-// Guarantee: nothing is written unless all files could be read and parsed.
-//
-// Trap: strings and comments stay as they are. Code that needs the module's name must ask for it, not spell it.
+// Strings and comments are not rewritten, so code must look up the module's name instead of
+// hard-coding it.
 package main
 
 import (
@@ -22,7 +22,8 @@ import (
 
 var (
 	moduleLine = regexp.MustCompile(`(?m)^module[ \t]+(\S+)`)
-	// fetchable is a host with a dot, and a path. Go allows a little more, which no code host uses.
+	// fetchable matches a host with a dot, followed by a path. Go allows a few more forms, which no
+	// code host uses.
 	fetchable = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*(\.[a-z0-9-]+)+(/[\w~-]([\w.~-]*[\w~-])?)+$`)
 )
 
@@ -75,7 +76,7 @@ func rename(to string) error {
 	return nil
 }
 
-// renameImports returns the new text of a file, or nil if it imports nothing of the module.
+// renameImports returns the new contents of a file, or nil if it imports no package of the module.
 func renameImports(path, from, to string) ([]byte, error) {
 	files := token.NewFileSet()
 	f, err := parser.ParseFile(files, path, nil, parser.ParseComments)
@@ -84,9 +85,9 @@ func renameImports(path, from, to string) ([]byte, error) {
 	}
 	found := false
 	for _, imp := range f.Imports {
-		name, _ := strconv.Unquote(imp.Path.Value) // it has been parsed
+		name, _ := strconv.Unquote(imp.Path.Value) // cannot fail after parsing
 		if rest, ok := strings.CutPrefix(name, from); ok && (rest == "" || rest[0] == '/') {
-			imp.EndPos = imp.End() // else a comment behind it moves
+			imp.EndPos = imp.End() // keep a trailing comment in place
 			imp.Path.Value, found = strconv.Quote(to+rest), true
 		}
 	}

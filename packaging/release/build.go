@@ -11,12 +11,12 @@ import (
 
 type platform struct{ os, arch string }
 
-// platforms are those that a release has binaries for. Nothing writes to it.
+// platforms lists the platforms that a release has binaries for. It is read-only.
 var platforms = []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
 
 func (r *release) binary(p platform) string { return filepath.Join(r.work, "roost-"+p.os+"-"+p.arch) }
 
-// goFor runs the go command without those settings of the machine that would change a binary.
+// goFor runs the go command for p, overriding local settings that would affect the binary.
 func (r *release) goFor(p platform, args ...string) (string, error) {
 	return r.run([]string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off",
 		"GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false",
@@ -27,7 +27,7 @@ func (r *release) goHere(args ...string) (string, error) {
 	return r.goFor(platform{runtime.GOOS, runtime.GOARCH}, args...)
 }
 
-// build makes binaries, man pages, completions and the list of licences in the work folder.
+// build writes the binaries, man pages, completions and licence list to the work directory.
 func (r *release) build() error {
 	link := "-ldflags=-s -w -X " + r.module + "/internal/cli.releaseVersion=" + r.version
 	for _, p := range platforms {

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// file is one of those in archives and packages.
+// file is a file included in archives and packages.
 type file struct {
 	from      string
-	archived  string // its name in an archive
-	installed string // and in a package
+	archived  string // path in an archive
+	installed string // path when installed from a package
 	mode      fs.FileMode
 }
 
@@ -21,10 +21,10 @@ const (
 	docFolder  = "/usr/share/doc/roost/"
 )
 
-// contents lists what a platform gets, always in the same order.
+// contents lists the files for a platform, in a deterministic order.
 func (r *release) contents(p platform) []file {
 	all := []file{{r.binary(p), "roost", "/usr/bin/roost", 0o755}}
-	add := func(root, pattern, archived, installed string) { // a name that ends in / is a folder
+	add := func(root, pattern, archived, installed string) { // names ending in / are directories
 		found, _ := fs.Glob(os.DirFS(root), pattern) // the patterns below are valid
 		for _, name := range found {
 			in := func(to string) string {

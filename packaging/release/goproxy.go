@@ -16,7 +16,8 @@ import (
 	"golang.org/x/mod/zip"
 )
 
-// writeModuleProxy writes the source in the layout of Go's module proxy, so that 'go install' works from any web server.
+// writeModuleProxy writes the source in the layout of Go's module proxy, so that 'go install' works
+// from any web server.
 func (r *release) writeModuleProxy() error {
 	if host, _, _ := strings.Cut(r.module, "/"); !strings.Contains(host, ".") {
 		fmt.Printf("no goproxy folder: Go fetches no module named %q; see 'make module'\n", r.module)

@@ -1,8 +1,9 @@
-// Command release makes all files of a release in one folder. It is a module of its own, so that its libraries stay out of the product's.
+// Command release builds all files of a release into one directory. It is a separate module, so
+// that its dependencies stay out of Roost's.
 //
-// Guarantee: the same source and the same version of Go give the same bytes, in any folder and at any time.
-//
-// Trap: whatever reads the clock, the umask, the host's name or a path breaks that. Times come from the commit, and modes are written down.
+// The same source and Go version produce identical bytes, in any directory and at any time. To keep
+// it so, the output must not depend on the clock, the umask, the host name or paths. Timestamps
+// come from the commit, and file modes are explicit.
 package main
 
 import (
@@ -29,12 +30,12 @@ func main() {
 	}
 }
 
-// release is one that is being made.
+// release is a release that is being built.
 type release struct {
 	origin
 	image string
-	work  string // a folder for what is needed on the way
-	out   string // the files so far
+	work  string // directory for intermediate files
+	out   string // staging directory for the output
 }
 
 const checksums = "SHA256SUMS"
@@ -66,8 +67,8 @@ func (r *release) make(out, only string) (err error) {
 	if err := r.writeChecksums(); err != nil {
 		return err
 	}
-	os.Remove(out)                                // it is empty, or not there
-	if err := os.Rename(r.out, out); err != nil { // so a release is there whole, or not at all
+	os.Remove(out)                                // it is empty or does not exist
+	if err := os.Rename(r.out, out); err != nil { // publish the release atomically
 		return err
 	}
 	fmt.Printf("%s: roost %s\n", out, r.version)

@@ -15,16 +15,16 @@ import (
 	"golang.org/x/mod/semver"
 )
 
-// origin is what a release is made from.
+// origin describes the source of a release.
 type origin struct {
-	source  string // the folder
+	source  string // source directory
 	module  string
 	version string
 	time    time.Time
-	files   []string // of the source
+	files   []string // source files
 }
 
-// identify completes what the flags have said, by git if the source is a checkout.
+// identify fills in the fields that flags did not set, using git if the source is a checkout.
 func (o *origin) identify() (err error) {
 	if o.source, err = filepath.Abs(o.source); err != nil {
 		return err
@@ -80,7 +80,7 @@ func (o *origin) askGit(epoch *string) error {
 	return err
 }
 
-// listFiles takes all of a source archive but what make has built there.
+// listFiles lists the files of an unpacked source archive, except build outputs.
 func (o *origin) listFiles() error {
 	return fs.WalkDir(os.DirFS(o.source), ".", func(name string, d fs.DirEntry, err error) error {
 		if name == "bin" {
@@ -93,10 +93,10 @@ func (o *origin) listFiles() error {
 	})
 }
 
-// number is the version as names of files have it.
+// number returns the version without its "v", for file names.
 func (o *origin) number() string { return strings.TrimPrefix(o.version, "v") }
 
-// run runs a program in the source's folder, and returns its output.
+// run runs a program in the source directory and returns its output.
 func (o *origin) run(env []string, program string, args ...string) (string, error) {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env = o.source, append(os.Environ(), env...)

@@ -59,7 +59,7 @@ func (r *release) describe(p platform, debian bool) (*nfpm.Info, error) {
 	for _, f := range r.contents(p) {
 		c := &files.Content{Source: f.from, Destination: f.installed, FileInfo: &files.ContentFileInfo{Mode: f.mode, MTime: r.time}}
 		switch {
-		case f.installed == configFile: // it may get passwords
+		case f.installed == configFile: // it may come to hold passwords
 			c.Type, c.FileInfo.Group, c.FileInfo.Mode = files.TypeConfigNoReplace, "roost", 0o640
 		case strings.HasPrefix(f.installed, manFolder):
 			c.Source, c.Destination = c.Source+".gz", c.Destination+".gz"

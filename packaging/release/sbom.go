@@ -16,13 +16,13 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// licences is the file with the notices that the licences of the modules ask for.
+// licences is the file with the notices that the dependencies' licences require.
 const licences = "THIRD-PARTY-LICENSES"
 
-// stdlib is what scanners call Go's own packages.
+// stdlib is the name that scanners use for Go's standard library.
 const stdlib = "stdlib"
 
-// modules returns the versions of the modules that any binary contains, as the binaries say.
+// modules returns the versions of all modules in any binary, from the binaries' build information.
 func (r *release) modules() (map[string]string, error) {
 	versions := map[string]string{}
 	for _, p := range platforms {
@@ -75,7 +75,8 @@ func (r *release) collectLicences() error {
 	}
 	paths := slices.Sorted(maps.Keys(versions))
 	modules := slices.Clone(paths)
-	modules[slices.Index(modules, stdlib)] = "golang.org/x/sys" // it has the same licence, and some systems keep Go's own elsewhere
+	// x/sys has the same licence as Go, whose own licence file some systems install elsewhere.
+	modules[slices.Index(modules, stdlib)] = "golang.org/x/sys"
 	listed, err := r.goHere(append([]string{"list", "-m", "-f={{.Path}} {{.Dir}}"}, modules...)...)
 	if err != nil {
 		return err
