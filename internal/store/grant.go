@@ -9,10 +9,11 @@ import (
 	"roost"
 )
 
-// maxTerm bounds what a bidder may have seen: terms rise by one from there, and databases count up to 2^63.
+// maxTerm is the maximum for Bid.Above. Terms increase by one from there, and database integers end
+// at 2^63.
 const maxTerm = 1 << 62
 
-// Check reports whether any store can grant a bid. store is its name, for errors.
+// Check returns an error if no store could grant the bid. store is the store's name, for errors.
 func (b Bid) Check(store string) error {
 	switch {
 	case b.By == (roost.Incarnation{}) || b.For <= 0:
@@ -23,9 +24,10 @@ func (b Bid) Check(store string) error {
 	return nil
 }
 
-// Grant decides about a bid, the same way for every adapter. last is the last lease that the store gave, without a holder once it
-// was given back; free says that its time is over by the store's clock. A holder that has seen a higher term than its own,
-// as after a backup was restored, gets a new one.
+// Grant returns the lease for a bid, or an error of kind [Held]. All store implementations use it.
+// last is the most recently granted lease, with no holder if it was released. free is true if last
+// has expired by the store's clock. A holder that has seen a higher term than its own, for example
+// after a backup was restored, gets a new term.
 func (b Bid) Grant(store string, last Lease, free bool) (Lease, error) {
 	switch {
 	case last.Holder == b.By && last.Term >= b.Above:
@@ -36,22 +38,23 @@ func (b Bid) Grant(store string, last Lease, free bool) (Lease, error) {
 	return Lease{b.By, max(last.Term, b.Above) + 1}, nil
 }
 
-// Publication is what a store does to put a manifest in force.
+// Publication lists the writes that a store must make to publish a manifest.
 type Publication struct {
-	Manifest []byte         // encoded; nil: it is in force already, and there is nothing to do
-	Gone     []roost.Digest // tables to be dropped
-	New      []roost.Digest // tables to be put, of those that were given
+	Manifest []byte         // encoded manifest; nil if it is already in effect
+	Gone     []roost.Digest // tables to delete
+	New      []roost.Digest // tables to write, a subset of those supplied
 }
 
-// Publishing decides about a call of [Store.Publish], the same way for every adapter. last is the last lease that the store gave,
-// before the manifest in force, nil for none. store is its name, for errors.
+// Publishing validates a call of [Store.Publish] and returns the writes to make. All store
+// implementations use it. last is the most recently granted lease. before is the manifest in
+// effect, or nil if there is none. store is the store's name, for errors.
 func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables map[roost.Digest][]byte) (Publication, error) {
 	var p Publication
 	encoded, err := EncodeManifest(m)
 	if err != nil {
 		return p, fmt.Errorf("%s: %w", store, err)
 	}
-	if l != last || l.Holder == (roost.Incarnation{}) && l.Term > 0 { // the latter: it was given back
+	if l != last || l.Holder == (roost.Incarnation{}) && l.Term > 0 { // the latter is a released lease
 		return p, &Error{Fenced, store, fmt.Errorf("publish table version %s by the lease of %s in term %d: the last one is that of %s in term %d",
 			m.Epoch, l.Holder, l.Term, last.Holder, last.Term)}
 	}

@@ -9,7 +9,8 @@ import (
 	"roost"
 )
 
-// manifestValue is a manifest as every store holds it. A field that a later version adds is refused by earlier ones.
+// manifestValue is the stored form of a manifest. Older versions of Roost reject fields that newer
+// versions add.
 type manifestValue struct {
 	Epoch  epochValue                    `json:"epoch"`
 	Voters []roost.MemberID              `json:"voters,omitempty"`
@@ -24,8 +25,9 @@ type epochValue struct {
 	Leader roost.Incarnation `json:"leader"`
 }
 
-// EncodeManifest returns a manifest as a JSON object of at most MaxValue bytes, the same one for the same manifest. What
-// [DecodeManifest] could not give back is an error; so is the zero epoch, which is never published.
+// EncodeManifest encodes a manifest deterministically as a JSON object of at most MaxValue bytes.
+// It returns an error if [DecodeManifest] could not restore the manifest, or if the epoch is zero,
+// which is never published.
 func EncodeManifest(m *roost.Manifest) ([]byte, error) {
 	v := manifestValue{epochValue(m.Epoch), m.Voters, m.Silent, m.Tables}
 	if err := v.check(); err != nil {
@@ -38,8 +40,9 @@ func EncodeManifest(m *roost.Manifest) ([]byte, error) {
 	return encoded, err
 }
 
-// DecodeManifest reads what EncodeManifest wrote. One that this version does not know all of is an [*Error] of kind
-// [Newer], a broken one of kind [Corrupt]. store is the store's name, for errors.
+// DecodeManifest decodes the output of EncodeManifest. It returns an [*Error] of kind [Newer] if
+// the manifest has unknown fields, or of kind [Corrupt] if it is malformed. store is the store's
+// name, for errors.
 func DecodeManifest(store string, encoded []byte) (*roost.Manifest, error) {
 	var v manifestValue
 	kind, err := decodeStrict(string(encoded), &v)
@@ -69,16 +72,18 @@ func (v *manifestValue) check() error {
 	return nil
 }
 
-// EncodeEpoch returns an epoch as stores hold it beside the manifest, so that [Peek] need not read all of that.
+// EncodeEpoch returns the stored form of an epoch. Stores keep the epoch separately, so that
+// [Store.Peek] need not read the whole manifest.
 func EncodeEpoch(e roost.Epoch) string {
 	text, err := json.Marshal(epochValue(e))
 	if err != nil {
-		panic(err) // numbers and hexadecimal digits
+		panic(err) // cannot happen: only numbers and hex digits
 	}
 	return string(text)
 }
 
-// DecodeEpoch reads what EncodeEpoch wrote, as [DecodeManifest] does; "" is the zero epoch.
+// DecodeEpoch decodes the output of EncodeEpoch, with the same errors as [DecodeManifest]. The
+// empty string is the zero epoch.
 func DecodeEpoch(store, text string) (roost.Epoch, error) {
 	if text == "" {
 		return roost.Epoch{}, nil

@@ -9,7 +9,7 @@ import (
 	"roost"
 )
 
-// memberValue is a member as every store holds it, by its id.
+// memberValue is the stored form of a member. It is keyed by the member's ID.
 type memberValue struct {
 	Incarnation roost.Incarnation `json:"incarnation"`
 	Roles       roost.Roles       `json:"roles"`
@@ -17,7 +17,7 @@ type memberValue struct {
 	Version     string            `json:"version,omitempty"`
 }
 
-// EncodeMember returns a member, without its id, as a JSON object of at most MaxValue bytes.
+// EncodeMember encodes a member, without its ID, as a JSON object of at most MaxValue bytes.
 func EncodeMember(m roost.Member) (string, error) {
 	text, err := json.Marshal(memberValue{m.Incarnation, m.Roles, m.Addr, m.Version})
 	if err == nil && m.ID == "" {
@@ -34,8 +34,9 @@ func EncodeMember(m roost.Member) (string, error) {
 	return string(text), nil
 }
 
-// DecodeMember reads what EncodeMember wrote. Unlike edits and manifests, members may have fields that this version does
-// not know: nothing is written back, and while a cluster is upgraded both versions must find each other.
+// DecodeMember decodes the output of EncodeMember. Unlike edits and manifests, members may have
+// unknown fields: they are never written back, and old and new versions must find each other while
+// a cluster is being upgraded.
 func DecodeMember(store string, id roost.MemberID, text string) (roost.Member, error) {
 	var v memberValue
 	err := json.Unmarshal([]byte(text), &v)

@@ -14,7 +14,8 @@ import (
 	"roost"
 )
 
-// memory keeps records as the other stores do, so that it refuses what they refuse.
+// memory is the in-memory Store. It encodes records like the other stores, so that it rejects the
+// same edits.
 type memory struct {
 	id     roost.StoreID
 	secret [32]byte
@@ -23,9 +24,9 @@ type memory struct {
 	closed   bool
 	rev      uint64
 	edits    map[Key]string
-	manifest *roost.Manifest // nil: none was published
+	manifest *roost.Manifest // nil if none was published
 	tables   map[roost.Digest][]byte
-	lease    Lease // the last one; without a holder when it was given back
+	lease    Lease // most recent lease; has no holder once released
 	until    time.Time
 	members  map[roost.MemberID]seenMember
 }
@@ -37,7 +38,7 @@ type seenMember struct {
 
 const memoryName = "memory store"
 
-// NewMemory makes a store that ends with the process.
+// NewMemory returns a store that keeps its data in memory only.
 func NewMemory() Store {
 	m := &memory{edits: map[Key]string{}, tables: map[roost.Digest][]byte{}, members: map[roost.MemberID]seenMember{}}
 	rand.Read(m.id[:])

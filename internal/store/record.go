@@ -17,7 +17,7 @@ import (
 	"roost"
 )
 
-// Record is one edit as every store can hold it. Only this package knows what records mean.
+// Record is one edit in a form that every store can hold. Only this package interprets records.
 type Record struct {
 	Key
 	Value string `json:"Value"` // a JSON object, at most MaxValue bytes
@@ -25,22 +25,26 @@ type Record struct {
 
 // Key identifies a record. Its parts are UTF-8 without NUL.
 type Key struct {
-	Kind string       `json:"Kind"` // node, weight, hold, pin, homes; each with markOf before it; met
+	// Kind is node, weight, hold, pin or homes, one of those prefixed with markOf, or met.
+	Kind string       `json:"Kind"`
 	Pool roost.PoolID `json:"Pool"` // at most MaxName bytes
-	Name string       `json:"Name"` // of the node; of a pin the SHA-256 of its key in hex; of homes none; at most MaxName bytes
+	// Name is the node's ID, the hex SHA-256 of a pin's key, or empty for homes. It has at most
+	// MaxName bytes.
+	Name string `json:"Name"`
 }
 
 func (k Key) String() string { return fmt.Sprintf("%s %q of pool %q", k.Kind, k.Name, k.Pool) }
 
 const (
-	// MaxName bounds names and pools in bytes: both together fit into the 3,072 bytes that MySQL indexes. Longer than
-	// any address.
+	// MaxName is the maximum length in bytes of a record's name and of its pool. Together they fit
+	// in MySQL's 3,072-byte index limit. It exceeds the length of any address.
 	MaxName = 512
-	// MaxValue bounds values in bytes: etcd takes requests of up to 1.5 MiB.
+	// MaxValue is the maximum size of a value in bytes. etcd limits requests to 1.5 MiB.
 	MaxValue = 1 << 20
 )
 
-// What the records of each kind hold. A field that a later version adds is refused by earlier ones, not lost by them.
+// The values of each kind of record. Older versions of Roost reject fields that newer versions add,
+// rather than dropping them.
 type (
 	nodeValue struct {
 		Addr   string         `json:"addr"`
@@ -58,7 +62,7 @@ type (
 	holdValue struct {
 		Kind     string         `json:"kind"` // draining, down
 		Cause    string         `json:"cause"`
-		Wall     uint64         `json:"wall"` // this and the next two are its stamp
+		Wall     uint64         `json:"wall"` // Wall, Count and By form the hold's timestamp
 		Count    uint64         `json:"count,omitempty"`
 		By       roost.MemberID `json:"by,omitempty"`
 		Deadline time.Duration  `json:"deadline,omitempty"` // nanoseconds
@@ -81,7 +85,8 @@ type (
 	}
 )
 
-// markOf stands before the kind of an edit in the kind of its mark, which has the same pool and name.
+// markOf is the prefix that turns an edit's kind into the kind of its mark, which records when and
+// by whom the edit was made. A mark has the same pool and name as its edit.
 const markOf = "mark_"
 
 // isEdit reports whether records of a kind can have a mark.
@@ -89,7 +94,8 @@ func isEdit(kind string) bool {
 	return slices.Contains([]string{"node", "weight", "hold", "pin", "homes"}, kind)
 }
 
-// Encode returns edits as records, sorted; their revision is kept apart. What [Decode] could not give back is an error.
+// Encode converts edits to sorted records, which do not include the revision. It returns an error
+// if [Decode] could not restore the edits.
 func Encode(e *roost.Edits) ([]Record, error) {
 	var enc encoder
 	for pool, edits := range e.Pools {
@@ -148,10 +154,10 @@ func Encode(e *roost.Edits) ([]Record, error) {
 
 type encoder struct {
 	records []Record
-	err     error // the first
+	err     error // first error
 }
 
-// add takes a record; texts are those in its value.
+// add appends a record. texts are the strings in value, which must be valid UTF-8.
 func (enc *encoder) add(k Key, value any, texts ...string) {
 	text, err := json.Marshal(value)
 	r := Record{k, string(text)}
@@ -169,7 +175,7 @@ func (enc *encoder) add(k Key, value any, texts ...string) {
 	enc.records = append(enc.records, r)
 }
 
-// check reports whether every store can hold a record.
+// check returns an error unless every store can hold the record.
 func (r *Record) check() error {
 	for _, s := range []string{string(r.Pool), r.Name} {
 		if err := checkName(s); err != nil {
@@ -200,8 +206,9 @@ func pinName(key string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Decode returns the edits that records hold, in any order. A record that this version does not know, or not all of, is
-// an [*Error] of kind [Newer], a broken one of kind [Corrupt]; none is passed over. name is the store's, for errors.
+// Decode converts records, in any order, to edits. It never skips a record: it returns an [*Error]
+// of kind [Newer] for an unknown kind or field, and of kind [Corrupt] for a malformed record. name
+// is the store's name, for errors.
 func Decode(name string, rev uint64, records []Record) (*roost.Edits, error) {
 	e := &roost.Edits{Rev: rev, Pools: map[roost.PoolID]roost.PoolEdits{}}
 	seen := make(map[Key]bool, len(records))
@@ -222,7 +229,7 @@ func Decode(name string, rev uint64, records []Record) (*roost.Edits, error) {
 	return e, nil
 }
 
-// decodeInto adds what a record says. The kind goes with an error.
+// decodeInto adds the record to e. On failure, the Kind classifies the error.
 func (r *Record) decodeInto(e *roost.Edits) (Kind, error) {
 	if edit, ok := strings.CutPrefix(r.Kind, markOf); ok && isEdit(edit) {
 		var v markValue
@@ -250,7 +257,7 @@ func (r *Record) decodeInto(e *roost.Edits) (Kind, error) {
 	return kind, err
 }
 
-// decode adds what a record says to its pool's edits. The kind goes with an error.
+// decode adds the record to its pool's edits. On failure, the Kind classifies the error.
 func (r *Record) decode(p *roost.PoolEdits) (Kind, error) {
 	var (
 		node   nodeValue
@@ -315,7 +322,8 @@ func (r *Record) checkAndDecode(v any) (Kind, error) {
 	return decodeStrict(r.Value, v)
 }
 
-// decodeStrict reads a JSON object into v, and nothing that v has no place for. The kind goes with an error.
+// decodeStrict decodes a JSON object into v, rejecting unknown fields. On failure, the Kind
+// classifies the error.
 func decodeStrict(text string, v any) (Kind, error) {
 	if !strings.HasPrefix(text, "{") {
 		return Corrupt, errors.New("its value is no object")
@@ -324,7 +332,8 @@ func decodeStrict(text string, v any) (Kind, error) {
 	d.DisallowUnknownFields()
 	err := d.Decode(v)
 	switch {
-	case err != nil && strings.HasPrefix(err.Error(), "json: unknown field"): // it has no type of its own
+	// encoding/json has no type for this error.
+	case err != nil && strings.HasPrefix(err.Error(), "json: unknown field"):
 		return Newer, err
 	case err != nil:
 		return Corrupt, err
@@ -335,31 +344,32 @@ func decodeStrict(text string, v any) (Kind, error) {
 	return "", nil
 }
 
-// Delta is what a save changes.
+// Delta describes the changes that a save makes.
 type Delta struct {
 	From, To uint64   // revisions
-	Gone     []Key    // to be deleted
-	New      []Record // to be put, in place of those with the same key
+	Gone     []Key    // records to delete
+	New      []Record // records to insert or replace
 }
 
-// Moved is the error of a save to a store that is at another revision than prev was.
+// Moved returns the error for a save to a store that is at revision at instead of d.From.
 func (d *Delta) Moved(store string, at uint64) error {
 	return &Error{Conflict, store, fmt.Errorf("save change %d after %d: it is at %d", d.To, d.From, at)}
 }
 
-// Between returns the revisions of a save from prev, nil being empty edits, to next, for stores that do not need the rest.
+// Between is like [Diff], but sets only From and To. It is for stores that do not need the changed
+// records.
 func Between(prev, next *roost.Edits) (Delta, error) {
 	d := Delta{To: next.Rev}
 	if prev != nil {
 		d.From = prev.Rev
 	}
-	if d.To <= d.From || d.To > 1<<63-1 { // databases count with a sign
+	if d.To <= d.From || d.To > 1<<63-1 { // database integers are signed
 		return d, fmt.Errorf("save change %d after %d: it must be higher, and below 2^63", d.To, d.From)
 	}
 	return d, nil
 }
 
-// Diff returns what leads from prev, nil being empty edits, to next.
+// Diff returns the changes from prev to next. A nil prev means empty edits.
 func Diff(prev, next *roost.Edits) (Delta, error) {
 	d, err := Between(prev, next)
 	if err != nil {

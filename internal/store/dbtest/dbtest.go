@@ -1,9 +1,11 @@
-// Package dbtest runs real database servers for tests: PostgreSQL and MariaDB, each with its own data.
+// Package dbtest runs real PostgreSQL and MariaDB servers for tests, each with its own data
+// directory.
 //
-// Guarantee: a server ends with its test, or with the process that runs it. It listens on loopback only. Where its program
-// is not installed the test is skipped and says so; with CI=true it fails.
+// A server listens on loopback only, and stops when its test or the test process ends. If the
+// server is not installed, the test is skipped with a message; with CI=true it fails instead.
 //
-// Trap: servers do not sync to disk. They lose nothing when they are killed, only when the machine is.
+// Servers do not sync to disk. Their data survives a kill of the server, but not a crash of the
+// machine.
 package dbtest
 
 import (
@@ -35,33 +37,36 @@ const (
 	MariaDB    = "MariaDB"
 )
 
-// Kinds are all of them.
+// Kinds returns all kinds of servers.
 func Kinds() []string { return []string{PostgreSQL, MariaDB} }
 
 const (
-	// User may do everything; Password is one that must be escaped in URLs.
+	// User has all privileges. Password deliberately needs escaping in URLs.
 	User     = "roost"
 	Password = "s3cret@/:?%#"
 
-	startLimit = time.Minute      // for making its files and until it answers, on a busy machine
-	stopLimit  = 20 * time.Second // until it has ended
+	// startLimit is the timeout for initializing a server and for it to respond, allowing for a
+	// busy machine.
+	startLimit = time.Minute
+	stopLimit  = 20 * time.Second // timeout for a server to stop
 )
 
-// Server is a running server, or one that was stopped.
+// Server is a database server, running or stopped.
 type Server struct {
 	Kind string
 	Port int
 
 	t       testing.TB
 	dir     string
-	cmd     *exec.Cmd // nil: it does not run
+	cmd     *exec.Cmd // nil if the server is not running
 	ended   chan error
 	log     *os.File
-	made    int // databases
+	made    int // number of databases created
 	options []string
 }
 
-// Start makes a new server with 100 connections and starts it. options are added to its command line.
+// Start creates and starts a server that allows 100 connections. The options are appended to its
+// command line.
 func Start(t testing.TB, kind string, options ...string) *Server {
 	t.Helper()
 	s := create(t, kind, options...)
@@ -70,7 +75,7 @@ func Start(t testing.TB, kind string, options ...string) *Server {
 	return s
 }
 
-// create makes a server without files.
+// create returns a Server whose data files are not initialized yet.
 func create(t testing.TB, kind string, options ...string) *Server {
 	t.Helper()
 	s := &Server{Kind: kind, t: t, options: options}
@@ -80,7 +85,8 @@ func create(t testing.TB, kind string, options ...string) *Server {
 	}
 	need(t, program, kind)
 	var err error
-	if s.dir, err = os.MkdirTemp("", "roost-db-"); err != nil { // short: it has a unix socket; and below it another user works
+	// The path must be short, because it holds a Unix socket, and accessible to another user.
+	if s.dir, err = os.MkdirTemp("", "roost-db-"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -100,7 +106,7 @@ func create(t testing.TB, kind string, options ...string) *Server {
 	return s
 }
 
-// need skips a test whose program is not installed.
+// need skips the test if program is not installed, or fails it in CI.
 func need(t testing.TB, program, kind string) {
 	t.Helper()
 	if find(program) != "" {
@@ -112,7 +118,8 @@ func need(t testing.TB, program, kind string) {
 	t.Skipf("NOT TESTED with %s: there is no %s: apt-get install postgresql mariadb-server", kind, program)
 }
 
-// find looks where Debian and Fedora put what they keep out of PATH; "": there is none.
+// find returns the path of program, or "" if it is not installed. It first searches the directories
+// outside PATH that Debian and Fedora use.
 func find(program string) string {
 	for _, dir := range []string{"/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin", "/usr/sbin", "/usr/libexec"} {
 		if all, _ := filepath.Glob(filepath.Join(dir, program)); len(all) > 0 {
@@ -123,7 +130,8 @@ func find(program string) string {
 	return path
 }
 
-// other is the user that servers run as which refuse to be root's; nil: this one.
+// other returns the user to run servers as if the test runs as root, which servers refuse.
+// Otherwise it returns nil, meaning the current user.
 func other() *syscall.Credential {
 	if os.Getuid() != 0 {
 		return nil
@@ -146,7 +154,7 @@ func (s *Server) command(ctx context.Context, name string, args ...string) *exec
 	return cmd
 }
 
-// prepare makes the server's files.
+// prepare initializes the server's data files.
 func (s *Server) prepare() {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), startLimit)
@@ -171,7 +179,8 @@ func (s *Server) write(name, text string) {
 	}
 }
 
-// Restart starts a server that was stopped or killed, with more options where there are any, and waits until it answers.
+// Restart starts a stopped or killed server, with any additional options, and waits until it
+// responds.
 func (s *Server) Restart(options ...string) {
 	s.t.Helper()
 	var cmd *exec.Cmd
@@ -189,7 +198,7 @@ func (s *Server) Restart(options ...string) {
 		s.t.Fatal(err)
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }() // end waits for it
+	go func() { ended <- cmd.Wait() }() // Server.end waits for this goroutine
 	s.cmd, s.ended = cmd, ended
 
 	ctx, cancel := context.WithTimeout(s.t.Context(), startLimit)
@@ -214,13 +223,13 @@ func (s *Server) Restart(options ...string) {
 	}
 }
 
-// Log is what the server wrote.
+// Log returns the server's output.
 func (s *Server) Log() string {
 	b, _ := os.ReadFile(s.log.Name())
 	return string(bytes.TrimSpace(b))
 }
 
-// Database makes a new, empty database and returns its URL.
+// Database creates an empty database and returns its URL.
 func (s *Server) Database() string {
 	s.t.Helper()
 	s.made++
@@ -229,7 +238,7 @@ func (s *Server) Database() string {
 	return s.URL("127.0.0.1:"+strconv.Itoa(s.Port), name)
 }
 
-// URL is that of a database, by way of an address.
+// URL returns the URL of the named database at the given address.
 func (s *Server) URL(address, database string) string {
 	scheme := "mysql"
 	if s.Kind == PostgreSQL {
@@ -238,10 +247,11 @@ func (s *Server) URL(address, database string) string {
 	return (&url.URL{Scheme: scheme, User: url.UserPassword(User, Password), Host: address, Path: database}).String()
 }
 
-// Name is that of the database in one of the server's URLs.
+// Name returns the database name in a URL returned by [Server.URL].
 func Name(text string) string { return text[strings.LastIndex(text, "/")+1:] }
 
-// Admin is another program's way to a database; "" is the server's own. Its caller closes it.
+// Admin opens a separate connection pool to a database, as another program would. An empty name
+// selects the server's default database. The caller must close the result.
 func (s *Server) Admin(database string) *sql.DB {
 	driver, dsn := "mysql", fmt.Sprintf("%s:%s@tcp(127.0.0.1:%d)/%s", User, Password, s.Port, database)
 	if s.Kind == PostgreSQL {
@@ -257,7 +267,7 @@ func (s *Server) Admin(database string) *sql.DB {
 	return db
 }
 
-// Exec runs statements in a database, as another program.
+// Exec runs statements in a database on a separate connection.
 func (s *Server) Exec(database string, statements ...string) {
 	s.t.Helper()
 	db := s.Admin(database)
@@ -269,7 +279,7 @@ func (s *Server) Exec(database string, statements ...string) {
 	}
 }
 
-// Stop ends the server in good order: connections are cut, nothing is lost.
+// Stop shuts the server down cleanly: connections are closed, and no data is lost.
 func (s *Server) Stop() {
 	if s.Kind == PostgreSQL {
 		s.end(syscall.SIGINT) // fast shutdown; SIGTERM waits for clients
@@ -278,7 +288,7 @@ func (s *Server) Stop() {
 	}
 }
 
-// Kill ends all its processes at once.
+// Kill immediately kills all of the server's processes.
 func (s *Server) Kill() { s.end(syscall.SIGKILL) }
 
 func (s *Server) end(how syscall.Signal) {
@@ -300,7 +310,8 @@ func (s *Server) end(how syscall.Signal) {
 	s.cmd = nil
 }
 
-// Pause stops its processes where they are: connections stay, and nothing answers. Resume lets them go on.
+// Pause suspends the server's processes until Resume is called. Connections stay open but get no
+// response.
 func (s *Server) Pause() {
 	s.signal(syscall.SIGSTOP)
 	Halted(s.t, append(kin(s.cmd.Process.Pid), s.cmd.Process.Pid)...)
@@ -308,7 +319,8 @@ func (s *Server) Pause() {
 
 func (s *Server) Resume() { s.signal(syscall.SIGCONT) }
 
-// Halted waits until processes that were sent SIGSTOP have stopped: threads on other processors may go on for a moment, and answer.
+// Halted waits until processes that were sent SIGSTOP have stopped. Threads on other CPUs may keep
+// running, and responding, for a moment after the signal.
 func Halted(t testing.TB, pids ...int) {
 	t.Helper()
 	poll := time.NewTicker(time.Millisecond)
@@ -320,7 +332,8 @@ func Halted(t testing.TB, pids ...int) {
 	}
 }
 
-// signal begins with the first process, so that it makes no new ones meanwhile.
+// signal sends sig to all of the server's processes. The parent gets it first, so that it cannot
+// fork new children in the meantime.
 func (s *Server) signal(sig syscall.Signal) {
 	pid := s.cmd.Process.Pid
 	children := kin(pid)

@@ -11,14 +11,15 @@ import (
 	"syscall"
 )
 
-// endWithUs ends a server when the process that started it dies, however that happens. In a process group of its own it is
-// not woken from SIGSTOP when another process of ours ends: the kernel does that to groups that it thinks are orphaned.
+// endWithUs makes a server exit when its parent process dies for any reason. The server gets its
+// own process group, so that it is not woken from SIGSTOP when another of our processes exits: the
+// kernel wakes process groups that it considers orphaned.
 func endWithUs(cmd *exec.Cmd) {
 	cmd.SysProcAttr.Setpgid = true
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // PostgreSQL then ends its own processes
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // PostgreSQL then stops its child processes
 }
 
-// kin are the children of a process: PostgreSQL has one for each connection.
+// kin returns the children of a process. PostgreSQL has one per connection.
 func kin(pid int) []int {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
 	var all []int
@@ -30,11 +31,12 @@ func kin(pid int) []int {
 	return all
 }
 
-// halted reports whether no thread of a process runs any more.
+// halted reports whether all threads of a process have stopped.
 func halted(pid int) bool {
 	stats, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	for _, name := range stats {
-		stat, _ := os.ReadFile(name) // "pid (name) state ...", proc(5); the name may have anything in it
+		// The format is "pid (name) state ...", see proc(5). The name may contain any character.
+		stat, _ := os.ReadFile(name)
 		if i := bytes.LastIndexByte(stat, ')'); i > 0 && len(stat) > i+2 && !strings.ContainsRune("TtZX", rune(stat[i+2])) {
 			return false
 		}

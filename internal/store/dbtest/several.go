@@ -10,7 +10,8 @@ import (
 	"roost/internal/machine/porttest"
 )
 
-// Standby starts a hot standby of a server of PostgreSQL: it has all that the primary has, and takes no writes.
+// Standby starts a hot standby of a PostgreSQL server. The standby has all of the primary's data
+// and rejects writes.
 func (s *Server) Standby() *Server {
 	s.t.Helper()
 	standby := create(s.t, PostgreSQL, s.options...)
@@ -27,7 +28,7 @@ func (s *Server) Standby() *Server {
 // Promote makes a standby the primary.
 func (s *Server) Promote() { s.Exec("", "SELECT pg_promote()") }
 
-// Galera starts two servers of MariaDB that take writes for each other.
+// Galera starts a Galera cluster of two MariaDB servers that both accept writes.
 func Galera(t testing.TB) [2]*Server {
 	t.Helper()
 	provider := ""
@@ -55,6 +56,7 @@ func Galera(t testing.TB) [2]*Server {
 	return both
 }
 
-// CatchUp returns when a server of Galera has applied all that the other one has confirmed. Changes of schemas run in one order on all
-// servers, so this one waits for everything before it.
+// CatchUp waits until a Galera server has applied all transactions that the other server has
+// committed. Schema changes run in the same order on all servers, so the DROP waits for everything
+// before it.
 func (s *Server) CatchUp() { s.Exec("", "DROP DATABASE IF EXISTS nothing") }

@@ -15,24 +15,24 @@ import (
 
 const (
 	defaultPrefix = "/roost/"
-	defaultPort   = "2379" // etcd's, for clients
+	defaultPort   = "2379" // etcd's client port
 )
 
-// address is what an etcd:// URL says.
+// address is a parsed etcd:// URL.
 type address struct {
 	endpoints      []string // URLs
-	hosts          string   // as they were written
-	prefix         string   // of keys; begins and ends with a slash
+	hosts          string   // host list as written in the URL
+	prefix         string   // key prefix; begins and ends with a slash
 	user, password string
-	tls            *tls.Config // nil: none
+	tls            *tls.Config // nil if TLS is off
 }
 
-// String leaves out user, password and certificates.
+// String returns the URL without user, password and certificates.
 func (a *address) String() string {
 	return "etcd://" + a.hosts + (&url.URL{Path: a.prefix}).EscapedPath()
 }
 
-// parse reads an address. Its errors do not repeat what was given: there may be a password in it.
+// parse parses an etcd:// URL. Its errors do not quote the URL, which may contain a password.
 func parse(text string) (*address, error) {
 	scheme, _, _ := strings.Cut(text, "://")
 	if scheme != "etcd" && scheme != "etcds" {
@@ -43,7 +43,7 @@ func parse(text string) (*address, error) {
 		return nil, fmt.Errorf("its address is no URL: %w", err)
 	}
 	a := &address{hosts: parts.Hosts, prefix: defaultPrefix, user: parts.User, password: parts.Password}
-	parts.User, parts.Password, parts.Hosts = "", "", "host" // package url knows one host only
+	parts.User, parts.Password, parts.Hosts = "", "", "host" // net/url supports only one host
 	u, err := url.Parse(parts.String())
 	if err != nil || u.Fragment != "" {
 		return nil, errors.New("its address is no URL: write special characters of the prefix as %23 and the like")
@@ -90,8 +90,8 @@ func hostPort(text string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// tlsConfig is TLS with the system's authorities, unless ca is a file of others. The client's certificate is read for each
-// connection anew, so that it can be renewed.
+// tlsConfig returns a TLS configuration that trusts the CAs in the file ca, or the system's CAs if
+// ca is empty. The client certificate is reread for each connection, so that it can be renewed.
 func tlsConfig(ca, cert, key string) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca != "" {

@@ -7,20 +7,22 @@ import (
 )
 
 const (
-	// maxTries is how often a request is made. Each try goes to the next member.
+	// maxTries is the maximum number of attempts for a request. Each goes to the next etcd member.
 	maxTries = 3
-	// maxTriesInElection applies once a member has answered that there is no leader. Such answers come at once, so only the pauses
-	// add up: to 4.5 s, enough for two rounds of voting.
+	// maxTriesInElection replaces maxTries once a member has reported that there is no leader. Such
+	// responses are immediate, so only the backoff adds up: to 4.5 s, enough for two election
+	// rounds.
 	maxTriesInElection = 6
 
-	// The timeout doubles with each try. A member that hangs costs a second, and the longest is enough for 32 MiB at 100 Mbit/s.
+	// The timeout doubles with each attempt. A hung member costs one second, and the longest
+	// timeout is enough for 32 MiB at 100 Mbit/s.
 	firstTimeout = time.Second
 	maxTimeout   = 4 * time.Second
 	maxPause     = time.Second
 )
 
-// call makes a request, and makes it again while etcd is away or changes its leader. Thus it may be carried out twice, and
-// after an error perhaps once.
+// call runs request, and retries it while etcd is unreachable or electing a leader. The request may
+// therefore be executed twice, and may have been executed even if call returns an error.
 func (d *database) call(ctx context.Context, doing string, request func(context.Context) error) error {
 	wait, tries := firstTimeout, maxTries
 	var why error // the most informative error: etcd's own, then any other, then a timeout
@@ -33,7 +35,7 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 		}
 		rest := min(wait/2, maxPause)
 		if isTimeout(err) {
-			rest = 0 // it waited already
+			rest = 0 // the timeout served as backoff
 		} else if !isUnavailable(err) {
 			return d.storeError(ctx, doing, err)
 		}

@@ -13,29 +13,31 @@ import (
 )
 
 const (
-	// dialWait is how long a member may take to accept a connection, and to agree on TLS.
+	// dialWait is the timeout for connecting to a member, and for the TLS handshake.
 	dialWait = 3 * time.Second
-	// maxConns is how many calls may be under way at a member; others wait. A balancer makes one or two.
+	// maxConns limits concurrent calls to one member; further calls wait. A balancer makes one or
+	// two at a time.
 	maxConns = 16
-	// idleConns is how many connections stay for the next calls.
+	// idleConns is the number of idle connections kept for reuse.
 	idleConns = 2
-	// idleWait ends those that are not used: at rest there is a call each second.
+	// idleWait is the timeout for idle connections. An idle balancer makes one call per second.
 	idleWait = time.Minute
 
-	// maxAnswer bounds an answer in bytes: listed values of 1.5 MiB, in base64, and what is around them.
+	// maxAnswer is the maximum response size in bytes: a full page (see listed) of base64-encoded
+	// 1.5 MiB values, plus overhead.
 	maxAnswer = listed * (2<<20 + 64<<10)
 )
 
-// client asks one member of etcd at a time, by its JSON gateway, and goes on to the next when that one fails. Thus a member
-// that is away or hangs costs one try, not one of each call.
+// client sends requests to the JSON gateway of one etcd member, and switches to the next member on
+// failure. An unreachable or hung member thus costs one attempt in total, rather than one per call.
 type client struct {
 	http           http.Client
 	endpoints      []string // URLs
 	user, password string
 
 	mu      sync.Mutex // guards what follows
-	current int        // the endpoint that is asked
-	token   string     // what etcd gave for the password; "": it was not asked for one
+	current int        // index of the endpoint in use
+	token   string     // auth token from etcd; "" before the first login
 }
 
 func newClient(a *address) *client {
@@ -47,20 +49,23 @@ func newClient(a *address) *client {
 			MaxConnsPerHost:     maxConns,
 			MaxIdleConnsPerHost: idleConns,
 			IdleConnTimeout:     idleWait,
-			DisableCompression:  true, // etcd has none
+			DisableCompression:  true, // etcd does not compress
 		},
-		// etcd makes no redirects, and the password must go nowhere else.
+		// etcd never redirects, and the password must not be sent anywhere else.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
 
-// request makes a request, such as kv/range, once. It logs in when etcd wants it to: at first, and when the token is over.
+// request makes a single attempt at a request such as kv/range. It logs in when etcd requires it:
+// on first use, and when the token has expired.
 func (c *client) request(ctx context.Context, path string, question, answer any) error {
 	c.mu.Lock()
 	at, token := c.current, c.token
 	c.mu.Unlock()
 	err := c.post(ctx, at, token, path, question, answer)
-	// Nothing was carried out then. Without a token, a member that asks for certificates takes its own for the user's.
+	// After these errors the request was not executed, so it is safe to repeat. Without a token, a
+	// member that requires client certificates treats its own certificate as the user's, and denies
+	// permission.
 	if c.user != "" && (hasMessage(err, noUser, badToken, oldToken) || token == "" && hasMessage(err, denied)) {
 		var got loggedIn
 		if err = c.post(ctx, at, "", "auth/authenticate", login{c.user, c.password}, &got); err == nil {
@@ -72,7 +77,7 @@ func (c *client) request(ctx context.Context, path string, question, answer any)
 	}
 	if isUnavailable(err) || isTimeout(err) {
 		c.mu.Lock()
-		if c.current == at { // another call may have gone on already
+		if c.current == at { // another call may have switched already
 			c.current = (at + 1) % len(c.endpoints)
 		}
 		c.mu.Unlock()
@@ -90,7 +95,8 @@ func (c *client) post(ctx context.Context, at int, token, path string, question,
 		return err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("Grpc-Metadata-Hasleader", "true") // a member that knows no leader says so, and does not wait for one
+	// Make a member without a leader fail immediately instead of waiting for an election.
+	req.Header.Set("Grpc-Metadata-Hasleader", "true")
 	if token != "" {
 		req.Header.Set("Authorization", token)
 	}

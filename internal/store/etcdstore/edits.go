@@ -17,13 +17,16 @@ import (
 	"roost/internal/store"
 )
 
-// A transaction takes 128 operations, and a save may change 100,000 records. So records are not keys of their own: sorted,
-// they are cut into pages, and a save writes the pages that changed, then the index that names them all. It costs a page
-// and the index, some 70 KB where there are 100,000 edits, and less than a page where there are few.
+// An etcd transaction is limited to 128 operations, but a save may change 100,000 records, so
+// records cannot have a key each. Instead they are sorted and split into pages. A save writes the
+// pages that changed, and then the index that lists all pages. That costs one page plus the index:
+// about 70 KB with 100,000 edits, and less than a page with few.
 const (
-	// pageRecords is how many records a page has on average: about as many bytes as the index for 100,000 records.
+	// pageRecords is the average number of records per page. Such a page is about as large as the
+	// index for 100,000 records.
 	pageRecords = 256
-	// pageBytes ends a page early. With a last record of store.MaxValue it still fits into a request of 1.5 MiB.
+	// pageBytes is the size at which a page ends early. Even with a last record of store.MaxValue
+	// bytes, the page fits in a 1.5 MiB request.
 	pageBytes = 256 << 10
 )
 
@@ -35,8 +38,9 @@ type record struct {
 	Value json.RawMessage `json:"value"`
 }
 
-// toPages splits records into pages and returns them by name, with the index that names them in order. A page ends after a
-// record whose own hash says so, not after a count: thus a record that comes or goes changes its page, and not all later ones.
+// toPages splits records into pages. It returns the pages by name, and the index that lists the
+// names in order. Page boundaries depend on the hash of a record's key, not on a count, so adding
+// or removing a record changes only its own page and not all later ones.
 func toPages(records []store.Record) (pages map[string]string, index string, err error) {
 	pages = map[string]string{}
 	var names []string
@@ -83,7 +87,7 @@ func (d *database) Load(ctx context.Context) (e *roost.Edits, err error) {
 	return e, err
 }
 
-// records reads the pages that an index names.
+// records decodes the pages listed in index.
 func (d *database) records(index string, found []keyValue) (records []store.Record, err error) {
 	pages := map[string][]byte{}
 	for _, kv := range found {

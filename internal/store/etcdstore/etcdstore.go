@@ -1,12 +1,15 @@
-// Package etcdstore keeps a store in etcd, for balancers that share one.
+// Package etcdstore implements a shared store in etcd. It provides the guarantees described in
+// package store.
 //
-// Guarantee: see package store. What is in force changes in one transaction, however much it is: its parts are written
-// before, under names that follow from their bytes, and those that nothing names any more are dropped after. A crash in
-// between leaves parts that the next change drops.
+// A change of any size takes effect in a single transaction. Its parts are written beforehand under
+// content-derived names, and unreferenced parts are deleted afterwards. If a crash leaves parts
+// behind, the next change deletes them.
 //
-// Trap: leases of etcd last whole seconds, at least two with its usual settings; and when etcd changes its own leader, they
-// begin anew. A lease ends late then, never early. And etcd is asked by its JSON gateway, which takes users by password only,
-// not by certificate.
+// etcd leases last whole seconds, at least two with the usual settings, and restart when etcd
+// elects a new leader. A lease may therefore expire late, but never early.
+//
+// The package uses etcd's JSON gateway, which authenticates users only by password, not by
+// certificate.
 package etcdstore
 
 import (
@@ -22,24 +25,25 @@ import (
 	"roost/internal/store"
 )
 
-// Keys below the store's prefix. `etcdctl get --prefix /roost/` shows all of them as text, but for tables.
+// Keys under the store's prefix. All values except tables are text, and can be read with `etcdctl
+// get --prefix /roost/`.
 const (
-	keyStore    = "store"           // whose this is: an identity
+	keyStore    = "store"           // the store's identity
 	keyRevision = "edits/revision"  // decimal
-	keyIndex    = "edits/index"     // the pages in force, one name a line
-	keyPages    = "edits/page/"     // + SHA-256 of the page: records, one a line
-	keyEpoch    = "tables/epoch"    // of the manifest
-	keyManifest = "tables/manifest" // the tables in force
-	keyTables   = "tables/table/"   // + digest + / + number of the part: as it was published
-	keyLast     = "lease/last"      // the last lease: the fence
-	keyHeld     = "lease/held"      // is there while the last lease lasts
-	keyMembers  = "members/"        // + id: where a member can be reached, while it says so
+	keyIndex    = "edits/index"     // names of the current pages, one per line
+	keyPages    = "edits/page/"     // + SHA-256 of the page: records, one per line
+	keyEpoch    = "tables/epoch"    // epoch of the manifest
+	keyManifest = "tables/manifest" // lists the tables in effect
+	keyTables   = "tables/table/"   // + digest + / + part number: the encoded table
+	keyLast     = "lease/last"      // most recent lease, used for fencing
+	keyHeld     = "lease/held"      // exists until that lease expires
+	keyMembers  = "members/"        // + ID: a member's address, until it expires
 )
 
-// version is that of the layout above. A binary refuses stores of a later one.
+// version is the version of the key layout above. A store with a later version is rejected.
 const version = 1
 
-// identity is minted once.
+// identity identifies a store. It is generated once, when the store is created.
 type identity struct {
 	Version int    `json:"version"`
 	ID      string `json:"id"`     // hexadecimal
@@ -51,21 +55,21 @@ type database struct {
 	prefix string // of all keys; ends with a slash
 	client *client
 
-	identity string // the identity as it is stored
+	identity string // stored form of the identity
 	id       roost.StoreID
 	secret   [32]byte
 
-	mu     sync.Mutex // guards closed, and calls against a Close at the same time
+	mu     sync.Mutex // guards closed, and orders calls.Add before Close
 	closed bool
-	calls  sync.WaitGroup // under way
+	calls  sync.WaitGroup // calls in progress
 }
 
 // Open opens the store at an etcd:// address, such as
 //
 //	etcd://user:password@10.0.0.1:2379,10.0.0.2:2379/prefix?ca=ca.pem&cert=client.pem&key=client.key
 //
-// and makes it when there is none below the prefix, which is /roost/ unless it is given. It speaks TLS when it is given files
-// or the scheme is etcds. Passwords are in no error.
+// It creates the store if there is none under the prefix, which defaults to /roost/. It uses TLS if
+// the address names certificate files or the scheme is etcds. Errors never contain the password.
 func Open(ctx context.Context, address string) (store.Store, error) {
 	d, err := open(ctx, address)
 	if err != nil {
@@ -87,7 +91,7 @@ func open(ctx context.Context, address string) (*database, error) {
 	return d, nil
 }
 
-// identify reads whose store it is, and mints that for a new one.
+// identify reads the store's identity, creating it first if the store is new.
 func (d *database) identify(ctx context.Context) error {
 	rand.Read(d.id[:])
 	rand.Read(d.secret[:])
@@ -96,7 +100,7 @@ func (d *database) identify(ctx context.Context) error {
 		return err
 	}
 	_, err = d.update(ctx, "make it", []string{keyStore}, func(now *view) ([]change, error) {
-		if now.value(keyStore) != "" { // perhaps because another balancer was faster
+		if now.value(keyStore) != "" { // another balancer may have just created it
 			return nil, nil
 		}
 		return []change{{key: keyStore, value: string(text)}}, nil
@@ -141,7 +145,7 @@ func (d *database) Kind() string      { return "etcd" }
 func (d *database) Path() string      { return "" }
 func (d *database) Shared() bool      { return true }
 
-// track runs a call of the store's methods, so that Close can wait for it.
+// track runs f, the body of a Store method, so that Close can wait for it.
 func (d *database) track(ctx context.Context, f func(context.Context) error) error {
 	d.mu.Lock()
 	if d.closed {

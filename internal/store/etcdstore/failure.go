@@ -11,20 +11,20 @@ import (
 	"roost/internal/store"
 )
 
-// failure is what etcd answers instead of a result.
+// failure is an error response from etcd.
 type failure struct {
-	status  int // of HTTP, which the gateway derives from gRPC's
+	status  int // HTTP status, which the gateway derives from the gRPC code
 	message string
 }
 
 func (f *failure) Error() string { return f.message }
 
-// What etcd says, since 3.4 in these words (its rpctypes/error.go).
+// etcd's error messages, unchanged since 3.4 (see its rpctypes/error.go).
 const (
 	noSpace     = "database space exceeded"
 	corrupt     = "corrupt cluster"
 	noLeader    = "no leader"
-	timedOut    = "request timed out" // while it looked for a majority
+	timedOut    = "request timed out" // while waiting for a quorum
 	noUser      = "user name is empty"
 	badPassword = "authentication failed"
 	badToken    = "invalid auth token"
@@ -36,17 +36,18 @@ const (
 	leaseOver   = "requested lease not found"
 	namedCert   = "CommonName of client"
 
-	noGateway = "it has no JSON gateway" // our own words for a page that is not found
+	noGateway = "it has no JSON gateway" // our own message for HTTP 404
 )
 
-// maxMessage bounds in bytes what is kept of an answer that is not etcd's, but perhaps a proxy's.
+// maxMessage is the maximum number of bytes kept from a response that does not come from etcd, such
+// as a proxy's error page.
 const maxMessage = 200
 
-// readFailure reads an answer that is no result.
+// readFailure parses an error response.
 func readFailure(status int, text []byte) *failure {
 	var body struct {
 		Message string          `json:"message"`
-		Error   json.RawMessage `json:"error"` // where leases are renewed, an object with the message
+		Error   json.RawMessage `json:"error"` // for lease renewals, an object that holds the message
 	}
 	if json.Unmarshal(text, &body) == nil && body.Message == "" {
 		json.Unmarshal(body.Error, &body)
@@ -61,7 +62,7 @@ func readFailure(status int, text []byte) *failure {
 	return &failure{status, fmt.Sprintf("HTTP status %d: %q", status, line[:min(len(line), maxMessage)])}
 }
 
-// hasMessage reports whether etcd answered one of these.
+// hasMessage reports whether err is an etcd error that contains one of the given messages.
 func hasMessage(err error, these ...string) bool {
 	f, ok := errors.AsType[*failure](err)
 	if !ok {
@@ -75,17 +76,17 @@ func hasMessage(err error, these ...string) bool {
 	return false
 }
 
-// isTimeout reports whether no answer came in time, to us or to the member that was asked.
+// isTimeout reports whether the request timed out, either here or in the etcd member.
 func isTimeout(err error) bool {
 	f, ok := errors.AsType[*failure](err)
 	if !ok {
 		return errors.Is(err, context.DeadlineExceeded)
 	}
 	return f.status == http.StatusRequestTimeout || f.status == http.StatusGatewayTimeout ||
-		strings.HasSuffix(f.message, context.DeadlineExceeded.Error()) // as 3.4 says it, with status 500
+		strings.HasSuffix(f.message, context.DeadlineExceeded.Error()) // etcd 3.4's form, with status 500
 }
 
-// isUnavailable reports whether no member answers, or the one that does cannot serve now.
+// isUnavailable reports whether the member is unreachable or temporarily unable to serve.
 func isUnavailable(err error) bool {
 	f, ok := errors.AsType[*failure](err)
 	if !ok {
@@ -94,7 +95,7 @@ func isUnavailable(err error) bool {
 	return f.status == http.StatusServiceUnavailable || f.status == http.StatusBadGateway
 }
 
-// storeError makes an error of the store's kinds, which says what to do about etcd.
+// storeError converts err to a [store.Error] with advice on how to fix etcd.
 func (d *database) storeError(ctx context.Context, doing string, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %s: %w", d.name, doing, ctx.Err())

@@ -11,21 +11,21 @@ import (
 	"roost/internal/store"
 )
 
-// leaseValue is a lease as it is stored.
+// leaseValue is the stored form of a lease.
 type leaseValue struct {
-	Holder roost.Incarnation `json:"holder"` // zero: it was given back
+	Holder roost.Incarnation `json:"holder"` // zero if the lease was released
 	Term   uint64            `json:"term"`
 }
 
 func encode(l store.Lease) string {
 	text, err := json.Marshal(leaseValue(l))
 	if err != nil {
-		panic(err) // a number and hexadecimal digits
+		panic(err) // cannot happen: only a number and hex digits
 	}
 	return string(text)
 }
 
-// lastLease is the last lease that was given, whether or not it lasts.
+// lastLease returns the most recently granted lease, even if it has expired.
 func (d *database) lastLease(now *view) (store.Lease, error) {
 	var l leaseValue
 	if text := now.value(keyLast); text != "" {
@@ -152,7 +152,7 @@ func (d *database) Greet(ctx context.Context, self roost.Member) (all []roost.Me
 	return all, nil
 }
 
-// grant makes a lease of etcd's. One that comes to hold no key ends by itself.
+// grant creates an etcd lease. If no key is ever attached to it, the lease simply expires.
 func (d *database) grant(ctx context.Context, doing string, last time.Duration) (id int64, err error) {
 	var given ttl
 	err = d.call(ctx, doing, func(ctx context.Context) error {
@@ -161,7 +161,8 @@ func (d *database) grant(ctx context.Context, doing string, last time.Duration) 
 	return given.ID, err
 }
 
-// renew renews a lease of etcd's, which writes nothing to any disk. kept is false for one that is over, or too short.
+// renew renews an etcd lease, which needs no disk write. kept is false if the lease has expired or
+// its TTL is too short.
 func (d *database) renew(ctx context.Context, doing string, id int64, last time.Duration) (kept bool, err error) {
 	var now renewed
 	err = d.call(ctx, doing, func(ctx context.Context) error {
@@ -171,8 +172,8 @@ func (d *database) renew(ctx context.Context, doing string, id int64, last time.
 		}
 		return err
 	})
-	return err == nil && now.Result.Seconds >= seconds(last), err // etcd may have given more than was asked for
+	return err == nil && now.Result.Seconds >= seconds(last), err // etcd may have granted more than requested
 }
 
-// seconds is a time as etcd's leases count it, never shorter.
+// seconds rounds d up to whole seconds, the unit of etcd leases.
 func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }

@@ -2,36 +2,38 @@ package etcdstore
 
 import "strings"
 
-// What is said to etcd's JSON gateway, and back, as far as a store needs it (etcd's documentation, "gRPC gateway"; its
-// rpc.proto has the meaning of each field). Bytes are base64, 64-bit numbers are strings, and what is zero is left out.
+// This file defines the subset of etcd's JSON gateway messages that the store needs. See "gRPC
+// gateway" in etcd's documentation; its rpc.proto describes each field. Bytes are base64, 64-bit
+// numbers are strings, and zero values are omitted.
 
-// header stands in each answer.
+// header is part of every response.
 type header struct {
-	Revision int64 `json:"revision,string"` // of all keys: it rises with each change
+	Revision int64 `json:"revision,string"` // global revision; increases with each change
 }
 
 type keyValue struct {
 	Key      []byte `json:"key"`
 	Value    []byte `json:"value"`
-	Revision int64  `json:"mod_revision,string"` // when it was last written
+	Revision int64  `json:"mod_revision,string"` // revision of the last write
 	Lease    int64  `json:"lease,string"`
 }
 
-// keyRange asks for keys, or drops them.
+// keyRange selects keys to read or delete.
 type keyRange struct {
-	Key         []byte `json:"key"`
-	End         []byte `json:"range_end,omitempty"` // the first key after them; none: it is Key alone
-	Revision    int64  `json:"revision,string,omitempty"`
-	Limit       int64  `json:"limit,string,omitempty"`
-	KeysOnly    bool   `json:"keys_only,omitempty"`
-	MaxRevision int64  `json:"max_mod_revision,string,omitempty"` // only those that were last written no later
+	Key      []byte `json:"key"`
+	End      []byte `json:"range_end,omitempty"` // exclusive end; empty selects only Key
+	Revision int64  `json:"revision,string,omitempty"`
+	Limit    int64  `json:"limit,string,omitempty"`
+	KeysOnly bool   `json:"keys_only,omitempty"`
+	// MaxRevision selects only keys last written at or before this revision.
+	MaxRevision int64 `json:"max_mod_revision,string,omitempty"`
 }
 
-// rangeOf is a key, or all below one that ends with a slash.
+// rangeOf returns the range that selects key, or all keys under it if key ends with a slash.
 func rangeOf(key string) *keyRange {
 	r := &keyRange{Key: []byte(key)}
 	if below, ok := strings.CutSuffix(key, "/"); ok {
-		r.End = []byte(below + "0") // which follows the slash
+		r.End = []byte(below + "0") // '0' is the byte after '/'
 	}
 	return r
 }
@@ -39,7 +41,7 @@ func rangeOf(key string) *keyRange {
 type found struct {
 	Header header     `json:"header"`
 	KVs    []keyValue `json:"kvs"`
-	More   bool       `json:"more"` // than the limit
+	More   bool       `json:"more"` // the limit truncated the result
 }
 
 type keyPut struct {
@@ -48,7 +50,7 @@ type keyPut struct {
 	Lease int64  `json:"lease,string,omitempty"`
 }
 
-// condition holds while a key was last written at a revision; 0: while there is none.
+// condition is true if Key was last written at Revision. Revision 0 means that Key does not exist.
 type condition struct {
 	Key      []byte `json:"key"`
 	Target   string `json:"target"` // "MOD"
@@ -57,7 +59,7 @@ type condition struct {
 
 func unchangedSince(key string, since int64) condition { return condition{[]byte(key), "MOD", since} }
 
-// operation is one of its fields.
+// operation is one step of a transaction. Exactly one field is set.
 type operation struct {
 	Range  *keyRange    `json:"request_range,omitempty"`
 	Put    *keyPut      `json:"request_put,omitempty"`
@@ -65,7 +67,7 @@ type operation struct {
 	Txn    *transaction `json:"request_txn,omitempty"`
 }
 
-// transaction does all or, when a condition does not hold, nothing.
+// transaction runs all its operations, or none if a condition is false.
 type transaction struct {
 	If   []condition `json:"compare,omitempty"`
 	Then []operation `json:"success,omitempty"`
@@ -79,13 +81,13 @@ type transacted struct {
 	} `json:"responses"`
 }
 
-// ttl is a lease of etcd's, as it is asked for and given.
+// ttl describes an etcd lease, in both requests and responses.
 type ttl struct {
 	ID      int64 `json:"ID,string,omitempty"`
-	Seconds int64 `json:"TTL,string,omitempty"` // 0, in an answer: it is over
+	Seconds int64 `json:"TTL,string,omitempty"` // 0 in a response means expired
 }
 
-// renewed is the answer to a renewal, which etcd's own clients ask for in a stream.
+// renewed is the response to a lease renewal. etcd's own clients receive these on a stream.
 type renewed struct {
 	Result ttl `json:"result"`
 }

@@ -6,27 +6,30 @@ import (
 	"strings"
 )
 
-// What is in force names its parts: edits their pages, the manifest its tables. Parts are written before they are named,
-// and dropped when they are not any more. No part that is named is ever dropped:
+// Large values are stored in parts: the index references the pages of edits, and the manifest
+// references the tables. A part is written before it is referenced, and deleted when it no longer
+// is. Two rules ensure that a referenced part is never deleted:
 //
-//  1. A writer reads what is in force (at etcd's revision a), writes the parts that this does not name (b > a), and puts
-//     its own in force only if no other did since a.
-//  2. A writer that put something in force at revision c drops parts that it does not name and that were written before c.
+//  1. A writer reads the current index or manifest at etcd revision a, writes the parts that it
+//     does not reference (at b > a), and commits only if no other writer has committed since a.
+//  2. A writer that committed at revision c deletes the parts that it does not reference and that
+//     were written before c.
 //
-// A part that is named later was therefore written after c, or its writer fails. So parts that are not named are always
-// written, even where they are there already.
+// A part that becomes referenced later was therefore written after c, or else its writer fails.
+// This is why unreferenced parts are always written, even if they already exist.
 
-// sweepBatch is how many parts one transaction drops: 128 operations, those within others included, are allowed.
+// sweepBatch is the number of parts deleted per transaction. etcd allows 128 operations, including
+// nested ones.
 const sweepBatch = 60
 
-// putPart writes a part.
 func (d *database) putPart(ctx context.Context, doing, key, value string) error {
 	part := keyPut{Key: []byte(d.prefix + key), Value: []byte(value)}
 	return d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/put", part, &struct{}{}) })
 }
 
-// dropParts drops the parts below a key that are not named and were written before rev, at which the names came into force. The
-// next one drops what this one did not reach: it has no error.
+// dropParts deletes the parts under below that are not in named and were last written by revision
+// rev, at which named was committed. It ignores errors, because the next call deletes any
+// leftovers.
 func (d *database) dropParts(ctx context.Context, below string, named map[string]bool, rev int64) {
 	const doing = "drop what is not in force any more"
 	old := rangeOf(d.prefix + below)

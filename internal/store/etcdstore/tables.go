@@ -10,8 +10,8 @@ import (
 	"roost/internal/store"
 )
 
-// tablePart is how many bytes of a table a key holds: etcd takes requests of 1.5 MiB. It never changes, so that a table
-// that is written twice has the same parts.
+// tablePart is the number of table bytes per key; etcd limits requests to 1.5 MiB. It must never
+// change, so that a table written twice has the same parts.
 const tablePart = 1 << 20
 
 func digestName(digest roost.Digest) string { return hex.EncodeToString(digest[:]) }
@@ -39,7 +39,7 @@ func (d *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 	return m, tables, nil
 }
 
-// tables reads those of m that the caller does not have, as they were at etcd's revision rev.
+// tables reads, at etcd revision rev, the tables of m that the caller does not have.
 func (d *database) tables(ctx context.Context, m *roost.Manifest, rev int64, have func(roost.Digest) bool) (map[roost.Digest][]byte, error) {
 	tables := map[roost.Digest][]byte{}
 	for pool, digest := range m.Tables {

@@ -7,18 +7,19 @@ import (
 	"roost/internal/store"
 )
 
-// maxConflicts is how often a change is tried again because another one was faster: each time there is one more change that
-// was made, and mostly it leaves nothing to decide.
+// maxConflicts limits retries after a conflict with another writer. Each conflict means that
+// another change succeeded, which usually leaves nothing more to do.
 const maxConflicts = 100
 
-// change puts a key, or deletes it when the value is "".
+// change sets a key, or deletes it if value is "".
 type change struct {
 	key, value string
-	lease      int64 // the key goes when it ends; 0: it stays
+	lease      int64 // etcd lease whose expiry deletes the key; 0 for none
 }
 
-// update reads keys and makes the changes that decide wants, in a transaction that fails if one of the keys was written
-// since; then it begins anew. It returns etcd's revision of the changes, 0 when decide wants none.
+// update reads keys and commits the changes that decide returns. If one of the keys was written in
+// the meantime, the transaction fails and update starts over. It returns the etcd revision of the
+// commit, or 0 if decide returned no changes.
 func (d *database) update(ctx context.Context, doing string, keys []string, decide func(*view) ([]change, error)) (int64, error) {
 	for range maxConflicts {
 		now, err := d.get(ctx, doing, keys...)
@@ -37,8 +38,8 @@ func (d *database) update(ctx context.Context, doing string, keys []string, deci
 	return 0, &store.Error{Kind: store.Unavailable, Store: d.name, Err: fmt.Errorf("%s: others write to it all the time: repeat it", doing)}
 }
 
-// commit makes changes if nothing in now was written since, and returns their revision, or 0. The first change is no
-// deletion.
+// commit applies changes if no key in now has been written since it was read. It returns the
+// revision of the commit, or 0 on a conflict. The first change must not be a deletion.
 func (d *database) commit(ctx context.Context, doing string, now *view, changes []change) (int64, error) {
 	var txn transaction
 	for key, kv := range now.keys {
@@ -70,7 +71,8 @@ func (d *database) commit(ctx context.Context, doing string, now *view, changes 
 	if asked == 1 {
 		return 0, nil
 	}
-	// The answer to an earlier try may have been lost: then what it wrote is there.
+	// An earlier attempt may have succeeded and lost its response. Check whether its writes are
+	// there.
 	var keys []string
 	for _, c := range changes {
 		keys = append(keys, c.key)

@@ -9,14 +9,15 @@ import (
 	"roost/internal/store"
 )
 
-// listed is how many keys are listed in one request: the answer is in memory whole, and a value may have 1.5 MiB.
+// listed is the number of keys listed per request. The whole response is held in memory, and each
+// value can be 1.5 MiB.
 const listed = 16
 
-// view is what some keys held at one moment.
+// view is a consistent snapshot of some keys.
 type view struct {
-	rev   int64                 // etcd's own revision
-	keys  map[string]*keyValue  // those that were asked for by name; nil: there is none
-	below map[string][]keyValue // those that were asked for by what they begin with, sorted
+	rev   int64                 // etcd revision of the snapshot
+	keys  map[string]*keyValue  // keys requested by name; nil if missing
+	below map[string][]keyValue // keys requested by prefix, sorted
 }
 
 func (v *view) value(key string) string {
@@ -26,8 +27,8 @@ func (v *view) value(key string) string {
 	return ""
 }
 
-// get reads keys, and all below those that end with a slash. The answer is no older than the question (a linearizable
-// read): after a change everybody sees it, whichever member they ask.
+// get reads keys, treating those that end with a slash as prefixes. The read is linearizable: it
+// sees every earlier change, whichever member serves it.
 func (d *database) get(ctx context.Context, doing string, keys ...string) (*view, error) {
 	if d.identity != "" {
 		keys = append(keys, keyStore)
@@ -63,8 +64,8 @@ func (d *database) get(ctx context.Context, doing string, keys ...string) (*view
 	return v, nil
 }
 
-// readConsistent reads keys, and then what they name, as it was when they were read: read lists it at that revision. When etcd drops
-// its past in between, that moment included, it takes a later one.
+// readConsistent reads keys and calls read, which lists the parts that they reference at the same
+// revision. If etcd compacts that revision in between, readConsistent retries at a later one.
 func (d *database) readConsistent(ctx context.Context, doing string, keys []string, read func(*view) error) error {
 	for try := 1; ; try++ {
 		now, err := d.get(ctx, doing, keys...)
@@ -77,7 +78,8 @@ func (d *database) readConsistent(ctx context.Context, doing string, keys []stri
 	}
 }
 
-// list reads all below a key that ends with a slash, as it was at etcd's revision rev, sorted.
+// list returns all keys under the prefix below at etcd revision rev, sorted. The prefix must end
+// with a slash.
 func (d *database) list(ctx context.Context, doing, below string, rev int64) ([]keyValue, error) {
 	var all []keyValue
 	next := rangeOf(d.prefix + below)
@@ -93,6 +95,6 @@ func (d *database) list(ctx context.Context, doing, below string, rev int64) ([]
 			return all, nil
 		}
 		last := some.KVs[len(some.KVs)-1].Key
-		next.Key = append(last[:len(last):len(last)], 0) // the first key that can follow
+		next.Key = append(last[:len(last):len(last)], 0) // smallest key after last
 	}
 }

@@ -1,9 +1,8 @@
-// Package etcdtest runs real etcd servers for tests, on loopback addresses and in the test's own directory.
+// Package etcdtest runs real etcd servers for tests, on loopback addresses and in the test's
+// temporary directory. Servers stop when their test ends.
 //
-// Guarantee: what a test starts ends with it.
-//
-// Trap: a server that was killed or paused still has its place in its cluster: without a majority the others answer
-// nothing.
+// A killed or paused server remains a member of its cluster, so the other members stop responding
+// if they lose their quorum.
 package etcdtest
 
 import (
@@ -24,26 +23,26 @@ import (
 )
 
 const (
-	// startWait is how long a server may take to serve: on a busy machine an election takes seconds.
+	// startWait is the startup timeout. On a busy machine an election takes seconds.
 	startWait = 30 * time.Second
-	// pollEvery is how often a server that starts is asked whether it serves.
+	// pollEvery is the interval between health checks of a starting server.
 	pollEvery = 100 * time.Millisecond
-	// logTail is how much of a server's log a failed test shows.
+	// logTail is the number of bytes of a server's log that a failed test prints.
 	logTail = 4 << 10
 )
 
-// Server is a member of a cluster, often its only one. Its methods are for one goroutine.
+// Server is a member of an etcd cluster, often the only one. It is not safe for concurrent use.
 type Server struct {
 	t      testing.TB
 	args   []string
-	log    string // a file
+	log    string // path of the log file
 	client string // host:port
 	health string // URL
 	cmd    *exec.Cmd
 }
 
-// Start starts a server that is a cluster alone, and waits until it serves. args go to etcd after those that say where it
-// listens. Where etcd is not installed the test is skipped.
+// Start starts a single-member cluster and waits until it is healthy. args are passed to etcd after
+// the listen flags. If etcd is not installed, the test is skipped.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	return StartCluster(t, 1, args...)[0]
@@ -90,7 +89,7 @@ func StartCluster(t testing.TB, n int, args ...string) []*Server {
 	return all
 }
 
-// URL is what a store opens. It names the other members too that it is given.
+// URL returns a store URL that lists s and the other given members.
 func (s *Server) URL(others ...*Server) string {
 	hosts := s.client
 	for _, o := range others {
@@ -99,7 +98,7 @@ func (s *Server) URL(others ...*Server) string {
 	return "etcd://" + hosts
 }
 
-// Kill ends the server at once, as a crash would. Its data stay.
+// Kill kills the server, simulating a crash. Its data is kept.
 func (s *Server) Kill() {
 	if s.cmd != nil {
 		s.cmd.Process.Kill()
@@ -108,8 +107,8 @@ func (s *Server) Kill() {
 	}
 }
 
-// Restart starts the server again where it was, after killing it if need be. It serves once its cluster has a majority:
-// see Wait.
+// Restart starts the server with the same addresses and data, killing it first if necessary. The
+// server becomes healthy once its cluster has a quorum; see Wait.
 func (s *Server) Restart() {
 	s.t.Helper()
 	s.Kill()
@@ -121,7 +120,7 @@ func (s *Server) Restart() {
 	cmd := exec.Command(s.args[0], s.args[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
 	if runtime.GOARCH != "amd64" {
-		cmd.Env = append(os.Environ(), "ETCD_UNSUPPORTED_ARCH="+runtime.GOARCH) // etcd 3.4 asks for it on arm64
+		cmd.Env = append(os.Environ(), "ETCD_UNSUPPORTED_ARCH="+runtime.GOARCH) // etcd 3.4 requires this on arm64
 	}
 	tie(cmd)
 	if err := cmd.Start(); err != nil {
@@ -130,7 +129,7 @@ func (s *Server) Restart() {
 	s.cmd = cmd
 }
 
-// Wait waits until the server serves.
+// Wait waits until the server is healthy.
 func (s *Server) Wait() {
 	s.t.Helper()
 	client := http.Client{Timeout: startWait}
@@ -151,14 +150,14 @@ func (s *Server) Wait() {
 	s.t.Fatalf("etcd did not serve within %v", startWait)
 }
 
-// Pause stops the server as a machine that hangs: connections stay, and nothing answers.
+// Pause suspends the server, simulating a hung machine: connections stay open but get no response.
 func (s *Server) Pause() {
 	s.t.Helper()
 	s.signal(syscall.SIGSTOP)
 	dbtest.Halted(s.t, s.cmd.Process.Pid)
 }
 
-// Resume lets a paused server go on.
+// Resume resumes a paused server.
 func (s *Server) Resume() { s.signal(syscall.SIGCONT) }
 
 func (s *Server) signal(sig os.Signal) {

@@ -1,11 +1,14 @@
-// Package lease watches a store that balancers share, and takes its lease for this balancer when no other has it.
+// Package lease polls a shared store, and acquires its lease for this balancer when the lease is
+// free.
 //
-// Guarantee: while nothing changes, each balancer reads the store once a second, and the one that leads writes it every two seconds.
-// A leader stops leading a third of the lease before the store would give that to another balancer, by a clock that it
-// started before it asked.
+// In the steady state each balancer reads the store once a second, and the leader writes to it
+// every two seconds. A leader that cannot renew steps down a third of the lease duration before the
+// store would grant the lease to another balancer. It measures that time from before it sent the
+// request.
 //
-// Trap: this alone does not keep two leaders apart. A process that was stopped, or whose clock stood still while its machine slept, learns late
-// that it leads no more. The store keeps them apart, because it checks the lease with each write (store.Publish).
+// Timing alone does not prevent two leaders: a process that was suspended, or whose clock stopped
+// while its machine slept, notices late that it has lost the lease. Safety comes from fencing: the
+// store checks the lease on every write (see [store.Store.Publish]).
 package lease
 
 import (
@@ -18,56 +21,58 @@ import (
 )
 
 const (
-	// peekEvery is how often Run looks whether the store has changed, or has no leader.
+	// peekEvery is the interval at which Run checks the store for changes and for a free lease.
 	peekEvery = time.Second
-	// leaseFor is how long no other balancer can lead after the last renewal: what a crash of the leader costs at most.
+	// leaseFor is the duration of the lease from its last renewal, and so the longest time without
+	// a leader after a crash.
 	leaseFor = 6 * time.Second
-	// renewEvery leaves room for a renewal that fails.
+	// renewEvery is the renewal interval. It leaves time for one renewal to fail.
 	renewEvery = 2 * time.Second
 	// trustFor is how long a leader relies on a renewal.
 	trustFor = 4 * time.Second
-	// resignWithin bounds the call that gives the lease back.
+	// resignWithin is the timeout for releasing the lease.
 	resignWithin = time.Second
 )
 
-// Options are what a Watch is given. Its functions are called by the goroutine of Run, one after the other.
+// Options configures a Watch. The callbacks run sequentially on the goroutine that calls Run.
 type Options struct {
 	Store store.Store
 	Self  roost.Incarnation
-	// MayLead reports whether this balancer may lead, and returns the highest term that it has seen anywhere. nil: it never leads.
+	// MayLead reports whether this balancer may lead, and returns the highest term that it has seen
+	// anywhere. If MayLead is nil, the balancer never leads.
 	MayLead func() (term uint64, ok bool)
-	// Peeked gets what the store says of itself, each time it was asked.
+	// Peeked is called with the store's state after each successful poll.
 	Peeked func(store.Peek)
-	// LeaseChanged gets the lease when this balancer begins to lead, with what the store says of itself, and the zero lease when it does
-	// no more.
+	// LeaseChanged is called with the lease and the store's state when this balancer becomes
+	// leader, and with the zero lease when it stops leading.
 	LeaseChanged func(store.Lease, store.Peek)
-	// Failed is told of each call of the store: nil when it worked.
+	// Failed is called with the result of each store call, which is nil on success.
 	Failed func(error)
 	Log    *slog.Logger
 }
 
-// Watch is the loop. Make one with New, run it once.
+// Watch polls the store and holds the lease. Create it with New, and call Run once.
 type Watch struct {
 	opts        Options
-	lease       store.Lease // zero: this balancer does not lead
-	trustUntil  time.Time   // the lease counts as ours
+	lease       store.Lease // zero if this balancer is not the leader
+	trustUntil  time.Time   // time until which we rely on the lease
 	renewAt     time.Time   // when the next renewal is due
-	writeFailed bool        // the last bid failed: a store that can be read may still refuse writes
+	writeFailed bool        // the last bid failed; a readable store may still reject writes
 	wake        chan struct{}
 }
 
-// New makes a Watch.
+// New returns a new Watch.
 func New(o Options) *Watch { return &Watch{opts: o, wake: make(chan struct{}, 1)} }
 
-// Poke makes Run look at the store now, because it may have changed.
+// Poke makes Run poll the store immediately. Call it when the store may have changed.
 func (w *Watch) Poke() {
 	select {
 	case w.wake <- struct{}{}:
-	default: // Run is about to look anyway
+	default: // a poll is already pending
 	}
 }
 
-// Run watches until ctx ends, and then gives the lease back.
+// Run polls the store until ctx is done, and then releases the lease.
 func (w *Watch) Run(ctx context.Context) error {
 	tick := time.NewTicker(peekEvery)
 	defer tick.Stop()
@@ -85,7 +90,7 @@ func (w *Watch) Run(ctx context.Context) error {
 	}
 }
 
-// check runs once a second: it takes, renews or gives back the lease, and reads what has changed.
+// check runs once a second. It acquires, renews or releases the lease, and polls for changes.
 func (w *Watch) check(ctx context.Context) {
 	now := time.Now()
 	leads := w.lease != (store.Lease{})
@@ -97,7 +102,8 @@ func (w *Watch) check(ctx context.Context) {
 	}
 	switch {
 	case leads:
-		if !now.Before(w.renewAt.Add(-peekEvery / 2)) { // ticks and answers come late, and there must be time to try again
+		// Renew early: ticks and responses can be late, and there must be time for a retry.
+		if !now.Before(w.renewAt.Add(-peekEvery / 2)) {
 			w.acquire(ctx, w.trustUntil)
 		}
 		if time.Now().Before(w.trustUntil) {
@@ -113,22 +119,23 @@ func (w *Watch) check(ctx context.Context) {
 	}
 }
 
-// peek reads what has changed in the store.
+// peek polls the store for changes.
 func (w *Watch) peek(ctx context.Context) (store.Peek, bool) {
 	until := time.Now().Add(trustFor)
 	if w.lease != (store.Lease{}) {
-		until = w.trustUntil // a store that hangs must not keep us from noticing the end of the lease
+		until = w.trustUntil // a hung store must not delay noticing that the lease expired
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
 	p, err := w.opts.Store.Peek(ctx)
 	if err != nil {
-		if ctx.Err() != context.Canceled { // else Run ended meanwhile
+		if ctx.Err() != context.Canceled { // cancellation means that Run is stopping
 			w.opts.Failed(err)
 		}
 		return p, false
 	}
-	w.writeFailed = w.writeFailed && (p.Led == (roost.Incarnation{}) || p.Led == w.opts.Self) // another balancer leads, so writes work
+	// If another balancer leads, writes must be working again.
+	w.writeFailed = w.writeFailed && (p.Led == (roost.Incarnation{}) || p.Led == w.opts.Self)
 	if !w.writeFailed {
 		w.opts.Failed(nil)
 	}
@@ -136,7 +143,8 @@ func (w *Watch) peek(ctx context.Context) (store.Peek, bool) {
 	return p, true
 }
 
-// acquire takes or renews the lease. It gives up at until, when the lease would be too old to rely on.
+// acquire acquires or renews the lease. It gives up at until, after which the lease would be too
+// old to rely on.
 func (w *Watch) acquire(ctx context.Context, until time.Time) {
 	var term uint64
 	ok := false
@@ -154,7 +162,7 @@ func (w *Watch) acquire(ctx context.Context, until time.Time) {
 	asked := time.Now()
 	lease, err := w.opts.Store.Lead(ctx, store.Bid{By: w.opts.Self, Above: max(term, w.lease.Term), For: leaseFor})
 	if err != nil && ctx.Err() == context.Canceled {
-		return // Run ended meanwhile
+		return // Run is stopping
 	}
 	w.writeFailed = err != nil && store.KindOf(err) != store.Held
 	if err != nil && store.KindOf(err) == store.Held {
@@ -165,13 +173,13 @@ func (w *Watch) acquire(ctx context.Context, until time.Time) {
 		return
 	}
 	if w.opts.Failed(err); err != nil {
-		return // a renewal is tried again in the next turn, while there is time
+		return // the next check retries a renewal if there is still time
 	}
 	w.trustUntil, w.renewAt = asked.Add(trustFor), asked.Add(renewEvery)
 	if lease == w.lease {
 		return
 	}
-	// From here on no other balancer can publish, so what is read now stays in force.
+	// No other balancer can publish from now on, so the manifest read here stays current.
 	p, err := w.opts.Store.Peek(ctx)
 	if w.opts.Failed(err); err != nil {
 		return
@@ -187,7 +195,7 @@ func (w *Watch) lost(why string) {
 	w.opts.LeaseChanged(store.Lease{}, store.Peek{})
 }
 
-// resign gives the lease back, so that the next leader need not wait until it ends.
+// resign releases the lease, so that the next leader need not wait for it to expire.
 func (w *Watch) resign() {
 	if w.lease == (store.Lease{}) {
 		return

@@ -14,7 +14,7 @@ import (
 	"roost/internal/store"
 )
 
-// storeCopy is what the file holds: the contents of the store when it was last read.
+// storeCopy is the format of the mirror file: the contents of the store when it was last read.
 type storeCopy struct {
 	Version  int                     `json:"Version"`
 	At       time.Time               `json:"At"`
@@ -24,18 +24,19 @@ type storeCopy struct {
 	Rev      uint64                  `json:"Rev"`
 	Edits    []store.Record          `json:"Edits"`
 	Manifest *roost.Manifest         `json:"-"`
-	Encoded  json.RawMessage         `json:"Encoded,omitempty"` // the manifest, as stores have it
+	Encoded  json.RawMessage         `json:"Encoded,omitempty"` // Manifest in its stored form
 	Tables   map[roost.Digest][]byte `json:"Tables,omitempty"`
 }
 
-// version of the file's format. Another one is not read: the store has it all.
+// version is the version of the file format. Files of other versions are not read, since the store
+// has all the data.
 const version = 1
 
 func newCopy(s store.Store) storeCopy {
 	return storeCopy{Version: version, ID: s.ID(), Secret: s.Secret(), Kind: s.Kind()}
 }
 
-// readCopy gives the copy in a file, nil when there is none.
+// readCopy reads the copy in file. It returns nil if the file does not exist.
 func readCopy(file string) (*storeCopy, error) {
 	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -59,7 +60,7 @@ func readCopy(file string) (*storeCopy, error) {
 	return &c, nil
 }
 
-// differs reports whether c holds other contents than d.
+// differs reports whether c and d have different contents.
 func (c *storeCopy) differs(d *storeCopy) bool {
 	epoch := func(m *roost.Manifest) roost.Epoch {
 		if m == nil {
@@ -70,7 +71,8 @@ func (c *storeCopy) differs(d *storeCopy) bool {
 	return c.Rev != d.Rev || !slices.Equal(c.Edits, d.Edits) || epoch(c.Manifest) != epoch(d.Manifest) || len(c.Tables) != len(d.Tables)
 }
 
-// write replaces the file as a whole: a crash leaves the old one or the new one. It holds the secret, and is its owner's alone.
+// write replaces the file atomically. Only the owner can read the file, because it contains the
+// store's secret.
 func (c *storeCopy) write(file string) error {
 	if c.Manifest != nil {
 		encoded, err := store.EncodeManifest(c.Manifest)

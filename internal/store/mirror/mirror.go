@@ -1,9 +1,11 @@
-// Package mirror keeps a copy of a shared store on the balancer's own disk, so that a balancer can start while the store is away.
+// Package mirror keeps a copy of a shared store on local disk, so that a balancer can start while
+// the store is unreachable.
 //
-// Guarantee: what is read comes from the store as soon as it could be reached once; before that, from the copy. Nothing is
-// written to the copy alone: a change needs the store.
+// Reads are served from the copy only until the store has been reached once. Writes always need the
+// store, and never go to the copy alone.
 //
-// Trap: the copy is as old as the last time this balancer ran. Other balancers, asked by gossip, know better.
+// The copy dates from the last time this balancer ran, so it may be stale. Peers can supply newer
+// state through gossip.
 package mirror
 
 import (
@@ -19,13 +21,14 @@ import (
 	"roost/internal/store"
 )
 
-// connectLimit bounds how long a start waits for the store when there is a copy to go on with.
+// connectLimit is how long startup waits for the store if there is a copy to fall back on.
 const connectLimit = 3 * time.Second
 
 var errOtherStore = errors.New("it is another one than before")
 
-// Open opens the store by open, and keeps a copy of what is read from it in file. When the store is away and there is a copy, the
-// balancer goes on with that, and each later call tries the store again.
+// Open opens the store by calling open, and keeps a copy of the data read from it in file. If the
+// store is unreachable and a copy exists, Open falls back on the copy, and each later call tries to
+// open the store again.
 func Open(ctx context.Context, file string, open func(context.Context) (store.Store, error), log *slog.Logger) (*Mirror, error) {
 	m := &Mirror{file: file, open: open, log: log}
 	old, err := readCopy(file)
@@ -44,14 +47,14 @@ func Open(ctx context.Context, file string, open func(context.Context) (store.St
 	defer cancel()
 	if _, err := m.connect(short); err != nil {
 		if store.KindOf(err) != store.Unavailable || errors.Is(err, errOtherStore) {
-			return nil, err // it answers, and something is wrong: an operator must look
+			return nil, err // the store is reachable but needs an operator's attention
 		}
 		log.Error("the store cannot be reached; this balancer starts with its copy, and takes no changes until then", "copied", old.At, "error", err)
 	}
 	return m, nil
 }
 
-// HasCopy reports whether Open can do without the store.
+// HasCopy reports whether file holds a copy that Open can fall back on.
 func HasCopy(file string) bool {
 	old, err := readCopy(file)
 	return old != nil && err == nil
@@ -63,13 +66,13 @@ type Mirror struct {
 	open func(context.Context) (store.Store, error)
 	log  *slog.Logger
 
-	mu     sync.Mutex  // guards what follows; held while the store is opened, so that one call does it
-	store  store.Store // nil: it was not reached yet
+	mu     sync.Mutex  // guards the fields below; held while opening the store
+	store  store.Store // nil until the store has been reached
 	copy   storeCopy
 	closed bool
 }
 
-// connect returns the store, and opens it if that was not possible before.
+// connect returns the store, opening it first if necessary.
 func (m *Mirror) connect(ctx context.Context) (store.Store, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,7 +101,8 @@ func (m *Mirror) Kind() string      { return m.copy.Kind }
 func (m *Mirror) Path() string      { return "" }
 func (m *Mirror) Shared() bool      { return true }
 
-// offlineCopy returns the copy, and reports whether it is all there is, because the store was not reached yet.
+// offlineCopy returns the copy, and reports whether it must be used because the store has not been
+// reached yet.
 func (m *Mirror) offlineCopy() (storeCopy, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,7 +169,8 @@ func (m *Mirror) Publish(ctx context.Context, l store.Lease, manifest *roost.Man
 	return s.Publish(ctx, l, manifest, tables)
 }
 
-// Remember keeps in the copy what is in force here, wherever it came from. tables gives those that the copy does not have.
+// Remember saves this balancer's current manifest and tables in the copy, wherever they came from.
+// The tables callback returns the tables that the copy lacks.
 func (m *Mirror) Remember(manifest *roost.Manifest, tables func(has func(roost.Digest) bool) map[roost.Digest][]byte) {
 	m.updateCopy(func(c *storeCopy) {
 		fresh := tables(func(d roost.Digest) bool { return c.Tables[d] != nil })
@@ -175,7 +180,7 @@ func (m *Mirror) Remember(manifest *roost.Manifest, tables func(has func(roost.D
 				all[d] = c.Tables[d]
 			}
 			if all[d] == nil {
-				return // it has changed meanwhile, and comes again
+				return // the tables changed meanwhile; another call will follow
 			}
 		}
 		c.Manifest, c.Tables = manifest, all
@@ -216,8 +221,8 @@ func (m *Mirror) Close() error {
 	return m.store.Close()
 }
 
-// updateCopy changes the copy, and writes it when that made a difference. A copy that cannot be written costs a line, and the next
-// start the store.
+// updateCopy applies change to the copy, and writes the file if the contents changed. A write error
+// is only logged; the next start then depends on the store.
 func (m *Mirror) updateCopy(change func(*storeCopy)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -15,21 +15,23 @@ import (
 	"roost/internal/store"
 )
 
-// maxOwner bounds in bytes what is read of a database's owner.
+// maxOwner is the maximum number of bytes read from the lock file.
 const maxOwner = 4096
 
-// Claim keeps a SQLite file for one balancer, by a lock of the kernel on a file beside it: a crash leaves none behind. Programs that
-// only look into the database need no claim, and released balancers know none.
+// Claim reserves a SQLite file for one balancer. It is a kernel lock on a file next to the
+// database, so a crash leaves no stale claim. Programs that only inspect the database need no
+// claim, and released balancers do not check for one.
 type Claim struct {
-	path  string // of the database
+	path  string // path of the database
 	owner string
 
 	mu   sync.Mutex
-	file *os.File // nil: it is given up
+	file *os.File // nil while the claim is released
 }
 
-// ClaimFile claims the database at path. owner says who claims it, in lines of text. While another has it, for lockWait at most, the
-// claim is tried again; then the error is [store.Locked], and taken is what that one said of itself.
+// ClaimFile claims the database at path. owner describes the caller in lines of text. If another
+// process holds the claim, ClaimFile retries for up to lockWait. It then returns an error of kind
+// [store.Locked], with the holder's description in taken.
 func ClaimFile(ctx context.Context, path, owner string) (c *Claim, taken string, err error) {
 	c = &Claim{path: path, owner: owner}
 	end := time.NewTimer(lockWait)
@@ -51,7 +53,7 @@ func ClaimFile(ctx context.Context, path, owner string) (c *Claim, taken string,
 	}
 }
 
-// Take claims it again after Release.
+// Take acquires the claim again after Release.
 func (c *Claim) Take() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,13 +78,13 @@ func (c *Claim) Take() error {
 		return c.storeError(err)
 	}
 	c.file = f
-	if f.Truncate(0) == nil { // on a full disk the file stays empty, and an error names no owner
+	if f.Truncate(0) == nil { // on a full disk the file stays empty, so errors name no owner
 		f.WriteAt([]byte(c.owner), 0)
 	}
 	return nil
 }
 
-// Release lets others claim it.
+// Release releases the claim, so that another process can take it.
 func (c *Claim) Release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -100,7 +102,8 @@ func (c *Claim) storeError(err error) error {
 	return &store.Error{Kind: kind, Store: "store " + c.path, Err: fmt.Errorf("claim it: %w", err)}
 }
 
-// Owner is the text of the last process that claimed the database; "": there was none.
+// Owner returns the description of the last process that claimed the database, or "" if there was
+// none.
 func Owner(path string) string {
 	f, err := os.Open(lockFile(path))
 	if err != nil {
@@ -114,7 +117,8 @@ func Owner(path string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// lockFile is never removed: another process may just have opened it.
+// lockFile returns the path of the lock file. The file is never removed, because another process
+// may have just opened it.
 func lockFile(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real

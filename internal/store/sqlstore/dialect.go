@@ -9,18 +9,26 @@ import (
 	"roost/internal/store"
 )
 
-// dialect is where databases differ. All else is one SQL.
+// dialect holds the differences between databases. All other SQL is shared.
 type dialect struct {
-	kind            string
-	numbered        bool   // parameters are $1, not ?
-	now             string // the database's clock in milliseconds since 1970; for a file that is the machine's
-	lock            string // ends a SELECT whose row is about to be changed
-	schemaLock      string // makes one process at a time change the schema, until the transaction ends; "": see schema
-	beginWrite      string // begins each write: how long others may hold it up, and how long it may hold up others
-	smallRead       mode   // of a transaction that is one small read
+	kind     string
+	numbered bool // placeholders are $1, not ?
+	// now is an expression for the database's clock in Unix milliseconds. For SQLite, this is the
+	// local clock.
+	now string
+	// lock is the suffix of a SELECT whose row is about to be changed.
+	lock string
+	// schemaLock takes an exclusive lock for schema changes until the transaction ends. It is empty
+	// if the database has no such lock; see schema.
+	schemaLock string
+	// beginWrite starts each write. It limits how long the write waits for locks, and how long it
+	// may block others.
+	beginWrite string
+	// smallRead is the transaction mode for a single small read.
+	smallRead       mode
 	ignoreDuplicate string // see ifMissing
-	addressType     string // type of lb_nodes' key
-	tableOptions    string // ends the definition of lb_nodes
+	addressType     string // column type of the key of lb_nodes
+	tableOptions    string // suffix of the definition of lb_nodes
 	types           *strings.Replacer
 }
 
@@ -39,8 +47,9 @@ func postgresDialect() *dialect {
 		addressType: "text", types: strings.NewReplacer("{int}", "BIGINT", "{name}", "TEXT", "{text}", "TEXT", "{bytes}", "BYTEA", "{table}", "")}
 }
 
-// mysqlDialect is MariaDB's, too. Names are bytes there: its texts are equal when they differ by case, accent or a space at
-// the end. What beginWrite does elsewhere is in the settings of each connection.
+// mysqlDialect returns the dialect of MySQL and MariaDB. Names are binary columns, because text
+// comparison there ignores case, accents and trailing spaces. Per-connection settings take the
+// place of beginWrite.
 func mysqlDialect() *dialect {
 	return &dialect{kind: "mysql", now: "CAST(UNIX_TIMESTAMP(NOW(3)) * 1000 AS SIGNED)", lock: " FOR UPDATE",
 		smallRead: single, ignoreDuplicate: " ON DUPLICATE KEY UPDATE {key} = {key}", tableOptions: " ENGINE=InnoDB",
@@ -49,7 +58,8 @@ func mysqlDialect() *dialect {
 			"{table}", "ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin")}
 }
 
-// bind writes parameters, each a ? in query, as the database wants them. No statement has another ?.
+// bind rewrites each ? in query to the database's placeholder syntax. Statements must not contain ?
+// for any other purpose.
 func (d *dialect) bind(query string) string {
 	if !d.numbered {
 		return query
@@ -69,12 +79,13 @@ func (d *dialect) exec(ctx context.Context, tx querier, statement string, args .
 	return err
 }
 
-// ifMissing is the end of an INSERT that does nothing when the key is there.
+// ifMissing returns the suffix that makes an INSERT do nothing if the key exists.
 func (d *dialect) ifMissing(key string) string {
 	return strings.ReplaceAll(d.ignoreDuplicate, "{key}", key)
 }
 
-// changeSchema runs f, which changes the schema, while no other process does. MySQL can't rule that out.
+// changeSchema runs f while holding the schema lock. MySQL has no such lock, so other processes may
+// change the schema concurrently there.
 func (d *dialect) changeSchema(ctx context.Context, tx querier, f func() error) error {
 	if d.schemaLock != "" {
 		if _, err := tx.ExecContext(ctx, d.schemaLock); err != nil {

@@ -12,25 +12,25 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// hostTimeout bounds the making of a connection to one of several hosts, so that a call that meets a silent one still gets
-// to the next.
+// hostTimeout is the connect timeout for each of several hosts, so that an unresponsive host leaves
+// time to try the next.
 const hostTimeout = 2 * time.Second
 
 // host is one of a database's servers.
 type host struct {
-	writer driver.Connector // fails with errReader where the server takes no writes
+	writer driver.Connector // fails with errReader if the server is read-only
 	any    driver.Connector
 }
 
 var errReader = errors.New("the server takes no writes")
 
-// hosts connects to the server that takes writes: after a fail-over that is another one than before. When none does, one that
-// can be read is better than nothing.
+// hosts is a connector that finds the writable server, which changes after a failover. If no server
+// is writable, it falls back on a read-only one.
 type hosts struct {
 	all []host
 
 	mu        sync.Mutex
-	preferred int // the one to begin with: it worked last, or follows one that did not
+	preferred int // host to try first: the last that worked, or the one after a timeout
 }
 
 func (h *hosts) Driver() driver.Driver { return h.all[0].any.Driver() }
@@ -79,7 +79,7 @@ func isReader(err error) bool {
 	return errors.Is(err, errReader) || errors.Is(err, pgconn.ErrReadOnlyConnection)
 }
 
-// mysqlWriter connects to a server of MySQL or MariaDB if it takes writes.
+// mysqlWriter connects to a MySQL or MariaDB server only if it is writable.
 type mysqlWriter struct{ driver.Connector }
 
 func (w mysqlWriter) Connect(ctx context.Context) (driver.Conn, error) {
@@ -117,7 +117,7 @@ func isReadOnly(ctx context.Context, conn driver.Conn) (bool, error) {
 	if isText {
 		readOnly = string(text) != "0"
 	}
-	if err := rows.Next(answer); err != io.EOF { // else the connection cannot be used
+	if err := rows.Next(answer); err != io.EOF { // the connection is unusable until the rows are drained
 		return false, errors.Join(errors.New("more than one answer"), err)
 	}
 	return readOnly, nil

@@ -18,7 +18,7 @@ import (
 	"roost/internal/store"
 )
 
-// kindOf sorts the errors of drivers, servers and the file system.
+// kindOf classifies an error from a driver, a server or the file system.
 func kindOf(err error) store.Kind {
 	if e, ok := errors.AsType[*store.Error](err); ok {
 		return e.Kind
@@ -42,7 +42,7 @@ func sqliteKind(err error) store.Kind {
 	case sqlite3.SQLITE_FULL:
 		return store.Full
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB,
-		sqlite3.SQLITE_ERROR: // statements are fixed: a table or a column is missing
+		sqlite3.SQLITE_ERROR: // our statements are fixed, so a table or column is missing
 		return store.Corrupt
 	case sqlite3.SQLITE_READONLY:
 		if c != sqlite3.SQLITE_READONLY_DBMOVED {
@@ -58,7 +58,7 @@ func sqliteKind(err error) store.Kind {
 	return store.Unavailable
 }
 
-// sqliteCode is SQLite's extended result code of an error; 0: it is not SQLite's.
+// sqliteCode returns SQLite's extended result code for err, or 0 if err is not from SQLite.
 func sqliteCode(err error) int {
 	if e, ok := errors.AsType[*sqlite.Error](err); ok {
 		return e.Code()
@@ -66,7 +66,8 @@ func sqliteCode(err error) int {
 	return 0
 }
 
-// postgresKind sorts SQLSTATEs (https://www.postgresql.org/docs/current/errcodes-appendix.html).
+// postgresKind classifies a SQLSTATE
+// (https://www.postgresql.org/docs/current/errcodes-appendix.html).
 func postgresKind(state string) store.Kind {
 	switch state {
 	case "40001", "40P01", "55P03": // serialization_failure, deadlock_detected, lock_not_available
@@ -75,13 +76,14 @@ func postgresKind(state string) store.Kind {
 		return store.Full
 	case "25006", "42501": // read_only_sql_transaction, insufficient_privilege
 		return store.ReadOnly
-	case "42P01", "42703", "42804", "42883", "XX001", "XX002": // tables, columns, types or pages are not as they were made
+	// Tables, columns, types or pages are missing, altered or damaged.
+	case "42P01", "42703", "42804", "42883", "XX001", "XX002":
 		return store.Corrupt
 	}
 	return store.Unavailable
 }
 
-// mysqlKind sorts the error numbers of MySQL and MariaDB.
+// mysqlKind classifies a MySQL or MariaDB error number.
 func mysqlKind(number uint16) store.Kind {
 	switch number {
 	case 1205, 1213, 1020: // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK, ER_CHECKREAD
@@ -97,22 +99,24 @@ func mysqlKind(number uint16) store.Kind {
 	return store.Unavailable
 }
 
-// isConnectionError reports whether the connection broke, and the server sent no error.
+// isConnectionError reports whether the connection broke, as opposed to the server rejecting a
+// statement.
 func isConnectionError(err error) bool {
 	_, network := errors.AsType[net.Error](err)
 	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, driver.ErrBadConn) ||
 		errors.Is(err, mysql.ErrInvalidConn) || pgconn.SafeToRetry(err) || isState(err, "57P01")
 }
 
-// isAway reports whether a server cannot be reached, or takes no connections yet.
+// isAway reports whether the server is unreachable or is not accepting connections yet.
 func isAway(err error) bool {
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
-		return slices.Contains([]uint16{1040, 1047, 1053, 1203}, e.Number) // too many connections, not ready (Galera), ending
+		// Too many connections, not ready (Galera), or shutting down.
+		return slices.Contains([]uint16{1040, 1047, 1053, 1203}, e.Number)
 	}
 	return isConnectionError(err) || isState(err, "57P03") || isState(err, "53300")
 }
 
-// isMissing reports whether a table is not there.
+// isMissing reports whether err means that a table does not exist.
 func isMissing(err error) bool {
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	return ok && e.Number == 1146 || isState(err, "42P01")
@@ -123,7 +127,7 @@ func isState(err error, state string) bool {
 	return ok && e.Code == state
 }
 
-// advice says what to do where neither the kind nor the error does.
+// advice returns a remedy for errors whose kind and message suggest none, or else "".
 func advice(err error, path string) string {
 	number, state := uint16(0), ""
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {

@@ -15,16 +15,17 @@ import (
 	"roost/internal/store"
 )
 
-// LbNodes is fnlb's table of nodes, lb_nodes. Other balancers and fn's own tables may share its database. Its methods may
-// be called at the same time; their errors are of type *store.Error.
+// LbNodes accesses lb_nodes, fnlb's table of nodes. The database may be shared with other balancers
+// and with fn's own tables. The methods are safe for concurrent use, and return errors of type
+// *store.Error.
 type LbNodes struct {
 	*pool
 }
 
-// OpenLbNodes opens the database that fnlb's flag -db names, and makes file, directories and table where they are
-// missing: sqlite3:///absolute/path for a file, sqlite3://:memory: for nodes that end with the process, else the URLs of
-// servers that [Open] takes. As in fnlb, a file's URL is taken as it is written, without escapes. Parameters after a ? are
-// passed over there.
+// OpenLbNodes opens the database named by fnlb's -db flag, creating the file, its directories and
+// the table if necessary. text is sqlite3:///absolute/path for a file, sqlite3://:memory: for an
+// in-memory table, or a server URL as for [Open]. As in fnlb, a file URL is not unescaped. Its
+// query parameters are ignored.
 func OpenLbNodes(ctx context.Context, text string) (*LbNodes, error) {
 	var l *LbNodes
 	driver, path, _ := strings.Cut(text, "://")
@@ -41,7 +42,7 @@ func OpenLbNodes(ctx context.Context, text string) (*LbNodes, error) {
 			return nil, (&pool{name: name}).storeError(ctx, "open it", err)
 		}
 		l = &LbNodes{newFilePool(name, path, url.Values{})}
-		if path == "" { // its only connection is the database
+		if path == "" { // an in-memory database lives in its single connection
 			l.db.SetMaxOpenConns(1)
 			l.db.SetMaxIdleConns(1)
 		}
@@ -54,7 +55,7 @@ func OpenLbNodes(ctx context.Context, text string) (*LbNodes, error) {
 	case "oci8", "ora", "goracle":
 		return nil, fmt.Errorf("open lb_nodes: databases of %s are not in this build: use sqlite3, postgres or mysql", driver)
 	default:
-		return nil, errors.New("invalid db driver, refer to the code") // fnlb's words
+		return nil, errors.New("invalid db driver, refer to the code") // same message as fnlb
 	}
 	if err := l.createTable(ctx); err != nil {
 		l.db.Close()
@@ -63,12 +64,13 @@ func OpenLbNodes(ctx context.Context, text string) (*LbNodes, error) {
 	return l, nil
 }
 
-// createTable leaves a table alone that is there: its user need not have the right to make one.
+// createTable creates lb_nodes only if it is missing, because the user may lack the privilege to
+// create tables.
 func (l *LbNodes) createTable(ctx context.Context) error {
 	err := l.do(ctx, read, "open it", func(ctx context.Context, tx querier) error {
 		return l.each(ctx, tx, "SELECT address FROM lb_nodes WHERE 1 = 0", func(*sql.Rows) error { return nil })
 	})
-	if !errors.Is(err, store.Corrupt) { // SQLite reports a missing table so
+	if !errors.Is(err, store.Corrupt) { // a missing table is classified as Corrupt
 		return err
 	}
 	return l.do(ctx, write, "open it", func(ctx context.Context, tx querier) error {
@@ -78,7 +80,7 @@ func (l *LbNodes) createTable(ctx context.Context) error {
 	})
 }
 
-// List returns the addresses, sorted. More than roost.MaxNodes are an error.
+// List returns the addresses in sorted order. It fails if there are more than roost.MaxNodes.
 func (l *LbNodes) List(ctx context.Context) ([]string, error) {
 	var addresses []string
 	err := l.do(ctx, l.smallRead, "list nodes", func(ctx context.Context, tx querier) error {
@@ -95,16 +97,16 @@ func (l *LbNodes) List(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	slices.Sort(addresses) // each database has an order of its own
+	slices.Sort(addresses) // databases differ in collation
 	return addresses, nil
 }
 
-// Add adds an address. One that is there stays, without an error.
+// Add adds an address. Adding an existing address is not an error.
 func (l *LbNodes) Add(ctx context.Context, address string) error {
 	return l.change(ctx, "add node", "INSERT INTO lb_nodes (address) VALUES (?)"+l.ifMissing("address"), address)
 }
 
-// Remove removes an address. That one is not there is no error.
+// Remove removes an address. Removing a missing address is not an error.
 func (l *LbNodes) Remove(ctx context.Context, address string) error {
 	return l.change(ctx, "remove node", "DELETE FROM lb_nodes WHERE address = ?", address)
 }

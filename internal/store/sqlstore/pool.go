@@ -13,50 +13,52 @@ import (
 )
 
 const (
-	// lockWait is how long a call waits for other processes' locks. An honest transaction is shorter, a command line
-	// that looks into a file included.
+	// lockWait is how long a call waits for locks held by other processes. Normal transactions are
+	// shorter, including those of a command-line tool that inspects the file.
 	lockWait = 2 * time.Second
-	// lockPoll is the longest pause between two looks at a lock.
+	// lockPoll is the maximum backoff between attempts to take a lock.
 	lockPoll = 50 * time.Millisecond
-	// idleTransaction is how long a server waits for the next statement of a transaction before it takes its locks away: a balancer that
-	// was stopped in the middle of one must not keep the others from leading.
+	// idleTransaction is how long a server waits for a transaction's next statement before it
+	// releases the locks. A balancer suspended in mid-transaction must not prevent the others from
+	// leading.
 	idleTransaction = 5 * time.Second
 )
 
-// mode is what a transaction may do.
+// mode is the access mode of a transaction.
 type mode uint8
 
 const (
 	read   mode = iota
-	write       // alone: once it has begun it waits for no lock any more
-	single      // one statement that reads, without the cost of a transaction
+	write       // exclusive; waits for no further locks once it has begun
+	single      // a single read statement, without the cost of a transaction
 )
 
-// querier is a transaction, or for a single statement the database.
+// querier is a transaction, or the database itself in mode single.
 type querier interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// pool runs transactions on a database, at most as many at a time as its turns.
+// pool runs transactions on a database, at most cap(slots) at a time.
 type pool struct {
 	*dialect
 	name string // for errors
-	path string // of a file; "": it is none
+	path string // path of the SQLite file; "" if there is none
 	db   *sql.DB
-	wait time.Duration // for locks
+	wait time.Duration // how long to wait for locks
 
-	multiHost bool // there are several servers, and another one may take writes by now
+	multiHost bool // there are several servers, and the writable one may change
 
-	slots   chan struct{} // one value for each call under way
-	closing sync.Mutex    // guards the taking of all slots
-	closed  bool          // read by calls that have a slot, written by the one that has all
+	slots   chan struct{} // semaphore with one value per call in progress
+	closing sync.Mutex    // held while Close acquires all slots
+	closed  bool          // read while holding a slot, written while holding all
 }
 
-// do runs run in a transaction, and again while other processes hold locks, at most for p.wait. It returns when its
-// context ends, even where a disk or a server hangs; what is under way then ends by itself, and later calls wait for it.
-// What run writes to may thus be read only when do returned nil.
+// do calls run in a transaction, and retries for up to p.wait while other processes hold locks. It
+// returns as soon as ctx is done, even if a disk or server hangs. The transaction then finishes in
+// the background and holds its slot until it does. The caller may therefore read variables that run
+// writes only if do returns nil.
 func (p *pool) do(ctx context.Context, mode mode, doing string, run func(context.Context, querier) error) error {
 	select {
 	case p.slots <- struct{}{}:
@@ -68,7 +70,7 @@ func (p *pool) do(ctx context.Context, mode mode, doing string, run func(context
 		return p.storeError(ctx, doing, errors.New("it is closed"))
 	}
 	done := make(chan error, 1)
-	go func() { // Close waits for it
+	go func() { // Close waits for this goroutine
 		err := p.retryLocked(ctx, mode, run)
 		<-p.slots
 		done <- err
@@ -81,8 +83,9 @@ func (p *pool) do(ctx context.Context, mode mode, doing string, run func(context
 	}
 }
 
-// retryLocked waits for locks itself: SQLite's own waiting (busy_timeout) does not end with a context, and of servers some
-// want a transaction that met another one to be made again.
+// retryLocked runs a transaction, and retries it on lock conflicts. SQLite's own busy_timeout
+// cannot be canceled by a context, and some servers require the client to retry a conflicting
+// transaction.
 func (p *pool) retryLocked(ctx context.Context, mode mode, run func(context.Context, querier) error) error {
 	end := time.NewTimer(p.wait)
 	defer end.Stop()
@@ -90,7 +93,9 @@ func (p *pool) retryLocked(ctx context.Context, mode mode, run func(context.Cont
 	for pause := time.Millisecond; ; pause = min(2*pause, lockPoll) {
 		began, err := p.runOnce(ctx, mode, run)
 		if !fresh && !began && isConnectionError(err) && ctx.Err() == nil {
-			fresh = true // the server was restarted since the connection was used last; nothing was asked of it yet
+			// The server restarted since the connection was last used. Nothing has been written
+			// yet, so retry once.
+			fresh = true
 			continue
 		}
 		if p.multiHost && (kindOf(err) == store.ReadOnly || ctx.Err() != nil) {
@@ -115,19 +120,21 @@ func (p *pool) retryLocked(ctx context.Context, mode mode, run func(context.Cont
 	}
 }
 
-// reconnect has later transactions look for the server that takes writes.
+// reconnect makes later transactions search for the writable server again.
 func (p *pool) reconnect() {
-	p.db.SetMaxIdleConns(-1) // closes those that are idle
+	p.db.SetMaxIdleConns(-1) // closes idle connections
 	p.db.SetMaxIdleConns(maxConns)
 }
 
-// runOnce runs one transaction. began reports whether it may have changed anything.
+// runOnce runs one transaction. began reports whether it may have changed any data.
 func (p *pool) runOnce(ctx context.Context, mode mode, run func(context.Context, querier) error) (began bool, err error) {
 	if mode == single {
 		return false, run(ctx, p.db)
 	}
 	o := &sql.TxOptions{ReadOnly: mode == read}
-	if p.lock != "" { // what a server's transaction reads is of one moment; a write begins with a lock, so that it is the last one
+	// On a server, a read needs a consistent snapshot. A write starts by taking a lock, so that it
+	// sees the latest data.
+	if p.lock != "" {
 		o.Isolation = sql.LevelReadCommitted
 		if mode == read || p.beginWrite == "" {
 			o.Isolation = sql.LevelRepeatableRead
@@ -149,7 +156,7 @@ func (p *pool) runOnce(ctx context.Context, mode mode, run func(context.Context,
 	return true, tx.Commit()
 }
 
-// Close waits for calls under way.
+// Close waits for calls in progress and closes the database.
 func (p *pool) Close() error {
 	p.closing.Lock()
 	defer p.closing.Unlock()
@@ -163,7 +170,7 @@ func (p *pool) Close() error {
 	return p.db.Close()
 }
 
-// each calls scan for every row of a query. What does not scan is damaged.
+// each calls scan for every row of a query. A plain error from scan is reported as Corrupt.
 func (d *dialect) each(ctx context.Context, tx querier, query string, scan func(*sql.Rows) error, args ...any) error {
 	rows, err := tx.QueryContext(ctx, d.bind(query), args...)
 	if err != nil {
@@ -182,13 +189,13 @@ func (d *dialect) each(ctx context.Context, tx querier, query string, scan func(
 	return rows.Err()
 }
 
-// oneLine is an error for a log: some drivers write lists.
+// oneLine flattens an error message to one line for the log. Some drivers return multi-line lists.
 type oneLine struct{ error }
 
 func (e oneLine) Error() string { return strings.Join(strings.Fields(e.error.Error()), " ") }
 func (e oneLine) Unwrap() error { return e.error }
 
-// storeError makes an error of the store's kinds.
+// storeError converts err to a [store.Error], or wraps the context's error if ctx is done.
 func (p *pool) storeError(ctx context.Context, doing string, err error) error {
 	if err == nil {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"roost/internal/store"
 )
 
-// inForce is the manifest in force; nil: there is none.
+// inForce returns the manifest in effect, or nil if there is none.
 func (s *database) inForce(ctx context.Context, tx querier) (*roost.Manifest, error) {
 	var encoded string
 	err := tx.QueryRowContext(ctx, "SELECT manifest FROM roost_store WHERE one = 1").Scan(&encoded)
@@ -37,7 +37,7 @@ func (s *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 			err := s.each(ctx, tx, "SELECT encoded FROM roost_tables WHERE digest = ?", func(rows *sql.Rows) error {
 				var encoded []byte
 				err := rows.Scan(&encoded)
-				tables[d] = append([]byte{}, encoded...) // an empty one is not nil
+				tables[d] = append([]byte{}, encoded...) // non-nil even for an empty table
 				return err
 			}, hex.EncodeToString(d[:]))
 			if err != nil {
@@ -68,7 +68,8 @@ func (s *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest
 		if err != nil || p.Manifest == nil {
 			return err
 		}
-		for _, d := range append(p.Gone, p.New...) { // new ones are not there, but where a backup was restored by halves
+		// New tables can already exist after a backup was partially restored.
+		for _, d := range append(p.Gone, p.New...) {
 			if err := s.exec(ctx, tx, "DELETE FROM roost_tables WHERE digest = ?", hex.EncodeToString(d[:])); err != nil {
 				return err
 			}
@@ -117,7 +118,7 @@ func (s *database) Greet(ctx context.Context, self roost.Member) ([]roost.Member
 	}
 	var all []roost.Member
 	err = s.inStore(ctx, write, "greet", func(ctx context.Context, tx querier, now *storeRow) error {
-		all = nil // else it is made again, after a conflict
+		all = nil // the transaction may be retried after a conflict
 		err := s.exec(ctx, tx, "DELETE FROM roost_members WHERE seen <= ? OR id = ?", now.now-store.GreetFor.Milliseconds(), string(self.ID))
 		if err == nil {
 			err = s.exec(ctx, tx, "INSERT INTO roost_members (id, value, seen) VALUES (?, ?, ?)", string(self.ID), value, now.now)
@@ -139,6 +140,7 @@ func (s *database) Greet(ctx context.Context, self roost.Member) ([]roost.Member
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(all, func(a, b roost.Member) int { return strings.Compare(string(a.ID), string(b.ID)) }) // by bytes, whatever the database's order is
+	// Sort bytewise, regardless of the database's collation.
+	slices.SortFunc(all, func(a, b roost.Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	return all, nil
 }

@@ -12,14 +12,16 @@ import (
 	"roost/internal/store"
 )
 
-// applicationID is "Rost". It marks SQLite files as ours, and is the number of our lock on servers. It never changes.
+// applicationID is "Rost" in ASCII. It marks SQLite files as ours, and is the key of our advisory
+// lock on servers. It must never change.
 const applicationID = 0x526f7374
 
-// schema returns what leads from each version of the schema to the next. A step that was released is never changed. The
-// version counts the steps; a binary refuses databases with more of them than it knows.
+// schema returns the migration steps. A released step must never change. The schema version is the
+// number of steps applied, and a database with a higher version than len(schema()) is rejected.
 //
-// Trap: MySQL commits each statement by itself, and has no lock that a cluster knows: Galera's are each server's own, and Percona
-// XtraDB Cluster refuses them. A step must go on where it was broken off, and may be taken by two at once.
+// Each step must be safe to resume after an interruption, and to run in two processes at once.
+// MySQL commits each schema statement separately and has no cluster-wide lock: Galera's locks are
+// local to each server, and Percona XtraDB Cluster rejects them.
 func schema() [][]string {
 	return [][]string{{
 		`CREATE TABLE IF NOT EXISTS roost_edits (
@@ -33,8 +35,9 @@ func schema() [][]string {
 			digest {name} NOT NULL PRIMARY KEY,
 			encoded {bytes} NOT NULL
 		) {table}`,
-		// Its one row is locked by all that writes, and changed by all that others must see: databases that find conflicts
-		// when a transaction ends (Galera) find them by it.
+		// Every write locks the single row of this table, and every change that other balancers
+		// must see updates it. Databases that detect conflicts at commit time (Galera) detect them
+		// on this row.
 		`CREATE TABLE IF NOT EXISTS roost_store (
 			one {int} NOT NULL PRIMARY KEY,
 			version {int} NOT NULL,
@@ -55,10 +58,10 @@ func schema() [][]string {
 	}}
 }
 
-// migrate takes the steps that are missing, all or none but in MySQL.
+// migrate applies the missing steps. It is atomic except in MySQL.
 func (d *dialect) migrate(ctx context.Context, tx querier, steps [][]string) error {
 	return d.changeSchema(ctx, tx, func() error {
-		if err := d.runAll(ctx, tx, steps[0]); err != nil { // changes nothing where it was taken
+		if err := d.runAll(ctx, tx, steps[0]); err != nil { // no-op if already applied
 			return err
 		}
 		version, err := d.version(ctx, tx)
@@ -85,13 +88,14 @@ func (d *dialect) runAll(ctx context.Context, tx querier, statements []string) e
 	return nil
 }
 
-// version of the schema that the store has; sql.ErrNoRows: there is no store yet.
+// version returns the store's schema version, or sql.ErrNoRows if there is no store yet.
 func (d *dialect) version(ctx context.Context, tx querier) (v int, err error) {
 	err = tx.QueryRowContext(ctx, "SELECT version FROM roost_store WHERE one = 1").Scan(&v)
 	return v, err
 }
 
-// createStore makes a new store of empty tables, unless another process does: the row's key lets only one of them.
+// createStore initializes a new store in empty tables. If several processes race, the row's primary
+// key lets only one succeed.
 func (d *dialect) createStore(ctx context.Context, tx querier) error {
 	for _, table := range []string{"roost_edits", "roost_tables"} {
 		var rows int
@@ -100,14 +104,14 @@ func (d *dialect) createStore(ctx context.Context, tx querier) error {
 		}
 		if rows > 0 {
 			if _, err := d.version(ctx, tx); !errors.Is(err, sql.ErrNoRows) {
-				return err // another process was faster, and has saved something
+				return err // another process created the store and has saved data
 			}
 			return &store.Error{Kind: store.Corrupt, Err: fmt.Errorf("%s has rows, but roost_store, which says whose they are, has none", table)}
 		}
 	}
 	var id roost.StoreID
 	var secret [32]byte
-	rand.Read(id[:]) // never fails: crypto/rand ends the process instead
+	rand.Read(id[:]) // never fails: crypto/rand crashes the process instead
 	rand.Read(secret[:])
 	return d.exec(ctx, tx, "INSERT INTO roost_store (one, version, id, secret, revision, epoch, manifest, holder, term, until)"+
 		" VALUES (1, 1, ?, ?, 0, '', '', '', 0, 0)"+d.ifMissing("one"), hex.EncodeToString(id[:]), hex.EncodeToString(secret[:]))
@@ -118,14 +122,14 @@ type storeRow struct {
 	id     roost.StoreID
 	secret [32]byte
 	rev    uint64
-	epoch  string // encoded; "": none was published
+	epoch  string // encoded; "" if nothing was published
 	lease  store.Lease
-	until  int64 // when the lease ends, in milliseconds since 1970
+	until  int64 // lease expiry in Unix milliseconds
 	now    int64
 }
 
-// readRow reads the row, but for the manifest, and locks it for a write. Of a store that this binary does not know, it is an
-// error.
+// readRow reads the row of roost_store, except for the manifest, and locks it if mode is write. It
+// fails if the store has a different schema version.
 func (d *dialect) readRow(ctx context.Context, tx querier, mode mode) (*storeRow, error) {
 	lock := ""
 	if mode == write {

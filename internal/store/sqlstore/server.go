@@ -22,20 +22,25 @@ import (
 )
 
 const (
-	// maxConns bounds the connections of one balancer: its peeks, its lease, and a change or a table beside them. Servers count them all.
+	// maxConns limits one balancer's connections, because they count toward the server's limit. It
+	// allows for polling, the lease, and a change or a table at the same time.
 	maxConns = 4
-	// maxConnIdle is how long an unused one is kept. It is shorter than idleTransaction, after which MySQL ends it.
+	// maxConnIdle is how long an idle connection is kept. It is shorter than idleTransaction, after
+	// which MySQL closes the connection.
 	maxConnIdle = idleTransaction - time.Second
-	// maxConnLife bounds the life of one: after a fail-over, a server that takes no writes any more is left within this time.
+	// maxConnLife is the maximum lifetime of a connection. After a failover, connections leave the
+	// now read-only server within this time.
 	maxConnLife = time.Minute
-	// connectTimeout bounds the making of a connection where the caller sets no limit: a host may be silent for ever.
+	// connectTimeout is the connect timeout if the caller sets no deadline. A host may never
+	// respond.
 	connectTimeout = 10 * time.Second
-	// ioTimeout bounds waiting for a server's next bytes where a driver does not look at the context. No statement of ours
-	// takes as long.
+	// ioTimeout is the I/O timeout for cases where a driver ignores the context. None of our
+	// statements takes this long.
 	ioTimeout = 30 * time.Second
 )
 
-// newServerPool prepares connections to the server that a URL names. Nothing is sent yet. what says what is kept there, for errors.
+// newServerPool returns a pool for the server at the URL text, without connecting yet. what
+// describes the stored data, for errors.
 func newServerPool(what, text string) (*pool, error) {
 	p := &pool{wait: lockWait, slots: make(chan struct{}, maxConns)}
 	u, err := dburl.Parse(text)
@@ -60,18 +65,20 @@ func newServerPool(what, text string) (*pool, error) {
 }
 
 func (p *pool) postgres(what string, u dburl.URL) error {
-	u.Scheme = "postgres" // pgx takes no other
+	u.Scheme = "postgres" // pgx accepts no other scheme
 	c, err := pgx.ParseConfig(u.String())
-	if err != nil { // it may have the password
+	if err != nil { // err may contain the password
 		return fmt.Errorf("read the URL postgres://%s%s: its parameters are not those of postgres, or a file that they name cannot be read: write postgres://user:password@host:port/database", u.Hosts, u.Path)
 	}
 	c.ConnectTimeout = connectTimeout
-	c.DefaultQueryExecMode = pgx.QueryExecModeExec // keeps no statement prepared: works through pgbouncer, and after a table was made anew
+	// Do not cache prepared statements, so that queries work through pgbouncer and after a table is
+	// recreated.
+	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	servers, names := servers(c)
 	p.dialect, p.name = postgresDialect(), fmt.Sprintf("%s postgres://%s/%s", what, strings.Join(names, ","), c.Database)
 	wanted, _ := url.ParseQuery(u.Query)
 	if a := wanted.Get("target_session_attrs"); len(servers) < 2 || c.ValidateConnect != nil && a != "read-write" && a != "primary" {
-		p.db = stdlib.OpenDB(*c) // the URL asks for a standby
+		p.db = stdlib.OpenDB(*c) // there is one server, or the URL asks for a standby
 		return nil
 	}
 	h := &hosts{}
@@ -85,7 +92,8 @@ func (p *pool) postgres(what string, u dburl.URL) error {
 	return nil
 }
 
-// servers takes apart what pgx reads as one: each host with its ways to connect, by TLS or without, and what people call them.
+// servers splits a multi-host pgx configuration into one configuration per host, each with its own
+// TLS and plaintext fallbacks. It also returns the hosts' display names.
 func servers(c *pgx.ConnConfig) (all []*pgx.ConnConfig, names []string) {
 	ways := append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
 	for _, way := range ways {
@@ -103,7 +111,7 @@ func servers(c *pgx.ConnConfig) (all []*pgx.ConnConfig, names []string) {
 
 func address(host string, port uint16) string {
 	if strings.HasPrefix(host, "/") {
-		return host // the directory of a socket
+		return host // directory of a Unix socket
 	}
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
@@ -121,7 +129,7 @@ func (p *pool) mysql(what string, u dburl.URL) error {
 	var names []string
 	for server := range strings.SplitSeq(where, ",") {
 		server = network + "(" + server + ")"
-		c, err := mysql.ParseDSN(server + u.Path + "?" + u.Query) // never sees the password
+		c, err := mysql.ParseDSN(server + u.Path + "?" + u.Query) // this DSN omits the password
 		if err != nil {
 			return fmt.Errorf("read the URL of mysql at %s: %w: write %s", server, err, form)
 		}
@@ -143,17 +151,17 @@ func (p *pool) mysql(what string, u dburl.URL) error {
 	return nil
 }
 
-// mysqlSettings are those of each connection.
+// mysqlSettings sets the options that every connection uses.
 func mysqlSettings(c *mysql.Config) {
-	c.InterpolateParams = true // one statement, one answer
+	c.InterpolateParams = true // one round trip per statement
 	c.Logger = &mysql.NopLogger{}
 	c.Timeout, c.ReadTimeout, c.WriteTimeout = connectTimeout, ioTimeout, ioTimeout
 	if c.Params == nil {
 		c.Params = map[string]string{}
 	}
 	for name, value := range map[string]string{
-		"time_zone":                "'+00:00'",            // where no hour comes twice
-		"sql_mode":                 "'STRICT_ALL_TABLES'", // what is too long is an error
+		"time_zone":                "'+00:00'",            // no daylight saving time
+		"sql_mode":                 "'STRICT_ALL_TABLES'", // reject values that are too long
 		"innodb_lock_wait_timeout": strconv.Itoa(int(lockWait.Seconds())),
 		"wait_timeout":             strconv.Itoa(int(idleTransaction.Seconds())),
 	} {
@@ -161,8 +169,9 @@ func mysqlSettings(c *mysql.Config) {
 	}
 }
 
-// openServer looks into every table once: what another program has under our names is found here. Only where there is no
-// store at all, or an older one, tables are made: else one that was lost would come back empty.
+// openServer opens a store on a database server. It queries every table once, to detect another
+// program's tables with the same names. It creates tables only if the store is missing or outdated;
+// otherwise a lost table would be recreated empty.
 func openServer(ctx context.Context, p *pool) (store.Store, error) {
 	s := &database{pool: p}
 	err := s.do(ctx, read, "open it", s.identify)
@@ -185,7 +194,7 @@ func openServer(ctx context.Context, p *pool) (store.Store, error) {
 		})
 	}
 	if err != nil {
-		s.db.Close() // no call is under way: no need to wait for a server that hangs
+		s.db.Close() // no call is in progress, so do not wait for a hung server
 		return nil, err
 	}
 	return s, nil

@@ -14,24 +14,26 @@ import (
 	"roost/internal/store"
 )
 
-// newFilePool is a pool of one connection at a time, opened for each call.
+// newFilePool returns a pool for a SQLite file. It runs one call at a time, each on a new
+// connection.
 func newFilePool(name, path string, options url.Values) *pool {
 	dsn := url.URL{Scheme: "file", Path: path}
 	if path == "" {
 		dsn = url.URL{Scheme: "file", Opaque: ":memory:"}
 	}
-	options.Set("_txlock", "exclusive") // but for those that only read
-	options.Set("_error_rc", "true")    // errors come with no other's message
+	options.Set("_txlock", "exclusive") // except for read-only transactions
+	options.Set("_error_rc", "true")    // keeps unrelated messages out of errors
 	dsn.RawQuery = options.Encode()
 	db, err := sql.Open("sqlite", dsn.String())
 	if err != nil {
-		panic(err) // there is no driver of that name
+		panic(err) // the driver is not registered
 	}
 	db.SetMaxIdleConns(-1)
 	return &pool{dialect: sqliteDialect(), name: name, path: path, db: db, wait: lockWait, slots: make(chan struct{}, 1)}
 }
 
-// filePath reads what follows sqlite3://, as fnlb does: without escapes or parameters. "" is :memory:.
+// filePath parses the text after sqlite3:// as fnlb does, with no unescaping and no parameters. It
+// returns "" for :memory:.
 func filePath(path string) (string, error) {
 	path, _, _ = strings.Cut(path, "?")
 	if path == ":memory:" {
@@ -43,8 +45,9 @@ func filePath(path string) (string, error) {
 	return path, nil
 }
 
-// openFile makes a file that is not there, which its owner alone may read, and the directories that lead to it. A file is
-// checked as a whole: damage is found here, as far as SQLite can tell.
+// openFile opens a SQLite store. It creates a missing file, readable only by its owner, along with
+// its parent directories. It checks the whole file, so any corruption that SQLite can detect is
+// reported here.
 func openFile(ctx context.Context, path string) (store.Store, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -52,7 +55,7 @@ func openFile(ctx context.Context, path string) (store.Store, error) {
 	}
 	s := newFileStore(path)
 	if err := s.open(ctx); err != nil {
-		s.db.Close() // no call is under way: no need to wait for a disk that hangs
+		s.db.Close() // no call is in progress, so do not wait for a hung disk
 		return nil, err
 	}
 	return s, nil
@@ -60,10 +63,10 @@ func openFile(ctx context.Context, path string) (store.Store, error) {
 
 func newFileStore(path string, pragmas ...string) *database {
 	s := &database{pool: newFilePool("store "+path, path, url.Values{
-		"mode": {"rw"}, // the file is made by create alone
+		"mode": {"rw"}, // only the create method may create the file
 		"_pragma": append(pragmas,
-			"journal_mode(DELETE)", // a log beside the file (WAL) could not be opened on a full disk
-			"synchronous(EXTRA)"),  // with FULL, a loss of power may undo the last transaction
+			"journal_mode(DELETE)", // a WAL file could not be opened on a full disk
+			"synchronous(EXTRA)"),  // with FULL, a power loss may undo the last transaction
 	})}
 	s.checkFile = s.checkWhole
 	return s
@@ -102,13 +105,14 @@ func (s *database) open(ctx context.Context) error {
 	return err
 }
 
-// create makes the file under another name, so that under its own it is never seen empty: an empty file was truncated.
+// create builds the database under a temporary name, so that the real file never appears empty. An
+// empty file therefore always means truncation.
 func (s *database) create(ctx context.Context) error {
 	dir, name := filepath.Split(s.path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(dir, name+".new-*") // with mode 0600; SQLite gives the journal the same
+	f, err := os.CreateTemp(dir, name+".new-*") // mode 0600, which SQLite also gives the journal
 	if err != nil {
 		return err
 	}
@@ -125,14 +129,14 @@ func (s *database) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = os.Link(f.Name(), s.path) // unlike a rename it replaces nothing
+	err = os.Link(f.Name(), s.path) // unlike a rename, never replaces a file
 	if err == nil || errors.Is(err, fs.ErrExist) {
-		return nil // else another process was faster, and its file is as good
+		return nil // if another process won the race, its file is just as good
 	}
-	return os.Rename(f.Name(), s.path) // where files have one name only
+	return os.Rename(f.Name(), s.path) // for file systems without hard links
 }
 
-// checkWhole returns an error when the file is not one of Roost's, or is cut off.
+// checkWhole returns an error if the file is truncated or is not a Roost database.
 func (s *database) checkWhole(ctx context.Context, tx querier) error {
 	var app, pages, pageSize int64
 	for pragma, v := range map[string]*int64{"application_id": &app, "page_count": &pages, "page_size": &pageSize} {
@@ -140,14 +144,14 @@ func (s *database) checkWhole(ctx context.Context, tx querier) error {
 			return err
 		}
 	}
-	info, err := os.Stat(s.path) // under a lock by now: no process writes
+	info, err := os.Stat(s.path) // we hold a lock by now, so no process is writing
 	if err != nil {
 		return err
 	}
 	switch {
 	case pages == 0:
 		err = errors.New("the file is empty")
-	case info.Size()%pageSize != 0: // SQLite would take zeros for what is missing of the last page
+	case info.Size()%pageSize != 0: // SQLite would pad a partial last page with zeros
 		err = errors.New("the file is cut off")
 	case app != applicationID:
 		err = errors.New("the database is another program's")

@@ -1,10 +1,12 @@
-// Package sqlstore keeps a store in SQLite, PostgreSQL, MySQL or MariaDB, and reads and writes fnlb's table of nodes there.
+// Package sqlstore implements a store in SQLite, PostgreSQL, MySQL or MariaDB, with the guarantees
+// described in package store. It also reads and writes fnlb's table of nodes in those databases.
 //
-// Guarantee: see package store. Nothing of a store is kept between two calls but connections: what is damaged, replaced or
-// taken away is seen at once, and what is repaired, restarted or put back works again without a restart of ours.
+// Only connections are cached between calls. A damaged, replaced or removed database is therefore
+// detected immediately, and a repaired, restarted or restored one works again without restarting
+// Roost.
 //
-// Trap: a file is for one balancer, which claims it ([ClaimFile]): SQLite's locks would let a second one in. Servers are for as many as
-// there are.
+// Any number of balancers can share a database server. A SQLite file is for one balancer, which
+// must claim it with [ClaimFile], because SQLite's own locks would admit a second balancer.
 package sqlstore
 
 import (
@@ -19,18 +21,26 @@ import (
 	"roost/internal/store"
 )
 
-// database is a store in SQL. What the databases differ in is in its dialect, and in checkFile.
+// database is a store in a SQL database. The differences between databases are confined to its
+// dialect and checkFile.
 type database struct {
 	*pool
-	id        roost.StoreID
-	secret    [32]byte
-	checkFile func(context.Context, querier) error // checks a file before each transaction; nil: this is a server
+	id     roost.StoreID
+	secret [32]byte
+	// checkFile checks a SQLite file at the start of each transaction. It is nil for a server.
+	checkFile func(context.Context, querier) error
 }
 
-// Open opens a store and brings it to this version's schema; where there is none it makes one. text is the path of a SQLite
-// file, or sqlite3:///path, postgres://user:password@host:port/database, mysql://user:password@host:port/database, or
-// mysql://user:password@tcp(host:port)/database as fnlb has it; there may be several hosts, with commas. No name and no error has the
-// password.
+// Open opens a store, creating it or migrating its schema as necessary. text is the path of a
+// SQLite file, or one of these URLs:
+//
+//	sqlite3:///path
+//	postgres://user:password@host:port/database
+//	mysql://user:password@host:port/database
+//	mysql://user:password@tcp(host:port)/database (as in fnlb)
+//
+// A URL may list several hosts, separated by commas. The password never appears in the store's name
+// or in errors.
 func Open(ctx context.Context, text string) (store.Store, error) {
 	scheme, path, isURL := strings.Cut(text, "://")
 	if !isURL {
@@ -55,7 +65,7 @@ var (
 	errNoStore = errors.New("it has no id")
 )
 
-// identify finds out which store it is.
+// identify reads the store's ID and secret.
 func (s *database) identify(ctx context.Context, tx querier) error {
 	now, err := s.readRow(ctx, tx, read)
 	if err == nil {
@@ -64,7 +74,8 @@ func (s *database) identify(ctx context.Context, tx querier) error {
 	return err
 }
 
-// inStore runs f in a transaction, after checking that it still is the store that was opened.
+// inStore runs f in a transaction, after checking that the database still holds the store that was
+// opened.
 func (s *database) inStore(ctx context.Context, mode mode, doing string, f func(context.Context, querier, *storeRow) error) error {
 	return s.do(ctx, mode, doing, func(ctx context.Context, tx querier) error {
 		if s.checkFile != nil {
@@ -127,13 +138,15 @@ func (s *database) Save(ctx context.Context, prev, next *roost.Edits) error {
 }
 
 const (
-	// batch is how many records one statement changes: a server's answer is waited for once for so many.
+	// batch is the maximum number of records that one statement, and so one round trip, changes.
 	batch = 50
-	// batchBytes bounds their values together, but for a single one. MariaDB takes statements of up to 16 MiB.
+	// batchBytes limits the total size of a batch's values, unless it has only one. MariaDB accepts
+	// statements of up to 16 MiB.
 	batchBytes = 1 << 20
 )
 
-// replace deletes records that go or change, and inserts new ones: the databases have no common statement for both.
+// replace deletes removed and changed records, and then inserts the new ones. The databases have no
+// common upsert syntax.
 func (s *database) replace(ctx context.Context, tx querier, d *store.Delta) error {
 	gone := d.Gone
 	for _, r := range d.New {
@@ -185,7 +198,7 @@ func (s *database) Peek(ctx context.Context) (p store.Peek, err error) {
 	return found, nil
 }
 
-// holderText is a lease's holder as the store has it; "" is none.
+// holderText returns the stored form of a lease holder, or "" if there is none.
 func holderText(i roost.Incarnation) string {
 	if i == (roost.Incarnation{}) {
 		return ""

@@ -1,4 +1,4 @@
-// Package stores opens the store that a configuration names, and copies one to another.
+// Package stores opens the configured store, and copies one store to another.
 package stores
 
 import (
@@ -13,7 +13,8 @@ import (
 	"roost/internal/store/sqlstore"
 )
 
-// Open opens a store by Config.Store: "memory", the path of a SQLite database, or the URL of a database that balancers share.
+// Open opens the store named by Config.Store: "memory", the path of a SQLite database, or the URL
+// of a shared database.
 func Open(ctx context.Context, name string) (store.Store, error) {
 	scheme, _, url := strings.Cut(name, "://")
 	switch {
@@ -25,8 +26,9 @@ func Open(ctx context.Context, name string) (store.Store, error) {
 	return sqlstore.Open(ctx, name)
 }
 
-// Copy puts what one store holds, operators' edits and the tables in force, into another that is new: keys stay where they are
-// when balancers go on with that one. It returns the revision of the edits, and how many tables there were.
+// Copy copies operators' edits and the tables in effect to a new, unused store, so that keys stay
+// on their nodes when balancers switch to it. It returns the revision of the edits and the number
+// of tables.
 func Copy(ctx context.Context, from, to store.Store) (rev uint64, tables int, err error) {
 	there, err := to.Peek(ctx)
 	if err != nil {

@@ -16,18 +16,17 @@ import (
 	"roost/internal/store"
 )
 
-// long is a lease that outlives any test; brief one that is waited for.
+// Lease durations: long outlasts any test, and brief is short enough to wait for.
 const (
 	long  = 10 * time.Minute
 	brief = time.Second
 )
 
-// incarnation makes an incarnation.
 func incarnation(n byte) roost.Incarnation { return roost.Incarnation{n, 15: 0xff} }
 
 func digest(encoded []byte) roost.Digest { return sha256.Sum256(encoded) }
 
-// tablesOf names tables by their digests.
+// tablesOf returns the encoded tables keyed by digest.
 func tablesOf(encoded ...[]byte) map[roost.Digest][]byte {
 	tables := map[roost.Digest][]byte{}
 	for _, t := range encoded {
@@ -36,7 +35,7 @@ func tablesOf(encoded ...[]byte) map[roost.Digest][]byte {
 	return tables
 }
 
-// manifest has one pool for each table.
+// manifest returns a manifest with one pool per table.
 func manifest(epoch roost.Epoch, encoded ...[]byte) *roost.Manifest {
 	m := &roost.Manifest{Epoch: epoch, Voters: []roost.MemberID{"lb1", "lb2"}, Silent: []roost.MemberID{"lb2"}, Tables: map[roost.PoolID]roost.Digest{}}
 	for i, t := range encoded {
@@ -47,7 +46,7 @@ func manifest(epoch roost.Epoch, encoded ...[]byte) *roost.Manifest {
 
 func none(roost.Digest) bool { return false }
 
-// inForce fails unless m and exactly these tables are in the store.
+// inForce returns an error unless the store holds m and exactly the given tables.
 func inForce(s store.Store, t *testing.T, m *roost.Manifest, tables map[roost.Digest][]byte) error {
 	t.Helper()
 	got, have, err := s.Published(t.Context(), none)
@@ -87,12 +86,12 @@ func publishes(t *testing.T, s store.Store) {
 	big := bytes.Repeat([]byte{0, 1, 0xff, '\''}, 1<<18)
 	one, two, three := []byte("one"), []byte("two"), []byte{}
 	first := manifest(roost.Epoch{Term: 1, Seq: 1, Leader: incarnation(1)}, one, big)
-	first.Tables["a \"pool\" é"] = digest(one) // two may have the same
+	first.Tables["a \"pool\" é"] = digest(one) // two pools may share a table
 	given := tablesOf(bytes.Clone(one), big)
 	if err := s.Publish(t.Context(), store.Lease{}, first, given); err != nil {
 		t.Fatal(err)
 	}
-	clear(given[digest(one)]) // the store kept a copy
+	clear(given[digest(one)]) // the store must have made a copy
 	if err := inForce(s, t, first, tablesOf(one, big)); err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +130,7 @@ func ordersEpochs(t *testing.T, s store.Store) {
 	if err := s.Publish(t.Context(), store.Lease{}, now, tablesOf(one)); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // as after a lost answer; with and without the tables
+	for range 2 { // like a retry after a lost response, with and without the tables
 		if err := s.Publish(t.Context(), store.Lease{}, now, tablesOf(one)); err != nil {
 			t.Errorf("the same again: %v", err)
 		}
@@ -222,7 +221,7 @@ func leases(t *testing.T, s store.Store) {
 	if b.Holder != incarnation(2) || b.Term <= a.Term {
 		t.Errorf("after %+v it gives %+v", a, b)
 	}
-	if err := s.Resign(t.Context(), a); err != nil { // is late, and takes nothing from b
+	if err := s.Resign(t.Context(), a); err != nil { // a late call must not affect b
 		t.Error(err)
 	}
 	led(incarnation(2), b.Term)
@@ -232,7 +231,8 @@ func leases(t *testing.T, s store.Store) {
 	if err := publish(b); err != nil {
 		t.Error(err)
 	}
-	c := lead(t, s, store.Bid{By: incarnation(2), Above: b.Term + 7, For: long}) // it has seen a higher term: its own is worth nothing
+	// The holder has seen a higher term, so its own term is obsolete.
+	c := lead(t, s, store.Bid{By: incarnation(2), Above: b.Term + 7, For: long})
 	if c.Holder != incarnation(2) || c.Term <= b.Term+7 {
 		t.Errorf("to who has seen term %d it gives %+v", b.Term+7, c)
 	}
@@ -244,13 +244,14 @@ func leases(t *testing.T, s store.Store) {
 	led(incarnation(2), c.Term)
 }
 
-// leasesEnd waits for the end of a lease by the store's own clock.
+// leasesEnd tests that a lease expires by the store's own clock.
 func leasesEnd(t *testing.T, s store.Store) {
 	start := time.Now() // before the bid, since a busy machine may return it long after the lease began
 	a := lead(t, s, store.Bid{By: incarnation(1), For: brief})
 	poll := time.NewTicker(20 * time.Millisecond)
 	defer poll.Stop()
-	const patience = 20 * brief // etcd looks for ended leases twice a second, and gives none below some seconds
+	// etcd checks for expired leases twice a second, and has a minimum TTL of a few seconds.
+	const patience = 20 * brief
 	for {
 		b, err := s.Lead(t.Context(), store.Bid{By: incarnation(2), For: long})
 		took := time.Since(start)
@@ -307,12 +308,13 @@ func oneLeads(t *testing.T, s store.Store) {
 	}
 }
 
-// fences lets each leader publish on while the next one takes over, as one does that was stopped and wakes up.
+// fences tests fencing. Each leader keeps publishing while the next takes over, like a suspended
+// process that wakes up.
 func fences(t *testing.T, s store.Store) {
 	const leaders, writers = 6, 3
 	var (
 		mu  sync.Mutex // guards top
-		top uint64     // the highest term whose lease was granted, as far as its answer arrived
+		top uint64     // highest term that a call to Lead has returned
 		wg  sync.WaitGroup
 	)
 	stop := make(chan struct{})
@@ -338,7 +340,7 @@ func fences(t *testing.T, s store.Store) {
 						return
 					}
 					if errors.Is(err, store.Fenced) && before > l.Term {
-						return // it was refused at least once since the next one leads
+						return // rejected at least once since the next leader took over
 					}
 					select {
 					case begun <- struct{}{}:
@@ -379,7 +381,7 @@ func greets(t *testing.T, s store.Store) {
 	}
 	greet(a, a)
 	greet(b, b, a)
-	a.Incarnation, a.Addr = incarnation(3), "10.0.0.1:7947" // it was restarted
+	a.Incarnation, a.Addr = incarnation(3), "10.0.0.1:7947" // simulate a restart
 	greet(a, b, a)
 	greet(a, b, a)
 	for name, m := range map[string]roost.Member{"no id": {Addr: "a:1"}, "an id not UTF-8": {ID: "\xff"}, "an address not UTF-8": {ID: "c", Addr: "\xff"},

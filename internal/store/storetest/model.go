@@ -11,14 +11,14 @@ import (
 	"roost/internal/store"
 )
 
-// model is what a store should know of tables and leases, as simple as possible.
+// model is a minimal reference model of a store's tables and leases.
 type model struct {
 	manifest *roost.Manifest
 	tables   map[roost.Digest][]byte
-	last     store.Lease // none has a time that could end
+	last     store.Lease // leases never expire in the model
 }
 
-// lead bids or resigns, as one of three balancers.
+// lead bids or resigns as one of three balancers.
 func (w *model) lead(ctx context.Context, s store.Store, rnd *rand.Rand) error {
 	by := incarnation(byte(1 + rnd.IntN(3)))
 	if rnd.IntN(3) == 0 {
@@ -44,7 +44,8 @@ func (w *model) lead(ctx context.Context, s store.Store, rnd *rand.Rand) error {
 	return nil
 }
 
-// publish makes a manifest of some tables that are there and some new ones; its lease, its epoch or its tables may be wrong.
+// publish publishes a manifest with a mix of stored and new tables. The lease, epoch or tables may
+// be deliberately invalid.
 func (w *model) publish(ctx context.Context, s store.Store, rnd *rand.Rand) error {
 	l := w.last
 	if rnd.IntN(5) == 0 {
@@ -54,7 +55,7 @@ func (w *model) publish(ctx context.Context, s store.Store, rnd *rand.Rand) erro
 	if w.manifest != nil {
 		m.Epoch = w.manifest.Epoch
 	}
-	m.Epoch.Seq += 3 - rnd.Uint64N(5)*uint64(rnd.IntN(2)) // mostly later
+	m.Epoch.Seq += 3 - rnd.Uint64N(5)*uint64(rnd.IntN(2)) // usually a later epoch
 	given, all, whole := map[roost.Digest][]byte{}, map[roost.Digest][]byte{}, true
 	for i := range rnd.IntN(4) {
 		b := make([]byte, rnd.IntN(3000))
@@ -82,7 +83,8 @@ func (w *model) publish(ctx context.Context, s store.Store, rnd *rand.Rand) erro
 	switch {
 	case l != w.last || l.Holder == (roost.Incarnation{}) && l.Term > 0:
 		want = store.Fenced
-	case w.manifest != nil && m.Epoch == w.manifest.Epoch && maps.Equal(m.Tables, w.manifest.Tables): // the same again
+	// Publishing the same manifest again succeeds.
+	case w.manifest != nil && m.Epoch == w.manifest.Epoch && maps.Equal(m.Tables, w.manifest.Tables):
 	case w.manifest != nil && m.Epoch.Compare(w.manifest.Epoch) <= 0 || !whole:
 		want = store.Conflict
 	}

@@ -1,9 +1,8 @@
-// Package storetest is the contract of package store as tests, for every adapter to run.
+// Package storetest provides conformance tests for implementations of store.Store.
 //
-// Guarantee: an adapter that passes does what the memory store does, and keeps the promises of store.Store that can be
-// seen from inside one process.
-//
-// Trap: what outlives a process, and each database's own failures, the adapters test themselves.
+// An implementation that passes behaves like the memory store, and meets the guarantees of
+// store.Store that are observable within one process. Each implementation must test durability and
+// database-specific failures itself.
 package storetest
 
 import (
@@ -23,7 +22,7 @@ import (
 	"roost/internal/store"
 )
 
-// Run tests the stores that open makes. Each is to be new; Run closes them.
+// Run runs the conformance tests. open must return a new store on each call; Run closes the stores.
 func Run(t *testing.T, open func(*testing.T) store.Store) {
 	for name, test := range map[string]func(*testing.T, store.Store){
 		"a new store is empty":                         isEmpty,
@@ -94,7 +93,7 @@ func loadsWhatWasSaved(t *testing.T, s store.Store) {
 			},
 			Homes: 4,
 		},
-		"FN":    {Homes: 1}, // names differ by case
+		"FN":    {Homes: 1}, // names are case-sensitive
 		"other": {Weights: map[roost.NodeID]uint32{"b": 5}},
 	}}
 	save(t, s, nil, all)
@@ -163,7 +162,8 @@ func refuses(t *testing.T, s store.Store) {
 	}
 }
 
-// calls are all methods that take a context, each as one that would work and changes something where it can.
+// calls returns a valid call of each Store method that takes a context. Where possible, the call
+// modifies the store.
 func calls(s store.Store, prev, next *roost.Edits) map[string]func(context.Context) error {
 	one := []byte("one")
 	return map[string]func(context.Context) error{
@@ -247,7 +247,8 @@ func closes(t *testing.T, s store.Store) {
 	}
 }
 
-// behavesLikeTheModel makes random changes, right and wrong ones, to the store and to a simple model of it.
+// behavesLikeTheModel applies random valid and invalid changes to the store and to a simple model,
+// and compares the two.
 func behavesLikeTheModel(t *testing.T, s store.Store) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -295,7 +296,7 @@ func behavesLikeTheModel(t *testing.T, s store.Store) {
 	}
 }
 
-// random changes some of a pool's edits.
+// random returns p with a random change.
 func random(rnd *rand.Rand, p roost.PoolEdits) roost.PoolEdits {
 	if rnd.IntN(12) == 0 {
 		return roost.PoolEdits{}
@@ -334,7 +335,7 @@ func random(rnd *rand.Rand, p roost.PoolEdits) roost.PoolEdits {
 	return p
 }
 
-// edits are of pools with a homes of 1 and one node each.
+// edits returns edits that give each pool one node and set its Homes to 1.
 func edits(rev uint64, pools ...string) *roost.Edits {
 	e := &roost.Edits{Rev: rev, Pools: map[roost.PoolID]roost.PoolEdits{}}
 	for _, p := range pools {
@@ -359,7 +360,7 @@ func save(t *testing.T, s store.Store, prev, next *roost.Edits) {
 	}
 }
 
-// same compares edits; what is empty need not be there.
+// same returns an error if the edits differ. It treats empty and missing values as equal.
 func same(got, want *roost.Edits) error {
 	if got.Rev != want.Rev {
 		return fmt.Errorf("revision %d, want %d", got.Rev, want.Rev)
