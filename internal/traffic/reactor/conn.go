@@ -8,83 +8,86 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// conn is a client's connection, or one to a node. There may be a million idle ones, so it is small: what a request
-// needs is in its exchange, and an idle connection holds no buffer.
+// conn is a connection to a client or a node. It is kept small because there may be a million idle
+// connections: per-request state is in the exchange, and an idle connection holds no buffer.
 type conn struct {
-	fd    int32 // noSocket: it is a stream
-	index int32 // in the slab
-	gen   int32 // so that an event of an earlier connection at this index is not taken for ours
+	fd    int32 // noSocket for an HTTP/2 stream
+	index int32 // position in the slab
+	gen   int32 // generation; distinguishes earlier connections at the same index
 	state state
 
-	toNode          bool
-	canRead         bool  // there may be something to read
-	hup             bool  // the other side has closed, or the connection broke: a short read does not mean that nothing is left
-	closed          bool  // its place in the slab is free after this turn
+	toNode  bool
+	canRead bool // there may be data to read
+	// hup is set once the peer has closed or the connection has broken. A short read then no longer
+	// implies that there is nothing left to read.
+	hup             bool
+	closed          bool  // the slab entry is recycled after this turn
 	requeued        bool  // in the run queue
 	served          bool  // has carried an exchange
-	closeAfterFlush bool  // closes as soon as output is empty
-	counted         bool  // among its listener's connections; one over the limit is not
+	closeAfterFlush bool  // close as soon as output is empty
+	counted         bool  // included in the listener's count; false if over the limit
 	writeClosed     bool  // nothing more will be sent
-	eof             bool  // nothing more will come (of a tunnel)
-	bulk            bool  // the last read was large, and the next is likely to be
-	inOutbox        bool  // output waits in the outbox, and nothing of it was sent
-	bridged         bool  // its socket leads to another balancer, by one of loop.bridges
-	prefetched      uint8 // 1 + the index in loop.prefetched of what was read for it; 0: nothing
+	eof             bool  // nothing more will be received (tunnels only)
+	bulk            bool  // the last read was large, so the next probably is too
+	inOutbox        bool  // output is in the outbox and none of it has been sent
+	bridged         bool  // relayed through a peer by one of loop.bridges
+	prefetched      uint8 // 1 + the index of its data in loop.prefetched; 0 if none
 
-	// In the timer wheel (loop_wheel.go).
+	// Timer wheel state (loop_wheel.go).
 	inWheel    bool
 	slot       coarse
-	prev, next int32 // 1 + the index of another connection; 0: none
-	deadline   int64 // 0: none
+	prev, next int32 // 1 + the index of the neighboring connection; 0 if none
+	deadline   int64 // 0 if there is none
 
-	input    *buffer // bytes that were read and not used yet
+	input    *buffer // bytes read but not yet consumed
 	output   *buffer // unsent output
-	pipe     *pipe   // unsent output that comes before it, and never was in our memory; nil: none
+	pipe     *pipe   // spliced unsent output, which precedes output; may be nil
 	exchange *exchange
 	tunnel   *tunnel
-	tls      *tlsConn // nil: clear text
-	stream   *stream  // of HTTP/2: the one that it is, or number 0 of its session
+	tls      *tlsConn // nil for cleartext
+	stream   *stream  // the HTTP/2 stream that c represents, or stream 0 of c's session
 
-	// Of a client's connection.
+	// Client connections only.
 	listener    *listener
-	clientAddr  address     // of the socket, or from the PROXY header
-	proxyHeader *proxy.Peer // what the PROXY header said; nil: there was none
+	clientAddr  address     // from the socket or the PROXY header
+	proxyHeader *proxy.Peer // parsed PROXY header; nil if there was none
 
 	created int64
 
-	// Of a connection to a node.
+	// Node connections only.
 	idleConns *idleConns
 	idleSince coarse
-	listIndex int32  // in idleConns, or among the node's tunnels
-	keepAlive uint16 // seconds that the node keeps it open when idle; 0: it did not say
+	listIndex int32  // position in idleConns, or in the node's list of long connections
+	keepAlive uint16 // the node's advertised idle timeout in seconds; 0 if unknown
 
 	clientPort uint16
-	discarded  int32 // bytes that a lingering client has sent; while it is peeking, its proxy.SearchCost
+	discarded  int32 // bytes discarded while lingering; while peeking, the proxy.SearchCost
 }
 
-// state is what a connection does at the moment, which decides what an event means.
+// state is a connection's current activity. It determines how events are handled.
 type state uint8
 
 const (
-	// Of clients.
+	// States of client connections.
 	awaitingRequest state = iota
 	readingHead
-	exchanging // from the request's head to the end of the response
-	lingering  // the response is out; what still comes is thrown away
+	exchanging // from the complete request head to the end of the response
+	lingering  // the response has been written; further input is discarded
 	handshaking
-	handshakeQueued // too many TLS handshakes are under way
-	peeking         // reads the first bytes of a TCP connection, or a PROXY header
+	handshakeQueued // waiting because too many TLS handshakes are in progress
+	peeking         // reading the first bytes of a TCP connection, or a PROXY header
 
-	tunneling    // bytes go both ways
-	multiplexing // it is a session of HTTP/2
+	tunneling    // forwarding bytes in both directions
+	multiplexing // carrying an HTTP/2 session
 
-	// Of nodes.
+	// States of node connections.
 	idle
 	connecting
 	responding
 )
 
-// address is an IP address in 16 bytes, where a netip.Addr takes 24. No client comes from "::", which here means none.
+// address is an IP address in 16 bytes; a netip.Addr takes 24. The zero value, "::", is never a
+// client's address and means none.
 type address [16]byte
 
 func addressOf(a netip.Addr) address {
@@ -101,17 +104,17 @@ func (a address) addr() netip.Addr {
 	return netip.AddrFrom16(a).Unmap()
 }
 
-// slab holds a loop's connections, in chunks that never move. The place of a closed connection is used again in the
-// next turn; events that come late for it are known by their generation.
+// slab stores a loop's connections in chunks that never move. The entry of a closed connection can
+// be reused in the next turn. Late events for it are recognized by their stale generation.
 type slab struct {
 	chunks   []*[slabChunk]conn
 	freeList []int32
-	closed   []int32 // in this turn
+	closed   []int32 // entries closed in this turn
 	used     int
 }
 
-// slabChunk is how many connections fit into 32 KiB, the largest piece of memory that Go does not round up. A test
-// checks it.
+// slabChunk is the number of connections that fit in 32 KiB, the largest allocation that Go does
+// not round up. A test checks the value.
 const slabChunk = 195
 
 // take returns a new connection.
@@ -134,7 +137,7 @@ func (s *slab) take() *conn {
 
 func (s *slab) at(i int32) *conn { return &s.chunks[i/slabChunk][i%slabChunk] }
 
-// find returns the connection that t names, or nil if it is closed.
+// find returns the connection that t refers to, or nil if it is closed.
 func (s *slab) find(t token) *conn {
 	if t.index < 0 || int(t.index) >= len(s.chunks)*slabChunk {
 		return nil
@@ -151,17 +154,17 @@ func (s *slab) free(c *conn) {
 	s.closed = append(s.closed, c.index)
 }
 
-// recycle ends a turn: the places of connections that it closed can be used again.
+// recycle makes the entries of the connections closed in this turn available for reuse.
 func (s *slab) recycle() {
 	for _, i := range s.closed {
 		c := s.at(i)
-		*c = conn{index: i, gen: c.gen, closed: true} // an unused place keeps nothing alive
+		*c = conn{index: i, gen: c.gen, closed: true} // drop references for the garbage collector
 		s.freeList = append(s.freeList, i)
 	}
 	s.closed = s.closed[:0]
 }
 
-// all calls f for each open connection. f may close any.
+// all calls f for each open connection. f may close any connection.
 func (s *slab) all(f func(*conn)) {
 	for _, chunk := range s.chunks {
 		for i := range chunk {
@@ -174,10 +177,11 @@ func (s *slab) all(f func(*conn)) {
 
 func (c *conn) token() token { return token{c.index, c.gen} }
 
-// settings returns those of the connection's listener.
+// settings returns the settings of the connection's listener.
 func (c *conn) settings(s *roost.Snapshot) *roost.ListenerSettings { return c.listener.settings(s) }
 
-// recv reads plaintext into b. 0 bytes without an errno are the end; after EAGAIN an event follows when there is more.
+// recv reads plaintext into b. It returns 0 bytes and no errno at EOF. After EAGAIN, an event
+// follows when more data arrives.
 func (l *loop) recv(c *conn, b []byte) (int, syscall.Errno) {
 	if c.isStream() {
 		return l.recvStream(c, b)
@@ -188,7 +192,7 @@ func (l *loop) recv(c *conn, b []byte) (int, syscall.Errno) {
 	return l.recvSocket(c, b)
 }
 
-// recvSocket is recv below TLS.
+// recvSocket is like recv, but below the TLS layer.
 func (l *loop) recvSocket(c *conn, b []byte) (int, syscall.Errno) {
 	if c.prefetched != 0 {
 		return l.recvPrefetched(c, b)
@@ -200,7 +204,7 @@ func (l *loop) recvSocket(c *conn, b []byte) (int, syscall.Errno) {
 	case errno != 0:
 		c.canRead = false
 	case n < len(b) && !c.hup:
-		c.canRead = false // out-of-band data also shortens a read, but brings another event
+		c.canRead = false // out-of-band data also shortens a read, but triggers another event
 	}
 	return n, errno
 }
@@ -213,8 +217,8 @@ func (l *loop) recvKernel(c *conn, b []byte) (int, syscall.Errno) {
 	return n, errno
 }
 
-// readInput reads once, and returns all bytes that are there to be used: those of earlier reads (saveInput) and the new
-// ones. They stay valid until the next read. limit is how large the buffer of unused bytes may grow.
+// readInput reads once and returns all unconsumed bytes: those saved by saveInput, followed by the
+// new ones. The result is valid until the next read. limit bounds the growth of the input buffer.
 func (l *loop) readInput(c *conn, limit int) ([]byte, syscall.Errno) {
 	return l.readInputUpTo(c, limit, readBufSize)
 }
@@ -238,17 +242,18 @@ func (l *loop) readInputUpTo(c *conn, limit, size int) ([]byte, syscall.Errno) {
 	return in.bytes(), errno
 }
 
-// readAgain has the next read look for the last words of a connection that broke, without waiting for their event.
+// readAgain makes the next read check a broken connection for remaining data without waiting for an
+// event.
 func (c *conn) readAgain() {
 	if c.canRead, c.hup = true, true; c.tls != nil {
 		c.tls.socket.drained = false
 	}
 }
 
-// errEnd is what readInput returns at the end of the other side's data. No read gives this errno.
+// errEnd is the errno that readInput returns at EOF. No real read returns it.
 const errEnd = syscall.ENOMSG
 
-// input returns the bytes that were read and not used yet.
+// input returns the bytes that have been read but not yet consumed.
 func (l *loop) input(c *conn) []byte {
 	if c.input == nil {
 		return nil
@@ -256,8 +261,8 @@ func (l *loop) input(c *conn) []byte {
 	return c.input.bytes()
 }
 
-// saveInput keeps b, the bytes that nothing has used yet, for later. They replace what was saved before; b may be the
-// end of that.
+// saveInput stores the unconsumed bytes b for later, replacing any saved input. b may be a suffix
+// of the saved input.
 func (l *loop) saveInput(c *conn, b []byte) {
 	switch {
 	case len(b) == 0:
@@ -278,8 +283,9 @@ func (l *loop) freeInput(c *conn) {
 	}
 }
 
-// write sends a and then b. What the socket does not take becomes unsent output, which goes out before anything else:
-// the caller should stop reading what it writes here while writeBlocked. An errno means that the connection broke.
+// write sends a and then b. Bytes that the socket does not accept are buffered as unsent output,
+// which is sent before anything else. While c is writeBlocked, the caller should stop reading from
+// its source. A nonzero errno means that the connection is broken.
 func (l *loop) write(c *conn, a, b []byte) syscall.Errno {
 	if c.isStream() {
 		return l.writeStream(c, a, b)
@@ -290,7 +296,7 @@ func (l *loop) write(c *conn, a, b []byte) syscall.Errno {
 	return l.writeSocket(c, a, b)
 }
 
-// writeSocket is write below TLS.
+// writeSocket is like write, but below the TLS layer.
 func (l *loop) writeSocket(c *conn, a, b []byte) syscall.Errno {
 	if c.writeBlocked() {
 		c.output = l.buffers.reserve(c.output, len(a)+len(b))
@@ -328,7 +334,7 @@ func (l *loop) writeSocket(c *conn, a, b []byte) syscall.Errno {
 	return 0
 }
 
-// flush sends unsent output. If some is left, an event follows when the socket takes more.
+// flush sends unsent output. If some remains, an event follows when the socket is writable again.
 func (l *loop) flush(c *conn) syscall.Errno {
 	if c.isStream() {
 		return l.flushStream(c)
@@ -353,7 +359,7 @@ func (l *loop) flush(c *conn) syscall.Errno {
 	return 0
 }
 
-// wrote removes n bytes that the socket has taken from the output.
+// wrote removes n bytes that the socket has accepted from the unsent output.
 func (l *loop) wrote(c *conn, n int) {
 	c.inOutbox = false
 	if c.output.off += n; c.output.off == len(c.output.b) {
@@ -362,7 +368,7 @@ func (l *loop) wrote(c *conn, n int) {
 	}
 }
 
-// unsent returns how many bytes wait for the socket.
+// unsent returns the size of the unsent output in bytes.
 func (c *conn) unsent() (n int) {
 	if c.output != nil {
 		n = len(c.output.bytes())
@@ -389,7 +395,7 @@ func (l *loop) freeOutput(c *conn) {
 	}
 }
 
-// shutdownWrite tells the other side that no more will come. There must be no unsent output.
+// shutdownWrite half-closes the connection. There must be no unsent output.
 func (l *loop) shutdownWrite(c *conn) {
 	if c.isStream() {
 		l.shutdownStream(c.stream)
@@ -398,7 +404,7 @@ func (l *loop) shutdownWrite(c *conn) {
 	l.kernel.shutdownWrite(c.fd)
 }
 
-// unacked reports whether the machine at the other end acknowledges nothing that is sent to it.
+// unacked reports whether the remote host has stopped acknowledging the data sent to it.
 func (l *loop) unacked(c *conn, suspect bool) bool {
 	if c = c.socket(); c != nil && c.bridged {
 		return l.bridges[c.index].unacked(suspect)
@@ -406,7 +412,7 @@ func (l *loop) unacked(c *conn, suspect bool) bool {
 	return c != nil && l.kernel.unacked(c.fd, suspect)
 }
 
-// close closes a connection in order. The caller ends its exchange or tunnel.
+// close closes a connection gracefully. The caller must end its exchange or tunnel.
 func (l *loop) close(c *conn) {
 	if c.tls != nil && !c.closed && !c.writeBlocked() {
 		c.tls.closeNotify(l, c)
@@ -414,7 +420,7 @@ func (l *loop) close(c *conn) {
 	l.closeWith(c, l.kernel.close)
 }
 
-// abort closes a connection with a reset, so that what was sent does not look complete.
+// abort closes a connection with a reset, so that the data sent so far does not look complete.
 func (l *loop) abort(c *conn) {
 	if c.bridged && !c.closed {
 		l.bridges[c.index].abort()
@@ -457,5 +463,5 @@ func (l *loop) release(c *conn) {
 	l.slab.free(c)
 }
 
-// socketAddr returns the address of our side of the socket.
+// socketAddr returns the socket's local address.
 func (l *loop) socketAddr(c *conn) netip.AddrPort { return l.kernel.localAddr(c.fd) }

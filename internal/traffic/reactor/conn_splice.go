@@ -9,32 +9,36 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// Long bodies go from socket to socket through a pipe (splice(2)), without a copy to our memory.
+// Large bodies are moved between sockets through a pipe with splice(2), which avoids copying them
+// to user space.
 
 const (
-	// minSplice is the shortest body that goes through a pipe. Below it a copy is as cheap.
+	// minSplice is the minimum size of a spliced body. Smaller bodies are just as cheap to copy.
 	minSplice = 128 << 10
-	// bulkFrom is how much a tunnel must read at a time to use a pipe, and bulkUntil how little makes it stop.
+	// A tunnel starts splicing when a single read reaches bulkFrom bytes, and stops when a read
+	// falls below bulkUntil.
 	bulkFrom, bulkUntil = 32 << 10, 8 << 10
-	// maxPipes bounds a loop's pipes, each of which is two descriptors. Without a pipe bytes are copied.
+	// maxPipes is the maximum number of pipes per loop. Each uses two descriptors. If no pipe is
+	// available, bytes are copied.
 	maxPipes = 64
-	// minPipeSize is what a pipe should take. When a user's pipe pages are used up, Linux makes small pipes, which cost
-	// more than copying.
+	// minPipeSize is the minimum useful pipe capacity. Once a user's pipe pages are exhausted,
+	// Linux creates small pipes, which are slower than copying.
 	minPipeSize = 64 << 10
-	// pipePause is how long no pipe is made after one could not be had.
+	// pipePause is the backoff after a failure to create a usable pipe.
 	pipePause = time.Second
 )
 
-// pipeSize is what a pipe should take. Bodies of 1 MiB cost 1.2 to 2 times as much through pipes of half or twice this
-// size. Without privileges a user may have 256 such pipes (pipe-user-pages-soft); further ones stay small.
+// pipeSize is the requested pipe capacity. With half or twice this size, a 1 MiB body costs 1.2 to
+// 2 times as much. An unprivileged user may have 256 such pipes (pipe-user-pages-soft); further
+// pipes stay small.
 const pipeSize = 256 << 10
 
-// pipes are a loop's pool of pipes. A pipe that comes back with bytes in it is closed: they would end up in somebody
-// else's response.
+// pipes is a loop's pool of pipes. A pipe that is not empty when it is returned is closed, because
+// its bytes would leak into another client's response.
 type pipes struct {
 	free    []*pipe
 	open    int
-	retryAt int64 // no pipe is made until then
+	retryAt int64 // no pipe is created before this time
 }
 
 // get returns an empty pipe, or nil.
@@ -85,9 +89,11 @@ func (p *pipes) close(l *loop) {
 	p.free = nil
 }
 
-// spliceOnce moves up to limit bytes, and no more than a pipe takes, to a socket that is not blocked. What that doesn't
-// take stays in the pipe, as unsent output. It returns how much was read, and the errno of each side, as recv and write
-// do; errEnd is the end. Without a pipe ok is false, and nothing happened.
+// spliceOnce moves up to limit bytes, and at most one pipe's capacity, from one connection to
+// another that must not be write-blocked. Bytes that the destination does not accept stay in the
+// pipe as unsent output. It returns the number of bytes read and an errno for each side, as recv
+// and write do; readErrno is errEnd at EOF. If no pipe is available, it does nothing and ok is
+// false.
 func (l *loop) spliceOnce(from, to *conn, limit int64) (n int, readErrno, writeErrno syscall.Errno, ok bool) {
 	p := l.pipes.get(l)
 	if p == nil {
@@ -105,13 +111,14 @@ func (l *loop) spliceOnce(from, to *conn, limit int64) (n int, readErrno, writeE
 	case readErrno == 0:
 		readErrno = errEnd
 	case readErrno == syscall.EAGAIN:
-		from.canRead = false // the pipe has room, so it is the socket that is empty
+		from.canRead = false // the pipe has room, so the socket must be empty
 	}
 	l.pipes.put(l, p)
 	return 0, readErrno, 0, true
 }
 
-// flushPipe sends what is in the connection's pipe. An empty pipe is free for others.
+// flushPipe sends the contents of the connection's pipe. Once empty, the pipe is returned to the
+// pool.
 func (l *loop) flushPipe(c *conn) syscall.Errno {
 	for p := c.pipe; p.n > 0; {
 		n, errno := l.kernel.splice(p.r, c.fd, p.n)
@@ -132,17 +139,19 @@ func (l *loop) flushPipe(c *conn) syscall.Errno {
 	return 0
 }
 
-// worthSplicing reports whether the rest of a body should go through a pipe: it is long, or has been long and has no
-// known length. It must be forwarded as it is, between sockets without TLS, and nothing of it may be in our memory.
+// worthSplicing reports whether the rest of a body should be spliced. The remainder must be large
+// or, if its length is unknown, the part forwarded so far must be large. The body must also be
+// forwarded unmodified between plain sockets, with no input buffered.
 func worthSplicing(body *proxy.Flow, from, to *conn) bool {
 	raw := body.Raw()
 	return (raw >= minSplice || raw < 0 && body.Bytes >= minSplice) && from.input == nil && from.splices() && to.splices()
 }
 
-// splices reports whether the bytes of the socket are those of the connection, and its end is that of the other side.
+// splices reports whether c can be spliced: its socket carries the payload unmodified, and EOF on
+// the socket means that the peer has closed.
 func (c *conn) splices() bool { return c.tls == nil && c.stream == nil && !c.bridged }
 
-// spliceLimit returns how many bytes of a body may be moved unread.
+// spliceLimit returns how many bytes of a body can be forwarded without parsing them.
 func spliceLimit(body *proxy.Flow) int64 {
 	if n := body.Raw(); n >= 0 {
 		return n
@@ -150,7 +159,8 @@ func spliceLimit(body *proxy.Flow) int64 {
 	return pipeSize
 }
 
-// spliceResponse forwards a response's body through a pipe. It reports false if the body has to be read.
+// spliceResponse forwards a response body through a pipe. It returns false if the caller must read
+// and copy the body instead.
 func (l *loop) spliceResponse(ex *exchange) bool {
 	client, node, body := ex.client, ex.node, &ex.ResBody
 	if !worthSplicing(body, node, client) {
@@ -189,7 +199,8 @@ func (l *loop) spliceResponse(ex *exchange) bool {
 	return true
 }
 
-// spliceRequest does the same for a request's body, once that is too long to be replayed.
+// spliceRequest is like spliceResponse for a request body. It applies only once the body is too
+// large to be replayed.
 func (l *loop) spliceRequest(ex *exchange) bool {
 	client, node, body, u := ex.client, ex.node, &ex.ReqBody, &ex.upload
 	if u.replayable || !worthSplicing(body, client, node) {

@@ -6,25 +6,28 @@ import (
 	"sync/atomic"
 )
 
-// descriptorBudget counts the sockets and pipes of all loops, and keeps them below the process's limit. The rest of the process needs some
-// for health checks, the admin API and files.
+// descriptorBudget counts the sockets and pipes of all loops and keeps the total below the
+// process's limit. It leaves a reserve for health checks, the admin API and files.
 type descriptorBudget struct {
 	open atomic.Int64
 
-	// The limits, from low to high.
-	forStreams int64 // from here on, an HTTP/2 connection gets one connection to a node, as an HTTP/1.1 one does
-	usable     int64 // nothing is dialled, and new clients get a 503
-	forReplies int64 // new clients are reset
+	// Thresholds, in ascending order.
+	// From forStreams on, an HTTP/2 client connection gets only one node connection, like an
+	// HTTP/1.1 client.
+	forStreams int64
+	usable     int64 // from here on, dials fail and new clients get a 503
+	forReplies int64 // from here on, new clients are reset
 
 	warning warning
 }
 
-// descriptorsPerLoop are a loop's own: its epoll instance, eventfd and ring, and a listening socket.
+// descriptorsPerLoop is the number of descriptors that a loop itself uses: its epoll instance,
+// eventfd, ring and a listening socket.
 const descriptorsPerLoop = 4
 
 var errDescriptors = errors.New("too few file descriptors are left")
 
-// setLimit divides the process's limit; 0 is none.
+// setLimit derives the thresholds from the process's limit. A limit of 0 means unlimited.
 func (d *descriptorBudget) setLimit(limit, loops int) {
 	if limit == 0 {
 		limit = math.MaxInt32
@@ -37,7 +40,7 @@ func (d *descriptorBudget) setLimit(limit, loops int) {
 
 func (d *descriptorBudget) scarce() bool { return d.open.Load() >= d.forStreams }
 
-// mayDial reports whether there is a descriptor for the dial.
+// mayDial reports whether a descriptor is available for the dial.
 func (l *loop) mayDial(d *dialing) bool {
 	fds := &l.engine.descriptors
 	limit := fds.usable
@@ -47,10 +50,11 @@ func (l *loop) mayDial(d *dialing) bool {
 	return fds.open.Load() < limit || l.freeDescriptor()
 }
 
-// isOldest reports whether the stream is the first of its session's open ones.
+// isOldest reports whether st is the oldest open stream of its session.
 func (st *stream) isOldest() bool { return len(st.session.streams) > 0 && st.session.streams[0] == st }
 
-// freeDescriptor closes an idle connection to a node. If the loop has none, it logs a warning and reports false.
+// freeDescriptor closes an idle node connection. If the loop has none, it logs a warning and
+// returns false.
 func (l *loop) freeDescriptor() bool {
 	if l.idleCount > 0 {
 		for _, ports := range l.idleConns {

@@ -15,53 +15,55 @@ import (
 	"roost"
 )
 
-// A node is dialled in this order, for an exchange or a TCP session.
+// Dialing a node, for an exchange or a TCP session, takes these steps:
 //
-//	dial          for an exchange; connectTCP (tunnel_tcp.go) begins with startDial
-//	startDial     set its deadline
-//	continueDial  wait for the connection of another request (dial_waiters.go), go through another balancer (relay.go), or
-//	dialAddress   parse the node's address
-//	resolve       look up its name
-//	dialNext      choose one of its addresses
-//	connect       connect to it
-//	connectDone   the kernel says how that went
-//	addrFailed    go on with the next address
-//	connected     begin with TLS, if the pool has it (tls_node.go)
-//	dialDone      send the request, or start the tunnel
-//	dialFailed    no address answered: try another node, or reply with an error
-//	endDial       after either, or when nobody needs the connection any more
+//	dial            entry point for exchanges; connectTCP (tunnel_tcp.go) calls startDial
+//	startDial       set the deadline
+//	continueDial    wait for another request's connection (dial_waiters.go),
+//	                relay through a peer (relay.go), or
+//	dialAddress     parse the node's address
+//	resolve         resolve its host name
+//	dialNext        choose the next IP address
+//	connect         start connecting
+//	connectDone     read the result from the kernel
+//	addrFailed      continue with the next address
+//	connected       start TLS if the pool uses it (tls_node.go)
+//	dialDone        send the request or start the tunnel
+//	dialFailed      all addresses failed: try another node or reply with an error
+//	endDial         clean up after success, failure or cancellation
 
 // dialing is the state of a dial.
 type dialing struct {
-	exchange *exchange // that needs the connection,
-	tunnel   *tunnel   // or the tunnel that does
+	exchange *exchange // exchange that needs the connection, or nil
+	tunnel   *tunnel   // tunnel that needs the connection, or nil
 	client   *conn
-	node     **conn // where the connection goes: exchange.node or tunnel.node
+	node     **conn // points to exchange.node or tunnel.node
 	settings *roost.PoolSettings
 	attempt  *roost.Attempt
-	conns    *idleConns // of the node; nil for a tunnel
+	conns    *idleConns // the node's connection pool; nil for a tunnel
 	http2    bool
 
 	addrs    []netip.AddrPort
-	tried    int    // of addrs
-	target   target // that is tried now
+	tried    int    // number of addrs tried
+	target   target // address currently being dialed
 	began    int64
-	deadline int64 // 0: none
+	deadline int64 // 0 if there is none
 	fault    roost.Fault
-	err      error // of the first address that failed
+	err      error // error from the first address that failed
 
 	waits     waitReason
-	parkedAt  int64 // when it began to wait for the owner; 0: it does not
+	parkedAt  int64 // start of the wait for the key's owner; 0 if not waiting
 	resolving bool
-	id        int32 // of this dial, so that a late answer for an earlier one is ignored
+	id        int32 // identifies this dial, so that late results of earlier dials are ignored
 
-	backlog     *backlog // in which it waits because of the rate,
-	place       int      // where,
-	throttledAt int64    // and since when; 0: it has not
+	backlog     *backlog // throttle backlog in which the dial is waiting, or nil
+	place       int      // position in the backlog
+	throttledAt int64    // when the dial was first throttled; 0 if never
 }
 
-// minDialTime is the least time that one of several addresses gets. So a first one that drops packets leaves time for
-// others, and many addresses still get enough each.
+// minDialTime is the minimum timeout per address when a node has several. The connect timeout is
+// split between them, so that a first address that drops packets leaves time for the others. The
+// minimum keeps the shares usable when there are many addresses.
 const minDialTime = 2 * time.Second
 
 var (
@@ -110,12 +112,14 @@ func (d *dialing) pool() *roost.PoolView {
 	return d.exchange.Pool
 }
 
-// reuses reports whether a connection of other requests will do. One with a PROXY header belongs to one client.
+// reuses reports whether the dial may use a pooled connection. A connection that starts with a
+// PROXY header is tied to one client.
 func (d *dialing) reuses() bool { return d.conns != nil && d.settings.SendProxy == 0 }
 
-// continueDial is called again for a dial that waits.
+// continueDial advances a dial. It is called again each time a waiting dial is resumed.
 func (l *loop) continueDial(d *dialing) {
-	if d.http2 && d.deadline != 0 && d.conns.connectedAt > d.began { // the node accepts connections; other requests have filled them
+	// The node accepts connections, but other requests have filled them. Extend the deadline.
+	if d.http2 && d.deadline != 0 && d.conns.connectedAt > d.began {
 		d.deadline += d.conns.connectedAt - d.began
 		d.began = d.conns.connectedAt
 	}
@@ -123,7 +127,7 @@ func (l *loop) continueDial(d *dialing) {
 	case d.reuses() && l.reuseNode(d.exchange, conns):
 		l.endDial(d)
 		l.sendRequest(d.exchange, l.input(d.client))
-	case d.http2 && d.err != nil && conns.dial != d: // the dial that it waited for has failed
+	case d.http2 && d.err != nil && conns.dial != d: // the shared dial that d waited for has failed
 		l.dialFailed(d, d.fault, d.err)
 	case d.deadline != 0 && l.mono >= d.deadline && d.attempt.Via != nil:
 		l.dialFailed(d, roost.FaultRelay, cmp.Or(d.err, errConnectSlow))
@@ -162,7 +166,7 @@ func (l *loop) dialAddress(d *dialing, addr string) {
 	l.resolve(d, host, port)
 }
 
-// resolve looks up the addresses of a name, and dials them.
+// resolve looks up the addresses of host and dials them.
 func (l *loop) resolve(d *dialing, host, port string) {
 	d.resolving = true
 	if d.deadline != 0 {
@@ -189,13 +193,14 @@ func (l *loop) resolve(d *dialing, host, port string) {
 	})
 }
 
-// dialNext connects to the next address. When there is none left, the first error is reported.
+// dialNext connects to the next address. If none is left, it fails the dial with the first error.
 func (l *loop) dialNext(d *dialing) {
 	for d.tried < len(d.addrs) {
 		addr := d.addrs[d.tried]
 		d.tried++
 		ip := addr.Addr().Unmap()
-		// Checked here and not with the configuration, because somebody else may decide what a name resolves to.
+		// Check here rather than when the configuration is loaded, because a third party may
+		// control what a name resolves to.
 		if roost.Forbidden(ip) && !d.settings.AllowLinkLocal {
 			d.addError(roost.FaultForbidden, fmt.Errorf("dial %s: %w", ip, errForbidden))
 			continue
@@ -212,7 +217,7 @@ func (l *loop) dialNext(d *dialing) {
 	l.dialFailed(d, d.fault, d.err)
 }
 
-// addError keeps the first error.
+// addError records err unless an earlier error is already recorded.
 func (d *dialing) addError(f roost.Fault, err error) {
 	if d.err == nil {
 		d.fault, d.err = f, err
@@ -246,7 +251,8 @@ func (l *loop) connect(d *dialing) {
 	}
 }
 
-// addNode makes a socket the dial's connection. b may be nil. If it returns nil, the dial has failed.
+// addNode registers fd as the dial's node connection. b may be nil. On error, addNode fails the
+// dial and returns nil.
 func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 	node := l.slab.take()
 	l.engine.descriptors.open.Add(1)
@@ -255,7 +261,8 @@ func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 	if b != nil {
 		node.bridged, l.bridges[node.index] = true, b
 	}
-	// Watched only now: before connect, epoll would report a socket that isn't connected, and then nothing more.
+	// Watch the socket only after connect. Earlier, epoll would report the unconnected socket once
+	// and then nothing more.
 	if errno := l.kernel.watch(fd, node.token()); errno != 0 {
 		l.dialFailed(d, roost.FaultLocal, errno)
 		return nil
@@ -285,10 +292,12 @@ func (l *loop) addrFailed(d *dialing, errno syscall.Errno) {
 	l.dialNext(d)
 }
 
-// connectFault tells refusals, which come at once, from silence, and both from our own limits.
+// connectFault classifies a connect error as an immediate refusal, a local resource limit, or an
+// unresponsive node.
 func connectFault(errno syscall.Errno) roost.Fault {
 	switch errno {
-	case syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.ENOENT, syscall.EAGAIN: // EAGAIN: a unix socket whose queue is full
+	// EAGAIN means that a Unix socket's accept queue is full.
+	case syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.ENOENT, syscall.EAGAIN:
 		return roost.FaultRefused
 	case syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EADDRNOTAVAIL, syscall.EADDRINUSE:
 		return roost.FaultLocal
@@ -332,7 +341,7 @@ func (l *loop) dialFailed(d *dialing, f roost.Fault, err error) {
 	l.failAttempt(d.exchange, roost.StageConnect, f, err)
 }
 
-// endDial makes sure that nothing goes on with a dial. It does no harm if there is none.
+// endDial stops all further work on a dial. It is safe to call when no dial is in progress.
 func (l *loop) endDial(d *dialing) {
 	if d.backlog != nil {
 		l.throttle.leave(d, l.mono)
@@ -346,7 +355,7 @@ func (l *loop) endDial(d *dialing) {
 	d.conns, d.waits, d.resolving, d.throttledAt = nil, notWaiting, false, 0
 }
 
-// dialingOf returns the dial that c belongs to, as its client or as the connection to the node.
+// dialingOf returns the dial that c belongs to, either as the client or as the node connection.
 func dialingOf(c *conn) *dialing {
 	switch {
 	case c.exchange != nil:
@@ -357,7 +366,8 @@ func dialingOf(c *conn) *dialing {
 	return nil
 }
 
-// Dial connects to a node by the rules of its pool, for a goroutine beside the loops. The fault says whose an error is.
+// Dial connects to a node according to its pool's settings. It is for goroutines outside the event
+// loops. The returned fault classifies the error.
 func Dial(ctx context.Context, addr string, settings *roost.PoolSettings) (net.Conn, roost.Fault, error) {
 	network := "tcp"
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {

@@ -7,23 +7,24 @@ import (
 	"time"
 )
 
-// dnsEntry is the answer for a name. It is kept long enough that many dials at once ask once, and so short that a node
-// that moved is found at once. Errors are not kept.
+// dnsEntry is a cached DNS result. It is kept long enough for a burst of dials to share one query,
+// but briefly enough that a changed address is picked up quickly. Errors are not cached.
 type dnsEntry struct {
 	addrs   []netip.Addr
-	until   int64 // 0: not answered yet
+	until   int64 // expiry time; 0 while the lookup is in progress
 	waiting []func(*loop, []netip.Addr, error)
 }
 
 const (
 	dnsTTL = 5 * time.Second
-	// maxDNSEntries is more than any balancer has nodes with names.
+	// maxDNSEntries bounds the cache. It exceeds the number of named nodes on any balancer.
 	maxDNSEntries = 4096
-	// lookupTimeout is for the resolver, which may ask several servers for 5 s each. Dials have a limit of their own.
+	// lookupTimeout bounds a lookup, in which the resolver may query several servers for 5 s each.
+	// Dials have their own timeout.
 	lookupTimeout = 10 * time.Second
 )
 
-// lookupHost calls done with the addresses of a name, at once if they are known.
+// lookupHost calls done with the addresses of host. If they are cached, it does so synchronously.
 func (l *loop) lookupHost(host string, done func(*loop, []netip.Addr, error)) {
 	entry := l.dnsCache[host]
 	if entry != nil && entry.until > l.mono {
@@ -32,7 +33,7 @@ func (l *loop) lookupHost(host string, done func(*loop, []netip.Addr, error)) {
 	}
 	if entry == nil || entry.until != 0 {
 		if len(l.dnsCache) >= maxDNSEntries {
-			clear(l.dnsCache) // entries that are not answered yet still reach those who wait
+			clear(l.dnsCache) // lookups in progress still call their waiters
 		}
 		entry = &dnsEntry{}
 		l.dnsCache[host] = entry

@@ -9,7 +9,8 @@ import (
 	"roost"
 )
 
-// One local address reaches one port of a node only as often as there are local ports. So a pool may have several (PoolSettings.Source).
+// The number of connections from one local address to one node port is limited by the number of
+// local ports. A pool may therefore have several source addresses (PoolSettings.Source).
 
 func sourcesOf(settings *roost.PoolSettings) []netip.Addr {
 	if settings.Source == nil {
@@ -18,7 +19,8 @@ func sourcesOf(settings *roost.PoolSettings) []netip.Addr {
 	return *settings.Source
 }
 
-// dialFromAny begins with a random source, and takes the next while one has no port left.
+// dialFromAny dials from a random source address, and moves on to the next whenever an address is
+// out of ports.
 func (l *loop) dialFromAny(to *target, sources []netip.Addr) (fd int32, errno syscall.Errno) {
 	if len(sources) == 0 {
 		return l.kernel.dial(to)
@@ -33,7 +35,8 @@ func (l *loop) dialFromAny(to *target, sources []netip.Addr) (fd int32, errno sy
 	return fd, errno
 }
 
-// sourceFor returns the nth source of to's family, counted in a circle. If there is none it is not valid, and the system chooses.
+// sourceFor returns the nth source address in the same family as to, wrapping around. If there is
+// none, it returns the zero Addr, which leaves the choice to the kernel.
 func sourceFor(to netip.Addr, sources []netip.Addr, n uint64) netip.Addr {
 	var fitting uint64
 	for _, from := range sources {
@@ -52,12 +55,14 @@ func sourceFor(to netip.Addr, sources []netip.Addr, n uint64) netip.Addr {
 	return netip.Addr{}
 }
 
-// outOfPorts is also true for a source that this machine does not have.
+// outOfPorts reports whether errno means that no local port is free. It is also true for a source
+// address that this machine does not have.
 func outOfPorts(errno syscall.Errno) bool {
 	return errno == syscall.EADDRNOTAVAIL || errno == syscall.EADDRINUSE
 }
 
-// bindSource leaves the port to connect where the system can: one that bind takes is lost for all other nodes.
+// bindSource binds fd to a source address. Where the system supports it, port selection is deferred
+// to connect, because a port reserved by bind cannot be used for any other node.
 func bindSource(fd int, from netip.Addr) syscall.Errno {
 	if !from.IsValid() {
 		return 0

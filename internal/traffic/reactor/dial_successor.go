@@ -7,8 +7,9 @@ import (
 	"roost"
 )
 
-// A long connection may be on its way to an owner that is silent, or hangs and answers no handshake or upgrade. When that is agreed
-// to be dead, it goes to the successor without waiting for its timeout.
+// A long connection may be waiting on an owner that is unreachable, or that hangs and completes no
+// handshake or upgrade. Once the balancers agree that the owner is unhealthy, the connection is
+// sent to the successor without waiting for its timeout.
 
 var errDead = errors.New("the balancers agree that the node is unhealthy")
 
@@ -28,7 +29,7 @@ func (l *loop) leaveDeadOwners(snapshot *roost.Snapshot) {
 		}
 	}
 	for i := len(l.exchanges) - 1; i >= 0; i-- {
-		if i < len(l.exchanges) { // the end of one may have ended others
+		if i < len(l.exchanges) { // ending one exchange may have ended others
 			if ex := l.exchanges[i]; ex.node != nil && ex.node.state == responding && ex.AsksUpgrade() && hasSuccessor(&ex.Attempt) {
 				l.resendUpgrade(ex)
 			}
@@ -36,7 +37,7 @@ func (l *loop) leaveDeadOwners(snapshot *roost.Snapshot) {
 	}
 }
 
-// awaitedDead returns the dead owners at which attempts are under way, with their pools.
+// awaitedDead returns the unhealthy owners that have attempts in flight, mapped to their pools.
 func awaitedDead(snapshot *roost.Snapshot) (dead map[*roost.Live]*roost.PoolView) {
 	for i := range snapshot.Pools {
 		pool := &snapshot.Pools[i]

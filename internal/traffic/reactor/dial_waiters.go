@@ -7,30 +7,38 @@ import (
 	"roost"
 )
 
-// An exchange or a TCP session may have to wait before it can dial. That is rare, so all that do are in one list.
+// An exchange or TCP session may have to wait before it can dial. This is rare, so all waiting
+// dials share one list.
 //
-//	wait         put it there
-//	runWaiters   let each try again: every queueCheckEvery, and when a connection was made or given back
-//	park         wait for the key's owner, in a list of its own
+//	wait          add a dial to the list
+//	runWaiters    retry each dial: every queueCheckEvery, and when a connection
+//	              is established or released
+//	park          wait for the key's owner, in a separate list
 
-// waitReason is what a dial waits for.
+// waitReason is the reason that a dial is waiting.
 type waitReason uint8
 
 const (
-	notWaiting   waitReason = iota
-	waitsOwner              // balancers agree whether its key's owner is dead, or find a way to it; or it is in a backlog. There is no attempt
-	waitsSession            // another request dials the node, and will share the connection
-	waitsRelay              // a connection through another balancer is given back, or may be made (relay.go)
+	notWaiting waitReason = iota
+	// waitsOwner: the balancers have yet to agree on the health of the key's owner or to find a
+	// path to it, or the dial is in a throttle backlog. No attempt is active.
+	waitsOwner
+	// waitsSession: another request is dialing the node and will share the connection.
+	waitsSession
+	// waitsRelay: a relayed connection must be released, or a new one allowed (relay.go).
+	waitsRelay
 )
 
 const (
-	// maxParked is how many requests may wait for owners on a loop. Further ones fail, as all would without a wait.
+	// maxParked is the maximum number of requests per loop that wait for an owner. Further requests
+	// fail immediately, as they would without parking.
 	maxParked = 1024
-	// maxParkedTunnels is the same for long connections: all those of a node come back at once when it dies.
+	// maxParkedTunnels is the corresponding limit for long connections. When a node fails, all of
+	// its clients reconnect at once.
 	maxParkedTunnels = 1 << 16
 )
 
-// pendingDial names a dial that may be over by the time it is looked at.
+// pendingDial is a reference to a dial that may have ended since the reference was taken.
 type pendingDial struct {
 	dialing *dialing
 	id      int32
@@ -43,7 +51,7 @@ func (l *loop) wait(d *dialing, why waitReason) {
 	l.waiters = append(l.waiters, pendingDial{d, d.id})
 }
 
-// runWaiters keeps their order. Those that wait for owners try only with all.
+// runWaiters retries the waiting dials in order. Parked dials are retried only if all is true.
 func (l *loop) runWaiters(all bool) {
 	l.waitersDue = false
 	n := len(l.waiters)
@@ -58,7 +66,8 @@ func (l *loop) runWaiters(all bool) {
 	}
 }
 
-// runParked lets maxParked go on at most, so that the turn stays short.
+// runParked retries the parked dials. It lets at most maxParked of them proceed, to keep the turn
+// short.
 func (l *loop) runParked() {
 	n, before := len(l.parkedDials), l.parked
 	for i := range n {
@@ -92,7 +101,8 @@ func (l *loop) runWaiter(d *dialing) {
 	}
 }
 
-// park reports false if the pool's time for that is over, or too many wait.
+// park makes d wait for its key's owner. It returns false if the pool's hold time has elapsed or
+// too many dials are parked.
 func (l *loop) park(d *dialing, pool *roost.PoolView) bool {
 	if d.parkedAt == 0 {
 		d.parkedAt = l.mono

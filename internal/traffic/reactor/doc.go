@@ -1,12 +1,17 @@
-// Package reactor is the engine: event loops, one for each core, on epoll or on poll(2). A loop owns its connections, so
-// nothing of them is shared or locked, and a request allocates nothing. Package proxy decides what happens to a
-// request, and h1 parses it. A stream of HTTP/2 is a connection without a socket (h2_stream.go), and goes the same way.
+// Package reactor is the proxy engine. It runs one event loop per core, on epoll or poll(2). Each
+// loop owns its connections, so their state needs no locks, and a request allocates no memory.
+// Package h1 parses requests, and package proxy decides how to handle them. An HTTP/2 stream is
+// represented as a connection without a socket (h2_stream.go) and takes the same code path as
+// HTTP/1.1.
 //
-// Read engine.go, loop.go and http_exchange.go first. Each file that is driven by events begins with the order of its calls.
+// Start with engine.go, loop.go and http_exchange.go. Each event-driven file begins with a list of
+// its functions in call order.
 //
-// Guarantee: every accepted request gets a response, from a node or a precise error; what broke off never looks
-// complete to either side; every buffer, queue and wait has a limit; an idle connection holds no buffer.
+// Every accepted request gets either a node's response or a specific error. A truncated message
+// never looks complete to either side. Every buffer, queue and wait is bounded, and an idle
+// connection holds no buffer.
 //
-// Trap: epoll is edge-triggered, so it reports bytes in a socket only once. Code that leaves some there must leave
-// canRead set, and make sure that somebody comes back: requeue, or the flush that it waits for.
+// epoll is edge-triggered, so it reports the bytes in a socket only once. Code that leaves bytes
+// unread must leave canRead set and make sure that reading resumes, either by calling requeue or
+// when a pending flush completes.
 package reactor

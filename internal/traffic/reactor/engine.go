@@ -16,25 +16,34 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// Options are what an engine is given.
+// Options configures an Engine.
 type Options struct {
-	Snapshot *atomic.Pointer[roost.Snapshot]   // set before Serve
-	Record   func(*roost.Record)               // called after each exchange, by several loops at a time. It must not keep the record. Nil: none
-	Trace    func(*roost.Record, *roost.Trace) // likewise for sampled exchanges, and for upgrades when they are done
-	Warm     *warm.Tracker                     // is told where keys are served; nil: nobody is
-	Log      *slog.Logger                      // nil: discarded
-	Now      func() time.Time                  // nil: time.Now
-	Loops    int                               // at least 1
-	Permits  chan struct{}                     // its capacity is how many TLS handshakes may compute at a time; nil: one
-	// Relay connects to a node through another balancer. An error that wraps syscall.EAGAIN says that it has no room now. Nil: there is none.
+	// Snapshot must hold a snapshot before Serve is called.
+	Snapshot *atomic.Pointer[roost.Snapshot]
+	// Record, if not nil, is called after each exchange. Loops call it concurrently. It must not
+	// retain the record.
+	Record func(*roost.Record)
+	// Trace is like Record, but is called for sampled exchanges, and for upgrades when they
+	// complete.
+	Trace func(*roost.Record, *roost.Trace)
+	Warm  *warm.Tracker    // records where keys are served; may be nil
+	Log   *slog.Logger     // nil discards the log
+	Now   func() time.Time // nil means time.Now
+	Loops int              // number of event loops; at least 1
+	// The capacity of Permits limits how many TLS handshakes may use the CPU at once. Nil means 1.
+	Permits chan struct{}
+	// Relay, if not nil, connects to a node through a peer balancer. An error that wraps
+	// syscall.EAGAIN means that the peer is currently at capacity.
 	Relay func(context.Context, *roost.Way) (net.Conn, error)
-	// DrainTime is all of --drain, for advice in the log. A part may have passed when Drain is called.
+	// DrainTime is the full value of --drain, used for advice in log messages. Part of it may
+	// already have elapsed when Drain is called.
 	DrainTime time.Duration
-	// Descriptors is the process's limit of open files (descriptors.go); 0: none.
+	// Descriptors is the process's open file limit (descriptors.go). Zero means no limit.
 	Descriptors int
-	// Memory is the process's limit in bytes; 0: none.
+	// Memory is the process's memory limit in bytes. Zero means no limit.
 	Memory int64
-	// StreamMemory is how many bytes the streams of HTTP/2 clients may hold (h2_memory.go); 0: any number.
+	// StreamMemory limits the bytes that the streams of HTTP/2 clients may hold (h2_memory.go).
+	// Zero means no limit.
 	StreamMemory int64
 }
 
@@ -45,16 +54,18 @@ type Engine struct {
 	loops   []*loop
 	ended   atomic.Bool
 
-	ctx            context.Context // ends with Run, for goroutines that loops start
+	// ctx is for goroutines started by loops. It is canceled when Run ends.
+	ctx            context.Context
 	cancel         context.CancelFunc
 	running        sync.WaitGroup // the loops
-	background     sync.WaitGroup // goroutines that they started
-	handshakeSlots chan struct{}  // holds an element for each TLS handshake that computes
+	background     sync.WaitGroup // goroutines started by the loops
+	handshakeSlots chan struct{}  // semaphore for TLS handshakes that are using the CPU
 
-	mu        sync.Mutex // guards the three below; taken for each listener, never for a connection
+	// mu guards listeners, draining and counts. It is locked per listener, never per connection.
+	mu        sync.Mutex
 	listeners map[*listener]struct{}
 	draining  bool
-	counts    map[roost.ListenerID]*listenerCounts // also of retired listeners
+	counts    map[roost.ListenerID]*listenerCounts // includes retired listeners
 
 	descriptors descriptorBudget
 
@@ -66,14 +77,16 @@ type Engine struct {
 	memoryWarning warning
 	handshakeLog  handshakeLog
 
-	// Panics counts connections that ended because of a bug. Each is logged.
+	// Panics counts the connections that were closed because of a recovered panic. Each panic is
+	// logged.
 	Panics atomic.Uint64
 }
 
-// warning limits the rate of a log message that clients can cause.
+// warning rate-limits a log message that clients can trigger.
 type warning struct{ next atomic.Int64 }
 
-// due reports whether the message should be logged now: at most once in ten seconds, over all loops.
+// due reports whether the message should be logged now. It returns true at most once every ten
+// seconds across all loops.
 func (w *warning) due(mono int64) bool { return w.dueEvery(mono, 10*time.Second) }
 
 func (w *warning) dueEvery(mono int64, every time.Duration) bool {
@@ -81,12 +94,12 @@ func (w *warning) dueEvery(mono int64, every time.Duration) bool {
 	return mono >= next && w.next.CompareAndSwap(next, mono+int64(every))
 }
 
-// New makes an engine. It does nothing until Run.
+// New returns an engine, which is inactive until Run is called.
 func New(opts Options) (*Engine, error) {
 	quiet := slog.New(slog.DiscardHandler)
 	log := cmp.Or(opts.Log, quiet)
 	return newEngine(opts, func() (kernel, error) {
-		defer func() { log = quiet }() // all loops would say the same
+		defer func() { log = quiet }() // every loop would log the same message
 		return openKernel(log)
 	})
 }
@@ -123,7 +136,7 @@ func newEngine(opts Options, open func() (kernel, error)) (*Engine, error) {
 	return e, nil
 }
 
-// Run runs the loops until ctx ends. Every Serve must have returned before that.
+// Run runs the loops until ctx is done. All calls to Serve must have returned by then.
 func (e *Engine) Run(ctx context.Context) error {
 	for _, l := range e.loops {
 		e.running.Go(l.run)
@@ -132,20 +145,21 @@ func (e *Engine) Run(ctx context.Context) error {
 	e.cancel()
 	e.ended.Store(true)
 	for _, l := range e.loops {
-		l.post(func(*loop) {}) // wakes it
+		l.post(func(*loop) {}) // wake the loop
 	}
 	e.running.Wait()
 	e.background.Wait()
 	return nil
 }
 
-// Serve accepts connections from source until Retire, Drain, HandOver or the end of ctx. id is the listener's in the
-// snapshots. If source has a method Sockets() []net.Listener, each of them gets a loop. tlsConfig is asked for each
-// connection and returns nil for clear text; it may be nil itself. An id may be served again while connections of its
-// retired listener live on.
+// Serve accepts connections from source until Retire, Drain or HandOver is called or ctx is done.
+// id identifies the listener in snapshots. If source has a method Sockets() []net.Listener, each of
+// those sockets is assigned to a loop. tlsConfig, if not nil, is called for each connection and
+// returns nil for cleartext. An id may be served again while its retired listener still has
+// connections.
 //
-// Serve returns when the last connection has ended. The end of ctx cuts them off; otherwise they
-// finish. The error is the listener's, and nil after any of these ends.
+// Serve returns when the last connection has closed. Connections are aborted when ctx is done, and
+// are otherwise allowed to finish. Serve returns an error only if the listener itself fails.
 func (e *Engine) Serve(ctx context.Context, source net.Listener, id roost.ListenerID, tlsConfig func() *tls.Config) error {
 	if tlsConfig == nil {
 		tlsConfig = func() *tls.Config { return nil }
@@ -181,7 +195,7 @@ func (e *Engine) Serve(ctx context.Context, source net.Listener, id roost.Listen
 	return err
 }
 
-// register reports false when the engine drains.
+// register adds ln to the engine. It returns false if the engine is draining.
 func (e *Engine) register(ln *listener) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -196,9 +210,10 @@ func (e *Engine) register(ln *listener) bool {
 	return true
 }
 
-// Retire ends one listener: it stops accepting, answers current requests with Connection: close, and closes idle
-// connections. Tunnels live on until they end by themselves. Serve returns after the last connection. Retire does not
-// wait, and may be repeated.
+// Retire shuts down one listener gracefully. The listener stops accepting, answers in-flight
+// requests with Connection: close, and closes idle connections. Tunnels stay open until they end on
+// their own. Serve returns after the last connection has closed. Retire does not block and may be
+// called repeatedly.
 func (e *Engine) Retire(id roost.ListenerID) {
 	for _, ln := range e.allListeners() {
 		if ln.id == id {
@@ -207,12 +222,14 @@ func (e *Engine) Retire(id roost.ListenerID) {
 	}
 }
 
-// Drain ends all listeners as Retire does. When ctx ends it cuts off the connections that are left, mostly tunnels, and
-// the error says how many. Clients that follow their owners are sent away before its deadline.
+// Drain shuts down all listeners as Retire does. When ctx is done, it aborts the remaining
+// connections, mostly tunnels, and returns an error with their count. Clients that follow their
+// key's owner are disconnected gracefully before ctx's deadline.
 func (e *Engine) Drain(ctx context.Context) error { return e.shutdown(ctx, idleGrace, false) }
 
-// HandOver is Drain for listeners whose sockets another process serves, too. They are closed at once, and the other
-// process gets the connections that the kernel has queued. Clients are sent away as late as their pool's rate allows.
+// HandOver is like Drain, for listeners whose sockets are shared with another process. The sockets
+// are closed immediately, which leaves the connections in the accept queue to the other process.
+// Clients are disconnected as late as their pool's rate allows.
 func (e *Engine) HandOver(ctx context.Context) error { return e.shutdown(ctx, handOverGrace, true) }
 
 func (e *Engine) shutdown(ctx context.Context, grace time.Duration, handOver bool) error {
@@ -252,7 +269,8 @@ func (e *Engine) allListeners() (all []*listener) {
 	return all
 }
 
-// Connections returns how many client connections a listener has open. It counts those from before it was retired.
+// Connections returns the number of open client connections of a listener, including those of
+// retired listeners with the same id.
 func (e *Engine) Connections(id roost.ListenerID) int64 { return e.countsOf(id).connCount.Load() }
 
 func (e *Engine) countsOf(id roost.ListenerID) *listenerCounts {
@@ -261,7 +279,7 @@ func (e *Engine) countsOf(id roost.ListenerID) *listenerCounts {
 	return cmp.Or(e.counts[id], &listenerCounts{})
 }
 
-// Loops returns the figures of each loop.
+// Loops returns the statistics of each loop.
 func (e *Engine) Loops() []roost.LoopStats {
 	all := make([]roost.LoopStats, len(e.loops))
 	for i, l := range e.loops {

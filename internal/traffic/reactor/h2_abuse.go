@@ -7,10 +7,11 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// In HTTP/2 a client can make work that brings it nothing (RFC 9113, 10.5). Each such frame counts against its session, and time and
-// responses make up for them. At the limit the session ends with a GOAWAY that says why.
+// An HTTP/2 client can cause work that produces no useful result (RFC 9113, 10.5). Each such frame
+// is charged to its session, and the charge is reduced by elapsed time and by responses sent. At
+// the limit, the session is closed with a GOAWAY that gives the reason.
 
-// abuse is a way in which a client misbehaves.
+// abuse is a kind of client misbehavior.
 type abuse uint8
 
 const (
@@ -25,7 +26,7 @@ const (
 	abuseKinds
 )
 
-// abuses has a name for metrics, and words for the client. It is never written to.
+// abuses holds each kind's metric label and the text sent to the client. It is read-only.
 var abuses = [abuseKinds]struct{ name, text string }{
 	resets:         {"rapid_resets", "too many streams are reset at once"},
 	continuations:  {"continuation_flood", "a field block is too large, or has too many CONTINUATION frames"},
@@ -40,31 +41,36 @@ var abuses = [abuseKinds]struct{ name, text string }{
 func (a abuse) error() error { return h2.Error{Code: h2.EnhanceYourCalm, Text: abuses[a].text} }
 
 const (
-	// maxWaste frames may come at once: a browser that leaves a page resets all its streams, and may do so several times.
+	// maxWaste is the allowed burst of useless frames. A browser that leaves a page resets all its
+	// streams, and may do so several times.
 	maxWaste = 1000
-	// wasteEvery is how often one more may come.
+	// wasteEvery is the interval at which one more useless frame is allowed.
 	wasteEvery = 10 * time.Millisecond
-	// wastePerWrite is how many may come for each piece of a response. gRPC clients send a PING for each, to measure the way.
+	// wastePerWrite is the number of useless frames allowed per response write. gRPC clients send a
+	// PING for each write to measure the path.
 	wastePerWrite = 2
-	// A stream that is canceled before its response counts as useless if it is younger than instantReset. Up to minStreamLife it
-	// counts in part (cancelCost). Older ones are bounded by the limit of streams.
+	// A stream that is canceled before its response counts as useless if it is younger than
+	// instantReset, and partly so if it is younger than minStreamLife (see cancelCost). The rate of
+	// older cancellations is bounded by the stream limit.
 	instantReset  = time.Millisecond
 	minStreamLife = 100 * time.Millisecond
-	// tinyWrite is the least that a window should let through when more waits.
+	// tinyWrite is the minimum number of bytes that a window should admit when more data is
+	// waiting.
 	tinyWrite = 64
 )
 
-// waste is a leaky bucket of time: each useless frame adds wasteEvery.
+// waste is a leaky bucket measured in time. Each useless frame adds wasteEvery.
 type waste struct {
-	emptyAt int64 // when it will have leaked out
+	emptyAt int64 // when the bucket will be empty
 }
 
 func (w *waste) forgive(frames int64) { w.emptyAt -= frames * int64(wasteEvery) }
 
-// wasted counts a useless frame, and returns the error for one too many.
+// wasted charges a useless frame to the session. It returns an error if the limit is exceeded.
 func (l *loop) wasted(s *session, kind abuse) error { return l.charge(s, kind, wasteEvery) }
 
-// charge adds cost to a session's waste, and returns an error if that overflows. Nodes are not counted.
+// charge adds cost to a session's waste bucket and returns an error if the bucket overflows.
+// Sessions with nodes are exempt.
 func (l *loop) charge(s *session, kind abuse, cost time.Duration) error {
 	w := &s.waste
 	w.emptyAt = max(w.emptyAt, l.mono) + int64(cost)
@@ -74,8 +80,9 @@ func (l *loop) charge(s *session, kind abuse, cost time.Duration) error {
 	return nil
 }
 
-// cancelCost returns the waste of a stream that its peer resets now. Calls with short deadlines are ordinary, so the stream only pays
-// for keeping its place among the session's streams until minStreamLife.
+// cancelCost returns the charge for a stream that its peer resets now. Calls with short deadlines
+// are normal, so the stream is charged only as if it had occupied one of the session's stream slots
+// until minStreamLife.
 func (l *loop) cancelCost(st *stream) time.Duration {
 	switch age := time.Duration(l.mono - st.conn.created); {
 	case st.conn.toNode || st.sender.Began() || age >= minStreamLife:
@@ -87,7 +94,7 @@ func (l *loop) cancelCost(st *stream) time.Duration {
 	}
 }
 
-// countAbuse counts a session that ends by its client's fault.
+// countAbuse counts and logs a session that is closed because its client misbehaved.
 func (l *loop) countAbuse(c *conn, why h2.Error) {
 	kind := otherAbuse
 	for k := range abuseKinds {
@@ -103,7 +110,7 @@ func (l *loop) countAbuse(c *conn, why h2.Error) {
 	l.engine.opts.Log.Log(l.engine.ctx, level, "closed an HTTP/2 connection for abuse", "client", c.clientAddr.addr(), "reason", abuses[kind].name, "error", why)
 }
 
-// Abuses returns how many HTTP/2 connections were ended for what their clients did, by reason.
+// Abuses returns the number of HTTP/2 connections closed for client misbehavior, by reason.
 func (e *Engine) Abuses() map[string]uint64 {
 	all := map[string]uint64{}
 	for k := range abuseKinds {

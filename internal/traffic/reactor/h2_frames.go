@@ -6,9 +6,11 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// What a session does with each frame (RFC 9113, 6). An error is an h2.Error, and ends the session.
+// This file handles incoming frames (RFC 9113, 6). Any error returned is an h2.Error and closes the
+// session.
 
-// maxBlock bounds a field block, unless heads may be larger. Up to here a head that is too large gets a 431, and the session goes on.
+// maxBlock is the maximum size of a field block, unless the head limit requires more. Within this
+// size, an oversized head gets a 431 and the session stays open.
 const maxBlock = 256 << 10
 
 func protocolError(text string) error { return h2.Error{Code: h2.ProtocolError, Text: text} }
@@ -19,7 +21,7 @@ var (
 	errPriorityUpdate       = protocolError("PRIORITY_UPDATE is only for a client's own streams") // RFC 9218, 7.1
 )
 
-// handleFrames returns what is left of b: less than a frame.
+// handleFrames handles the complete frames in b and returns the incomplete remainder.
 func (l *loop) handleFrames(s *session, b []byte) ([]byte, error) {
 	if s.needsPreface {
 		n := min(len(b), len(h2.Preface))
@@ -72,7 +74,7 @@ func (l *loop) handleFrame(s *session, f *h2.Frame) error {
 		}
 		return l.wasted(s, pings)
 	case h2.GoAway:
-		if s.conn.toNode { // a client just opens no more streams
+		if s.conn.toNode { // a client that sends GOAWAY just stops opening streams
 			l.nodeGoesAway(s, h2.Uint31(f.Payload))
 		}
 	case h2.PriorityUpdate:
@@ -111,14 +113,15 @@ func (l *loop) onData(s *session, f *h2.Frame) error {
 	if l.takeData(st, f.Payload); ends {
 		l.takeEnd(st, nil)
 	} else if f.Size > len(f.Payload) {
-		l.openWindow(st) // nobody will read the padding
+		l.openWindow(st) // padding uses the window but is never read
 	}
 	return nil
 }
 
-// openSessionWindow gives back the connection's window when half of it is used, or when the peer sends and has received nothing for
-// maxSilence. Chromium pings a silent connection, and closes it if the reply takes 10 s; on a slow line the ping waits longer than that
-// behind its own uploads.
+// openSessionWindow replenishes the connection window when half of it is used, or when the peer is
+// sending but has received nothing for maxSilence. The second case is for Chromium, which pings a
+// silent connection and closes it if the reply takes 10 s. On a slow link, the ping can be queued
+// behind Chromium's own uploads for longer than that.
 func (l *loop) openSessionWindow(s *session) {
 	const maxSilence, minUpdate = time.Second, 4 << 10
 	used := sessionWindow - s.recvWindow
@@ -184,8 +187,9 @@ type peerReset h2.Code
 
 func (r peerReset) Error() string { return "the stream was reset with " + h2.Code(r).String() }
 
-// mayBeForwarded reports whether a node's reset in the middle of a response means the same to the client. NO_ERROR would claim that the
-// response is complete, and REFUSED_STREAM that the request was not started.
+// mayBeForwarded reports whether a node's mid-response reset code can be passed to the client with
+// the same meaning. NO_ERROR would imply that the response is complete, and REFUSED_STREAM that the
+// request was not processed.
 func (r peerReset) mayBeForwarded() bool {
 	code := h2.Code(r)
 	return code != h2.NoError && code != h2.RefusedStream && code <= h2.EnhanceYourCalm
@@ -201,8 +205,8 @@ func (l *loop) onReset(s *session, f *h2.Frame) error {
 	return l.charge(s, resets, cost)
 }
 
-// refuseStream resets a stream for what its peer has sent. That counts as if the peer had: it ends the stream just as cheaply
-// (CVE-2025-8671).
+// refuseStream resets a stream because of a frame that the peer sent. It is charged like a reset by
+// the peer, since it frees the stream just as cheaply (CVE-2025-8671).
 func (l *loop) refuseStream(s *session, id uint32, code h2.Code, why error) error {
 	l.sendReset(s, id, code)
 	if st, _ := s.find(id); st != nil {

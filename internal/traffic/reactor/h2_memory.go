@@ -8,29 +8,36 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// Each stream may fill its windows, and a client can open streams much faster than connections. So the memory of all clients' streams,
-// with their streams or connections to nodes, is bounded by Options.StreamMemory:
+// Each stream may fill its windows, and a client can open streams much faster than connections.
+// Options.StreamMemory therefore limits the total memory of all client streams, including their
+// node streams or node connections:
 //
-//   - Above 7/8 of the limit, a connection that has a stream gets no further one, and windows do not grow.
-//   - Above the limit, streams with buffered data are reset until 3/4 is left, first those of the connections that hold the most.
+//   - Above 7/8 of the limit, a connection that already has a stream cannot open another, and
+//     windows do not grow.
+//   - Above the limit, streams with buffered data are reset until usage falls to 3/4, starting
+//     with the connections that hold the most.
 //
-// Reserving windows in advance would need no resets, but would refuse silent calls, which use a sixtieth of theirs.
+// Reserving windows in advance would avoid resets, but would refuse idle calls, which use only a
+// sixtieth of their windows.
 //
-// Requests do not count their bytes. A loop measures its streams when it has allocated enough since the last time to get near the limit.
+// Memory is not tracked per request. Instead, a loop measures its streams whenever it has allocated
+// enough since the last measurement to approach the limit.
 
-// streamMemory is a loop's part.
+// streamMemory is a loop's accounting of stream memory.
 type streamMemory struct {
-	streams   []*stream    // of clients
-	held      atomic.Int64 // by them, when they were last measured
-	full      bool         // all loops together were above 7/8 of the limit
-	checkFrom int64        // the value of buffers.issued at which they are measured again
+	streams   []*stream    // client streams
+	held      atomic.Int64 // bytes held by streams at the last measurement
+	full      bool         // the total of all loops was above 7/8 of the limit
+	checkFrom int64        // value of buffers.issued that triggers the next measurement
 	checkedAt int64
 }
 
 const (
-	// silentStream is the memory of a stream without data: its exchange, and the structures for both sides.
+	// silentStream is the memory used by a stream without buffered data: its exchange and the
+	// structures for both sides.
 	silentStream = 4 << 10
-	// memoryCheckEvery is how often streams are measured while they hold more than half of the limit, to notice that they have ended.
+	// memoryCheckEvery is how often streams are measured while usage is above half of the limit, to
+	// detect that memory has been freed.
 	memoryCheckEvery = 500 * time.Millisecond
 )
 
@@ -82,7 +89,7 @@ func (e *Engine) heldByStreams() (n int64) {
 	return n
 }
 
-// recheckStreamMemory is for housekeeping.
+// recheckStreamMemory repeats the measurement periodically while usage is high.
 func (l *loop) recheckStreamMemory() {
 	m := &l.memory
 	if l.mono-m.checkedAt >= int64(memoryCheckEvery) && (m.full || l.engine.heldByStreams() > l.engine.opts.StreamMemory/2) {
@@ -90,7 +97,8 @@ func (l *loop) recheckStreamMemory() {
 	}
 }
 
-// checkStreamMemory measures the loop's streams, and resets some if all loops together are above the limit.
+// checkStreamMemory measures the loop's streams, and resets some if all loops together are above
+// the limit.
 func (l *loop) checkStreamMemory() {
 	m, limit, loops := &l.memory, l.engine.opts.StreamMemory, int64(len(l.engine.loops))
 	if limit == 0 {
@@ -108,13 +116,13 @@ func (l *loop) checkStreamMemory() {
 	m.checkFrom = l.buffers.issued + max((limit/8*7-total)/2, limit/32)/loops
 }
 
-// measure sets the memory of each session. It returns their sum, and the largest.
+// measure updates the memory field of each session. It returns the sum and the maximum.
 func (m *streamMemory) measure() (sum, most int64) {
 	for _, st := range m.streams {
 		st.session.memory = 0
 	}
 	for _, st := range m.streams {
-		if st.err == nil { // else it is about to close
+		if st.err == nil { // a broken stream is about to close
 			n := st.memory()
 			st.session.memory += n
 			sum, most = sum+n, max(most, st.session.memory)
@@ -123,7 +131,8 @@ func (m *streamMemory) measure() (sum, most int64) {
 	return sum, most
 }
 
-// shedStreams resets streams until they have freed want bytes, or none has data. most is the memory of the largest session.
+// shedStreams resets streams until want bytes are freed or no stream has buffered data. most is the
+// memory of the largest session.
 func (l *loop) shedStreams(want, most int64) (freed int64) {
 	for above := most / 2; above >= silentStream && freed < want; above /= 2 {
 		for _, st := range l.memory.streams {

@@ -9,11 +9,13 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// A stream that we reset gets no response. The access log and the metrics still get a record, with the status that a response would have.
+// A stream that the proxy resets gets no response. It is still recorded in the access log and
+// metrics, with the status that a response would have had.
 
 var errTooManyStreams = errors.New("the connection is at its limit of streams")
 
-// refusalOf returns the reply that stands for the error of a client's stream. It is zero unless we have reset the stream.
+// refusalOf returns the reply that corresponds to a client stream's error. The reply is zero unless
+// the proxy reset the stream.
 func refusalOf(err error) proxy.LocalReply {
 	switch malformed, isMalformed := err.(h2.Malformed); {
 	case isMalformed:
@@ -37,7 +39,8 @@ func (l *loop) recordRefusal(s *session, why error) {
 	l.engine.opts.Record(&l.spareRecord)
 }
 
-// explainRefusal corrects the record of a stream that we have reset. To its exchange or tunnel, the client seemed to be gone.
+// explainRefusal corrects the record of a stream that the proxy has reset, which its exchange or
+// tunnel saw as a client disconnect.
 func explainRefusal(r *roost.Record, client *conn) {
 	if !client.isStream() || client.stream.err == nil {
 		return

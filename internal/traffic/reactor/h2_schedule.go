@@ -6,21 +6,25 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// When a session takes no more DATA, its streams wait, and these functions choose the one that writes next.
+// When a session cannot accept more DATA, its streams wait. This file chooses which stream writes
+// next.
 //
-// Priorities (RFC 9218) decide about three quarters of the bytes. The rest goes to the stream that has waited longest: browsers send
-// downloads with the highest urgency, so strict priorities would stop the page and its WebSockets until a download ends.
+// Three quarters of the bytes are allocated by priority (RFC 9218). The rest goes to the stream
+// that has waited longest. Browsers request downloads with the highest urgency, so strict
+// priorities would stall the page and its WebSockets until a download ends.
 
 const (
-	// priorityShare is how many bytes are sent by priority for each byte that is sent by waiting time.
+	// priorityShare is how many bytes are sent by priority for each byte that is sent by waiting
+	// time.
 	priorityShare = 3
-	// maxFairCredit keeps a stream that was alone for a while from owing much to those that come later.
+	// maxFairCredit caps session.fairCredit, so that a stream that ran alone for a while does not
+	// owe a large share to later streams.
 	maxFairCredit = priorityShare * 4 * h2.MaxFrame
 )
 
-// resumeStreams lets the streams write that waited for room.
+// resumeStreams lets blocked streams write while the session has room.
 func (l *loop) resumeStreams(s *session) {
-	var last *conn // was chosen by priority, and has not been refilled
+	var last *conn // the stream last chosen by priority, if not yet refilled
 	for s.room() > 0 {
 		urgent, oldest := s.waitingStreams()
 		before, fair := s.dataSent, false
@@ -45,8 +49,8 @@ func (l *loop) resumeStreams(s *session) {
 	}
 }
 
-// waitingStreams returns the most urgent stream that waits for room, and the one that has waited longest. Both are nil if none waits.
-// It also updates anyBlocked.
+// waitingStreams returns the most urgent of the streams that are waiting for room, and the one that
+// has waited longest. Both are nil if no stream is waiting. It also updates anyBlocked.
 func (s *session) waitingStreams() (urgent, oldest *stream) {
 	s.anyBlocked = false
 	for _, st := range s.streams {
@@ -74,20 +78,22 @@ func (st *stream) goesBefore(older *stream) bool {
 
 func (st *stream) wroteBefore(other *stream) bool { return st.lastWrite-other.lastWrite < 0 }
 
-// refillStream forwards more of a client's response at once. By the next turn less urgent ones would have taken the room.
+// refillStream forwards more of a client's response immediately. By the next turn, less urgent
+// streams would have taken the room.
 func (l *loop) refillStream(client *conn) {
 	if ex := client.exchange; ex != nil && ex.node != nil && ex.inResponseBody {
 		l.runOne(ex.node)
 	}
 }
 
-// waitsItsTurn reports whether c is a stream that is blocked only because others of its session were sent within d.
+// waitsItsTurn reports whether c is a stream that is blocked only by other streams of its session,
+// which has sent data within the last d.
 func (l *loop) waitsItsTurn(c *conn, d time.Duration) bool {
 	return c.isStream() && c.stream.sendWindow > 0 && l.mono-c.stream.session.lastData < int64(d)
 }
 
-// receivedMeanwhile returns how many bytes a client's session has received for other streams since the last call.
-// A client is not slow while it uploads other streams.
+// receivedMeanwhile returns the number of bytes that a client's session has received on other
+// streams since the last call. A client that is uploading on other streams does not count as slow.
 func (c *conn) receivedMeanwhile() int64 {
 	if !c.isStream() {
 		return 0

@@ -9,77 +9,84 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// A session is a connection that speaks HTTP/2, with a client (h2_session_client.go) or with a node (h2_session_node.go). Each of its streams
-// is a connection without a socket, which reads and writes HTTP/1.1 (h2_stream.go).
+// A session is an HTTP/2 connection with a client (h2_session_client.go) or a node
+// (h2_session_node.go). Each of its streams is a conn without a socket that reads and writes
+// HTTP/1.1 (h2_stream.go).
 //
-//	newSession      send our settings
-//	readSession     handle the frames that have come (h2_frames.go)
-//	runStreams      streams that have got something go on, as after an event of a socket
-//	flushSessions   send the frames that were written meanwhile, and let streams write that waited for room
-//	failSession     the peer broke a rule: tell it which, and end
-//	endSession      all streams end, and the connection is no session any more
+//	newSession       send our settings
+//	readSession      handle incoming frames (h2_frames.go)
+//	runStreams       run the streams that received something, as after a socket event
+//	flushSessions    send pending frames and resume streams that were waiting for room
+//	failSession      the peer violated the protocol: send GOAWAY and end the session
+//	endSession       end all streams and detach the session from its connection
 //
-// A session never calls its streams directly: they may be in the middle of a write to it.
+// A session never calls its streams directly, because they may be in the middle of writing to it.
 type session struct {
-	stream // number 0 is the connection as a whole: its socket, its windows, and why it ended
+	stream // stream 0 holds connection-level state: socket, windows and error
 
-	streams    []*stream // that are open, in order
-	lastStream uint32    // that was opened
-	lastReset  uint32    // the highest that we have reset: the peer may still send on those up to here
-	lastTaken  uint32    // after the last GOAWAY, the highest stream that is served; before, h2.MaxStream
+	streams    []*stream // open streams, ordered by ID
+	lastStream uint32    // highest stream ID opened
+	lastReset  uint32    // highest ID we have reset; the peer may still send on IDs up to it
+	lastTaken  uint32    // highest ID served after the final GOAWAY; h2.MaxStream before it
 
 	table       h2.Table
-	block       *buffer // the start of a field block, while CONTINUATION frames follow
+	block       *buffer // incomplete field block, while CONTINUATION frames follow
 	blockStream uint32
-	blockEnds   bool // its stream
+	blockEnds   bool // the block ends its stream
 
-	frames      *buffer // not sent yet
+	frames      *buffer // frames not yet sent
 	dirty       bool    // in loop.dirtySessions
 	anyBlocked  bool    // some stream may have unsent output
 	shrinkTable bool    // see h2.Output
-	writes      int32   // by all streams; it wraps around
-	dataSent    int64   // by all streams
-	fairCredit  int64   // bytes owed to the streams that priorities hold back (h2_schedule.go)
+	writes      int32   // number of writes by all streams; wraps around
+	dataSent    int64   // DATA bytes sent by all streams
+	fairCredit  int64   // bytes owed to streams held back by priorities (h2_schedule.go)
 
-	dataReceived int64 // for all streams
-	memory       int64 // of a client's streams, when they were last measured
+	dataReceived int64 // DATA bytes received on all streams
+	memory       int64 // memory of a client's streams at the last measurement
 
 	needsPreface  bool
 	hasSettings   bool
-	initialWindow int64 // of the peer, for each stream
-	maxStreams    int   // that the peer allows
-	streamLimit   int32 // that we allow a client
-	firstWindow   int32 // ours, for each stream
-	grown         int32 // how much larger than firstWindow the windows of all streams are together
-	roundTrip     int64 // until our settings were acknowledged; 0: they were not
+	initialWindow int64 // the peer's initial stream window
+	maxStreams    int   // the peer's limit on concurrent streams
+	streamLimit   int32 // our limit on a client's concurrent streams
+	firstWindow   int32 // our initial stream window
+	grown         int32 // total growth of all stream windows beyond firstWindow
+	roundTrip     int64 // time until our settings were acknowledged; 0 if not yet
 
 	began, idleSince, lastProgress int64
 	blockBegan, lastData           int64
 	idleTimeout, sendTimeout       time.Duration
 
-	waste waste // of a client
+	waste waste // enforced only for clients
 	leave leaving
 }
 
 const (
-	// clientWindow and nodeWindow are what a stream may send before any of it was forwarded. A client's is smaller, because on a slow
-	// line its other requests wait behind the windows of all its uploads. A window doubles while it holds the stream back, up to
-	// maxStreamWindow: 330 Mbit/s at a round trip of 100 ms. The streams of a session may grow by maxGrown together.
+	// clientWindow and nodeWindow are the initial stream windows: how much a peer may send before
+	// any of it is forwarded. The client's is smaller because, on a slow link, its other requests
+	// queue behind the windows of all its uploads. A window doubles whenever it limits the stream,
+	// up to maxStreamWindow, which allows 330 Mbit/s at a 100 ms round trip. maxGrown limits the
+	// total growth of a session's windows.
 	clientWindow    = 64 << 10
 	nodeWindow      = 128 << 10
 	maxStreamWindow = 4 << 20
 	maxGrown        = 16 << 20
-	// sessionWindow is given back as data comes, and not as it is forwarded. So a stream that nobody reads stops no other.
+	// sessionWindow is the connection window. It is replenished as data arrives rather than as data
+	// is forwarded, so that an unread stream cannot block the others.
 	sessionWindow = 1 << 30
 
-	// flushFrom is how many bytes of frames are sent at once, while they are in the processor's caches. Fewer wait for other streams.
+	// flushFrom is the number of pending frame bytes that triggers an immediate send, while they
+	// are still in the CPU caches. Smaller amounts wait to be batched with other streams.
 	flushFrom = 32 << 10
-	// maxFrames is how many bytes of frames may wait before DATA has to: a read buffer, and what came before it.
+	// maxFrames is the maximum number of pending frame bytes before DATA must wait. It fits one
+	// read buffer plus the frames already pending.
 	maxFrames = readBufSize + flushFrom
-	// controlRoom is more than any frame of ours needs, beside HEADERS and DATA.
+	// controlRoom exceeds the size of any frame we send other than HEADERS and DATA.
 	controlRoom = 256
 
-	// A session that is idle for trimAfter lets go of a list with room for more than keptStreams.
+	// A session that has been idle for trimAfter frees its stream list if the list's capacity
+	// exceeds keptStreams.
 	trimAfter   = time.Second
 	keptStreams = 8
 )
@@ -102,15 +109,16 @@ func (l *loop) newSession(c *conn, settings ...h2.Setting) *session {
 	return s
 }
 
-// readSession reads frames. It has a buffer of its own, because streams read into the loop's.
+// readSession reads and handles frames. It uses a separate buffer, because streams read into the
+// loop's read buffer.
 func (l *loop) readSession(c *conn) {
 	s := c.stream.session
-	l.markDirty(s) // for its deadline
+	l.markDirty(s) // to update its deadline
 	for range readBudget {
 		if c.unsent() > maxUnsentReplies && c.prefetched == 0 {
-			return // a peer that takes nothing gets no more to take. canRead stays set
+			return // stop reading from a peer that reads no replies; canRead stays set
 		}
-		kept := copy(l.frameBuf, l.input(c)) // less than a frame
+		kept := copy(l.frameBuf, l.input(c)) // an incomplete frame
 		n, errno := l.recv(c, l.frameBuf[kept:])
 		if errno == syscall.EAGAIN {
 			return
@@ -128,8 +136,9 @@ func (l *loop) readSession(c *conn) {
 	l.requeue(c)
 }
 
-// handleInput handles the frames in b, and keeps the rest. Streams go on only after all of them: so a head and its body are forwarded
-// together, and a request that is reset at once reaches no node.
+// handleInput handles the frames in b and saves the remainder. Streams run only after all frames
+// are handled, so that a head and its body are forwarded together, and a request that is reset
+// immediately never reaches a node.
 func (l *loop) handleInput(s *session, b []byte) {
 	if rest, err := l.handleFrames(s, b); err != nil {
 		l.failSession(s, err.(h2.Error))
@@ -140,7 +149,8 @@ func (l *loop) handleInput(s *session, b []byte) {
 	l.runStreams()
 }
 
-// framesOf returns the buffer to append frames to, with room for n bytes. They are sent within this turn.
+// framesOf returns the session's outgoing frame buffer, with room for n more bytes. Frames appended
+// to it are sent in the current turn.
 func (l *loop) framesOf(s *session, n int) *buffer {
 	l.markDirty(s)
 	if s.frames == nil {
@@ -157,7 +167,7 @@ func (l *loop) markDirty(s *session) {
 	}
 }
 
-// room returns how many bytes of DATA the session takes now.
+// room returns how many bytes of DATA the session can accept now.
 func (s *session) room() int {
 	c := s.conn
 	if c == nil || s.err != nil || c.writeBlocked() && !c.inOutbox {
@@ -170,7 +180,8 @@ func (s *session) room() int {
 	return int(min(s.sendWindow, int64(maxFrames-waiting)))
 }
 
-// sendFrames gives the frames to the socket. If that breaks, flushSession ends the session.
+// sendFrames writes the pending frames to the socket. After a write error, flushSession ends the
+// session.
 func (l *loop) sendFrames(s *session) {
 	out := s.frames
 	if out == nil {
@@ -188,7 +199,7 @@ func (l *loop) sendFrames(s *session) {
 	l.buffers.put(out)
 }
 
-// flushSessions goes on until no session has anything to send, and no stream anything to learn.
+// flushSessions runs until no session has frames to send and no stream has a pending event.
 func (l *loop) flushSessions() {
 	l.runStreams()
 	for i := 0; i < len(l.dirtySessions); i++ {
@@ -206,7 +217,7 @@ func (l *loop) flushSession(s *session) {
 	defer l.recoverPanic(c)
 	if s.anyBlocked {
 		if s.room() <= 0 {
-			l.sendFrames(s) // they may be all that is in the way, and no event would follow
+			l.sendFrames(s) // pending frames may be the only obstacle, and no event would follow
 		}
 		l.resumeStreams(s)
 	}
@@ -273,7 +284,7 @@ func (l *loop) sessionTimeout(s *session) {
 	}
 }
 
-// takeNoMore has the session end with its last stream.
+// takeNoMore stops the session from taking new streams, so that it ends with its last stream.
 func (l *loop) takeNoMore(s *session) {
 	if s.conn == nil || s.lastTaken != h2.MaxStream {
 		return
@@ -290,7 +301,7 @@ func (l *loop) takeNoMore(s *session) {
 func (l *loop) failSession(s *session, why h2.Error) {
 	c, last := s.conn, min(s.lastStream, s.lastTaken)
 	if c.toNode {
-		last = 0 // it has opened none
+		last = 0 // a node opens no streams
 	}
 	out := l.framesOf(s, controlRoom)
 	out.b = h2.AppendGoAway(out.b, last, why)
@@ -301,11 +312,11 @@ func (l *loop) failSession(s *session, why h2.Error) {
 	}
 	l.countAbuse(c, why)
 	l.endSession(s, why)
-	l.startLinger(c) // so that it reads why
+	l.startLinger(c) // let the client read the GOAWAY
 }
 
-// sessionBroke ends a session that cannot be written to. A node may have sent responses before it closed, and a GOAWAY that says which
-// requests can be sent again.
+// sessionBroke ends a session after a write error. It first reads a node's remaining input, which
+// may hold responses, and a GOAWAY that identifies the requests that are safe to resend.
 func (l *loop) sessionBroke(c *conn, why error) {
 	s := c.stream.session
 	if s.err = why; c.toNode {
@@ -324,7 +335,8 @@ func (l *loop) closeSession(s *session, why error) {
 	l.close(c)
 }
 
-// endSession leaves the connection to the caller.
+// endSession ends all streams and detaches the session from its connection. The caller must close
+// the connection.
 func (l *loop) endSession(s *session, why error) {
 	for len(s.streams) > 0 {
 		l.breakStream(s.streams[len(s.streams)-1], why)
@@ -341,7 +353,8 @@ func (l *loop) endSession(s *session, why error) {
 	s.conn, s.frames, s.block, s.err = nil, nil, nil, why
 }
 
-// find returns an open stream, or nil, and its place.
+// find returns the open stream with the given ID and its index in s.streams, or nil if there is
+// none.
 func (s *session) find(id uint32) (*stream, int) {
 	i, ok := slices.BinarySearchFunc(s.streams, id, func(st *stream, id uint32) int { return int(st.sender.Stream) - int(id) })
 	if !ok {

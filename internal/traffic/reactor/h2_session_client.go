@@ -11,39 +11,42 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// A client's session.
+// This file handles HTTP/2 sessions with clients.
 //
-//	serveSession           the client has sent the preface, or asked for h2 in its TLS handshake
-//	onRequest              it opens a stream, which goes on in readHead (http_client.go)
-//	askToLeave             its listener drains
-//	warnClient             the first GOAWAY, which refuses nothing
-//	clientSessionTimeout   the last GOAWAY, once the client has had time; or a head that is late
+//	serveSession            the client sent the preface or negotiated h2 with ALPN
+//	onRequest               the client opens a stream; continues in readHead (http_client.go)
+//	askToLeave              the listener is draining
+//	warnClient              send the first GOAWAY, which refuses no streams
+//	clientSessionTimeout    send the final GOAWAY after a grace period, or time out a head
 
-// defaultStreamLimit is how many requests a session may have at once if its listener sets no limit.
+// defaultStreamLimit is the maximum number of concurrent streams per session if the listener sets
+// no limit.
 const defaultStreamLimit = 128
 
 func streamLimit(s *roost.ListenerSettings) int32 {
 	return int32(cmp.Or(s.MaxStreams, defaultStreamLimit))
 }
 
-// A client is not asked to leave a session younger than minSessionAge. While a listener drains it still accepts, and requests would meet
-// one useless connection after the other: some clients wait before the third (Go's for 1, 2 and 4 s), others give up.
+// A session younger than minSessionAge is not sent a GOAWAY. A draining listener still accepts
+// connections, so a request could otherwise hit one useless connection after another. Some clients
+// back off before the third (Go's for 1, 2 and 4 s), and others give up.
 //
-// A request that the client has assigned to the connection, and not yet sent, is lost if it cannot be assigned again. There is none
-// while all its requests wait for responses. Such a moment is waited for, for at most maxWarnDelay.
+// A request that the client has assigned to the connection but not yet sent is lost if the client
+// cannot reassign it. No such request exists while all of the client's requests are awaiting
+// responses, so the GOAWAY is delayed until such a moment, for at most maxWarnDelay.
 const (
 	minSessionAge = 250 * time.Millisecond
 	maxWarnDelay  = 250 * time.Millisecond
 )
 
-// leaving is how far a session is with its end.
+// leaving tracks the graceful shutdown of a session.
 type leaving struct {
-	from        int64 // when the client may be warned; 0: it is not to be
+	from        int64 // earliest time for the first GOAWAY; 0 if not shutting down
 	warnedAt    int64
-	mostStreams int // at once, so far
+	mostStreams int // peak number of concurrent streams
 }
 
-// serveSession begins a session. input is what the client has sent so far.
+// serveSession starts a client session. input holds the bytes already received from the client.
 func (l *loop) serveSession(c *conn, input []byte) {
 	settings := c.settings(l.engine.opts.Snapshot.Load())
 	ours := []h2.Setting{{ID: h2.MaxConcurrentStreams, Value: uint32(streamLimit(settings))}, {ID: h2.NoRFC7540Priorities, Value: 1}}
@@ -90,7 +93,7 @@ func (l *loop) onRequest(s *session, id uint32) error {
 	switch view := l.engine.opts.Snapshot.Load().Listener(s.conn.listener.id); {
 	case view.Retired || view.Name == "":
 		l.askToLeave(s)
-	default: // a reload may have changed them
+	default: // a reload may have changed the settings
 		s.idleTimeout, s.sendTimeout = view.Settings.IdleTimeout, view.Settings.SendTimeout
 		if limit := streamLimit(&view.Settings); limit != s.streamLimit {
 			out := l.framesOf(s, controlRoom)
@@ -107,14 +110,16 @@ func (l *loop) onRequest(s *session, id uint32) error {
 
 // refuseRequest refuses a stream that the client should not have opened.
 func (l *loop) refuseRequest(s *session, id uint32) error {
-	if s.roundTrip == 0 && l.mono-s.began < int64(time.Second) { // it has not seen our settings yet
+	// The client has not seen our settings yet.
+	if s.roundTrip == 0 && l.mono-s.began < int64(time.Second) {
 		l.sendReset(s, id, h2.RefusedStream)
 		return nil
 	}
 	return l.refuseStream(s, id, h2.RefusedStream, nil)
 }
 
-// askToLeave ends a session in order (RFC 9113, 6.8). Requests that the client sends before it has heard of that are served.
+// askToLeave starts the graceful shutdown of a session (RFC 9113, 6.8). Requests that the client
+// sends before it receives the GOAWAY are still served.
 func (l *loop) askToLeave(s *session) {
 	if s.leave.from == 0 {
 		s.leave.from = max(l.mono, s.began+int64(minSessionAge))
@@ -129,10 +134,11 @@ func (l *loop) warnClient(s *session) {
 	}
 }
 
-// clientDeadline returns when clientSessionTimeout has something to do.
+// clientDeadline returns the next time at which clientSessionTimeout must run.
 func (l *loop) clientDeadline(s *session) int64 { return min(l.headDeadline(s), s.leaveDeadline()) }
 
-// headDeadline returns when the client must have sent the rest of its preface, or of a field block.
+// headDeadline returns the deadline for the client to complete its preface or the current field
+// block.
 func (l *loop) headDeadline(s *session) int64 {
 	if s.hasSettings && s.block == nil {
 		return never

@@ -12,22 +12,26 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// A session with a node. It never sends PING: gRPC servers allow one in 5 minutes, and then close the connection. TCP finds a node that
-// is gone (kernel_socket.go).
+// This file handles HTTP/2 sessions with nodes. They never send PING, because gRPC servers allow
+// only one per 5 minutes and otherwise close the connection. TCP keep-alive detects a node that is
+// gone (kernel_socket.go).
 //
-//	getStream          open a stream on a session that has room
-//	startNodeSession   there was none, and one request has dialled for all (dial_waiters.go)
-//	onResponse         a head has come; the stream goes on in readResponse (http_response.go)
-//	nodeGoesAway       the node takes no more streams
-//	resendRefused      send a request again that the node has not started
-//	putStream          the response is complete
+//	getStream           open a stream on a session that has room
+//	startNodeSession    no session had room, and one request dialed for all (dial_waiters.go)
+//	onResponse          a head has arrived; continues in readResponse (http_response.go)
+//	nodeGoesAway        the node accepts no more streams
+//	resendRefused       resend a request that the node has not processed
+//	putStream           the response is complete
 
 const (
-	// assumedStreams is how many streams a node is taken to allow until it says (RFC 9113, 6.5.2).
+	// assumedStreams is the stream limit assumed until the node's SETTINGS arrive (RFC 9113,
+	// 6.5.2).
 	assumedStreams = 100
-	// maxNodeStreams bounds the streams of one session, whatever the node allows: one lost packet holds up all of them.
+	// maxNodeStreams caps the streams per session regardless of the node's limit, because one lost
+	// packet delays all of them.
 	maxNodeStreams = 256
-	// maxResends is how often an attempt may move to another session of its node.
+	// maxResends is the maximum number of times that an attempt moves to another session with the
+	// same node.
 	maxResends = 3
 	// stalledAfter is how long a busy node may take to open its window.
 	stalledAfter = 50 * time.Millisecond
@@ -58,12 +62,13 @@ func (l *loop) getStream(conns *idleConns) *conn {
 	return nil
 }
 
-// stalled reports whether a node takes nothing more on a session. With some servers one body that is not read uses up the window of all.
+// stalled reports whether the node has stopped accepting data on a session. With some servers, a
+// single unread body exhausts the connection window.
 func (l *loop) stalled(s *session) bool {
 	return s.conn.unsent() >= maxUnsentReplies || s.hasSettings && s.sendWindow == 0 && l.mono-s.lastData > 2*s.roundTrip+int64(stalledAfter)
 }
 
-// startNodeSession makes a session of a new connection, and returns its first stream.
+// startNodeSession starts a session on a new node connection and returns its first stream.
 func (l *loop) startNodeSession(c *conn, settings *roost.PoolSettings) *conn {
 	c.exchange = nil
 	l.arm(c, 0)
@@ -90,10 +95,10 @@ func (conns *idleConns) removeSession(s *session) {
 	}
 }
 
-// onResponse gives a stream the field block that was just decoded.
+// onResponse passes the field block that was just decoded to its stream.
 func (l *loop) onResponse(st *stream) error {
 	head, err := l.blocks.Response(&st.sender, st.session.blockEnds, http.StatusText)
-	if st.heads++; st.heads > proxy.MaxInterim+1 { // no window bounds them while nobody reads
+	if st.heads++; st.heads > proxy.MaxInterim+1 { // flow control does not limit unread heads
 		err = h2.Malformed("there are too many interim responses")
 	}
 	if err != nil {
@@ -106,7 +111,8 @@ func (l *loop) onResponse(st *stream) error {
 	return nil
 }
 
-// nodeGoesAway ends the streams above last. The others are served.
+// nodeGoesAway handles a node's GOAWAY. Streams with IDs above last are ended, and the others
+// continue.
 func (l *loop) nodeGoesAway(s *session, last uint32) {
 	l.takeNoMore(s)
 	for n := len(s.streams); n > 0 && s.streams[n-1].sender.Stream > last; n-- {
@@ -115,13 +121,15 @@ func (l *loop) nodeGoesAway(s *session, last uint32) {
 	}
 }
 
-// unprocessed reports whether the node has said that it did not start the request (RFC 9113, 8.7).
+// unprocessed reports whether the node has signaled that it did not process the request (RFC 9113,
+// 8.7).
 func (st *stream) unprocessed() bool {
 	return st.heads == 0 && (st.err == errGoneAway || st.err == peerReset(h2.RefusedStream))
 }
 
-// resendRefused goes on with the same attempt on another session, if the request was refused for the session's sake: that ends, or had
-// fewer streams than was assumed. So the key stays at home, and no retry is spent.
+// resendRefused continues the same attempt on another session if the refusal was specific to the
+// session: it is shutting down, or its stream limit was lower than assumed. This keeps the key on
+// its home node and uses no retry. It reports whether the request is being resent.
 func (l *loop) resendRefused(ex *exchange) bool {
 	node := ex.node
 	if st := node.stream; !st.unprocessed() || !ex.upload.replayable || ex.resends == maxResends || !st.early && st.session.lastTaken == h2.MaxStream {
@@ -135,7 +143,8 @@ func (l *loop) resendRefused(ex *exchange) bool {
 	return true
 }
 
-// explainStream returns what a stream's end means, which to the exchange looked like a broken connection.
+// explainStream returns the real fault behind a stream error that the exchange saw as a broken
+// connection.
 func (ex *exchange) explainStream(st *stream, now int64) (roost.Fault, error) {
 	_, malformed := st.err.(h2.Malformed)
 	switch reset, isReset := st.err.(peerReset); {
@@ -143,12 +152,13 @@ func (ex *exchange) explainStream(st *stream, now int64) (roost.Fault, error) {
 		return roost.FaultProtocol, st.err
 	case st.unprocessed():
 		ex.Sent, ex.Reused = false, false
-	case isReset && ex.DeadlineExpired(now): // the client's own reset is on its way
+	case isReset && ex.DeadlineExpired(now): // the client's own reset is in transit
 		if ex.client.isStream() {
 			ex.client.stream.resetCode = uint8(h2.Cancel)
 		}
 		return roost.FaultClientGone, errDeadline
-	case isReset && h2.Code(reset) == h2.ProtocolError: // what is 400 in HTTP/1.1 (RFC 9113, 8.1.1)
+	// This is the equivalent of a 400 in HTTP/1.1 (RFC 9113, 8.1.1).
+	case isReset && h2.Code(reset) == h2.ProtocolError:
 		ex.ResetStatus = http.StatusBadRequest
 	case isReset:
 		ex.ResetStatus, ex.Reused = http.StatusBadGateway, false
@@ -156,7 +166,8 @@ func (ex *exchange) explainStream(st *stream, now int64) (roost.Fault, error) {
 	return roost.FaultReset, st.err
 }
 
-// putStream closes a stream whose response is complete. If END_STREAM has yet to come, it waits: nodes count resets against us.
+// putStream closes a stream whose response is complete. If END_STREAM has not arrived yet, it waits
+// instead of sending a reset, because nodes count resets as abuse.
 func (l *loop) putStream(node *conn) {
 	if st := node.stream; st.ended || st.err != nil || !st.sender.Done() {
 		l.close(node)

@@ -8,46 +8,51 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// stream makes one stream of a session look like a connection that carries one exchange in HTTP/1.1. So requests of both versions meet
-// one parser and one policy. Its window stands for the buffer of a socket.
+// stream makes an HTTP/2 stream look like a connection that carries a single HTTP/1.1 exchange, so
+// that both versions share one parser and one policy. The flow-control window takes the place of
+// the socket buffer.
 //
-//	openStream                      of a client's request, or for one to a node
-//	takeHead, takeData, takeEnd     frames have come: keep them as text, and wake the connection
-//	recvStream                      the connection reads that, and the peer may send more (openWindow)
-//	writeStream, flushStream        the connection writes text, which becomes frames
-//	breakStream                     it was reset, or its session has ended
-//	closeStream                     the connection is closed
+//	openStream                     open a stream for a client's request, or to a node
+//	takeHead, takeData, takeEnd    store incoming frames as text and wake the connection
+//	recvStream                     the connection reads the text, which opens the window
+//	writeStream, flushStream       the connection writes text, which becomes frames
+//	breakStream                    the stream was reset or its session has ended
+//	closeStream                    the connection is closed
 type stream struct {
 	session *session
 	conn    *conn
-	err     error // why it broke. It is then not among its session's streams
+	err     error // why the stream broke; if set, it is no longer in session.streams
 
-	// What the peer sends.
-	text         *buffer // not read yet
-	length       int64   // that is left of the body; -1: not known
-	openedAt     int64   // the window, for the last time
-	receivedMark int64   // session.dataReceived at the last call of receivedMeanwhile, plus the stream's own bytes since
-	recvWindow   int32   // what it may still send
-	window       int32   // what it may send while nothing is unread
-	chunk        int32   // the size of the chunk at the end of text
+	// Receive state.
+	text     *buffer // unread HTTP/1.1 text
+	length   int64   // remaining body length; -1 if unknown
+	openedAt int64   // when the window was last opened
+	// receivedMark is session.dataReceived as of the last call to receivedMeanwhile, plus the bytes
+	// received on this stream since then.
+	receivedMark int64
+	recvWindow   int32 // bytes that the peer may still send
+	window       int32 // full window size, available when nothing is unread
+	chunk        int32 // size of the last chunk in text
 	chunked      bool
-	heads        uint8 // of a node
-	hasHead      bool  // the final one
+	heads        uint8 // number of response heads received from a node
+	hasHead      bool  // the final head has been received
 	ended        bool
 
-	// What we send.
+	// Send state.
 	sender     h2.Sender
 	sendWindow int64
-	lastTurn   int64 // session.dataSent after its last wait. All that was sent since counts for the client's pace
-	lastWrite  int32 // its number among session.writes
-	index      int32 // of a client's, in streamMemory.streams
-	urgency    h2.Urgency
+	// lastTurn is session.dataSent as of the stream's last wait. All data sent since then counts
+	// toward the client's download rate.
+	lastTurn  int64
+	lastWrite int32 // value of session.writes at the stream's last write
+	index     int32 // position in streamMemory.streams; client streams only
+	urgency   h2.Urgency
 
-	resetCode uint8 // the h2.Code for a client whose response is not complete at closeStream
+	resetCode uint8 // h2.Code sent to the client if closeStream cuts off the response
 
 	woken    bool // in loop.wokenStreams
-	early    bool // it was opened before the node's settings came
-	accepted bool // the peer has opened its window, so a GOAWAY will not exclude it
+	early    bool // opened before the node's SETTINGS arrived
+	accepted bool // the peer has opened the window, so a GOAWAY will not exclude the stream
 }
 
 // noSocket is the descriptor of a stream.
@@ -55,7 +60,8 @@ const noSocket = -2
 
 func (c *conn) isStream() bool { return c.fd == noSocket }
 
-// socket returns the connection that has the socket: c itself, or its session's. That is nil once the session has ended.
+// socket returns the connection that owns the socket: c itself, or its session's connection. It
+// returns nil if the session has ended.
 func (c *conn) socket() *conn {
 	if c.isStream() {
 		return c.stream.session.conn
@@ -87,10 +93,11 @@ func (l *loop) takeHead(st *stream, h *h2.Head) {
 	st.hasHead, st.length, st.chunked, st.ended, st.openedAt = !h.Interim, h.Length, h.Chunked, st.session.blockEnds, l.mono
 }
 
-// chunkLine has room for the size of any window.
+// chunkLine is a chunk-size line with enough digits for any window.
 const chunkLine = "000000\r\n"
 
-// takeData adds to the last chunk while that is unread. Else frames of one byte would take eleven times their window.
+// takeData appends the payload of a DATA frame to the stream's text. It extends the last chunk
+// while that is unread; otherwise one-byte frames would use eleven times their window in memory.
 func (l *loop) takeData(st *stream, data []byte) {
 	if len(data) == 0 {
 		return
@@ -118,7 +125,7 @@ func (l *loop) takeData(st *stream, data []byte) {
 	text.b = append(append(text.b, data...), "\r\n"...)
 }
 
-// takeEnd ends the body. Without chunks there is no place for trailers.
+// takeEnd ends the body. Trailers are dropped unless the body is chunked.
 func (l *loop) takeEnd(st *stream, trailers []byte) {
 	st.ended = true
 	if l.wake(st); st.chunked {
@@ -127,7 +134,7 @@ func (l *loop) takeEnd(st *stream, trailers []byte) {
 	}
 }
 
-// textOf returns the buffer to append to, with room for n bytes.
+// textOf wakes the stream and returns its text buffer, with room for n more bytes.
 func (l *loop) textOf(st *stream, n int) *buffer {
 	l.wake(st)
 	st.text = l.buffers.reserve(st.text, n)
@@ -141,7 +148,7 @@ func (l *loop) wake(st *stream) {
 	}
 }
 
-// runStreams gives each stream that was woken the event that a socket would get.
+// runStreams delivers a synthetic socket event to each woken stream.
 func (l *loop) runStreams() {
 	if l.buffers.issued >= l.memory.checkFrom {
 		l.checkStreamMemory()
@@ -158,7 +165,8 @@ func (l *loop) runStreams() {
 	l.wokenStreams = l.wokenStreams[:0]
 }
 
-// recvStream is recv. What came before a reset is read first: a node may respond, and then reset what is left of the request.
+// recvStream implements recv for a stream. Data received before a reset is returned first, because
+// a node may respond and then reset the rest of the request.
 func (l *loop) recvStream(c *conn, b []byte) (n int, errno syscall.Errno) {
 	st := c.stream
 	switch {
@@ -170,17 +178,18 @@ func (l *loop) recvStream(c *conn, b []byte) (n int, errno syscall.Errno) {
 		l.openWindow(st)
 	case st.err != nil:
 		errno = syscall.ECONNRESET
-	case !st.ended || !st.sender.Tunnel: // the end of any other body is in its text
+	case !st.ended || !st.sender.Tunnel: // other bodies are delimited within their text
 		errno = syscall.EAGAIN
 	}
 	c.canRead = st.text != nil || st.err != nil || st.ended && st.sender.Tunnel
 	return n, errno
 }
 
-// minRoundTrip is taken for shorter ones: by then a peer on a busy machine has had its turn.
+// minRoundTrip is the lower bound on the round-trip estimate. It allows for the scheduling delay of
+// a peer on a busy machine.
 const minRoundTrip = 5 * time.Millisecond
 
-// openWindow lets the peer send as much more as was read, once that is half a window.
+// openWindow sends a WINDOW_UPDATE for the consumed bytes once they amount to half a window.
 func (l *loop) openWindow(st *stream) {
 	s, free := st.session, st.window-st.recvWindow
 	if st.text != nil {
@@ -189,7 +198,7 @@ func (l *loop) openWindow(st *stream) {
 	if free < st.window/2 || st.ended || st.err != nil || st.length >= 0 && st.length <= int64(st.recvWindow)/2 {
 		return
 	}
-	// If all that came was read within two round trips, it is the window that holds the stream back.
+	// If all received data was read within two round trips, the window is the bottleneck.
 	if st.text == nil && !l.memory.full && l.mono-st.openedAt < 2*max(s.roundTrip, int64(minRoundTrip)) {
 		more := min(st.window, maxStreamWindow-st.window, maxGrown-s.grown)
 		st.window, s.grown, free = st.window+more, s.grown+more, free+more
@@ -199,7 +208,7 @@ func (l *loop) openWindow(st *stream) {
 	out.b = h2.AppendWindowUpdate(out.b, st.sender.Stream, int(free))
 }
 
-// writeStream is write. What the windows do not allow becomes unsent output.
+// writeStream implements write for a stream. Data that exceeds the windows becomes unsent output.
 func (l *loop) writeStream(c *conn, a, b []byte) syscall.Errno {
 	st := c.stream
 	if st.err != nil {
@@ -216,7 +225,7 @@ func (l *loop) writeStream(c *conn, a, b []byte) syscall.Errno {
 	return 0
 }
 
-// flushStream is flush.
+// flushStream implements flush for a stream.
 func (l *loop) flushStream(c *conn) syscall.Errno {
 	st, text := c.stream, c.output.bytes()
 	if st.err != nil {
@@ -226,12 +235,12 @@ func (l *loop) flushStream(c *conn) syscall.Errno {
 	l.wrote(c, len(text)-len(rest))
 	st.lastTurn = st.session.dataSent
 	if s := st.session; len(rest) >= tinyWrite && len(text)-len(rest) < tinyWrite && s.err == nil {
-		s.err = l.wasted(s, tinyWindows) // flushSession acts on it
+		s.err = l.wasted(s, tinyWindows) // flushSession handles the error
 	}
 	return 0
 }
 
-// sendText makes frames of a and then b, and returns what is left of them.
+// sendText encodes a and then b as frames, and returns the unsent remainder of each.
 func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 	s, size := st.session, len(a)+len(b)
 	room := st.room()
@@ -259,8 +268,9 @@ func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 // room returns how many bytes of DATA the stream may send now.
 func (st *stream) room() int { return int(max(0, min(st.sendWindow, int64(st.session.room())))) }
 
-// readSize returns how much may be read at a time for c to take. A stream gets one frame more than it has room for: a session has
-// many, and each would keep a read buffer of unsent output.
+// readSize returns the maximum size of a read whose data will be written to c. For a stream, it is
+// the stream's room plus one frame. Otherwise each of a session's many streams could hold a full
+// read buffer of unsent output.
 func (c *conn) readSize() int {
 	if c.isStream() {
 		return min(readBufSize, c.stream.room()+h2.MaxFrame)
@@ -268,7 +278,7 @@ func (c *conn) readSize() int {
 	return readBufSize
 }
 
-// shutdownStream is shutdownWrite.
+// shutdownStream implements shutdownWrite for a stream.
 func (l *loop) shutdownStream(st *stream) {
 	if st.err == nil && !st.sender.Done() {
 		frames := l.framesOf(st.session, controlRoom)
@@ -282,7 +292,7 @@ func (l *loop) breakStream(st *stream, why error) {
 	l.removeStream(st)
 	st.err = why
 	if c := st.conn; !c.toNode {
-		l.freeText(st)                            // nobody waits for the response
+		l.freeText(st)                            // the client no longer wants a response
 		if c.exchange == nil && c.tunnel == nil { // its request has not been read yet
 			l.recordRefusal(st.session, why)
 		}
@@ -300,7 +310,7 @@ func (l *loop) removeStream(st *stream) {
 	}
 }
 
-// closeStream resets a stream, unless both sides have ended it.
+// closeStream releases a stream. It sends a reset unless both sides have ended the stream.
 func (l *loop) closeStream(c *conn) {
 	st := c.stream
 	if s, id := st.session, st.sender.Stream; st.err == nil {
@@ -310,10 +320,10 @@ func (l *loop) closeStream(c *conn) {
 			l.sendReset(s, id, h2.Cancel)
 		case st.sender.Done(): // the client need not send the rest (RFC 9113, 8.1)
 			l.sendReset(s, id, h2.NoError)
-			s.waste.forgive(1) // its END_STREAM may be on the way
+			s.waste.forgive(1) // the client's END_STREAM may be in transit
 		default:
 			l.sendReset(s, id, h2.Code(st.resetCode))
-			s.waste.forgive(1) // its own reset may be on the way
+			s.waste.forgive(1) // the client's own reset may be in transit
 		}
 		l.removeStream(st)
 	}

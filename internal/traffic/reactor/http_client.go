@@ -10,20 +10,22 @@ import (
 	"roost/internal/traffic/sniff"
 )
 
-// A client's HTTP connection waits for requests, one after the other.
+// An HTTP/1.1 client connection handles requests sequentially:
 //
 //	awaitRequest    wait for the first byte of a request
-//	readHead        read the request's head, and start the exchange (http_exchange.go)
-//	nextRequest     the exchange has ended: wait again, or close
-//	startLinger     close, but only after the client has read the response
-//	discardInput    meanwhile, throw away what it still sends
+//	readHead        read the request head and start the exchange (http_exchange.go)
+//	nextRequest     after the exchange, wait for the next request or close
+//	startLinger     close, but give the client time to read the response
+//	discardInput    discard the client's input while lingering
 
 const (
-	// lingerFor and lingerBytes bound how long, and how much, of an unread request is thrown away. If the connection
-	// were closed at once, the kernel would reset it, and the client could lose our response (RFC 9112, 9.6).
+	// lingerFor and lingerBytes limit for how long, and how much of, an unread request is
+	// discarded. Closing immediately would make the kernel reset the connection, and the client
+	// could lose the response (RFC 9112, 9.6).
 	lingerFor   = 2 * time.Second
 	lingerBytes = 256 << 10
-	// maxSessionLinger is for a client of HTTP/2, which opens its windows while it reads what the kernel still has for it.
+	// maxSessionLinger is the linger limit for an HTTP/2 client, which keeps sending window updates
+	// while it reads the data still queued in the kernel.
 	maxSessionLinger = 30 * time.Second
 )
 
@@ -39,10 +41,11 @@ func (l *loop) awaitRequest(c *conn, settings *roost.ListenerSettings) {
 	l.arm(c, timeout)
 }
 
-// readHead reads a request's head. It is called again until that is complete.
+// readHead reads a request head. It is called repeatedly until the head is complete.
 func (l *loop) readHead(c *conn) {
 	if c.writeBlocked() {
-		return // a client that reads no responses gets no more of them. Continues in flushed
+		// Read no more requests until the client reads its responses. Continues in flushed.
+		return
 	}
 	ex := c.exchange
 	for range readBudget {
@@ -116,7 +119,8 @@ func (l *loop) readHead(c *conn) {
 	l.requeue(c)
 }
 
-// keepHead copies the request's head, which was parsed from b. Routes, keys and nodes see a target in UTF-8 percent-encoded.
+// keepHead copies the request head, which was parsed from b. It percent-encodes raw UTF-8 in the
+// request target, so routes, keys and nodes all see the encoded form.
 func (ex *exchange) keepHead(b []byte) {
 	if !ex.req.RawUTF8 {
 		ex.head = append(ex.head[:0], b[:ex.req.Size]...)
@@ -128,10 +132,12 @@ func (ex *exchange) keepHead(b []byte) {
 	ex.parser.Parse(ex.head, &ex.req) // cannot fail: only the path and query have changed
 }
 
-// blank reports whether b is nothing but the empty line that some clients send after a request (RFC 9112, 2.2).
+// blank reports whether b holds only the empty lines that some clients send after a request (RFC
+// 9112, 2.2).
 func blank(b []byte) bool { return len(bytes.Trim(b, "\r\n")) == 0 }
 
-// nextRequest waits for the next request, or closes the connection. linger: the client may still be sending.
+// nextRequest waits for the next request or closes the connection. linger is true if the client may
+// still be sending.
 func (l *loop) nextRequest(c *conn, keepAlive, linger bool) {
 	switch {
 	case c.isStream():
@@ -146,12 +152,13 @@ func (l *loop) nextRequest(c *conn, keepAlive, linger bool) {
 	default:
 		l.awaitRequest(c, c.settings(l.engine.opts.Snapshot.Load()))
 		if c.canRead || c.input != nil {
-			l.requeue(c) // a thousand pipelined requests are a thousand turns, so that others come in between
+			l.requeue(c) // one pipelined request per turn, so that other connections are not starved
 		}
 	}
 }
 
-// startLinger closes a connection whose client may still be sending: it throws that away for a while.
+// startLinger begins a lingering close: it discards the client's input for a while before closing
+// the connection.
 func (l *loop) startLinger(c *conn) {
 	c.state = lingering
 	l.freeInput(c)
@@ -163,7 +170,7 @@ func (l *loop) startLinger(c *conn) {
 	l.discardInput(c)
 }
 
-// closeWrite tells the other side that no more will come, after the unsent output.
+// closeWrite half-closes the connection once its unsent output has been written.
 func (l *loop) closeWrite(c *conn) {
 	if c.writeClosed {
 		return
@@ -192,13 +199,14 @@ func (l *loop) discardInput(c *conn) {
 		}
 		if c.discarded += int32(n); errno != 0 || n == 0 || c.discarded > lingerBytes {
 			if c.writeBlocked() && errno == 0 {
-				c.closeAfterFlush = true // a client may close its side before it has read the response
+				c.closeAfterFlush = true // a client may half-close before it has read the response
 				return
 			}
 			l.close(c)
 			return
 		}
-		if c.idleSince != 0 && l.mono-c.idleSince.nanos() < int64(maxSessionLinger) { // its session ended in order
+		// The client's HTTP/2 session ended gracefully.
+		if c.idleSince != 0 && l.mono-c.idleSince.nanos() < int64(maxSessionLinger) {
 			l.arm(c, lingerFor)
 		}
 	}
@@ -214,7 +222,8 @@ func (l *loop) refuseConn(c *conn) {
 	}
 	ex := l.newExchange(c)
 	reply := ex.RejectOverLimit(ex.snapshot, &ex.peer, ex.start)
-	if c.listener.tlsConfig() != nil { // no reply: a handshake would cost more than serving the connection
+	// Send no reply, because a handshake would cost more than serving the connection.
+	if c.listener.tlsConfig() != nil {
 		l.keepWriteBuf(ex.AppendReply(l.writeBuf[:0], reply, l.now))
 		ex.Record.Aborted = true
 		l.record(ex)
@@ -226,20 +235,22 @@ func (l *loop) refuseConn(c *conn) {
 	l.rejectRequest(ex, reply)
 }
 
-// refusedConns are connections over the limit that linger after their reply. A new one closes the oldest.
+// refusedConns is a ring of over-limit connections that are lingering after their reply. Adding to
+// a full ring closes the oldest connection.
 type refusedConns struct {
 	conns [maxRefused]token
 	next  int
 }
 
-// maxRefused bounds them, because each holds a descriptor. At 2,000 a second each has 128 ms, which is more than most
-// round trips. A client that still sends after that may lose the reply.
+// maxRefused bounds refusedConns, because each connection holds a descriptor. At 2,000 refusals per
+// second each lingers for 128 ms, which exceeds most round-trip times. A client that is still
+// sending after that may lose the reply.
 const maxRefused = 256
 
 func (r *refusedConns) add(l *loop, c *conn) {
 	switch old := l.slab.find(r.conns[r.next]); {
 	case old == nil || old == c:
-	case old.exchange != nil: // it has not even taken the reply
+	case old.exchange != nil: // the reply has not even been flushed yet
 		l.clientGone(old.exchange)
 	default:
 		l.close(old)

@@ -12,62 +12,66 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// An exchange is one request and its response. These functions run in this order. Each returns to the loop when it must
-// wait.
+// An exchange is one request and its response. It passes through the following functions in order.
+// Each returns to the loop when it would block.
 //
-//	newExchange      the first byte of a request is there; readHead (http_client.go) reads the rest of the head
+//	newExchange      the first byte has arrived; readHead (http_client.go) reads the head
 //	startExchange    the head is complete
-//	useKey           the key is known, perhaps from the body (key_message.go); look it up if need be (key_lookup.go)
+//	useKey           the key is known, possibly from the body (key_message.go);
+//	                 look it up if necessary (key_lookup.go)
 //	attempt          choose a node; called again for each retry
-//	connectNode      take an idle connection, or dial (dial.go)
-//	sendRequest      write the head; upload (http_upload.go) writes the body as it arrives
+//	connectNode      take an idle connection or dial (dial.go)
+//	sendRequest      write the head; upload (http_upload.go) streams the body
 //	readResponse     forward the response (http_response.go)
 //	endAttempt       retry, reply with an error, or finish
-//	endAfterFlush    wait until the client has taken the response
-//	endExchange      log it, and wait for the next request
+//	endAfterFlush    wait until the response has been flushed to the client
+//	endExchange      record the exchange and wait for the next request
 
-// exchange is what a request needs beside its connections. Idle connections have none.
+// exchange holds the per-request state. Idle connections have no exchange.
 type exchange struct {
 	proxy.Exchange
 
-	client   *conn
-	node     *conn           // of the current attempt
-	snapshot *roost.Snapshot // nil once the request is accepted: a pointer into a snapshot keeps all of it in memory
+	client *conn
+	node   *conn // node connection of the current attempt
+	// snapshot is set to nil once the request is accepted, because any pointer into a snapshot
+	// keeps all of it in memory.
+	snapshot *roost.Snapshot
 	peer     proxy.Peer
-	start    int64 // when the request's first byte came, in Unix nanoseconds
+	start    int64 // arrival of the request's first byte, in Unix nanoseconds
 
 	limits clientLimits
 
 	parser h1.Parser
 	req    h1.Head
 	res    h1.Head
-	head   []byte // the request's head. Request and Record point into it until the exchange ends
+	head   []byte // request head; Request and Record point into it until the exchange ends
 
 	keyWait keyWait
-	peek    *proxy.Peek // kept for later requests
-	message *buffer     // without its framing. Request.First points into it
+	peek    *proxy.Peek // reused by later requests
+	message *buffer     // first message without its framing; Request.First points into it
 
 	upload       upload
-	uploadPace   proxy.Pace // how fast the client sends the request's body
-	downloadPace proxy.Pace // how fast it takes the response
+	uploadPace   proxy.Pace // rate at which the client sends the request body
+	downloadPace proxy.Pace // rate at which the client reads the response
 
-	headDeadline   int64 // for the response's head
-	inResponseBody bool  // the response's head was forwarded
-	lastProgress   int64 // when something of the response was last forwarded
-	ending         bool  // the whole response was written; the client's socket has yet to take the rest
-	linger         bool  // the client may still be sending when the response is out
+	headDeadline   int64 // deadline for the response head
+	inResponseBody bool  // the response head has been forwarded
+	lastProgress   int64 // when response data was last forwarded
+	ending         bool  // the response is complete but not yet flushed to the client
+	linger         bool  // the client may still be sending after the response
 
-	queued   bool            // waits in the pool's queue, because no node has room
-	queue    *roost.PoolLive // of that pool; a reload may change ex.Pool
+	queued   bool            // in the pool's queue because all nodes are full
+	queue    *roost.PoolLive // pool whose queue it is in; a reload may change ex.Pool
 	queuedAt int64
 
 	dialing dialing
 	long    longResponse
 	resends uint8 // see resendRefused
-	index   int   // in loop.exchanges
+	index   int   // position in loop.exchanges
 }
 
-// clientLimits are the listener's. They are copied, because an exchange may outlive its snapshot.
+// clientLimits is a copy of the listener's limits. It is copied because an exchange may outlive its
+// snapshot.
 type clientLimits struct {
 	h1.Limits
 	head, body, send time.Duration
@@ -75,15 +79,16 @@ type clientLimits struct {
 }
 
 const (
-	// maxNodeHead and maxNodeFields bound a response's head. They are four times the default for requests: nodes are
-	// less of a threat than clients, and set cookies.
+	// maxNodeHead and maxNodeFields limit a response head. They are four times the defaults for
+	// requests, because nodes are more trusted than clients and set cookies.
 	maxNodeHead   = 64 << 10
 	maxNodeFields = 256
-	// maxFreeExchanges is how many exchanges a loop keeps for reuse: as many as run at a time on a busy loop.
+	// maxFreeExchanges is the maximum number of exchanges that a loop keeps for reuse. It matches
+	// the concurrency of a busy loop.
 	maxFreeExchanges = 1024
 )
 
-// newExchange begins an exchange when the first byte of its request is there.
+// newExchange begins an exchange when the first byte of its request arrives.
 func (l *loop) newExchange(client *conn) *exchange {
 	var ex *exchange
 	if n := len(l.freeExchanges); n > 0 {
@@ -111,11 +116,13 @@ func (l *loop) newExchange(client *conn) *exchange {
 func (l *loop) startExchange(ex *exchange, input []byte) {
 	client := ex.client
 	client.state = exchanging
-	l.arm(client, 0) // ends the timeout for the head
+	l.arm(client, 0) // clear the head timeout
 
 	reply, ok := ex.Accept(ex.snapshot, &ex.peer, &ex.req, unsafeString(ex.head), ex.start, l.now)
 	if ex.Traces() {
-		ex.BeginTrace(rand.Uint64) // IDs must not repeat among balancers, nor tell how nodes are chosen
+		// Do not use l.random: trace IDs must be unique across balancers and must not reveal the
+		// sequence used to choose nodes.
+		ex.BeginTrace(rand.Uint64)
 	}
 	if client.listener.draining() {
 		ex.Close = true
@@ -142,7 +149,7 @@ func (l *loop) useKey(ex *exchange, input []byte) {
 	}
 }
 
-// rejectRequest replies to bytes that are no request, or not a whole one, and closes the connection.
+// rejectRequest replies to an invalid or incomplete request and closes the connection.
 func (l *loop) rejectRequest(ex *exchange, reply proxy.LocalReply) {
 	ex.snapshot = nil
 	ex.client.state = exchanging
@@ -153,7 +160,7 @@ func (l *loop) rejectRequest(ex *exchange, reply proxy.LocalReply) {
 	l.endAfterFlush(ex, true)
 }
 
-// attempt chooses a node and connects to it. input holds bytes of the client that nothing has used yet.
+// attempt chooses a node and connects to it. input holds the client's unconsumed bytes.
 func (l *loop) attempt(ex *exchange, input []byte) {
 	refusal := l.chooseNode(ex)
 	if refusal == roost.NotRefused {
@@ -163,9 +170,9 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 	l.saveInput(ex.client, input)
 	switch {
 	case refusal == roost.RefusedForNow && l.park(ex.ownDial(), ex.Pool):
-		// The key's owner is out of reach. runWaiter tries again.
+		// The key's owner is unreachable. runWaiter will retry.
 	case refusal == roost.RefusedFull && ex.Record.Tries == 0 && l.enqueue(ex):
-		// No node has room. admitNext continues when one has.
+		// All nodes are full. admitNext continues when one has capacity.
 	default:
 		l.sendLocalReply(ex, ex.Refused(refusal))
 	}
@@ -176,7 +183,7 @@ func (l *loop) chooseNode(ex *exchange) roost.Refusal {
 	case ex.Record.Tries > 0:
 		ex.Refresh(l.engine.opts.Snapshot.Load()) // the last attempt may have taken long
 	case ex.Pool.Live.Waiting.Load() > 0:
-		return roost.RefusedFull // those in the queue come first
+		return roost.RefusedFull // queued requests have priority
 	}
 	return ex.Choose(l.random(), l.now)
 }
@@ -186,14 +193,15 @@ func (l *loop) connectNode(ex *exchange, input []byte) {
 	if l.redirectExchange(ex, input) || l.throttleExchange(ex, input) {
 		return
 	}
-	if ex.GRPC() && ex.HTTP2() { // both sides of a call may be silent for ever, as those of a WebSocket
+	if ex.GRPC() && ex.HTTP2() { // either side of a gRPC call may be idle indefinitely, as in a WebSocket
 		ex.Settings().BodyTimeout, ex.limits.body, ex.uploadPace.Rate = 0, 0, 0
-		if ex.client.isStream() { // it may also read slowly; its session still has a timeout for the socket
+		// The client may also read slowly. Its session still has a timeout on the socket.
+		if ex.client.isStream() {
 			ex.limits.send, ex.downloadPace.Rate = 0, 0
 		}
 	}
 	conns := l.idleConnsOf(&ex.Attempt, ex.Settings().TLS)
-	// A connection with a PROXY header belongs to one client.
+	// A connection that starts with a PROXY header is tied to one client.
 	if ex.Settings().SendProxy == 0 && l.reuseNode(ex, conns) {
 		l.sendRequest(ex, input)
 		return
@@ -202,7 +210,7 @@ func (l *loop) connectNode(ex *exchange, input []byte) {
 	l.dial(ex, conns) // continues in dialDone or dialFailed
 }
 
-// sendRequest writes the request's head to the node, and what is there of the body.
+// sendRequest writes the request head and the available part of the body to the node.
 func (l *loop) sendRequest(ex *exchange, input []byte) {
 	client, node, u := ex.client, ex.node, &ex.upload
 	node.state = responding
@@ -211,7 +219,7 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 	ex.inResponseBody = false
 
 	out := l.writeBuf[:0]
-	if node.tls == nil { // else it came before the handshake
+	if node.tls == nil { // with TLS, the PROXY header was sent before the handshake
 		out = ex.AppendProxy(out, l.localAddr(client, ex.Settings()))
 	}
 	out = append(ex.AppendRequest(out), u.replay...)
@@ -221,7 +229,7 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 	if err == nil {
 		errno = l.writeBatched(node, out, body)
 	}
-	l.saveInput(client, input[used:]) // only now, because it may free the buffer that holds body
+	l.saveInput(client, input[used:]) // after the write, because this may free the buffer that holds body
 	if err != nil {
 		l.failAttempt(ex, roost.StageSend, roost.FaultClientFrames, err)
 		return
@@ -233,18 +241,18 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 	ex.Sent = true
 	l.setRequestTimeouts(ex)
 	if node.canRead {
-		l.requeue(node) // it sent something, or closed, while it was being dialled
+		l.requeue(node) // the node sent data or closed during the dial
 	}
 	if !u.complete && client.canRead {
 		l.upload(client, false)
 	}
 }
 
-// setRequestTimeouts gives both sides their time, after something was written to the node.
+// setRequestTimeouts resets the client's and the node's timeouts after a write to the node.
 func (l *loop) setRequestTimeouts(ex *exchange) {
 	client, node, u := ex.client, ex.node, &ex.upload
 	u.lastProgress = l.mono
-	var more time.Duration // for the client to send more of the body
+	var more time.Duration // timeout for the client to send more of the body
 	switch {
 	case node.writeBlocked():
 		ex.uploadPace.Moved(0, l.mono) // the node is slow, not the client
@@ -267,19 +275,19 @@ func (l *loop) setRequestTimeouts(ex *exchange) {
 		ex.uploadPace.Wait(l.mono)
 		more = ex.limits.body
 	}
-	if !client.writeBlocked() { // else it still has to take the response, and its timeout for that goes on
+	if !client.writeBlocked() { // otherwise the client's send timeout keeps running
 		l.arm(client, more)
 	}
 }
 
-// failAttempt ends the attempt and its connection because of a fault. Like all functions that may end an attempt it
-// reports whether the attempt goes on, which here is never.
+// failAttempt ends the attempt with a fault and closes its node connection. Like every function
+// that may end an attempt, it reports whether the attempt continues, so it always returns false.
 func (l *loop) failAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, err error) bool {
 	return l.endAttempt(ex, stage, fault, err, false)
 }
 
-// endAttempt ends the attempt, and continues with a retry, an error for the client, or the end of the exchange. reuse
-// keeps the node's connection.
+// endAttempt ends the attempt, and then retries, sends an error to the client, or finishes the
+// exchange. If reuse is true, the node connection is kept for other requests.
 func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, err error, reuse bool) bool {
 	l.endDial(&ex.dialing)
 	if node := ex.node; node != nil {
@@ -296,7 +304,7 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 		l.untrackResponse(ex, fault, err)
 		ex.node, node.exchange = nil, nil
 		if node.isStream() && (err == errUnacked || fault == roost.FaultTimeout && l.unacked(node, true)) {
-			l.takeNoMore(node.stream.session) // TCP may try again late
+			l.takeNoMore(node.stream.session) // TCP's next retransmission may be a long way off
 		}
 		switch {
 		case node.isStream() && stage == roost.StageDone:
@@ -306,7 +314,9 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 		case reuse && ex.Settings().SendProxy == 0:
 			l.putIdle(node, ex.Settings())
 		case stage == roost.StageHead && (err == errUnacked || fault == roost.FaultTimeout || fault == roost.FaultClientGone && ex.Sent && l.unacked(node, true)):
-			l.abort(node) // close would let the kernel go on sending: an old PUT could arrive after a newer one
+			// After close the kernel would keep retransmitting, so an old PUT could arrive after a
+			// newer one.
+			l.abort(node)
 		default:
 			l.close(node)
 		}
@@ -326,7 +336,9 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 		l.restartRequest(ex)
 		l.attempt(ex, l.input(ex.client))
 		if pool.Waiting.Load() > 0 {
-			l.wakeQueue(pool) // only now: the queue can wait, and this request would fail without the room
+			// Wake the queue only after the retry has chosen a node. Queued requests can wait, but
+			// the retry would fail if they took the capacity.
+			l.wakeQueue(pool)
 		}
 	default:
 		l.endAfterFlush(ex, ex.Close && (ex.Uploading || ex.req.Persistent()))
@@ -334,7 +346,7 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 	return false
 }
 
-// explainReset returns what is behind a connection to a node that seemed to break with err.
+// explainReset returns the underlying cause of a node connection that appeared to break with err.
 func (ex *exchange) explainReset(err error, now int64) (roost.Fault, error) {
 	fault := roost.FaultReset
 	if node := ex.node; node.isStream() && node.stream.err != nil {
@@ -348,21 +360,21 @@ func (ex *exchange) explainReset(err error, now int64) (roost.Fault, error) {
 	return fault, err
 }
 
-// restartRequest makes the request ready to be sent again.
+// restartRequest prepares the request to be sent again.
 func (l *loop) restartRequest(ex *exchange) {
 	ex.inResponseBody = false
-	ex.uploadPace.Moved(0, l.mono) // nobody waits for the client now
+	ex.uploadPace.Moved(0, l.mono) // this delay is not the client's fault
 	if !ex.client.writeBlocked() {
 		l.arm(ex.client, 0)
 	}
 	ex.upload.retry()
 }
 
-// sendLocalReply replies to the request in place of a node. Of the request's body it reads what is there, and does not
-// wait for more.
+// sendLocalReply sends a reply generated by the proxy instead of a node. It consumes the part of
+// the request body that has already arrived, but does not wait for the rest.
 func (l *loop) sendLocalReply(ex *exchange, reply proxy.LocalReply) {
 	client := ex.client
-	linger := ex.Switched && reply.Status != 0 // the client answers a close frame
+	linger := ex.Switched && reply.Status != 0 // the client will respond to the WebSocket close frame
 	if !ex.ReqBody.Body.Done() && client.input != nil {
 		out, used, err := ex.ReqBody.Next(l.writeBuf[:0], client.input.bytes())
 		l.keepWriteBuf(out)
@@ -392,8 +404,9 @@ func (l *loop) writeLocalReply(ex *exchange, reply proxy.LocalReply) {
 	}
 }
 
-// endAfterFlush ends an exchange whose response is written, as soon as the client's socket has taken it. linger: the
-// client may still be sending, this request's body or the next request.
+// endAfterFlush ends an exchange whose response is complete, as soon as the response has been
+// flushed to the client's socket. linger is true if the client may still be sending this request's
+// body or the next request.
 func (l *loop) endAfterFlush(ex *exchange, linger bool) {
 	ex.ending, ex.linger = true, linger
 	if ex.client.writeBlocked() {
@@ -411,8 +424,9 @@ func (l *loop) endExchange(ex *exchange) {
 	l.nextRequest(client, keepAlive, linger)
 }
 
-// failResponse ends a response whose attempt has failed with err. A gRPC client gets the node's own reset, or else UNAVAILABLE if the
-// node is gone: our reset would be INTERNAL, which clients do not retry.
+// failResponse ends a response whose attempt failed with err. A gRPC client gets the node's own
+// reset code, or UNAVAILABLE if the node is gone. A reset from the proxy would appear as INTERNAL,
+// which clients do not retry.
 func (l *loop) failResponse(ex *exchange, err error) {
 	reset, isReset := err.(peerReset)
 	switch client, fault := ex.client, ex.Record.Fault; {
@@ -429,11 +443,11 @@ func (l *loop) failResponse(ex *exchange, err error) {
 	l.abortResponse(ex)
 }
 
-// abortResponse ends a response that can't be completed, in a way that the client notices.
+// abortResponse ends an incomplete response so that the client can detect the truncation.
 func (l *loop) abortResponse(ex *exchange) {
 	client := ex.client
 	ex.Record.Aborted = true
-	reset := ex.Unframed() // only a reset tells this client that something is missing
+	reset := ex.Unframed() // without framing, only a reset signals truncation
 	l.record(ex)
 	l.freeExchange(ex)
 	if reset {
@@ -454,7 +468,7 @@ func (l *loop) record(ex *exchange) {
 	}
 }
 
-// freeExchange keeps the exchange for another request.
+// freeExchange resets ex and keeps it for reuse.
 func (l *loop) freeExchange(ex *exchange) {
 	l.untrackExchange(ex)
 	ex.client.exchange = nil
@@ -470,7 +484,8 @@ func (l *loop) freeExchange(ex *exchange) {
 	}
 }
 
-// shrinkExchanges frees what long responses need no more, such as streams of events and calls of gRPC. They may stay for days.
+// shrinkExchanges releases memory that long-running responses no longer need. Event streams and
+// gRPC calls may stay open for days.
 func (l *loop) shrinkExchanges(begunBefore int64) {
 	for _, ex := range l.exchanges {
 		if u := &ex.upload; ex.Answered && ex.res.Fields != nil && ex.inResponseBody && ex.start < begunBefore {
@@ -481,14 +496,14 @@ func (l *loop) shrinkExchanges(begunBefore int64) {
 	}
 }
 
-// keepWriteBuf keeps out as the loop's write buffer if it had to grow.
+// keepWriteBuf adopts out as the loop's write buffer if appending reallocated it.
 func (l *loop) keepWriteBuf(out []byte) {
 	if cap(out) > cap(l.writeBuf) && cap(out) <= maxKeptBuf {
 		l.writeBuf = out[:0]
 	}
 }
 
-// emptied returns b without its bytes, to be filled again, or nil if it is too large to keep.
+// emptied returns b[:0] for reuse, or nil if b is too large to keep.
 func emptied(b []byte) []byte {
 	if cap(b) > maxKeptBuf {
 		return nil
@@ -496,5 +511,6 @@ func emptied(b []byte) []byte {
 	return b[:0]
 }
 
-// unsafeString returns b as a string without copying it. b must not change while the string is in use.
+// unsafeString returns b as a string without copying it. b must not change while the string is in
+// use.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -7,19 +7,19 @@ import (
 	"roost"
 )
 
-// When every node of a pool is at its limit, requests wait in a queue. Each loop has its own for each pool. They cost
-// nothing while there is room.
+// When every node of a pool is at its limit, requests wait in a queue. Each loop has one queue per
+// pool. Queues cost nothing while the pool has capacity.
 //
-//	enqueue      no node has room (attempt, http_exchange.go)
-//	wakeQueue    an attempt at the pool has ended: let a request go, here or on another loop
-//	admitNext    those first in the queue choose their nodes, as long as there is room
-//	dequeue      it has a node, or its time is over
+//	enqueue      all nodes are full (attempt, http_exchange.go)
+//	wakeQueue    an attempt has ended: admit a request on this or another loop
+//	admitNext    admit requests from the front of the queue while there is capacity
+//	dequeue      the request has a node or has timed out
 
-// queueCheckEvery is how often a queue looks for room by itself: a reload, or a node that is back, makes room without
-// the end of a request.
+// queueCheckEvery is how often a queue polls for capacity. A reload or a recovered node adds
+// capacity without any request ending.
 const queueCheckEvery = 50 * time.Millisecond
 
-// enqueue reports false when the queue is full.
+// enqueue adds ex to its pool's queue. It returns false if the queue is full.
 func (l *loop) enqueue(ex *exchange) bool {
 	pool, settings := ex.Pool.Live, &ex.Pool.Settings
 	if int(pool.Waiting.Add(1)) > settings.QueueLen {
@@ -31,7 +31,7 @@ func (l *loop) enqueue(ex *exchange) bool {
 	l.arm(ex.client, settings.QueueTimeout)
 	l.wakeBy(l.mono + int64(queueCheckEvery))
 	if len(l.queues[pool]) == 1 {
-		l.admitNext(pool) // there may be room by now
+		l.admitNext(pool) // capacity may have become available meanwhile
 	}
 	return true
 }
@@ -51,7 +51,8 @@ func (l *loop) dequeue(ex *exchange) {
 	l.arm(ex.client, 0)
 }
 
-// wakeQueue uses the room that an ended attempt has left. The longer a loop's queue, the more likely it gets it.
+// wakeQueue hands the capacity freed by an ended attempt to a queued request. The longer a loop's
+// queue, the more likely that loop is to get it.
 func (l *loop) wakeQueue(pool *roost.PoolLive) {
 	mine, all := int64(len(l.queues[pool])), pool.Waiting.Load()
 	if mine >= all || mine > 0 && int64(l.random()%uint64(all)) < mine {

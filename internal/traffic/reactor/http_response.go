@@ -10,13 +10,14 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// A node's response is forwarded in this order.
+// A node's response is forwarded in these steps:
 //
-//	readResponse            the node's socket has something to read
-//	readResponseHead        forward a head, or act on it
-//	forwardResponse         forward a piece of the body; spliceResponse (conn_splice.go) forwards long ones without copying
-//	setResponseTimeouts     after each piece
-//	endAttempt              the response is complete, or broke off (http_exchange.go)
+//	readResponse           the node's socket is readable
+//	readResponseHead       forward a head, or act on it
+//	forwardResponse        forward part of the body; spliceResponse (conn_splice.go)
+//	                       forwards large bodies without copying
+//	setResponseTimeouts    called after each part
+//	endAttempt             the response is complete or truncated (http_exchange.go)
 
 var (
 	errNoResponse = errors.New("the node closed the connection without an answer")
@@ -24,7 +25,7 @@ var (
 	errUnexpected = errors.New("the node sent an interim response or an upgrade that was not asked for")
 )
 
-// readResponse reads what the node has sent.
+// readResponse reads and forwards the node's response.
 func (l *loop) readResponse(node *conn) {
 	ex := node.exchange
 	if ex.upload.upgrading {
@@ -62,8 +63,8 @@ func (l *loop) readResponse(node *conn) {
 	l.requeue(node)
 }
 
-// readResponseHead handles the response heads in b: there may be interim ones before the final one. errno is what came
-// after b. It reports whether the attempt goes on.
+// readResponseHead handles the response heads in b: any interim heads, and then the final one.
+// errno is the result of the read that produced b. It reports whether the attempt continues.
 func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) bool {
 	client, node := ex.client, ex.node
 	for {
@@ -87,8 +88,8 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			return true
 		}
 		if ex.res.Status == 101 && ex.req.Upgrade.Len() > 0 && ex.sendingRequest() {
-			// The client may use the new protocol only after its whole request (RFC 9110, 7.8). setRequestTimeouts
-			// requeues the node when that was sent.
+			// The client may use the new protocol only after it has sent the whole request (RFC
+			// 9110, 7.8). setRequestTimeouts requeues the node at that point.
 			ex.upload.upgrading = true
 			l.saveInput(node, b)
 			return false
@@ -99,7 +100,8 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		if ex.res.Status == 503 {
 			l.checkClient(ex)
 		}
-		ex.Replayable = !ex.Uploading && ex.canReplay(false) // while it uploads, more may come than can be replayed
+		// A body that is still uploading may outgrow the replay buffer.
+		ex.Replayable = !ex.Uploading && ex.canReplay(false)
 		switch ex.HandleResponse(&ex.res, view, l.now) {
 		case proxy.Interim:
 			out := ex.AppendInterim(l.writeBuf[:0], &ex.res, view)
@@ -109,7 +111,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			}
 			l.setResponseTimeouts(ex, 0)
 			if !client.writeBlocked() {
-				l.awaitHead(ex) // from the start: there are at most proxy.MaxInterim of them
+				l.awaitHead(ex) // restart the timeout; proxy.MaxInterim limits how often
 			}
 		case proxy.Skip:
 			l.awaitHead(ex)
@@ -137,19 +139,20 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 	}
 }
 
-// discardResponse drops a response that asks for another attempt. It reports whether all of it was there, so that the
-// connection can be used again.
+// discardResponse drops a response that triggers a retry. It reports whether the response was
+// complete, so that the connection can be reused.
 func (l *loop) discardResponse(ex *exchange, b []byte, errno syscall.Errno) bool {
 	out, used, err := ex.ResBody.Next(l.writeBuf[:0], b)
 	l.keepWriteBuf(out)
 	return err == nil && errno == 0 && used == len(b) && l.reusable(ex)
 }
 
-// forwardResponse writes out to the client, and then b, the next bytes of the response's body. end: the node closed the
-// connection after them. It reports whether more is to come.
+// forwardResponse writes out to the client, followed by b, the next bytes of the response body. end
+// is true if the node closed the connection after b. It reports whether more of the response is
+// expected.
 func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 	client, node, body := ex.client, ex.node, &ex.ResBody
-	var plain []byte // the part of b that can be written from where it is
+	var plain []byte // the part of b that can be written without copying
 	if !body.Body.Done() {
 		n := body.RawPrefix(b)
 		plain = b[:n]
@@ -186,7 +189,7 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 		return l.endAttempt(ex, roost.StageDone, roost.NoFault, nil, len(b) == 0 && !end && l.reusable(ex))
 	case body.Stopping && ex.BetweenMessages():
 		return l.stopResponse(ex)
-	case end && body.Body.EOF() == nil: // the end of the connection is the end of this body
+	case end && body.Body.EOF() == nil: // this body is delimited by the connection's close
 		return l.endAttempt(ex, roost.StageDone, roost.NoFault, nil, false)
 	case end:
 		return l.failAttempt(ex, roost.StageBody, roost.FaultReset, h1.ErrTruncated)
@@ -196,8 +199,8 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 	return true
 }
 
-// setResponseTimeouts gives both sides their time, after something of the response was forwarded. more is the node's
-// for what follows.
+// setResponseTimeouts resets the client's and the node's timeouts after response data was
+// forwarded. more is the node's timeout for sending further data.
 func (l *loop) setResponseTimeouts(ex *exchange, more time.Duration) {
 	ex.lastProgress = l.mono
 	ex.Attempt.Live.Hear(l.now)
@@ -210,11 +213,12 @@ func (l *loop) setResponseTimeouts(ex *exchange, more time.Duration) {
 	l.arm(ex.node, more)
 }
 
-// reusable reports whether the node's connection can take another request: all of this one was sent, all of the
-// response was read, and nothing came after it.
+// reusable reports whether the node connection can carry another request: this request was sent
+// completely, the response was read completely, and no data followed it.
 func (l *loop) reusable(ex *exchange) bool {
 	node, u := ex.node, &ex.upload
-	if ex.long.phase == tracked { // queued tokens of this long connection must not name another request
+	// Queued tokens for this long connection must not come to refer to another request.
+	if ex.long.phase == tracked {
 		return false
 	}
 	if node.isStream() || !u.complete || u.stopped || node.writeBlocked() || !ex.res.Persistent() || node.hup {
@@ -226,6 +230,6 @@ func (l *loop) reusable(ex *exchange) bool {
 	if !node.canRead {
 		return true
 	}
-	n, errno := l.recv(node, l.readBuf[:1]) // the last read filled its buffer, which may have been all
+	n, errno := l.recv(node, l.readBuf[:1]) // the last read filled its buffer, so check for more data
 	return n == 0 && errno == syscall.EAGAIN
 }

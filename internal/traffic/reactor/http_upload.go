@@ -9,38 +9,40 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// upload is a request's body on its way to the node. What was sent is kept until it becomes too much, so that another
-// node can be tried. sendRequest sends the first part, and loop.upload what comes later.
+// upload is the state of a request body that is being sent to the node. Sent data is retained up to
+// a limit, so that the request can be retried on another node. sendRequest sends the first part,
+// and loop.upload sends the rest.
 type upload struct {
-	replay     []byte // all that was sent, while replayable
+	replay     []byte // everything sent so far, while replayable
 	replayable bool
-	replayBuf  []byte // the memory for replay, unless lentBuf has it
-	lentBuf    []byte // a read buffer of the loop, if replay is in there (lendReadBuf)
+	replayBuf  []byte // backing array of replay, unless lentBuf is set
+	lentBuf    []byte // the loop's read buffer that backs replay, if any (lendReadBuf)
 
-	complete     bool  // the whole body has come
-	sent         bool  // and the node's socket has taken it
-	stopped      bool  // the node takes no more
+	complete     bool  // the whole body has been received
+	sent         bool  // the whole body has been written to the node's socket
+	stopped      bool  // the node accepts no more data
 	upgrading    bool  // the node responded 101 before it had the whole request
-	lastProgress int64 // when something of the body was last sent
+	lastProgress int64 // when body data was last sent
 }
 
 const (
-	// minZeroCopy is the smallest piece of a body that is written from the buffer it was read to. A copy of a smaller
-	// one costs less than a write from two places.
+	// minZeroCopy is the minimum size of a body piece that is written directly from the read
+	// buffer. Copying a smaller piece is cheaper than a vectored write.
 	minZeroCopy = 4 << 10
-	// maxLentBufs is how many read buffers uploads may keep at a time: 8 MiB. Further bodies are copied.
+	// maxLentBufs is the maximum number of read buffers (8 MiB in total) that uploads may hold at
+	// once. Further bodies are copied.
 	maxLentBufs = 64
 )
 
 // begin starts the upload of a new exchange.
 func (u *upload) begin() { u.replay, u.replayable = u.replayBuf[:0], true }
 
-// retry starts it again for another attempt.
+// retry resets the upload for another attempt.
 func (u *upload) retry() { u.sent, u.stopped, u.upgrading = false, false, false }
 
-// next appends to out what the node gets for input, the next bytes from the client. A large piece is not appended but
-// returned as body, to be written after out. used is how much of input that was. All of it is kept for a replay, if
-// everything before was.
+// next encodes input, the next bytes from the client, for the node and appends the result to out. A
+// large piece is returned as body instead, to be written after out. used is the number of input
+// bytes consumed. The output is retained for replay as long as the upload is replayable.
 func (u *upload) next(l *loop, ex *exchange, out, input []byte) (_, body []byte, used int, err error) {
 	if ex.ReqBody.Body.Done() {
 		u.complete = true
@@ -66,8 +68,9 @@ func (u *upload) next(l *loop, ex *exchange, out, input []byte) (_, body []byte,
 	return out, body, used, err
 }
 
-// replayLimit returns how much of the body is kept. An HTTP/2 node's routine GOAWAY may exclude a stream until the node has accepted it.
-// No more than the first window can have been sent by then, so that much is kept for resendRefused.
+// replayLimit returns how much of the body is retained for replay. A routine GOAWAY from an HTTP/2
+// node may exclude any stream that the node has not yet accepted. At most the initial window can
+// have been sent by then, so that much is retained for resendRefused.
 func (ex *exchange) replayLimit() int {
 	const usualFirstWindow = 64 << 10
 	limit := ex.Pool.Settings.ReplayBody
@@ -77,8 +80,9 @@ func (ex *exchange) replayLimit() int {
 	return limit
 }
 
-// lendReadBuf keeps body for a replay without a copy, if it is in the loop's read buffer: the upload keeps that, and
-// the loop gets another. Copying would cost a tenth of the whole request, for a retry that hardly ever comes.
+// lendReadBuf retains body for replay without copying it, if it lies in the loop's read buffer. The
+// upload takes over that buffer and the loop gets a new one. Copying would add a tenth to the cost
+// of the request, for a retry that is rarely needed.
 func (l *loop) lendReadBuf(u *upload, body []byte) bool {
 	if at := cap(l.readBuf) - cap(body); l.lentReadBufs >= maxLentBufs || at < 0 || &body[0] != &l.readBuf[at] {
 		return false
@@ -94,7 +98,7 @@ func (l *loop) lendReadBuf(u *upload, body []byte) bool {
 	return true
 }
 
-// reset frees what the exchange has kept.
+// reset releases the retained body and clears the upload.
 func (u *upload) reset(l *loop) {
 	u.freeReplay(l)
 	*u = upload{replayBuf: u.replayBuf}
@@ -110,14 +114,16 @@ func (u *upload) freeReplay(l *loop) {
 	u.replay, u.lentBuf, u.replayable = nil, nil, false
 }
 
-// sendingRequest reports whether part of the request has yet to go to the node, and can.
+// sendingRequest reports whether part of the request is still unsent and the node still accepts
+// data.
 func (ex *exchange) sendingRequest() bool {
 	return !ex.upload.stopped && (!ex.upload.complete || ex.node.writeBlocked())
 }
 
 var errBodySlow = errors.New("no more of the request body in time")
 
-// upload forwards what the client has sent of the request's body. gone: its connection broke.
+// upload forwards the request body data that the client has sent. gone is true if the client's
+// connection is broken.
 func (l *loop) upload(client *conn, gone bool) {
 	ex := client.exchange
 	if gone {
@@ -130,7 +136,7 @@ func (l *loop) upload(client *conn, gone bool) {
 	}
 	u := &ex.upload
 	if ex.ending || u.complete || ex.node == nil || ex.node.state != responding {
-		return // this is the next request, or there is no node yet
+		return // the input belongs to the next request, or there is no node yet
 	}
 	for range readBudget {
 		if ex.node.writeBlocked() || u.stopped || u.complete {
@@ -158,7 +164,7 @@ func (l *loop) upload(client *conn, gone bool) {
 		if err == nil && len(out)+len(body) > 0 {
 			writeErrno = l.write(ex.node, out, body)
 		}
-		l.saveInput(client, b[used:]) // only now, because it may free the buffer that holds body
+		l.saveInput(client, b[used:]) // after the write, because this may free the buffer that holds body
 		if err != nil {
 			l.failAttempt(ex, roost.StageSend, roost.FaultClientFrames, err)
 			return
@@ -175,8 +181,9 @@ func (l *loop) upload(client *conn, gone bool) {
 	l.requeue(client)
 }
 
-// uploadTooSlow counts n bytes of the request's body, and ends the exchange if the client is too slow. Once the node
-// responds, the client may pause: the two may be talking to each other.
+// uploadTooSlow accounts for n bytes of the request body. If the client is too slow, it fails the
+// attempt and returns true. Once the node has started to respond, the client may pause, because the
+// exchange may be interactive.
 func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
 	if !ex.uploadPace.Moved(int64(n)+ex.client.receivedMeanwhile(), l.mono) || ex.inResponseBody {
 		return false
@@ -185,7 +192,7 @@ func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
 	return true
 }
 
-// uploadTimeout handles a client that has sent none of its body for the body timeout.
+// uploadTimeout handles a client that has sent no body data within the body timeout.
 func (l *loop) uploadTimeout(ex *exchange) {
 	if others := ex.client.receivedMeanwhile(); others > 0 && !ex.uploadPace.Moved(others, l.mono) {
 		ex.uploadPace.Wait(l.mono)
@@ -195,12 +202,12 @@ func (l *loop) uploadTimeout(ex *exchange) {
 	l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errBodySlow)
 }
 
-// stopUpload handles a node that takes no more of the request. It may have responded before it closed the connection,
-// so its response is read first.
+// stopUpload handles a node that accepts no more of the request. The node may have responded before
+// it closed the connection, so the response is read first.
 func (l *loop) stopUpload(ex *exchange) {
 	node := ex.node
 	ex.upload.stopped = true
-	ex.upload.sent = true // the timeout for the response begins
+	ex.upload.sent = true // start the response timeout
 	l.freeOutput(node)
 	if ex.inResponseBody {
 		l.arm(node, ex.Settings().BodyTimeout)
@@ -211,11 +218,13 @@ func (l *loop) stopUpload(ex *exchange) {
 	l.readResponse(node)
 }
 
-// probeClient finds out whether a client that has sent FIN is gone, so that its node can stop working. If so, a reset follows. The node
-// gets the whole request first: some clients send one and close at once.
+// probeClient checks whether a client that has sent FIN is really gone, so that the node can stop
+// working on its request. If it is, the probe triggers a reset. The node gets the whole request
+// first, because some clients send a request and close immediately.
 func (l *loop) probeClient(c *conn) {
 	ex := c.exchange
-	if c.isStream() || !ex.upload.sent || ex.ending || c.writeBlocked() { // unsent output does the same as a probe
+	// Unsent output already acts as a probe.
+	if c.isStream() || !ex.upload.sent || ex.ending || c.writeBlocked() {
 		return
 	}
 	if probe := ex.AppendProbe(l.writeBuf[:0]); len(probe) > 0 && l.write(c, probe, nil) != 0 {

@@ -12,13 +12,13 @@ import (
 	"roost/internal/traffic/ack"
 )
 
-// epoll is the kernel of a real loop. Its system calls are raw: none but wait waits, so telling Go's scheduler of them
-// would only cost time.
+// epoll implements kernel on Linux. It uses raw system calls: none except wait blocks, so notifying
+// the Go scheduler would only add overhead.
 type epoll struct {
 	socketOptions
 	fd     int32
 	wakeFD int32 // an eventfd that wakes wait
-	ring   *ring // nil: there is none for us
+	ring   *ring // nil if io_uring is unavailable
 }
 
 func openEpoll() (*epoll, error) {
@@ -39,9 +39,10 @@ func openEpoll() (*epoll, error) {
 	return s, nil
 }
 
-// wait keeps the processor of Go's scheduler (the P) if hold is set. To release it costs 1.5 times HAProxy's whole
-// request at moderate load. But then the garbage collector waits for us: its signal interrupts the call, and only the
-// start of the next function stops the goroutine. So wait returns after a signal, and never tries again.
+// wait keeps its Go processor (P) if hold is set. At moderate load, releasing the P costs 1.5 times
+// as much as an entire request in HAProxy. While the P is held, however, the garbage collector must
+// wait for this goroutine: its signal interrupts the system call, and the goroutine stops only at
+// the next function entry. So wait returns after a signal and never retries.
 func (s *epoll) wait(events []event, d time.Duration, hold bool) (int, syscall.Errno) {
 	ms := (d + time.Millisecond - 1) / time.Millisecond
 	var n uintptr
@@ -92,7 +93,7 @@ func (s *epoll) listen(fd int32, t token) syscall.Errno {
 func (s *epoll) unwatch(fd int32) { s.ctl(unix.EPOLL_CTL_DEL, fd, 0, token{}) }
 
 func (s *epoll) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
-	var sa unix.RawSockaddrInet6 // the largest that matters: the peer of a unix socket has no name
+	var sa unix.RawSockaddrInet6 // large enough, since Unix socket peers are unnamed
 	size := uint32(unsafe.Sizeof(sa))
 	n, _, errno := syscall.RawSyscall6(unix.SYS_ACCEPT4, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size)), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0, 0)
 	if errno != 0 {
@@ -142,7 +143,7 @@ func setsockopt(fd, level, name int, value int32) {
 	syscall.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), uintptr(level), uintptr(name), uintptr(unsafe.Pointer(&value)), 4, 0)
 }
 
-// raw writes the address as connect takes it, and returns its length.
+// raw encodes the address as a sockaddr and returns its length.
 func (to *target) raw(sa *unix.RawSockaddrAny) uintptr {
 	port := func(p *uint16) {
 		b := (*[2]byte)(unsafe.Pointer(p))
@@ -265,7 +266,7 @@ func (s *epoll) abort(fd int32) {
 
 func (s *epoll) close(fd int32) { syscall.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
 
-// recvAll does nothing without a ring: it would only copy what can be read in place.
+// recvAll does nothing without a ring, because prefetching would then only add a copy.
 func (s *epoll) recvAll(all []ioOp) {
 	if s.ring != nil {
 		s.ring.do(opRecv, unix.MSG_DONTWAIT, all)

@@ -14,11 +14,12 @@ const (
 
 	tcpKeepIdle, tcpKeepInterval, tcpKeepCount = unix.TCP_KEEPIDLE, unix.TCP_KEEPINTVL, unix.TCP_KEEPCNT
 	tcpUnsentLimit                             = unix.TCP_NOTSENT_LOWAT
-	// tcpUnackedLimit ends a connection when what was sent is not acknowledged for so long. unackedSecond is a second in its unit.
+	// tcpUnackedLimit is the option that closes a connection whose data stays unacknowledged for a
+	// given time. unackedSecond is one second in that option's unit.
 	tcpUnackedLimit, unackedSecond = unix.TCP_USER_TIMEOUT, 1000
 )
 
-// openKernel logs what the system lacks.
+// openKernel opens the epoll implementation, and logs a message if io_uring is unavailable.
 func openKernel(log *slog.Logger) (kernel, error) {
 	k, err := openEpoll()
 	if err == nil && k.ring == nil {

@@ -9,13 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// event has the fields of epoll's.
+// event mirrors the fields of unix.EpollEvent.
 type event struct {
 	Events  uint32
 	Fd, Pad int32
 }
 
-// pollRdHup is not needed on macOS, which says POLLHUP for it. The BSDs tell of that end when it is read.
+// pollRdHup is not needed on macOS, which reports POLLHUP instead. On the BSDs, the peer's
+// half-close is detected by reading.
 const pollRdHup = 0
 
 const ipBindNoPort = 0
@@ -27,7 +28,7 @@ func bind(fd int, local *target) syscall.Errno {
 
 func openKernel(*slog.Logger) (kernel, error) { return openPoll() }
 
-// setsockopt does nothing for an option that the system lacks, whose name is 0.
+// setsockopt sets a socket option. It ignores options that the system lacks, whose name is 0.
 func setsockopt(fd, level, name int, value int32) {
 	if name != 0 {
 		unix.SetsockoptInt(fd, level, name, int(value))

@@ -11,21 +11,24 @@ import (
 	"roost/internal/traffic/ack"
 )
 
-// poll is the kernel of systems without epoll, on poll(2). It has no pipes and no ring, and each wait looks at all sockets.
+// poll implements kernel with poll(2), for systems without epoll. It supports neither splicing nor
+// io_uring, and each wait scans all sockets.
 //
-// A loop expects each event once. So what poll has reported is not asked for again, until a call finds the socket empty, or full.
+// Loops expect edge-triggered events. So once a condition has been reported, it is not polled again
+// until a read finds the socket empty or a write finds it full.
 //
-// It relies on no more than macOS gives (poll_nocancel and poll_callback in XNU's sys_generic.c). There POLLHUP says that a direction
-// which was asked for has ended, and hides POLLOUT; and of a socket for which nothing was asked nothing is said.
+// The implementation relies only on behavior that macOS provides (see poll_nocancel and
+// poll_callback in XNU's sys_generic.c). There, POLLHUP means that a polled direction has closed,
+// and it masks POLLOUT. A socket with no requested events reports nothing.
 type poll struct {
 	socketOptions
 	sockets []polled
-	index   map[int32]int // in sockets, by descriptor
+	index   map[int32]int // maps a descriptor to its position in sockets
 	asked   []unix.PollFd
-	joined  []byte // for send2
+	joined  []byte // scratch buffer for send2
 	wakeFDs [2]int
-	last    int  // socket that was looked at, so that all get their turn when there are more events than a loop takes
-	more    bool // that was so in the last wait
+	last    int  // last socket scanned; the scan resumes here so that no socket starves
+	more    bool // the last wait filled the event slice
 
 	call func([]unix.PollFd, int) (int, error) // unix.Poll
 }
@@ -33,13 +36,14 @@ type poll struct {
 type polled struct {
 	fd      int32
 	token   token
-	events  int16  // that are waited for
-	repeats bool   // they are waited for again at once
-	ready   uint32 // evIn and evOut, not reported yet
-	closed  uint32 // evRdHup and evHup, as far as known
+	events  int16  // events to wait for
+	repeats bool   // level-triggered: events stay armed after they are reported
+	ready   uint32 // evIn and evOut, if not yet reported
+	closed  uint32 // evRdHup and evHup, if detected
 }
 
-// maxPolled is how many sockets a loop can have. With more than OPEN_MAX, each call fails on macOS.
+// maxPolled is the maximum number of sockets per loop. On macOS, poll fails with more than
+// OPEN_MAX.
 const maxPolled = 10240
 
 func openPoll() (*poll, error) {
@@ -59,7 +63,7 @@ func (p *poll) wait(events []event, d time.Duration, _ bool) (n int, _ syscall.E
 	if errno := p.ask(func(s *polled) int16 { return s.events }, d); errno != 0 {
 		return 0, errno
 	}
-	p.ask((*polled).probe, 0) // if it fails, the next wait finds the same
+	p.ask((*polled).probe, 0) // after a failure, the next wait finds the same events
 	for looked := 0; looked < len(p.sockets) && n < len(events); looked++ {
 		p.last = (p.last + 1) % len(p.sockets)
 		if s := &p.sockets[p.last]; s.ready != 0 {
@@ -67,13 +71,14 @@ func (p *poll) wait(events []event, d time.Duration, _ bool) (n int, _ syscall.E
 			n++
 		}
 	}
-	// poll does not say what came first. Broken ones go first, so that nothing is begun for a client that is gone.
+	// poll does not order events. Handle broken sockets first, so that no work is started for a
+	// client that is gone.
 	slices.SortStableFunc(events[:n], func(a, b event) int { return int(b.Events&evHup) - int(a.Events&evHup) })
 	p.more = n == len(events)
 	return n, 0
 }
 
-// ask polls each socket for what question returns, and notes the results.
+// ask polls each socket for the events that question returns, and records the results.
 func (p *poll) ask(question func(*polled) int16, d time.Duration) syscall.Errno {
 	p.asked = p.asked[:0]
 	for i := range p.sockets {
@@ -99,8 +104,9 @@ func (p *poll) ask(question func(*polled) int16, d time.Duration) syscall.Errno 
 	return 0
 }
 
-// probe returns what to ask to find the end of a socket that nobody reads. That cannot be waited for: unread bytes, or room to write,
-// would end each wait at once.
+// probe returns the events to poll for in order to detect the close of a socket that is not being
+// read. They cannot be part of the blocking wait, because unread data or writability would end
+// every wait immediately.
 func (s *polled) probe() int16 {
 	switch {
 	case s.closed == evRdHup:
@@ -111,7 +117,7 @@ func (s *polled) probe() int16 {
 	return 0
 }
 
-// note turns what poll has said into what epoll would.
+// note translates the result of poll into epoll events.
 func (s *polled) note(asked, got int16) {
 	before := s.closed
 	switch {
@@ -175,7 +181,7 @@ func (p *poll) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 		return 0, netip.AddrPort{}, errnoOf(err)
 	}
 	setUp(c)
-	setTCPOptions(c) // not all systems take them from the listener
+	setTCPOptions(c) // not all systems inherit the options from the listener
 	return int32(c), addrPortOf(from), 0
 }
 
@@ -232,7 +238,8 @@ func (p *poll) recv(fd int32, b []byte) (int, syscall.Errno) {
 	return max(n, 0), errnoOf(err)
 }
 
-// send needs no MSG_NOSIGNAL: Go ignores SIGPIPE, except on standard output and error (package os/signal).
+// send needs no MSG_NOSIGNAL: Go ignores SIGPIPE, except on standard output and error (package
+// os/signal).
 func (p *poll) send(fd int32, b []byte) (int, syscall.Errno) {
 	n, err := unix.Write(int(fd), b)
 	if err == nil && n < len(b) || err == unix.EAGAIN {
@@ -263,7 +270,7 @@ func (p *poll) pipe() (pipe, syscall.Errno) { return pipe{}, syscall.ENOSYS }
 func (p *poll) splice(int32, int32, int) (int, syscall.Errno) { return 0, syscall.ENOSYS }
 
 func (p *poll) shutdownWrite(fd int32) {
-	p.sockets[p.index[fd]].events &^= unix.POLLOUT // our own end would come back as POLLHUP
+	p.sockets[p.index[fd]].events &^= unix.POLLOUT // our own half-close would be reported as POLLHUP
 	unix.Shutdown(int(fd), unix.SHUT_WR)
 }
 
@@ -277,7 +284,7 @@ func (p *poll) close(fd int32) {
 	unix.Close(int(fd))
 }
 
-// errnoOf takes an error of package unix, or nil.
+// errnoOf converts an error from package unix, or nil, to an errno.
 func errnoOf(err error) syscall.Errno {
 	errno, _ := err.(syscall.Errno)
 	return errno

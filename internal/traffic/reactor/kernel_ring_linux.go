@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ring is an io_uring (io_uring(7)). It does one thing: many sends or reads by one system call. None of them waits, so
-// all are done when the call returns. Only one thread may use it.
+// ring is an io_uring instance (io_uring(7)), used only to batch sends or reads into one system
+// call. The operations are nonblocking, so all are complete when the call returns. Only one thread
+// may use a ring.
 type ring struct {
 	fd       int
 	queueMem []byte // both queues, shared with the kernel
@@ -18,11 +19,11 @@ type ring struct {
 	sqes     []sqe
 	cqes     []cqe
 
-	sqHead, sqTail *uint32 // of submissions: the kernel moves the head, we the tail
-	cqHead, cqTail *uint32 // of completions: the other way round
+	sqHead, sqTail *uint32 // submission queue: the kernel advances the head, we the tail
+	cqHead, cqTail *uint32 // completion queue: we advance the head, the kernel the tail
 }
 
-// sqe is struct io_uring_sqe, as a send or a read uses it.
+// sqe is struct io_uring_sqe, with the fields used by send and recv.
 type sqe struct {
 	op    uint8
 	_     [3]uint8
@@ -51,14 +52,16 @@ type ringParams struct {
 }
 
 const (
-	opSend         = 26          // IORING_OP_SEND
-	opRecv         = 27          // IORING_OP_RECV
-	offSQEs        = 0x10000000  // IORING_OFF_SQES
-	neededFeatures = 1<<0 | 1<<4 // IORING_FEAT_SINGLE_MMAP, and CUR_PERSONALITY, which is as old as the two operations: Linux 5.6
-	getEvents      = 1 << 0      // IORING_ENTER_GETEVENTS
+	opSend  = 26         // IORING_OP_SEND
+	opRecv  = 27         // IORING_OP_RECV
+	offSQEs = 0x10000000 // IORING_OFF_SQES
+	// IORING_FEAT_SINGLE_MMAP and IORING_FEAT_CUR_PERSONALITY. The latter was added together with
+	// the two operations, in Linux 5.6.
+	neededFeatures = 1<<0 | 1<<4
+	getEvents      = 1 << 0 // IORING_ENTER_GETEVENTS
 )
 
-// openRing returns nil if there is no io_uring for us, as in many containers.
+// openRing returns a new ring, or nil if io_uring is unavailable, as in many containers.
 func openRing() *ring {
 	var p ringParams
 	fd, _, errno := syscall.RawSyscall(unix.SYS_IO_URING_SETUP, maxOutbox, uintptr(unsafe.Pointer(&p)), 0)
@@ -89,7 +92,7 @@ func (r *ring) mmap(p *ringParams) bool {
 	r.sqes = unsafe.Slice((*sqe)(unsafe.Pointer(&r.sqeMem[0])), p.sqEntries)
 	r.cqes = unsafe.Slice((*cqe)(unsafe.Pointer(&r.queueMem[p.cqOff.cqes])), p.cqEntries)
 	for i := range p.sqEntries {
-		*at(p.sqOff.array + 4*i) = i // the queue holds indexes of sqes; ours stay in order
+		*at(p.sqOff.array + 4*i) = i // the array holds indexes into sqes; use the identity mapping
 	}
 	return true
 }
@@ -104,8 +107,9 @@ func (r *ring) close() {
 	unix.Close(r.fd)
 }
 
-// do sends or reads for all ops, at most maxOutbox. EINTR means that the kernel did not come to one. Buffers must be on
-// the heap: a stack may move before the call.
+// do performs op for each of ops, of which there may be at most maxOutbox. EINTR marks an operation
+// that the kernel did not attempt. Buffers must be on the heap, because a stack may move before the
+// system call.
 func (r *ring) do(op uint8, flags uint32, ops []ioOp) {
 	first := *r.sqTail
 	for i := range ops {
@@ -117,7 +121,8 @@ func (r *ring) do(op uint8, flags uint32, ops []ioOp) {
 	atomic.StoreUint32(r.sqTail, first+uint32(len(ops)))
 	r.enter(uint32(len(ops)), uint32(len(ops)))
 	taken := atomic.LoadUint32(r.sqHead) - first
-	atomic.StoreUint32(r.sqTail, first+taken) // without memory the kernel takes fewer: withdraw the others
+	// When short of memory, the kernel consumes fewer entries. Withdraw the rest.
+	atomic.StoreUint32(r.sqTail, first+taken)
 	for done := uint32(0); done < taken; {
 		head, tail := *r.cqHead, atomic.LoadUint32(r.cqTail)
 		if head == tail {
@@ -138,7 +143,7 @@ func (r *ring) do(op uint8, flags uint32, ops []ioOp) {
 	runtime.KeepAlive(ops)
 }
 
-// enter submits so many operations, and waits for so many completions.
+// enter submits the given number of operations and waits for the given number of completions.
 func (r *ring) enter(submit, wait uint32) {
 	syscall.RawSyscall6(unix.SYS_IO_URING_ENTER, uintptr(r.fd), uintptr(submit), uintptr(wait), getEvents, 0, 0)
 }

@@ -9,11 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keepIdle is Go's default for TCP keep-alive, in seconds. With its nine probes it finds a side that is gone after 2.5 minutes. A
-// connection that requests share gets two, and ends after 45 s.
+// keepIdle is Go's default TCP keep-alive interval, in seconds. With the default of nine probes, a
+// dead peer is detected after 2.5 minutes. A connection shared by many requests uses sharedProbes
+// instead, and is closed after 45 s.
 const keepIdle, sharedProbes = 15, 2
 
-// setTCPOptions does nothing to a unix socket.
+// setTCPOptions enables TCP_NODELAY and keep-alive. It has no effect on a Unix socket.
 func setTCPOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	setsockopt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
@@ -21,16 +22,17 @@ func setTCPOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepInterval, keepIdle)
 }
 
-// maxKernelUnsent bounds the bytes that wait in the socket of a client's HTTP/2 session, beside those in flight. The kernel would take
-// megabytes of a download, and each later response would wait behind them.
+// maxKernelUnsent limits the unsent bytes in the socket of a client's HTTP/2 session, not counting
+// bytes in flight. The kernel would otherwise buffer megabytes of a download, and every later
+// response would queue behind them.
 const maxKernelUnsent = 128 << 10
 
-// socketOptions is the part of a kernel that is the same on all systems.
+// socketOptions implements the kernel methods that are the same on all systems.
 type socketOptions struct{}
 
 func (socketOptions) setOptions(fd int32) { setTCPOptions(int(fd)) }
 
-// maxKeepInterval is the usual time between two probes. Nine of them take eleven minutes.
+// maxKeepInterval is the usual interval between keep-alive probes. Nine probes take eleven minutes.
 const maxKeepInterval = 75 * time.Second
 
 func (socketOptions) setKeepAlive(fd int32, idle time.Duration) {
@@ -60,7 +62,7 @@ func setSharedOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, tcpUnackedLimit, (1+sharedProbes)*keepIdle*unackedSecond)
 }
 
-// zone returns the index of the interface that a link-local address names, or 0.
+// zone returns the interface index for the zone of a link-local address, or 0.
 func (to *target) zone() uint32 {
 	name := to.addr.Addr().Zone()
 	if name == "" {
@@ -73,7 +75,8 @@ func (to *target) zone() uint32 {
 	return uint32(index)
 }
 
-// setUp does what only Linux can do while it makes a descriptor. The caller holds syscall.ForkLock.
+// setUp makes fd close-on-exec and nonblocking, which only Linux can do when it creates the
+// descriptor. The caller must hold syscall.ForkLock.
 func setUp(fd int) {
 	unix.CloseOnExec(fd)
 	unix.SetNonblock(fd, true)

@@ -8,10 +8,10 @@ import (
 	"roost/internal/traffic/lookup"
 )
 
-// A key that an HTTP service has to look up is settled before the first attempt. Nothing is read of the client meanwhile, and the wait
-// needs no timer, because every call has a deadline.
+// A key that must be looked up in an HTTP service is resolved before the first attempt. The client
+// is not read meanwhile. The wait needs no timer, because every lookup has its own deadline.
 
-// lookups has the client of all loops, from the first lookup on.
+// lookups holds the lookup client that all loops share. The client is created on first use.
 type lookups struct {
 	once   sync.Once
 	client *lookup.Client
@@ -30,7 +30,7 @@ func (l *loop) cachedGroup(at *roost.Lookup, key []byte) (lookup.Answer, bool) {
 	return l.engine.lookupClient().Cached(at, unsafeString(key))
 }
 
-// askGroup has done called in a later turn, if c is still open then.
+// askGroup starts a lookup and calls done in a later turn, if c is still open then.
 func (l *loop) askGroup(c *conn, at *roost.Lookup, key []byte, done func(*conn, lookup.Answer)) {
 	t := c.token()
 	l.arm(c, 0)
@@ -72,7 +72,8 @@ func (l *loop) lookUpExchange(ex *exchange, input []byte) {
 	l.saveInput(ex.client, input)
 	ex.keyWait = awaitsLookup
 	l.askGroup(ex.client, ex.Lookup, ex.Key.Bytes, func(c *conn, a lookup.Answer) {
-		if ex := c.exchange; ex != nil && ex.keyWait == awaitsLookup { // after one that ended early the connection takes no other
+		// If the exchange ended early, the connection has accepted no further request.
+		if ex := c.exchange; ex != nil && ex.keyWait == awaitsLookup {
 			ex.keyWait = keyKnown
 			ex.Refresh(l.engine.opts.Snapshot.Load())
 			l.exchangeLookedUp(ex, l.input(c), a)

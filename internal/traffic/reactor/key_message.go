@@ -7,21 +7,22 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// A request whose key is in its body, or in the first message of its WebSocket, waits for that before its first attempt. What the
-// client sends stays in its input, and goes to the node as if nobody had looked.
+// If a request's key is in its body or in the first message of its WebSocket, the first attempt
+// waits for that data. The client's bytes stay in its input buffer and are later forwarded to the
+// node unchanged.
 //
 //	awaitMessage    the head is complete
-//	readMessage     more has come
-//	peekMessage     look for the key, and go on with useKey (http_exchange.go)
-//	endKeyWait      there will be none
+//	readMessage     more data has arrived
+//	peekMessage     search for the key, and continue in useKey (http_exchange.go)
+//	endKeyWait      give up without a key
 
-// keyWait is what an exchange waits for before its first attempt.
+// keyWait is the reason, if any, that an exchange is waiting for its key.
 type keyWait uint8
 
 const (
 	keyKnown keyWait = iota
 	awaitsMessage
-	awaitsLookup // key_lookup.go
+	awaitsLookup // see key_lookup.go
 )
 
 func (l *loop) awaitMessage(ex *exchange, input []byte) {
@@ -32,13 +33,14 @@ func (l *loop) awaitMessage(ex *exchange, input []byte) {
 	ex.StartPeek(ex.peek)
 	ex.keyWait = awaitsMessage
 	l.saveInput(client, input)
-	l.arm(client, ex.limits.head) // for a WebSocket, however many pings it sends
+	l.arm(client, ex.limits.head) // a WebSocket cannot extend this timeout with pings
 	if l.peekMessage(ex, false) && client.canRead {
 		l.requeue(client)
 	}
 }
 
-// readMessage reads once in a turn, because each search begins at the first byte.
+// readMessage reads more of the message. It reads only once per turn, because each search restarts
+// at the first byte.
 func (l *loop) readMessage(ex *exchange) {
 	client := ex.client
 	before := len(l.input(client))
@@ -57,7 +59,8 @@ func (l *loop) readMessage(ex *exchange) {
 	}
 }
 
-// peekMessage reports whether more is needed. end: the client has closed its side.
+// peekMessage searches the buffered input for the key and reports whether more data is needed. end
+// is true if the client has half-closed.
 func (l *loop) peekMessage(ex *exchange, end bool) bool {
 	client, input := ex.client, l.input(ex.client)
 	ex.message = l.buffers.reserve(ex.message, len(input)-ex.peek.Used)
@@ -74,7 +77,7 @@ func (l *loop) peekMessage(ex *exchange, end bool) bool {
 	case result == proxy.Ready:
 		ex.keyWait = keyKnown
 		l.arm(client, 0)
-		if !ex.Switched { // the response may take days
+		if !ex.Switched { // free it now, because the response may last for days
 			l.freeMessage(ex)
 		}
 		ex.Refresh(l.engine.opts.Snapshot.Load())

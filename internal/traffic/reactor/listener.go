@@ -16,73 +16,83 @@ import (
 	"roost"
 )
 
-// A listener's sockets are spread over the loops, and so are its connections.
+// A listener's sockets and connections are distributed over the loops.
 //
-//	assignSockets    Serve begins: each socket goes to a loop, which watches it (addSocket)
-//	accept           connections wait at a socket
-//	admit            count the connection, and choose a loop for it
-//	adopt            on that loop: watch the connection, and set it up (listener_setup.go)
-//	drain            no more connections, by Retire, Drain, HandOver or the end of Serve's context
-//	checkListeners   later: close the sockets that drain
+//	assignSockets     called by Serve; assigns each socket to a loop (addSocket)
+//	accept            a socket has pending connections
+//	admit             count the connection and choose a loop for it
+//	adopt             on that loop, watch the connection and set it up (listener_setup.go)
+//	drain             stop accepting, after Retire, Drain, HandOver or the end of
+//	                  Serve's context
+//	checkListeners    later, close the draining sockets
 
-// listener is one that is served, on all loops.
+// listener is the state of one Serve call, shared by all loops.
 type listener struct {
 	engine    *Engine
 	source    net.Listener
 	id        roost.ListenerID
-	tlsConfig func() *tls.Config // returns nil for clear text
+	tlsConfig func() *tls.Config // returns nil for cleartext
 
-	protocol      roost.ListenProtocol // when it was opened
-	proxyProtocol bool                 // likewise: connections begin with a PROXY header
+	protocol      roost.ListenProtocol // as configured when the listener was opened
+	proxyProtocol bool                 // likewise; connections begin with a PROXY header
 
 	*listenerCounts
-	grace atomic.Int64 // not 0: it drains, and an idle connection may still bring a request for so many nanoseconds
+	// grace is nonzero while the listener drains. It is the time, in nanoseconds, in which an idle
+	// connection may still send a request.
+	grace atomic.Int64
 
-	refs          atomic.Int64 // its connections, and one for Serve while sockets are open
+	refs          atomic.Int64 // one per connection, plus one for Serve while sockets are open
 	openSockets   atomic.Int64
 	socketsClosed chan struct{}
-	empty         chan struct{} // closed with the last of refs
+	empty         chan struct{} // closed when refs drops to zero
 }
 
-// listenerCounts belong to a listener ID, and so are shared with earlier listeners of that ID.
+// listenerCounts holds the counters of a listener ID. They are shared with earlier listeners that
+// had the same ID.
 type listenerCounts struct {
 	connCount          atomic.Int64 // open connections
 	streamLimitReached atomic.Uint64
 	refused            atomic.Uint64
-	refusedAt          atomic.Int64 // Unix nanoseconds
+	refusedAt          atomic.Int64 // time of the last refusal, in Unix nanoseconds
 
 	nearLimit, atLimit warning
 }
 
 // listenSocket is a listening socket of a loop.
 type listenSocket struct {
-	listener    *listener
-	fd          int32
-	index       int           // in loop.sockets
-	acceptUntil int64         // not 0: it drains, and accepts what the kernel has queued until then
-	pausedUntil int64         // not 0: it doesn't accept until then, for want of descriptors or memory
-	pause       time.Duration // the last one; each is longer
-	inherits    bool          // its queue was seen empty, so all connections in it have the options that assignSockets set
+	listener *listener
+	fd       int32
+	index    int // position in loop.sockets
+	// acceptUntil is nonzero while the socket drains. Queued connections are accepted until then.
+	acceptUntil int64
+	// pausedUntil is nonzero while accepting is paused for lack of descriptors or memory.
+	pausedUntil int64
+	pause       time.Duration // length of the last pause; grows with each failure
+	// inherits is set once the accept queue has been seen empty. From then on, all connections
+	// inherit the socket options that assignSockets set.
+	inherits bool
 }
 
 const (
-	// acceptGrace is how long a socket still accepts when it drains. Clients whose connection the kernel has queued
-	// believe that they are connected, and would see a reset.
+	// acceptGrace is how long a draining socket keeps accepting. Clients in the kernel's accept
+	// queue have already completed the handshake and would otherwise see a reset.
 	acceptGrace = 20 * time.Millisecond
-	// maxAcceptGrace is how long it does so while more and more come.
+	// maxAcceptGrace is the maximum extension of acceptGrace while connections keep arriving.
 	maxAcceptGrace = time.Second
-	// idleGrace is how long an idle connection may still bring a request when it drains: one that is on its way would
-	// fail.
+	// idleGrace is how long an idle connection stays open during a drain, so that a request that is
+	// already in transit does not fail.
 	idleGrace = 500 * time.Millisecond
-	// handOverGrace is the same in a hand-over, which has time.
+	// handOverGrace replaces idleGrace during a handover, which is less urgent.
 	handOverGrace = 2 * time.Second
-	// acceptBatch is how many connections one event accepts. If there are more, the next event comes at once.
+	// acceptBatch is the maximum number of connections accepted per event. If more are pending,
+	// another event follows immediately.
 	acceptBatch = 64
 
 	minAcceptPause, maxAcceptPause = 5 * time.Millisecond, time.Second
 
-	// maxImbalance is how many connections a loop may have more than another, beside an eighth of its own: it costs
-	// something to give one away.
+	// maxImbalance is how many more connections than another loop a loop may have, in addition to
+	// an eighth of its own count. The slack exists because handing a connection to another loop has
+	// a cost.
 	maxImbalance = 4
 )
 
@@ -106,7 +116,7 @@ func (ln *listener) assignSockets() error {
 			}
 			return fmt.Errorf("serve %s: %w", socket.Addr(), err)
 		}
-		setTCPOptions(int(fd)) // accepted connections inherit them, which saves calls for each
+		setTCPOptions(int(fd)) // accepted connections inherit the options, which saves system calls
 		l := ln.engine.loops[i%len(ln.engine.loops)]
 		if !l.post(func(l *loop) { l.addSocket(ln, fd) }) {
 			unix.Close(int(fd))
@@ -124,7 +134,8 @@ func hasSockets(source net.Listener) bool {
 	return false
 }
 
-// acceptEach is for a listener that loops cannot watch. It gives them its connections, until it is closed.
+// acceptEach serves a listener that the loops cannot poll. It accepts connections and passes them
+// to the loops until the listener is closed.
 func (ln *listener) acceptEach() {
 	defer ln.socketClosed()
 	for pause := time.Duration(0); ; {
@@ -133,7 +144,7 @@ func (ln *listener) acceptEach() {
 			pause = 0
 		case errors.Is(err, net.ErrClosed) || ln.draining():
 			return
-		default: // mostly no descriptors or memory
+		default: // usually out of descriptors or memory
 			pause = ln.nextPause(pause, err)
 			time.Sleep(pause)
 		}
@@ -153,7 +164,7 @@ func (ln *listener) acceptOne() error {
 	if c.Close(); err != nil {
 		return err
 	}
-	ln.refs.Add(1) // until a loop has counted it
+	ln.refs.Add(1) // held until a loop has counted the connection
 	if !ln.engine.loops[0].post(func(l *loop) { l.admit(ln, fd, from); ln.release() }) {
 		unix.Close(int(fd))
 		ln.release()
@@ -161,7 +172,8 @@ func (ln *listener) acceptOne() error {
 	return nil
 }
 
-// nextPause returns how long not to accept after an error. It logs the first of a row, for which last is 0.
+// nextPause returns the backoff after an accept error. It logs the first error of a series, for
+// which last is 0.
 func (ln *listener) nextPause(last time.Duration, err error) time.Duration {
 	if last == 0 {
 		ln.engine.opts.Log.Warn("cannot accept connections for the moment", "listener", ln.source.Addr().String(), "error", err)
@@ -169,7 +181,8 @@ func (ln *listener) nextPause(last time.Duration, err error) time.Duration {
 	return min(max(2*last, minAcceptPause), maxAcceptPause)
 }
 
-// dupSocket returns another descriptor for the socket of a listener or a connection. It stays open when that is closed.
+// dupSocket duplicates the descriptor of a listener or connection. The duplicate stays open when
+// the original is closed.
 func dupSocket(socket any) (int32, error) {
 	sc, ok := socket.(syscall.Conn)
 	if !ok {
@@ -187,7 +200,7 @@ func dupSocket(socket any) (int32, error) {
 	return int32(fd), dupErr
 }
 
-// addSocket accepts from fd on this loop.
+// addSocket starts accepting from fd on this loop.
 func (l *loop) addSocket(ln *listener, fd int32) {
 	s := &listenSocket{listener: ln, fd: fd, index: len(l.sockets)}
 	for i, old := range l.sockets {
@@ -204,13 +217,13 @@ func (l *loop) addSocket(ln *listener, fd int32) {
 		l.closeSocket(s)
 		return
 	}
-	if ln.draining() { // since before this loop knew of the socket
+	if ln.draining() { // the drain began before this loop got the socket
 		s.acceptUntil = l.mono + int64(acceptGrace)
 		l.wakeBy(s.acceptUntil)
 	}
 }
 
-// accept accepts connections from the socket at an index. It reports whether there may be more.
+// accept accepts connections from the socket at index i. It reports whether more may be pending.
 func (l *loop) accept(i int) bool {
 	if i >= len(l.sockets) || l.sockets[i] == nil {
 		return false
@@ -230,9 +243,10 @@ func (l *loop) accept(i int) bool {
 			s.inherits = true
 			return false
 		default:
-			// No descriptors or memory. epoll would report the waiting connections again and again.
+			// Out of descriptors or memory. Pause, because epoll would keep reporting the pending
+			// connections.
 			s.pause = s.listener.nextPause(s.pause, errno)
-			if s.pausedUntil == 0 { // else it drains, and was paused already
+			if s.pausedUntil == 0 { // otherwise the socket is draining and already unwatched
 				l.kernel.unwatch(s.fd)
 			}
 			s.pausedUntil = l.mono + int64(s.pause)
@@ -243,7 +257,7 @@ func (l *loop) accept(i int) bool {
 	return true
 }
 
-// admit counts a new connection, and gives it to the loop that should have it.
+// admit counts a new connection and assigns it to a loop.
 func (l *loop) admit(ln *listener, fd int32, from netip.AddrPort) {
 	l.stats.accepted.Add(1)
 	fds := &l.engine.descriptors
@@ -292,7 +306,8 @@ func (l *loop) leastLoaded() *loop {
 	return l
 }
 
-// adopt makes a socket one of the loop's connections. One over the listener's limit is told so and closed.
+// adopt registers a socket as one of the loop's connections. A connection over the listener's limit
+// is refused and closed.
 func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool) {
 	c := l.slab.take()
 	defer l.recoverPanic(c)
@@ -312,8 +327,8 @@ func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool
 	l.setupConn(c)
 }
 
-// settings returns the listener's. If s has no such listener any more, what its connections still send is read and
-// refused within these limits.
+// settings returns the listener's settings in s. If the listener is no longer in s, it returns
+// fallback limits, within which the remaining requests are read and refused.
 func (ln *listener) settings(s *roost.Snapshot) *roost.ListenerSettings {
 	if v := s.Listener(ln.id); v.Name != "" {
 		return &v.Settings
@@ -322,8 +337,8 @@ func (ln *listener) settings(s *roost.Snapshot) *roost.ListenerSettings {
 		BodyTimeout: lingerFor, SendTimeout: lingerFor}
 }
 
-// drain ends the listener: it accepts no more, and idle connections close after grace. atOnce: not even what the kernel
-// has queued is accepted.
+// drain stops the listener from accepting and closes its idle connections after grace. If atOnce is
+// true, even connections in the kernel's accept queue are not accepted.
 func (ln *listener) drain(grace time.Duration, atOnce bool) {
 	if !ln.grace.CompareAndSwap(0, max(int64(grace), 1)) {
 		return
@@ -336,7 +351,8 @@ func (ln *listener) drain(grace time.Duration, atOnce bool) {
 	}
 }
 
-// draining reports whether the listener accepts no more. Its connections close after their current request.
+// draining reports whether the listener is shutting down. Its connections then close after their
+// current request.
 func (ln *listener) draining() bool { return ln.grace.Load() != 0 }
 
 func (l *loop) drainListener(ln *listener, atOnce bool) {
@@ -359,7 +375,8 @@ func (l *loop) drainListener(ln *listener, atOnce bool) {
 	})
 }
 
-// checkListeners closes sockets that have drained, and accepts again after a pause.
+// checkListeners closes sockets that have finished draining, and resumes accepting on paused
+// sockets.
 func (l *loop) checkListeners() {
 	for i, s := range l.sockets {
 		switch {
@@ -386,7 +403,8 @@ func (l *loop) checkListeners() {
 
 func (l *loop) closeSocket(s *listenSocket) {
 	if s.pausedUntil == 0 {
-		l.kernel.unwatch(s.fd) // close alone would leave it watched when another listener, or process, has the same socket
+		// close alone would leave the socket registered if another listener or process shares it.
+		l.kernel.unwatch(s.fd)
 	}
 	l.kernel.close(s.fd)
 	l.sockets[s.index] = nil
@@ -400,7 +418,7 @@ func (ln *listener) socketClosed() {
 	}
 }
 
-// connClosed counts a connection out. counted: it was in connCount.
+// connClosed accounts for a closed connection. counted is true if it was included in connCount.
 func (ln *listener) connClosed(counted bool) {
 	if counted {
 		ln.connCount.Add(-1)
@@ -414,7 +432,7 @@ func (ln *listener) release() {
 	}
 }
 
-// cut closes the listener's connections at once, and returns how many there were.
+// cut aborts the listener's connections and returns their number.
 func (ln *listener) cut() int {
 	var wg sync.WaitGroup
 	var n atomic.Int64

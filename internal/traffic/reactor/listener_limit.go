@@ -7,16 +7,19 @@ import (
 )
 
 const (
-	// minDefaultLimit holds even with few descriptors, because idle clients need only one each. descriptorBudget guards the rest.
+	// minDefaultLimit is the lower bound of the default connection limit. It applies even if
+	// descriptors are few, because an idle client needs only one. descriptorBudget guards against
+	// exhaustion.
 	minDefaultLimit = 10_000
-	// connectionMemory is an allowance for one client and its node, with the kernel's part.
+	// connectionMemory is the estimated memory for one client and its node connection, including
+	// kernel memory.
 	connectionMemory = 16 << 10
-	// nearLimitPercent is the share of a limit from which on the log warns, every nearLimitEvery.
+	// From nearLimitPercent of the limit on, a warning is logged once per nearLimitEvery.
 	nearLimitPercent = 80
 	nearLimitEvery   = 10 * time.Minute
 )
 
-// connectionLimit returns the limit of a listener.
+// connectionLimit returns the maximum number of connections for a listener.
 func (e *Engine) connectionLimit(s *roost.ListenerSettings) int64 {
 	if s.MaxConns > 0 {
 		return int64(s.MaxConns)
@@ -28,7 +31,8 @@ func (e *Engine) connectionLimit(s *roost.ListenerSettings) int64 {
 	return max(limit, minDefaultLimit)
 }
 
-// withinLimit reports whether a listener may have n connections, and warns if they are many.
+// withinLimit reports whether a listener may have n connections. It logs a warning if n is near or
+// over the limit.
 func (l *loop) withinLimit(ln *listener, s *roost.ListenerSettings, n int64) bool {
 	limit := l.engine.connectionLimit(s)
 	warn := func(message string) {
@@ -53,7 +57,7 @@ func (e *Engine) DescribeListener(id roost.ListenerID, s *roost.ListenerSettings
 	e.mu.Lock()
 	counts := e.counts[id]
 	e.mu.Unlock()
-	if counts == nil { // a program listens there
+	if counts == nil { // a local service accepts on this listener itself
 		return
 	}
 	status.Connections, status.ConnectionLimit = counts.connCount.Load(), e.connectionLimit(s)

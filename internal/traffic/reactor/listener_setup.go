@@ -8,14 +8,14 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// A new connection is set up in steps, each only if its listener asks for it.
+// A new connection is set up in steps, each of which depends on the listener's settings:
 //
-//	setupConn         choose the next step; called again after each
-//	awaitFirstBytes   a PROXY header, or what the route of a TCP connection looks at, has not come yet
-//	readFirstBytes    more of it has come
-//	startTLS          the handshake (tls_handshake.go)
-//	routeTCP          of a listener for TCP: find the node (tunnel_tcp.go)
-//	awaitRequest      of one for HTTP: wait for the first request (http_client.go)
+//	setupConn          choose the next step; called again after each step
+//	awaitFirstBytes    wait for a PROXY header, or for the bytes that a TCP route inspects
+//	readFirstBytes     more of those bytes have arrived
+//	startTLS           perform the handshake (tls_handshake.go)
+//	routeTCP           on a TCP listener, find the node (tunnel_tcp.go)
+//	awaitRequest       on an HTTP listener, wait for the first request (http_client.go)
 
 func (l *loop) setupConn(c *conn) {
 	snapshot := l.engine.opts.Snapshot.Load()
@@ -47,11 +47,13 @@ func (l *loop) setupConn(c *conn) {
 		l.serveSession(c, l.input(c))
 	default:
 		l.awaitRequest(c, settings)
-		l.requeue(c) // most clients have sent something by now; waiting for the event would cost another turn
+		// Most clients have sent data by now, and waiting for the event would cost another turn.
+		l.requeue(c)
 	}
 }
 
-// awaitFirstBytes waits for more of what the connection begins with. That has the time of a request's head.
+// awaitFirstBytes waits for more of the connection's initial bytes. The timeout is the same as for
+// a request head.
 func (l *loop) awaitFirstBytes(c *conn, settings *roost.ListenerSettings) {
 	if c.state != peeking {
 		c.state = peeking
@@ -74,7 +76,7 @@ func (l *loop) readFirstBytes(c *conn) {
 		case errno == syscall.EAGAIN:
 			return
 		case errno != 0 && errno != errEnd, errno == errEnd && len(b) == 0:
-			l.close(c) // without a request
+			l.close(c) // the client sent no request
 			return
 		}
 		c.eof = errno == errEnd
@@ -90,7 +92,7 @@ func (l *loop) readFirstBytes(c *conn) {
 func (l *loop) firstBytesTimeout(c *conn) {
 	snapshot := l.engine.opts.Snapshot.Load()
 	if c.input == nil && c.listener.draining() {
-		l.close(c) // without a request
+		l.close(c) // the client sent no request
 		return
 	}
 	tcp := l.newTCPSession(c)
@@ -100,13 +102,13 @@ func (l *loop) firstBytesTimeout(c *conn) {
 // acceptedAt returns when the connection was accepted, in Unix nanoseconds.
 func (c *conn) acceptedAt(l *loop) int64 { return l.now - (l.mono - c.created) }
 
-// peer returns what is known of the client.
+// peer returns the description of the client.
 func (c *conn) peer() (p proxy.Peer) {
 	c.fillPeer(&p)
 	return p
 }
 
-// fillPeer is peer without a copy, for each request.
+// fillPeer is like peer, but writes to p to avoid a copy on every request.
 func (c *conn) fillPeer(p *proxy.Peer) {
 	if c.isStream() {
 		c.socket().fillPeer(p)

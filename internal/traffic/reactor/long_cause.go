@@ -2,26 +2,28 @@ package reactor
 
 import "roost"
 
-// This file derives how the access log explains the end of a long connection.
+// This file determines how the end of a long connection is explained in the access log.
 
 // closerOf returns the side that has closed or broken c.
 func closerOf(c *conn) roost.Closer {
 	switch {
 	case c.toNode:
 		return roost.ClosedByNode
-	case c.isStream() && (c.stream.err == errCut || refusalOf(c.stream.err).Status != 0): // we reset the HTTP/2 stream
+	// The proxy reset the HTTP/2 stream.
+	case c.isStream() && (c.stream.err == errCut || refusalOf(c.stream.err).Status != 0):
 		return roost.ClosedByRoost
 	}
 	return roost.ClosedByClient
 }
 
-// moveCause returns why a long connection has to leave the node with the counters live. key is empty if it has none.
+// moveCause returns the reason that a long connection must leave the node identified by live. key
+// is empty if the connection has no key.
 func moveCause(pool *roost.PoolView, live *roost.Live, key string, rekeyed bool) roost.MoveCause {
 	at := refOf(pool, live)
 	if at == roost.NoNode {
 		return roost.MovedByRemoval
 	}
-	// After an upgrade the older process has only the table, without duties and verdicts.
+	// After a binary upgrade, the old process gets only the table, without admin states or health.
 	node, listed := &pool.Nodes[at], &pool.Table.Roster[at]
 	switch {
 	case node.Cut:
@@ -41,7 +43,7 @@ func moveCause(pool *roost.PoolView, live *roost.Live, key string, rekeyed bool)
 	return roost.MovedByRebalance
 }
 
-// refOf returns the node of a pool that has the counters live, or NoNode.
+// refOf returns the pool's node whose counters are live, or NoNode.
 func refOf(pool *roost.PoolView, live *roost.Live) roost.NodeRef {
 	for i := range pool.Nodes {
 		if pool.Nodes[i].Live == live {

@@ -6,16 +6,17 @@ import (
 	"roost"
 )
 
-// A long connection is a tunnel (tunnel.go) or a streamed response (long_response.go). It is represented by its connection to the node.
-// Every one begins in trackLong and ends in untrackLong.
+// A long connection is a tunnel (tunnel.go) or a streamed response (long_response.go). It is
+// represented by its node connection, and is registered by trackLong and removed by untrackLong.
 
-// longList has a loop's long connections to one node. Keys stand side by side, so that the search for strays need not look at the
-// connections.
+// longList holds a loop's long connections to one node. The key hashes are stored contiguously, so
+// that the stray search need not touch the connections.
 type longList struct {
 	pool  roost.PoolID
-	conns []int32         // the indexes of their connections to the node
-	keys  []roost.KeyHash // of the same; 0: not hashed yet. Empty until the search needs them
-	hash  roost.Hash      // that made the keys
+	conns []int32 // slab indexes of the node connections
+	// keys is parallel to conns; 0 means not hashed yet. It is empty until the search needs it.
+	keys []roost.KeyHash
+	hash roost.Hash // hash function used for keys
 }
 
 // trackLong adds a long connection to the list of its node.
@@ -33,7 +34,8 @@ func (l *loop) trackLong(node *conn, pool roost.PoolID) {
 	}
 }
 
-// untrackLong removes a long connection from its list. It does nothing for one that ended before it was tracked.
+// untrackLong removes a long connection from its list. It does nothing for one that ended before it
+// was tracked.
 func (l *loop) untrackLong(node *conn) {
 	list, at := l.longConns[node.live()], int(node.listIndex)
 	if list == nil || at >= len(list.conns) || list.conns[at] != node.index {
@@ -54,14 +56,15 @@ func (l *loop) untrackLong(node *conn) {
 	}
 }
 
-// noteUse reports the key of a long connection that ends, which may have been too short for a census. One that its node closed without
-// a byte does not count: the node was full, and has no state of the group.
+// noteUse reports the key of a closing long connection, which may have been too short-lived to
+// appear in a census. A connection that the node closed without sending a byte is ignored: the node
+// was full and holds no state for the key.
 func (l *loop) noteUse(node *conn, id roost.PoolID) {
 	if t := node.tunnel; node.key() == "" || t != nil && t.bytesOut == 0 && t.closer() == roost.ClosedByNode {
 		return
 	}
 	pools, i := l.engine.opts.Snapshot.Load().Pools, int(node.route().Pool)
-	if i >= len(pools) || pools[i].ID != id { // a fallback, or the route is from before a reload
+	if i >= len(pools) || pools[i].ID != id { // a fallback pool, or the route predates a reload
 		i = slices.IndexFunc(pools, func(p roost.PoolView) bool { return p.ID == id })
 	}
 	if i >= 0 && pools[i].Settings.Moves.Rate > 0 {
@@ -69,7 +72,7 @@ func (l *loop) noteUse(node *conn, id roost.PoolID) {
 	}
 }
 
-// findLong returns the long connection that t names, or nil if it has ended.
+// findLong returns the long connection that t refers to, or nil if it has ended.
 func (s *slab) findLong(t token) *conn {
 	c := s.find(t)
 	if c == nil || c.tunnel == nil && c.exchange == nil { // an HTTP/2 stream may linger
@@ -93,7 +96,8 @@ func (c *conn) route() *roost.Route {
 	return c.exchange.Record.Route
 }
 
-// key returns the key of a long connection, or "" if it has none. The string is valid until the connection ends.
+// key returns the key of a long connection, or "" if it has none. The string is valid until the
+// connection ends.
 func (c *conn) key() string {
 	if c.tunnel != nil {
 		return c.tunnel.Key()
@@ -101,7 +105,7 @@ func (c *conn) key() string {
 	return unsafeString(c.exchange.Record.Key)
 }
 
-// leaving reports whether the client of a long connection was sent away, or is about to be.
+// leaving reports whether a long connection is already being moved or shut down.
 func (c *conn) leaving() bool {
 	if c.tunnel != nil {
 		return c.tunnel.leaving()

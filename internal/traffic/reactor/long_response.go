@@ -8,20 +8,21 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// In a pool with moves, an event stream or a streaming gRPC call is a long connection (long_conn.go), and moves with its group.
+// In a pool with moves enabled, an event stream or streaming gRPC call is a long connection
+// (long_conn.go) and moves together with the other connections of its key.
 //
-//	followResponse   the response's head has come; an event stream is tracked at once
-//	checkResponses   periodically: track gRPC calls that stay open, and end overdue moves
-//	moveResponse     it has to leave its node: forwardResponse stops at the next message boundary
-//	stopResponse     end the response so that the client reconnects
-//	untrackResponse  its connection to the node ends, for whatever reason
+//	followResponse     the response head has arrived; track an event stream immediately
+//	checkResponses     periodically track gRPC calls that stay open, and end overdue moves
+//	moveResponse       start a move: forwardResponse stops at the next message boundary
+//	stopResponse       end the response so that the client reconnects
+//	untrackResponse    the node connection is closing, for any reason
 
 // longResponse is an exchange's state as a long connection.
 type longResponse struct {
 	phase       responsePhase
-	hasDeadline bool   // of a gRPC call
-	rekeyed     bool   // a new key has made it a stray
-	since       coarse // when the head came, or the move began
+	hasDeadline bool   // the gRPC call has a deadline
+	rekeyed     bool   // a change of key made the response a stray
+	since       coarse // when the head arrived, or when the move began
 }
 
 type responsePhase uint8
@@ -40,7 +41,8 @@ const (
 	boundaryWait = 5 * time.Second
 )
 
-// followResponse is called before the head of a response is forwarded. head is its text.
+// followResponse starts tracking a streaming response. It is called before the response head is
+// forwarded, with the head's text.
 func (l *loop) followResponse(ex *exchange, head string) {
 	if ex.Settings().Moves.Rate == 0 {
 		return
@@ -81,8 +83,9 @@ func (l *loop) checkResponse(ex *exchange) {
 	}
 }
 
-// isStreamingCall tells a gRPC stream from a unary call, which looks the same on the wire until it has ended. A unary response is one
-// message that trailers follow at once, however long the node or the client takes for it.
+// isStreamingCall reports whether a gRPC call is streaming rather than unary. The two look the same
+// on the wire until the call ends. A unary response is one message followed immediately by
+// trailers, however long that message takes to transfer.
 func (ex *exchange) isStreamingCall(now int64) bool {
 	messages := ex.ResBody.Stream.Messages
 	switch {
@@ -97,7 +100,8 @@ func (ex *exchange) isStreamingCall(now int64) bool {
 	return quiet && ex.BetweenMessages() && !ex.client.writeBlocked() && !ex.node.writeBlocked() && !ex.node.canRead
 }
 
-// moveResponse ends a tracked response at its next message boundary, or at once if urgent. to and cause are for the access log.
+// moveResponse ends a tracked response at its next message boundary, or immediately if urgent is
+// true. to and cause are recorded in the access log.
 func (l *loop) moveResponse(ex *exchange, to roost.NodeID, cause roost.MoveCause, urgent bool) {
 	ex.Record.Moved, ex.Record.MovedTo, ex.Record.MoveCause = true, to, cause
 	ex.ResBody.Stopping, ex.long.since = true, coarsely(l.mono)
@@ -108,7 +112,8 @@ func (l *loop) moveResponse(ex *exchange, to roost.NodeID, cause roost.MoveCause
 	}
 }
 
-// stopResponse ends the response for the client, and cancels it at the node. Like endAttempt it returns false.
+// stopResponse ends the response to the client and cancels the request on the node. Like
+// endAttempt, it always returns false.
 func (l *loop) stopResponse(ex *exchange) bool {
 	ex.Record.ClosedBy = roost.ClosedByRoost
 	if !ex.BetweenMessages() {
@@ -122,7 +127,8 @@ func (l *loop) stopResponse(ex *exchange) bool {
 	return l.endAttempt(ex, roost.StageBody, roost.NoFault, nil, false)
 }
 
-// untrackResponse is called before an exchange lets go of its connection to the node. fault and err ended the attempt.
+// untrackResponse is called before an exchange releases its node connection. fault and err describe
+// how the attempt ended.
 func (l *loop) untrackResponse(ex *exchange, fault roost.Fault, err error) {
 	if ex.long.phase == tracked {
 		l.untrackLong(ex.node)

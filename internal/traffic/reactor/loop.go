@@ -12,25 +12,26 @@ import (
 	"roost/internal/traffic/h2"
 )
 
-// A loop waits for events and handles them, again and again. One round is a turn:
+// A loop repeatedly waits for events and handles them. One iteration is called a turn:
 //
-//	turn             wait in the kernel
-//	handleEvent      accept connections, run what other goroutines have posted, or
-//	onEvent          write unsent output, and see whether there is something to read
-//	onReadable       go on by the connection's state
-//	runQueued        onReadable for connections that were left with something to read
-//	flushSessions    frames of HTTP/2 that streams have written (h2_session.go)
-//	sendOutbox       small writes of all connections, by one system call
-//	runTimers        timedOut for connections whose time is over (loop_events.go)
-//	checkListeners   listeners that pause or close (listener.go)
-//	housekeeping     now and then (loop_events.go)
-//	throttle.run     new long connections that wait because of the rate (move_throttle.go)
-//	releaseSome      when the engine ends: clients that are sent away (move_release.go)
-//	strays.run       a part of the search for long connections that have to move (move_strays.go)
+//	turn               wait in the kernel
+//	handleEvent        accept connections, run functions posted by other goroutines, or
+//	  onEvent          flush unsent output and check for input
+//	  onReadable       dispatch on the connection's state
+//	runQueued          call onReadable for connections that still have input
+//	flushSessions      send the HTTP/2 frames written by streams (h2_session.go)
+//	sendOutbox         send the small writes of all connections in one system call
+//	runTimers          call timedOut for expired deadlines (loop_events.go)
+//	checkListeners     resume or close listening sockets (listener.go)
+//	housekeeping       run periodic tasks (loop_events.go)
+//	throttle.run       admit rate-limited new long connections (move_throttle.go)
+//	releaseSome        during shutdown, disconnect some clients (move_release.go)
+//	strays.run         continue the scan for long connections to move (move_strays.go)
 
-// loop is one thread and its connections. Only that thread uses it, except for the inbox and the counters.
+// loop is an event loop: one thread and its connections. Except for the inbox and the counters, its
+// fields are accessed only by that thread.
 //
-// All times are nanoseconds of the monotonic clock since the engine started, where nothing else is said.
+// Unless noted otherwise, times are monotonic nanoseconds since the engine started.
 type loop struct {
 	engine *Engine
 	id     int
@@ -39,67 +40,68 @@ type loop struct {
 	wheel  wheel
 	events [maxEvents]event
 
-	now       int64 // in Unix nanoseconds, as of the last wait
-	mono      int64 // the same moment by the monotonic clock
+	now       int64 // cached wall-clock time, in Unix nanoseconds
+	mono      int64 // cached monotonic time
 	lastEvent int64
-	wakeAt    int64 // when the next wait must end
+	wakeAt    int64 // deadline of the next wait
 
-	runQueue   []token // connections to look at in the next turn, without an event
+	runQueue   []token // connections to process in the next turn even without an event
 	spareQueue []token
 
-	batching   bool // small writes may wait in the outbox
-	manyEvents bool // the turn has more than one thing to do, so that batching pays
+	batching   bool // the current write may be deferred to the outbox
+	manyEvents bool // this turn has several events, so batching is worthwhile
 	outbox     []token
 	outboxOps  []ioOp
-	bytesRead  int // since the outbox was last sent
+	bytesRead  int // bytes read since the outbox was last sent
 
-	prefetched  []ioOp // what was read for this turn's connections
+	prefetched  []ioOp // batched reads for this turn's connections
 	prefetchBuf []byte
 
 	// Buffers that are used within one turn.
 	readBuf, writeBuf []byte
-	freeReadBufs      [][]byte // for readBuf, when an upload has kept that (lendReadBuf)
-	lentReadBufs      int
-	tlsReadBuf        []byte // records that are read
-	tlsPlainBuf       []byte // what goes into one record
-	tlsOutput         []byte // records to be sent
+	// freeReadBufs are replacements for readBuf, used when an upload keeps it (lendReadBuf).
+	freeReadBufs [][]byte
+	lentReadBufs int
+	tlsReadBuf   []byte // incoming TLS records
+	tlsPlainBuf  []byte // plaintext of one outgoing TLS record
+	tlsOutput    []byte // outgoing TLS records
 
-	// Of HTTP/2.
-	frameBuf      []byte // frames that are read
+	// HTTP/2 state.
+	frameBuf      []byte // incoming frames
 	blocks        h2.Reader
 	wokenStreams  []token
-	dirtySessions []*session // that have frames to send, or need another deadline
+	dirtySessions []*session // sessions that have frames to send or need a new deadline
 	freeStreams   []*stream
 	memory        streamMemory
 
 	waiters    []pendingDial
-	waitersDue bool // one of them may be able to go on
+	waitersDue bool // a waiter may be able to proceed
 
-	// Of pools with owners.
+	// State for exclusive pools.
 	parkedDials   []pendingDial
-	parked        int           // those of them that are not over
-	parkedTunnels int           // of these, long connections
-	ownerDials    []pendingDial // for long connections
+	parked        int           // entries of parkedDials that are still waiting
+	parkedTunnels int           // parked dials that are for long connections
+	ownerDials    []pendingDial // dials for long connections
 
-	// Through other balancers.
+	// State for connections relayed through peers.
 	relayedConns idleByNode
 	relayPeers   map[roost.MemberID]*relayPeer
-	bridges      map[int32]*bridge // by the index of the connection
+	bridges      map[int32]*bridge // keyed by connection index
 
 	buffers buffers // for bytes that must outlive a turn
 	pipes   pipes
 
-	exchanges       []*exchange // under way
+	exchanges       []*exchange // exchanges in progress
 	freeExchanges   []*exchange
 	freeTCPSessions []*tcpSession
-	longConns       map[*roost.Live]*longList       // of each node
-	idleConns       idleByNode                      // to each node
-	idleCount       int64                           // in all of them
-	queues          map[*roost.PoolLive][]*exchange // requests that wait for room in a pool
+	longConns       map[*roost.Live]*longList       // long connections by node
+	idleConns       idleByNode                      // idle connections by node
+	idleCount       int64                           // total number of idle node connections
+	queues          map[*roost.PoolLive][]*exchange // requests waiting for capacity, by pool
 	sockets         []*listenSocket
 	dnsCache        map[string]*dnsEntry
-	handshakes      int     // TLS handshakes under way
-	handshakeQueue  []token // connections that wait to begin theirs
+	handshakes      int     // TLS handshakes in progress
+	handshakeQueue  []token // connections waiting to start a TLS handshake
 	refused         refusedConns
 
 	throttle  throttle
@@ -111,21 +113,22 @@ type loop struct {
 
 	lastHousekeeping, lastSweep, lastEviction, lastResponseCheck int64
 
-	lastSnapshot *roost.Snapshot // that was searched for nodes out of reach
-	retryUntil   int64           // until then, requests that wait for such nodes are retried
-	keepWarm     keepWarm
-	spareRecord  roost.Record // for a tunnel that ends, or a stream that is refused
-	seed         uint64
+	lastSnapshot *roost.Snapshot // last snapshot scanned for unreachable nodes
+	// Until retryUntil, requests that are waiting on unreachable nodes are retried.
+	retryUntil  int64
+	keepWarm    keepWarm
+	spareRecord roost.Record // scratch record for a closing tunnel or a refused stream
+	seed        uint64
 
-	mu    sync.Mutex // guards the two below
+	mu    sync.Mutex // guards inbox and ended
 	inbox []func(*loop)
-	ended bool // nobody reads the inbox any more
+	ended bool // the inbox is no longer read
 
-	clientCount atomic.Int64 // connections of clients, so that other loops see who has few
+	clientCount atomic.Int64 // client connections; read by other loops for balancing
 	stats       counters
 }
 
-// counters are what Engine.Loops reports, with the names of roost.LoopStats.
+// counters holds the statistics that Engine.Loops reports. The names match roost.LoopStats.
 type counters struct {
 	turns, longest, accepted, given atomic.Int64
 	resting                         atomic.Int64
@@ -133,20 +136,25 @@ type counters struct {
 }
 
 const (
-	// maxEvents bounds a turn. At 5 µs each they take 5 ms, and meanwhile no timer runs.
+	// maxEvents is the maximum number of events per turn. At 5 µs each they take 5 ms, during which
+	// no timer fires.
 	maxEvents = 1024
-	// clockEvery is how many events are handled before the clock is read again, and the outbox sent.
+	// clockEvery is the number of events after which the clock is read again and the outbox is
+	// sent.
 	clockEvery = 32
-	// readBudget is how often one event may read. A fast connection would otherwise keep the others waiting.
+	// readBudget is the maximum number of reads per event. It keeps a fast connection from starving
+	// the others.
 	readBudget = 4
-	// maxWait bounds a wait in the kernel.
+	// maxWait is the maximum duration of a wait in the kernel.
 	maxWait = 100 * time.Millisecond
-	// holdFor is how long after its last event a loop keeps its processor while it waits (kernel.wait).
+	// holdFor is how long after its last event a loop keeps its Go processor (P) while waiting. See
+	// kernel.wait.
 	holdFor = 100 * time.Millisecond
-	// readBufSize has room for a body of 64 KiB and its head; writeBufSize also for the head that goes out before them.
+	// readBufSize fits a 64 KiB body and its head. writeBufSize also fits the outgoing head that
+	// precedes them.
 	readBufSize  = 128 << 10
 	writeBufSize = 192 << 10
-	// maxKeptBuf is the largest buffer that is kept for later use.
+	// maxKeptBuf is the maximum size of a buffer that is kept for reuse.
 	maxKeptBuf = 256 << 10
 )
 
@@ -167,8 +175,8 @@ func newLoop(e *Engine, id int, k kernel) *loop {
 	return l
 }
 
-// run turns the loop until the engine ends. It has a thread of its own, which stays near its processor's caches, and
-// does not delay other goroutines.
+// run runs turns until the engine stops. It locks itself to a thread, which keeps CPU caches warm
+// and avoids delaying other goroutines.
 func (l *loop) run() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -178,7 +186,7 @@ func (l *loop) run() {
 	l.closeAll()
 }
 
-// turn waits once, and handles all that came.
+// turn waits for events once and handles all of them.
 func (l *loop) turn() {
 	l.wakeBy(l.throttle.nextRun())
 	if len(l.waiters)+l.parked > 0 {
@@ -251,7 +259,7 @@ func (l *loop) readClock() {
 // clock returns the monotonic time as of the last readClock.
 func (l *loop) clock() int64 { return l.mono }
 
-// wakeBy makes the next wait end at t or before.
+// wakeBy makes the next wait end no later than t.
 func (l *loop) wakeBy(t int64) { l.wakeAt = min(l.wakeAt, t) }
 
 func (l *loop) handleEvent(ev *event) {
@@ -269,7 +277,7 @@ func (l *loop) handleEvent(ev *event) {
 	}
 }
 
-// onEvent handles what happened to a connection's socket.
+// onEvent handles readiness events on a connection's socket.
 func (l *loop) onEvent(c *conn, events uint32) {
 	defer l.recoverPanic(c)
 	if events&(evIn|evHup|evErr|evRdHup) != 0 {
@@ -283,13 +291,13 @@ func (l *loop) onEvent(c *conn, events uint32) {
 		l.connectDone(c, events)
 		return
 	}
-	if c.inOutbox && c.state == responding && c.hup { // it closed before the request was sent
+	if c.inOutbox && c.state == responding && c.hup { // the node closed before the request was sent
 		l.writeFailed(c, syscall.EPIPE)
 		return
 	}
 	if c.writeBlocked() && !c.inOutbox && events&(evOut|evHup|evErr) != 0 {
 		before := c.unsent()
-		if c.isStream() { // a client is not slow while it takes other streams
+		if c.isStream() { // data sent on the client's other streams counts as progress
 			before += int(c.stream.session.dataSent - c.stream.lastTurn)
 		}
 		if errno := l.flush(c); errno != 0 {
@@ -301,7 +309,8 @@ func (l *loop) onEvent(c *conn, events uint32) {
 			return
 		}
 		if c.writeBlocked() {
-			if c.unsent() < before || c.state != multiplexing { // a peer that only sends makes no progress
+			// A peer that sends but does not read is not making progress.
+			if c.unsent() < before || c.state != multiplexing {
 				l.partialWrite(c)
 			}
 		} else if !l.flushed(c) {
@@ -313,7 +322,8 @@ func (l *loop) onEvent(c *conn, events uint32) {
 	}
 }
 
-// onReadable goes on with a connection that may have something to read. gone: it broke, or both sides have closed it.
+// onReadable processes a connection that may have input. gone is true if the connection is broken
+// or closed in both directions.
 func (l *loop) onReadable(c *conn, gone bool) {
 	if c.hup && l.dropIfClosed(c, gone) {
 		return
@@ -347,8 +357,8 @@ func (l *loop) onReadable(c *conn, gone bool) {
 	}
 }
 
-// requeue has onReadable called in the next turn. Whoever leaves something in a socket must call it: epoll reports it
-// only once.
+// requeue schedules a call to onReadable in the next turn. Code that leaves data in a socket must
+// call it, because epoll reports the data only once.
 func (l *loop) requeue(c *conn) {
 	if !c.requeued {
 		c.requeued = true
@@ -356,8 +366,8 @@ func (l *loop) requeue(c *conn) {
 	}
 }
 
-// runQueued looks at the connections in the run queue. What they requeue waits for the next turn, so that events come
-// in between.
+// runQueued processes the connections in the run queue. Connections that are requeued meanwhile
+// wait for the next turn, so that new events are not starved.
 func (l *loop) runQueued() {
 	run := l.runQueue
 	l.runQueue = l.spareQueue[:0]
@@ -378,8 +388,8 @@ func (l *loop) runOne(c *conn) {
 	l.onReadable(c, false)
 }
 
-// recoverPanic is deferred wherever a connection is handled. After a panic it ends that connection, and not the
-// process.
+// recoverPanic is deferred wherever a connection is handled, so that a panic closes only that
+// connection instead of crashing the process.
 func (l *loop) recoverPanic(c *conn) {
 	p := recover()
 	if p == nil {
@@ -397,11 +407,12 @@ func (l *loop) recoverPanic(c *conn) {
 	l.cut(c)
 }
 
-// post has f called on the loop, in one of the next turns. Any goroutine may call it. It reports false when the loop
-// has ended.
+// post schedules f to run on the loop. It is safe to call from any goroutine. It returns false if
+// the loop has stopped.
 func (l *loop) post(f func(*loop)) bool {
 	l.mu.Lock()
-	defer l.mu.Unlock() // only after wake: a loop that has ended closes what that writes to
+	// Hold the lock during wake, because a stopping loop closes the descriptor that wake writes to.
+	defer l.mu.Unlock()
 	if l.ended {
 		return false
 	}
@@ -412,8 +423,8 @@ func (l *loop) post(f func(*loop)) bool {
 	return true
 }
 
-// deliver is post for a result that belongs to a connection. open reports whether the connection still exists; if so, a panic in f
-// ends only that connection.
+// deliver is like post, for a result that belongs to a connection. The argument open is true if the
+// connection still exists, in which case a panic in f closes only that connection.
 func (l *loop) deliver(to token, f func(open bool)) {
 	l.post(func(l *loop) {
 		c := l.slab.find(to)
@@ -434,12 +445,12 @@ func (l *loop) runInbox() {
 	}
 }
 
-// closeAll ends the loop and its connections.
+// closeAll stops the loop and closes its connections.
 func (l *loop) closeAll() {
 	l.mu.Lock()
 	l.ended = true
 	l.mu.Unlock()
-	l.runInbox() // somebody may wait for what was posted
+	l.runInbox() // callers may be waiting for their posted functions to run
 	l.slab.all(func(c *conn) { l.cut(c) })
 	l.pipes.close(l)
 	for _, s := range l.sockets {
@@ -451,7 +462,8 @@ func (l *loop) closeAll() {
 	l.kernel.release()
 }
 
-// random returns a number for the choice of a node (splitmix64). It is no secret.
+// random returns a pseudo-random number for node selection (splitmix64). It is not
+// cryptographically secure.
 func (l *loop) random() uint64 {
 	l.seed += 0x9e3779b97f4a7c15
 	z := l.seed

@@ -1,6 +1,6 @@
 package reactor
 
-// buffer holds bytes that must outlive a turn of the loop. b[off:] is what is left of them.
+// buffer holds bytes that must outlive a turn of the loop. b[off:] is the unconsumed part.
 type buffer struct {
 	b   []byte
 	off int
@@ -8,7 +8,7 @@ type buffer struct {
 
 func (b *buffer) bytes() []byte { return b.b[b.off:] }
 
-// size returns the memory of a buffer, which may be nil.
+// size returns the buffer's capacity, or 0 if b is nil.
 func (b *buffer) size() int {
 	if b == nil {
 		return 0
@@ -16,12 +16,12 @@ func (b *buffer) size() int {
 	return cap(b.b)
 }
 
-// endsWith reports whether part is the end of b, in the same memory.
+// endsWith reports whether part aliases the end of b.
 func (b *buffer) endsWith(part []byte) bool {
 	return len(part) <= len(b.b) && &b.b[len(b.b)-1] == &part[len(part)-1]
 }
 
-// grow makes sure that there is room after the bytes. A new buffer has room for n more.
+// grow ensures that b has spare capacity. If it must reallocate, it makes room for n more bytes.
 func (b *buffer) grow(l *loop, n int) {
 	if len(b.b) < cap(b.b) {
 		return
@@ -37,18 +37,19 @@ func (b *buffer) grow(l *loop, n int) {
 	l.buffers.put(larger)
 }
 
-// buffers are a loop's pool of buffers. It keeps a bounded number of them, so that memory comes back after many slow
-// clients.
+// buffers is a loop's buffer pool. It retains a bounded number of buffers, so that memory is
+// released after a burst of slow clients.
 type buffers struct {
 	free   [len(bufferSizes)][]*buffer
 	lent   int
-	issued int64 // bytes that were ever lent
+	issued int64 // cumulative bytes handed out
 }
 
-// bufferSizes are for part of a head; most heads and small bodies; a read buffer or a window, with framing; a full write buffer.
+// bufferSizes are the size classes. They fit a partial head; most heads and small bodies; a read
+// buffer or a flow-control window, with framing; and a full write buffer.
 var bufferSizes = [...]int{512, 4 << 10, 16 << 10, 64 << 10, 144 << 10, 256 << 10}
 
-// maxFreeBuffers is how many bytes of each size are kept.
+// maxFreeBuffers is the maximum number of bytes retained per size class.
 const maxFreeBuffers = 2 << 20
 
 func (p *buffers) get(n int) *buffer {
@@ -69,7 +70,7 @@ func (p *buffers) get(n int) *buffer {
 	return &buffer{b: make([]byte, 0, n)}
 }
 
-// reserve returns b, which may be nil, or another buffer with its bytes, with room for n more.
+// reserve returns a buffer that has the contents of b and room for n more bytes. b may be nil.
 func (p *buffers) reserve(b *buffer, n int) *buffer {
 	switch {
 	case b == nil:

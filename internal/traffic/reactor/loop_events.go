@@ -9,18 +9,19 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// What the loop reports of a connection, beside something to read (loop.go). What follows depends on the connection's
-// state.
+// This file handles connection events other than readability (loop.go). Each handler dispatches on
+// the connection's state.
 //
-//	flushed         all unsent output was taken
-//	partialWrite    some of it was
-//	clientTooSlow   the client takes the response more slowly than the listener's least rate
-//	writeFailed     the connection broke
-//	timedOut        the deadline that arm has set is over
-//	cut             end the connection now, whatever it does
-//	housekeeping    now and then: queues, idle connections, nodes that are gone
+//	flushed          all unsent output has been written
+//	partialWrite     some unsent output has been written
+//	clientTooSlow    the client reads the response below the listener's minimum rate
+//	writeFailed      the connection broke
+//	timedOut         the deadline set by arm has expired
+//	cut              abort the connection, whatever its state
+//	housekeeping     periodic work on queues, idle connections and removed nodes
 
-// flushed continues what waited for the socket. It reports whether the connection still does the same.
+// flushed resumes the work that was waiting for c's output to drain. It returns false if c has been
+// closed or has moved on to other work.
 func (l *loop) flushed(c *conn) bool {
 	if c.state == tunneling {
 		return l.tunnelFlushed(c)
@@ -62,7 +63,7 @@ func (l *loop) flushed(c *conn) bool {
 			return false
 		}
 		if ex.keyWait == awaitsMessage {
-			break // its deadline goes on
+			break // keep the current deadline
 		}
 		l.arm(c, 0)
 		if node := ex.node; node != nil && node.state == responding {
@@ -72,15 +73,15 @@ func (l *loop) flushed(c *conn) bool {
 				l.awaitHead(ex)
 			}
 			if !ex.upload.complete && !node.writeBlocked() {
-				l.arm(c, ex.limits.body) // for more of the request's body
+				l.arm(c, ex.limits.body) // wait for more of the request body
 			}
-			l.requeue(node) // nobody read it meanwhile
+			l.requeue(node) // the node was not read while the client was blocked
 		}
 	}
 	return true
 }
 
-// partialWrite starts the deadline for unsent output again, because the other side makes progress.
+// partialWrite restarts the write timeout, because the peer is making progress.
 func (l *loop) partialWrite(c *conn) {
 	switch c.state {
 	case tunneling:
@@ -117,14 +118,14 @@ func (l *loop) writeFailed(c *conn, errno syscall.Errno) {
 		l.tcpFailed(c.tunnel, roost.StageConnect, roost.FaultClientGone, errLeft)
 	case c.state == tunneling:
 		l.tunnelBroke(c.tunnel, c, errno)
-	case c.toNode && c.inOutbox: // nothing of the request was sent
+	case c.toNode && c.inOutbox: // no part of the request was sent
 		c.exchange.Sent = false
 		l.failAttempt(c.exchange, roost.StageSend, roost.FaultReset, errno)
 	case c.toNode:
 		l.stopUpload(c.exchange)
 	case c.state == exchanging:
 		l.clientGone(c.exchange)
-	case c.exchange != nil: // while its head is read only TLS writes, by itself
+	case c.exchange != nil: // while the head is being read, only the TLS layer writes
 		l.freeExchange(c.exchange)
 		l.close(c)
 	default:
@@ -164,9 +165,10 @@ func (l *loop) timedOut(c *conn) {
 	}
 }
 
-// clientTimeout handles the client's deadline. It also stands for waits in which there is no node yet.
+// clientTimeout handles the expiry of the client's deadline. That deadline also covers waits during
+// which the exchange has no node connection.
 func (l *loop) clientTimeout(ex *exchange) {
-	silence := time.Duration(l.mono - ex.lastProgress) // of the node
+	silence := time.Duration(l.mono - ex.lastProgress) // time since the node last made progress
 	switch {
 	case ex.keyWait != keyKnown:
 		l.endKeyWait(ex, ex.MessageLate(false))
@@ -184,7 +186,7 @@ func (l *loop) clientTimeout(ex *exchange) {
 		}
 		l.failAttempt(ex, roost.StageBody, roost.FaultClientSlow, errReadSlow)
 	case ex.inResponseBody && silence < ex.limits.body:
-		l.arm(ex.client, ex.limits.body-silence) // while both sides stream, one may be silent
+		l.arm(ex.client, ex.limits.body-silence) // in bidirectional streaming, one side may be idle
 	case !ex.upload.complete:
 		l.uploadTimeout(ex)
 	}
@@ -195,18 +197,18 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	uploads := !u.complete && l.mono-u.lastProgress < int64(ex.Settings().BodyTimeout)
 	switch {
 	case ex.node.writeBlocked():
-		l.stopUpload(ex) // it may still respond
+		l.stopUpload(ex) // the node may still respond
 	case ex.client.writeBlocked(): // the client is slow, not the node
 		if ex.client.deadline == 0 {
 			ex.downloadPace.Wait(l.mono)
 			l.arm(ex.client, ex.limits.send)
 		}
-	case ex.inResponseBody && uploads: // while both sides stream, one may be silent
+	case ex.inResponseBody && uploads: // in bidirectional streaming, one side may be idle
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 	case ex.inResponseBody:
 		l.failAttempt(ex, roost.StageBody, roost.FaultTimeout, errResponseSlow)
 	case !u.sent:
-		l.awaitHead(ex) // the request's body has limits of its own
+		l.awaitHead(ex) // the request body has its own timeouts
 	case l.mono < ex.headDeadline:
 		l.retryIfUnacked(ex, false)
 	default:
@@ -214,14 +216,15 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	}
 }
 
-// cut ends a client's connection at once, with its exchange or tunnel, or an idle one to a node.
+// cut aborts a client connection together with its exchange or tunnel, or aborts an idle node
+// connection.
 func (l *loop) cut(c *conn) {
 	if !c.closed && c.state == multiplexing {
 		l.endSession(c.stream.session, errCut)
 		l.abort(c)
 	}
 	if c.closed || c.toNode && c.state != idle {
-		return // goes with its client's
+		return // an active node connection is closed with its client
 	}
 	if c.tunnel != nil {
 		l.cutTunnel(c)
@@ -236,7 +239,7 @@ func (l *loop) cut(c *conn) {
 			ex.node, node.exchange = nil, nil
 			l.close(node)
 		}
-		if ex.snapshot == nil { // else there is nothing to record yet
+		if ex.snapshot == nil { // otherwise there is nothing to record yet
 			ex.Attempt.Ended = ex.Attempt.Ended || ex.Attempt.Live == nil
 			ex.End(roost.StageBody, roost.FaultClientGone, errCut, l.now)
 			if ex.Record.Status == 0 {
@@ -252,7 +255,7 @@ func (l *loop) cut(c *conn) {
 
 var errCut = errors.New("cut off")
 
-// housekeeping does what no event asks for. Each part has its interval.
+// housekeeping runs periodic tasks, each at its own interval.
 func (l *loop) housekeeping() {
 	if l.mono-l.lastHousekeeping < int64(queueCheckEvery) && l.mono >= l.lastHousekeeping {
 		return

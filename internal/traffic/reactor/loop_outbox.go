@@ -2,26 +2,28 @@ package reactor
 
 import "syscall"
 
-// When a turn has several events, small writes that end a message wait in the outbox until the turn is over. Then they
-// go out by one system call (kernel_ring_linux.go), which costs as much as parsing a request. For all other code it is as if the
-// socket had not taken the output yet (writeBlocked).
+// When a turn has several events, small writes that complete a message are collected in the outbox
+// until the end of the turn. They are then sent with a single system call (kernel_ring_linux.go),
+// since a system call costs as much as parsing a request. To all other code, a connection in the
+// outbox appears write-blocked (writeBlocked).
 //
-//	writeBatched    write that may wait
-//	addToOutbox     it does
-//	sendOutbox      send them all
-//	outboxSent      for each: handle errors, and continue as after any write
+//	writeBatched    a write that may be deferred
+//	addToOutbox     defer the write
+//	sendOutbox      send all deferred writes
+//	outboxSent      handle the result of each, and continue as after any write
 
 const (
-	// maxOutbox is how many writes go out by one call. The outbox is also sent after clockEvery events, and after
-	// maxOutboxDelay bytes of other connections, so that the first write waits for little more than a quarter of a
-	// millisecond.
+	// maxOutbox is the maximum number of writes per system call. The outbox is also sent after
+	// clockEvery events, and after maxOutboxDelay bytes have been read from other connections, so
+	// that the first write is delayed by little more than 0.25 ms.
 	maxOutbox      = 64
 	maxOutboxDelay = 256 << 10
-	// maxOutboxWrite is the largest write that waits. It is copied, which costs more than it saves for larger ones.
+	// maxOutboxWrite is the maximum size of a deferred write. Deferring requires a copy, which for
+	// larger writes costs more than it saves.
 	maxOutboxWrite = 4 << 10
 )
 
-// ioOp is one of several sends or reads that go to the kernel together, and its result.
+// ioOp is one send or read in a batch, together with its result.
 type ioOp struct {
 	fd    int32
 	b     []byte
@@ -30,7 +32,8 @@ type ioOp struct {
 	conn  token
 }
 
-// writeBatched is write for the end of a message. If the connection breaks later, writeFailed is called.
+// writeBatched is like write, for the last bytes of a message, but may defer the write. If a
+// deferred write fails, writeFailed is called.
 func (l *loop) writeBatched(c *conn, a, b []byte) syscall.Errno {
 	l.batching = l.manyEvents
 	errno := l.write(c, a, b)
@@ -38,7 +41,7 @@ func (l *loop) writeBatched(c *conn, a, b []byte) syscall.Errno {
 	return errno
 }
 
-// addToOutbox reports false if the write must not wait.
+// addToOutbox defers a write. It returns false if the write must be done immediately.
 func (l *loop) addToOutbox(c *conn, a, b []byte) bool {
 	if !l.batching || len(a)+len(b) > maxOutboxWrite || len(l.outbox) == maxOutbox {
 		return false
@@ -50,8 +53,8 @@ func (l *loop) addToOutbox(c *conn, a, b []byte) bool {
 	return true
 }
 
-// sendOutbox sends what waits in the outbox. A connection is in it once at most, because nothing else is sent for it
-// meanwhile.
+// sendOutbox sends the deferred writes. A connection appears in the outbox at most once, because
+// its further output is buffered behind the deferred write.
 func (l *loop) sendOutbox() {
 	l.bytesRead = 0
 	ops := l.outboxOps[:0]
@@ -66,11 +69,12 @@ func (l *loop) sendOutbox() {
 	}
 	l.kernel.sendAll(ops)
 	for i := range ops {
-		if c := l.slab.find(ops[i].conn); c != nil && c.inOutbox { // one before it may have ended it
+		// Handling an earlier write may have closed this connection.
+		if c := l.slab.find(ops[i].conn); c != nil && c.inOutbox {
 			l.outboxSent(c, ops[i].n, ops[i].errno)
 		}
 	}
-	clear(ops) // or it would keep buffers in memory
+	clear(ops) // drop the references to the buffers
 	l.outboxOps = ops
 }
 
@@ -80,7 +84,9 @@ func (l *loop) outboxSent(c *conn, n int, errno syscall.Errno) {
 		l.wrote(c, n)
 	}
 	if errno == 0 || errno == syscall.EINTR {
-		errno = l.flush(c) // more may have been written meanwhile, and no event says that the socket takes it
+		// More output may have been buffered meanwhile, and no writability event will arrive for
+		// it.
+		errno = l.flush(c)
 	}
 	switch {
 	case errno != 0 && errno != syscall.EAGAIN:
@@ -88,6 +94,6 @@ func (l *loop) outboxSent(c *conn, n int, errno syscall.Errno) {
 	case !c.writeBlocked():
 		l.flushed(c)
 	default:
-		c.inOutbox = false // the socket is full, and an event follows
+		c.inOutbox = false // the socket is full, so a writability event will follow
 	}
 }

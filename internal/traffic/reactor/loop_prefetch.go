@@ -2,19 +2,20 @@ package reactor
 
 import "syscall"
 
-// When a turn has several events, small messages are read for many connections by one system call (kernel_ring_linux.go), before the
-// first is handled. Each connection finds its bytes when it reads (recvSocket).
+// When a turn has several events, small messages are read from many connections with a single
+// system call (kernel_ring_linux.go) before any of them is handled. recvSocket then returns the
+// prefetched bytes.
 
 const (
-	// maxPrefetched is how many connections are read at a time. With more, the first bytes would have left the
-	// processor's caches when the last are handled.
+	// maxPrefetched is the maximum number of connections read in one batch. With more, the data
+	// would be evicted from the CPU caches before it is handled.
 	maxPrefetched = clockEvery
-	// prefetchSize is how much is read for each: a head, or a small response. A connection that sends more (bulk) is
-	// read by itself.
+	// prefetchSize is the number of bytes read per connection, enough for a head or a small
+	// response. Connections that send more (conn.bulk) are read individually.
 	prefetchSize = 1 << 10
 )
 
-// prefetch reads for those connections in events that would read first thing.
+// prefetch reads ahead for those connections in events whose handler would begin with a read.
 func (l *loop) prefetch(events []event) {
 	ops := l.prefetched[:0]
 	for i := range events {
@@ -40,7 +41,7 @@ func (l *loop) prefetch(events []event) {
 	}
 }
 
-// awaitsMessage reports whether the connection will read the start of a request or response.
+// awaitsMessage reports whether the connection's next read is the start of a request or response.
 func (c *conn) awaitsMessage() bool {
 	switch {
 	case c.bulk || c.bridged || c.tls != nil || c.input != nil || c.writeBlocked():
@@ -53,18 +54,18 @@ func (c *conn) awaitsMessage() bool {
 	return false
 }
 
-// recvPrefetched is recv for a connection that was read before.
+// recvPrefetched is recv for a connection that has prefetched data.
 func (l *loop) recvPrefetched(c *conn, b []byte) (int, syscall.Errno) {
 	op := &l.prefetched[c.prefetched-1]
 	n := copy(b, op.b[:op.n])
 	if op.b, op.n = op.b[n:], op.n-n; op.n == 0 {
 		c.prefetched = 0
-		c.canRead = op.errno == 0 && (len(op.b) == 0 || c.hup) // there may be more
+		c.canRead = op.errno == 0 && (len(op.b) == 0 || c.hup) // the socket may have more
 	}
 	return n, op.errno
 }
 
-// checkPrefetched makes sure that all was read, before the buffer is used again.
+// checkPrefetched verifies that all prefetched data was consumed before the buffer is reused.
 func (l *loop) checkPrefetched() {
 	for i := range l.prefetched {
 		if c := l.slab.find(l.prefetched[i].conn); c != nil && c.prefetched != 0 {
@@ -74,7 +75,8 @@ func (l *loop) checkPrefetched() {
 	l.prefetched = l.prefetched[:0]
 }
 
-// endUnread ends a connection that would lose bytes, which only a bug can bring about.
+// endUnread aborts a connection whose prefetched data would be lost. That can only result from a
+// bug.
 func (l *loop) endUnread(c *conn) {
 	defer l.recoverPanic(c)
 	c.prefetched = 0

@@ -2,29 +2,31 @@ package reactor
 
 import "time"
 
-// wheel holds the deadlines of a loop's connections. Each is in the slot of the time when it must be looked at. One
-// that moves to a later time stays where it is until then, so that a new deadline for each request costs almost
-// nothing.
+// wheel is a timer wheel for the deadlines of a loop's connections. Each connection is linked into
+// the slot in which it must next be checked. When a deadline is extended, the connection stays in
+// its slot until that slot expires, so setting a new deadline per request is almost free.
 type wheel struct {
-	slots [wheelSlots]int32 // 1 + the index of the first connection; 0: none
-	at    int64             // the last slot that was looked at
-	n     int               // connections in it
+	slots [wheelSlots]int32 // 1 + the index of each slot's first connection; 0 if empty
+	at    int64             // last slot processed
+	n     int               // number of connections in the wheel
 }
 
 const (
-	slotBits   = 26 // 67 ms, which is how late a deadline may be noticed
+	slotBits   = 26 // 67 ms per slot, which is how late a deadline may fire
 	slotTime   = 1 << slotBits
-	wheelSlots = 512 // 34 s. Later deadlines go around again
+	wheelSlots = 512 // 34 s in total; later deadlines go around again
 )
 
-// coarse is a time or a duration in slots, in half the space. Durations are rounded up.
+// coarse is a time or duration in wheel slots. It takes half the space of an int64. Durations are
+// rounded up.
 type coarse uint32
 
 func coarsely(nanos int64) coarse { return coarse((nanos + slotTime - 1) >> slotBits) }
 
 func (t coarse) nanos() int64 { return int64(t) << slotBits }
 
-// arm has timedOut called for c after d. It replaces the deadline before; 0 removes it.
+// arm schedules a call to timedOut for c after d, replacing any previous deadline. A d of 0 clears
+// the deadline.
 func (l *loop) arm(c *conn, d time.Duration) {
 	if d <= 0 {
 		c.deadline = 0
@@ -66,12 +68,12 @@ func (l *loop) unlink(c *conn) {
 	w.n--
 }
 
-// runTimers calls timedOut for each connection whose deadline is over.
+// runTimers calls timedOut for each connection whose deadline has expired.
 func (l *loop) runTimers() {
 	w := &l.wheel
 	now := l.mono >> slotBits
 	if now-w.at > wheelSlots {
-		w.at = now - wheelSlots // one round sees them all
+		w.at = now - wheelSlots // one revolution visits every slot
 	}
 	for w.at < now {
 		w.at++

@@ -8,7 +8,7 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// A tunnel that may have to move follows the messages that go through it, to know where one ends.
+// A tunnel that may have to move tracks the boundaries of the messages that pass through it.
 
 func (r *redirector) followTCP(t *tunnel, first []byte) {
 	if r.startFollowing(t, &t.session.settings) {
@@ -16,7 +16,8 @@ func (r *redirector) followTCP(t *tunnel, first []byte) {
 	}
 }
 
-// followUpgrade takes the bytes that the client sent after its request, and the node after its response.
+// followUpgrade starts tracking an upgraded connection. fromClient and fromNode are the bytes that
+// followed the request and the response.
 func (r *redirector) followUpgrade(t *tunnel, pool *roost.PoolSettings, protocol string, fromClient, fromNode []byte) {
 	if !r.startFollowing(t, pool) {
 		return
@@ -47,7 +48,7 @@ func (c *conn) side() redirect.Side {
 	return redirect.Client
 }
 
-// needsBytes reports whether follow must see what a side sends, so that it can't go through a pipe.
+// needsBytes reports whether follow must inspect the data from this side, which rules out splicing.
 func (t *tunnel) needsBytes(from *conn) bool {
 	return t.is(followed) && t.protocol.Follows(from.side())
 }
@@ -60,7 +61,7 @@ func (r *redirector) framingOf(t *tunnel) redirect.Framing {
 	return f
 }
 
-// follow returns where the last message ends that ends in b; 0: none does.
+// follow scans b and returns the offset of the last message boundary in it, or 0 if there is none.
 func (r *redirector) follow(t *tunnel, from *conn, b []byte) (end int) {
 	f := r.framingOf(t)
 	end = f.Scan(from.side(), b)
@@ -81,7 +82,7 @@ func (r *redirector) follow(t *tunnel, from *conn, b []byte) (end int) {
 	return end
 }
 
-// endFirst keeps what a move will need of a client's first bytes.
+// endFirst stops collecting a client's first bytes and keeps only the data that a move will need.
 func (r *redirector) endFirst(t *tunnel, first []byte) {
 	t.flags &^= keepsFirst
 	if limit := packetLimit(t.protocol, first); limit > 0 && limit < redirect.MaxReference {

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// pacer spaces events over all loops, without a lock.
+// pacer is a lock-free rate limiter shared by all loops.
 type pacer struct {
 	next     *atomic.Int64 // when the next event is due
 	interval int64
-	early    int64 // how long before that it may happen, so that a loop that is late catches up
+	early    int64 // how early an event may happen, so that a delayed loop can catch up
 }
 
-// burstPercent is by how much one second may exceed the rate. What is left of a tenth is for delays on the way to the node.
+// burstPercent is how far the events in one second may exceed the rate. The rest of a 10% tolerance
+// is reserved for delays on the path to the node.
 const burstPercent = 6
 
 func newPacer(next *atomic.Int64, perSecond int) pacer {
@@ -23,7 +24,7 @@ func newPacer(next *atomic.Int64, perSecond int) pacer {
 
 func (p pacer) readyAt() int64 { return p.next.Load() - p.early }
 
-// take reports whether an event may happen now, and then counts it.
+// take reports whether an event is allowed now, and if so counts it.
 func (p pacer) take(now int64) bool {
 	for {
 		next := p.next.Load()

@@ -11,16 +11,19 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// The client of a tunnel is sent away in this order. Bytes go on in both directions until dismiss, and to the node after it.
+// Moving a tunnel's client takes the following steps. Data flows in both directions until dismiss,
+// and only toward the node after it.
 //
-//	moveTunnel, releaseTunnel   begin
-//	moveAnswered                the user's callback has said what to do (move_redirect_ask.go)
-//	continueMove                every moveTick: wait for a quiet moment between messages, and later for both sides to close
-//	mustStop, stopAfter         there is no such moment: take the end of a message in what was just read
-//	dismiss                     write the last words, and close that direction
-//	endMove                     the tunnel ends
+//	moveTunnel, releaseTunnel    start the move
+//	moveAnswered                 the user's callback has answered (move_redirect_ask.go)
+//	continueMove                 every moveTick: wait for a pause between messages, and
+//	                             later for both sides to close
+//	mustStop, stopAfter          no pause occurred: stop at a boundary in the data just read
+//	dismiss                      write the final message and half-close the client
+//	endMove                      the tunnel has ended
 
-// redirectHost is the part of the loop that a redirector uses: its clock and timers, and writing to and closing connections.
+// redirectHost is the part of the loop that a redirector uses: its clock and timers, and writing to
+// and closing connections.
 type redirectHost interface {
 	askHost
 	arm(c *conn, d time.Duration)
@@ -33,15 +36,15 @@ type redirectHost interface {
 	tunnelBroke(t *tunnel, c *conn, errno syscall.Errno)
 }
 
-// redirector sends one loop's clients to their nodes. It tracks the message boundaries of tunnels (move_follow.go), chooses the
-// redirect message, and closes a tunnel between two messages.
+// redirector redirects one loop's clients to their nodes. It tracks the message boundaries of
+// tunnels (move_follow.go), chooses the redirect message, and closes a tunnel between two messages.
 type redirector struct {
 	host     redirectHost
 	snapshot *atomic.Pointer[roost.Snapshot]
 
-	partial map[*tunnel]redirect.Partial // of those that are inside a message
-	first   map[*tunnel][]byte           // what clients began with, for callbacks
-	limits  map[*tunnel]uint32           // of MQTT clients that take only small packets
+	partial map[*tunnel]redirect.Partial // parser state of tunnels that are mid-message
+	first   map[*tunnel][]byte           // clients' first bytes, for callbacks
+	limits  map[*tunnel]uint32           // packet size limits of MQTT clients, if small
 	moves   map[*tunnel]*move
 	asker   asker
 }
@@ -57,17 +60,17 @@ func (r *redirector) prepare() {
 	}
 }
 
-// move is the state of a tunnel whose client is being sent away.
+// move is the state of a tunnel that is being moved.
 type move struct {
 	phase    movePhase
-	since    int64 // the phase began
-	bytes    int64 // of the tunnel, at the last tick
+	since    int64 // start of the current phase
+	bytes    int64 // the tunnel's byte count at the last tick
 	nodeDead bool
 	to       roost.NodeID
-	notice   *redirect.Notice // nil: the client is closed after message
+	notice   *redirect.Notice // if nil, the client is sent message and closed
 	text     string
 	message  []byte
-	cause    string // for the log
+	cause    string // text for the access log
 	why      roost.MoveCause
 }
 
@@ -76,20 +79,24 @@ type movePhase uint8
 const (
 	settling movePhase = iota
 	asking
-	nodeTells // the callback said so
+	nodeTells // the callback answered that the node will redirect the client
 	dismissed
 )
 
 const (
-	// moveTick is the shortest quiet moment. An answer to the last message has most likely come by then.
+	// moveTick is the minimum length of a pause. By then, any reply to the last message has
+	// probably arrived.
 	moveTick = 50 * time.Millisecond
-	// A move waits for a quiet moment, then for both sides to be between messages, then for the node alone.
+	// A move waits for a pause until quietWait, then for both sides to be between messages until
+	// bothWait, and then for only the node to be between messages until moveDeadline.
 	quietWait, bothWait, moveDeadline = 400 * time.Millisecond, 700 * time.Millisecond, time.Second
-	// leaveWait is how long a dismissed client may still send, and then again how long its last message may take.
+	// leaveWait is how long a dismissed client may keep sending. It then has the same time again to
+	// finish its last message.
 	leaveWait = 500 * time.Millisecond
-	// flushWait is the same for a side that has not taken all that was written to it.
+	// flushWait is how long a side that still has unsent output may take after the dismissal.
 	flushWait = 5 * time.Second
-	// nodeTellsWait is how long a client may stay whose node is to tell it.
+	// nodeTellsWait is how long a client may stay connected while its node is expected to redirect
+	// it.
 	nodeTellsWait = 10 * time.Second
 )
 
@@ -98,7 +105,8 @@ const (
 	causeStayed     = "client did not leave within 10 s of the node's redirect"
 )
 
-// moveTunnel sends the client away, because another node owns its key. to is NoNode for a tunnel without a key.
+// moveTunnel starts moving a tunnel because another node owns its key. to is NoNode for a tunnel
+// without a key.
 func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRef) {
 	if t.leaving() {
 		return
@@ -125,14 +133,14 @@ func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRe
 	}
 }
 
-// releaseTunnel sends the client away, because this balancer ends.
+// releaseTunnel starts moving a tunnel because this balancer is shutting down.
 func (r *redirector) releaseTunnel(t *tunnel) {
 	if !t.leaving() {
 		r.startMove(t, roost.MovedByShutdown)
 	}
 }
 
-// leaving reports whether the client was sent away, or is about to be.
+// leaving reports whether the tunnel is already being moved or shut down.
 func (t *tunnel) leaving() bool { return t.endingSince != 0 || t.is(moving) }
 
 func (r *redirector) startMove(t *tunnel, why roost.MoveCause) *move {
@@ -145,12 +153,14 @@ func (r *redirector) startMove(t *tunnel, why roost.MoveCause) *move {
 	return m
 }
 
-// noticeFor returns nil if the client is not to be told a node, or can't be told this one.
+// noticeFor returns the notice that redirects a client to node. It returns nil if the route has no
+// redirect, or if the client cannot be redirected to this node.
 func (r *redirector) noticeFor(c *conn, how *roost.Redirect, key string, pool *roost.PoolView, node roost.NodeRef, port string) *redirect.Notice {
 	if c = c.socket(); how == nil || c == nil {
 		return nil
 	}
-	if c.tls != nil && pool.Settings.TLS == nil && how.Text == "" && how.Ask == "" { // the node's port is in clear text
+	// The client uses TLS, but the node's port is cleartext.
+	if c.tls != nil && pool.Settings.TLS == nil && how.Text == "" && how.Ask == "" {
 		return nil
 	}
 	to, ok := redirect.TargetOf(&pool.Nodes[node], port)
@@ -177,8 +187,8 @@ func (r *redirector) moveAnswered(t *tunnel, a redirect.Answer, failure string) 
 	}
 }
 
-// awaitCallback is called when the tunnel's node is cut. It reports true, once, if the tunnel should stay for another round of
-// evictions because its callback has not answered yet.
+// awaitCallback is called when the tunnel's node is cut. It returns true, at most once, if the
+// tunnel should survive another eviction round because its callback has not answered yet.
 func (r *redirector) awaitCallback(t *tunnel) bool {
 	m := r.moves[t]
 	if m == nil || m.phase != asking || m.nodeDead {
@@ -224,7 +234,7 @@ func (r *redirector) continueMove(t *tunnel) {
 
 func (c *conn) hasUnread() bool { return c.canRead && !c.eof }
 
-// mustStop reports whether the next end of a message is the end of what a side may send.
+// mustStop reports whether forwarding from this side must stop at the next message boundary.
 func (r *redirector) mustStop(t *tunnel, from *conn) bool {
 	m, f := r.moves[t], r.framingOf(t)
 	waited := time.Duration(r.host.clock() - m.since)
@@ -245,7 +255,9 @@ func (r *redirector) stopAfter(t *tunnel, to *conn, last []byte) syscall.Errno {
 	return 0
 }
 
-// dismissNow reports whether the tunnel still exists. Inside a message it is reset, so that a part is not taken for the whole.
+// dismissNow dismisses the client immediately and reports whether the tunnel still exists. In the
+// middle of a message it resets the tunnel instead, so that a partial message is not mistaken for a
+// complete one.
 func (r *redirector) dismissNow(t *tunnel) bool {
 	m, f := r.moves[t], r.framingOf(t)
 	if m.phase == dismissed {
@@ -279,7 +291,8 @@ func (r *redirector) dismiss(t *tunnel) (errno syscall.Errno) {
 	return errno
 }
 
-// endMove completes the record. Once the client has all its bytes it does not matter how the two sides close: many reset.
+// endMove completes the record of a moved tunnel. Once the client has been sent all its data, the
+// move counts as clean however the two sides close, because many close with a reset.
 func (r *redirector) endMove(t *tunnel, record *roost.Record) {
 	if !t.is(moving) {
 		return
@@ -289,7 +302,7 @@ func (r *redirector) endMove(t *tunnel, record *roost.Record) {
 	if m.phase >= nodeTells && !t.client.writeBlocked() {
 		record.Aborted, record.Cause = false, ""
 		if m.phase == dismissed {
-			r.host.close(t.client) // a reset could overtake the last words
+			r.host.close(t.client) // a reset could overtake the final message
 		}
 	}
 	record.Moved, record.MovedTo, record.MoveCause, record.Cause = true, m.to, m.why, cmp.Or(record.Cause, m.cause)

@@ -20,25 +20,27 @@ type askHost interface {
 	deliver(to token, f func(open bool))
 }
 
-// asker calls the user's callbacks for one loop, on goroutines beside it.
+// asker calls the user's redirect callbacks for one loop, on separate goroutines.
 type asker struct {
 	host      askHost
 	engine    *Engine
 	client    *http.Client
 	calls     int
-	quietTill int64 // no failure is logged until then
+	quietTill int64 // failures are not logged before this time
 }
 
 const (
 	askTimeout = 2 * time.Second
-	// maxAsks is how many calls of a loop may be under way. They share maxAskConns connections to each callback.
+	// maxAsks is the maximum number of concurrent calls per loop. They share maxAskConns
+	// connections to each callback.
 	maxAsks, maxAskConns = 1024, 32
 	askWarnEvery         = 10 * time.Second
 )
 
 var errTooManyAsks = errors.New("too many calls are under way")
 
-// ask calls done on the loop, unless the client's connection was closed. After a failure, which is text for the log, the answer is zero.
+// ask calls the callback and then runs done on the loop, unless the client's connection has closed.
+// If the call fails, the answer is zero and failure holds text for the access log.
 func (a *asker) ask(how *roost.Redirect, question []byte, client *conn, done func(answer redirect.Answer, failure string)) {
 	e, asked := a.engine, client.token()
 	if a.calls == maxAsks {
@@ -61,7 +63,7 @@ func (a *asker) ask(how *roost.Redirect, question []byte, client *conn, done fun
 }
 
 func (e *Engine) newAskClient() *http.Client {
-	dialer := dialerFor(&roost.PoolSettings{}, 0) // refuses what roost.Forbidden names
+	dialer := dialerFor(&roost.PoolSettings{}, 0) // refuses addresses for which roost.Forbidden is true
 	dialer.Timeout = 5 * time.Second
 	transport := &http.Transport{MaxConnsPerHost: maxAskConns, MaxIdleConnsPerHost: maxAskConns, IdleConnTimeout: 30 * time.Second,
 		DialContext: dialer.DialContext, TLSHandshakeTimeout: 5 * time.Second,
@@ -70,7 +72,8 @@ func (e *Engine) newAskClient() *http.Client {
 		<-e.ctx.Done()
 		transport.CloseIdleConnections()
 	})
-	// First bytes may hold a password, and go nowhere else than the operator said.
+	// Do not follow redirects. The client's first bytes may hold a password, and must go only to
+	// the configured URL.
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
@@ -82,7 +85,8 @@ func (a *asker) call(ctx context.Context, how *roost.Redirect, question []byte) 
 		return redirect.Answer{}, err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header["Idempotency-Key"] = nil // is not sent, but lets net/http try again if an idle connection was closed
+	// A nil value is not sent, but lets net/http retry if an idle connection was closed.
+	req.Header["Idempotency-Key"] = nil
 	res, err := a.client.Do(req)
 	if err != nil {
 		return redirect.Answer{}, err
@@ -95,12 +99,14 @@ func (a *asker) call(ctx context.Context, how *roost.Redirect, question []byte) 
 	return redirect.ReadAnswer(res.StatusCode, body)
 }
 
-// failure returns the text of err for the access log, and logs a warning at most once in askWarnEvery.
+// failure returns the text of err for the access log, and logs a warning at most once per
+// askWarnEvery.
 func (a *asker) failure(err error) string {
 	if err == nil {
 		return ""
 	}
-	if withURL := (*url.Error)(nil); errors.As(err, &withURL) { // which may hold a token
+	// Strip the URL, which may contain a token.
+	if withURL := (*url.Error)(nil); errors.As(err, &withURL) {
 		err = withURL.Err
 	}
 	if now := a.host.clock(); now >= a.quietTill {

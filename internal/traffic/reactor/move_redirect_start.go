@@ -9,17 +9,20 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// A route may tell each new client its node. The attempt that chose the node lasts until the client is told, or carried like any other.
+// A route can redirect each new client to its node. The attempt that chose the node lasts until the
+// client is either redirected or proxied as usual.
 //
-//	redirectTCP, redirectExchange   a node was chosen
-//	readIntroduction, introduced    of a raw connection whose first message has not come yet
-//	chooseWords                     at once, or when the user's callback has answered
-//	tellTCP, tellExchange           write them, and close
+//	redirectTCP, redirectExchange    a node has been chosen
+//	readIntroduction, introduced     wait for the first message of a raw TCP connection
+//	chooseWords                      build the redirect, using the user's callback if any
+//	tellTCP, tellExchange            write the redirect and close
 
-// introductionWait is how long a client has to show what it speaks. It may be waiting for its server to begin.
+// introductionWait is how long a client has to reveal its protocol. The client may be waiting for
+// the server to send first.
 const introductionWait = time.Second
 
-// redirectTCP reports whether it has taken the client over.
+// redirectTCP redirects a new TCP client if its route requires it. It reports whether it has taken
+// over the client.
 func (l *loop) redirectTCP(t *tunnel) bool {
 	how := t.session.Record.Route.Redirect
 	if how == nil || !how.AtStart || t.session.Carried {
@@ -41,7 +44,8 @@ func framingAfter(p redirect.Protocol, first []byte) *redirect.Framing {
 	return f
 }
 
-// readIntroduction never lets the input grow, because the session points into it.
+// readIntroduction reads the client's first message. It never grows the input buffer, because the
+// TCP session points into it.
 func (l *loop) readIntroduction(t *tunnel) {
 	c := t.client
 	if c.input == nil {
@@ -75,14 +79,15 @@ func (l *loop) introduced(t *tunnel) {
 	})
 }
 
-// redirectExchange reports whether it has taken the client over.
+// redirectExchange is like redirectTCP for an HTTP request.
 func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	how := ex.Record.Route.Redirect
 	if how == nil || !how.AtStart || ex.Carried {
 		return false
 	}
 	notice := l.redirects.startNotice(ex.client, &ex.Record, ex.Pool, ex.Attempt.Node)
-	inFrames := ex.Switched || ex.OpensWebSocket() && (how.Text != "" || how.Ask != "" || ex.HasOrigin()) // browsers follow no 307 here
+	// Browsers do not follow a 307 in a WebSocket handshake.
+	inFrames := ex.Switched || ex.OpensWebSocket() && (how.Text != "" || how.Ask != "" || ex.HasOrigin())
 	if notice == nil || !inFrames && !ex.MayRedirect() {
 		return false
 	}
@@ -103,7 +108,7 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 		}
 		ex.Close, ex.Record.Upgraded, ex.Record.BytesOut = true, true, int64(len(words))
 		if ex.Record.Status = 101; ex.peer.HTTP2 {
-			ex.Record.Status = 200 // as the client got it
+			ex.Record.Status = 200 // the status that an HTTP/2 client receives
 		}
 		l.tellExchange(ex, append(out, words...))
 	})
@@ -118,7 +123,8 @@ func (r *redirector) startNotice(c *conn, record *roost.Record, pool *roost.Pool
 	return notice
 }
 
-// chooseWords calls done, unless the attempt ends before. Without tell the client is to be carried.
+// chooseWords builds the redirect message and passes it to done, unless the attempt ends first. If
+// tell is false, the client must be proxied instead.
 func (r *redirector) chooseWords(d *dialing, record *roost.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
 	done func(words []byte, tell bool)) {
 	how, pending := record.Route.Redirect, pendingDial{d, d.id}
@@ -139,7 +145,7 @@ func (r *redirector) chooseWords(d *dialing, record *roost.Record, notice *redir
 
 func (l *loop) tellTCP(t *tunnel, words []byte) {
 	tcp, c, pool := t.session, t.client, t.session.Attempt.Pool
-	pool.NoteUse(tcp.Attempt.Key) // no census will see this client
+	pool.NoteUse(tcp.Attempt.Key) // this client will not appear in any census
 	tcp.Abandon()
 	r := tcp.Finish(proxy.LocalReply{}, l.now)
 	r.Reason, r.Moved, r.MovedTo, r.BytesIn, r.BytesOut = "", true, r.Node, int64(len(l.input(c))), int64(len(words))
@@ -155,7 +161,7 @@ func (l *loop) tellTCP(t *tunnel, words []byte) {
 
 func (l *loop) tellExchange(ex *exchange, out []byte) {
 	pool := ex.Attempt.Pool
-	pool.NoteUse(ex.Attempt.Key) // no census will see this client
+	pool.NoteUse(ex.Attempt.Key) // this client will not appear in any census
 	ex.Abandon()
 	ex.Record.Moved, ex.Record.MovedTo = true, ex.Record.Node
 	if errno := l.write(ex.client, out, nil); errno != 0 {

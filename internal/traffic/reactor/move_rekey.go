@@ -9,10 +9,10 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// rekeyer gives long connections the keys that the current look_up files have for their clients.
+// rekeyer updates the keys of long connections from the current look_up files.
 type rekeyer struct {
 	snapshot *roost.Snapshot
-	files    []*roost.Lookup // of the snapshot. A reload makes new ones
+	files    []*roost.Lookup // the snapshot's look_up files; a reload replaces them
 
 	current map[proxy.KeyRule]*roost.KeyProgram // caches KeyRule.Current
 }
@@ -66,7 +66,7 @@ func (r *rekeyer) rekey(node *conn) bool {
 	return true
 }
 
-// setRekeyed records whether a change of its key is the reason why a long connection is a stray.
+// setRekeyed records whether a long connection is a stray because its key changed.
 func (c *conn) setRekeyed(on bool) {
 	switch {
 	case c.tunnel == nil:

@@ -7,36 +7,39 @@ import (
 	"roost"
 )
 
-// An engine that ends sends away the clients of pools whose connections follow their owners. Those of each node go at the pool's rate,
-// or evenly over the time that is left if that is too short.
+// During shutdown, the engine disconnects the clients of pools whose connections follow their
+// owners. Each node's clients are disconnected at the pool's rate or, if that would take too long,
+// evenly over the remaining time.
 //
-//	planRelease     Drain or HandOver begins
-//	releaseSome     in each turn from then on
-//	releaseOfNode   those that are due
+//	planRelease      Drain or HandOver begins
+//	releaseSome      called in every turn from then on
+//	releaseOfNode    disconnect the clients of one node that are due
 
 const (
 	releaseEvery = 20 * time.Millisecond
-	// releaseMargin is left for the last clients to finish a message and close, but no more than half of the time.
+	// releaseMargin is the time reserved for the last clients to finish a message and close. At
+	// most half of the available time is reserved.
 	releaseMargin = 3 * time.Second
-	// noDeadline is the time of an end that has no limit.
+	// noDeadline is the duration used for a shutdown without a deadline.
 	noDeadline = time.Duration(never / 4)
 )
 
-// ending is what a loop keeps for that.
+// ending is a loop's shutdown state.
 type ending struct {
-	until      int64 // when all must have been sent away; never: the engine goes on
-	admitUntil int64 // when backlogs are closed
-	atOnce     bool  // else as late as the rate allows
+	until      int64 // deadline for disconnecting all clients; never if not shutting down
+	admitUntil int64 // when the throttle backlogs are closed
+	atOnce     bool  // start immediately, rather than as late as the rate allows
 	last       int64
-	nodes      map[*roost.Live]*departures // whose clients have begun to go
+	nodes      map[*roost.Live]*departures // nodes whose clients have started to leave
 }
 
 type departures struct {
-	conns []token // to the node, of long connections that have yet to go
-	owed  float64 // how many must go now, for the last to go in time
+	conns []token // node connections of the long connections still to be released
+	owed  float64 // how many must be released now to meet the deadline
 }
 
-// ReleaseWithin shortens a HandOver: clients that follow their owners are sent away from now on, as in a Drain that takes so long.
+// ReleaseWithin shortens a HandOver. Clients that follow their key's owner are disconnected
+// starting now, as in a Drain that lasts for limit.
 func (e *Engine) ReleaseWithin(limit time.Duration) { e.planRelease(limit, true) }
 
 func (e *Engine) planRelease(limit time.Duration, atOnce bool) {
@@ -49,7 +52,7 @@ func (e *Engine) planRelease(limit time.Duration, atOnce bool) {
 			l.throttle.reschedule()
 			r.admitUntil = r.until
 			if r.atOnce {
-				r.admitUntil = l.mono // they would be sent away as soon as they are connected
+				r.admitUntil = l.mono // new clients would be disconnected as soon as they connect
 			}
 		})
 	}
@@ -78,7 +81,8 @@ func (e *Engine) warnOfHaste(limit, span time.Duration, atOnce bool) {
 
 func releaseRate(pool *roost.PoolView) int { return cmp.Or(pool.Pace.Rate, pool.Settings.Moves.Rate) }
 
-// releaseTime estimates how long a node's clients take to leave. Streamed responses are among the requests in flight.
+// releaseTime estimates how long it takes to disconnect a node's clients. It includes in-flight
+// requests, because streamed responses are counted there.
 func releaseTime(pool *roost.PoolView, node *roost.Live) time.Duration {
 	return time.Duration(node.Conns.Load()+node.InFlight.Load()) * time.Second / time.Duration(releaseRate(pool))
 }
@@ -103,7 +107,8 @@ func (l *loop) releaseSome() {
 	}
 }
 
-// releaseOfNode sends away as many as the rate allows, and at least a share of those that are left.
+// releaseOfNode disconnects as many of a node's clients as the rate allows, and at least the given
+// share of those remaining.
 func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float64) {
 	r := &l.ending
 	list, going := l.longConns[live], r.nodes[live]
@@ -114,7 +119,7 @@ func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float
 		going = &departures{}
 		r.nodes[live] = going
 	}
-	if len(going.conns) == 0 { // again at the end, for those that came meanwhile
+	if len(going.conns) == 0 { // refill when empty, to include connections that arrived meanwhile
 		for _, index := range list.conns {
 			if c := l.slab.at(index); !c.leaving() {
 				going.conns = append(going.conns, c.token())
@@ -129,7 +134,7 @@ func (l *loop) releaseOfNode(pool *roost.PoolView, live *roost.Live, share float
 				if going.owed < 1 && share < 1 {
 					return
 				}
-				p.next.Add(p.interval) // loops that are ahead make up for it
+				p.next.Add(p.interval) // loops that are ahead of schedule compensate
 			}
 			l.releaseOne(c)
 		}

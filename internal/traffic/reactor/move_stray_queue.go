@@ -10,28 +10,30 @@ import (
 
 const (
 	strayBucketBits = 10
-	// maxQueuedStrays are enough until the next search.
+	// maxQueuedStrays is the capacity of a queue. It is enough to last until the next search.
 	maxQueuedStrays = 1 << 14
 	passEvery       = 100 * time.Millisecond
 )
 
-// strayQueue has the strays of one pool that move next, roughly in the order of their keys. All loops of all balancers keep that order,
-// so a group leaves together even when many have to.
+// strayQueue holds the strays of one pool that move next, roughly ordered by key hash. All loops on
+// all balancers use the same order, so the connections of a key move together even when many keys
+// must move.
 type strayQueue struct {
 	pool     *roost.PoolLive
 	hash     roost.Hash
-	buckets  [1 << strayBucketBits][]stray // by the upper bits of the key
-	from, to int                           // the buckets in use
+	buckets  [1 << strayBucketBits][]stray // indexed by the top bits of the key hash
+	from, to int                           // range of buckets in use
 	len      int
 
-	// The queue is gone through in passes. Strays for a node that is at its rate stay for the next one, and hold up no others.
-	next     int // in the bucket from
+	// The queue is processed in passes. Strays whose node has reached its rate limit stay for the
+	// next pass and do not block the others.
+	next     int // position in buckets[from]
 	atRate   map[roost.NodeRef]bool
 	nextPass int64
 }
 
 type stray struct {
-	node token // its connection to the node
+	node token // the stray's node connection
 	key  roost.KeyHash
 	at   roost.NodeRef
 }
@@ -42,7 +44,8 @@ func newStrayQueue(p *roost.PoolView) *strayQueue {
 
 func bucketOf(k roost.KeyHash) int { return int(k >> (64 - strayBucketBits)) }
 
-// wants reports whether there is room for a key, or it comes before one that is queued.
+// wants reports whether the queue has room for k, or k sorts before a queued key that it can
+// displace.
 func (q *strayQueue) wants(k roost.KeyHash) bool {
 	return q.len < maxQueuedStrays || bucketOf(k) < q.to-1
 }
@@ -61,7 +64,8 @@ func (q *strayQueue) add(s stray) {
 	q.buckets[q.to-1] = q.buckets[q.to-1][1:]
 }
 
-// moveQueued reports whether the queue is done with. Its strays were found by an earlier snapshot, so each is judged again.
+// moveQueued moves the strays in q and reports whether q is finished. The strays were found with an
+// earlier snapshot, so each is checked again.
 func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now int64, share *int) bool {
 	i := slices.IndexFunc(snapshot.Pools, func(p roost.PoolView) bool { return p.Live == q.pool })
 	if i < 0 || snapshot.Pools[i].Settings.Moves.Rate == 0 || snapshot.Pools[i].Table.Hash != q.hash {
@@ -104,8 +108,9 @@ func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now in
 	return false
 }
 
-// mustMove reports whether a queued stray still has to move, to which owner, and which node's rate that uses. Any node may get a client
-// without a key, so such clients leave at the rate of the node that they are at.
+// mustMove reports whether a queued stray still has to move. It returns the new owner and the node
+// whose rate limit applies. A client without a key may reconnect to any node, so the rate limit of
+// its current node applies.
 func (s stray) mustMove(pool *roost.PoolView, node *conn) (owner, paced roost.NodeRef, ok bool) {
 	if s.key == noKey {
 		return roost.NoNode, s.at, pick.StrayWithoutKey(pool, s.at) == pick.MovePaced && pool.Nodes[s.at].Live == node.live()
@@ -114,8 +119,10 @@ func (s stray) mustMove(pool *roost.PoolView, node *conn) (owner, paced roost.No
 	return owner, owner, urgency >= pick.MovePaced && pool.Nodes[owner].Live != node.live()
 }
 
-// mayMoveTo takes a place in this balancer's part of the rate. The leader sets the pace, and one of its steps passes at once. This is
-// for what it can't cut into steps: a large group, a node that was removed, a healed split.
+// mayMoveTo takes a token from this balancer's share of the node's move rate. Normally the leader
+// paces moves, and the burst allowance lets one of its steps through at once. The limit matters for
+// moves that the leader cannot split into steps: a key with many connections, a removed node, or a
+// healed partition.
 func mayMoveTo(node *roost.Live, pool *roost.PoolView, now int64) bool {
 	p := newPacer(&node.NextMove, max(1, pool.Pace.Rate))
 	p.early = p.interval * int64(pool.Settings.Moves.Rate) / 2

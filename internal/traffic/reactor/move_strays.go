@@ -12,26 +12,29 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// A stray is a long connection that is not at the owner of its key, or has no key and is at a draining node. When connections or the
-// snapshot have changed, a loop goes through the long connections of pools with moves, a part in each turn.
+// A stray is a long connection that is not on the owner of its key, or that has no key and is on a
+// draining node. After its connections or the snapshot change, a loop scans the long connections of
+// pools with moves enabled, a portion in each turn.
 //
-//	run          called in every turn
-//	begin        list the nodes that have long connections
-//	searchNode   count them, and queue the strays
-//	end          publish the counts
-//	moveQueued   send the queued ones away, at the rate (move_stray_queue.go)
+//	run           called in every turn
+//	begin         list the nodes that have long connections
+//	searchNode    count a node's connections and queue the strays
+//	end           publish the counts
+//	moveQueued    move the queued strays, subject to the rate (move_stray_queue.go)
 
 const (
-	// searchShare is the work of one turn, in connections that are at home: some 20 ns each. What costs more counts as several.
+	// searchShare is the work budget per turn. The unit is checking one connection that is on its
+	// owner, which takes about 20 ns. The costs below use the same unit.
 	searchShare = 8192
 	hashCost    = 16
 	strayCost   = 4
 	moveCost    = 512
-	// searchEvery, and searchRest for each connection, is the time between two counts: they take a hundredth of a CPU at most. A new
-	// snapshot waits a quarter of it.
+	// The pause between searches is searchEvery plus searchRest per connection, which limits
+	// searching to 1% of a CPU. A new snapshot shortens the pause to a quarter.
 	searchEvery = 200 * time.Millisecond
 	searchRest  = 2 * time.Microsecond
-	// noKey stands in a longList for a connection without a key. In a strayQueue it comes after all groups.
+	// noKey marks a connection without a key in a longList. In a strayQueue it sorts after all
+	// keys.
 	noKey = ^roost.KeyHash(0)
 )
 
@@ -41,22 +44,23 @@ type strayHost interface {
 	moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) (cost int)
 }
 
-// straySearch counts one loop's long connections and finds those that have to move. Times are those of the loop's monotonic clock.
+// straySearch counts one loop's long connections and finds those that have to move. Times are those
+// of the loop's monotonic clock.
 type straySearch struct {
 	host  strayHost
 	slab  *slab                     // the loop's connections
 	lists map[*roost.Live]*longList // the loop's long connections; the search fills in their keys
 
-	snapshot *roost.Snapshot // of the search under way, or of the last one
+	snapshot *roost.Snapshot // snapshot of the current or most recent search
 	pools    []*poolSearch
-	nodes    []nodeSearch // that are left
-	conns    int          // that it began with
+	nodes    []nodeSearch // nodes still to be searched
+	conns    int          // number of connections when the search began
 	endedAt  int64
-	stale    int // searches that are needed even if nothing changes any more
+	stale    int // searches still needed even if nothing else changes
 
 	rekeyer rekeyer
 	queues  []*strayQueue
-	counts  atomic.Pointer[[]roost.Census] // for other goroutines
+	counts  atomic.Pointer[[]roost.Census] // published for other goroutines
 }
 
 func newStraySearch(host strayHost, conns *slab, lists map[*roost.Live]*longList) *straySearch {
@@ -66,22 +70,25 @@ func newStraySearch(host strayHost, conns *slab, lists map[*roost.Live]*longList
 type poolSearch struct {
 	view    *roost.PoolView
 	counter *census.Counter
-	queue   *strayQueue // nil: it has no strays so far
+	queue   *strayQueue // nil until a stray is found
 }
 
 type nodeSearch struct {
 	pool *poolSearch
 	ref  roost.NodeRef
 	list *longList
-	left int // the search goes backwards, so that it misses none when the last one takes the place of one that ends
+	// left is the number of connections still to visit. The search runs backwards so that it misses
+	// none when a removal moves the last entry into the gap.
+	left int
 
-	keyless pick.Urgency // of the node's connections without a key
+	keyless pick.Urgency // urgency for the node's connections that have no key
 }
 
-// connsChanged asks for two searches: the second one finds large groups.
+// connsChanged requests two searches. The second is needed to identify keys with many connections.
 func (s *straySearch) connsChanged() { s.stale = 2 }
 
-// run does one turn's share of the work: it moves queued strays, and continues the search or begins one if that is due.
+// run does one turn's share of the work: it moves queued strays, and continues the search or begins
+// one if that is due.
 func (s *straySearch) run(snapshot *roost.Snapshot, now int64) {
 	if len(s.lists) == 0 && s.stale == 0 && len(s.nodes) == 0 {
 		s.snapshot, s.rekeyer = nil, rekeyer{}
@@ -131,7 +138,7 @@ func (s *straySearch) beginPool(view *roost.PoolView) {
 	refs := map[*roost.Live]roost.NodeRef{}
 	for live, list := range s.lists {
 		if list.pool == view.ID {
-			refs[live] = roost.NoNode // the table of the other side of a split may not have the node at all
+			refs[live] = roost.NoNode // during a partition, the other side's table may lack this node
 		}
 	}
 	if len(refs) == 0 {
@@ -171,7 +178,8 @@ func (s *straySearch) lastCount(pool roost.PoolID) roost.Census {
 	return roost.Census{}
 }
 
-// searchNode reports whether it got through before the turn's share was used up.
+// searchNode continues the search of one node. It reports whether it finished within the turn's
+// budget.
 func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 	list, pool := n.list, n.pool
 	for ; *share > 0; *share-- {
@@ -238,7 +246,8 @@ func (s *straySearch) end(now int64) {
 	s.pools, s.nodes, s.endedAt = nil, nil, now
 }
 
-// moveStray sends the client of a long connection away, and returns the cost of that. owner is NoNode if its next node is unknown.
+// moveStray starts moving a long connection and returns the cost in search budget. owner is NoNode
+// if the next node is unknown.
 func (l *loop) moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) int {
 	if node.leaving() {
 		return hashCost
@@ -258,7 +267,7 @@ func (l *loop) moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) 
 	return moveCost
 }
 
-// Census returns the latest counts of pools whose connections follow their owners.
+// Census returns the latest connection counts of the pools whose connections follow their owners.
 func (e *Engine) Census() []roost.Census {
 	var all []roost.Census
 	for _, l := range e.loops {

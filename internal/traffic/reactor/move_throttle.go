@@ -9,34 +9,37 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// New long connections above a node's rate wait in its backlog. Like those that wait for owners they have no attempt meanwhile, and
-// choose again afterwards.
+// New long connections that exceed a node's rate wait in that node's backlog. Like dials that wait
+// for an owner, they hold no attempt while waiting, and choose a node again afterwards.
 //
-//	throttleTCP, throttleExchange   go on (throttle.admit), or
-//	throttle.join                   wait
-//	throttle.run                    the oldest try again (runWaiter), or have waited for too long
-//	dropIfClosed                    the client has given up
-//	throttle.leave                  after any of these (endDial)
+//	throttleTCP, throttleExchange    proceed (throttle.admit), or
+//	throttle.join                    wait in the backlog
+//	throttle.run                     retry the oldest dials (runWaiter), or time them out
+//	dropIfClosed                     the client has given up
+//	throttle.leave                   remove the dial after any of these (endDial)
 
 const (
-	// maxThrottleWait is below the 10 s after which the least patient MQTT clients give up.
+	// maxThrottleWait is the maximum wait in a backlog. It is below 10 s, the shortest timeout
+	// among MQTT clients.
 	maxThrottleWait = 8 * time.Second
-	// maxBacklogSteps is how many leave backlogs in one turn.
+	// maxBacklogSteps is the maximum number of dials that leave backlogs per turn.
 	maxBacklogSteps = 256
 )
 
-// throttleHost is the part of the loop that a throttle uses. Both methods take the dial out of its backlog.
+// throttleHost is the part of the loop that a throttle uses. Both methods take the dial out of its
+// backlog.
 type throttleHost interface {
-	runWaiter(*dialing) // choose a node again
-	turnAway(*dialing)  // close the client
+	runWaiter(*dialing) // chooses a node again
+	turnAway(*dialing)  // closes the client
 }
 
-// throttle limits the rate of one loop's new long connections to each node. Times are those of the loop's monotonic clock.
+// throttle limits the rate of one loop's new long connections to each node. Times are those of the
+// loop's monotonic clock.
 type throttle struct {
 	host     throttleHost
 	backlogs map[*roost.Live]*backlog
-	waiting  int   // in all of them
-	due      int64 // none has anything to do before
+	waiting  int   // total number of dials in backlogs
+	due      int64 // earliest time at which any backlog needs attention
 	lastJoin int64
 }
 
@@ -44,7 +47,8 @@ func newThrottle(host throttleHost) throttle {
 	return throttle{host: host, backlogs: map[*roost.Live]*backlog{}}
 }
 
-// backlog is a heap with the oldest first: who comes over from another node keeps its age.
+// backlog is a heap of waiting dials, oldest first. A dial that moves here from another node's
+// backlog keeps its age.
 type backlog struct {
 	dials []*dialing
 	pacer pacer
@@ -52,7 +56,8 @@ type backlog struct {
 	pool  *roost.PoolLive
 }
 
-// admit reports whether d may connect to its node now, and if so counts it against the rate. A rate of 0 is unlimited.
+// admit reports whether d may connect to its node now, and if so counts it against the rate. A rate
+// of 0 is unlimited.
 func (th *throttle) admit(d *dialing, rate int, now int64) bool {
 	if rate == 0 {
 		return true
@@ -67,7 +72,8 @@ func (th *throttle) admit(d *dialing, rate int, now int64) bool {
 	return byAge(p, d, now).take(now)
 }
 
-// byAge lets a client go the earlier the longer it has waited. That keeps a rough order between loops.
+// byAge adjusts p to admit clients that have waited longer first, which roughly preserves their
+// order across loops.
 func byAge(p pacer, d *dialing, now int64) pacer {
 	left := int64(maxThrottleWait)
 	if d.throttledAt != 0 {
@@ -77,7 +83,7 @@ func byAge(p pacer, d *dialing, now int64) pacer {
 	return p
 }
 
-// join puts d in the backlog of its node. It turns the client away if too many are waiting.
+// join adds d to its node's backlog. It closes the client instead if too many dials are waiting.
 func (th *throttle) join(d *dialing, rate int, now int64) {
 	live := d.attempt.Live
 	if th.waiting == maxParkedTunnels {
@@ -90,7 +96,7 @@ func (th *throttle) join(d *dialing, rate int, now int64) {
 		th.backlogs[live] = b
 	}
 	if d.throttledAt == 0 {
-		th.lastJoin = max(now, th.lastJoin+1) // no two are of the same age
+		th.lastJoin = max(now, th.lastJoin+1) // keep timestamps unique
 		d.throttledAt = th.lastJoin
 	}
 	d.waits, d.backlog, d.parkedAt = waitsOwner, b, 0
@@ -112,7 +118,8 @@ func (th *throttle) nextRun() int64 {
 // reschedule makes the next run look at every backlog.
 func (th *throttle) reschedule() { th.due = 0 }
 
-// run retries the dials that are due, and turns away those that have waited too long or are still waiting at admitUntil.
+// run retries the dials that are due, and rejects those that have waited too long or are still
+// waiting at admitUntil.
 func (th *throttle) run(now, admitUntil int64) {
 	if th.waiting == 0 || now < th.due {
 		return
@@ -172,7 +179,8 @@ func (b *backlog) Pop() any {
 	return d
 }
 
-// throttleTCP and throttleExchange report whether the client has to wait for the node of its attempt, or was closed.
+// throttleTCP and throttleExchange apply the node's rate limit for new connections. They return
+// true if the client must wait or has been closed.
 func (l *loop) throttleTCP(t *tunnel) bool {
 	tcp := t.session
 	if !tcp.settings.Moves.LimitsNew || l.throttle.admit(&tcp.dialing, tcp.Pool.Pace.Rate, l.mono) {
@@ -201,7 +209,8 @@ func (l *loop) joinBacklog(d *dialing, rate int) {
 	l.throttle.join(d, rate, l.mono)
 }
 
-// dropIfClosed removes a client from its backlog if it has given up. Else impatient clients could use up the whole rate.
+// dropIfClosed removes a client from its backlog if it has given up, and reports whether it did.
+// Otherwise clients that have already left could use up the whole rate.
 func (l *loop) dropIfClosed(c *conn, gone bool) bool {
 	d := dialingOf(c)
 	if d == nil || d.backlog == nil || !gone && !l.gaveUp(d) {
@@ -211,7 +220,8 @@ func (l *loop) dropIfClosed(c *conn, gone bool) bool {
 	return true
 }
 
-// gaveUp reports whether a client has closed its side without leaving data for its node. Some devices send a reading and close at once.
+// gaveUp reports whether a client has closed its side without leaving data for its node. Some
+// devices send a reading and close immediately, and their data must be delivered.
 func (l *loop) gaveUp(d *dialing) bool {
 	c := d.client
 	if !c.hup && !c.eof {
@@ -229,13 +239,14 @@ func (l *loop) gaveUp(d *dialing) bool {
 	return !hasPayload(l.input(c))
 }
 
-// hasPayload reports whether a client's first bytes are more than a CONNECT of MQTT.
+// hasPayload reports whether a client's first bytes contain anything other than an MQTT CONNECT.
 func hasPayload(first []byte) bool {
 	connect, _ := mqtt.ReadConnect(unsafeString(first))
 	return len(first) > 0 && (connect.Version == 0 || len(first) > connect.Size)
 }
 
-// turnAway says nothing to the client: after an error some never come back.
+// turnAway closes a throttled client without a reply, because some clients never reconnect after an
+// error.
 func (l *loop) turnAway(d *dialing) {
 	defer l.recoverPanic(d.client)
 	l.endDial(d)

@@ -7,21 +7,25 @@ import (
 	"roost"
 )
 
-// When a node is cut, or lost (roost.Live), its long connections must end, and there may be a million of them on a loop. So
-// they are listed by node, and so are the exchanges: nobody looks at every connection.
+// When a node is cut or lost (see roost.Live), its long connections must be closed, and a loop may
+// have a million of them. To avoid scanning every connection, each loop lists its long connections
+// by node and keeps a list of its exchanges.
 
 const (
-	// evictEvery is how late a cut node is noticed. With cutGrace and another round, its tunnels end within 0.8 s.
+	// evictEvery is the interval between checks for cut nodes. Including cutGrace and one more
+	// round, a cut node's tunnels close within 0.8 s.
 	evictEvery = 200 * time.Millisecond
-	// maxEvictions is how many tunnels one round ends. Each takes some 20 µs, in which others wait. And if all clients
-	// lost their connections at once, all would come back at once.
+	// maxEvictions is the maximum number of tunnels closed per round. Each takes about 20 µs,
+	// during which other connections wait. The limit also keeps all clients from reconnecting at
+	// once.
 	maxEvictions = 1000
 )
 
 var errLost = errors.New("node is unhealthy and has stopped sending")
 
-// evict ends long connections to nodes that were cut, in order, and to lost ones at once. Other requests at a cut node end by
-// themselves. It runs again and again, because one may still become a long connection.
+// evict closes long connections gracefully if their node was cut, and aborts them if it is lost.
+// Other requests to a cut node are left to finish. evict runs periodically, because such a request
+// may still become a long connection.
 func (l *loop) evict(snapshot *roost.Snapshot) {
 	left, anyLost := maxEvictions, false
 	for i := range snapshot.Pools {
@@ -35,14 +39,16 @@ func (l *loop) evict(snapshot *roost.Snapshot) {
 			if list == nil {
 				continue
 			}
-			for k := len(list.conns) - 1; k >= 0 && left > 0; k-- { // backwards: the last one takes the place of one that ends
+			// Iterate backwards, because removal moves the last entry into the gap.
+			for k := len(list.conns) - 1; k >= 0 && left > 0; k-- {
 				c := l.slab.at(list.conns[k])
 				switch t := c.tunnel; {
-				case t == nil && !lost: // at a lost node, failIfLost ends it
+				case t == nil && !lost: // if the node is lost, failIfLost ends the response
 					l.evictResponse(c, &snapshot.Pools[i])
 					left--
 				case t == nil:
-				case lost && !t.client.writeBlocked() || !lost && t.endingSince == 0: // a slow client still has something to take
+				// A slow client still has buffered data to read.
+				case lost && !t.client.writeBlocked() || !lost && t.endingSince == 0:
 					l.evictOne(t, &snapshot.Pools[i], lost)
 					left--
 				}
@@ -65,15 +71,16 @@ func (l *loop) evictOne(t *tunnel, pool *roost.PoolView, lost bool) {
 		l.endTunnel(t, true, errLost.Error(), l.abort)
 		return
 	}
-	if owner := nextOwner(t.node, pool); owner != roost.NoNode { // the client may have to be told its next node
+	// The client may have to be redirected to its next node.
+	if owner := nextOwner(t.node, pool); owner != roost.NoNode {
 		l.moveStray(t.node, pool, owner)
 	}
-	if !l.redirects.awaitCallback(t) && t.Live != nil { // without Live, the move has ended the tunnel
+	if !l.redirects.awaitCallback(t) && t.Live != nil { // Live is nil if the move has closed the tunnel
 		l.shutdownTunnel(t)
 	}
 }
 
-// evictResponse gives a response one round of evictions to finish its message.
+// evictResponse gives a streaming response one eviction round to finish its current message.
 func (l *loop) evictResponse(node *conn, pool *roost.PoolView) {
 	defer l.recoverPanic(node)
 	if node.leaving() {
@@ -95,8 +102,9 @@ func nextOwner(node *conn, pool *roost.PoolView) roost.NodeRef {
 	return owner
 }
 
-// failIfLost ends a response of which no more will come, such as a stream of events. Before it has begun,
-// retryUnreachable may find another node for it; and a slow client still has something to take.
+// failIfLost aborts a response in progress, such as an event stream, whose node is lost. It skips
+// responses that have not begun, which retryUnreachable may retry on another node, and slow clients
+// that still have buffered data to read.
 func (l *loop) failIfLost(ex *exchange) {
 	if ex.inResponseBody && ex.node != nil && !ex.client.writeBlocked() && ex.Attempt.Live.IsLost() {
 		defer l.recoverPanic(ex.client)

@@ -9,37 +9,39 @@ import (
 	"roost"
 )
 
-// idleConns are a loop's idle connections to one port of a node. The last one put is taken first, so that few stay in use and the
-// rest time out.
+// idleConns is a loop's pool of idle connections to one port of a node. It is LIFO, so that few
+// connections stay in use and the rest time out.
 type idleConns struct {
 	port   string
 	addr   string
 	tls    *roost.NodeTLS
-	via    roost.MemberID // "": they lead to the node itself
+	via    roost.MemberID // peer that relays the connections; empty if they are direct
 	list   []*conn
-	closed bool // the node is gone, or is reached in another way
+	closed bool // the node was removed, or is now reached differently
 
-	// Of HTTP/2.
-	sessions    []*session // that take more streams, idle or not
-	dial        *dialing   // that will bring another
-	maxStreams  int        // as the node said last
-	connectedAt int64      // when the last one began
+	// HTTP/2 only.
+	sessions    []*session // sessions that accept new streams, whether idle or not
+	dial        *dialing   // dial in progress for another session
+	maxStreams  int        // the node's most recently advertised stream limit
+	connectedAt int64      // when the latest session was established
 
-	// Through another balancer.
+	// Relayed connections only.
 	lastPut int64
-	yields  bool // the next one that is given back is closed, to make room there
+	yields  bool // close the next returned connection to free capacity on the peer
 }
 
-// idleByNode has those of each port that was used.
+// idleByNode maps a node to its idle connections, with one entry per port used.
 type idleByNode map[*roost.Live][]*idleConns
 
 const (
-	// maxConnAge closes connections that are always in use, so that they follow when the node's name resolves
-	// elsewhere.
+	// maxConnAge is the maximum age at which a connection is reused. It makes constantly busy
+	// connections follow changes of the node's DNS name.
 	maxConnAge = 5 * time.Minute
-	// freshFor is how long an idle connection is taken to be open still, for requests that must not be repeated.
+	// freshFor is how long an idle connection is assumed to be still open for requests that are not
+	// idempotent.
 	freshFor = time.Second
-	// idleMargin is subtracted from the node's keep-alive time, for a request that is on its way.
+	// idleMargin is subtracted from the node's keep-alive timeout, to allow for a request in
+	// transit.
 	idleMargin = time.Second
 	// sweepEvery is how often sweepIdle runs.
 	sweepEvery = 5 * time.Second
@@ -59,16 +61,17 @@ func (l *loop) reuseNode(ex *exchange, conns *idleConns) bool {
 	return node != nil
 }
 
-// getIdle returns an idle connection, or nil. once: the request must not be repeated, so the connection must have been used a moment ago.
+// getIdle returns an idle connection, or nil. If once is true, the request must not be repeated, so
+// only a connection used within freshFor qualifies.
 func (l *loop) getIdle(conns *idleConns, once bool) *conn {
 	for len(conns.list) > 0 {
 		node := conns.list[len(conns.list)-1]
 		switch {
 		case node.canRead || node.deadline != 0 && node.deadline <= l.mono:
-			l.close(node) // which removes it from the list
+			l.close(node) // also removes it from the list
 			continue
 		case once && l.mono-node.idleSince.nanos() > int64(freshFor):
-			return nil // the others are older; they will do for other requests
+			return nil // the rest are older, but remain usable for other requests
 		}
 		conns.list = conns.list[:len(conns.list)-1]
 		l.idleCount--
@@ -77,9 +80,10 @@ func (l *loop) getIdle(conns *idleConns, once bool) *conn {
 	return nil
 }
 
-// putIdle keeps a connection for other requests, or closes it. It must be reusable.
+// putIdle returns a reusable connection to the pool, or closes it.
 func (l *loop) putIdle(node *conn, settings *roost.PoolSettings) {
-	l.freeInput(node) // what is left of a head that came in pieces would be taken for the next response
+	// Leftovers of a head that arrived in pieces would be mistaken for the next response.
+	l.freeInput(node)
 	conns := node.idleConns
 	left := min(maxConnAge-time.Duration(l.mono-node.created), conns.idleTimeout(settings))
 	if node.keepAlive > 0 {
@@ -108,8 +112,9 @@ func (conns *idleConns) idleTimeout(settings *roost.PoolSettings) time.Duration 
 	return limit
 }
 
-// readIdleFirst handles the events of idle connections before all others of the turn. Else a request could take one on which something has
-// come, and that would be its response.
+// readIdleFirst handles the events of idle connections before all other events of the turn.
+// Otherwise a request could pick up a connection with pending data and mistake that data for its
+// response.
 func (l *loop) readIdleFirst(events []event) {
 	for i := 0; i < len(events) && l.idleCount > 0; i++ {
 		if c := l.slab.find(token{events[i].Fd, events[i].Pad}); c != nil && c.state == idle {
@@ -118,7 +123,8 @@ func (l *loop) readIdleFirst(events []event) {
 	}
 }
 
-// readIdle closes an idle connection that the node has closed, or on which it sent what nobody asked for. TLS may send tickets and keys.
+// readIdle closes an idle connection that the node has closed or on which it has sent unsolicited
+// data. TLS session tickets and key updates are allowed.
 func (l *loop) readIdle(node *conn) {
 	if node.tls != nil {
 		if _, errno := l.recv(node, l.readBuf); errno == syscall.EAGAIN && !node.writeBlocked() {
@@ -139,7 +145,8 @@ func (conns *idleConns) remove(l *loop, node *conn) {
 	l.idleCount--
 }
 
-// closeIdle closes the connections. What comes back later is closed, too.
+// closeIdle closes the pool's connections. Connections that are returned to it later are closed
+// too.
 func (l *loop) closeIdle(conns *idleConns) {
 	conns.closed = true
 	for len(conns.sessions) > 0 {
@@ -150,7 +157,7 @@ func (l *loop) closeIdle(conns *idleConns) {
 	}
 }
 
-// idleConnsOf returns where connections to the attempt's node wait when they are idle.
+// idleConnsOf returns the pool of idle connections for the attempt's node.
 func (l *loop) idleConnsOf(a *roost.Attempt, secure *roost.NodeTLS) *idleConns {
 	all, via := l.idleConns, roost.MemberID("")
 	if a.Via != nil {
@@ -173,7 +180,8 @@ func (conns *idleConns) leadsTo(addr string, secure *roost.NodeTLS) bool {
 	return conns.addr == addr && (conns.tls == secure || conns.tls != nil && secure != nil && conns.tls.ID == secure.ID)
 }
 
-// sweepIdle closes idle connections to nodes that left the configuration, were cut, are lost, or have other settings of TLS.
+// sweepIdle closes idle connections to nodes that were removed from the configuration, were cut,
+// are lost, or have a changed address or TLS settings.
 func (l *loop) sweepIdle(snapshot *roost.Snapshot, all idleByNode) {
 	if len(all) == 0 {
 		return

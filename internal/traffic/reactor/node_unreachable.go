@@ -7,46 +7,50 @@ import (
 	"roost"
 )
 
-// A node that does not respond may be busy, or out of reach. The kernel knows: a machine acknowledges at once what it
-// is sent, however busy its programs are. A request that waits at a node out of reach is retried elsewhere, if that may
-// be done.
+// A node that does not respond may be either busy or unreachable. TCP can tell the difference,
+// because a host acknowledges data promptly however busy its programs are. A request that is
+// waiting on an unreachable node is retried elsewhere if that is allowed.
 //
-//	awaitHead          the node's time to respond begins
-//	retryIfUnacked     it does not respond: ask the kernel, every second
-//	retryUnreachable   other balancers or probes have found nodes out of reach: ask for all requests that wait there
+//	awaitHead           start the response timeout
+//	retryIfUnacked      no response yet: check for acknowledgments every second
+//	retryUnreachable    peers or health checks have found unreachable nodes: check all
+//	                    requests that are waiting on them
 
 const (
-	// firstAckCheck is when the kernel is first asked, and how often while all is well. By then it has retransmitted two
-	// times what is not acknowledged (RFC 6298).
+	// firstAckCheck is the delay before the first check for acknowledgments, and the interval
+	// between checks while data is acknowledged. By then the kernel has retransmitted
+	// unacknowledged data twice (RFC 6298).
 	firstAckCheck = time.Second
-	// ackCheckEvery is how often while nothing is acknowledged: there may soon be another node for the request, or
-	// another way.
+	// ackCheckEvery is the interval between checks while data is unacknowledged. It is short
+	// because another node or a relay path may soon become available.
 	ackCheckEvery = 200 * time.Millisecond
-	// retryWindow is how long after a node was found out of reach the requests that wait there are looked at. Later
-	// ones go elsewhere.
+	// retryWindow is how long waiting requests are checked after their node is found unreachable.
+	// Later requests are routed elsewhere.
 	retryWindow = time.Second
 )
 
-// awaitHead gives the node its time to respond, from now on.
+// awaitHead starts, or restarts, the timeout for the response head.
 func (l *loop) awaitHead(ex *exchange) {
 	ex.headDeadline = never
 	if ex.Settings().HeadTimeout > 0 {
 		ex.headDeadline = l.mono + int64(ex.Settings().HeadTimeout)
 	}
-	if ex.node.writeBlocked() { // first it has the time of a body, to take the rest of the request
+	if ex.node.writeBlocked() { // the body timeout applies until the request is flushed
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 		return
 	}
 	l.armHeadTimeout(ex, firstAckCheck)
 }
 
-// armHeadTimeout has nodeTimeout called after a time, or when the time to respond is over.
+// armHeadTimeout schedules nodeTimeout after the given delay, or at the head deadline if that is
+// earlier.
 func (l *loop) armHeadTimeout(ex *exchange, after time.Duration) {
-	l.arm(ex.node, max(1, min(after, time.Duration(ex.headDeadline-l.mono)))) // 0 would be no limit
+	// The minimum is 1, because 0 would clear the deadline.
+	l.arm(ex.node, max(1, min(after, time.Duration(ex.headDeadline-l.mono))))
 }
 
-// retryIfUnacked retries a request elsewhere if the node's machine acknowledges nothing. suspect: others have found the
-// node out of reach.
+// retryIfUnacked retries a request elsewhere if the node's host has stopped acknowledging data.
+// suspect is true if the node is already reported as unreachable.
 func (l *loop) retryIfUnacked(ex *exchange, suspect bool) {
 	if !l.unacked(ex.node, suspect) {
 		l.armHeadTimeout(ex, firstAckCheck)
@@ -57,31 +61,36 @@ func (l *loop) retryIfUnacked(ex *exchange, suspect bool) {
 	}
 }
 
-// retryElsewhere ends the attempt if there is another node, or another way, for the request.
+// retryElsewhere fails the attempt if another node or path is available for the request, and
+// reports whether it did.
 func (l *loop) retryElsewhere(ex *exchange) bool {
 	ex.Replayable = ex.canReplay(false)
 	fault, retry := ex.RetryUnacked(l.engine.opts.Snapshot.Load(), l.random(), l.now)
 	if retry {
-		l.failAttempt(ex, roost.StageHead, fault, errUnacked) // also while it connects: StageConnect would cost a try
+		// Use StageHead even while connecting, because StageConnect would use up a try.
+		l.failAttempt(ex, roost.StageHead, fault, errUnacked)
 	}
 	return retry
 }
 
-// canReplay reports whether the request can be sent again. A client that has closed its side most likely left, as
-// programs do after a timeout: it gets the response of the current attempt if it is still there, but no node starts
-// work for it again. stale: the connection to the node was closed, so that no node has started.
+// canReplay reports whether the request can be sent again. A client that has half-closed has
+// probably left, as programs do after a timeout. It still gets the current attempt's response, but
+// no node should redo the work for it. stale is true if a reused node connection turned out to be
+// closed, so that no node has started the request.
 func (ex *exchange) canReplay(stale bool) bool {
 	u := &ex.upload
 	return u.replayable && (!ex.Sent || len(u.replay) <= ex.Pool.Settings.ReplayBody && (stale || !ex.client.hup))
 }
 
-// checkClient finds out whether the client has closed its side, before a retry: the event that says so may come after the node's.
+// checkClient checks whether the client has half-closed before a retry. The client's event may
+// arrive after the node's.
 func (l *loop) checkClient(ex *exchange) {
 	c := ex.client
 	if c.hup || c.isStream() || c.input != nil || !ex.Sent || !ex.upload.complete || ex.Answered {
 		return
 	}
-	if c.input = l.buffers.get(1); c.tls != nil { // the loop's own buffer has the response
+	// Use a separate buffer, because the loop's read buffer holds the response.
+	if c.input = l.buffers.get(1); c.tls != nil {
 		c.tls.socket.drained = false
 	}
 	next, errno := l.readInput(c, 1)
@@ -90,8 +99,8 @@ func (l *loop) checkClient(ex *exchange) {
 	}
 }
 
-// retryUnreachable looks at the requests that wait at nodes just found out of reach, so that not each has to find out
-// by itself.
+// retryUnreachable checks the requests that are waiting on newly unreachable nodes, so that each
+// does not have to detect the failure separately.
 func (l *loop) retryUnreachable(snapshot *roost.Snapshot) {
 	l.leaveDeadOwners(snapshot)
 	if snapshot != l.lastSnapshot {
@@ -115,7 +124,7 @@ func (l *loop) retryUnreachable(snapshot *roost.Snapshot) {
 		return
 	}
 	for i := len(l.exchanges) - 1; i >= 0; i-- {
-		if i < len(l.exchanges) { // the end of one may have ended others
+		if i < len(l.exchanges) { // ending one exchange may have ended others
 			if ex := l.exchanges[i]; (ex.node != nil || ex.dialing.waits == waitsSession) && nodes[ex.Attempt.Live] {
 				l.retryOne(ex)
 			}
@@ -127,7 +136,8 @@ func (l *loop) retryOne(ex *exchange) {
 	defer l.recoverPanic(ex.client)
 	switch {
 	case ex.node == nil || ex.node.state == connecting:
-		if l.mono-ex.dialing.began >= int64(ackCheckEvery) { // else it may have come here from the node out of reach
+		// A younger dial may have just been retried away from an unreachable node.
+		if l.mono-ex.dialing.began >= int64(ackCheckEvery) {
 			l.retryElsewhere(ex)
 		}
 	case ex.node.state == responding:
@@ -139,8 +149,8 @@ func (l *loop) retryOne(ex *exchange) {
 
 func unreachable(n *roost.NodeView) bool { return n.Verdict == roost.Dead || n.Via != nil }
 
-// newlyUnreachable reports whether a node is out of reach in a snapshot that was not in the one before. New pools have
-// no requests that wait.
+// newlyUnreachable reports whether any node is unreachable in after that was not in before. New
+// pools are skipped, because they have no waiting requests.
 func newlyUnreachable(before, after *roost.Snapshot) bool {
 	for i := range after.Pools {
 		if i == len(before.Pools) {

@@ -11,36 +11,43 @@ import (
 	"roost"
 )
 
-// A connection through another balancer costs a TLS handshake on both sides, as much as dozens of requests. When a network is cut, all
-// that waited comes at once. If each made a connection, handshakes would take the time in which those before it could be served, and that
-// never ends. So while connections to a node are given back, requests wait for those. Where none are, because responses take long or the
-// node closes after each, they are made as they are needed.
+// A connection relayed through a peer costs both sides a TLS handshake, which is as expensive as
+// dozens of requests. After a network partition, all waiting requests arrive at once. If each
+// dialed, the handshakes would use up the time needed to serve the earlier requests, and the
+// overload would never end. So while connections to a node are being returned to the pool, requests
+// wait to reuse them. If none are returned, because responses are slow or the node closes after
+// each one, connections are dialed on demand.
 //
-//	dialRelayed   wait, or
-//	askRelay      have a goroutine ask the other balancer
-//	relayDone     it has answered: go on with a socket pair (relay_bridge.go), or wait for room
-//	makeRoom      close an idle connection through that balancer
+//	dialRelayed    wait, or
+//	askRelay       start a goroutine that connects through the peer
+//	relayDone      continue with a socket pair (relay_bridge.go), or wait if the peer is full
+//	makeRoom       close an idle connection through that peer
 const (
-	// maxRelayDials is how many connections through one balancer are made at once. Each loop has its share, and at least one.
+	// maxRelayDials is the maximum number of concurrent dials through one peer. It is divided among
+	// the loops, and each gets at least one.
 	maxRelayDials = 4
-	// relayRetry is how long a request waits before one more connection is made for it, one in that time through each balancer, and
-	// after how long a balancer that had no room is asked again.
+	// relayRetry is how long a request waits for reuse before a new connection is dialed for it. It
+	// is also the minimum interval between such dials per peer, and the backoff after a peer
+	// reports that it is full.
 	relayRetry = 50 * time.Millisecond
-	// relayReuse is how long after one was given back others are waited for. On busy machines all takes longer, and connections that are
-	// made then make it worse.
+	// relayReuse is how long requests prefer waiting to dialing after a connection was returned to
+	// the pool. It allows for busy machines, where everything is slower and new connections add to
+	// the load.
 	relayReuse = 4 * relayRetry
-	// relayTimeout bounds the wait where connecting has no limit, and is how long a lack of room is remembered.
+	// relayTimeout is the dial timeout for pools without a connect timeout. It is also how long a
+	// peer is remembered as full.
 	relayTimeout = 2 * time.Second
-	// relayIdle is how long an idle one is kept: the other balancer has few places, and waits for them when it ends.
+	// relayIdle is the idle timeout of a relayed connection. It is short because the peer allows
+	// few relayed connections and waits for them when it shuts down.
 	relayIdle = 3 * time.Second
 )
 
-// relayPeer is what a loop knows of the way through one other balancer.
+// relayPeer is a loop's state for relaying through one peer.
 type relayPeer struct {
-	dials      int   // under way
-	nextGrowth int64 // when a connection may be made although others are given back
-	fullUntil  int64 // it had no room. Until then one dial at a time finds out,
-	nextAsk    int64 // at this time
+	dials      int   // dials in progress
+	nextGrowth int64 // earliest time to dial while connections are being reused
+	fullUntil  int64 // the peer counts as full until then, and is probed by single dials
+	nextAsk    int64 // earliest time of the next such probe
 
 	ask func(*relayPeer, pendingDial) // askRelay
 }
@@ -52,7 +59,7 @@ func (l *loop) dialRelayed(d *dialing) {
 	p := l.relayPeers[member]
 	if p == nil {
 		p = &relayPeer{ask: l.askRelay}
-		l.relayPeers[member] = p // members are few, and so are their names
+		l.relayPeers[member] = p // never removed; there are few member names
 	}
 	loops, reused := len(l.engine.loops), l.givenBack(d)
 	busy := p.dials >= max(1, maxRelayDials/loops)
@@ -69,7 +76,7 @@ func (l *loop) dialRelayed(d *dialing) {
 	p.ask(p, pendingDial{d, d.id})
 }
 
-// askRelay starts the goroutine that connects, and then runs the bridge.
+// askRelay starts a goroutine that connects through the peer and then runs the bridge.
 func (l *loop) askRelay(p *relayPeer, pending pendingDial) {
 	way, limit := *pending.dialing.attempt.Via, time.Duration(pending.dialing.deadline-l.mono)
 	way.Port = pending.dialing.attempt.Port
@@ -99,7 +106,7 @@ func (e *Engine) connectRelay(way *roost.Way, limit time.Duration) (*bridge, err
 	return newBridge(far)
 }
 
-// givenBack reports whether a connection that the dial could use was given back a moment ago.
+// givenBack reports whether a connection that the dial could use was recently returned to the pool.
 func (l *loop) givenBack(d *dialing) bool {
 	return d.reuses() && !d.http2 && !d.attempt.Fresh && d.conns.lastPut != 0 && l.mono-d.conns.lastPut < int64(relayReuse)
 }
@@ -111,7 +118,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 	if full {
 		p.fullUntil = l.mono + int64(relayTimeout)
 	} else if err == nil {
-		p.nextAsk = 0 // there may be room for more
+		p.nextAsk = 0 // the peer may have room for more
 	}
 	if pending.isOver() {
 		if b != nil {
@@ -150,7 +157,9 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 	l.wait(d, waitsRelay)
 }
 
-// makeRoom closes a connection of the node that has most, and reports whether there was one. Else the next one that is given back goes.
+// makeRoom closes an idle connection through member, taken from the node that has the most, and
+// reports whether it did. If none is idle, it arranges for the next returned connection to be
+// closed.
 func (l *loop) makeRoom(member roost.MemberID) bool {
 	var most *idleConns
 	for _, ports := range l.relayedConns {

@@ -14,19 +14,20 @@ import (
 	"roost/internal/traffic/ack"
 )
 
-// bridge lets a loop use a net.Conn: goroutines copy between that and a socket pair. A socket pair has no reset and no acknowledgements,
-// so the bridge tells of those.
+// bridge lets a loop use a net.Conn. Goroutines copy data between the net.Conn and a socket pair. A
+// socket pair has neither resets nor acknowledgments, so the bridge reports those separately.
 type bridge struct {
 	fd        int32 // the loop's end
 	near, far net.Conn
-	broke     atomic.Bool // far did: the end that the loop reads is a reset
-	aborted   atomic.Bool // by the loop
+	broke     atomic.Bool // far broke, so the loop must treat EOF as a reset
+	aborted   atomic.Bool // the loop aborted the connection
 }
 
-// bridgeLinger is how long the other side may take for what the loop wrote before it closed its end.
+// bridgeLinger is how long the peer has to read the remaining data after the loop has closed its
+// end.
 const bridgeLinger = 30 * time.Second
 
-// newBridge owns far.
+// newBridge returns a bridge to far. It takes ownership of far, even on error.
 func newBridge(far net.Conn) (*bridge, error) {
 	fds, err := socketPair()
 	if err != nil {
@@ -44,11 +45,12 @@ func newBridge(far net.Conn) (*bridge, error) {
 	return &bridge{fd: int32(fds[0]), near: near, far: far}, nil
 }
 
-// run copies until both directions have ended, or ctx has.
+// run copies data until both directions have ended or ctx is done.
 func (b *bridge) run(ctx context.Context) {
 	defer b.near.Close()
 	defer b.far.Close()
-	defer b.bare().Close() // first: TLS has said by then that it ends, or must not
+	// Close the raw connection first. By then TLS has either sent close_notify or must not send it.
+	defer b.bare().Close()
 	defer context.AfterFunc(ctx, func() { b.abort(); b.near.Close() })()
 	var up sync.WaitGroup
 	up.Go(b.send)
@@ -59,16 +61,16 @@ func (b *bridge) run(ctx context.Context) {
 	up.Wait()
 }
 
-// send copies what the loop writes, and then its end.
+// send copies the loop's output to far, and then half-closes far.
 func (b *bridge) send() {
 	_, err := io.Copy(b.far, b.near)
 	if err != nil {
-		b.broke.Store(true) // a socket tells only one call, so reading may find an ordinary end
+		b.broke.Store(true) // a socket reports an error only once, so the reader may see a clean EOF
 	} else if !b.aborted.Load() {
 		err = closeWrite(b.far)
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		b.abort() // the other side has not got all, and must not believe so
+		b.abort() // the data is incomplete, so the peer must not see a clean close
 	}
 }
 
@@ -87,7 +89,7 @@ func (b *bridge) release() {
 	}
 }
 
-// abort has the connection reset. It does not wait for the goroutines, as Close would.
+// abort makes the connection close with a reset. Unlike Close, it does not wait for the goroutines.
 func (b *bridge) abort() {
 	if tcp, ok := b.bare().(*net.TCPConn); ok {
 		tcp.SetLinger(0)
@@ -112,7 +114,7 @@ func (b *bridge) unacked(suspect bool) (unacked bool) {
 	return unacked
 }
 
-// control calls f with the socket to the other balancer, if that is open.
+// control calls f with the descriptor of the socket to the peer, if that socket is open.
 func (b *bridge) control(f func(fd int)) {
 	if c, ok := b.bare().(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {

@@ -10,48 +10,53 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// tlsConn is the TLS of a connection: a tls.Conn on top of the loop's socket (tls_socket.go). During the
-// handshake it belongs to a goroutine (tls_handshake.go). Then the loop calls it, and it never waits: crypto/tls keeps
-// a record that has come in part, and goes on after a Temporary error.
+// tlsConn is a connection's TLS state: a tls.Conn on top of the loop's socket (tls_socket.go).
+// During the handshake it is owned by a goroutine (tls_handshake.go). Afterwards the loop calls it
+// directly, and it never blocks: crypto/tls buffers a partial record and resumes after a Temporary
+// error.
 //
-// Trap: crypto/tls holds bytes that are in the socket no more. So canRead of such a connection is about plaintext, and
-// false only after a read that found none. Whether the socket is empty is in socket.drained.
+// Because crypto/tls buffers data that has left the socket, canRead of a TLS connection refers to
+// plaintext, and becomes false only after a read finds none. socket.drained records whether the
+// socket itself is empty.
 type tlsConn struct {
 	tls    *tls.Conn
 	socket tlsSocket
-	err    error // behind EPROTO
+	err    error // the TLS error that recv reported as EPROTO
 
-	// From the handshake.
-	sni     string // the host that the client asked for
-	alpn    string // the protocol agreed on
+	// Results of the handshake.
+	sni     string // server name requested by the client
+	alpn    string // negotiated application protocol
 	cert    *roost.CertNames
 	version uint16
 	resumed bool
 
-	maxRecord uint16 // bytes of data in a record that we send; 0: as many as TLS allows
+	maxRecord uint16 // maximum plaintext per outgoing record; 0 means the TLS maximum
 }
 
 const (
-	// maxRecord is the most plaintext in a record (RFC 8446, 5.1).
+	// maxRecord is the maximum plaintext size of a record (RFC 8446, 5.1).
 	maxRecord = 16 << 10
-	// recordHeaderSize is that of type, version and length.
+	// recordHeaderSize is the size of a record's type, version and length fields.
 	recordHeaderSize = 5
-	// maxUnsentReplies bounds what reads may write for a client that takes nothing: TLS replies to each KeyUpdate. It
-	// is more than one turn writes of a response, because a client that still sends a body need not take that yet.
+	// maxUnsentReplies limits the output that reads can generate for a client that is not reading;
+	// for example, TLS replies to each KeyUpdate. It exceeds the response data written in one turn,
+	// because a client that is still sending a body need not read the response yet.
 	maxUnsentReplies = 256 << 10
 )
 
-// recv is loop.recv. During the handshake it reads records, for crypto/tls.
+// recv implements loop.recv for TLS. During the handshake it returns raw records, to be passed to
+// crypto/tls.
 func (t *tlsConn) recv(l *loop, c *conn, b []byte) (n int, errno syscall.Errno) {
 	if t.socket.handshake != nil {
 		return l.recvSocket(c, b)
 	}
 	if c.output != nil && len(c.output.bytes()) > maxUnsentReplies {
-		return 0, syscall.EAGAIN // canRead stays true: onEvent reads again when some was taken
+		return 0, syscall.EAGAIN // canRead stays true, so onEvent reads again once output drains
 	}
 	var err error
 	for n < len(b) && err == nil {
-		if n > 0 && t.socket.empty() { // crypto/tls would notice, too, but allocate an error
+		// crypto/tls would detect this too, but would allocate an error.
+		if n > 0 && t.socket.empty() {
 			err = errWouldBlock
 			break
 		}
@@ -60,7 +65,7 @@ func (t *tlsConn) recv(l *loop, c *conn, b []byte) (n int, errno syscall.Errno) 
 		m, err = t.tls.Read(b[n:])
 		n += m
 	}
-	errno = l.sendRecords(c) // a read can write: an alert, or the reply to a KeyUpdate
+	errno = l.sendRecords(c) // a read may produce an alert or a KeyUpdate reply
 	if err == errWouldBlock {
 		c.canRead = false
 		err = nil
@@ -83,8 +88,9 @@ func (t *tlsConn) recv(l *loop, c *conn, b []byte) (n int, errno syscall.Errno) 
 	return 0, errno
 }
 
-// send writes a and then b, in as few records as they take. It always takes everything, because crypto/tls never
-// recovers from a write that failed. What the socket does not take becomes unsent output.
+// send writes a and then b in as few records as possible. It always accepts all data, because
+// crypto/tls cannot recover from a failed write. Data that the socket does not accept becomes
+// unsent output.
 func (t *tlsConn) send(l *loop, c *conn, a, b []byte) syscall.Errno {
 	if m := min(len(b), maxRecord-len(a)%maxRecord); len(a)%maxRecord != 0 && m > 0 {
 		l.tlsPlainBuf = append(append(l.tlsPlainBuf[:0], a...), b[:m]...)
@@ -103,7 +109,7 @@ func (t *tlsConn) send(l *loop, c *conn, a, b []byte) syscall.Errno {
 	return l.sendRecords(c)
 }
 
-// sendRecords sends what crypto/tls has written.
+// sendRecords sends the records that crypto/tls has produced.
 func (l *loop) sendRecords(c *conn) syscall.Errno {
 	if len(l.tlsOutput) == 0 {
 		return 0
@@ -113,8 +119,8 @@ func (l *loop) sendRecords(c *conn) syscall.Errno {
 	return l.writeSocket(c, b, nil)
 }
 
-// closeNotify tells the client that we close the connection. Without it anybody in between could have cut it short (RFC
-// 8446, 6.1).
+// closeNotify sends a close_notify alert, without which the peer cannot distinguish a clean close
+// from truncation by an intermediary (RFC 8446, 6.1).
 func (t *tlsConn) closeNotify(l *loop, c *conn) {
 	if t.socket.handshake == nil {
 		t.tls.CloseWrite()
@@ -122,14 +128,14 @@ func (t *tlsConn) closeNotify(l *loop, c *conn) {
 	}
 }
 
-// abandon ends a handshake whose connection is closed.
+// abandon cancels a handshake in progress when its connection is closed.
 func (t *tlsConn) abandon() {
 	if h := t.socket.handshake; h != nil {
 		h.abandon()
 	}
 }
 
-// fillPeer adds what the handshake says of the client.
+// fillPeer copies the results of the handshake to p.
 func (t *tlsConn) fillPeer(p *proxy.Peer) {
 	p.TLS, p.SNI, p.ALPN, p.Version, p.Resumed, p.Cert = true, t.sni, t.alpn, t.version, t.resumed, t.cert
 }

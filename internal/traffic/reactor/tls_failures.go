@@ -12,14 +12,15 @@ var (
 	errHandshakeUnfinished = errors.New("the client closed the connection, or was too slow")
 )
 
-// maxLoggedHandshakes is how many failures all loops log in ten seconds. Anybody can cause them.
+// maxLoggedHandshakes is the maximum number of failures logged at info level per ten seconds,
+// across all loops. Any client can cause a failure.
 const maxLoggedHandshakes = 10
 
-// handshakeLog bounds the log of failed handshakes.
+// handshakeLog rate-limits the logging of failed handshakes.
 type handshakeLog struct {
 	period  warning
-	failed  atomic.Int64 // in this period
-	skipped atomic.Int64 // since the last line
+	failed  atomic.Int64 // failures in the current period
+	skipped atomic.Int64 // failures suppressed since the last info message
 }
 
 // handshakeFailed counts and logs the failure of a client's handshake.

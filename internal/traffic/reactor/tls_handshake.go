@@ -15,39 +15,41 @@ import (
 	"roost/internal/traffic/sniff"
 )
 
-// crypto/tls can't pause in the middle of a handshake and go on later, as a loop would need it. So each handshake has a
-// goroutine. That only computes: the loop does all that touches the socket, and resumes the goroutine when the client has
-// sent more.
+// crypto/tls cannot suspend and resume a handshake, as an event loop would require. So each
+// handshake runs on its own goroutine. The goroutine only computes: the loop does all socket I/O,
+// and resumes the goroutine when more input has arrived.
 //
 //	startTLS           wait for the client
-//	readClientHello    read the first message. Until it is complete, the connection has no goroutine and no TLS state
-//	queueHandshake     wait while too many handshakes are under way
-//	startHandshake     start the goroutine (handshake.run) with the bytes that are there
-//	handshakeWaits     it needs more: send what it has written, and
-//	feedHandshake      give it the client's next records
-//	handshakeEnded     it is done, or has failed
-//	handshakeDone      all of it was sent: continue with setupConn (listener_setup.go)
+//	readClientHello    read the ClientHello; no goroutine or TLS state exists until then
+//	queueHandshake     wait if too many handshakes are in progress
+//	startHandshake     start the goroutine (handshake.run) with the bytes read so far
+//	handshakeWaits     the goroutine needs more input: send its output, and
+//	feedHandshake      pass it the next records
+//	handshakeEnded     the goroutine has finished or failed
+//	handshakeDone      all output is sent: continue in setupConn (listener_setup.go)
 
-// handshake is the state of one. While the goroutine computes, all of it but waiting belongs to the goroutine, and
-// otherwise to the loop.
+// handshake is the state of a TLS handshake. While the goroutine is running, it owns all fields
+// except waiting. Otherwise the loop owns them.
 type handshake struct {
 	engine     *Engine
-	slots      chan struct{} // it has an element in there while it computes
+	slots      chan struct{} // semaphore, held while the goroutine is running
 	conn       *tlsConn
 	token      token
-	nodeConfig func() (*tls.Config, error) // nil: it is with a client
+	nodeConfig func() (*tls.Config, error) // nil for a handshake with a client
 	client     netip.AddrPort
 	last       bool   // no more input will come
 	output     []byte // to be sent by the loop
-	waiting    bool   // for input; only the loop uses it
+	waiting    bool   // the goroutine is waiting for input; accessed only by the loop
 	resume     chan struct{}
 }
 
 const (
-	// maxHandshakes bounds those under way on a loop. Each has a goroutine and some 30 KiB.
+	// maxHandshakes is the maximum number of handshakes in progress per loop. Each uses a goroutine
+	// and about 30 KiB.
 	maxHandshakes = 2048
-	// maxHandshakeQueue bounds those that wait to begin. At 2,000 handshakes a second the last one waits for half the
-	// usual head timeout. Further connections are closed.
+	// maxHandshakeQueue is the maximum number of handshakes waiting to start. At 2,000 handshakes
+	// per second, the last one waits for half the usual head timeout. Further connections are
+	// closed.
 	maxHandshakeQueue = 8192
 )
 
@@ -57,7 +59,7 @@ func (l *loop) startTLS(c *conn) {
 	l.requeue(c)
 }
 
-// handshake continues with a connection that has sent or taken something.
+// handshake advances the handshake after c has become readable or its output has drained.
 func (l *loop) handshake(c *conn) {
 	switch {
 	case c.tls == nil:
@@ -80,7 +82,7 @@ func (l *loop) readClientHello(c *conn) {
 			return
 		case sniff.Malformed:
 			l.saveInput(c, b)
-			l.startHandshake(c, true) // crypto/tls knows the right alert
+			l.startHandshake(c, true) // let crypto/tls send the right alert
 			return
 		case sniff.Other:
 			l.rejectClearText(c, b)
@@ -101,7 +103,8 @@ func (l *loop) readClientHello(c *conn) {
 	l.requeue(c)
 }
 
-// rejectClearText ends a connection that does not begin with TLS. If it seems to be HTTP, it replies so.
+// rejectClearText closes a connection that does not begin with TLS. If the input looks like HTTP,
+// it sends an error response first.
 func (l *loop) rejectClearText(c *conn, b []byte) {
 	if !sniff.Letter(b) || c.settings(l.engine.opts.Snapshot.Load()).Protocol != roost.ServesHTTP {
 		l.refuseHandshake(c, errNotTLS)
@@ -136,11 +139,11 @@ func (l *loop) startQueuedHandshakes() {
 	l.stats.shaking.Store(int64(l.handshakes + len(l.handshakeQueue)))
 }
 
-// startHandshake starts a handshake with the records in c.input. last: it will fail because of them, and must not wait
-// for more.
+// startHandshake starts a handshake with the records in c.input. If last is true, the input is
+// invalid, and the handshake must fail without waiting for more.
 func (l *loop) startHandshake(c *conn, last bool) {
 	config := c.listener.tlsConfig()
-	if config == nil { // since a reload the listener is for clear text
+	if config == nil { // a reload has switched the listener to cleartext
 		l.close(c)
 		return
 	}
@@ -166,7 +169,8 @@ func (l *loop) newHandshake(c *conn) *handshake {
 	return h
 }
 
-// run is the goroutine. Only some compute at a time, so that the loops keep their processors.
+// run is the handshake goroutine. A semaphore limits how many run at once, so that they do not take
+// CPUs away from the loops.
 func (h *handshake) run(l *loop) {
 	h.slots <- struct{}{}
 	err := h.compute()
@@ -184,7 +188,7 @@ func (h *handshake) compute() (err error) {
 	}()
 	t := h.conn
 	if h.nodeConfig != nil {
-		config, err := h.nodeConfig() // which may parse certificates
+		config, err := h.nodeConfig() // called here because it may parse certificates
 		if err != nil {
 			return err
 		}
@@ -199,7 +203,8 @@ func (h *handshake) compute() (err error) {
 	return nil
 }
 
-// awaitInput is called by the goroutine when crypto/tls reads, and returns when there is more input.
+// awaitInput blocks the goroutine until more input is available. It is called when crypto/tls
+// reads.
 func (h *handshake) awaitInput() error {
 	if h.last {
 		return net.ErrClosed
@@ -230,7 +235,7 @@ func (l *loop) handshakeWaits(h *handshake) {
 	l.handshake(c)
 }
 
-// feedHandshake reads until there is a whole record, and resumes the goroutine.
+// feedHandshake reads until a complete record is available, and then resumes the goroutine.
 func (l *loop) feedHandshake(c *conn) {
 	h := c.tls.socket.handshake
 	b := l.input(c)
@@ -257,14 +262,14 @@ func (l *loop) feedHandshake(c *conn) {
 	l.requeue(c)
 }
 
-// wholeRecords returns how many bytes of b are complete records. If they are no records, it returns all: crypto/tls
-// knows the right alert.
+// wholeRecords returns the length of the complete records at the start of b. If b is not valid TLS,
+// it returns len(b), so that crypto/tls sends the right alert.
 func wholeRecords(b []byte) (n int) {
 	const most = maxRecord + 2048 // RFC 5246, 6.2.3
 	for len(b)-n >= recordHeaderSize {
 		size := int(b[n+3])<<8 | int(b[n+4])
 		switch {
-		case size > most || b[n] < 20 || b[n] > 23: // the types of RFC 8446, 5.1
+		case size > most || b[n] < 20 || b[n] > 23: // content types, RFC 8446, 5.1
 			return len(b)
 		case len(b)-n < recordHeaderSize+size:
 			return n
@@ -285,7 +290,7 @@ func (l *loop) handshakeEnded(h *handshake, err error) {
 	defer l.recoverPanic(c)
 	socket := &h.conn.socket
 	if c.toNode && err != nil {
-		h.sendOutput(l, c) // an alert, for its log
+		h.sendOutput(l, c) // send the alert, for the node's log
 		l.dialFailed(dialingOf(c), roost.FaultTLS, pki.Explain(err))
 		return
 	}
@@ -295,16 +300,16 @@ func (l *loop) handshakeEnded(h *handshake, err error) {
 	case errno != 0, err != nil && !alert:
 		l.handshakeBroke(c, errno)
 	case err != nil:
-		l.startLinger(c) // so that the client reads the alert
+		l.startLinger(c) // let the client read the alert
 	default:
 		socket.input = append(socket.input, l.input(c)...)
 		l.freeInput(c)
-		socket.drained, c.canRead = !c.canRead, true // crypto/tls may hold the first request
+		socket.drained, c.canRead = !c.canRead, true // crypto/tls may have buffered the first request
 		l.handshakeDone(c)
 	}
 }
 
-// countHandshake notes the end of a client's.
+// countHandshake accounts for the end of a client's handshake.
 func (l *loop) countHandshake(h *handshake, err error) {
 	l.handshakes--
 	l.startQueuedHandshakes()
@@ -326,7 +331,7 @@ func (l *loop) handshakeBroke(c *conn, errno syscall.Errno) {
 	l.close(c)
 }
 
-// sendOutput sends what the goroutine has written.
+// sendOutput sends the output that the goroutine has produced.
 func (h *handshake) sendOutput(l *loop, c *conn) syscall.Errno {
 	out := h.output
 	h.output = nil
@@ -357,7 +362,7 @@ func (l *loop) handshakeTimeout(c *conn) {
 		l.refuseHandshake(c, errHandshakeUnfinished)
 		return
 	}
-	l.close(c) // handshakeEnded counts it
+	l.close(c) // handshakeEnded counts the failure
 }
 
 // refuseHandshake closes a connection before its handshake has begun.
@@ -366,7 +371,8 @@ func (l *loop) refuseHandshake(c *conn, why error) {
 	l.close(c)
 }
 
-// abandon makes the goroutine end, at once if it waits, or else when it has computed.
+// abandon stops the goroutine: immediately if it is waiting for input, and otherwise after its
+// current computation.
 func (h *handshake) abandon() {
 	if h.waiting {
 		h.waiting = false

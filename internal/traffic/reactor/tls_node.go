@@ -15,7 +15,8 @@ import (
 	"roost/internal/format/pki"
 )
 
-// TLS with a node has the same handshake as that with a client (tls_handshake.go), and is part of the dial.
+// A TLS handshake with a node uses the same mechanism as one with a client (tls_handshake.go), and
+// is part of the dial.
 
 var (
 	errHandshakeSlow = errors.New("TLS with the node: no handshake within the connect timeout")
@@ -27,7 +28,7 @@ func (l *loop) startNodeTLS(d *dialing) {
 	if d.deadline != 0 {
 		l.arm(node, time.Duration(max(1, d.deadline-l.mono)))
 	}
-	var header []byte // PROXY comes before TLS
+	var header []byte // the PROXY header precedes the handshake
 	if local := l.localAddr(d.client, d.settings); d.tunnel != nil {
 		header, protocol = d.tunnel.session.AppendProxy(nil, local), ""
 	} else if header = d.exchange.AppendProxy(nil, local); d.http2 {
@@ -48,7 +49,7 @@ func (l *loop) nodeHandshakeDone(node *conn) {
 	}
 }
 
-// connError returns why a read found the end of a connection, or failed with errno.
+// connError returns the error for a read that hit EOF or failed with errno.
 func connError(c *conn, errno syscall.Errno) error {
 	switch {
 	case c.tls != nil && c.tls.err != nil:
@@ -59,22 +60,27 @@ func connError(c *conn, errno syscall.Errno) error {
 	return errno
 }
 
-// isAlert reports whether the other side has ended TLS with an alert. In TLS 1.3 a node sees our certificate only after our handshake.
+// isAlert reports whether err is a TLS alert from the peer. An alert can follow a successful
+// handshake, because in TLS 1.3 a node checks our certificate only after our side of the handshake
+// is complete.
 func isAlert(err error) bool {
 	e, ok := errors.AsType[*net.OpError](err)
 	return ok && e.Op == "remote error"
 }
 
-// nodeConfigs has what the nodes of a pool have in common, with the sessions to resume. It is kept over reloads.
+// nodeConfigs caches the TLS configuration shared by the nodes of each pool, including the session
+// cache. It survives reloads.
 type nodeConfigs struct {
-	// slots is Engine.handshakeSlots for nodes. Behind thousands of clients a handshake would be late, and its node blamed.
+	// slots is like Engine.handshakeSlots, for node handshakes. Queued behind thousands of client
+	// handshakes, a node handshake would time out and count against the node.
 	slots chan struct{}
 
-	mu sync.Mutex // guards of. Loops never wait for it
+	mu sync.Mutex // guards the map; loops never block on it
 	of map[roost.Digest]*tls.Config
 }
 
-// maxTLSSessions bounds those kept for the nodes of one pool: one for each is used at a time, a few KiB large.
+// maxTLSSessions is the size of a pool's TLS session cache. Each node uses one session at a time,
+// which takes a few KiB.
 const maxTLSSessions = 512
 
 func (n *nodeConfigs) config(t *roost.NodeTLS, addr, protocol string) (*tls.Config, error) {
@@ -93,7 +99,7 @@ func (n *nodeConfigs) config(t *roost.NodeTLS, addr, protocol string) (*tls.Conf
 	return config, nil
 }
 
-// sweep forgets what no pool needs any more.
+// sweep drops the configurations that no pool uses any more.
 func (n *nodeConfigs) sweep(snapshot *roost.Snapshot) {
 	if n.mu.TryLock() {
 		defer n.mu.Unlock()
@@ -103,7 +109,8 @@ func (n *nodeConfigs) sweep(snapshot *roost.Snapshot) {
 	}
 }
 
-// tlsSessions are those of one node: the others of its pool may have the same name, and not know its tickets.
+// tlsSessions is one node's view of the session cache. Other nodes in the pool may have the same
+// server name but not accept its tickets.
 type tlsSessions struct {
 	all  tls.ClientSessionCache
 	addr string

@@ -8,22 +8,23 @@ import (
 	"time"
 )
 
-// tlsSocket is the net.Conn that crypto/tls reads and writes. During the handshake a goroutine uses it, and the loop
-// moves the bytes. Then the loop uses it, and it never waits.
+// tlsSocket is the net.Conn underneath crypto/tls. During the handshake, a goroutine uses it and
+// the loop does the I/O. Afterwards the loop uses it directly, and it never blocks.
 type tlsSocket struct {
 	loop      *loop
 	conn      *conn
-	handshake *handshake // nil when it is done
+	handshake *handshake // nil once the handshake is complete
 
-	input      []byte // records to be read before those in the socket
+	input      []byte // records to return before reading from the socket
 	header     [recordHeaderSize]byte
-	headerLen  int8 // bytes of the current record's header, until it is complete
-	recordLeft int  // bytes that are left of the record then
-	want       int  // bytes of plaintext that the loop asks for
+	headerLen  int8 // bytes received of an incomplete record header
+	recordLeft int  // bytes remaining in the current record
+	want       int  // bytes of plaintext that the loop has requested
 	drained    bool // the socket is empty until the next event
 }
 
-// wouldBlock is the error of a read that finds nothing. Because it is Temporary, crypto/tls can go on after it.
+// wouldBlock is the error for a read that finds no data. It is Temporary, so crypto/tls can resume
+// after it.
 type wouldBlock struct{}
 
 func (wouldBlock) Error() string   { return "nothing to read for now" }
@@ -32,8 +33,8 @@ func (wouldBlock) Temporary() bool { return true }
 
 var errWouldBlock error = wouldBlock{}
 
-// Read returns no more than the rest of a record. When crypto/tls gets the start of the next one with it, its buffer
-// grows, and stays so.
+// Read returns at most the rest of the current record. If crypto/tls also received the start of the
+// next record, its buffer would grow permanently.
 func (s *tlsSocket) Read(b []byte) (int, error) {
 	for len(s.input) == 0 {
 		var err error
@@ -47,7 +48,7 @@ func (s *tlsSocket) Read(b []byte) (int, error) {
 			return 0, err
 		}
 	}
-	if s.recordLeft == 0 { // in a header
+	if s.recordLeft == 0 { // at a record header
 		s.recordLeft = copy(s.header[s.headerLen:], s.input)
 		if s.headerLen += int8(s.recordLeft); s.headerLen == recordHeaderSize {
 			s.recordLeft += int(s.header[3])<<8 + int(s.header[4])
@@ -62,8 +63,9 @@ func (s *tlsSocket) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// readSocket reads into the loop's buffer. All of that is used before loop.recv returns: at the start of a record it
-// reads no more than the plaintext that is asked for, and else no more than the record.
+// readSocket reads into the loop's shared buffer, which must be fully consumed before loop.recv
+// returns. So at the start of a record it reads at most the requested plaintext size, and otherwise
+// at most the rest of the record.
 func (s *tlsSocket) readSocket() error {
 	l := s.loop
 	b := l.tlsReadBuf[:min(len(l.tlsReadBuf), max(s.want, recordHeaderSize))]
@@ -90,17 +92,19 @@ func (s *tlsSocket) readSocket() error {
 	return errWouldBlock
 }
 
-// empty reports whether crypto/tls has all that came, and no part of a record. If a read has left room then, there is
-// no more plaintext.
+// empty reports whether all received data has been passed to crypto/tls and ends at a record
+// boundary. In that case, a short read means that no more plaintext is available.
 func (s *tlsSocket) empty() bool {
 	return s.drained && len(s.input) == 0 && s.recordLeft == 0 && s.headerLen == 0
 }
 
-// maxGathered is how many bytes of records are gathered before they are sent: two full ones, which are still in the
-// processor's caches. For responses of 1 MiB, gathering all that was read cost a fifth more.
+// maxGathered is the number of record bytes that are buffered before they are sent: two full
+// records, which are still in the CPU caches. For 1 MiB responses, buffering everything that was
+// read was measured to cost 20% more.
 const maxGathered = 2 * maxRecord
 
-// Write takes everything. The caller of crypto/tls sends what is left with sendRecords.
+// Write always accepts all of b. The caller of crypto/tls must flush the remainder with
+// sendRecords.
 func (s *tlsSocket) Write(b []byte) (int, error) {
 	switch {
 	case s.handshake != nil:
@@ -117,7 +121,8 @@ func (s *tlsSocket) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// crypto/tls and callbacks of a tls.Config call the rest. The loop closes the socket, and has the deadlines.
+// The remaining methods exist for crypto/tls and the callbacks of a tls.Config. The loop is
+// responsible for closing the socket and for deadlines.
 
 func (s *tlsSocket) Close() error                     { return nil }
 func (s *tlsSocket) SetDeadline(time.Time) error      { return nil }

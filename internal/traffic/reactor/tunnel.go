@@ -9,55 +9,57 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// A tunnel connects a client and a node whose bytes go both ways unread: of a TCP listener (tunnel_tcp.go), or after a
-// protocol upgrade.
+// A tunnel forwards opaque bytes in both directions between a client and a node. Tunnels come from
+// TCP listeners (tunnel_tcp.go) and from protocol upgrades.
 //
-//	upgrade           an exchange becomes a tunnel
-//	startTunnel       both connections are there
-//	readTunnel        one side has sent something: forward it
-//	tunnelFlushed     one side has taken all that was unsent
-//	endIfDone         both sides have closed in order
+//	upgrade           turn an exchange into a tunnel
+//	startTunnel       both connections are established
+//	readTunnel        forward data from one side
+//	tunnelFlushed     one side's unsent output has drained
+//	endIfDone         both sides have closed cleanly
 //	tunnelBroke       a connection broke
-//	tunnelTimeout     a deadline is over
-//	shutdownTunnel    the node was cut (node_evict.go): ask both sides to end
-//	moveTunnel        its key has another owner (move_redirect.go)
-//	cutTunnel         end it now
-//	endTunnel         close both connections, and log it
+//	tunnelTimeout     a deadline has expired
+//	shutdownTunnel    the node was cut (node_evict.go): half-close both sides
+//	moveTunnel        the key has a new owner (move_redirect.go)
+//	cutTunnel         abort the tunnel
+//	endTunnel         close both connections and record the tunnel
 
-// tunnel may live for weeks and be silent for as long as both sides want; TCP keep-alive finds a side that is gone.
-// While nothing moves it holds no buffer and no pipe.
+// tunnel is the state of a tunnel. It may stay open for weeks and has no idle timeout; TCP
+// keep-alive detects a dead peer. An idle tunnel holds no buffer and no pipe.
 //
-// When one side closes, the other is told after the last byte. When one breaks, the other is reset, so that nobody
-// takes what came for all there was.
+// When one side closes, the other is half-closed after the last byte. When one side breaks, the
+// other is reset, so that truncated data is not mistaken for complete.
 type tunnel struct {
 	proxy.Tunnel
 	client, node      *conn
-	session           *tcpSession // until there is a connection to the node
-	bytesIn, bytesOut int64       // from the client, and to it
-	sendTimeout       coarse      // for a side that does not take what is sent to it
-	halfClosedTimeout coarse      // for a side that is silent after the other has closed
-	endingSince       coarse      // when shutdownTunnel was called; 0: it was not
+	session           *tcpSession // nil once the node is connected
+	bytesIn, bytesOut int64       // bytes from and to the client
+	sendTimeout       coarse      // timeout for a side that is not reading
+	halfClosedTimeout coarse      // idle timeout for one side after the other has closed
+	endingSince       coarse      // when shutdownTunnel was called; 0 if it was not
 	protocol          redirect.Protocol
 	flags             tunnelFlags
 }
 
-// tunnelFlags fill a tunnel's 160 bytes. What few tunnels need is in loop.redirects.
+// tunnelFlags are packed to keep a tunnel within 160 bytes. State that few tunnels need is in
+// loop.redirects.
 type tunnelFlags uint8
 
 const (
 	followed    tunnelFlags = 1 << iota // protocol is kept up to date
-	midMessage                          // it is in redirects.partial
-	moving                              // it is in redirects.moves
-	keepsFirst                          // what the client sends is still added to redirects.first
-	awaitsFirst                         // redirectTCP needs to know what the client speaks
-	rekeyed                             // a new key has made it a stray
+	midMessage                          // has an entry in redirects.partial
+	moving                              // has an entry in redirects.moves
+	keepsFirst                          // the client's bytes are still being added to redirects.first
+	awaitsFirst                         // redirectTCP is waiting to detect the client's protocol
+	rekeyed                             // a change of key made the tunnel a stray
 
 	closerShift = 6 // the two highest bits are a roost.Closer
 )
 
 func (t *tunnel) is(f tunnelFlags) bool { return t.flags&f != 0 }
 
-// closedBy records the side that ends the tunnel. Only the first call counts, because the other side then closes too.
+// closedBy records the side that ends the tunnel. Only the first call counts, because the other
+// side then closes too.
 func (t *tunnel) closedBy(c roost.Closer) {
 	if t.closer() == 0 {
 		t.flags |= tunnelFlags(c) << closerShift
@@ -73,7 +75,8 @@ func (t *tunnel) other(c *conn) *conn {
 	return t.client
 }
 
-// upgrade turns an exchange into a tunnel. out is the response's head, and input what the node has sent after it.
+// upgrade turns an exchange into a tunnel. out is the response head, and input holds the bytes that
+// the node sent after it.
 func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 	client, node, pool, poolID := ex.client, ex.node, ex.Attempt.Pool, ex.Pool.ID
 	t := &tunnel{client: client, node: node, sendTimeout: coarsely(int64(ex.limits.send)), halfClosedTimeout: coarsely(int64(ex.Settings().BodyTimeout)),
@@ -121,7 +124,8 @@ func (l *loop) startTunnel(t *tunnel, pool roost.PoolID) {
 	}
 }
 
-// readTunnel forwards what one side has sent. gone: its connection is closed in both directions, in order or not.
+// readTunnel forwards data from one side. gone is true if that connection is closed in both
+// directions, cleanly or not.
 func (l *loop) readTunnel(c *conn, gone bool) {
 	t := c.tunnel
 	if t.session != nil {
@@ -130,16 +134,18 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 		} else if t.is(awaitsFirst) {
 			l.readIntroduction(t)
 		}
-		return // read when the node is there
+		return // reading starts once the node is connected
 	}
 	to := t.other(c)
 	if c.eof {
-		if gone && (!c.writeClosed || c.writeBlocked()) { // in order it would wait for us to close, too
+		// After a clean half-close, the peer would have waited for our close.
+		if gone && (!c.writeClosed || c.writeBlocked()) {
 			l.tunnelBroke(t, c, syscall.ECONNRESET)
 		}
 		return
 	}
-	if gone && c.isStream() { // nothing is left to read, and it counts against no limit any more
+	// The stream has nothing left to read and no longer counts against any limit.
+	if gone && c.isStream() {
 		if t.endedByNode() {
 			l.endTunnel(t, false, "", l.close)
 		} else {
@@ -153,7 +159,7 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 		}
 		wasBlocked := c.writeBlocked()
 		n, readErrno, writeErrno := l.forwardTunnel(c, to)
-		if !wasBlocked && c.writeBlocked() { // a read can write: TLS answers some records
+		if !wasBlocked && c.writeBlocked() { // a read may write, because TLS replies to some records
 			l.setTunnelTimeout(t, c)
 		}
 		if c.toNode {
@@ -179,11 +185,11 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 				l.setTunnelTimeout(t, to)
 			}
 			return
-		case readErrno != 0: // all that came before was forwarded
+		case readErrno != 0: // all earlier data has been forwarded
 			l.tunnelBroke(t, c, readErrno)
 			return
 		}
-		if !c.writeBlocked() { // else it still has to take something, and its timeout for that goes on
+		if !c.writeBlocked() { // otherwise its send timeout keeps running
 			l.setTunnelTimeout(t, c)
 		}
 		l.setTunnelTimeout(t, to)
@@ -194,7 +200,8 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 	l.requeue(c)
 }
 
-// forwardTunnel forwards what one read, or one pipe, takes. It returns how much that was, and the errno of each side.
+// forwardTunnel forwards one read's or one pipe's worth of data. It returns the byte count and an
+// errno for each side.
 func (l *loop) forwardTunnel(from, to *conn) (n int, readErrno, writeErrno syscall.Errno) {
 	t := from.tunnel
 	if from.bulk && !t.needsBytes(from) && !to.writeClosed && from.splices() && to.splices() {
@@ -210,7 +217,7 @@ func (l *loop) forwardTunnel(from, to *conn) (n int, readErrno, writeErrno sysca
 	case n == 0:
 		return 0, errEnd, 0
 	case to.writeClosed:
-		return 0, 0, 0 // shutdownTunnel was called, or the client was sent away
+		return 0, 0, 0 // discard: shutdownTunnel was called, or the client was dismissed
 	}
 	from.bulk = n >= bulkFrom
 	if t.needsBytes(from) {
@@ -224,36 +231,40 @@ func (l *loop) forwardTunnel(from, to *conn) (n int, readErrno, writeErrno sysca
 	return n, 0, l.writeBatched(to, l.readBuf[:n], nil)
 }
 
-// setTunnelTimeout gives one side its time, by what it has to do.
+// setTunnelTimeout sets the timeout of one side according to the tunnel's state.
 func (l *loop) setTunnelTimeout(t *tunnel, c *conn) {
 	other := t.other(c)
 	switch {
-	case t.leaving(): // shutdownTunnel or the move has set it
+	case t.leaving(): // shutdownTunnel or the move has set the timeout
 	case c.writeBlocked():
 		l.arm(c, time.Duration(t.sendTimeout.nanos()))
 	case c == t.client && t.endedByNode():
 		l.arm(c, streamCloseGrace)
-	case other.eof && !c.eof && !other.writeBlocked(): // while other is blocked c isn't read, so it may not be silent
+	// While other is blocked, c is not being read, so it may not really be idle.
+	case other.eof && !c.eof && !other.writeBlocked():
 		l.arm(c, time.Duration(t.halfClosedTimeout.nanos()))
 	default:
 		l.arm(c, 0)
 	}
 }
 
-// streamCloseGrace is how long a client's stream may be silent after its node has closed: time for a WebSocket's close frame.
+// streamCloseGrace is how long a client's HTTP/2 stream may be idle after its node has closed. It
+// leaves time for a WebSocket close frame.
 const streamCloseGrace = time.Second
 
-// endedByNode reports whether the client is an HTTP/2 stream, the node has closed, and both have taken everything. The tunnel is then
-// complete without the client's END_STREAM, which Firefox never sends. Waiting for it would use up the session's streams.
+// endedByNode reports whether the client is an HTTP/2 stream, the node has closed, and all output
+// is flushed. The tunnel is then complete even without the client's END_STREAM, which Firefox never
+// sends. Waiting for it would exhaust the session's streams.
 func (t *tunnel) endedByNode() bool {
 	return t.client.isStream() && t.node.eof && t.endingSince == 0 && !t.client.writeBlocked() && !t.node.writeBlocked()
 }
 
-// tunnelFlushed reads the other side again. It reports whether the tunnel still exists.
+// tunnelFlushed resumes reading from the other side after c's output has drained. It reports
+// whether the tunnel still exists.
 func (l *loop) tunnelFlushed(c *conn) bool {
 	t := c.tunnel
 	if t.session != nil {
-		return true // there is no node yet, and only TLS has written something
+		return true // no node yet, so the output came from the TLS layer
 	}
 	if c.writeClosed {
 		l.shutdownWrite(c)
@@ -270,7 +281,8 @@ func (l *loop) tunnelFlushed(c *conn) bool {
 	return true
 }
 
-// endIfDone ends the tunnel if both sides have closed, and have taken everything.
+// endIfDone ends the tunnel if both sides have closed and all output is flushed. It reports whether
+// it did.
 func (l *loop) endIfDone(t *tunnel) bool {
 	if !t.client.eof || !t.node.eof || t.client.writeBlocked() || t.node.writeBlocked() {
 		return false
@@ -304,7 +316,8 @@ func (l *loop) tunnelTimeout(c *conn) {
 	switch {
 	case t.is(awaitsFirst):
 		l.introduced(t)
-	case t.session != nil && !t.session.dialing.resolving: // the client has not taken what TLS wrote
+	// The client has not read the TLS layer's output.
+	case t.session != nil && !t.session.dialing.resolving:
 		l.tcpFailed(t, roost.StageConnect, roost.FaultClientSlow, errReadSlow)
 	case t.session != nil:
 		l.tcpFailed(t, roost.StageConnect, roost.FaultResolve, errConnectSlow)
@@ -326,8 +339,8 @@ func (l *loop) tunnelTimeout(c *conn) {
 // cutGrace is how long both sides have to close after shutdownTunnel.
 const cutGrace = 300 * time.Millisecond
 
-// shutdownTunnel tells both sides that no more will come, so that they end in order. What they still send is thrown
-// away.
+// shutdownTunnel half-closes both sides, so that they can close cleanly. Any further data from them
+// is discarded.
 func (l *loop) shutdownTunnel(t *tunnel) {
 	if t.is(moving) && !l.redirects.dismissNow(t) {
 		return
@@ -348,7 +361,8 @@ func (l *loop) cutTunnel(c *conn) {
 	switch tcp := t.session; {
 	case tcp == nil:
 		l.endTunnel(t, true, errCut.Error(), l.abort)
-	case tcp.Attempt.Live == nil || tcp.Attempt.Ended: // it waits, or there was a panic between two attempts
+	// The session is waiting, or a panic occurred between two attempts.
+	case tcp.Attempt.Live == nil || tcp.Attempt.Ended:
 		l.rejectTCP(c, tcp, proxy.LocalReply{})
 	default:
 		l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errCut)
@@ -367,5 +381,5 @@ func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn))
 	end(t.client)
 	end(t.node)
 	l.engine.opts.Record(&l.spareRecord)
-	l.spareRecord = roost.Record{} // it would keep the route in memory
+	l.spareRecord = roost.Record{} // drop the reference to the route
 }

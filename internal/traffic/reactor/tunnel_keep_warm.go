@@ -6,8 +6,9 @@ import (
 	"roost"
 )
 
-// A key is warm where it has a connection, also one that has been open for days. So a loop goes through its long connections now and
-// then, a few at a time, and tells the tracker. Four million in a loop take as long as their keys stay warm.
+// A key stays warm on a node for as long as it has a connection there, even for days. So each loop
+// periodically reports the keys of its long connections to the warm tracker, a few at a time. With
+// four million connections on a loop, one pass takes as long as a key stays warm.
 const (
 	keepWarmEvery = roost.WarmFor / 5
 	keepWarmShare = 512
@@ -16,7 +17,7 @@ const (
 
 type keepWarm struct {
 	dueAt int64
-	nodes []warmNode // that are left
+	nodes []warmNode // nodes still to be visited
 }
 
 type warmNode struct {
@@ -24,7 +25,7 @@ type warmNode struct {
 	pool roost.PoolRef
 	ref  roost.NodeRef
 	list *longList
-	left int // as in nodeSearch
+	left int // see nodeSearch.left
 }
 
 func (l *loop) keepTunnelsWarm() {
@@ -60,7 +61,8 @@ func (l *loop) nodesWithTunnels() (nodes []warmNode) {
 	return nodes
 }
 
-// keepNodeWarm reports whether it got through.
+// keepNodeWarm reports the keys of one node's connections to the tracker, up to share. It returns
+// true if it has finished the node.
 func (l *loop) keepNodeWarm(n *warmNode, share *int) bool {
 	for n.left = min(n.left, len(n.list.conns)); n.left > 0 && *share > 0; n.left-- {
 		*share--

@@ -9,16 +9,16 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// A connection of a TCP listener becomes a tunnel in this order.
+// A connection to a TCP listener becomes a tunnel in these steps:
 //
-//	routeTCP        find route, key and pool, from the first bytes if the route looks at them
-//	startTCP        the key is known; look it up if need be (key_lookup.go)
+//	routeTCP        find the route, key and pool, using the first bytes if necessary
+//	startTCP        the key is known; look it up if necessary (key_lookup.go)
 //	connectTCP      choose a node and dial (dial.go); called again for each retry
-//	tcpConnected    send the first bytes, and start the tunnel (tunnel.go)
+//	tcpConnected    send the first bytes and start the tunnel (tunnel.go)
 //	tcpFailed       retry, or
-//	rejectTCP       close the connection, and log why
+//	rejectTCP       close the connection and log the reason
 
-// tcpSession is what a connection needs until there is a tunnel.
+// tcpSession is the state of a TCP connection until its tunnel is established.
 type tcpSession struct {
 	proxy.TCPSession
 	peer     proxy.Peer
@@ -26,7 +26,8 @@ type tcpSession struct {
 	settings roost.PoolSettings // a copy, for the current attempt
 }
 
-// maxFreeTCPSessions is how many a loop keeps for reuse: as many as it dials for at a time, when nodes respond.
+// maxFreeTCPSessions is the maximum number of sessions that a loop keeps for reuse. It matches the
+// number of concurrent dials when nodes are responsive.
 const maxFreeTCPSessions = 64
 
 func (l *loop) newTCPSession(c *conn) *tcpSession {
@@ -82,7 +83,8 @@ func (l *loop) startTCP(c *conn, tcp *tcpSession, sendTimeout time.Duration) {
 	}
 }
 
-// rejectTCP resets a connection. reply is only logged, because nobody knows which protocol the client speaks.
+// rejectTCP resets a connection. reply is logged but not sent, because the client's protocol is
+// unknown.
 func (l *loop) rejectTCP(c *conn, tcp *tcpSession, reply proxy.LocalReply) {
 	l.engine.opts.Record(tcp.Finish(reply, l.now))
 	l.freeTCPSession(tcp)
@@ -114,7 +116,7 @@ func (l *loop) tcpConnected(t *tunnel) {
 	tcp, client, node := t.session, t.client, t.node
 	node.state = tunneling
 	header, first := l.writeBuf[:0], l.input(client)
-	if node.tls == nil { // else it came before the handshake
+	if node.tls == nil { // with TLS, the PROXY header was sent before the handshake
 		header = tcp.AppendProxy(header, l.localAddr(client, &tcp.settings))
 	}
 	if len(header)+len(first) > 0 {
@@ -165,7 +167,8 @@ func (l *loop) tcpFailed(t *tunnel, stage roost.Stage, fault roost.Fault, err er
 
 var errLeft = errors.New("the client left before its node was reached")
 
-// localAddr returns the address that a client has connected to, if a PROXY header is to tell the node.
+// localAddr returns the address that the client connected to, if the pool sends a PROXY header.
+// Otherwise it returns the zero value.
 func (l *loop) localAddr(c *conn, settings *roost.PoolSettings) netip.AddrPort {
 	if settings.SendProxy == 0 || c.socket() == nil {
 		return netip.AddrPort{}
