@@ -2,7 +2,7 @@ package pick
 
 import "roost"
 
-// Pool returns the pool of a route, or that pool's fallback while it has no healthy node.
+// Pool returns a route's pool, or that pool's fallback if the pool has no healthy node.
 func Pool(s *roost.Snapshot, rt *roost.Route) *roost.PoolView {
 	p := &s.Pools[rt.Pool]
 	if p.Settings.Fallback == "" {
@@ -14,7 +14,8 @@ func Pool(s *roost.Snapshot, rt *roost.Route) *roost.PoolView {
 func fallbackOf(s *roost.Snapshot, p *roost.PoolView) *roost.PoolView {
 	for i := range p.Nodes {
 		ref := roost.NodeRef(i)
-		// An owner keeps its keys until all balancers agree on its failure, and so does a node that another balancer reaches.
+		// An owner keeps its keys until all balancers agree that it has failed. So does a node that
+		// is reachable through a peer.
 		agreed := p.Table.Policy.Owner != roost.Shared || p.Nodes[i].Via != nil
 		if takesRequests(p, ref) || agreed && i < len(p.Table.Roster) && p.Table.Roster[i].Share > 0 && !p.Table.Roster[i].Closed && !p.Liveness.IsDead(ref) {
 			return p

@@ -7,20 +7,23 @@ import (
 	"roost/internal/format/keyload"
 )
 
-// draws is how many of a hot key's homes are compared for a request. Each draw takes 16 random bits.
+// draws is the number of a hot key's homes that are compared per request. Each draw uses 16 random
+// bits.
 const draws = 4
 
-// Spread describes how a key uses its nodes now.
+// Spread describes how a key is currently spread over nodes.
 type Spread struct {
-	// Homes are those of a hot key, in the key's order. They are nil for other keys, which go to their first home.
+	// Homes lists the homes of a hot key, in the key's order. It is nil for other keys, which go to
+	// their first home.
 	Homes []roost.NodeRef
-	// Burst reports that the key's requests in flight decide the number of homes, and not its recent load.
+	// Burst reports whether the number of homes is determined by the key's in-flight requests
+	// rather than its recent load.
 	Burst bool
-	// Concurrent reports that [ConcurrentLimit] applies to the key.
+	// Concurrent reports whether [ConcurrentLimit] applies to the key.
 	Concurrent bool
 }
 
-// SpreadOf returns the spread of a key, for operators.
+// SpreadOf returns the spread of a key, for display to operators.
 func SpreadOf(p *roost.PoolView, k roost.KeyHash) Spread {
 	if !p.Spreads() || p.Table.Exception(k) != nil {
 		return Spread{}
@@ -39,7 +42,8 @@ func SpreadOf(p *roost.PoolView, k roost.KeyHash) Spread {
 	return s
 }
 
-// hotHomes returns how many homes a key needs for its recent load or, if that is more, for its requests in flight.
+// hotHomes returns the number of homes that a key needs for its recent load or for its in-flight
+// requests, whichever is greater.
 func hotHomes(p *roost.PoolView, total poolLoad, key keyload.Load) int {
 	homes := key.Homes
 	if floor := max(int(p.Table.Policy.WalkFloor), 1); key.InFlight >= max(homes, 1)*floor {
@@ -49,8 +53,9 @@ func hotHomes(p *roost.PoolView, total poolLoad, key keyload.Load) int {
 	return min(homes, p.Takers)
 }
 
-// chooseHot returns the least loaded of four homes of a hot key, one from each quarter of them. Of equal ones it takes the first, so
-// a key uses few of its homes while they are idle. It returns NoNode if that home is at its limit.
+// chooseHot draws one of a hot key's homes from each quarter of the list, and returns the least
+// loaded. Ties go to the earliest, so that a key uses few of its homes while they are idle. It
+// returns NoNode if the chosen home is at its limit.
 func (s *search) chooseHot(o *order, homes int, rnd uint64) roost.NodeRef {
 	p := s.pool
 	span, others := o.span(p, homes), othersWeight(s.total)
@@ -90,9 +95,10 @@ func (s *search) drawHome(o *order, from, to int, rnd uint16) roost.NodeRef {
 	return roost.NoNode
 }
 
-// othersWeight returns how much a request of another balancer counts when homes are compared. All balancers react to the same reports,
-// which are seconds old. If each corrected the whole imbalance, the load would swing between nodes. So the others together count no
-// more than this balancer, and each corrects its own share.
+// othersWeight returns the weight given to other balancers' requests when homes are compared. All
+// balancers react to the same reports, which are seconds old. If each corrected the whole
+// imbalance, the load would oscillate between nodes. So the other balancers together count no more
+// than this one, and each corrects only its own share.
 func othersWeight(total poolLoad) float64 {
 	if own := total.own * 1000; own < total.elsewhere {
 		return float64(own) / float64(total.elsewhere)
@@ -100,8 +106,8 @@ func othersWeight(total poolLoad) float64 {
 	return 1
 }
 
-// order is a key's own order of the nodes: the row of its slot, then the rest of the roster. Unlike a [roost.Walk] it has each node
-// once, and any position can be read directly.
+// order is a key's ordering of the nodes: the row of its slot, followed by the rest of the roster.
+// Unlike a [roost.Walk], it contains each node exactly once and supports random access.
 type order struct {
 	table *roost.Table
 	row   *roost.Row
@@ -113,13 +119,14 @@ func orderOf(t *roost.Table, k roost.KeyHash) order {
 	return order{t, t.Row(slot), slot}
 }
 
-// at returns the node at a position below span.
+// at returns the node at position i, which must be less than the result of span.
 func (o *order) at(i int) roost.NodeRef {
 	if i < roost.RowLen {
 		return o.row[i]
 	}
-	// A stride that is coprime to the length permutes the roster. Where that yields a node of the row, the node that it would have
-	// yielded at that place of the row is taken instead.
+	// A stride that is coprime to the roster's length permutes the roster. If the permutation
+	// yields a node that is already in the row, use the node that it yields at that node's row
+	// position instead.
 	n, strides := uint32(len(o.table.Roster)), o.table.Stride
 	stride := strides[o.slot%uint32(len(strides))]
 	for {
@@ -130,8 +137,9 @@ func (o *order) at(i int) roost.NodeRef {
 	}
 }
 
-// span returns how many positions it takes to have so many homes that take requests. Beyond the row that is an estimate, since to count
-// would take time for each home.
+// span returns the number of positions needed to include the given number of homes that accept
+// requests. Beyond the row the result is an estimate, because an exact count would take time
+// proportional to the number of homes.
 func (o *order) span(p *roost.PoolView, homes int) int {
 	if p.Takers == len(p.Nodes) {
 		return homes

@@ -6,40 +6,46 @@ import (
 	"roost"
 )
 
-// Limit is how many requests a node may have in flight before the next candidate of a key is tried. For a node of weight w it is
+// Limit returns how many requests a node may have in flight before a key's next candidate is tried.
+// For a node of weight w, the limit is
 //
-//	ceil(w * max(floor, 1.5*a, a + 5*sqrt(a))), a = (requests in flight + 1) / weights, both over the pool,
+//	ceil(w * max(floor, 1.5*a, a + 5*sqrt(a)))
 //
-// less the pressure that the node reported, rounded down. Requests that other balancers report count on both sides.
+// where a = (requests in flight in the pool + 1) / total weight of the pool. The result is reduced
+// by the node's reported pressure and rounded down. Requests reported by other balancers count
+// toward both a and the node's load.
 //
-// The factor is that of bounded loads (Mirrokni, Thorup and Zadimoghaddam, 2018), but it only decides above 100 requests per node. Below
-// that the root does, which allows four times the mean at three requests per node. The limit is loose on purpose, so that chance peaks
-// do not send small keys away from their caches. More homes for hot keys and [ConcurrentLimit] keep the load even.
+// The factor 1.5 comes from consistent hashing with bounded loads (Mirrokni, Thorup and
+// Zadimoghaddam, 2018), but it dominates only above 100 requests per node. Below that the square
+// root term dominates, which allows four times the mean at three requests per node. The limit is
+// deliberately loose, so that random peaks do not send small keys away from their caches. Extra
+// homes for hot keys and [ConcurrentLimit] keep the load even.
 func Limit(p *roost.PoolView, n *roost.NodeView, now int64) int64 {
 	return limitsOf(p, nextLoad(p)).of(n, false, now)
 }
 
-// ConcurrentLimit is the limit for keys with concurrent requests. At a node that has been overloaded for some seconds it is
+// ConcurrentLimit returns the limit for keys with concurrent requests. For a node that has been
+// overloaded for several seconds, it is
 //
-//	ceil(w * max(floor, 1.25*a, a + sqrt(a))),
+//	ceil(w * max(floor, 1.25*a, a + sqrt(a)))
 //
-// again less the pressure. At other nodes it is [Limit].
+// again reduced by the pressure. For other nodes it equals [Limit].
 func ConcurrentLimit(p *roost.PoolView, n *roost.NodeView, now int64) int64 {
 	return limitsOf(p, nextLoad(p)).of(n, true, now)
 }
 
 // poolLoad is the number of requests in flight in a pool.
 type poolLoad struct {
-	own       int64 // the request that is being placed included
-	elsewhere int64 // in thousandths
+	own       int64 // on this balancer, including the request being placed
+	elsewhere int64 // on other balancers, in thousandths
 }
 
-// nextLoad returns the load that the next request will find.
+// nextLoad returns the pool's load as the next request will see it.
 func nextLoad(p *roost.PoolView) poolLoad {
 	return poolLoad{p.Live.InFlight.Load() + 1, p.Live.Elsewhere.Load()}
 }
 
-// limits are those of a node of weight one without pressure, not rounded.
+// limits holds the unrounded limits for a node with weight 1 and no pressure.
 type limits struct{ loose, tight float64 }
 
 func limitsOf(p *roost.PoolView, total poolLoad) limits {
@@ -63,7 +69,8 @@ func (l limits) of(n *roost.NodeView, concurrent bool, now int64) int64 {
 	return int64(limit)
 }
 
-// belowLimit reports whether a node is below its limit. Most are below the floor of all limits, which is quick to see.
+// belowLimit reports whether a node is below its limit. It first checks the floor common to all
+// limits, which is cheap and usually sufficient.
 func (s *search) belowLimit(ref roost.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
 	in := n.Live.InFlight.Load()*1000 + n.Live.Elsewhere.Load()
@@ -76,14 +83,16 @@ func (s *search) belowLimit(ref roost.NodeRef) bool {
 	return in < s.limits.of(n, s.key.Concurrent(), s.now)*1000
 }
 
-// atHardLimit reports whether in requests in flight are at the hard limit of a node of a weight in thousandths.
+// atHardLimit reports whether a node is at its hard limit, given its in-flight count in and its
+// weight in thousandths.
 func atHardLimit(p *roost.PoolView, in int64, weight uint32) bool {
 	hard := int64(p.Settings.MaxInFlight)
 	return hard > 0 && in*roost.WeightOne >= hard*int64(weight)
 }
 
-// load compares nodes: requests in flight by weight. What keeps a node from its full share (ailing, slow start,
-// pressure) counts as load of its own, so that an idle pool avoids it too. Requests from other balancers are multiplied by others.
+// load returns a node's in-flight requests divided by its weight, for comparing nodes. Anything
+// that reduces a node's share (degraded health, slow start, pressure) adds load, so that the node
+// is avoided even in an idle pool. Requests from other balancers are multiplied by others.
 func load(p *roost.PoolView, ref roost.NodeRef, others float64, now int64) float64 {
 	n := &p.Nodes[ref]
 	in := float64(n.Live.InFlight.Load()) + others*0.001*float64(n.Live.Elsewhere.Load())

@@ -7,27 +7,32 @@ import (
 	"roost"
 )
 
-// HoldFor is how long this balancer leaves a node alone after a connection to it failed. It need only bridge the time
-// until control has seen the failure (a tenth of a second) and health decides for how long the node is out, so that it
-// is short and does not grow; a node that comes back is missed for a second at most. Where keys have an owner it lasts as long
-// as its keys may wait (Policy.HoldFor); control ends it when the node is back.
+// HoldFor is how long this balancer avoids a node after a failed connect. It only has to last until
+// package control has seen the failure (0.1 s) and package health has decided how long to eject the
+// node. It is therefore short and has no backoff, and a recovered node is avoided for at most a
+// second. In an exclusive pool, the hold lasts as long as keys may wait for their owner
+// (Policy.HoldFor), and package control clears it when the node recovers.
 const HoldFor = time.Second
 
-// Finish settles one ended attempt: it tallies the outcome for health, holds a node that could not be connected to, keeps
-// what the node reported of its load, and calls Release. Then it says what follows.
+// Finish completes an attempt and returns the next step. It records the outcome for health
+// tracking, puts the node on hold after a failed connect, stores the load that the node reported,
+// and calls Release.
 //
-// Sent again is only what is known not to have started, or may be repeated (RFC 9110, 9.2.2), and never early data (RFC
-// 8470). Attempts that failed to connect and one stale pooled connection are free, since nothing reached the node:
-// other retries spend the pool's budget.
+// A request is retried only if it is known not to have been processed or is idempotent (RFC 9110,
+// 9.2.2), and never if it is early data (RFC 8470). Retries after failed connects, and after one
+// stale pooled connection, are free because nothing reached the node. Other retries spend the
+// pool's retry budget.
 //
-// A response that passes to the client is settled once, at its end. Only a busy one (Outcome.Busy) is to be settled at
-// its head, with StageHead: StepDone then says to pass it on.
+// For a response that is forwarded to the client, call Finish once, when the response ends. The
+// exception is a busy response (Outcome.Busy): call Finish at its head, with StageHead, and forward
+// the response if the result is StepDone.
 func Finish(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, replay roost.Replay, t *roost.Tried, now int64) roost.Step {
 	countOutcome(p, a, o, now)
 	return FinishExcused(p, a, o, replay, t)
 }
 
-// FinishExcused is Finish for a failure that the client brought about. It does not count for the node's health.
+// FinishExcused is like Finish, for a failure caused by the client. The failure does not count
+// against the node's health.
 func FinishExcused(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, replay roost.Replay, t *roost.Tried) roost.Step {
 	Release(a)
 	step := nextStep(p, o, replay, t)
@@ -37,22 +42,25 @@ func FinishExcused(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, replay
 	return step
 }
 
-// nextStep says what follows an attempt that ended.
+// nextStep decides what to do after an attempt has ended.
 func nextStep(p *roost.PoolView, o *roost.Outcome, replay roost.Replay, t *roost.Tried) roost.Step {
 	most := maxTries(p, o.Fault)
 	mayTry := !replay.EarlyData && int(t.N) < most
-	// What is unsent may be unsendable too: a body can be read, and dropped, before its node says that it did not start.
+	// Even an unsent request may not be replayable: its body can be read and discarded before the
+	// node reports that it did not process the request.
 	safe := replay.Replayable && (!o.Sent || replay.Idempotent)
 	switch {
 	case unacknowledged(o.Fault) && o.Stage == roost.StageHead && !o.Answered && safe && !replay.EarlyData && most > 1:
-		// HasAlternative found where to. This costs no try, since a second has passed, and none of the budget, since what goes to another
-		// machine adds no load to the silent one.
+		// HasAlternative has found another node or path. This retry does not use a try, because a
+		// second has already passed. Nor does it spend the budget, because it adds no load to the
+		// unreachable host.
 		if int(t.N) >= most {
-			t.N = uint8(copy(t.Refs[:], t.Refs[1:t.N])) // forgets the first
+			t.N = uint8(copy(t.Refs[:], t.Refs[1:t.N])) // drop the oldest entry
 		}
 		return roost.StepRetry
 	case o.Fault == roost.NoFault && o.Busy && !o.Answered:
-		// It is sent elsewhere, if that is possible: else the node's own answer says best when to come back.
+		// Retry on another node if possible. Otherwise forward the node's response, which best
+		// tells the client when to retry.
 		elsewhere := p.Takers > int(t.N) && p.Table.Policy.Owner == roost.Shared
 		may := p.Settings.RetryOn503 == roost.RetryAll || p.Settings.RetryOn503 == roost.RetryIdempotent && replay.Idempotent
 		if mayTry && elsewhere && may && replay.Replayable && p.Live.Budget.Spend() {
@@ -67,11 +75,12 @@ func nextStep(p *roost.PoolView, o *roost.Outcome, replay roost.Replay, t *roost
 		return roost.StepRetry
 	}
 	if safe && closedWhileIdle(o) && !t.Has(roost.NoNode) {
-		t.Forgive() // it says nothing about the node: the key stays at home
+		t.Forgive() // not the node's fault, so the key stays on its home
 		return roost.StepRetry
 	}
-	// A node that did not answer in time is still at work. One that broke the connection may have been restarted; but if the next one
-	// breaks it too, the request is likely the reason, and must not go to all nodes one after the other.
+	// A node that timed out is still working on the request. A node that broke the connection may
+	// have been restarted. But if the next node breaks it too, the request is the likely cause and
+	// must not be sent to every node in turn.
 	ended := o.Fault == roost.FaultReset && !t.Fell || o.Fault == roost.FaultTimeout && p.Settings.RetryOnTimeout
 	t.Fell = t.Fell || o.Fault == roost.FaultReset && o.Sent
 	if safe && (ended || !o.Sent) && p.Live.Budget.Spend() {
@@ -80,30 +89,35 @@ func nextStep(p *roost.PoolView, o *roost.Outcome, replay roost.Replay, t *roost
 	return roost.StepFail
 }
 
-// countOutcome counts what an outcome says of its node. When the balancer in between failed, that is nothing.
+// countOutcome updates the node's health counters from an outcome. A failure of the relaying peer
+// is not counted.
 func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int64) {
-	if a.Port != "" && a.Addr == "" { // the node lacks the port, and was not asked
+	if a.Port != "" && a.Addr == "" { // the node lacks the port and was not contacted
 		return
 	}
 	l := a.Live
 	l.Report(o.Load, now)
-	// After a fault the engine knows when the last byte came. A raw connection proves nothing yet: the kernel accepts it for a hung program.
+	// After a fault, only the engine has the time of the last byte. A raw TCP connection proves
+	// nothing yet, because the kernel accepts connections even for a hung program.
 	if o.Fault == roost.NoFault && o.Status != 0 {
 		l.Hear(now)
 	}
-	// What began before the node last came back was met by the one that died: timeouts that were still running then would
-	// eject it again at once.
+	// An attempt that began before the node last recovered went to the failed process. Its timeout
+	// must not eject the recovered node again.
 	late := now-o.Nanos < l.Back.Load()
 	switch {
-	case o.Status == 0 && o.Fault == roost.NoFault && o.Stage == roost.StageDone: // a raw connection stands
+	// A raw TCP connection was established.
+	case o.Status == 0 && o.Fault == roost.NoFault && o.Stage == roost.StageDone:
 		addLatency(l, o.Nanos)
 	case o.Status == 0 && (late || !isNodeFault(o.Fault) || closedWhileIdle(o)):
 		return
 	case o.Status != 0:
 		switch {
-		case o.Status < 500, o.Status > 599: // beyond the classes applications mean something of their own
+		// Statuses above 599 are application-defined.
+		case o.Status < 500, o.Status > 599:
 			addKey(&l.Served, a.Key)
-		case o.Status == 501, o.Status == 505: // the client chose a method or version that the node lacks
+		// The client used an unsupported method or HTTP version.
+		case o.Status == 501, o.Status == 505:
 		case !o.Busy && !late:
 			addFailingKey(l, a.Key, l.Errors.Add(1))
 		}
@@ -117,13 +131,15 @@ func countOutcome(p *roost.PoolView, a *roost.Attempt, o *roost.Outcome, now int
 	l.Requests.Add(1)
 }
 
-// addLatency writes Nanos last. It shares a cache line with Requests and InFlight, which are written next.
+// addLatency records a latency sample. It writes Nanos last, because Nanos shares a cache line with
+// Requests and InFlight, which are written next.
 func addLatency(l *roost.Live, nanos int64) {
 	l.Latency.Add(nanos)
 	l.Nanos.Add(uint64(max(0, nanos)))
 }
 
-// addFailingKey notes whose request failed. A request without a key counts as one with a key of its own.
+// addFailingKey records the key of a failed request. Each request without a key counts as a
+// distinct key.
 func addFailingKey(l *roost.Live, k roost.KeyHash, nth uint64) {
 	if k == 0 {
 		k = roost.KeyHash(nth)
@@ -131,7 +147,8 @@ func addFailingKey(l *roost.Live, k roost.KeyHash, nth uint64) {
 	addKey(&l.Failing, k)
 }
 
-// addKey adds a key to a set. Most keys are in it already, and then nothing is written that other CPUs read.
+// addKey adds a key to a set. It skips the write if the key is already present, as most are, to
+// avoid invalidating other CPUs' caches.
 func addKey(to *atomic.Uint64, k roost.KeyHash) {
 	if key := uint64(roost.KeySetOf(k)); k != 0 && to.Load()&key == 0 {
 		to.Or(key)
@@ -142,23 +159,27 @@ func hold(p *roost.PoolView, l *roost.Live, now int64) {
 	l.HoldUntil.Store(now + int64(max(HoldFor, p.Table.Policy.HoldFor)))
 }
 
-// CountUnacked counts that the machine of an attempt that goes on acknowledges nothing: for health that is a connection that
-// failed.
+// CountUnacked records that the host of an ongoing attempt is not acknowledging data. For health
+// tracking, this counts as a failed connect.
 func CountUnacked(p *roost.PoolView, a *roost.Attempt, began, now int64) {
-	if a.Via == nil && began >= a.Live.Back.Load() { // else the kernel has not yet tried again since it is back
+	// For an attempt that began before the node recovered, the kernel may not have retransmitted
+	// since then.
+	if a.Via == nil && began >= a.Live.Back.Load() {
 		a.Live.ConnectFail.Add(1)
 		hold(p, a.Live, now)
 	}
 }
 
-// HasAlternative reports whether an attempt that is not acknowledged should be made again: it may be, and by p, the pool as it is now, there is another
-// node for it or another way to its own. Else it is best left waiting, because the kernel goes on sending. t speaks of p's nodes.
+// HasAlternative reports whether an unacknowledged attempt should be retried. That requires that
+// the request may be retried, and that p, the current view of the pool, offers another node or
+// another path to the same node. Otherwise it is better to keep waiting, because the kernel keeps
+// retransmitting. The entries of t must refer to the nodes of p.
 func HasAlternative(p *roost.PoolView, a *roost.Attempt, k *roost.Key, sent bool, replay roost.Replay, t *roost.Tried, rnd uint64, now int64) bool {
 	most := maxTries(p, roost.FaultConnect)
 	if replay.EarlyData || most <= 1 || !replay.Replayable || sent && !replay.Idempotent {
 		return false
 	}
-	// Its own place is free then.
+	// A retry would free this attempt's own slot on the node.
 	a.Live.InFlight.Add(-1)
 	defer a.Live.InFlight.Add(1)
 	s := search{pool: p, tried: t, now: now, onHold: roost.NoNode, total: nextLoad(p)}
@@ -166,8 +187,9 @@ func HasAlternative(p *roost.PoolView, a *roost.Attempt, k *roost.Key, sent bool
 	return c.refusal == roost.NotRefused && c.why != roost.WhyPanic
 }
 
-// maxTries is how many attempts a request may have. When machines are silent it is all that Tried has room for: the first nodes may be
-// those that this balancer has not yet found unreachable.
+// maxTries returns the maximum number of attempts for a request. For unreachable hosts it is the
+// full capacity of Tried, because the first candidates may all be nodes that this balancer has not
+// yet found to be unreachable.
 func maxTries(p *roost.PoolView, f roost.Fault) int {
 	if p.Settings.MaxTries > 1 && unacknowledged(f) {
 		return roost.MaxTries
@@ -175,14 +197,15 @@ func maxTries(p *roost.PoolView, f roost.Fault) int {
 	return min(p.Settings.MaxTries, roost.MaxTries)
 }
 
-// unacknowledged reports whether the machine acknowledged nothing that it was sent: the node's, or that of the balancer in between.
+// unacknowledged reports whether f means that a host acknowledged nothing, either the node's host
+// or the relaying peer's.
 func unacknowledged(f roost.Fault) bool { return f == roost.FaultConnect || f == roost.FaultRelay }
 
-// isNodeFault reports whether a fault is the node's, and not the client's or this balancer's.
+// isNodeFault reports whether f was caused by the node rather than by the client or this balancer.
 func isNodeFault(f roost.Fault) bool { return f >= roost.FaultRefused && f <= roost.FaultTooLarge }
 
-// closedWhileIdle reports whether the node had closed a pooled connection before it was used again. That is a guess: the node broke
-// it before it answered anything.
+// closedWhileIdle reports whether the node probably closed a pooled connection before it was
+// reused. This is a heuristic: the connection broke before any response arrived.
 func closedWhileIdle(o *roost.Outcome) bool {
 	return o.Reused && o.Fault == roost.FaultReset && o.Status == 0 &&
 		(o.Stage == roost.StageSend || o.Stage == roost.StageHead)

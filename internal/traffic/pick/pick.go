@@ -1,9 +1,10 @@
-// Package pick chooses the node for one attempt and says what follows when the attempt ended.
+// Package pick chooses the node for an attempt, and decides whether to retry when the attempt ends.
 //
-// Guarantee: no lock, no allocation, no wait. A node at its limit is not chosen while one below its limit can be; a
-// node at its hard limit never is; a key of a pool with an owner goes to nobody else.
+// It does not lock, allocate or block. A node at its limit is not chosen while a node below its
+// limit is available, and a node at its hard limit is never chosen. In an exclusive pool, a key
+// goes only to its owner.
 //
-// Trap: what Begin counted in, Finish or Release must count out, exactly once.
+// Every successful call to Begin must be matched by exactly one call to Finish or Release.
 package pick
 
 import (
@@ -11,14 +12,15 @@ import (
 	"roost/internal/format/keyload"
 )
 
-// Begin chooses a node for an attempt and counts it in: node and pool have one more request in flight, and t has the
-// node. k is the request's key, or nil; its Hash is computed when it is 0. t belongs to the exchange: its nodes are
-// avoided. rnd is any random number, now is in Unix nanoseconds. A refusal counts nothing, but leaves the caller free
-// to ask again.
+// Begin chooses a node for an attempt, increments the in-flight counts of the node and the pool,
+// and adds the node to t. k is the request's key, or nil; its Hash is computed if it is 0. t lists
+// the nodes that the exchange has already tried, which are avoided. rnd is any random number, and
+// now is in Unix nanoseconds. A refusal leaves the counts unchanged, and the caller may try again.
 //
-// Reading the counters and adding to them are two steps. Requests that choose at the same moment do not see each other,
-// so a limit may be passed by as many as choose at once, less one: at most one for each running thread. The limits
-// bound queues, not correctness, and exactness would cost a compare-and-swap loop on the hottest cache lines.
+// The counters are read and incremented in separate steps, so concurrent calls do not see each
+// other. With n concurrent calls, at most one per running thread, a limit may be exceeded by n-1.
+// The limits bound queues, not correctness, and exactness would cost a compare-and-swap loop on the
+// hottest cache lines.
 func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int64) (a roost.Attempt, _ roost.Refusal) {
 	s := search{pool: p, tried: t, now: now, onHold: roost.NoNode}
 	if k != nil {
@@ -28,7 +30,8 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 			p.Live.NoteUse(a.Key)
 		}
 	}
-	// All cores compete for the pool's cache line. So it is used in one go, and a refusal is counted out again.
+	// All cores contend for the pool's cache line, so access it only once: increment up front, and
+	// undo that on a refusal.
 	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.Elsewhere.Load()}
 	if s.bySlot && p.Spreads() { // pins and owners take precedence
 		a.KeyCounter, s.key = keyload.Add(p.Live, a.Key)
@@ -42,7 +45,8 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 	return a, roost.NotRefused
 }
 
-// startAttempt counts the chosen attempt in at its node, and fills in a. Returning an Attempt would cost a copy that stalls the CPU.
+// startAttempt increments the chosen node's in-flight count and fills in a. Returning an Attempt
+// instead would require a copy that stalls the CPU.
 func (s *search) startAttempt(a *roost.Attempt, c choice) {
 	p, n := s.pool, &s.pool.Nodes[c.node]
 	n.Live.InFlight.Add(1)
@@ -65,11 +69,12 @@ func (s *search) startAttempt(a *roost.Attempt, c choice) {
 	s.tried.Via = n.Via
 }
 
-// Release counts an attempt out; a second call only counts itself, as the bug that it is. With wake a request waits for
-// room in the pool. After Finish, which calls Release, ask Attempt.Pool.Waiting.
+// Release decrements the in-flight counts of an attempt. A second call is a bug, and is only
+// counted in DoubleEnds. wake is true if a request is waiting for capacity in the pool. Callers of
+// Finish, which calls Release, should check Attempt.Pool.Waiting instead.
 //
-// A request that was refused for want of room counts itself in Waiting first and asks Begin again after that: else the
-// last attempt could end in between and wake nobody.
+// A request that is refused because the pool is full must increment Waiting and then call Begin
+// again. Otherwise the last attempt could end in between without waking it.
 func Release(a *roost.Attempt) (wake bool) {
 	if a.Ended {
 		a.Live.DoubleEnds.Add(1)
@@ -81,7 +86,7 @@ func Release(a *roost.Attempt) (wake bool) {
 	return a.Pool.Waiting.Load() > 0
 }
 
-// countOut takes an attempt out of the counts of its pool and its key.
+// countOut removes an attempt from the in-flight counts of its pool and its key.
 func countOut(p *roost.PoolLive, a *roost.Attempt) {
 	p.InFlight.Add(-1)
 	if a.KeyCounter != nil {

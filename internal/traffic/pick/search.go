@@ -7,7 +7,8 @@ import (
 	"roost/internal/format/keyload"
 )
 
-// search chooses the node of one attempt. It remembers what it met on the way.
+// search holds the state for choosing the node of one attempt, including facts about the candidates
+// seen so far.
 type search struct {
 	pool  *roost.PoolView
 	tried *roost.Tried
@@ -16,18 +17,18 @@ type search struct {
 	total  poolLoad
 	bySlot bool         // the key is known to have no exception
 	key    keyload.Load // zero if the key is not counted
-	limits limits       // zero until one is needed
+	limits limits       // computed on first use
 
-	sawTaker bool          // a node takes new requests
-	sawFull  bool          // one of them is at its hard limit
-	onHold   roost.NodeRef // the first of them that is on hold
+	sawTaker bool          // some candidate accepts new requests
+	sawFull  bool          // some such candidate is at its hard limit
+	onHold   roost.NodeRef // first such candidate that is on hold
 }
 
-// choice is a node and why, or a refusal.
+// choice is either a node and the reason for choosing it, or a refusal.
 type choice struct {
 	node    roost.NodeRef
 	why     roost.Why
-	spilled bool // past the homes because of load
+	spilled bool // overflowed past the homes because of load
 	refusal roost.Refusal
 }
 
@@ -48,12 +49,14 @@ func hashOf(p *roost.PoolView, k *roost.Key) roost.KeyHash {
 	return k.Hash
 }
 
-// wasTried reports whether a node was tried. One that was tried last may be tried again when there is another way to it.
+// wasTried reports whether a node has already been tried. The most recently tried node does not
+// count if there is now a different path to it.
 func (s *search) wasTried(ref roost.NodeRef) bool {
 	return s.tried.Has(ref) && (s.tried.Refs[s.tried.N-1] != ref || s.tried.Via == s.pool.Nodes[ref].Via)
 }
 
-// available reports whether a node can be chosen: it takes requests, was not tried, is not on hold and not at its hard limit.
+// available reports whether a node can be chosen: it accepts requests, has not been tried, is not
+// on hold, and is below its hard limit.
 func (s *search) available(ref roost.NodeRef) bool {
 	n := &s.pool.Nodes[ref]
 	if !takesRequests(s.pool, ref) {
@@ -63,7 +66,7 @@ func (s *search) available(ref roost.NodeRef) bool {
 	if s.wasTried(ref) {
 		return false
 	}
-	if n.Via == nil && n.Live.HoldUntil.Load() > s.now { // which says nothing of another way
+	if n.Via == nil && n.Live.HoldUntil.Load() > s.now { // a hold does not apply to a relayed path
 		if s.onHold == roost.NoNode {
 			s.onHold = ref
 		}
@@ -76,7 +79,8 @@ func (s *search) available(ref roost.NodeRef) bool {
 	return true
 }
 
-// chooseHome finds a home of a hot key, or the first of a key's candidates below its limit, or else the least busy.
+// chooseHome chooses one of a hot key's homes, or else the key's first candidate that is below its
+// limit, or else the least loaded candidate.
 func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 	p := s.pool
 	if s.bySlot {
@@ -116,7 +120,7 @@ func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 	return s.lastResort(k)
 }
 
-// why names the choice of a walk's i-th candidate.
+// why returns the reason for choosing the ith candidate of a walk.
 func why(w *roost.Walk, i int, home, homeFull bool) roost.Why {
 	switch {
 	case !home && homeFull:
@@ -133,8 +137,9 @@ func why(w *roost.Walk, i int, home, homeFull bool) roost.Why {
 	return roost.WhyHome
 }
 
-// chooseWithoutKey takes the less busy of two nodes for a request without a key (the power of two choices: Mitzenmacher, 2001).
-// They are drawn as homes of random slots: by weight, and without a list of nodes to draw from.
+// chooseWithoutKey chooses the less loaded of two random nodes for a request without a key (the
+// power of two choices: Mitzenmacher, 2001). The nodes are drawn as the homes of random slots,
+// which respects their weights and needs no separate list.
 func (s *search) chooseWithoutKey(rnd uint64) choice {
 	a := s.randomNode(rnd, roost.NoNode)
 	if a == roost.NoNode {
@@ -147,7 +152,7 @@ func (s *search) chooseWithoutKey(rnd uint64) choice {
 	return choice{node: a, why: roost.WhyBalance}
 }
 
-// randomNode is the first available node of a random slot's candidates, except avoid.
+// randomNode returns the first available candidate of a random slot, other than avoid.
 func (s *search) randomNode(rnd uint64, avoid roost.NodeRef) roost.NodeRef {
 	w := s.pool.Table.Walk(roost.KeyHash(rnd))
 	for {
@@ -158,16 +163,17 @@ func (s *search) randomNode(rnd uint64, avoid roost.NodeRef) roost.NodeRef {
 	}
 }
 
-// chooseOwner takes a key's first home, or the first successor when that is agreed to be dead. What this balancer alone thinks
-// of the node does not count: two owners would be worse than none. Where it failed, the key waits until
-// it is agreed what follows: a successor, or another way to it, which was not tried.
+// chooseOwner chooses a key's first home or, if the balancers agree that the home has failed, the
+// first successor. This balancer's local view of the node's health is ignored, because two owners
+// would be worse than none. After a failed attempt, the key waits until the balancers agree on a
+// successor or on an untried path to the owner.
 func (s *search) chooseOwner(k roost.KeyHash) choice {
 	p := s.pool
 	if p.Minority {
 		return choice{refusal: roost.RefusedOwner}
 	}
 	w := p.Table.Walk(k)
-	last, lastWhy := roost.NoNode, roost.WhyPanic // the first home, should all be dead
+	last, lastWhy := roost.NoNode, roost.WhyPanic // falls back to the first home if all nodes have failed
 	for i := 0; ; i++ {
 		ref, home := w.Next()
 		if ref == roost.NoNode {
@@ -201,7 +207,7 @@ func (s *search) chooseOwner(k roost.KeyHash) choice {
 	return choice{node: last, why: lastWhy}
 }
 
-// firstRelayed is the first of a key's candidates that only another balancer reaches; NoNode: there is none.
+// firstRelayed returns the key's first candidate that is reachable only through a peer, or NoNode.
 func (s *search) firstRelayed(k roost.KeyHash) roost.NodeRef {
 	p := s.pool
 	w := p.Table.Walk(k)
@@ -217,9 +223,10 @@ func (s *search) firstRelayed(k roost.KeyHash) roost.NodeRef {
 	}
 }
 
-// lastResort ends a search that found no available node. A node that another balancer reaches comes first, then one on hold. When no
-// node at all takes requests, health may be wrong about all of them at once (Envoy calls it panic): they are tried in the key's
-// order, except those that are draining or down, and unless the pool forbids it.
+// lastResort handles a search that found no available node. It prefers a node that is reachable
+// through a peer, and then a node on hold. If no node accepts requests at all, the health data may
+// be wrong about all of them (Envoy calls this panic mode). Unless the pool forbids it, the nodes
+// are then tried in the key's order, except for those that are draining or down.
 func (s *search) lastResort(k roost.KeyHash) choice {
 	if s.sawFull {
 		return choice{refusal: roost.RefusedFull}

@@ -2,17 +2,18 @@ package pick
 
 import "roost"
 
-// Urgency says when a long connection has to leave its node.
+// Urgency indicates how soon a long connection must leave its node.
 type Urgency uint8
 
 const (
 	AtHome    Urgency = iota
-	MoveLater         // it is a stray, but would not get to its owner now
+	MoveLater         // a stray that cannot move to its owner now
 	MovePaced
-	MoveNow // its node is dead
+	MoveNow // the current node has failed
 )
 
-// Stray says whether a long connection at a node belongs to another one, the owner of its key.
+// Stray returns the owner of key k, and how urgently a long connection on the node at must move
+// there.
 func Stray(p *roost.PoolView, k roost.KeyHash, at roost.NodeRef) (owner roost.NodeRef, u Urgency) {
 	owner = p.Table.Owner(p.Liveness, k)
 	if owner == at || owner == roost.NoNode {
@@ -27,8 +28,8 @@ func Stray(p *roost.PoolView, k roost.KeyHash, at roost.NodeRef) (owner roost.No
 	return owner, MovePaced
 }
 
-// StrayWithoutKey returns the urgency for a node's long connections that have no key. They leave a draining node if another one can
-// take them, unless the pool moves only idle keys.
+// StrayWithoutKey returns the urgency for a node's long connections that have no key. They leave a
+// draining node if another node can accept them, unless the pool moves only idle keys.
 func StrayWithoutKey(p *roost.PoolView, at roost.NodeRef) Urgency {
 	if int(at) >= len(p.Nodes) || p.Settings.Moves.WhenIdle || !draining(p, at) {
 		return AtHome
@@ -42,7 +43,8 @@ func StrayWithoutKey(p *roost.PoolView, at roost.NodeRef) Urgency {
 	return MoveLater
 }
 
-// draining also looks at the table, because a process that an upgrade has replaced gets no duties.
+// draining reports whether a node is draining. It also checks the table, because a process replaced
+// by a binary upgrade receives no admin states.
 func draining(p *roost.PoolView, ref roost.NodeRef) bool {
 	listed := &p.Table.Roster[ref]
 	return p.Nodes[ref].Duty == roost.DutyDraining || listed.Closed && listed.Share > 0
