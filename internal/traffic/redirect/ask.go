@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// MaxFirst is how many of a client's first bytes are kept for the callback.
+	// MaxFirst is the number of a client's initial bytes that are kept for the callback.
 	MaxFirst = 1 << 10
-	// MaxAnswer is how many bytes the callback may have sent to a client.
+	// MaxAnswer is the maximum size of the message that the callback can return for a client.
 	MaxAnswer = 16 << 10
 )
 
-// Payload returns a client's first bytes, up to MaxFirst, without WebSocket frames.
+// Payload returns up to MaxFirst of a client's initial bytes, with any WebSocket framing removed.
 func (p Protocol) Payload(first []byte) []byte {
 	if first = first[:min(len(first), MaxFirst)]; p.webSocket() {
 		return unframe(first)
@@ -22,14 +22,14 @@ func (p Protocol) Payload(first []byte) []byte {
 	return first
 }
 
-// Question returns the body of a POST to the user's callback. from is the node that has the client, if one has; first is what the
-// client began with, as on the wire.
+// Question returns the body of the POST request to the user's callback. from is the client's
+// current node, if any. first holds the client's initial bytes in wire format.
 func (n *Notice) Question(p Protocol, pool roost.PoolID, from roost.NodeID, first []byte) []byte {
 	when := "move"
 	if n.AtStart {
 		when = "start"
 	}
-	body, _ := json.Marshal(struct { // none of these types can fail
+	body, _ := json.Marshal(struct { // marshaling these types cannot fail
 		When     string       `json:"when"`
 		Protocol string       `json:"protocol"`
 		Pool     roost.PoolID `json:"pool"`
@@ -42,13 +42,13 @@ func (n *Notice) Question(p Protocol, pool roost.PoolID, from roost.NodeID, firs
 	return body
 }
 
-// Answer is what the callback wants. The zero value is a plain close.
+// Answer is the callback's decision. The zero value means closing the client without a message.
 type Answer struct {
-	Message   []byte // for the client, before it is closed
-	NodeTells bool   // the client stays with its node, which tells it
+	Message   []byte // sent to the client before it is closed
+	NodeTells bool   // the client stays connected, and its node sends the redirect
 }
 
-// ReadAnswer takes the callback's response.
+// ReadAnswer parses the callback's response.
 func ReadAnswer(status int, body []byte) (Answer, error) {
 	switch {
 	case status == 200 && len(body) > MaxAnswer:

@@ -1,3 +1,3 @@
-// Package redirect decides what a client is told when it is sent to another node, and finds the places between two messages at
-// which that can be said.
+// Package redirect builds the messages that redirect a client to another node, and finds the
+// message boundaries in a connection at which they can be inserted.
 package redirect

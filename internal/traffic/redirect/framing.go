@@ -2,7 +2,7 @@ package redirect
 
 import "bytes"
 
-// Side is who sends.
+// Side identifies the sender on a connection.
 type Side uint8
 
 const (
@@ -10,31 +10,33 @@ const (
 	Node
 )
 
-// Framing follows the messages of a connection in both directions. It refuses nothing: what it does not understand has no known ends.
+// Framing tracks the message boundaries of a connection in both directions. It never rejects input:
+// data in an unrecognized protocol simply has no known boundaries.
 type Framing struct {
 	Protocol
 	Partial Partial
 }
 
-// Protocol is all that must be kept between two messages. The zero value is a raw connection on which nothing was sent.
+// Protocol is the state that persists between messages. The zero value is a raw connection on which
+// nothing has been sent.
 type Protocol struct {
-	kinds [2]kind // by Side
+	kinds [2]kind // indexed by Side
 	flags uint8
 }
 
-// Partial says how far each side is inside a packet or a frame. It is zero between messages.
+// Partial is each side's position within a packet or frame. It is zero between messages.
 type Partial [2]struct {
 	frame  frame
 	packet packet
 }
 
-// kind is what one side sends; in a WebSocket, what its messages hold.
+// kind is the detected format of one side's data or, in a WebSocket, of its message payloads.
 type kind uint8
 
 const (
 	silent kind = iota
 	opaque
-	text // without a line end so far
+	text // text with no line ending yet
 	lineEnded
 	lineOpen
 	maybeMQTT
@@ -48,19 +50,19 @@ const (
 	dismissed   // the node has sent a close frame
 )
 
-// WebSocket is a connection just after its upgrade.
+// WebSocket returns the Protocol of a connection that has just been upgraded to WebSocket.
 func WebSocket() Protocol { return Protocol{flags: inWebSocket} }
 
 func (p Protocol) webSocket() bool { return p.flags&inWebSocket != 0 }
 func (p Protocol) mqtt() bool      { return p.kinds[Client] >= mqtt3 }
 
-// Follows reports whether Scan must see what a side sends.
+// Follows reports whether a side's data must be passed to Scan.
 func (p Protocol) Follows(s Side) bool { return p.kinds[s] != opaque || p.webSocket() }
 
-// Framed reports whether the ends of a side's messages are known.
+// Framed reports whether a side's message boundaries are known.
 func (p Protocol) Framed(s Side) bool { return p.kinds[s] >= lineEnded || p.webSocket() }
 
-// String is the name that callbacks see.
+// String returns the protocol name that is sent to callbacks.
 func (p Protocol) String() string {
 	name := "mqtt3"
 	switch {
@@ -77,15 +79,17 @@ func (p Protocol) String() string {
 	return name
 }
 
-// Between reports whether a side is not known to be inside a message.
+// Between reports whether a side is between messages. It is also true if the boundaries are
+// unknown.
 func (f *Framing) Between(s Side) bool {
 	return f.kinds[s] != lineOpen && f.Partial[s].frame == frame{} && f.Partial[s].packet == packet{}
 }
 
-// Introduced reports whether the client has sent something, and is not inside a message.
+// Introduced reports whether the client has sent data and is not in the middle of a message.
 func (f *Framing) Introduced() bool { return f.kinds[Client] != silent && f.Between(Client) }
 
-// Scan takes the next bytes of a side. It returns where the last message ends that ends in b; 0: none is known to.
+// Scan consumes the next bytes from a side. It returns the offset of the last message boundary in
+// b, or 0 if it finds none.
 func (f *Framing) Scan(s Side, b []byte) (end int) {
 	if len(b) == 0 {
 		return 0
@@ -102,7 +106,8 @@ func (f *Framing) Scan(s Side, b []byte) (end int) {
 	return f.scanPackets(s, b, 0)
 }
 
-// scanLines takes a side to send lines if its first one has no control characters.
+// scanLines implements Scan for text. A side is treated as line-oriented if its first line has no
+// control characters.
 func (f *Framing) scanLines(s Side, b []byte) (end int) {
 	for i := 0; f.kinds[s] == text; i++ {
 		switch {

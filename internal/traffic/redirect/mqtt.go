@@ -5,24 +5,26 @@ import (
 	"math/bits"
 )
 
-// Of MQTT 5.0: first bytes of packets (2.1.2), a reason code (2.4) and a property (2.2.2.2).
+// Constants from MQTT 5.0: the first bytes of packets (2.1.2), a reason code (2.4) and a property
+// (2.2.2.2).
 const (
-	connect          = 0x10
-	connack          = 0x20
-	disconnect       = 0xe0
-	useAnotherServer = 0x9c // "server moved" would bind a device for good to a node that may die
+	connect    = 0x10
+	connack    = 0x20
+	disconnect = 0xe0
+	// "Server moved" would bind a device permanently to a node that may fail.
+	useAnotherServer = 0x9c
 	serverReference  = 0x1c
 )
 
-// packet is a place inside an MQTT packet.
+// packet is the parser's position within an MQTT packet.
 type packet struct {
-	left    uint32 // of its body
-	header  uint8  // bytes that came of a header that is not complete
-	matched uint8  // bytes of the protocol's name in a CONNECT
-	oldName bool   // that of MQTT 3.1
+	left    uint32 // remaining bytes of the body
+	header  uint8  // bytes received of an incomplete header
+	matched uint8  // bytes matched of the protocol name in a CONNECT
+	oldName bool   // the protocol name is that of MQTT 3.1
 }
 
-// scanPackets is Scan for MQTT. The lowest byte of mask is that of b[0].
+// scanPackets implements Scan for MQTT. mask is a WebSocket mask whose lowest byte applies to b[0].
 func (f *Framing) scanPackets(s Side, b []byte, mask uint32) (end int) {
 	p := &f.Partial[s].packet
 	for i := 0; i < len(b) && f.kinds[s] != opaque; {
@@ -57,7 +59,8 @@ func (f *Framing) scanPackets(s Side, b []byte, mask uint32) (end int) {
 	return end
 }
 
-// matchName takes a byte of the name and the version with which a CONNECT begins.
+// matchName consumes one byte of the protocol name and version at the start of a CONNECT. It
+// returns false on a mismatch.
 func (f *Framing) matchName(p *packet, c byte) bool {
 	name := "\x00\x04MQTT"
 	if p.oldName = p.oldName || p.matched == 1 && c == 6; p.oldName {
@@ -81,11 +84,11 @@ func (f *Framing) giveUpPackets(s Side) { f.kinds[s], f.Partial[s].packet = opaq
 
 func maskAfter(mask uint32, n int) uint32 { return bits.RotateLeft32(mask, -8*(n%4)) }
 
-// referTo returns a CONNACK or a DISCONNECT that names other servers (4.11).
+// referTo returns a CONNACK or DISCONNECT that refers the client to other servers (MQTT 5.0, 4.11).
 func referTo(first byte, servers string) []byte {
 	var body []byte
 	if first == connack {
-		body = append(body, 0) // no session is present
+		body = append(body, 0) // Session Present is 0
 	}
 	body = binary.AppendUvarint(append(body, useAnotherServer), uint64(3+len(servers)))
 	body = append(binary.BigEndian.AppendUint16(append(body, serverReference), uint16(len(servers))), servers...)

@@ -6,37 +6,40 @@ type StreamKind uint8
 const (
 	NoStream      StreamKind = iota
 	Events                   // text/event-stream
-	EncodedEvents            // the same, compressed: the ends of events are unknown
+	EncodedEvents            // compressed text/event-stream; event boundaries are unknown
 	GRPC                     // length-prefixed messages
 )
 
-// Stream tracks the message boundaries of a response body. The zero value, with a Kind, is at the start of the body.
+// Stream tracks the message boundaries of a response body. A Stream with only Kind set is at the
+// start of the body.
 type Stream struct {
 	Kind     StreamKind
-	Messages uint8 // gRPC messages that have begun, counted up to 255
+	Messages uint8 // number of gRPC messages begun; saturates at 255
 
 	line    lineState
 	inEvent bool // the current event has a field
 
-	prefix uint8  // bytes of a gRPC message's prefix that were read
-	left   uint32 // the length as far as it was read; after the prefix, the bytes that are missing
+	prefix uint8  // bytes read of a gRPC message's prefix
+	left   uint32 // the length parsed so far; after the prefix, the remaining bytes
 }
 
 type lineState uint8
 
 const (
 	lineStart lineState = iota
-	afterCR             // a line has ended, and an LF would belong to it
+	afterCR             // after a CR; a following LF is part of the same line ending
 	inLine
 )
 
 // grpcPrefix is the size of the flag and the length before a gRPC message.
 const grpcPrefix = 5
 
-// Between reports whether the body is not known to be inside a message.
+// Between reports whether the body is between messages. It is also true if the boundaries are
+// unknown.
 func (s *Stream) Between() bool { return !s.inEvent && s.line != inLine && s.prefix == 0 }
 
-// Scan consumes the next bytes of the body. It returns the last offset in b, from 0 to len(b), that is between two messages, or -1.
+// Scan consumes the next bytes of the body. It returns the offset of the last message boundary in
+// b, from 0 to len(b), or -1 if there is none.
 func (s *Stream) Scan(b []byte) (boundary int) {
 	boundary = -1
 	if s.Between() {
@@ -61,7 +64,8 @@ func (s *Stream) Scan(b []byte) (boundary int) {
 // Rewind returns to the boundary that Scan reported. The caller drops the bytes after it.
 func (s *Stream) Rewind() { *s = Stream{Kind: s.Kind, Messages: s.Messages} }
 
-// scanLine consumes b up to the end of a line. An empty line ends an event, and a comment does not begin one (WHATWG HTML, 9.2.6).
+// scanLine consumes b up to the end of a line. An empty line ends an event, and a comment does not
+// begin one (WHATWG HTML, 9.2.6).
 func (s *Stream) scanLine(b []byte) (n int) {
 	if s.line != inLine {
 		switch {

@@ -2,10 +2,10 @@ package redirect
 
 import "encoding/binary"
 
-// Of the first byte of a frame (RFC 6455, 5.2).
+// Bits and opcodes in the first byte of a frame (RFC 6455, 5.2).
 const (
 	final     = 0x80
-	extended  = 0x70 // an extension has changed the payload: mostly it is compressed
+	extended  = 0x70 // an extension has transformed the payload, usually by compression
 	opcode    = 0x0f
 	isControl = 0x08
 	opText    = 0x01
@@ -14,23 +14,25 @@ const (
 )
 
 const (
-	// serviceRestart is the close code that invites a client to connect again. 1000 and 1001 are an end for many libraries.
+	// serviceRestart is the close code that asks a client to reconnect. Many libraries treat 1000
+	// and 1001 as final.
 	serviceRestart = 1012
 	maxCloseReason = 123
 )
 
-// frame is a place inside a WebSocket message.
+// frame is the parser's position within a WebSocket message.
 type frame struct {
-	left       uint64 // of the payload
-	mask       uint32 // its lowest byte is for the next of the payload
+	left       uint64 // remaining bytes of the payload
+	mask       uint32 // the lowest byte applies to the next payload byte
 	first      byte
-	begun      uint8 // how many of the first two bytes came
-	lengthLeft uint8 // bytes of the header that are still to come
+	begun      uint8 // how many of the first two header bytes have been read
+	lengthLeft uint8 // remaining bytes of the extended length
 	maskLeft   uint8
 	fragmented bool // more frames of the message follow
 }
 
-// next takes a byte of a header, or a piece of a payload. data is what that has of a message, under mask.
+// next consumes one header byte or a piece of payload, and returns the number of bytes consumed.
+// data is the message payload among them, still masked with mask.
 func (w *frame) next(b []byte) (n int, data []byte, mask uint32) {
 	n = 1
 	switch c := b[0]; {
@@ -64,7 +66,8 @@ func (w *frame) next(b []byte) (n int, data []byte, mask uint32) {
 	return n, data, mask
 }
 
-// scanFrames is Scan for a WebSocket. MQTT's packets need not end where frames do, so it looks for places at which both end.
+// scanFrames implements Scan for a WebSocket. MQTT packets need not be aligned with frames, so a
+// boundary is a position at which both end.
 func (f *Framing) scanFrames(s Side, b []byte) (end int) {
 	w := &f.Partial[s].frame
 	for i := 0; i < len(b); {
@@ -84,7 +87,7 @@ func (f *Framing) scanFrames(s Side, b []byte) (end int) {
 	return end
 }
 
-// unframe returns what the messages in b hold.
+// unframe returns the unmasked payload of the messages in b.
 func unframe(b []byte) (payload []byte) {
 	for w := (frame{}); len(b) > 0; {
 		n, data, mask := w.next(b)

@@ -9,15 +9,16 @@ import (
 	"roost"
 )
 
-// Target is a node as clients reach it.
+// Target is a node's address as seen by clients.
 type Target struct {
 	Name    roost.NodeID `json:"name"`
 	Host    string       `json:"host"`
 	Port    uint16       `json:"port"`
-	Address string       `json:"address"` // both, with brackets around an IPv6 address
+	Address string       `json:"address"` // host:port, with brackets around an IPv6 address
 }
 
-// TargetOf reports false if clients can't be sent to that port of the node: it has none, or is a unix socket.
+// TargetOf returns the target for the named port of a node. It returns false if clients cannot be
+// redirected there, because the node lacks the port or uses a Unix socket.
 func TargetOf(n *roost.NodeView, port string) (Target, bool) {
 	addr := n.AddrOf(port)
 	colon := strings.LastIndexByte(addr, ':')
@@ -37,18 +38,19 @@ func TargetOf(n *roost.NodeView, port string) (Target, bool) {
 	return to, host != "" && escape(host) == host
 }
 
-// Notice is what a client is to learn.
+// Notice is the content of a redirect.
 type Notice struct {
 	Key      string
 	To       Target
-	Balancer string // host:port, for the day that the node is gone; "": not known
+	Balancer string // host:port to fall back to if the node is gone; empty if unknown
 	AtStart  bool   // the client has not been connected to a node
 
-	MaxPacket uint32 // the largest that an MQTT client takes; 0: any
+	MaxPacket uint32 // the MQTT client's maximum packet size; 0 means unlimited
 }
 
-// Words returns the last bytes for a client: the text with its placeholders filled in, or without one the words of its protocol.
-// If that has none, ok is false, and they are those of a plain close.
+// Words returns the final bytes to send to a client: text with its placeholders expanded or, if
+// text is empty, the protocol's own redirect message. If the protocol has no such message, ok is
+// false and words is a plain close.
 func (n *Notice) Words(p Protocol, text string) (words []byte, ok bool) {
 	servers := strings.TrimSpace(n.To.Address + " " + n.Balancer)
 	switch {
@@ -56,7 +58,8 @@ func (n *Notice) Words(p Protocol, text string) (words []byte, ok bool) {
 		return p.Close(n.fill(text)), true
 	case p.kinds[Node] == mqtt5 && n.AtStart:
 		return n.refer(p, connack, servers)
-	case p.kinds[Node] == mqtt5 && p.flags&accepted != 0: // no DISCONNECT may come before the CONNACK (3.14)
+	// A DISCONNECT must not precede the CONNACK (MQTT 5.0, 3.14).
+	case p.kinds[Node] == mqtt5 && p.flags&accepted != 0:
 		return n.refer(p, disconnect, servers)
 	case !p.webSocket() || p.mqtt() || p.flags&dismissed != 0 || len(n.To.Address) > maxCloseReason:
 		return p.Close(nil), false
@@ -66,10 +69,11 @@ func (n *Notice) Words(p Protocol, text string) (words []byte, ok bool) {
 	return appendClose(nil, servers), true
 }
 
-// MaxReference is more than the size of a packet that names two hosts.
+// MaxReference exceeds the size of any MQTT packet that refers to two hosts.
 const MaxReference = 1 << 10
 
-// refer leaves out the balancer if the packet would be too large for the client (3.1.2.11.4).
+// refer builds an MQTT redirect. It omits the balancer's address if the packet would exceed the
+// client's maximum size (MQTT 5.0, 3.1.2.11.4).
 func (n *Notice) refer(p Protocol, first byte, servers string) (words []byte, ok bool) {
 	for _, names := range [...]string{servers, n.To.Address} {
 		if b := referTo(first, names); n.MaxPacket == 0 || uint32(len(b)) <= n.MaxPacket {
@@ -79,7 +83,7 @@ func (n *Notice) refer(p Protocol, first byte, servers string) (words []byte, ok
 	return p.Close(nil), false
 }
 
-// Close returns the last bytes for a client that is closed after a message, which may be empty.
+// Close returns the bytes that deliver message, which may be empty, and then close the protocol.
 func (p Protocol) Close(message []byte) []byte {
 	switch {
 	case !p.webSocket():
@@ -94,7 +98,8 @@ func (p Protocol) Close(message []byte) []byte {
 	return appendClose(appendFrame(nil, opText, message), "")
 }
 
-// fill leaves other braces as they are, so that the text may be JSON.
+// fill expands the placeholders in text. It leaves other braces unchanged, so that the text can be
+// JSON.
 func (n *Notice) fill(text string) (out []byte) {
 	values := [...][2]string{{"{node.name}", escape(string(n.To.Name))}, {"{node.host}", n.To.Host}, {"{node.port}", strconv.Itoa(int(n.To.Port))},
 		{"{node.address}", n.To.Address}, {"{key}", escape(n.Key)}, {"{balancer}", n.Balancer}}
@@ -110,7 +115,7 @@ func (n *Notice) fill(text string) (out []byte) {
 	return out
 }
 
-// escape percent-encodes what could end a line, a word or a quoted string.
+// escape percent-encodes any byte that could terminate a line, a word or a quoted string.
 func escape(s string) string {
 	out := make([]byte, 0, len(s))
 	for _, c := range []byte(s) {
