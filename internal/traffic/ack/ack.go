@@ -1,11 +1,14 @@
-// Package ack tells whether the machine at the other end of a TCP connection still acknowledges what is sent to it.
+// Package ack reports whether the remote host of a TCP connection still acknowledges the data sent
+// to it.
 //
-// Whoever waits for a response can't tell a slow server from one that is out of reach. The kernel can: a machine
-// acknowledges at once, however busy its programs are.
+// A program that is waiting for a response cannot distinguish a slow server from an unreachable
+// one. The kernel can, because a host acknowledges data promptly however busy its programs are, and
+// even if its buffers are full.
 //
-// Guarantee: what counts as unacknowledged was sent at least three times, over at least 0.6 s, and longer if the way is
-// long (RFC 6298); or twice, if there is another reason to suspect the machine. A machine whose buffers are full
-// still acknowledges.
+// Data counts as unacknowledged once it has been sent at least three times, which takes at least
+// 0.6 s, and longer on a path with high latency (RFC 6298). Twice is enough if the host is already
+// suspected to be unreachable.
 //
-// Trap: only Linux tells. Elsewhere everything counts as acknowledged, and timeouts decide.
+// Only Linux provides this information. On other systems all data counts as acknowledged, and
+// callers must rely on timeouts.
 package ack

@@ -2,13 +2,13 @@ package ack
 
 import "golang.org/x/sys/unix"
 
-// minRetransmits is how often the kernel must have sent something again. When one packet in ten is lost, one or two in a
-// row often are.
+// minRetransmits is the number of retransmissions after which data counts as unacknowledged. At 10%
+// packet loss, one or two consecutive losses are common.
 const minRetransmits = 2
 
-// Unacked reports whether the other side of the socket fd has acknowledged nothing since something was sent, and sent
-// again. It does not wait. If it is no TCP connection, the answer is false. suspect: there is another reason to doubt the
-// machine, so that one retransmission is enough.
+// Unacked reports whether data sent on the socket fd is still unacknowledged after being
+// retransmitted. It does not block, and returns false if fd is not a TCP socket. If suspect is
+// true, the host is already in doubt, and one retransmission is enough.
 func Unacked(fd int, suspect bool) bool {
 	i, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 	return err == nil && i.Unacked > 0 && (i.Retransmits >= minRetransmits || suspect && i.Retransmits > 0)

@@ -2,5 +2,5 @@
 
 package ack
 
-// Unacked is always false.
+// Unacked always returns false on systems other than Linux.
 func Unacked(int, bool) bool { return false }

@@ -1,8 +1,9 @@
-// Package census counts the long connections of a pool by slot, and those of large groups by key.
+// Package census counts the long connections of a pool by slot. It also counts them by key for
+// large groups, where a group is all the connections of one key.
 //
-// Guarantee: a count takes memory by the size of the table, however many connections and groups there are.
-//
-// Trap: large groups are looked for in slots that were crowded in the count before, so a first count knows none.
+// The memory for a census depends on the size of the table, not on the number of connections or
+// groups. To that end, large groups are searched for only in the slots that were crowded in the
+// previous census, so the first census finds none.
 package census
 
 import (
@@ -14,24 +15,26 @@ import (
 )
 
 const (
-	// minLarge is how many connections a group must have in one count to be named. The leader adds up those of all loops and balancers.
+	// minLarge is the number of connections at which a group is listed individually in a census.
+	// The leader sums the censuses of all loops and balancers.
 	minLarge = 32
-	// maxCandidates bounds the keys that are counted in crowded slots. A large group is likely to be among the first that come.
+	// maxCandidates is the maximum number of keys counted in crowded slots. A large group is likely
+	// to be among the first keys seen.
 	maxCandidates = 4096
 )
 
-// Counter makes one census.
+// Counter accumulates one census.
 type Counter struct {
 	census  roost.Census
 	table   *roost.Table
 	shift   int
-	before  []uint32 // the slots of the count before, or nil
-	crowded uint32   // in before
+	before  []uint32 // slot counts of the previous census, or nil
+	crowded uint32   // count in before at which a slot is crowded
 	split   map[roost.KeyHash]bool
 	ranges  roost.KeyRangeSet
 }
 
-// Begin starts a count. last is the one before, or the zero value.
+// Begin starts a census. last is the previous census, or the zero value.
 func Begin(t *roost.Table, last roost.Census) *Counter {
 	slots := min(t.Slots(), roost.MaxCensusSlots)
 	c := &Counter{table: t, shift: 64 - bits.TrailingZeros(uint(slots)), split: map[roost.KeyHash]bool{},
@@ -46,7 +49,8 @@ func Begin(t *roost.Table, last roost.Census) *Counter {
 	return c
 }
 
-// Add counts a connection with a key. It reports true, once, when the key's group turns out to be large: the caller then calls Name.
+// Add counts a connection with key k. It returns true exactly once per large group, when the group
+// reaches the threshold. The caller should then call Name.
 func (c *Counter) Add(k roost.KeyHash, stray bool) (large bool) {
 	slot, keys := k>>c.shift, c.census.Keys
 	c.census.Slots[slot]++
@@ -71,10 +75,10 @@ func (c *Counter) Name(k roost.KeyHash, text string) {
 	c.census.Names[k] = text
 }
 
-// AddNode counts connections at a node, with a key or without.
+// AddNode adds to a node's connection count, which includes connections without a key.
 func (c *Counter) AddNode(id roost.NodeID, conns int) { c.census.Nodes[id] += conns }
 
-// End returns the census. The counter is not to be used again.
+// End returns the census. The Counter must not be used afterwards.
 func (c *Counter) End() roost.Census {
 	maps.DeleteFunc(c.census.Keys, func(k roost.KeyHash, n uint32) bool { return n < minLarge && c.table.Exception(k) == nil })
 	c.census.Split = slices.Sorted(maps.Keys(c.split))

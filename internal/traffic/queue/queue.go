@@ -1,31 +1,34 @@
-// Package queue carries values from the request path to one goroutine, without a lock or an allocation.
+// Package queue passes values from the request path to a single goroutine, without locks or
+// allocations.
 //
-// Guarantee: a writer never waits. When the queue is full it is told so.
-//
-// Trap: a cell that is claimed and never published stops the reader for good.
+// Writers never block: Claim returns nil if the queue is full. Every claimed cell must be
+// published, or the reader stalls at that cell forever.
 package queue
 
 import "sync/atomic"
 
-// Queue has many writers and one reader. Init must come first.
+// Queue is a bounded queue with many writers and one reader. Init must be called before use.
 type Queue[T any] struct {
-	cells   []Cell[T]
-	_       [128]byte // writers change what follows, and every request reads what lies around the queue
+	cells []Cell[T]
+	// The padding avoids false sharing: writers modify the counters, and every request reads the
+	// memory around the queue.
+	_       [128]byte
 	claimed atomic.Uint64
 	read    atomic.Uint64
 	_       [128]byte
 }
 
-// Cell is the place of one value.
+// Cell holds one value in a Queue.
 type Cell[T any] struct {
 	Value T
 	ready atomic.Bool
 }
 
-// Init makes room for size values, which must be a power of two.
+// Init allocates room for size values. size must be a power of two.
 func (q *Queue[T]) Init(size int) { q.cells = make([]Cell[T], size) }
 
-// Claim returns a cell that the caller fills and publishes, or nil if there is none.
+// Claim reserves a cell, which the caller must fill and publish. It returns nil if the queue is
+// full.
 func (q *Queue[T]) Claim() *Cell[T] {
 	for {
 		n := q.claimed.Load()
@@ -38,16 +41,17 @@ func (q *Queue[T]) Claim() *Cell[T] {
 	}
 }
 
-// Publish gives the cell to the reader.
+// Publish makes the cell available to the reader.
 func (c *Cell[T]) Publish() { c.ready.Store(true) }
 
-// Len is how many cells are claimed and not read yet.
+// Len returns the number of cells that have been claimed but not yet read.
 func (q *Queue[T]) Len() int {
 	read := q.read.Load()
 	return int(q.claimed.Load() - read)
 }
 
-// Drain gives what is published to use, one queue full at most, and reports whether that was a large part of the queue.
+// Drain calls use for each published value, up to the queue's capacity. It reports whether it
+// consumed more than a quarter of that capacity.
 func (q *Queue[T]) Drain(use func(*T)) (much bool) {
 	first := q.read.Load()
 	for n := first; ; n++ {
