@@ -7,8 +7,9 @@ import (
 	"roost"
 )
 
-// Bind returns a copy of rt whose fields have slots in a listener's want, and want with those that were missing. One
-// listener's routes are bound one after another. The error names the field for which there is no slot left.
+// Bind returns a copy of rt whose header fields refer to slots in want, a listener's list of field
+// names. It also returns want, extended by any names that were missing. Call it for each of a
+// listener's routes in turn. If the slots run out, the error names a field that did not fit.
 func Bind(rt *roost.Route, want []string) (*roost.Route, []string, error) {
 	var err error
 	slot := func(name string) int {

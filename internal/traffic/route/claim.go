@@ -8,13 +8,15 @@ import (
 )
 
 const (
-	// maxToken bounds a JWT: what does not fit here does not fit into the field limits of ordinary servers either.
+	// maxToken limits the size of a JWT. A larger one would also exceed the header limits of
+	// ordinary servers.
 	maxToken = 16 << 10
-	// maxDepth bounds nesting inside a JWT: claims are flat, or hold an object or two.
+	// maxDepth limits nesting inside a JWT. Real claims are flat or contain an object or two.
 	maxDepth = 16
 )
 
-// splitJWT splits a JWT in compact form (RFC 7515, 3.1). Encrypted ones, which have five parts, can't be read here.
+// splitJWT splits a JWT in compact form (RFC 7515, 3.1). Encrypted tokens, which have five parts,
+// are not supported.
 
 func splitJWT(token string) (head, claims, signature string, ok bool) {
 	if len(token) > maxToken {
@@ -28,8 +30,8 @@ func splitJWT(token string) (head, claims, signature string, ok bool) {
 	return head, claims, signature, ok && strings.IndexByte(signature, '.') < 0
 }
 
-// appendClaim appends a claim's text, unverified. A string is decoded, a number or boolean is as it was written;
-// objects, arrays and null are no key.
+// appendClaim appends the value of a claim, without verifying the token. A string is decoded, and a
+// number or boolean is copied as written. Objects, arrays and null yield no key.
 func appendClaim(dst []byte, token, claim string) ([]byte, bool) {
 	_, claims, _, ok := splitJWT(token)
 	if !ok {
@@ -42,18 +44,21 @@ func appendClaim(dst []byte, token, claim string) ([]byte, bool) {
 type claimKind uint8
 
 const (
-	claimNone   claimKind = iota // the object has none of that name
-	claimBad                     // this is not base64url of one JSON object, or the claim is in it twice
+	claimNone   claimKind = iota // the object has no such claim
+	claimBad                     // not a base64url-encoded JSON object, or the claim appears twice
 	claimOther                   // an object, an array, null or an empty string
 	claimText                    // a string
 	claimNumber                  // a number
 	claimBool                    // true or false
 )
 
-// findClaim reads a JSON object (RFC 8259) that is base64url-encoded (RFC 7515, 2), strictly and to its end, in one
-// pass that decodes as it goes and stores nothing, and appends the value of one claim to dst. The dots of a name lead
-// into objects; as names like https://example.com/org hold dots themselves, a member matches with as much of the name
-// as it has. A claim that is there twice is refused: servers do not agree on which one counts (RFC 7519, 4).
+// findClaim appends the value of one claim in a base64url-encoded (RFC 7515, 2) JSON object (RFC 8259)
+// to dst. It validates the whole object strictly, in one pass that decodes on the fly and stores
+// nothing.
+//
+// Dots in the claim name descend into nested objects. Because names like https://example.com/org
+// contain dots themselves, a member's name may match several dot-separated parts. A duplicate claim
+// is rejected, because servers disagree on which one applies (RFC 7519, 4).
 func findClaim(dst []byte, encoded, claim string) ([]byte, claimKind) {
 	s := scanner{src: encoded, dst: dst, found: claimNone}
 	s.next()
@@ -70,16 +75,16 @@ func findClaim(dst []byte, encoded, claim string) ([]byte, claimKind) {
 	return s.dst, s.found
 }
 
-// end stands for the character after the last one.
+// end is the character value that marks the end of the input.
 const end = -1
 
-// scanner reads JSON out of base64url. c is the character to be read next.
+// scanner reads JSON from base64url text. c is the next character.
 type scanner struct {
 	src    string
-	plain  bool   // src is the JSON itself
-	bits   uint32 // decoded and not yet given out
+	plain  bool   // src is plain JSON, not base64url
+	bits   uint32 // decoded bits not yet consumed
 	nbits  uint8
-	broken bool // src is not base64url
+	broken bool // src is not valid base64url
 	c      int
 	dst    []byte
 	found  claimKind
@@ -92,7 +97,8 @@ func (s *scanner) next() {
 	}
 	for s.nbits < 8 {
 		if s.src == "" {
-			// Left-over bits are zero, and one character alone encodes nothing: else two texts would mean the same.
+			// Leftover bits must be zero, and a single leftover character is invalid. Otherwise two
+			// different texts would decode to the same bytes.
 			s.broken = s.broken || s.nbits >= 6 || s.bits&(1<<s.nbits-1) != 0
 			s.c = end
 			return
@@ -110,7 +116,7 @@ func (s *scanner) next() {
 	s.c = int(byte(s.bits >> s.nbits))
 }
 
-// sextet is the value of a base64url character, above 63 for what is none.
+// sextet returns the value of a base64url character, or more than 63 if c is invalid.
 func sextet(c byte) byte {
 	switch {
 	case 'A' <= c && c <= 'Z':
@@ -133,7 +139,7 @@ func (s *scanner) skipSpace() {
 	}
 }
 
-// take reads one character if it is c.
+// take consumes the next character if it is c.
 func (s *scanner) take(c int) bool {
 	if s.c != c {
 		return false
@@ -142,7 +148,7 @@ func (s *scanner) take(c int) bool {
 	return true
 }
 
-// object reads an object and looks for claim in it; "" looks for nothing.
+// object reads an object and searches it for claim, unless claim is empty.
 func (s *scanner) object(claim string, depth int) bool {
 	if depth == 0 || !s.take('{') {
 		return false
@@ -177,7 +183,7 @@ func (s *scanner) object(claim string, depth int) bool {
 	}
 }
 
-// memberName reads a member up to its value.
+// memberName reads a member's name and the colon that follows it.
 func (s *scanner) memberName(match *nameMatch) bool {
 	if !s.str(nil, match) {
 		return false
@@ -189,7 +195,7 @@ func (s *scanner) memberName(match *nameMatch) bool {
 	return true
 }
 
-// claim reads the value that was looked for.
+// claim reads the value of the claim being searched for.
 func (s *scanner) claim(depth int) bool {
 	if s.found != claimNone {
 		return false
@@ -214,7 +220,7 @@ func (s *scanner) claim(depth int) bool {
 	return s.skipValue(depth)
 }
 
-// skipValue reads any value.
+// skipValue reads and discards any value.
 func (s *scanner) skipValue(depth int) bool {
 	switch c := s.c; {
 	case c == '{':
@@ -309,7 +315,7 @@ func appendTo(dst *[]byte, c byte) {
 	}
 }
 
-// str reads a string and gives its decoded octets to dst or to match, whichever is there.
+// str reads a string and passes its decoded octets to dst and match, either of which may be nil.
 func (s *scanner) str(dst *[]byte, match *nameMatch) bool {
 	if !s.take('"') {
 		return false
@@ -319,7 +325,7 @@ func (s *scanner) str(dst *[]byte, match *nameMatch) bool {
 		case s.c == '"':
 			s.next()
 			return true
-		case s.c < ' ': // the end of the input included
+		case s.c < ' ': // includes the end of the input
 			return false
 		case s.c == '\\':
 			r, ok := s.escape()
@@ -339,7 +345,8 @@ func (s *scanner) str(dst *[]byte, match *nameMatch) bool {
 	}
 }
 
-// escape reads \x and \uXXXX; two surrogates make one character, one alone is refused.
+// escape reads an escape sequence. A surrogate pair yields one character, and a lone surrogate is
+// rejected.
 func (s *scanner) escape() (rune, bool) {
 	s.next()
 	c := s.c
@@ -389,7 +396,8 @@ func (s *scanner) hex() (r rune, ok bool) {
 	return r, true
 }
 
-// nameMatch compares a member's name, octet by octet, with the claim that is looked for. Nil compares nothing.
+// nameMatch compares a member's name, octet by octet, with the claim being searched for. A nil
+// *nameMatch ignores its input.
 type nameMatch struct {
 	want string
 	n    int
@@ -403,7 +411,8 @@ func (m *nameMatch) add(c byte) {
 	}
 }
 
-// end says whether the name was all of the claim's, or what of it is left to be found inside the member.
+// end reports whether the member's name matched the whole claim name. If it matched a dot-separated
+// prefix, rest is the part to search for inside the member.
 func (m *nameMatch) end() (rest string, exact bool) {
 	if !m.ok {
 		return "", false

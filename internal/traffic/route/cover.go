@@ -7,14 +7,16 @@ import (
 	"roost"
 )
 
-// Order tells which routes take requests before others get them. It is of routes in their order, of one listener or several.
+// Order finds routes that are shadowed by earlier ones. It is built from an ordered list of routes
+// of one or more listeners.
 type Order struct {
 	routes  []*roost.Route
-	literal []string // what the path of each begins with, up to its first capture or star
+	literal []string // each route's path prefix before its first capture or star
 	places  map[orderKey][]int
 }
 
-// orderKey is all that two routes must have in common for the first to take everything that the second takes.
+// orderKey is the host and path prefix that two routes must share for the first to shadow the
+// second.
 type orderKey struct{ host, path string }
 
 // NewOrder returns the Order of routes.
@@ -41,8 +43,9 @@ func NewOrder(routes []*roost.Route) *Order {
 	return o
 }
 
-// Before returns the routes before the i-th that take all its requests for host, which is one of those that it names. With host ""
-// they are those that take them for any host; else those that name host, or a star and its end.
+// Before returns the earlier routes that match all of route i's requests for host, which must be
+// one of that route's hosts. If host is "", it returns routes that match any host. Otherwise it
+// returns routes that name host or a wildcard that covers it.
 func (o *Order) Before(i int, host string) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for more := true; more; {
@@ -62,7 +65,7 @@ func (o *Order) Before(i int, host string) iter.Seq[int] {
 	}
 }
 
-// covers reports whether a takes every request that b takes, of those for a host that both take.
+// covers reports whether a matches every request that b matches, ignoring hosts.
 func covers(a, b *roost.Match) bool {
 	return coversMethods(a.Methods, b.Methods) && coversFields(a.Fields, b.Fields) && (a.Text == "" || b.Text != "" && coversPath(a.Path, b.Path))
 }
@@ -96,7 +99,7 @@ func coversPath(a, b []roost.Segment) bool {
 		case i >= len(b):
 			return i > 0 && star(&a[i])
 		case a[i].Rest:
-			return star(&a[i]) || !star(&b[i]) || i == 0 // of /a only the star of /a/* takes it
+			return star(&a[i]) || !star(&b[i]) || i == 0 // only the star of /a/* matches /a itself
 		case b[i].Rest:
 			return false
 		case a[i].Capture >= 0:

@@ -1,19 +1,22 @@
-// Package route finds the route of a request and the key in it. Routes are compiled once, from the texts that an
-// operator wrote; what runs per request is data, interpreted.
+// Package route finds a request's route and extracts its key. Routes are compiled once from the
+// operator's configuration into data that is interpreted for each request.
 //
-// Guarantee: same route and same request, same key, on every balancer and at any time (but for the times inside a JWT).
-// Matching and finding keys take no lock, keep no memory and allocate nothing, with three exceptions that are bounded: a
-// path that must be rewritten, a regular expression's result, and checking a JWT's signature.
+// The same route and request yield the same key on every balancer and at any time, except for the
+// time claims in a JWT. Matching and key extraction take no locks and retain no memory. They
+// allocate only in three bounded cases: normalizing a path, returning a regular expression's
+// result, and verifying a JWT's signature.
 //
-// Paths are compared, and become keys, in one normal form of the raw target: percent-encoded unreserved octets (RFC
-// 3986, 2.3) are decoded, the hex digits of all others are upper case, a stray percent sign is %25. Nothing else: case and
-// trailing slashes matter, empty segments stay, and /a%2Fb never becomes /a/b, because a node tells them apart.
+// Paths are matched and used as keys in a normal form of the raw target. Percent-encoded unreserved
+// octets (RFC 3986, 2.3) are decoded, the hex digits of all other escapes become upper case, and a
+// stray percent sign becomes %25. Nothing else changes: case and trailing slashes matter, empty
+// segments are kept, and /a%2Fb never becomes /a/b, because nodes distinguish the two.
 //
-// Dot segments are neither resolved nor matched: a path that some node could read as holding "." or ".." matches no path
-// pattern, only routes without one. Were they kept as text, /public/../admin would take the route of /public/{file...}
-// while the node answers for /admin; were they resolved, nodes that do not resolve would see another path than the one
-// that was matched. Honest clients resolve them before they send (RFC 3986, 5.2.4), so nothing is lost.
+// Dot segments are neither resolved nor matched. A path that some node could read as containing "."
+// or ".." matches only routes without a path pattern. If dot segments were treated as text,
+// /public/../admin would match /public/{file...} while the node served /admin. If they were
+// resolved, a node that does not resolve them would see a different path from the one that was
+// matched. Well-behaved clients resolve them before sending (RFC 3986, 5.2.4), so nothing is lost.
 //
-// Trap: routes are not access control. A node may find the same page under paths that are not equal here (//admin,
-// /ADMIN, %252e); who may see it is for the node to say.
+// Routes are not access control. A node may serve the same page under paths that differ here
+// (//admin, /ADMIN, %252e), so the node must enforce access itself.
 package route

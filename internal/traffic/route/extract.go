@@ -10,9 +10,12 @@ import (
 	"roost/internal/format/proxyproto"
 )
 
-// Extract finds the key of a request that rt took: the first of rt.Keys that yields one. The key is appended to
-// scratch[:0], which never grows when it has room for roost.MaxKey bytes. ok is false when the request has no key, an
-// empty one included; then rt.OnMissing says what to do, but for client_ip, which is applied here. now is in Unix seconds.
+// Extract returns the key of a request that matched rt, from the first of rt.Keys that yields one.
+// The key is appended to scratch[:0], which never grows if it has room for roost.MaxKey bytes. now
+// is in Unix seconds.
+//
+// ok is false if the key is missing or empty. The caller must then apply rt.OnMissing, except for
+// client_ip, which Extract applies itself.
 func Extract(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (key []byte, ok bool) {
 	key, index, ok := ExtractValue(rt, r, scratch, now)
 	if ok && index >= 0 {
@@ -23,7 +26,8 @@ func Extract(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (key 
 	return key, ok
 }
 
-// ExtractValue is Extract without lookups. index is that of the program in rt.Keys that yielded the value, or -1.
+// ExtractValue is like Extract, but performs no lookups. index identifies the program in rt.Keys
+// that yielded the value, or is -1.
 func ExtractValue(rt *roost.Route, r *roost.Request, scratch []byte, now int64) (value []byte, index int, ok bool) {
 	for i := range rt.Keys {
 		if value, ok = runProgram(&rt.Keys[i], r, scratch[:0], now); ok {
@@ -37,7 +41,7 @@ func ExtractValue(rt *roost.Route, r *roost.Request, scratch []byte, now int64) 
 	return nil, -1, false
 }
 
-// ListedGroup returns the group that a program's look_up file has for a value, or "".
+// ListedGroup returns the group that the program's look_up file lists for value, or "".
 func ListedGroup(p *roost.KeyProgram, value []byte) string {
 	if p.Lookup == nil {
 		return ""
@@ -55,18 +59,19 @@ func runProgram(p *roost.KeyProgram, r *roost.Request, dst []byte, now int64) (k
 	if p.Regexp != nil {
 		dst = append(dst[:0], findGroup(p.Regexp, dst)...)
 	}
-	if p.Lookup != nil && isText(dst) { // a line may end in CR, and a field of fixed size in spaces
+	if p.Lookup != nil && isText(dst) { // a line may end in CR, and a fixed-size field in spaces
 		dst = append(dst[:0], bytes.TrimSpace(dst)...)
 	}
 	return dst, len(dst) > 0
 }
 
-// isText reports whether a key is UTF-8 without control characters inside. In other keys, bytes such as 0x20 are data.
+// isText reports whether a key is UTF-8 without interior control characters. In other keys, bytes
+// such as 0x20 are data.
 func isText(key []byte) bool {
 	return utf8.Valid(key) && !bytes.ContainsFunc(bytes.TrimSpace(key), unicode.IsControl)
 }
 
-// appendPart appends the value of one part; ok is false when it has none.
+// appendPart appends the value of one part of a key. ok is false if the part has no value.
 func appendPart(dst []byte, op *roost.KeyOp, r *roost.Request, now int64) (_ []byte, ok bool) {
 	switch op.From {
 	case roost.FromLiteral:
@@ -113,7 +118,7 @@ func appendPart(dst []byte, op *roost.KeyOp, r *roost.Request, now int64) (_ []b
 	return dst, false
 }
 
-// appendText appends s, cut where the key would grow beyond roost.MaxKey. A value that is empty is none.
+// appendText appends s, truncating the key at roost.MaxKey. It reports false if s is empty.
 func appendText(dst []byte, s string) ([]byte, bool) {
 	return append(dst, s[:min(len(s), roost.MaxKey-len(dst))]...), s != ""
 }
@@ -134,20 +139,21 @@ func appendLower(dst []byte, s string) ([]byte, bool) {
 	return dst, ok
 }
 
-// appendClientIP appends the client's address without zone, IPv4 as IPv4 even when it came over an IPv6 socket. Clients of
-// unix sockets have none.
+// appendClientIP appends the client's address without its zone. An IPv4-mapped address is written
+// as IPv4. Clients on unix sockets have no address.
 func appendClientIP(dst []byte, r *roost.Request) ([]byte, bool) {
 	if !r.Client.IsValid() {
 		return dst, false
 	}
-	var text [48]byte // the longest is 45: six groups of an IPv6 address and a dotted IPv4 address
+	var text [48]byte // at most 45: six IPv6 groups and a dotted IPv4 address
 	for _, c := range r.Client.Unmap().WithZone("").AppendTo(text[:0]) {
 		dst = appendByte(dst, c)
 	}
 	return dst, true
 }
 
-// appendCertName appends a name of the client's certificate; of several the first.
+// appendCertName appends a name from the client's certificate. If there are several, it uses the
+// first.
 func appendCertName(dst []byte, c *roost.CertNames, name string) ([]byte, bool) {
 	if c == nil {
 		return dst, false
@@ -185,7 +191,8 @@ func field(r *roost.Request, slot int) string {
 	return r.Want[slot]
 }
 
-// query returns the raw value of the first parameter of that name in a form-encoded query (WHATWG URL, 5).
+// query returns the raw value of the first parameter with the given name in a form-encoded query
+// (WHATWG URL, 5).
 func query(raw, name string) string {
 	for raw != "" {
 		var pair string
@@ -198,7 +205,7 @@ func query(raw, name string) string {
 	return ""
 }
 
-// decodesTo reports whether raw, decoded, is text.
+// decodesTo reports whether the form-encoded raw decodes to text.
 func decodesTo(raw, text string) bool {
 	for raw != "" {
 		var c byte
@@ -220,7 +227,8 @@ func appendDecoded(dst []byte, raw string) ([]byte, bool) {
 	return dst, ok
 }
 
-// decodeOctet takes one form-encoded octet off raw, which is not empty. A percent sign without two hex digits is itself.
+// decodeOctet decodes the first form-encoded octet of raw, which must not be empty. A percent sign
+// without two hex digits is taken literally.
 func decodeOctet(raw string) (c byte, rest string) {
 	switch raw[0] {
 	case '+':
@@ -233,8 +241,8 @@ func decodeOctet(raw string) (c byte, rest string) {
 	return raw[0], raw[1:]
 }
 
-// cookie returns the value of the first cookie of that name, as leniently as servers read it (RFC 6265, 4.2 and 5.4):
-// spaces around names and values do not count, nor do quotes around a value.
+// cookie returns the value of the first cookie with the given name. It is as lenient as servers are
+// (RFC 6265, 4.2 and 5.4): it ignores spaces around names and values, and quotes around a value.
 func cookie(raw, name string) string {
 	for raw != "" {
 		var pair string
@@ -252,7 +260,8 @@ func cookie(raw, name string) string {
 	return ""
 }
 
-// token returns the JWT of a request. Its characters are unreserved, so a query holds it as it is.
+// token returns the request's JWT. A JWT has only unreserved characters, so a query parameter needs
+// no decoding.
 func token(op *roost.KeyOp, r *roost.Request) string {
 	switch op.Token.From {
 	case roost.FromCookie:

@@ -7,15 +7,18 @@ import (
 )
 
 const (
-	// fewHosts is up to how many hosts it is quicker to compare them all (BenchmarkMatchHosts).
+	// fewHosts is the number of hosts up to which a linear search is faster than an index
+	// (BenchmarkMatchHosts).
 	fewHosts = 20
-	// maxIndexed bounds the bytes of a host in an index, as ParseHost does.
+	// maxIndexed is the maximum length of an indexed host, the same as in ParseHost.
 	maxIndexed = 255
-	// maxNested bounds how many names with a star in an index may take one host, as *.example.com and *.eu.example.com do.
+	// maxNested limits how many indexed wildcards may match one host, as *.example.com and
+	// *.eu.example.com both do.
 	maxNested = 6
 )
 
-// IndexHosts returns the index of a listener's routes, or nil when they name so few hosts that it would not help.
+// IndexHosts builds a host index for a listener's routes. It returns nil if there are too few hosts
+// for an index to help.
 func IndexHosts(routes []*roost.Route) *roost.HostIndex {
 	hosts := 0
 	for _, rt := range routes {
@@ -29,11 +32,11 @@ func IndexHosts(routes []*roost.Route) *roost.HostIndex {
 
 func indexHosts(routes []*roost.Route, hosts int) *roost.HostIndex {
 	x := &roost.HostIndex{Names: make(map[string]roost.RouteSpan, hosts), Places: make([]uint32, len(routes))}
-	several := map[string][]uint32{}    // places of hosts that more than one route names
-	others := make([]bool, len(routes)) // by place
+	several := map[string][]uint32{}    // route indexes for hosts named by more than one route
+	others := make([]bool, len(routes)) // by route index: belongs in x.Others
 	for i, rt := range routes {
 		place := uint32(i)
-		x.Places[i] = place // the span of every host that only this route names
+		x.Places[i] = place // serves as the span of hosts that only this route names
 		others[i] = rt.Match.Host == ""
 		for j := range rt.Match.HostCount() {
 			host := rt.Match.HostAt(j)
@@ -71,12 +74,14 @@ func indexHosts(routes []*roost.Route, hosts int) *roost.HostIndex {
 	return x
 }
 
-// indexable reports whether a host is as ParseHost returns it. Other ones are compared.
+// indexable reports whether host has the form that ParseHost returns. Other hosts are compared one
+// by one.
 func indexable(host string) bool {
 	return host != "" && len(host) <= maxIndexed && (host[0] != '*' || strings.HasPrefix(host, "*.")) && strings.ToLower(host) == host
 }
 
-// takeStars notes the names with a star. Those nested too deeply leave the index, and their routes join the others.
+// takeStars records the lengths of wildcard names in x.Stars. Wildcards that are nested too deeply
+// are removed from the index, and their routes are marked in others.
 func takeStars(x *roost.HostIndex, others []bool) {
 	for host := range x.Names {
 		if after := len(host) - 1; host[0] == '*' {
@@ -98,19 +103,20 @@ func takeStars(x *roost.HostIndex, others []bool) {
 	}
 }
 
-// candidates are the routes that may take a request, by its host.
+// candidates holds the routes that may match a request, based on its host.
 type candidates struct {
 	places []uint32
-	spans  [maxNested + 2]roost.RouteSpan // what is left of them; the first is of routes whose hosts are yet to be compared
+	spans  [maxNested + 2]roost.RouteSpan // remaining routes; those in the first span still need a host check
 	n      int
 }
 
-// find looks a host up. It returns false when more names take it than fit, which no finished index has.
+// find looks up a host. It returns false if more names match than c can hold, which never happens
+// with a finished index.
 func (c *candidates) find(x *roost.HostIndex, host string) (fits bool) {
 	c.places = x.Places
 	c.add(x.Others)
 	var buf [maxIndexed + 1]byte
-	name := buf[:copy(buf[:], host[max(len(host)-len(buf), 0):])] // of a longer host only names with a star can take the end
+	name := buf[:copy(buf[:], host[max(len(host)-len(buf), 0):])] // a longer host can match only wildcards, by its suffix
 	for i := range name {
 		name[i] = lower(name[i])
 	}
@@ -126,7 +132,7 @@ func (c *candidates) find(x *roost.HostIndex, host string) (fits bool) {
 		if after := len(name) - i; name[i] != '.' || x.Stars[after/64]&(1<<(after%64)) == 0 {
 			continue
 		}
-		name[i-1] = '*' // what was there is not looked at again
+		name[i-1] = '*' // the overwritten byte is not needed again
 		if span, ok := x.Names[string(name[i-1:])]; ok {
 			if c.n == len(c.spans) {
 				return false
@@ -142,8 +148,8 @@ func (c *candidates) add(s roost.RouteSpan) {
 	c.n++
 }
 
-// earliest returns the span that begins with the earliest route, and up to which place it can be followed before another one has its
-// turn. The span is -1 when none is left.
+// earliest returns the span whose next route comes first, or -1 if all spans are empty. The caller
+// can follow that span up to the route index until, where another span takes over.
 func (c *candidates) earliest() (span int, until uint32) {
 	const never = ^uint32(0)
 	span, until = -1, never

@@ -13,20 +13,22 @@ import (
 )
 
 const (
-	// maxParts bounds the parts of one key: each is paid for by every request of the route.
+	// maxParts limits the parts of one key, because each adds work to every request of the route.
 	maxParts = 16
-	// maxSegment bounds n in path[n]: no path that anyone routes by is deeper.
+	// maxSegment limits n in path[n]. No realistic route uses a deeper segment.
 	maxSegment = 63
 )
 
-// sources are the sources of a key's parts, as they are written. "name" stands for an argument after a colon.
+// sources returns the syntax of each key source. The word after a colon is a placeholder for an
+// argument.
 func sources() []string {
 	return []string{"path", "host", "method", "client_ip", "sni", "header:name", "query:name", "cookie:name", "jwt:claim", "cert:name",
 		"bytes_until:delimiter", "proxy_tlv:type", "mqtt:field", "json:path"}
 }
 
-// isSource keeps captures from taking the name of a source: {host} must not have two meanings. Configurations may have
-// captures named mqtt or json, which are sources only with a colon.
+// isSource reports whether name is reserved for a key source and so cannot name a capture.
+// Otherwise {host} would be ambiguous. Captures may be named mqtt or json, because those are
+// sources only when followed by a colon.
 func isSource(name string) bool {
 	return name != "mqtt" && name != "json" && slices.ContainsFunc(sources(), func(w string) bool {
 		w, _, _ = strings.Cut(w, ":")
@@ -34,30 +36,42 @@ func isSource(name string) bool {
 	})
 }
 
-// Scope is what the text of a key may refer to besides the request itself.
+// Scope holds the context that a key's text may refer to, apart from the request itself.
 type Scope struct {
-	Captures []string       // of the route's path pattern, by slot
-	Token    *roost.KeyOp   // where a JWT is found, by ParseToken; nil: the Authorization field
-	Verify   roost.Verifier // checks that JWT; nil: it is used unverified
+	Captures []string       // capture names of the route's path pattern, by slot
+	Token    *roost.KeyOp   // location of the JWT, from ParseToken; nil for the Authorization field
+	Verify   roost.Verifier // verifies the JWT; if nil, it is used unverified
 }
 
-// ParseKey compiles the text of a key. Without braces it is one source:
+// ParseKey compiles the text of a key. Text without braces names a single source:
 //
-//	path          the whole path               header:NAME   a field; of several the first
-//	path[0]       its first segment            query:NAME    a parameter, decoded; of several the first
-//	path[-1]      its last segment             cookie:NAME   a cookie, without quotes; of several the first
-//	host          lower case, without port     jwt:CLAIM     a string, number or boolean; dots lead into objects
-//	method        as sent                      client_ip     the client's address
-//	sni           the TLS server name          cert:NAME     of the client's verified certificate: cn, o, ou, dns, uri,
-//	                                                         email (of several the first) or spiffe
-//	bytes[4:12]   eight of those that a raw connection begins with, after the first four
-//	bytes_until:\n  those up to a delimiter; \r \n \t \0 \\ and \xHH are written so
-//	proxy_tlv:T   of the PROXY header: alpn, authority, unique_id, ssl_cn, aws, or a number such as 0xE0
-//	mqtt:FIELD    of a CONNECT, raw or in a WebSocket: client_id, username, will_topic or user_property:NAME
-//	json:PATH     of a body, or the first message: a string, number or boolean; dots lead into objects and arrays
+//	path            the whole path
+//	path[0]         the first segment of the path
+//	path[-1]        the last segment of the path
+//	host            the host, in lower case and without the port
+//	method          the method, as sent
+//	client_ip       the client's address
+//	sni             the TLS server name
+//	header:NAME     the first header field with that name
+//	query:NAME      the first query parameter with that name, decoded
+//	cookie:NAME     the first cookie with that name, without quotes
+//	jwt:CLAIM       a string, number or boolean; dots descend into objects
+//	cert:NAME       from the client's verified certificate: cn, spiffe, or the first
+//	                o, ou, dns, uri or email
+//	bytes[4:12]     bytes 4 to 11 of a raw connection
+//	bytes_until:\n  the bytes before a delimiter; escapes are \r \n \t \0 \\ and \xHH
+//	proxy_tlv:T     a TLV of the PROXY header: alpn, authority, unique_id, ssl_cn, aws,
+//	                or a number such as 0xE0
+//	mqtt:FIELD      from a CONNECT, raw or in a WebSocket: client_id, username,
+//	                will_topic or user_property:NAME
+//	json:PATH       a string, number or boolean in the body or first message; dots
+//	                descend into objects and arrays
 //
-// With braces it is a template: {SOURCE} and {CAPTURE} are replaced, {{ and }} are braces, the rest is text. The program
-// refers to fields by name until Bind gives them slots. The words may have any letter case. Errors are of type *SyntaxError.
+// Text with braces is a template: {SOURCE} and {CAPTURE} are substituted, {{ and }} are literal
+// braces, and the rest is literal text. Source names are case-insensitive.
+//
+// The program refers to header fields by name until Bind assigns them slots. Errors are of type
+// *SyntaxError.
 func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 	p := roost.KeyProgram{Text: text}
 	if len(text) > MaxText {
@@ -112,7 +126,7 @@ func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 	return p, nil
 }
 
-// source compiles one source, which stands at off in the key's text.
+// source compiles one source, which starts at offset off in the key's text.
 func (sc Scope) source(text string, off int, braces bool) (roost.KeyOp, error) {
 	if i := slices.Index(sc.Captures, text); i >= 0 {
 		if !braces {
@@ -130,7 +144,7 @@ func (sc Scope) source(text string, off int, braces bool) (roost.KeyOp, error) {
 	word, arg, has := strings.Cut(text, ":")
 	word = strings.ReplaceAll(strings.ToLower(word), "-", "_")
 	if word == "header" || word == "cookie" {
-		arg = strings.TrimLeft(arg, " ") // their names have none
+		arg = strings.TrimLeft(arg, " ") // these names cannot contain spaces
 	}
 	op, argOff := roost.KeyOp{Name: arg}, off+len(text)-len(arg)
 	switch word {
@@ -197,7 +211,7 @@ func (sc Scope) unknownSource(text string, off int, braces bool) error {
 	return &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not %s", text, kind), Got: text, Known: known}
 }
 
-// parseIndex reads path[N].
+// parseIndex parses path[N].
 func parseIndex(text string, off int) (roost.KeyOp, error) {
 	const open = len("path[")
 	digits, tail, ok := strings.Cut(text[open:], "]")
@@ -213,7 +227,7 @@ func parseIndex(text string, off int) (roost.KeyOp, error) {
 	return roost.KeyOp{From: roost.FromSegment, Index: n}, nil
 }
 
-// checkCertName checks which name in a certificate is meant.
+// checkCertName checks the argument of cert:NAME.
 func checkCertName(arg string, off int) error {
 	names := []string{"cn", "o", "ou", "dns", "uri", "email", "spiffe"}
 	if slices.Contains(names, arg) {
@@ -244,7 +258,8 @@ func checkToken(word, arg string, off int) error {
 	return checkName(word, arg, off)
 }
 
-// ParseField checks the name of a request field and returns it in lower case. Errors are of type *SyntaxError.
+// ParseField checks the name of a request field and returns it in lower case. Errors are of type
+// *SyntaxError.
 func ParseField(name string) (string, error) { return parseField(name, 0) }
 
 func parseField(name string, off int) (string, error) {
@@ -254,8 +269,8 @@ func parseField(name string, off int) (string, error) {
 	return strings.ToLower(name), checkToken("header", name, off)
 }
 
-// ParseToken compiles the place of a JWT in requests: header:NAME, cookie:NAME or query:NAME. A field may hold "Bearer "
-// in front of the token.
+// ParseToken compiles the location of a JWT in requests: header:NAME, cookie:NAME or query:NAME. In
+// a header field, the token may have the prefix "Bearer ".
 func ParseToken(text string) (*roost.KeyOp, error) {
 	op, err := Scope{}.source(text, 0, false)
 	if err != nil {
@@ -265,7 +280,7 @@ func ParseToken(text string) (*roost.KeyOp, error) {
 		return nil, errorAt(0, "a token is in header:NAME, cookie:NAME or query:NAME")
 	}
 	if op.From == roost.FromField {
-		op.Name = "" // a field holds the token alone
+		op.Name = "" // the field's whole value is the token
 	}
 	return &op, nil
 }

@@ -6,8 +6,8 @@ import (
 	"roost"
 )
 
-// Match returns the first of the listener's routes that takes r, or nil. It sets r.Path and r.Query from r.Target, and
-// r.Captures to those of the route returned.
+// Match returns the first of the listener's routes that matches r, or nil. It sets r.Path and
+// r.Query from r.Target, and sets r.Captures for the returned route.
 func Match(lv *roost.ListenerView, r *roost.Request) *roost.Route {
 	r.Path, r.Query, _ = strings.Cut(r.Target, "?")
 	r.Path = normalize(r.Path)
@@ -25,7 +25,7 @@ func Match(lv *roost.ListenerView, r *roost.Request) *roost.Route {
 	return nil
 }
 
-// matchIndexed returns the same route as a look at all of them.
+// matchIndexed uses the host index to find the same route that a linear search would.
 func matchIndexed(lv *roost.ListenerView, r *roost.Request, host string) *roost.Route {
 	var c candidates
 	c.find(lv.ByHost, host)
@@ -46,8 +46,8 @@ func matchIndexed(lv *roost.ListenerView, r *roost.Request, host string) *roost.
 	}
 }
 
-// matchesRest compares all but the host. When it matches, r has the captures. dotted is set once a path turns out to hold what no
-// pattern matches.
+// matchesRest matches everything except the host. On success it sets r.Captures. It sets *dotted
+// once it finds a dot segment in the path, which no pattern matches.
 func matchesRest(m *roost.Match, r *roost.Request, dotted *bool) bool {
 	if !matchesMethod(m.Methods, r.Method) || !matchesFields(m.Fields, r) {
 		return false
@@ -70,8 +70,8 @@ func matchesRest(m *roost.Match, r *roost.Request, dotted *bool) bool {
 	return true
 }
 
-// Hostname is the host of an authority: without port, without the brackets of an IPv6 address, and without the dot
-// that ends a fully qualified name (RFC 3986, 3.2.2).
+// Hostname returns the host of an authority, without the port, the brackets of an IPv6 address, or
+// the trailing dot of a fully qualified name (RFC 3986, 3.2.2).
 func Hostname(host string) string {
 	if strings.HasPrefix(host, "[") {
 		if i := strings.IndexByte(host, ']'); i > 0 {
@@ -85,7 +85,7 @@ func Hostname(host string) string {
 	return strings.TrimSuffix(host, ".")
 }
 
-// matchesAny reports whether one of the patterns takes host.
+// matchesAny reports whether any of the patterns matches host.
 func matchesAny(patterns []string, host string) bool {
 	for _, pattern := range patterns {
 		if matchesHost(pattern, host) {
@@ -95,7 +95,7 @@ func matchesAny(patterns []string, host string) bool {
 	return false
 }
 
-// matchesHost compares with a pattern as ParseHost returns it: lower case.
+// matchesHost reports whether host matches a lower-case pattern, as returned by ParseHost.
 func matchesHost(pattern, host string) bool {
 	if pattern == "" {
 		return true
@@ -107,8 +107,8 @@ func matchesHost(pattern, host string) bool {
 	return equalFold(host, pattern)
 }
 
-// matchesMethod lets GET stand for HEAD too: it asks for the same thing without its content (RFC 9110, 9.3.2), so it
-// belongs to the same home.
+// matchesMethod reports whether methods allows method. GET also matches HEAD, which requests the
+// same resource without its content (RFC 9110, 9.3.2) and so belongs on the same home.
 func matchesMethod(methods []string, method string) bool {
 	for _, m := range methods {
 		if m == method || m == "GET" && method == "HEAD" {
@@ -128,8 +128,9 @@ func matchesFields(fields []roost.FieldMatch, r *roost.Request) bool {
 	return true
 }
 
-// matchesPath fills captures in order and returns how many, which means something only when ok. A capture of one segment
-// is never empty; {name...} may be. A star at the end also takes the path before its slash.
+// matchesPath matches path against pattern and fills captures in order. n is the number of
+// captures, and is valid only if ok is true. A single-segment capture is never empty, but {name...}
+// may be. A trailing star also matches the path before its slash.
 func matchesPath(pattern []roost.Segment, path string, captures *[roost.MaxCaptures]string) (n int, ok bool) {
 	rest, more := strings.CutPrefix(path, "/")
 	for i := range pattern {
@@ -158,7 +159,8 @@ func matchesPath(pattern []roost.Segment, path string, captures *[roost.MaxCaptu
 	return n, !more
 }
 
-// equalFold compares ASCII without case. strings.EqualFold folds Unicode, where the Kelvin sign is a k.
+// equalFold compares two strings, ignoring ASCII case. strings.EqualFold is unsuitable because it
+// folds Unicode, where the Kelvin sign equals k.
 func equalFold(a, b string) bool {
 	if len(a) != len(b) {
 		return false

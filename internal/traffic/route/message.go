@@ -10,7 +10,7 @@ import (
 	"roost/internal/traffic/mqtt"
 )
 
-// The fields of a CONNECT, as KeyOp.Index has them.
+// Values of KeyOp.Index for the fields of an MQTT CONNECT.
 const (
 	mqttClientID = iota
 	mqttUsername
@@ -18,7 +18,7 @@ const (
 	mqttUserProperty
 )
 
-// parseMQTT reads which field of a CONNECT is meant.
+// parseMQTT parses the argument of mqtt:FIELD.
 func parseMQTT(arg string, off int) (roost.KeyOp, error) {
 	fields := []string{mqttClientID: "client_id", mqttUsername: "username", mqttWillTopic: "will_topic", mqttUserProperty: "user_property"}
 	field, name, named := strings.Cut(arg, ":")
@@ -42,7 +42,7 @@ func parseJSON(arg string, off int) (roost.KeyOp, error) {
 	return roost.KeyOp{From: roost.FromJSON, Name: arg}, checkName("json", arg, off)
 }
 
-// firstMessage returns as much of r.First as counts.
+// firstMessage returns r.First, truncated to roost.MaxMessage.
 func firstMessage(r *roost.Request) string { return r.First[:min(len(r.First), roost.MaxMessage)] }
 
 func mqttField(message string, op *roost.KeyOp) string {
@@ -58,11 +58,12 @@ func mqttField(message string, op *roost.KeyOp) string {
 	return c.UserProperty(op.Name)
 }
 
-// maxJSONDepth bounds nesting in a message before its key.
+// maxJSONDepth limits nesting in the part of a message that precedes its key.
 const maxJSONDepth = 64
 
-// appendJSON appends the string, number or boolean at a path. It reads no further than that, so a message may have any
-// length, and of two members with one name the first counts. more: the message ends before anything is known.
+// appendJSON appends the string, number or boolean at path. It stops reading after that value, so a
+// message may have any length, and the first of two members with the same name wins. more is true
+// if the message ends before the result is known.
 func appendJSON(dst []byte, message, path string) (_ []byte, ok, more bool) {
 	s := scanner{src: message, plain: true, dst: dst}
 	s.next()
@@ -74,7 +75,8 @@ func appendJSON(dst []byte, message, path string) (_ []byte, ok, more bool) {
 	return dst, false, !valid && s.c == end
 }
 
-// seek reads an object or an array until it has read the value at path. The names of an array's values are 0, 1 and so on.
+// seek reads an object or an array up to and including the value at path. Array elements are named
+// 0, 1 and so on.
 func (s *scanner) seek(path string, depth int) bool {
 	closing := int('}')
 	if s.c == '[' {

@@ -2,8 +2,9 @@ package route
 
 import "strings"
 
-// normalize returns the normal form of a raw path (see the package comment); normalize(normalize(p)) == normalize(p). Most paths
-// are normal and come back as they are; others cost one allocation of at most three times their length.
+// normalize returns the normal form of a raw path (see the package comment). It is idempotent. Most
+// paths are already normal and are returned unchanged. Others cost one allocation of at most three
+// times their length.
 func normalize(path string) string {
 	if path == "" {
 		return "/"
@@ -24,7 +25,7 @@ func normalize(path string) string {
 		v, ok := hexOctet(path[i+1:])
 		switch {
 		case !ok:
-			b.WriteString("%25") // a node that is lenient reads a stray percent sign as itself
+			b.WriteString("%25") // lenient nodes take a stray percent sign literally
 			continue
 		case unreserved(v):
 			b.WriteByte(v)
@@ -40,7 +41,8 @@ func normalize(path string) string {
 
 const upperHex = "0123456789ABCDEF"
 
-// firstAbnormal is the index of the first percent sign at which path differs from its normal form, or -1.
+// firstAbnormal returns the index of the first percent sign at which path differs from its normal
+// form, or -1.
 func firstAbnormal(path string) int {
 	for i := strings.IndexByte(path, '%'); i >= 0 && i < len(path); {
 		v, ok := hexOctet(path[i+1:])
@@ -57,7 +59,7 @@ func firstAbnormal(path string) int {
 	return -1
 }
 
-// hexOctet reads the two hex digits that s begins with.
+// hexOctet decodes the two hex digits at the start of s.
 func hexOctet(s string) (v byte, ok bool) {
 	if len(s) < 2 {
 		return 0, false
@@ -66,7 +68,7 @@ func hexOctet(s string) (v byte, ok bool) {
 	return hi<<4 | lo, hi < 16 && lo < 16
 }
 
-// hexDigit is 255 for what is none.
+// hexDigit returns the value of a hex digit, or 255 if c is not one.
 func hexDigit(c byte) byte {
 	switch {
 	case '0' <= c && c <= '9':
@@ -79,13 +81,15 @@ func hexDigit(c byte) byte {
 	return 255
 }
 
-// unreserved octets mean the same encoded or not (RFC 3986, 2.3).
+// unreserved reports whether c has the same meaning with or without percent-encoding (RFC 3986,
+// 2.3).
 func unreserved(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~'
 }
 
-// hasDotSegment reports whether a node could read a segment "." or ".." in a normal path. Some take a backslash or an encoded
-// slash for a slash, and cut parameters (;x) off before they resolve.
+// hasDotSegment reports whether a node could find a "." or ".." segment in a normalized path. Some
+// nodes treat a backslash or an encoded slash as a slash, and strip parameters (;x) before
+// resolving dot segments.
 func hasDotSegment(path string) bool {
 	for i := strings.IndexByte(path, '.'); i >= 0; {
 		rest := path[i+1:]
@@ -115,7 +119,8 @@ func hasEncodedSeparator(s string) bool {
 	return strings.HasPrefix(s, "%2F") || strings.HasPrefix(s, "%5C") || strings.HasPrefix(s, "%3B")
 }
 
-// segment returns the i-th part of a path between slashes; negative i counts from the end. "" when there is none.
+// segment returns the i-th segment of a path, or "" if there is none. A negative i counts from the
+// end.
 func segment(path string, i int) string {
 	rest, ok := strings.CutPrefix(path, "/")
 	for ; ok && i > 0; i-- {

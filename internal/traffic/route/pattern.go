@@ -9,12 +9,12 @@ import (
 	"roost"
 )
 
-// SyntaxError says what is wrong with a text, and where.
+// SyntaxError describes an error in a pattern or key, and its position.
 type SyntaxError struct {
-	Off   int      // bytes before the fault
-	Msg   string   // what is wrong, in words
-	Got   string   // the word that is not known, when that is the fault
-	Known []string // what is known in its place
+	Off   int      // byte offset of the error
+	Msg   string   // description of the error
+	Got   string   // the unknown word, if that is the error
+	Known []string // valid alternatives to Got
 }
 
 func (e *SyntaxError) Error() string { return e.Msg }
@@ -23,12 +23,14 @@ func errorAt(off int, format string, args ...any) error {
 	return &SyntaxError{Off: off, Msg: fmt.Sprintf(format, args...)}
 }
 
-// MaxText bounds the text of a pattern or a key: far more than anyone writes, and each request pays for its length.
+// MaxText limits the length of a pattern or a key's text, because longer ones add work to every
+// request. It is far more than real configurations need.
 const MaxText = 1024
 
-// ParsePattern compiles a path pattern: segments between slashes, each a literal, a capture {name}, or, as the last,
-// {name...} for the rest of the path, or * for the path before it and all below. Literals may be written encoded or not. Errors
-// are of type *SyntaxError.
+// ParsePattern compiles a path pattern. Each slash-separated segment is a literal or a capture
+// {name}. The last segment may also be {name...}, which captures the rest of the path, or *, which
+// matches the preceding path and everything below it. Literals may be percent-encoded or not.
+// Errors are of type *SyntaxError.
 func ParsePattern(text string) ([]roost.Segment, error) {
 	if !strings.HasPrefix(text, "/") {
 		return nil, missingSlash(text)
@@ -67,7 +69,8 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 	return segs, nil
 }
 
-// missingSlash says what to write in place of a pattern that begins with no slash.
+// missingSlash returns an error, with a suggested fix, for a pattern that does not begin with a
+// slash.
 func missingSlash(text string) error {
 	switch {
 	case text == "*" || text == "**":
@@ -83,15 +86,15 @@ func missingSlash(text string) error {
 	return errorAt(0, "a path pattern begins with a slash")
 }
 
-// foreign finds segments that are something else in a router, a framework or a regular expression than in a URL. Nothing
-// writes to it.
+// foreignSyntax matches segments written in the syntax of another router, a framework or a regular
+// expression. It is read-only.
 var foreignSyntax = regexp.MustCompile(`^\[{1,2}(?:\.{3})?\w+\]{1,2}$|^:\w+[(?*+]|^<.*>$|\(\?|\[\^|\]\+|\.\+|\\[dws]|.\$$`)
 
 func parseSegment(part string, off int, before []roost.Segment) (seg roost.Segment, err error) {
 	switch name := strings.Trim(part, ":<>"); {
 	case part == "*" || part == "**":
 		return roost.Segment{Rest: true}, nil
-	case isName(name) && (part == ":"+name || part == "<"+name+">"): // as Express, Rails and Flask have it
+	case isName(name) && (part == ":"+name || part == "<"+name+">"): // syntax of Express, Rails and Flask
 		part = "{" + name + "}"
 	case strings.HasPrefix(part, "{"):
 	case foreignSyntax.MatchString(part):
@@ -139,7 +142,7 @@ func parseLiteral(part string, off int) (string, error) {
 			return "", errorAt(off+i, "a path ends before %q; queries are not matched, but a key can be taken from one", c)
 		case c <= ' ' || c == 0x7f:
 			return "", errorAt(off+i, "a path has no spaces and no control characters; write %%%02X", c)
-		case c >= 0x80: // a client sends it encoded
+		case c >= 0x80: // clients send such bytes percent-encoded
 			fmt.Fprintf(&b, "%%%02X", c)
 		case c == '%':
 			if _, ok := hexOctet(part[i+1:]); !ok {
@@ -171,8 +174,9 @@ func Captures(pattern []roost.Segment) []string {
 	return names
 }
 
-// ParseHost compiles a host pattern: a name or address, or *. and a name, which takes every name below that one but not
-// the name itself. It returns the form that Match.Host holds. Errors are of type *SyntaxError.
+// ParseHost compiles a host pattern and returns it in the form that Match.Host holds. A pattern is
+// a name, an address, or "*." followed by a name. The wildcard matches all subdomains of the name,
+// but not the name itself. Errors are of type *SyntaxError.
 func ParseHost(text string) (string, error) {
 	name := strings.ToLower(text)
 	if _, rest, ok := strings.Cut(name, "://"); ok {

@@ -10,7 +10,7 @@ import (
 	"roost/internal/traffic/mqtt"
 )
 
-// maxDelimiter bounds a delimiter: they are line ends, zeros or spaces.
+// maxDelimiter limits the length of a delimiter. Typical ones are line endings, zeros or spaces.
 const maxDelimiter = 16
 
 // NeedsMoreBytes reports whether more of r.First could change the key that Extract finds.
@@ -66,7 +66,7 @@ func appendFirstBytes(dst []byte, first string, op *roost.KeyOp) ([]byte, bool) 
 	return appendText(dst, first[op.Index:end])
 }
 
-// parseRange reads bytes[FROM:TO], as slices are written.
+// parseRange parses bytes[FROM:TO], which works like a slice expression.
 func parseRange(text string, off int) (roost.KeyOp, error) {
 	const open = len("bytes[")
 	inner, tail, closed := strings.Cut(text[open:], "]")
@@ -86,7 +86,7 @@ func parseRange(text string, off int) (roost.KeyOp, error) {
 	return roost.KeyOp{From: roost.FromBytes, Index: int(from), End: int(to)}, nil
 }
 
-// parseDelimiter reads the delimiter of bytes_until.
+// parseDelimiter parses the delimiter of bytes_until.
 func parseDelimiter(arg string, off int) (roost.KeyOp, error) {
 	var b []byte
 	for i := 0; i < len(arg); i++ {
@@ -122,7 +122,7 @@ func parseDelimiter(arg string, off int) (roost.KeyOp, error) {
 	return roost.KeyOp{From: roost.FromBytes, Name: string(b)}, nil
 }
 
-// parseTLV reads which TLV of a PROXY header is meant.
+// parseTLV parses the argument of proxy_tlv:TYPE.
 func parseTLV(arg string, off int) (roost.KeyOp, error) {
 	names := []string{"alpn", "authority", "unique_id", "ssl_cn", "aws"}
 	types := []int{proxyproto.TypeALPN, proxyproto.TypeAuthority, proxyproto.TypeUniqueID, proxyproto.SSLCommonName, proxyproto.AWSEndpoint}
@@ -138,7 +138,7 @@ func parseTLV(arg string, off int) (roost.KeyOp, error) {
 	return roost.KeyOp{From: roost.FromProxyTLV, Index: int(n)}, nil
 }
 
-// NeedsHello reports whether a route of raw connections looks at the name that a TLS client asks for.
+// NeedsHello reports whether a route for raw connections uses the TLS server name.
 func NeedsHello(rt *roost.Route) bool {
 	return rt.Reads(roost.FromSNI) || rt.Match.Host != ""
 }

@@ -8,14 +8,16 @@ import (
 	"roost"
 )
 
-// expression is a regular expression that finds its group in a short text without allocating, which package regexp can't.
+// expression is a regular expression that can find its group in a short text without allocating,
+// which package regexp cannot do.
 type expression struct {
 	*regexp.Regexp
 	program  *syntax.Prog
 	anchored bool
 }
 
-// maxSteps bounds instructions times bytes of such a search: some 400 bytes for ^([^/]+)/. Package regexp does larger ones.
+// maxSteps limits the product of instructions and input bytes in an allocation-free search. It
+// allows about 400 bytes for ^([^/]+)/. Larger searches use package regexp.
 const maxSteps = 4096
 
 func compileExpression(text string) (roost.Matcher, error) {
@@ -34,7 +36,8 @@ func compileExpression(text string) (roost.Matcher, error) {
 	return &expression{re, program, program.StartCond()&syntax.EmptyBeginText != 0}, nil
 }
 
-// findGroup returns the first group of the first match, or all of the match if the expression has no group.
+// findGroup returns the first group of the first match, or all of the match if the expression has
+// no group.
 func findGroup(m roost.Matcher, text []byte) []byte {
 	if e, ok := m.(*expression); ok && len(e.program.Inst)*(len(text)+1) <= maxSteps {
 		return e.findGroup(text)
@@ -65,7 +68,8 @@ func (e *expression) findGroup(text []byte) []byte {
 	}
 }
 
-// search backtracks. It tries no instruction twice at one place, so its time is linear.
+// search is a backtracking matcher. It never tries an instruction twice at the same position, so it
+// runs in linear time.
 type search struct {
 	program []syntax.Inst
 	text    []byte
@@ -74,7 +78,8 @@ type search struct {
 	end     int
 }
 
-// run reports whether the program from pc on matches the text from at on. from and to are the group so far.
+// run reports whether the program, starting at pc, matches the text starting at offset at. from and
+// to are the bounds of the group so far.
 func (s *search) run(pc uint32, at, from, to int) bool {
 	for {
 		step := uint(at*len(s.program)) + uint(pc)

@@ -15,23 +15,26 @@ import (
 )
 
 const (
-	// leeway is how far the clocks of issuer and balancer may be apart, in seconds.
+	// leeway is the allowed clock skew between issuer and balancer, in seconds.
 	leeway = 60
-	// maxKeys bounds the signatures that are tried for one token: an issuer publishes two or three.
+	// maxKeys limits the number of keys tried for one token. Issuers typically publish two or
+	// three.
 	maxKeys = 16
 )
 
-// VerifyKey is a key that signatures are checked with.
+// VerifyKey is a key for verifying signatures.
 type VerifyKey struct {
-	ID       string // a token that names a key (kid) is checked with that one and with those that have no ID
-	Alg      string // the only algorithm it is for; "" all that its type allows
-	Material any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte for HMAC, or [][]byte for forms of one HMAC secret
+	ID  string // a token with a kid is checked against that key and against keys without an ID
+	Alg string // the only allowed algorithm; "" for all that the key's type supports
+	// Material is an *rsa.PublicKey, an *ecdsa.PublicKey, an ed25519.PublicKey, a []byte for HMAC,
+	// or a [][]byte with alternative forms of one HMAC secret.
+	Material any
 }
 
-// Keys checks JWTs. It is a roost.Verifier.
+// Keys verifies JWTs. It implements roost.Verifier.
 //
-// Trap: a check costs about 0.1 ms (ES256, BenchmarkVerifyES256), paid by every request of the route, forged ones
-// included.
+// A verification takes about 0.1 ms (ES256, BenchmarkVerifyES256). Every request of the route
+// incurs that cost, including those with forged tokens.
 type Keys struct{ keys []verifyKey }
 
 type verifyKey struct {
@@ -39,8 +42,9 @@ type verifyKey struct {
 	methods []jwt.SigningMethod
 }
 
-// NewKeys takes the keys of one issuer. The algorithms that a token may name follow from the keys' types and nothing
-// else: "none" is never among them, and a public key is never taken for an HMAC secret (RFC 8725, 3.1).
+// NewKeys returns a verifier for the keys of one issuer. The allowed algorithms depend only on the
+// keys, never on the token: "none" is never allowed, and a public key is never used as an HMAC
+// secret (RFC 8725, 3.1).
 func NewKeys(keys []VerifyKey) (*Keys, error) {
 	if len(keys) == 0 || len(keys) > maxKeys {
 		return nil, fmt.Errorf("%d keys; from 1 to %d can be used", len(keys), maxKeys)
@@ -69,20 +73,20 @@ func NewKeys(keys []VerifyKey) (*Keys, error) {
 	return ks, nil
 }
 
-// Fingerprint identifies the keys without revealing a secret among them.
+// Fingerprint identifies the keys without revealing any secret.
 func (ks *Keys) Fingerprint() string {
 	var all roost.Secret
 	for _, k := range ks.keys {
 		material, secret := k.Material.([]byte)
 		if !secret {
-			material, _ = x509.MarshalPKIXPublicKey(k.Material) // NewKeys takes only types that can be marshalled
+			material, _ = x509.MarshalPKIXPublicKey(k.Material) // NewKeys accepts only types that can be marshalled
 		}
 		all = fmt.Appendf(all, "%q %q %x\n", k.ID, k.Alg, material)
 	}
 	return all.Fingerprint()
 }
 
-// methods are the algorithms of a key's type (RFC 7518, 3.1; RFC 8037, 3.1).
+// methods returns the algorithms for a key's type (RFC 7518, 3.1; RFC 8037, 3.1).
 func methods(k any) ([]jwt.SigningMethod, error) {
 	switch k := k.(type) {
 	case *rsa.PublicKey:
@@ -115,8 +119,8 @@ func findMethod(methods []jwt.SigningMethod, alg string) jwt.SigningMethod {
 	return nil
 }
 
-// Verify reports whether one of the keys signed the token and now lies between nbf and exp, where they are given. now
-// is in Unix seconds.
+// Verify reports whether one of the keys signed the token and now is within its nbf and exp claims,
+// if present. now is in Unix seconds.
 func (ks *Keys) Verify(token string, now int64) bool {
 	head, claims, sig, ok := splitJWT(token)
 	if !ok {
@@ -131,7 +135,7 @@ func (ks *Keys) Verify(token string, now int64) bool {
 	if kind != claimText && kind != claimNone {
 		return false
 	}
-	// Extensions that must be understood are not (RFC 7515, 4.1.11).
+	// No critical extensions are supported (RFC 7515, 4.1.11).
 	if _, kind := findClaim(nil, head, "crit"); kind != claimNone {
 		return false
 	}
@@ -155,7 +159,7 @@ func (ks *Keys) checkSignature(alg, kid, text string, signature []byte) bool {
 	return false
 }
 
-// validAt checks exp and nbf (RFC 7519, 4.1.4 and 4.1.5); they may have fractions.
+// validAt checks exp and nbf (RFC 7519, 4.1.4 and 4.1.5), which may be fractional.
 func validAt(claims string, now int64) bool {
 	exp, hasExp, ok1 := numericDate(claims, "exp")
 	nbf, hasNbf, ok2 := numericDate(claims, "nbf")
