@@ -2,7 +2,7 @@ package h1
 
 import "math"
 
-// Framing is how a body's end is found (RFC 9112, 6.3).
+// Framing is the way in which the end of a body is determined (RFC 9112, 6.3).
 type Framing uint8
 
 const (
@@ -10,60 +10,64 @@ const (
 	ByLength
 	ByChunks
 	ByClose
-	Tunnel // after 101 or a CONNECT that succeeded: bytes both ways, no framing
+	Tunnel // after a 101 or a successful CONNECT: unframed bytes in both directions
 )
 
-// Event is what Body.Next found.
+// Event is the result of Body.Next.
 type Event uint8
 
 const (
-	NeedMore     Event = iota // nothing more to be had from these bytes
+	NeedMore     Event = iota // more input is required
 	Data                      // payload
-	TrailerField              // Body.Field is one trailer field, spans relative to the bytes given
+	TrailerField              // Body.Field holds a trailer field, with spans relative to the input
 	End                       // the message is complete
 )
 
-// Limits of a chunked body. None of them bounds its payload.
+// Limits for a chunked body. None of them limits the payload.
 const (
-	// MaxTrailer is how many bytes a request's trailer section may have, its empty line included. Whoever calls Next must be able
-	// to hold as many: a trailer line is taken whole.
+	// MaxTrailer is the maximum size of a request's trailer section, including the empty line.
+	// Callers of Next must be able to buffer this many bytes, because a trailer line is consumed
+	// whole.
 	MaxTrailer       = 8 << 10
 	MaxTrailerFields = 64
-	// Responses may have as much in trailers as in a head: gRPC puts error details there, such as stack traces.
+	// Response trailers may be as large as a head, because gRPC puts error details such as stack
+	// traces there.
 	MaxResponseTrailer       = 64 << 10
 	MaxResponseTrailerFields = 255
 
-	// maxChunkExt bounds the extensions of one chunk. Nothing in use needs more than a signature's length.
+	// maxChunkExt limits the size of one chunk's extensions. No known use needs more than the
+	// length of a signature.
 	maxChunkExt = 256
-	// maxExtAhead bounds by how much the bytes of all extensions may exceed the payload declared so far: one-byte chunks
-	// with long extensions would cost much work and forward little (as in CVE-2023-39326).
+	// maxExtAhead limits how far the total size of extensions may exceed the payload declared so
+	// far. One-byte chunks with long extensions would cost much work while forwarding little (as in
+	// CVE-2023-39326).
 	maxExtAhead = 4 << 10
 
 	maxSizeDigits = 16
 )
 
-// Body takes a body apart. The zero Body is an empty one.
+// Body parses a message body. The zero Body is an empty body.
 type Body struct {
 	Framing Framing
-	Field   Field // of the last TrailerField event
+	Field   Field // set by the last TrailerField event
 
 	response     bool
 	part         part
-	reason       Reason // of the refusal, when there was one
-	digits       uint8  // of the chunk size at hand
+	reason       Reason // why the body was rejected, or 0
+	digits       uint8  // digits read of the current chunk size
 	fields       uint8  // trailer fields seen
-	ext          int    // bytes of extension of the chunk at hand
+	ext          int    // extension bytes of the current chunk
 	extAhead     int    // bytes by which extensions exceed payload
-	left         int64  // payload that is still to come, of the length or of the chunk
+	left         int64  // payload bytes left in the body or the current chunk
 	trailerBytes int    // bytes of complete trailer lines
 	reader       lineReader
 }
 
-// part is where in a chunked body the next byte stands.
+// part is the parser's position within a chunked body.
 type part uint8
 
 const (
-	inSize     part = iota // a digit of a chunk size or what may follow it
+	inSize     part = iota // a digit of a chunk size, or the byte after the digits
 	inBlank                // white space after a chunk size
 	inExt                  // a chunk extension
 	sizeLF                 // the end of the size line
@@ -74,7 +78,8 @@ const (
 	ended
 )
 
-// RequestBody gives the framing that a request's head declares. No declaration means no body.
+// RequestBody returns a Body with the framing that a request head declares. If the head declares
+// none, the body is empty.
 func RequestBody(h *Head) Body {
 	switch {
 	case h.Chunked:
@@ -85,8 +90,9 @@ func RequestBody(h *Head) Body {
 	return Body{}
 }
 
-// ResponseBody gives the framing that a response's head declares. method is the request's: the answer to HEAD has no
-// body whatever its fields say. Interim (1xx) heads but 101 say nothing of the body; they get none.
+// ResponseBody returns a Body with the framing that a response head declares. method is the
+// request's method; a response to HEAD has no body, regardless of its fields. Interim (1xx)
+// responses other than 101 have no body either.
 func ResponseBody(h *Head, method Method) Body {
 	switch {
 	case h.Status == 101, method == CONNECT && h.Status/100 == 2:
@@ -101,9 +107,12 @@ func ResponseBody(h *Head, method Method) Body {
 	return b
 }
 
-// Next takes the next piece of in. It consumed in[:used]; payload, when the event is Data, is a part of it and not empty.
-// Call it until NeedMore or End; NeedMore with used < len(in) means that the rest must be given again with more bytes
-// after it. The error is a Reason, and stays. After End, Next consumes nothing: what follows is not the body.
+// Next parses the next piece of in, and consumes in[:used]. For a Data event, payload is a
+// non-empty part of those bytes. Call Next until it returns NeedMore or End. After NeedMore, pass
+// any unconsumed bytes again, followed by more input. After End, Next consumes nothing, because the
+// following bytes are not part of the body.
+//
+// The error is a Reason, and later calls return it again.
 func (b *Body) Next(in []byte) (ev Event, used int, payload []byte, err error) {
 	switch {
 	case b.Done():
@@ -126,7 +135,7 @@ func (b *Body) Next(in []byte) (ev Event, used int, payload []byte, err error) {
 	return Data, len(in), in, nil
 }
 
-// chunks goes on in a chunked body (RFC 9112, 7.1) to the next event.
+// chunks parses a chunked body (RFC 9112, 7.1) up to the next event.
 func (b *Body) chunks(in []byte) (Event, int, []byte, Reason) {
 	i := 0
 	for ; i < len(in) && b.part != inTrailers; i++ {
@@ -145,7 +154,7 @@ func (b *Body) chunks(in []byte) (Event, int, []byte, Reason) {
 	return b.trailerLine(in, i)
 }
 
-// framingByte takes one byte of what stands around the payload.
+// framingByte processes one byte of chunk framing.
 func (b *Body) framingByte(c byte) Reason {
 	switch b.part {
 	case inSize:
@@ -170,8 +179,9 @@ func (b *Body) framingByte(c byte) Reason {
 			return ErrChunkSizeInvalid
 		}
 	case inBlank:
-		// It must be accepted before an extension (RFC 9112, 7.1.1). Some programs pad the size with it and write no extension.
-		// Nothing else may stand there, so every reader that accepts it finds the same size.
+		// White space must be accepted before an extension (RFC 9112, 7.1.1). Some programs also
+		// pad the size with it and send no extension. No other bytes are allowed here, so all
+		// parsers that accept the line find the same size.
 		switch c {
 		case '\r':
 			b.part = sizeLF
@@ -185,7 +195,7 @@ func (b *Body) framingByte(c byte) Reason {
 			return ErrChunkSizeInvalid
 		}
 		return b.countExtension()
-	case inExt: // it has no meaning here: all that matters is that no reader can find the end of the line in it
+	case inExt: // extensions are ignored, but must contain nothing that a parser could take for a line end
 		switch {
 		case c == '\r':
 			b.part = sizeLF
@@ -245,7 +255,7 @@ func (b *Body) countExtension() Reason {
 	return 0
 }
 
-// trailerLine takes the line of the trailer section that begins at in[i:].
+// trailerLine parses the line of the trailer section that begins at in[i:].
 func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
 	maxBytes, maxFields := MaxTrailer, uint8(MaxTrailerFields)
 	if b.response {
@@ -254,7 +264,7 @@ func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
 	room := maxBytes - b.trailerBytes
 	line := in[i:min(len(in), i+room)]
 	if b.reader.scan > len(line) {
-		return NeedMore, i, nil, 0 // not given again what was left
+		return NeedMore, i, nil, 0 // the caller did not pass the unconsumed bytes again
 	}
 	f, used, r := b.reader.read(line, uint32(i))
 	switch {
@@ -276,8 +286,8 @@ func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
 	return TrailerField, i + used, nil, 0
 }
 
-// Raw is how many of the coming bytes are payload as they stand, so that they may be moved without being looked at;
-// -1 without end (ByClose, Tunnel).
+// Raw returns the number of upcoming bytes that are pure payload and may be forwarded without
+// parsing. It returns -1 if there is no limit (ByClose, Tunnel).
 func (b *Body) Raw() int64 {
 	switch {
 	case b.reason != 0 || b.part == ended:
@@ -290,7 +300,7 @@ func (b *Body) Raw() int64 {
 	return 0
 }
 
-// Skip counts n of the bytes that Raw announced as moved.
+// Skip records that n of the bytes reported by Raw were forwarded.
 func (b *Body) Skip(n int64) {
 	if raw := b.Raw(); n < 0 || raw >= 0 && n > raw {
 		panic("h1: more bytes skipped than were payload")
@@ -311,8 +321,9 @@ func (b *Body) Done() bool {
 	return b.Framing == NoBody || b.part == ended || b.Framing == ByLength && b.left == 0
 }
 
-// EOF tells what the end of input means: nil where it ends the body (ByClose, Tunnel, or already done), else ErrTruncated,
-// or the reason for which the body was refused before.
+// EOF handles the end of the input. It returns nil if that ends the body (ByClose, Tunnel) or the
+// body is already complete. Otherwise it returns the earlier error, if there was one, or
+// ErrTruncated.
 func (b *Body) EOF() error {
 	switch {
 	case b.reason != 0:

@@ -5,11 +5,11 @@ import (
 	"math/bits"
 )
 
-// What a byte may be part of.
+// Character classes.
 const (
 	isToken  = 1 << iota // tchar (RFC 9110, 5.6.2)
-	isTarget             // a request target: visible ASCII but '#'. Quotes, braces and the like are no URI characters, but common
-	isHost               // a host that is not an IP literal: unreserved and sub-delims (RFC 3986, 3.2.2), see hostPort
+	isTarget             // request target: visible ASCII except '#'; quotes and braces are invalid in URIs, but common
+	isHost               // host other than an IP literal: unreserved and sub-delims (RFC 3986, 3.2.2); see hostPort
 	isIPv6               // the inside of an IP literal
 	isHex
 	isDigit
@@ -21,7 +21,7 @@ const (
 	plainDigit = plainHex | isDigit
 )
 
-// class holds what each byte may be part of. It is a constant in all but name: nothing writes to it.
+// class maps each byte to its character classes. It is read-only.
 var class = [256]uint8{
 	'!': plain, '"': isTarget, '#': isToken, '$': plain, '%': isToken | isTarget, '&': plain, '\'': plain,
 	'(': isTarget | isHost, ')': isTarget | isHost, '*': plain, '+': plain, ',': isTarget, '-': plain, '.': plain | isIPv6, '/': isTarget,
@@ -37,7 +37,7 @@ var class = [256]uint8{
 	'{': isTarget, '|': isToken | isTarget, '}': isTarget, '~': plain,
 }
 
-// span counts how many bytes at the beginning of b are of the class.
+// span returns the number of leading bytes of b that are in the given class.
 func span(b []byte, of uint8) int {
 	for i, c := range b {
 		if class[c]&of == 0 {
@@ -47,17 +47,17 @@ func span(b []byte, of uint8) int {
 	return len(b)
 }
 
-// spanText counts how many bytes at the beginning of b may stand in a field value or a reason phrase: visible ASCII, SP,
-// HTAB and obs-text (RFC 9110, 5.5). It looks at eight bytes at once.
+// spanText returns the number of leading bytes of b that are valid in a field value or a reason
+// phrase: visible ASCII, SP, HTAB and obs-text (RFC 9110, 5.5). It examines eight bytes at a time.
 func spanText(b []byte) int {
 	const ones, highs = 0x0101010101010101, 0x8080808080808080
 	i := 0
 	for i+8 <= len(b) {
 		x := binary.LittleEndian.Uint64(b[i:])
 		del := x ^ ones*0x7f
-		// The high bit of a byte of the first term is set if the byte is below 0x20, of the second if it is 0x7f. A borrow can
-		// set it in vain only above a byte for which it is set rightly, so the lowest is always right (Warren, Hacker's
-		// Delight, 6-1).
+		// The first term sets the high bit of each byte below 0x20, and the second that of each
+		// byte equal to 0x7f. A borrow can cause a false positive only above a true positive, so
+		// the lowest set bit is always correct (Warren, Hacker's Delight, 6-1).
 		control := ((x-ones*0x20)&^x | (del-ones)&^del) & highs
 		if control == 0 {
 			i += 8
@@ -75,8 +75,8 @@ func spanText(b []byte) int {
 	return i
 }
 
-// spanTarget counts how many bytes at the beginning of b may stand in a request target: visible ASCII but '#'. It looks at eight
-// bytes at once, as text does.
+// spanTarget returns the number of leading bytes of b that are valid in a request target: visible
+// ASCII except '#'. Like spanText, it examines eight bytes at a time.
 func spanTarget(b []byte) int {
 	const ones, highs = 0x0101010101010101, 0x8080808080808080
 	i := 0
@@ -92,8 +92,9 @@ func spanTarget(b []byte) int {
 
 func isText(c byte) bool { return c >= ' ' && c != 0x7f || c == '\t' }
 
-// equalFold reports whether b is s in any case. s is in lower case and made of letters, digits and "-:/"; b holds no control
-// characters, so that setting bit 5 turns nothing but upper case letters into what s may hold.
+// equalFold reports whether b equals s, ignoring case. s must consist of lower-case letters, digits
+// and "-:/", and b must contain no control characters. Under those conditions, setting bit 5 maps
+// only upper-case letters onto other characters that s may contain.
 func equalFold(b []byte, s string) bool {
 	if len(b) != len(s) {
 		return false

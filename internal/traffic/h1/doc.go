@@ -1,8 +1,10 @@
-// Package h1 is HTTP/1.1 once: a pure, strict, incremental state machine for heads and bodies of requests and responses
-// (RFC 9110, RFC 9112). Bytes in, meaning out; no I/O, no clock, no allocation in the steady state.
+// Package h1 is a strict, incremental parser for the heads and bodies of HTTP/1.1 requests and
+// responses (RFC 9110, RFC 9112). It does no I/O, reads no clock, and does not allocate in the
+// steady state.
 //
-// Guarantee: however the input is split, the answer is the same; what is ambiguous is refused, never guessed, because a
-// proxy and a node that read one message differently are a request-smuggling hole.
+// The result does not depend on how the input is split. Ambiguous messages are rejected, because a
+// proxy and a node that interpret one message differently allow request smuggling.
 //
-// Trap: a Head holds offsets, not text. It means something only beside the very bytes that were parsed.
+// A Head holds offsets rather than text, so it is meaningful only together with the bytes that were
+// parsed.
 package h1

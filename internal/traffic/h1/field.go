@@ -1,7 +1,6 @@
 package h1
 
-// fieldNames are the names of the fields with an identity, in lower case. Like byLength, it is a constant in all but
-// name: nothing writes to it.
+// fieldNames holds the lower-case name of each FieldID. Like byLength, it is read-only.
 var fieldNames = [...]string{
 	Connection:          "connection",
 	ContentLength:       "content-length",
@@ -34,7 +33,7 @@ var fieldNames = [...]string{
 	LoadMetricsJSON:     "endpoint-load-metrics-json",
 }
 
-// byLength holds the fields whose names are that long.
+// byLength lists the FieldIDs by the length of their names.
 var byLength = [...][3]FieldID{
 	2:  {TE},
 	3:  {Via},
@@ -57,7 +56,7 @@ var byLength = [...][3]FieldID{
 	26: {LoadMetricsJSON},
 }
 
-// fieldIDOf finds the identity of a field by its name, which must be a token.
+// fieldIDOf returns the FieldID for a name, which must be a token.
 func fieldIDOf(name []byte) FieldID {
 	if len(name) >= len(byLength) {
 		return Other
@@ -73,18 +72,20 @@ func fieldIDOf(name []byte) FieldID {
 	return Other
 }
 
-// lineReader reads one field line that may arrive in pieces: field-name ":" OWS field-value OWS CRLF (RFC 9112, 5). The
-// zero lineReader stands at a line's beginning, and does so again after each complete line.
+// lineReader reads one field line that may arrive in pieces: field-name ":" OWS field-value OWS
+// CRLF (RFC 9112, 5). The zero lineReader is at the start of a line, and it returns to that state
+// after each complete line.
 type lineReader struct {
-	response bool // the line is of a response's head: white space before its colon is dropped (RFC 9112, 5.1)
-	bareLF   bool // and ends in LF alone, as all of that head does
-	scan     int  // how far the line was read
-	name     int  // where its name ends; 0 before that was met
-	colon    int  // where its colon stands; 0 before it was met
+	response bool // in a response head, white space before the colon is dropped (RFC 9112, 5.1)
+	bareLF   bool // all lines of this response head end in a bare LF
+	scan     int  // bytes of the line read so far
+	name     int  // end of the name; 0 until found
+	colon    int  // position of the colon; 0 until found
 }
 
-// read goes on with b, which begins where the line begins; base is added to all spans. used is the length of the complete
-// line, its end included, or 0: more bytes are wanted. A line of nothing but its end gives a field without a name.
+// read continues parsing b, which must start at the beginning of the line. base is added to all
+// spans. used is the length of the complete line including its ending, or 0 if more input is
+// needed. An empty line yields a field without a name.
 func (l *lineReader) read(b []byte, base uint32) (f Field, used int, _ Reason) {
 	i, name, colon := l.scan, l.name, l.colon
 	if colon == 0 {
@@ -131,7 +132,8 @@ func (l *lineReader) read(b []byte, base uint32) (f Field, used int, _ Reason) {
 	return f, i + end, 0
 }
 
-// notAField checks a line with something else than a name and a colon before b[i]: the empty line, or a mistake.
+// notAField handles a line that does not start with a name and a colon; b[i] is the first
+// unexpected byte. The line is either empty or invalid.
 func (l *lineReader) notAField(b []byte, i int) (_ Field, used int, r Reason) {
 	blank := b[i] == ' ' || b[i] == '\t'
 	switch {
@@ -140,7 +142,7 @@ func (l *lineReader) notAField(b []byte, i int) (_ Field, used int, r Reason) {
 	case i == 0:
 		used, r = l.end(b, ErrFieldNameInvalid)
 	case blank:
-		r = ErrFieldNameSpace // proxies that forgave it were holes (RFC 9112, 5.1)
+		r = ErrFieldNameSpace // tolerating this has caused vulnerabilities in proxies (RFC 9112, 5.1)
 	case b[i] == '\r' || b[i] == '\n':
 		r = ErrFieldColonMissing
 	default:
@@ -149,7 +151,7 @@ func (l *lineReader) notAField(b []byte, i int) (_ Field, used int, r Reason) {
 	return Field{}, used, r
 }
 
-// end reads the line's end at the beginning of b, as lineEnd does.
+// end is like lineEnd, but expects a bare LF if l.bareLF is set.
 func (l *lineReader) end(b []byte, other Reason) (n int, _ Reason) {
 	switch {
 	case !l.bareLF || len(b) == 0:
@@ -157,13 +159,13 @@ func (l *lineReader) end(b []byte, other Reason) (n int, _ Reason) {
 	case b[0] == '\n':
 		return 1, 0
 	case b[0] == '\r':
-		return 0, ErrBareLF // some lines end so and some so: what ends a line, and what is part of it?
+		return 0, ErrBareLF // mixed line endings make the line boundaries ambiguous
 	}
 	return 0, other
 }
 
-// lineEnd reads CRLF at the beginning of b. n is 2, or 0 while it is not all there; other is the reason when b begins with
-// something else.
+// lineEnd reads CRLF at the start of b. n is 2, or 0 if the CRLF is incomplete or invalid. It
+// returns other if b starts with neither CR nor LF.
 func lineEnd(b []byte, other Reason) (n int, _ Reason) {
 	switch {
 	case len(b) == 0:

@@ -1,15 +1,15 @@
 package h1
 
-// Span is a part of the bytes that were parsed: [Off, End).
+// Span is the range [Off, End) of the parsed bytes.
 type Span struct{ Off, End uint32 }
 
-// Len is the number of bytes of the span.
+// Len returns the length of the span in bytes.
 func (s Span) Len() int { return int(s.End - s.Off) }
 
-// In returns the span's part of text, which must begin where the parsed bytes began.
+// In returns the span's part of text, which must start at the same byte as the parsed input.
 func (s Span) In(text string) string { return text[s.Off:s.End] }
 
-// Kind is request or response.
+// Kind distinguishes requests from responses.
 type Kind uint8
 
 const (
@@ -17,7 +17,7 @@ const (
 	Response
 )
 
-// Method is a request method that changes how a message is framed or may be repeated; all others are MethodOther.
+// Method identifies the request methods that affect framing or retries. All others are MethodOther.
 type Method uint8
 
 const (
@@ -43,7 +43,7 @@ const (
 	AsteriskForm              // *, for OPTIONS
 )
 
-// FieldID names the fields that a proxy must know.
+// FieldID identifies the header fields that a proxy must recognize.
 type FieldID uint8
 
 const (
@@ -79,16 +79,17 @@ const (
 	LoadMetricsJSON
 )
 
-// Dropped is no field's ID when it is parsed. A proxy gives it to fields that it does not forward.
+// Dropped is never produced by the parser. A proxy assigns it to fields that it does not forward.
 const Dropped FieldID = 63
 
-// FieldSet is a set of FieldIDs, as bits: bit i stands for the ID i. A set with [Other] says nothing.
+// FieldSet is a bit set of FieldIDs, in which bit i represents the ID i. The bit for [Other] has no
+// meaning.
 type FieldSet uint64
 
-// Has reports whether the set holds an ID.
+// Has reports whether the set contains id.
 func (s FieldSet) Has(id FieldID) bool { return s>>id&1 != 0 }
 
-const _ = uint(Dropped - 1 - LoadMetricsJSON) // the last ID still has a bit
+const _ = uint(Dropped - 1 - LoadMetricsJSON) // compile-time check that the last ID is below Dropped
 
 // Field is one field line. Value has no white space around it.
 type Field struct {
@@ -96,43 +97,47 @@ type Field struct {
 	ID          FieldID
 }
 
-// Head is a parsed message head. Spans are offsets into the bytes that were parsed, so a Head holds no buffer.
+// Head is a parsed message head. Spans are offsets into the bytes that were parsed, so a Head holds
+// no buffer.
 type Head struct {
 	Kind   Kind
-	Minor  uint8 // of HTTP/1.x: 0 or 1; a higher one counts as 1, the highest we speak
+	Minor  uint8 // minor version of HTTP/1.x; anything higher than 1 is treated as 1
 	Method Method
 	Form   Form
-	Status uint16 // responses
-	Size   int    // bytes of the head, its empty line included
+	Status uint16 // responses only
+	Size   int    // size of the head in bytes, including the empty line
 
 	MethodName Span
 	Target     Span // as sent
-	Authority  Span // of AbsoluteForm and AuthorityForm targets, else empty
-	Scheme     Span // of AbsoluteForm targets, else empty
-	// Origin is the path and query of the target; "*" for AsteriskForm, empty for AuthorityForm. The path of an AbsoluteForm
-	// may be empty: then Origin is empty or begins with '?', and a '/' belongs before it.
+	Authority  Span // empty except for AbsoluteForm and AuthorityForm targets
+	Scheme     Span // empty except for AbsoluteForm targets
+	// Origin is the path and query of the target. It is "*" for AsteriskForm and empty for
+	// AuthorityForm. If an AbsoluteForm target has an empty path, Origin is empty or begins with
+	// '?', and a '/' must be prepended when forwarding it.
 	Origin Span
-	Reason Span // responses
-	// RawUTF8 says that Target has characters beyond ASCII. The head must not be forwarded like that: see AppendEscaped.
+	Reason Span // responses only
+	// RawUTF8 is set if Target contains non-ASCII characters. The head must be escaped before it is
+	// forwarded; see AppendEscaped.
 	RawUTF8 bool
 
 	Fields []Field // in order; the slice is reused by the next parse
 
-	// What the fields say, gathered while parsing.
+	// Values derived from the fields during parsing.
 	Seen        FieldSet // the IDs of Fields
 	Host        Span     // value of the only Host field
 	HasHost     bool
 	Length      int64                // Content-Length; -1 when absent
 	Chunked     bool                 // Transfer-Encoding: chunked
-	Close       bool                 // Connection: close, or nobody knows what follows the message
+	Close       bool                 // Connection: close, or the bytes after this message cannot be trusted
 	KeepAlive   bool                 // Connection: keep-alive
 	Upgrade     Span                 // value of Upgrade when Connection lists upgrade; else empty
 	Expect100   bool                 // Expect: 100-continue
 	TETrailers  bool                 // TE: trailers
-	NOptions    uint8                // names in Options
-	ConnOptions [MaxConnOptions]Span // other names listed in Connection: their fields are hop-by-hop
+	NOptions    uint8                // number of names in ConnOptions
+	ConnOptions [MaxConnOptions]Span // other names in Connection, whose fields are hop-by-hop
 }
 
-// MaxConnOptions bounds the names that Connection may list beside close, keep-alive and upgrade. A message with more is refused: no
-// honest sender has them, and each costs a comparison per field.
+// MaxConnOptions limits the names that Connection may list besides close, keep-alive and upgrade. A
+// message with more is rejected, because no legitimate sender needs them and each costs a
+// comparison per field.
 const MaxConnOptions = 8

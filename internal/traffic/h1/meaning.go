@@ -2,7 +2,7 @@ package h1
 
 import "bytes"
 
-// applyField takes in what a field with an identity says of the message.
+// applyField validates a field that has a FieldID and records its meaning in h.
 func (p *Parser) applyField(b []byte, f Field, h *Head) (r Reason) {
 	value := b[f.Value.Off:f.Value.End]
 	switch f.ID {
@@ -13,17 +13,19 @@ func (p *Parser) applyField(b []byte, f Field, h *Head) (r Reason) {
 			return parseLengths(b, f.Value, h)
 		}
 		if h.Length >= 0 {
-			return ErrLengthDuplicate // even an equal one: its sender has merged the heads of two messages
+			return ErrLengthDuplicate // even an equal value suggests that two heads were merged
 		}
 		h.Length, r = parseLength(value)
 		return r
 	case TransferEncoding:
 		switch {
 		case h.Kind == Response && equalFold(value, "identity"):
-			h.Close = true // it meant no coding (RFC 2616, 3.6) before it was dropped; some readers go on to the connection's end
+			// The obsolete "identity" meant no coding (RFC 2616, 3.6). Some parsers read such a
+			// body until the connection closes, so do not reuse the connection.
+			h.Close = true
 			return 0
 		case h.Minor == 0:
-			return ErrTransferEncodingIn10 // its framing is faulty by definition (RFC 9112, 6.1)
+			return ErrTransferEncodingIn10 // the framing must be treated as faulty (RFC 9112, 6.1)
 		case h.Kind == Response && allChunked(b, f.Value):
 			h.Chunked = true
 			return 0
@@ -52,7 +54,7 @@ func (p *Parser) applyField(b []byte, f Field, h *Head) (r Reason) {
 		}
 	case Expect:
 		if h.Minor == 0 || len(value) == 0 {
-			return 0 // RFC 9110, 10.1.1; an empty value is how some programs switch it off
+			return 0 // RFC 9110, 10.1.1; some programs disable Expect with an empty value
 		}
 		if !equalFold(value, "100-continue") {
 			return ErrExpectUnknown
@@ -68,7 +70,7 @@ func (p *Parser) applyField(b []byte, f Field, h *Head) (r Reason) {
 	return 0
 }
 
-// checkHead checks what only the whole head can tell.
+// checkHead performs the checks that need the complete head.
 func (p *Parser) checkHead(b []byte, h *Head) Reason {
 	if h.Kind == Request {
 		if r := checkHost(b, h); r != 0 {
@@ -79,10 +81,11 @@ func (p *Parser) checkHead(b []byte, h *Head) Reason {
 	switch {
 	case !h.Chunked && h.Length <= 0:
 	case h.Kind == Response && h.Status < 200 && h.Status != 101 && h.Length > 0:
-		return ErrContentForbidden // another head follows it, and content may look like one
+		return ErrContentForbidden // the content could be mistaken for the next head
 	case h.Kind == Response && (h.Status < 200 || h.Status == 204 || h.Status == 304 && h.Chunked):
-		// It ends with its head, whatever its fields say (RFC 9112, 6.3). Some servers declare content all the same, and some of
-		// those send it, or at least the last chunk. So the connection must not carry another message.
+		// These responses end with their head, regardless of their fields (RFC 9112, 6.3). Some
+		// servers declare content anyway, and some of them send it, or at least the last chunk. The
+		// connection therefore must not be reused.
 		h.Chunked, h.Length, h.Close = false, -1, true
 	case twice:
 		return ErrLengthAndChunked
@@ -92,15 +95,16 @@ func (p *Parser) checkHead(b []byte, h *Head) Reason {
 	return p.checkUpgrade(b, h)
 }
 
-// checkUpgrade checks the protocols that Upgrade names, which count only if Connection lists upgrade, and not in HTTP/1.0
-// (RFC 9110, 7.8). A 101 switches with or without that: it means nothing else. In other responses a server only advertises:
-// then nothing hangs on them, and a mistake makes them void.
+// checkUpgrade validates the protocols in Upgrade. The field applies only if Connection lists
+// upgrade, and never in HTTP/1.0 (RFC 9110, 7.8). A 101 is the exception: it has no other meaning,
+// so it switches protocols regardless. In other responses the field is only an advertisement, so an
+// invalid value is ignored.
 func (p *Parser) checkUpgrade(b []byte, h *Head) (r Reason) {
 	if p.upgrades == 0 || h.Status != 101 && (!p.upgrade || h.Minor == 0) {
 		return 0
 	}
 	if p.upgrades > 1 {
-		r = ErrUpgradeDuplicate // a list may come in two fields, but no client that wants to switch sends it so
+		r = ErrUpgradeDuplicate // a list may span two fields, but no real upgrade request does that
 	} else {
 		r = checkProtocols(b, p.protocols)
 	}
@@ -113,7 +117,7 @@ func (p *Parser) checkUpgrade(b []byte, h *Head) (r Reason) {
 	return r
 }
 
-// checkHost checks the Host field beside the request target (RFC 9112, 3.2).
+// checkHost checks the Host field against the request target (RFC 9112, 3.2).
 func checkHost(b []byte, h *Head) Reason {
 	switch {
 	case !h.HasHost && h.Minor == 0:
@@ -121,8 +125,8 @@ func checkHost(b []byte, h *Head) Reason {
 	case !h.HasHost:
 		return ErrHostMissing
 	case h.Host.Len() == 0:
-		// An empty Host says that the target has no authority. An http URI cannot be without one (RFC 9110, 4.2.1), so only
-		// a question to the server as a whole may do so.
+		// An empty Host means that the target has no authority. An http URI must have one (RFC
+		// 9110, 4.2.1), so this is valid only for a request to the server as a whole.
 		if h.Form == AsteriskForm {
 			return 0
 		}
@@ -132,10 +136,10 @@ func checkHost(b []byte, h *Head) Reason {
 	}
 	name, port, _ := hostPort(b[h.Host.Off:h.Host.End])
 	target, targetPort, _ := hostPort(b[h.Authority.Off:h.Authority.End])
-	var usual int // the port that need not be written
+	var usual int // the default port, which may be omitted
 	switch {
 	case h.Form == AuthorityForm:
-		usual = targetPort // RFC 9110, 9.3.6 itself shows a Host without the port
+		usual = targetPort // the example in RFC 9110, 9.3.6 has a Host without the port
 	case h.Scheme.Len() == len("https"):
 		usual = 443
 	default:
@@ -148,14 +152,15 @@ func checkHost(b []byte, h *Head) Reason {
 		targetPort = usual
 	}
 	if port != targetPort || !bytes.EqualFold(name, target) {
-		return ErrHostMismatch // two proxies could route it to two hosts
+		return ErrHostMismatch // two proxies could route it to different hosts
 	}
 	return 0
 }
 
-// parseLengths reads a Content-Length of a response. It may come more than once, in a list or in several fields, if it is the same
-// each time (RFC 9112, 6.3): applications set it, and their server does too. Whichever one a reader takes, it is the same. In
-// requests that is refused, because a proxy before us may have taken the list for no length at all.
+// parseLengths parses a Content-Length field of a response. The value may be repeated, in a list or
+// in several fields, if it is always the same (RFC 9112, 6.3). This happens when both an
+// application and its server set the field, and it is unambiguous. Requests may not repeat the
+// value, because a proxy in front may have treated the list as no length at all.
 func parseLengths(b []byte, value Span, h *Head) Reason {
 	for rest, more := value, true; more; {
 		var el Span
@@ -172,7 +177,8 @@ func parseLengths(b []byte, value Span, h *Head) Reason {
 	return 0
 }
 
-// parseLength reads a Content-Length: at most 18 digits, which always fit 63 bits; no sign, no list.
+// parseLength parses a Content-Length value of at most 18 digits, which always fits in 63 bits.
+// Signs and lists are invalid.
 func parseLength(v []byte) (int64, Reason) {
 	if len(v) == 0 || len(v) > 18 {
 		return -1, ErrLengthInvalid
@@ -187,8 +193,10 @@ func parseLength(v []byte) (int64, Reason) {
 	return n, 0
 }
 
-// allChunked reports whether a response's Transfer-Encoding says chunked, once or more often. Applications copy the field from
-// other responses, and their server adds its own. Chunks inside of chunks are forbidden (RFC 9112, 6.1), and not in use.
+// allChunked reports whether a response's Transfer-Encoding lists only chunked, once or repeatedly.
+// Repeats occur when an application copies the field from another response and its server adds its
+// own. They cannot mean nested chunking, which is forbidden (RFC 9112, 6.1) and not used in
+// practice.
 func allChunked(b []byte, value Span) bool {
 	for rest, more := value, true; more; {
 		var el Span
@@ -199,7 +207,7 @@ func allChunked(b []byte, value Span) bool {
 	return true
 }
 
-// checkTransferCoding accepts chunked and nothing else. Other codings are unknown or malformed.
+// checkTransferCoding accepts only chunked. It classifies other values as unknown or malformed.
 func checkTransferCoding(b []byte, value Span) Reason {
 	if equalFold(b[value.Off:value.End], "chunked") {
 		return 0
@@ -220,20 +228,21 @@ func checkTransferCoding(b []byte, value Span) Reason {
 	return ErrTransferCodingUnknown
 }
 
-// parseConnection reads the options of one Connection field (RFC 9110, 7.6.1). Several fields add up.
+// parseConnection parses the options of one Connection field (RFC 9110, 7.6.1). Options from
+// several fields accumulate.
 func (p *Parser) parseConnection(b []byte, value Span, h *Head) Reason {
 	for rest, more := value, true; more; {
 		var el Span
 		el, rest, more = cutElement(b, rest)
 		option := b[el.Off:el.End]
 		if len(option) == 0 {
-			continue // empty elements are to be ignored (RFC 9110, 5.6.1.2)
+			continue // empty elements must be ignored (RFC 9110, 5.6.1.2)
 		}
 		if span(option, isToken) < len(option) {
 			if h.Kind == Request {
 				return ErrConnectionInvalid
 			}
-			h.Close = true // it may have meant that
+			h.Close = true // the invalid option may have meant "close"
 			continue
 		}
 		switch {
@@ -255,9 +264,11 @@ func (p *Parser) parseConnection(b []byte, value Span, h *Head) Reason {
 	return 0
 }
 
-// protected reports whether Connection must not name a field: those by which messages are framed and routed, and those in
-// which proxies before us say what they know. To have them dropped on the way is an attack, not a wish. Fields of one hop
-// may be named; they go no further anyway. So it is with what frames a response, of which some CDNs say it.
+// protected reports whether Connection is forbidden to name a field. This covers the fields used
+// for framing and routing, and those in which earlier proxies pass on information. Getting such a
+// field dropped in transit is an attack. Hop-by-hop fields may be named, because they are not
+// forwarded anyway. The same goes for the framing fields of a response, which some CDNs list in
+// Connection.
 func protected(id FieldID, k Kind) bool {
 	switch id {
 	case ContentLength, TransferEncoding:
@@ -268,7 +279,8 @@ func protected(id FieldID, k Kind) bool {
 	return true
 }
 
-// checkProtocols checks the value of Upgrade: a list of names, each with an optional version (RFC 9110, 7.8).
+// checkProtocols checks the value of Upgrade: a list of names, each with an optional version (RFC
+// 9110, 7.8).
 func checkProtocols(b []byte, value Span) Reason {
 	for rest, more := value, true; more; {
 		var el Span
@@ -281,7 +293,8 @@ func checkProtocols(b []byte, value Span) Reason {
 	return 0
 }
 
-// cutElement takes the first element from a comma-separated list, without the white space around it. It may be empty.
+// cutElement splits off the first element of a comma-separated list, and trims the white space
+// around it. The element may be empty.
 func cutElement(b []byte, list Span) (element, rest Span, more bool) {
 	element, rest = list, Span{list.End, list.End}
 	if n := bytes.IndexByte(b[list.Off:list.End], ','); n >= 0 {
@@ -298,9 +311,9 @@ func cutElement(b []byte, list Span) (element, rest Span, more bool) {
 	return element, rest, more
 }
 
-// hostPort takes uri-host [ ":" port ] apart (RFC 9110, 4.2.1); port is -1 when there is none. Of what the grammar allows
-// it refuses what readers take for different hosts: percent-encoding; a comma, which is what two Host fields look like when
-// merged; and an empty port.
+// hostPort splits uri-host [ ":" port ] (RFC 9110, 4.2.1). port is -1 if there is none. It rejects
+// three things that the grammar allows but that parsers interpret differently: percent-encoding, a
+// comma (which is how two merged Host fields look), and an empty port.
 func hostPort(b []byte) (host []byte, port int, ok bool) {
 	n := span(b, isHost)
 	if len(b) > 0 && b[0] == '[' {
@@ -328,8 +341,9 @@ func hostPort(b []byte) (host []byte, port int, ok bool) {
 	return host, port, port <= 65535
 }
 
-// Persistent reports whether the connection may carry another message after this one, as far as the head says
-// (RFC 9112, 9.3). After a body that only the end of the connection ends ([ByClose]) it may not, whatever the head says.
+// Persistent reports whether the head allows the connection to be reused after this message (RFC
+// 9112, 9.3). A connection is never reusable after a close-delimited body ([ByClose]), regardless
+// of this result.
 func (h *Head) Persistent() bool {
 	return !h.Close && (h.Minor > 0 || h.KeepAlive)
 }

@@ -1,23 +1,24 @@
 package h1
 
-// Limits of one head. A limit that is not positive takes its default.
+// Limits holds the limits for one head. A value that is not positive selects the default.
 type Limits struct {
-	Head   int // bytes, start line and empty line included
+	Head   int // bytes, including the start line and the empty line
 	Fields int // field lines
 }
 
-// The default limits: what HAProxy (tune.bufsize) and Apache httpd (LimitRequestFields) take, so that a head which passed
-// there passes here.
+// The default limits match those of HAProxy (tune.bufsize) and Apache httpd (LimitRequestFields),
+// so that a head accepted there is accepted here.
 const (
 	DefaultHead   = 16 << 10
 	DefaultFields = 100
 )
 
-// maxHead bounds what a configuration may ask for; spans count in 32 bits.
+// maxHead caps the configured head limit, because spans use 32-bit offsets.
 const maxHead = 1 << 30
 
-// Parser reads one head from bytes that arrive in pieces. It goes from left to right and begins no line again: what is wrong
-// is refused at the first wrong byte, and a head that comes byte by byte costs no more than its length.
+// Parser reads one head from bytes that arrive in pieces. It works from left to right and never
+// rescans a line. Invalid input is rejected at the first bad byte, and parsing takes linear time
+// even if the head arrives byte by byte.
 //
 // The zero Parser is ready for a request, with default limits.
 type Parser struct {
@@ -25,24 +26,24 @@ type Parser struct {
 
 	kind   Kind
 	stage  stage
-	reason Reason // of the refusal, when refused
+	reason Reason // why the head was rejected, or 0
 	line   int    // where the current line begins
-	scan   int    // of the start line: how far it was read
+	scan   int    // how far the start line has been read
 	reader lineReader
 
 	upgrade   bool // Connection lists upgrade
-	upgrades  int  // Upgrade fields seen
-	protocols Span // value of the last of them
+	upgrades  int  // number of Upgrade fields, not counting immediate repeats
+	protocols Span // value of the last Upgrade field
 }
 
-// stage is where in the head the next byte stands.
+// stage is the parser's position within the head.
 type stage uint8
 
 const (
-	notStarted stage = iota // nowhere: the Head is not yet cleared
+	notStarted stage = iota // the Head has not been cleared yet
 	inMethod
 	inTarget
-	inVersion // of a request, with the end of its line
+	inVersion // version and line ending of a request
 	inStatus  // version and code of a response
 	inPhrase
 	inFields
@@ -50,14 +51,15 @@ const (
 	refused
 )
 
-// Reset makes the parser ready for the next head of the kind. The limits stay.
+// Reset prepares the parser for a new head of kind k. It keeps the limits.
 func (p *Parser) Reset(k Kind) {
 	*p = Parser{Limits: p.Limits, kind: k, reader: lineReader{response: k == Response}}
 }
 
-// Parse goes on with b: all bytes since the head's first one (b may have moved, and grown at its end). done: h is
-// complete and h.Size bytes of b are the head. Not done and no error: call again with more bytes and the same h. The
-// error is a Reason; it stays until Reset.
+// Parse continues parsing b, which holds all bytes from the start of the head. Between calls, b may
+// move in memory and grow at its end. If done is true, h is complete and the first h.Size bytes of
+// b are the head. If done is false and err is nil, call Parse again with more bytes and the same h.
+// The error is a Reason, and is returned again until Reset.
 func (p *Parser) Parse(b []byte, h *Head) (done bool, err error) {
 	if p.stage < complete {
 		if r := p.parse(b, h); r != 0 {
@@ -76,12 +78,12 @@ func (p *Parser) parse(b []byte, h *Head) Reason {
 		limit = DefaultHead
 	}
 	limit = min(limit, maxHead)
-	b = b[:min(len(b), limit)] // what follows the limit must not matter, however much of it has arrived
+	b = b[:min(len(b), limit)] // bytes past the limit must not affect the result
 	if p.stage == notStarted {
 		p.clearHead(h)
 	}
 	for p.stage != complete {
-		var ok bool // the stage is over; else, without a reason, it wants more bytes
+		var ok bool // the stage is complete; if false and r is 0, more input is needed
 		var r Reason
 		switch p.stage {
 		case inMethod:
@@ -108,7 +110,7 @@ func (p *Parser) parse(b []byte, h *Head) Reason {
 	return 0
 }
 
-// next is the stage that follows each stage. It is a constant in all but name: nothing writes to it.
+// next maps each stage to the one that follows. It is read-only.
 var next = [...]stage{
 	inMethod: inTarget, inTarget: inVersion, inVersion: inFields,
 	inStatus: inPhrase, inPhrase: inFields,
@@ -123,7 +125,8 @@ func (p *Parser) clearHead(h *Head) {
 	}
 }
 
-// outOfBytes says what it means that no more can be done with the bytes at hand: with a full head, that it is too large.
+// outOfBytes returns the result for when the input is exhausted. That is an error only if the head
+// has reached its size limit, as indicated by full.
 func (p *Parser) outOfBytes(full bool) Reason {
 	switch {
 	case !full:
@@ -134,7 +137,7 @@ func (p *Parser) outOfBytes(full bool) Reason {
 	return ErrHeadTooLarge
 }
 
-// fields reads field lines to the empty line that ends the head.
+// fields reads field lines up to the empty line that ends the head.
 func (p *Parser) fields(b []byte, h *Head) (ok bool, _ Reason) {
 	limit := p.Limits.Fields
 	if limit <= 0 {

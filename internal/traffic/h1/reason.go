@@ -1,14 +1,16 @@
 package h1
 
-// Reason is why a message is refused. It is an error; it has no state, so refusing costs nothing.
+// Reason is the reason why a message was rejected. It implements error and has no state, so a
+// rejection does not allocate.
 type Reason uint8
 
-// The reasons. Each is met by exactly one kind of mistake, so that a metric by code shows what clients send.
+// Each Reason corresponds to exactly one kind of mistake, so that a metric by code shows what
+// clients are sending.
 const (
 	_ Reason = iota
 
 	// Lines.
-	ErrEmptyLines // RFC 9112, 2.2 asks to forgive one empty line before a request, not a stream of them
+	ErrEmptyLines // RFC 9112, 2.2 recommends tolerating one empty line before a request, not many
 	ErrBareLF
 	ErrBareCR
 	ErrObsFold
@@ -34,7 +36,7 @@ const (
 	ErrFieldNameSpace
 	ErrFieldValueInvalid
 
-	// What fields say.
+	// Field values.
 	ErrHostMissing
 	ErrHostDuplicate
 	ErrHostEmpty
@@ -62,13 +64,13 @@ const (
 	ErrChunkExtensionTooLong
 	ErrChunkEndMissing
 	ErrTrailerTooLarge
-	ErrTruncated // the input ended inside a body; Parse and Next never return it, EOF does
+	ErrTruncated // the input ended inside a body; returned only by Body.EOF
 
 	endOfReasons
 )
 
-// reasons says the code, text and status of each Reason. It is a constant in all but name: nothing writes to it. A status of 0
-// is 400.
+// reasons holds the code, text and status of each Reason. A status of 0 means 400. The table is
+// read-only.
 var reasons = [endOfReasons]struct {
 	code, text string
 	status     int
@@ -128,14 +130,14 @@ var reasons = [endOfReasons]struct {
 	ErrTruncated:             {"truncated", "input ended before the message was complete", 0},
 }
 
-// Error says in plain words what is wrong.
+// Error returns a human-readable description.
 func (r Reason) Error() string { return reasons[r.known()].text }
 
-// Code is a stable name in snake_case, for metrics and the access log.
+// Code returns a stable snake_case name for metrics and the access log.
 func (r Reason) Code() string { return reasons[r.known()].code }
 
-// Status is the status code to answer when a request is refused for this reason; a response refused for any reason
-// is a 502 of the proxy.
+// Status returns the status code for a request that is rejected for this reason. If a response is
+// rejected, the proxy always replies with 502.
 func (r Reason) Status() int {
 	if s := reasons[r.known()].status; s != 0 {
 		return s

@@ -2,12 +2,14 @@ package h1
 
 import "unicode/utf8"
 
-// maxMethod is longer than every registered method (UPDATEREDIRECTREF, 17) with room for others.
+// maxMethod is the maximum length of a method. The longest registered one, UPDATEREDIRECTREF, has
+// 17 characters.
 const maxMethod = 32
 
 // method reads the method and the space after it.
 func (p *Parser) method(b []byte, h *Head) (ok bool, _ Reason) {
-	// One empty line before a request is forgiven: old clients send one after a body (RFC 9112, 2.2).
+	// Tolerate one empty line before a request, because old clients send one after a body (RFC
+	// 9112, 2.2).
 	if p.line == 0 && len(b) > 0 && b[0] == '\r' {
 		if len(b) == 1 {
 			return false, 0
@@ -39,7 +41,7 @@ func (p *Parser) method(b []byte, h *Head) (ok bool, _ Reason) {
 	return true, 0
 }
 
-// methodOf is the method of that name. Names are case-sensitive (RFC 9110, 9.1).
+// methodOf returns the Method with the given name. Names are case-sensitive (RFC 9110, 9.1).
 func methodOf(b []byte) Method {
 	switch string(b) {
 	case "GET":
@@ -76,7 +78,7 @@ func (p *Parser) target(b []byte, h *Head) (ok bool, _ Reason) {
 			break
 		}
 		_, size := utf8.DecodeRune(rest)
-		if size == 1 { // not UTF-8, so nobody can tell which characters are meant
+		if size == 1 { // invalid UTF-8, so the intended characters are unknown
 			return false, ErrTargetInvalid
 		}
 		p.scan += size
@@ -121,8 +123,9 @@ func (p *Parser) version(b []byte, h *Head) (ok bool, _ Reason) {
 	return true, 0
 }
 
-// status reads the version and the code of a status line: HTTP-version SP status-code (RFC 9112, 4). Codes from 600 on have
-// no class (RFC 9110, 15), but are in use, and framed like all others from 200 on. Below 100 nobody could tell whether a
+// status reads the version and the code of a status line: HTTP-version SP status-code (RFC 9112,
+// 4). Codes of 600 and above have no class (RFC 9110, 15), but they occur in practice and are
+// framed like other final responses. Codes below 100 are rejected, because it is unknown whether a
 // body follows.
 func (p *Parser) status(b []byte, h *Head) (ok bool, _ Reason) {
 	const line = "HTTP/#.# ###"
@@ -150,8 +153,8 @@ func (p *Parser) status(b []byte, h *Head) (ok bool, _ Reason) {
 	return true, 0
 }
 
-// phrase reads [ SP reason-phrase ] and the end of the status line. The space is due even without a phrase, but many
-// servers leave it out and no other reading is possible.
+// phrase reads [ SP reason-phrase ] and the end of the status line. The grammar requires the space
+// even without a phrase, but many servers omit it, and the result is unambiguous.
 func (p *Parser) phrase(b []byte, h *Head) (ok bool, _ Reason) {
 	const from = uint32(len("HTTP/#.# ###"))
 	p.scan += spanText(b[p.scan:])
@@ -163,15 +166,16 @@ func (p *Parser) phrase(b []byte, h *Head) (ok bool, _ Reason) {
 	}
 	n, r := lineEnd(b[p.scan:], ErrReasonInvalid)
 	if r == ErrBareLF {
-		// Scripts and small devices end their lines so. If all of the head does, it has no other reading (RFC 9112, 2.2): who
-		// looks for CRLF finds no end of it.
+		// Scripts and small devices end lines with a bare LF. This is unambiguous if the whole head
+		// does so (RFC 9112, 2.2), because a parser that looks for CRLF finds no end of the head.
 		p.reader.bareLF, n, r = true, 1, 0
 	}
 	p.line = p.scan + n
 	return n > 0, r
 }
 
-// match counts how many bytes at the beginning of b fit the pattern, in which '#' stands for a digit.
+// match returns the number of leading bytes of b that match the pattern, in which '#' stands for a
+// digit.
 func match(b []byte, pattern string) int {
 	n := min(len(b), len(pattern))
 	for i, c := range b[:n] {
@@ -186,7 +190,7 @@ func match(b []byte, pattern string) int {
 	return n
 }
 
-// checkMajor checks the major version of what is, as far as it goes, "HTTP/#.#".
+// checkMajor checks the major version in v, which is a prefix of text that starts with "HTTP/#.#".
 func checkMajor(v []byte) Reason {
 	if len(v) > len("HTTP/") && v[len("HTTP/")] != '1' {
 		return ErrVersionUnsupported
@@ -194,16 +198,17 @@ func checkMajor(v []byte) Reason {
 	return 0
 }
 
-// minor is the minor version of "HTTP/#.#". One above 1 counts as 1: it is the highest we speak (RFC 9110, 2.5).
+// minor returns the minor version of "HTTP/#.#". Higher versions are treated as 1, the highest
+// supported (RFC 9110, 2.5).
 func minor(v []byte) uint8 { return min(v[len("HTTP/#.")]-'0', 1) }
 
-// parseTarget finds the form of the request target, and its parts (RFC 9112, 3.2).
+// parseTarget determines the form and the parts of the request target (RFC 9112, 3.2).
 func parseTarget(b []byte, h *Head) Reason {
 	t := b[h.Target.Off:h.Target.End]
 	switch {
 	case h.Method == CONNECT:
 		_, port, ok := hostPort(t)
-		if !ok || port < 0 { // the port has no default here (RFC 9110, 9.3.6)
+		if !ok || port < 0 { // CONNECT has no default port (RFC 9110, 9.3.6)
 			return ErrTargetForm
 		}
 		h.Form, h.Authority = AuthorityForm, h.Target
@@ -221,7 +226,7 @@ func parseTarget(b []byte, h *Head) Reason {
 	return parseAbsoluteForm(b, t, h)
 }
 
-// parseAbsoluteForm takes an absolute-form target apart. Only http and https have a meaning here.
+// parseAbsoluteForm parses an absolute-form target. Only the schemes http and https are accepted.
 func parseAbsoluteForm(b, t []byte, h *Head) Reason {
 	n := len("http")
 	if len(t) > n && t[n]|0x20 == 's' {
@@ -234,7 +239,7 @@ func parseAbsoluteForm(b, t []byte, h *Head) Reason {
 	to := from
 	for to < len(t) && t[to] != '/' && t[to] != '?' {
 		if t[to] == '@' {
-			return ErrTargetUserinfo // it disguises hosts (RFC 9110, 4.2.4)
+			return ErrTargetUserinfo // userinfo can disguise the host (RFC 9110, 4.2.4)
 		}
 		to++
 	}

@@ -2,13 +2,13 @@ package h1
 
 import "strings"
 
-// TrailerAllowed reports whether a field may stand in a trailer section, and thus be forwarded from one. Those may not
-// that are needed before the content: for framing, routing, authentication, to modify the request, to understand the
-// content (RFC 9110, 6.5.1). A node might merge trailers into the head and believe them. id is the field's
-// Field.ID.
+// TrailerAllowed reports whether a field is allowed in a trailer section, and so may be forwarded
+// from one. id is the field's Field.ID. Fields that are needed before the content are not allowed:
+// those for framing, routing, authentication, modifying the request or interpreting the content
+// (RFC 9110, 6.5.1). A node might merge trailers into the head and act on them.
 func TrailerAllowed(name string, id FieldID) bool {
 	if id != Other {
-		return id == EndpointLoadMetrics || id == LoadMetricsBin || id == LoadMetricsJSON // ORCA reports of streams come at their end
+		return id == EndpointLoadMetrics || id == LoadMetricsBin || id == LoadMetricsJSON // ORCA load reports come at the end of a stream
 	}
 	// Conditions (If-Match and so on) modify the request.
 	if len(name) >= 3 && strings.EqualFold(name[:3], "if-") {
@@ -22,7 +22,8 @@ func TrailerAllowed(name string, id FieldID) bool {
 	return true
 }
 
-// notInTrailers are fields without an identity that may not stand in trailers. It is a constant in all but name.
+// notInTrailers lists the fields without a FieldID that are not allowed in trailers. It is
+// read-only.
 var notInTrailers = [...]string{
 	"age", "authorization", "cache-control", "content-encoding", "content-range", "expires", "location",
 	"pragma", "range", "set-cookie", "vary", "warning", "www-authenticate",

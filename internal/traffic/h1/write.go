@@ -5,8 +5,9 @@ import (
 	"unicode/utf8"
 )
 
-// AppendChunk appends the framing of a chunk of n bytes: size and CRLF. The payload and another CRLF follow it. n must be
-// positive: a chunk of 0 bytes would end the body, and make a truncated message look complete.
+// AppendChunk appends the size line for a chunk of n bytes. The caller then appends the payload and
+// a CRLF. n must be positive, because an empty chunk would end the body and make a truncated
+// message look complete.
 func AppendChunk(dst []byte, n int) []byte {
 	if n <= 0 {
 		panic("h1: chunk without payload")
@@ -15,10 +16,11 @@ func AppendChunk(dst []byte, n int) []byte {
 	return append(dst, '\r', '\n')
 }
 
-// AppendLastChunk appends "0\r\n"; trailer fields and an empty line follow it.
+// AppendLastChunk appends "0\r\n". The caller then appends any trailer fields and an empty line.
 func AppendLastChunk(dst []byte) []byte { return append(dst, "0\r\n"...) }
 
-// AppendField appends a field line. It checks nothing: name and value must come from a parsed head or from us.
+// AppendField appends a field line without validating it. name and value must come from a parsed
+// head or from Roost itself.
 func AppendField(dst []byte, name, value string) []byte {
 	dst = append(dst, name...)
 	dst = append(dst, ": "...)
@@ -26,12 +28,12 @@ func AppendField(dst []byte, name, value string) []byte {
 	return append(dst, '\r', '\n')
 }
 
-// Lines appends fields of one head that go on as they stand. Neighbours are copied together, which is most of a head at
-// once. Text is what the head was parsed from, its last line's end included. Call Flush before anything else is appended,
-// and at the end.
+// Lines copies unchanged field lines from one head. It copies adjacent lines together, which
+// usually covers most of the head at once. Text is the input that the head was parsed from,
+// including its last line ending. Call Flush before appending anything else, and at the end.
 type Lines struct {
 	Text     string
-	from, to uint32 // what waits to be copied
+	from, to uint32 // range of Text that is waiting to be copied
 }
 
 // Append appends a field line, with a colon and one space between name and value.
@@ -48,15 +50,16 @@ func (l *Lines) Append(dst []byte, f *Field) []byte {
 	return dst
 }
 
-// Flush appends what Append still holds.
+// Flush appends the lines that Append has deferred.
 func (l *Lines) Flush(dst []byte) []byte {
 	dst = append(dst, l.Text[l.from:l.to]...)
 	l.from = l.to
 	return dst
 }
 
-// AppendEscaped appends the request head h, which was parsed from b, with the UTF-8 in its target percent-encoded as browsers do
-// (RFC 3987, 3.1). Raw, it has more than one reading: a node that decodes Latin-1 takes the bytes 0x85 and 0xA0 for spaces.
+// AppendEscaped appends the request head h, which was parsed from b. It percent-encodes the UTF-8
+// in the target, as browsers do (RFC 3987, 3.1). Raw UTF-8 is ambiguous, because a node that
+// decodes Latin-1 treats the bytes 0x85 and 0xA0 as spaces.
 func AppendEscaped(dst, b []byte, h *Head) []byte {
 	const digits = "0123456789ABCDEF"
 	dst = append(dst, b[:h.Target.Off]...)
