@@ -1,9 +1,12 @@
-// Package h2 is HTTP/2 as bytes (RFC 9113): frames, HPACK (RFC 7541), and the translation of a stream to HTTP/1.1 and back. It keeps no
-// streams and no windows, and allocates nothing in the steady state.
+// Package h2 implements the HTTP/2 wire format (RFC 9113): frames, HPACK (RFC 7541), and the
+// translation of a stream to and from HTTP/1.1 text. It does not track streams or flow-control
+// windows, and does not allocate in the steady state.
 //
-// Guarantee: a field block becomes exactly one head. Nothing in it can end a line, or say how the body is framed.
+// A field block always becomes exactly one head. Its contents can neither end a line nor control
+// the framing of the body.
 //
-// Trap: it only translates. Whether the message is valid is for package h1 to say, as on any other connection.
+// The package only translates. Package h1 must still validate the message, as it does on any other
+// connection.
 package h2
 
 import (
@@ -12,18 +15,19 @@ import (
 )
 
 const (
-	// Preface is what a client begins with (RFC 9113, 3.4).
+	// Preface is the client connection preface (RFC 9113, 3.4).
 	Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 	HeaderSize = 9
-	// MaxFrame is the largest payload that is taken or sent. Every peer must allow it, and larger ones gain nothing.
+	// MaxFrame is the largest payload that is accepted or sent. Every peer must support this size,
+	// and larger frames bring no benefit.
 	MaxFrame      = 16 << 10
 	DefaultWindow = 1<<16 - 1
 	MaxWindow     = 1<<31 - 1
 	MaxStream     = 1<<31 - 1
 )
 
-// Type is that of a frame (RFC 9113, 6).
+// Type is a frame type (RFC 9113, 6).
 type Type uint8
 
 const (
@@ -40,7 +44,7 @@ const (
 	PriorityUpdate Type = 0x10 // RFC 9218, 7.1
 )
 
-// Flags of frames.
+// Frame flags.
 const (
 	EndStream   = 0x1
 	Ack         = 0x1
@@ -49,7 +53,7 @@ const (
 	hasPriority = 0x20
 )
 
-// Code says why a stream or a connection ends (RFC 9113, 7).
+// Code is the error code with which a stream or a connection ends (RFC 9113, 7).
 type Code uint32
 
 const (
@@ -76,7 +80,7 @@ func (c Code) String() string {
 	return "code " + strconv.FormatUint(uint64(c), 10)
 }
 
-// Error ends a connection. The GOAWAY frame has its code and its text.
+// Error is a connection error. Its code and text are sent in the GOAWAY frame.
 type Error struct {
 	Code Code
 	Text string
@@ -84,16 +88,17 @@ type Error struct {
 
 func (e Error) Error() string { return "HTTP/2 " + e.Code.String() + ": " + e.Text }
 
-// Frame is one frame that was read.
+// Frame is a parsed frame.
 type Frame struct {
 	Type    Type
 	Flags   uint8
 	Stream  uint32
-	Size    int    // of the payload as it was sent, which is what flow control counts
-	Payload []byte // without padding, and without the priority of HEADERS
+	Size    int    // payload size on the wire, which is what flow control counts
+	Payload []byte // without padding or the priority fields of HEADERS
 }
 
-// Parse reads the frame at the start of b, and checks all that needs no state. It returns how long the frame is; 0: it is not complete.
+// Parse reads the frame at the start of b and performs all stateless checks. It returns the frame's
+// length, or 0 if the frame is incomplete.
 func (f *Frame) Parse(b []byte) (int, error) {
 	if len(b) < HeaderSize {
 		return 0, nil
@@ -136,7 +141,7 @@ func (f *Frame) Parse(b []byte) (int, error) {
 	return HeaderSize + f.Size, f.unwrap()
 }
 
-// unwrap takes padding and priority off the payload.
+// unwrap strips padding and priority fields from the payload.
 func (f *Frame) unwrap() error {
 	p := f.Payload
 	if f.Flags&padded != 0 && (f.Type == Data || f.Type == Headers) {
@@ -158,13 +163,13 @@ func (f *Frame) unwrap() error {
 	return nil
 }
 
-// Uint31 reads a stream's number, or a window's increment.
+// Uint31 reads a stream ID or a window increment.
 func Uint31(b []byte) uint32 { return binary.BigEndian.Uint32(b) &^ (1 << 31) }
 
 // ReadCode reads the code of RST_STREAM or GOAWAY.
 func ReadCode(b []byte) Code { return Code(binary.BigEndian.Uint32(b)) }
 
-// AppendHeader appends what stands before a payload of size bytes.
+// AppendHeader appends a frame header for a payload of size bytes.
 func AppendHeader(dst []byte, t Type, flags uint8, stream uint32, size int) []byte {
 	return append(dst, byte(size>>16), byte(size>>8), byte(size), byte(t), flags, byte(stream>>24), byte(stream>>16), byte(stream>>8), byte(stream))
 }
@@ -185,7 +190,7 @@ func AppendGoAway(dst []byte, last uint32, why Error) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(why.Code)), why.Text...)
 }
 
-// Setting is one of a SETTINGS frame.
+// Setting is one entry of a SETTINGS frame.
 type Setting struct {
 	ID    uint16
 	Value uint32
@@ -204,7 +209,8 @@ const (
 	settingSize = 6
 )
 
-// NextSetting takes the first setting off the payload of a SETTINGS frame, which must not be empty.
+// NextSetting removes and returns the first setting in the payload of a SETTINGS frame. The payload
+// must not be empty.
 func (f *Frame) NextSetting() (Setting, error) {
 	s := Setting{binary.BigEndian.Uint16(f.Payload), binary.BigEndian.Uint32(f.Payload[2:])}
 	f.Payload = f.Payload[settingSize:]

@@ -1,29 +1,32 @@
 package h2
 
-// maxTable is the size of the dynamic table that a peer may use: the default (RFC 9113, 6.5.2).
+// maxTable is the maximum size of a peer's dynamic table. It is the protocol's default (RFC 9113,
+// 6.5.2).
 const maxTable = 4096
 
-// entryOverhead is what each entry counts beside its name and value (RFC 7541, 4.1).
+// entryOverhead is added to the size of each entry's name and value (RFC 7541, 4.1).
 const entryOverhead = 32
 
 var (
 	errBlock error = Error{CompressionError, "a field block is not valid HPACK"}
-	// ErrTableSize is the error of a peer that wants more memory than it was given.
+	// ErrTableSize is returned if a peer sets a table size above the allowed maximum.
 	ErrTableSize error = Error{CompressionError, "the header table is larger than 4096 bytes"}
 )
 
-// Table is the dynamic table of what one peer sends. It takes only as much memory as the peer has filled. The zero Table is ready.
+// Table is the dynamic table for decoding one peer's field blocks. It uses only as much memory as
+// the peer has filled. The zero Table is ready to use.
 //
-// What we send uses none, as with HAProxy and nginx. So nothing of one client's fields shows in the size of another's (RFC 7541, 7.1).
+// The encoder uses no dynamic table, as in HAProxy and nginx. One client's fields therefore cannot
+// affect the encoded size of another's (RFC 7541, 7.1).
 type Table struct {
-	text    []byte  // names and values, the oldest first
-	entries []entry // likewise
-	evicted int     // of entries; they are removed when room is needed
-	size    int     // of the others, as the RFC counts
+	text    []byte  // names and values, oldest first
+	entries []entry // oldest first
+	evicted int     // number of leading entries that are evicted; removed when space is needed
+	size    int     // size of the remaining entries, as defined by the RFC
 	cut     int     // how far below maxTable the peer has set its limit
 }
 
-type entry struct{ name, value, end uint16 } // places in text
+type entry struct{ name, value, end uint16 } // offsets in text
 
 func (t *Table) at(index int) (name, value []byte, ok bool) {
 	if index < len(staticTable) {
@@ -37,7 +40,7 @@ func (t *Table) at(index int) (name, value []byte, ok bool) {
 	return t.text[e.name:e.value], t.text[e.value:e.end], true
 }
 
-// evict makes room for size more, and reports whether there is enough.
+// evict evicts entries until size more bytes fit, and reports whether they do.
 func (t *Table) evict(size int) bool {
 	for ; t.size > 0 && t.size+size > maxTable-t.cut; t.evicted++ {
 		t.size -= int(t.entries[t.evicted].end-t.entries[t.evicted].name) + entryOverhead
@@ -45,7 +48,7 @@ func (t *Table) evict(size int) bool {
 	return size <= maxTable-t.cut
 }
 
-// add takes a field, which must not be in the table's own memory.
+// add inserts a field. name and value must not alias the table's memory.
 func (t *Table) add(name, value []byte) {
 	n := len(name) + len(value)
 	if !t.evict(n + entryOverhead) {
@@ -68,13 +71,13 @@ func (t *Table) add(name, value []byte) {
 // decoder reads one field block.
 type decoder struct {
 	table             *Table
-	block             []byte // what is left
+	block             []byte // unread input
 	err               error
-	name, value       []byte // of the last field, until the next
+	name, value       []byte // the last field; valid until the next is read
 	nameBuf, valueBuf []byte
 }
 
-// begin starts with a block, and takes the changes of the table's size that may stand first (RFC 7541, 4.2).
+// begin starts decoding a block, and applies any leading table size updates (RFC 7541, 4.2).
 func (d *decoder) begin(t *Table, block []byte) {
 	d.table, d.block, d.err = t, block, nil
 	for d.err == nil && len(d.block) > 0 && d.block[0]&0xe0 == 0x20 {
@@ -87,7 +90,8 @@ func (d *decoder) begin(t *Table, block []byte) {
 	}
 }
 
-// next reads a field (RFC 7541, 6). It reports false at the end, or with d.err.
+// next reads a field (RFC 7541, 6). It returns false at the end of the block or after setting
+// d.err.
 func (d *decoder) next() bool {
 	if d.err != nil || len(d.block) == 0 {
 		return false
@@ -124,7 +128,7 @@ func (d *decoder) literal(index int) {
 	d.value = d.text(&d.valueBuf)
 }
 
-// integer reads a number that begins in the last bits of the next byte (RFC 7541, 5.1).
+// integer reads an integer whose prefix is the low bits of the next byte (RFC 7541, 5.1).
 func (d *decoder) integer(bits int) int {
 	b, most := d.block, 1<<bits-1
 	n := int(b[0]) & most
@@ -132,7 +136,7 @@ func (d *decoder) integer(bits int) int {
 		d.block = b[1:]
 		return n
 	}
-	for i := 1; i < len(b) && i <= 5; i++ { // five are enough for any setting
+	for i := 1; i < len(b) && i <= 5; i++ { // five bytes are enough for any setting
 		if n = int(min(int64(n)+int64(b[i]&0x7f)<<(7*(i-1)), 1<<30)); b[i] < 0x80 {
 			d.block = b[i+1:]
 			return n
@@ -142,7 +146,7 @@ func (d *decoder) integer(bits int) int {
 	return 0
 }
 
-// text reads a string (RFC 7541, 5.2). One in Huffman's code is put into buf.
+// text reads a string (RFC 7541, 5.2). A Huffman-coded string is decoded into buf.
 func (d *decoder) text(buf *[]byte) []byte {
 	if len(d.block) == 0 {
 		d.err = errBlock
@@ -165,7 +169,7 @@ func (d *decoder) text(buf *[]byte) []byte {
 	return *buf
 }
 
-// appendInteger appends n in the last bits of first, and in further bytes.
+// appendInteger appends n, with its prefix in the low bits of first.
 func appendInteger(dst []byte, first byte, bits, n int) []byte {
 	most := 1<<bits - 1
 	if n < most {
@@ -183,7 +187,7 @@ func appendField(dst, name, value []byte) []byte {
 	index, kind := staticIndex[string(name)], byte(0)
 	switch string(name) {
 	case "authorization", "proxy-authorization", "cookie", "set-cookie":
-		kind = 0x10 // no later proxy may index it either (RFC 7541, 7.1.3)
+		kind = 0x10 // never indexed, even by later proxies (RFC 7541, 7.1.3)
 	}
 	if dst = appendInteger(dst, kind, 4, index); index == 0 {
 		dst = append(appendInteger(dst, 0, 7, len(name)), name...)
@@ -191,7 +195,8 @@ func appendField(dst, name, value []byte) []byte {
 	return append(appendInteger(dst, 0, 7, len(value)), value...)
 }
 
-// appendPseudo appends a pseudo-header field. The static table has its name at index, and its usual values from there on.
+// appendPseudo appends a pseudo-header field. index is the first static table entry with the
+// field's name; the entries with its common values start there.
 func appendPseudo(dst []byte, index int, value []byte) []byte {
 	for i := index; string(staticTable[i].name) == string(staticTable[index].name); i++ {
 		if string(staticTable[i].value) == string(value) {

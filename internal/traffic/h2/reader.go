@@ -7,20 +7,21 @@ import (
 	"strconv"
 )
 
-// Reader turns field blocks into HTTP/1.1 text. Call Decode, and then Request, Response or Trailers. One Reader serves many
-// connections: what it returns is valid until the next Decode. The zero Reader is ready.
+// Reader converts field blocks to HTTP/1.1 text. Call Decode, and then Request, Response or
+// Trailers. One Reader can serve many connections, and its results are valid until the next Decode.
+// The zero Reader is ready to use.
 type Reader struct {
 	decoder decoder
 
 	pseudo    [pseudoFields][]byte
-	has       uint8  // bits for pseudo
-	fields    []byte // as lines, without those below
+	has       uint8  // bit i is set if pseudo[i] is present
+	fields    []byte // field lines, except Cookie, Host and Content-Length
 	cookies   []byte
 	host      []byte
 	hasHost   bool
-	hasKey    bool  // of a WebSocket
-	length    int64 // -1: none
-	trailers  bool  // some are announced
+	hasKey    bool  // Sec-WebSocket-Key is present
+	length    int64 // Content-Length; -1 if absent
+	trailers  bool  // a Trailer field is present
 	urgency   Urgency
 	tooLarge  bool
 	malformed Malformed
@@ -39,27 +40,29 @@ const (
 	pseudoFields
 )
 
-// Malformed is the error of a message that HTTP/2 forbids (RFC 9113, 8.1.1). It ends only its stream.
+// Malformed is the error for a message that HTTP/2 forbids (RFC 9113, 8.1.1). It ends only the
+// message's stream.
 type Malformed string
 
 func (m Malformed) Error() string { return "malformed HTTP/2 message: " + string(m) }
 
-// Head is the head of a message.
+// Head is a message head translated to HTTP/1.1.
 type Head struct {
 	Text    []byte
-	Length  int64 // what DATA frames must bring; -1: any
-	Chunked bool  // Text says that the body comes in chunks
-	Interim bool  // of a response: another head follows
+	Length  int64 // required total size of the DATA frames; -1 for any
+	Chunked bool  // Text declares a chunked body
+	Interim bool  // an interim response, so another head follows
 
-	// Of a request.
+	// Requests only.
 	Urgency Urgency
 	IsHEAD  bool
-	Tunnel  bool // it is an extended CONNECT (RFC 8441), and Text asks for an upgrade
-	OurKey  bool // of a tunnel: the client sent no Sec-WebSocket-Key, and Text has one
+	Tunnel  bool // an extended CONNECT (RFC 8441); Text requests an upgrade
+	OurKey  bool // the Sec-WebSocket-Key in a tunnel's Text was generated here
 }
 
-// Decode reads a block. Every block of a connection must be read, because it changes the table. Once the text has more than limit bytes,
-// further fields are dropped: a parser with that limit refuses it anyway. The error is an [Error].
+// Decode decodes a field block. Every block of a connection must be decoded, because blocks update
+// the table. Once the text exceeds limit bytes, further fields are dropped, because a parser with
+// that limit will reject the head anyway. The error is an [Error].
 func (r *Reader) Decode(t *Table, block []byte, limit int) error {
 	r.has, r.fields, r.cookies, r.hasHost, r.length, r.trailers = 0, r.fields[:0], r.cookies[:0], false, -1, false
 	r.urgency, r.hasKey, r.tooLarge, r.malformed = DefaultUrgency, false, false, ""
@@ -121,14 +124,14 @@ func (r *Reader) takeField(name, value []byte) {
 		return
 	case "content-length":
 		n, ok := decimal(value)
-		if !ok || r.length >= 0 && (n != r.length || r.has&(1<<status) == 0) { // as in HTTP/1.1, a node may say the same twice
+		if !ok || r.length >= 0 && (n != r.length || r.has&(1<<status) == 0) { // as in HTTP/1.1, a response may repeat the value
 			r.malformed = "Content-Length is not one number"
 		}
 		r.length = n
 		return
 	case "trailer":
 		r.trailers = true
-	case "sec-websocket-key": // a proxy may pass on that of its own client
+	case "sec-websocket-key": // a proxy may forward its own client's key
 		r.hasKey = true
 	case "priority":
 		r.urgency = ParseUrgency(value)
@@ -138,7 +141,7 @@ func (r *Reader) takeField(name, value []byte) {
 	for i, c := range name {
 		switch {
 		case 'a' <= c && c <= 'z':
-			if i == 0 || name[i-1] == '-' { // some programs for HTTP/1.1 know only the usual spelling
+			if i == 0 || name[i-1] == '-' { // some HTTP/1.1 programs need canonical capitalization
 				r.fields[at+i] = c - 'a' + 'A'
 			}
 		case c <= ' ' || c >= 0x7f || c == ':' || 'A' <= c && c <= 'Z': // RFC 9113, 8.2.1
@@ -157,13 +160,14 @@ func decimal(digits []byte) (n int64, ok bool) {
 	return n, len(digits) > 0 && len(digits) <= 18
 }
 
-// Request returns the block as the head of a request (RFC 9113, 8.3.1). ended: the stream has no more. rnd is any random number, for
-// the key that WebSockets need in HTTP/1.1.
+// Request returns the block as a request head (RFC 9113, 8.3.1). ended reports whether the block
+// ended the stream. rnd is a random number, used for the key that a WebSocket needs in HTTP/1.1.
 func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 	const usual = 1<<method | 1<<scheme | 1<<path
 	verb, target, host := r.pseudo[method], r.pseudo[path], r.host
 	h := Head{Length: r.length, Urgency: r.urgency, IsHEAD: string(verb) == "HEAD", Tunnel: r.has&(1<<protocol) != 0}
-	if r.has&(1<<authority) != 0 && (len(r.pseudo[authority]) > 0 || !r.hasHost) { // beside Host, an empty one is none, as for net/http
+	// As in net/http, an empty :authority is ignored if Host is present.
+	if r.has&(1<<authority) != 0 && (len(r.pseudo[authority]) > 0 || !r.hasHost) {
 		host = r.pseudo[authority]
 	}
 	switch connect := string(verb) == "CONNECT"; {
@@ -172,7 +176,7 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 	case r.hasHost && !bytes.EqualFold(host, r.host):
 		return h, Malformed("Host is not :authority")
 	case connect && r.has == 1<<method|1<<authority:
-		target, ended = host, true // it gets the same refusal as in HTTP/1.1
+		target, ended = host, true // rejected later, as in HTTP/1.1
 	case r.has&^(1<<authority|1<<protocol) != usual || connect != h.Tunnel:
 		return h, Malformed("the pseudo-header fields are not those of a request")
 	case len(verb) == 0 || bytes.IndexByte(verb, ' ') >= 0 || len(target) == 0 || target[0] != '/' && string(target) != "*":
@@ -196,7 +200,7 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 		}
 		text, h.Length = append(text, "\r\n"...), -1
 	case !ended:
-		h.Chunked = r.length < 0 || r.trailers // only chunks can have trailers
+		h.Chunked = r.length < 0 || r.trailers // only a chunked body can have trailers
 	case string(verb) == "POST" || string(verb) == "PUT" || string(verb) == "PATCH":
 		h.Length = 0 // RFC 9110, 8.6
 	}
@@ -204,7 +208,8 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 	return h, nil
 }
 
-// Response returns the block as the head of the response to what s has sent. phrase gives the words for a status.
+// Response returns the block as the head of the response to the request that s sent. phrase returns
+// the reason phrase for a status.
 func (r *Reader) Response(s *Sender, ended bool, phrase func(int) string) (Head, error) {
 	code, ok := decimal(r.pseudo[status])
 	h, told := Head{Length: r.length, Interim: code < 200}, r.length
@@ -221,7 +226,7 @@ func (r *Reader) Response(s *Sender, ended bool, phrase func(int) string) (Head,
 		return h, Malformed("the body is shorter than Content-Length")
 	case ended:
 		told = 0
-	default: // HTTP/2 can have trailers after a body of known length, also unannounced ones
+	default: // HTTP/2 allows trailers, even unannounced ones, after a body of known length
 		h.Chunked = r.length < 0 || r.trailers || s.takesTrailers
 	}
 	text := append(append(append(r.text[:0], "HTTP/1.1 "...), r.pseudo[status]...), ' ')

@@ -5,23 +5,23 @@ import (
 	"slices"
 )
 
-// Sender turns one HTTP/1.1 message into the frames of a stream. The text must be our own, as package proxy writes it: it is not checked,
-// and heads and lines must come whole.
+// Sender converts one HTTP/1.1 message to the frames of a stream. It does not validate the text,
+// which must have been written by package proxy. Heads and lines must not be split across calls.
 type Sender struct {
 	Stream    uint32
 	IsRequest bool
-	TLS       bool // of a request: its scheme is https
-	IsHEAD    bool // the request is. Set it for a response; a request sets it itself
-	Tunnel    bool // of a response: the request was an extended CONNECT
-	OurKey    bool // see Head: the client does not get the answer to it
+	TLS       bool // for a request: the scheme is https
+	IsHEAD    bool // the request's method is HEAD; the caller sets this only for a response
+	Tunnel    bool // for a response: the request was an extended CONNECT
+	OurKey    bool // see Head.OurKey; Sec-WebSocket-Accept is then not sent to the client
 
-	takesTrailers bool // the request said TE: trailers
+	takesTrailers bool // the request had TE: trailers
 	part          part
-	left          int64  // of the body, or of a chunk
-	trailers      []byte // as a field block, while more may come
+	left          int64  // bytes left in the body or the current chunk
+	trailers      []byte // encoded trailer fields, held until the section is complete
 }
 
-// part is what comes next of a message.
+// part is the next expected part of a message.
 type part uint8
 
 const (
@@ -34,11 +34,12 @@ const (
 	done
 )
 
-// Output is the connection that a Sender appends to.
+// Output is the output buffer and send state of the connection that a Sender writes to.
 type Output struct {
 	Frames []byte
 	Room   int // bytes of DATA that may still be sent
-	// ShrinkTable says that the peer has set the size of its table. The next block must then say how much is used (RFC 7541, 4.2).
+	// ShrinkTable is set after the peer has changed its table size. The next block must then start
+	// with a table size update (RFC 7541, 4.2).
 	ShrinkTable bool
 }
 
@@ -48,7 +49,7 @@ func (s *Sender) Began() bool { return s.part != inHead }
 // Done reports whether END_STREAM was sent.
 func (s *Sender) Done() bool { return s.part == done }
 
-// Send appends frames for text. It returns what is left when there is no more room.
+// Send appends frames for text to o. It returns the unsent part of text if o.Room runs out.
 func (s *Sender) Send(o *Output, text []byte) []byte {
 	for len(text) > 0 {
 		switch s.part {
@@ -70,7 +71,7 @@ func (s *Sender) Send(o *Output, text []byte) []byte {
 	return nil
 }
 
-// Close ends a body that in HTTP/1.1 ends with its connection. It does nothing for others.
+// Close ends a body that is close-delimited in HTTP/1.1. It does nothing for other bodies.
 func (s *Sender) Close(o *Output) {
 	if s.part == untilClose {
 		o.Frames, s.part = AppendHeader(o.Frames, Data, EndStream, s.Stream, 0), done
@@ -87,7 +88,7 @@ func (s *Sender) sendHead(o *Output, text []byte) []byte {
 		if code, _ = decimal(digits); code == 101 {
 			digits = []byte("200") // RFC 8441, 5
 		} else if s.Tunnel && code/100 == 2 {
-			digits = []byte("502") // the node did not upgrade, and the client would take this for a tunnel
+			digits = []byte("502") // the node did not upgrade, but the client would take a 2xx for a tunnel
 		}
 		o.Frames = appendPseudo(o.Frames, statusIndex, digits)
 	}
@@ -169,7 +170,7 @@ func (s *Sender) readChunkSize(text []byte) []byte {
 	}
 	if s.left > 0 {
 		s.part = inChunk
-	} else if len(line) > 0 { // else it was the end of the chunk before
+	} else if len(line) > 0 { // an empty line is the CRLF after the previous chunk
 		s.part = inTrailers
 	}
 	return text
@@ -194,20 +195,21 @@ func (s *Sender) sendTrailers(o *Output, text []byte) []byte {
 		name, value := cutField(buf[:0], line)
 		o.Frames = appendField(o.Frames, name, value)
 	}
-	s.trailers, o.Frames = append(s.trailers[:0], o.Frames[fields:]...), o.Frames[:at] // a block cannot be interrupted
+	s.trailers, o.Frames = append(s.trailers[:0], o.Frames[fields:]...), o.Frames[:at] // a field block must be sent in one piece
 	return nil
 }
 
-// beginBlock leaves room for the header of a frame, and returns where.
+// beginBlock reserves space for a frame header, and returns its offset.
 func (o *Output) beginBlock() int {
 	at := len(o.Frames)
 	if o.Frames = append(o.Frames, make([]byte, HeaderSize)...); o.ShrinkTable {
-		o.Frames = append(o.Frames, 0x20) // to nothing
+		o.Frames = append(o.Frames, 0x20) // table size update to 0
 	}
 	return at
 }
 
-// endBlock makes HEADERS of what was appended since beginBlock, and CONTINUATION frames if it is long.
+// endBlock turns the bytes appended since beginBlock into a HEADERS frame, followed by CONTINUATION
+// frames if needed.
 func (o *Output) endBlock(at int, stream uint32, last bool) {
 	o.ShrinkTable = false
 	t, flags := Headers, uint8(0)
@@ -227,7 +229,7 @@ func cutLine(text []byte) (line, rest []byte) {
 	return text[:end-1], text[end+1:]
 }
 
-// cutField appends the name of a field to buf, in lower case, and returns that and the value.
+// cutField splits a field line into its name and value. The name is appended to buf in lower case.
 func cutField(buf, line []byte) (name, value []byte) {
 	colon := bytes.IndexByte(line, ':')
 	name = append(buf, line[:colon]...)

@@ -2,9 +2,10 @@ package h2
 
 import "bytes"
 
-// The tables of RFC 7541. They are never written to.
+// This file holds the read-only tables of RFC 7541.
 
-// staticTable is appendix A, from 1 on. staticIndex has the first entry of each name.
+// staticTable is the table of appendix A, indexed from 1. staticIndex maps each name to its first
+// entry.
 var staticTable, staticIndex = newStaticTable(
 	":authority", ":method=GET", ":method=POST", ":path=/", ":path=/index.html", ":scheme=http", ":scheme=https", ":status=200",
 	":status=204", ":status=206", ":status=304", ":status=400", ":status=404", ":status=500", "accept-charset",
@@ -16,7 +17,7 @@ var staticTable, staticIndex = newStaticTable(
 	"set-cookie", "strict-transport-security", "transfer-encoding", "user-agent", "vary", "via", "www-authenticate",
 )
 
-// Where the static table has the pseudo-header fields.
+// Indexes of the pseudo-header fields in the static table.
 const authorityIndex, methodIndex, pathIndex, schemeIndex, statusIndex = 1, 2, 4, 6, 8
 
 func newStaticTable(fields ...string) (table [62]struct{ name, value []byte }, index map[string]int) {
@@ -28,7 +29,8 @@ func newStaticTable(fields ...string) (table [62]struct{ name, value []byte }, i
 	return table, index
 }
 
-// huffman is appendix B. The code is canonical, so the length of each symbol's says it all. The last symbol is EOS.
+// huffman is the code of appendix B. It is canonical, so the code lengths of the symbols define it
+// completely. The last symbol is EOS.
 var huffman = newCode([257]uint8{
 	13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
 	6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 8, 15, 6, 12, 10,
@@ -41,12 +43,13 @@ var huffman = newCode([257]uint8{
 	30,
 })
 
-// code is a canonical Huffman code: shorter words come first, and those of one length in the order of their symbols.
+// code is a canonical Huffman code. Shorter code words come first, and words of equal length are
+// ordered by symbol.
 type code struct {
-	short   [256]struct{ symbol, bits uint8 } // by the next 8 bits; 0 bits: the word is longer
-	end     [31]uint32                        // by length: one more than the last word
-	upTo    [31]uint32                        // by length: how many words are no longer
-	symbols []uint16                          // in the order of their words
+	short   [256]struct{ symbol, bits uint8 } // indexed by the next 8 bits; bits is 0 if the word is longer
+	end     [31]uint32                        // for each length, the last word plus one
+	upTo    [31]uint32                        // for each length, the number of words up to that length
+	symbols []uint16                          // ordered by code word
 }
 
 func newCode(lengths [257]uint8) *code {
@@ -69,9 +72,10 @@ func newCode(lengths [257]uint8) *code {
 	return c
 }
 
-// decode appends what src says. It must end with fewer than 8 bits that are all 1, and must not have EOS (RFC 7541, 5.2).
+// decode appends the decoded src to dst. src must not contain EOS, and its padding must be fewer
+// than 8 bits, all set (RFC 7541, 5.2).
 func (c *code) decode(dst, src []byte) (_ []byte, ok bool) {
-	var next uint64 // the bits that were not used yet, at its upper end
+	var next uint64 // unconsumed bits, left-aligned
 	for have := uint8(0); ; {
 		for ; have <= 56 && len(src) > 0; have, src = have+8, src[1:] {
 			next |= uint64(src[0]) << (56 - have)

@@ -2,17 +2,20 @@ package h2
 
 import "bytes"
 
-// Urgency is the priority of a response (RFC 9218, 4). Lower ones are sent first. It is twice the parameter u, and one more with i.
+// Urgency is the priority of a response (RFC 9218, 4). Lower values are sent first. The value is
+// twice the parameter u, plus one if the parameter i is set.
 type Urgency uint8
 
-// DefaultUrgency is for clients that say nothing. It is incremental, unlike the default of those that say something: of long calls on
-// one connection the first would stop the others.
+// DefaultUrgency applies to requests without a priority. Unlike the RFC's default, which applies
+// once a priority is sent, it is incremental. Otherwise the first of several long calls on a
+// connection would starve the others.
 const DefaultUrgency Urgency = 3<<1 | 1
 
-// Incremental reports whether streams of this urgency take turns. Else the oldest is sent first.
+// Incremental reports whether streams of this urgency take turns. If not, the oldest is sent first.
 func (u Urgency) Incremental() bool { return u&1 != 0 }
 
-// ParseUrgency reads the field Priority. What it does not understand is ignored, as the RFC asks.
+// ParseUrgency parses a Priority field. It ignores unknown or invalid parameters, as the RFC
+// requires.
 func ParseUrgency(value []byte) Urgency {
 	u := Urgency(3 << 1)
 	for member := range bytes.SplitSeq(value, []byte(",")) {
