@@ -2,11 +2,11 @@ package sniff
 
 import "strings"
 
-// Hello is what a ClientHello says of where it wants to go (RFC 8446, 4.1.2). Its strings are views of the text it was read
-// from; those of a message that came in several records are views of a copy.
+// Hello holds the parts of a ClientHello (RFC 8446, 4.1.2) that are used for routing. Its strings
+// point into the input, or into a copy if the message spanned several records.
 type Hello struct {
-	SNI  string // the host asked for (RFC 6066, 3), as sent; "": none. With ECH it is the outer one: all that can be seen
-	ALPN string // the protocols offered (RFC 7301, 3.1), as on the wire: each after its length
+	SNI  string // server name as sent (RFC 6066, 3), or ""; with ECH, only the outer name is visible
+	ALPN string // offered protocols (RFC 7301, 3.1) in wire format, each prefixed by its length
 }
 
 // Offers reports whether the client offers a protocol.
@@ -19,34 +19,36 @@ func (h *Hello) Offers(protocol string) bool {
 	return false
 }
 
-// Verdict says what the first bytes of a connection are.
+// Verdict classifies the first bytes of a connection.
 type Verdict uint8
 
 const (
-	More      Verdict = iota // a ClientHello as far as it goes: ask again with more
-	Whole                    // a ClientHello
-	Other                    // no TLS
-	Malformed                // TLS, but not a ClientHello that a server would take
+	More      Verdict = iota // an incomplete ClientHello; call again with more bytes
+	Whole                    // a complete ClientHello
+	Other                    // not TLS
+	Malformed                // TLS, but not a ClientHello that a server would accept
 )
 
 const (
-	// maxMessage bounds a ClientHello. Those of browsers with post-quantum key shares and ECH have 2 KiB; tickets and
-	// client-chosen extensions may add some more.
+	// maxMessage limits the size of a ClientHello. Browsers send about 2 KiB with post-quantum key
+	// shares and ECH. Tickets and other extensions may add some more.
 	maxMessage = 16 << 10
-	// maxRecords bounds how many records one is spread over: clients that cut it up to get past middleboxes make two or
-	// three. Each byte that arrives costs a walk over all of them.
+	// maxRecords limits the number of records that a ClientHello may span, because all of them are
+	// rescanned whenever bytes arrive. Clients that fragment the message to get past middleboxes
+	// use two or three.
 	maxRecords = 32
 	recordHead = 5
-	// maxRecord is a record's largest plaintext (RFC 8446, 5.1).
+	// maxRecord is the maximum plaintext size of a record (RFC 8446, 5.1).
 	maxRecord = 1 << 14
 
-	// MaxHello is how many bytes have to be held at most until ClientHello has its answer.
+	// MaxHello is the maximum number of bytes that ClientHello needs to reach a verdict.
 	MaxHello = maxMessage + maxRecords*recordHead
 )
 
-// ClientHello reads the ClientHello that b begins with. It consumes nothing: after [More] it is called with all bytes
-// again. The answer depends on the bytes alone, not on how they came; no more than MaxHello of them are needed for one.
-// Only a message in several records allocates.
+// ClientHello parses the ClientHello at the start of b into h. It keeps no state, so after [More]
+// it must be called again with all bytes. The verdict does not depend on how the bytes were split,
+// and never needs more than MaxHello of them. It allocates only if the message spans several
+// records.
 func ClientHello(b string, h *Hello) Verdict {
 	*h = Hello{}
 	if b == "" {
@@ -66,10 +68,11 @@ func ClientHello(b string, h *Hello) Verdict {
 	return Whole
 }
 
-// handshakeMessage finds the handshake message, its four bytes of type and length included, in the records of b.
+// handshakeMessage extracts the handshake message from the records in b, including its four bytes
+// of type and length.
 func handshakeMessage(b string) (message string, v Verdict) {
 	var head [4]byte
-	have, need := 0, len(head) // of the message
+	have, need := 0, len(head) // in bytes of the message
 	rest := b
 	for n := 1; ; n++ {
 		if len(rest) > 0 && rest[0] != 22 || len(rest) > 1 && rest[1] != 3 || n > maxRecords {
@@ -79,7 +82,7 @@ func handshakeMessage(b string) (message string, v Verdict) {
 			return "", More
 		}
 		length := int(rest[3])<<8 | int(rest[4])
-		if length == 0 || length > maxRecord { // RFC 8446, 5.1: no empty fragments of handshakes
+		if length == 0 || length > maxRecord { // handshake fragments must not be empty (RFC 8446, 5.1)
 			return "", Malformed
 		}
 		part := rest[recordHead:min(recordHead+length, len(rest))]
@@ -103,7 +106,7 @@ func handshakeMessage(b string) (message string, v Verdict) {
 	}
 }
 
-// joinRecords copies n bytes out of the records of b.
+// joinRecords concatenates the first n payload bytes of the records in b.
 func joinRecords(b string, n int) string {
 	message := make([]byte, 0, n)
 	for len(message) < n {
@@ -114,7 +117,7 @@ func joinRecords(b string, n int) string {
 	return string(message)
 }
 
-// read takes the message's body apart.
+// read parses the body of the message.
 func (h *Hello) read(body string) bool {
 	t := reader{body, true}
 	t.take(2 + 32) // legacy_version, random
@@ -122,7 +125,7 @@ func (h *Hello) read(body string) bool {
 		return false // legacy_session_id, cipher_suites, legacy_compression_methods
 	}
 	if t.b == "" {
-		return true // before TLS 1.3 a client need not have extensions
+		return true // extensions are optional before TLS 1.3
 	}
 	extensions := reader{t.vector16(), t.ok}
 	if t.b != "" {
@@ -149,7 +152,8 @@ func (h *Hello) read(body string) bool {
 	return extensions.ok
 }
 
-// readName reads the extension server_name. An empty name is none: OpenSSL takes it so, and so do the nodes.
+// readName reads the server_name extension. An empty name counts as no name, as it does for OpenSSL
+// and so for the nodes.
 func (h *Hello) readName(t reader) bool {
 	list := reader{t.vector16(), t.ok}
 	if t.b != "" || list.b == "" {
@@ -163,14 +167,14 @@ func (h *Hello) readName(t reader) bool {
 			continue
 		}
 		if seen || len(name) > 255 || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
-			return false // RFC 6066, 3: one name of a type, in ASCII
+			return false // one name per type, in ASCII (RFC 6066, 3)
 		}
 		h.SNI, seen = name, true
 	}
 	return list.ok
 }
 
-// readALPN reads the extension application_layer_protocol_negotiation.
+// readALPN reads the application_layer_protocol_negotiation extension.
 func (h *Hello) readALPN(t reader) bool {
 	h.ALPN = t.vector16()
 	if !t.ok || t.b != "" || h.ALPN == "" {
@@ -184,7 +188,7 @@ func (h *Hello) readALPN(t reader) bool {
 	return true
 }
 
-// reader holds what is left to be read. ok turns false when something is missing, and then b is empty.
+// reader holds the unread input. After a read past the end, ok is false and b is empty.
 type reader struct {
 	b  string
 	ok bool
@@ -207,7 +211,7 @@ func (t *reader) uint16() int {
 	return 0
 }
 
-// vector8 and vector16 read what follows its length (RFC 8446, 3.4).
+// vector8 and vector16 read a length-prefixed vector (RFC 8446, 3.4).
 func (t *reader) vector8() string {
 	if s := t.take(1); s != "" {
 		return t.take(int(s[0]))
