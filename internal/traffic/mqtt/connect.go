@@ -1,30 +1,32 @@
-// Package mqtt reads the CONNECT packet of MQTT 3.1, 3.1.1 and 5, without allocating.
+// Package mqtt parses the CONNECT packet of MQTT 3.1, 3.1.1 and 5 without allocating.
 //
-// It checks only what it needs to find the fields. Whether a client is welcome is for its broker to say.
+// It validates only as much as it needs to find the fields. Accepting or rejecting the client is
+// left to the broker.
 package mqtt
 
-// Verdict says what the first bytes of a connection are. More bytes change none but More.
+// Verdict classifies the first bytes of a connection. Only More can change when further bytes
+// arrive.
 type Verdict uint8
 
 const (
-	More     Verdict = iota // they may become a CONNECT
-	Complete                // they begin with a whole one
+	More     Verdict = iota // possibly an incomplete CONNECT
+	Complete                // the bytes begin with a complete CONNECT
 	Invalid
 )
 
-// The versions, as CONNECT numbers them.
+// Protocol versions, as numbered in CONNECT.
 const (
 	V31  = 3
 	V311 = 4
 	V5   = 5
 )
 
-// Connect has the fields that were read, whatever the verdict. One that is set stays as it is when more bytes come.
-// Its strings are parts of the input.
+// Connect holds the fields that were read so far, regardless of the verdict. A field that is set
+// does not change when more bytes arrive. The strings point into the input.
 type Connect struct {
-	Size      int // of the whole packet
+	Size      int // size of the whole packet
 	Version   uint8
-	MaxPacket uint32 // the largest packet that the client takes; 0: it names no limit
+	MaxPacket uint32 // largest packet that the client accepts; 0 if it sets no limit
 	ClientID  string
 	WillTopic string
 	Username  string
@@ -36,7 +38,7 @@ type Connect struct {
 const TypeConnect = 0x10
 
 const (
-	bridgeBit = 0x80 // mosquitto's bridges set it in the version
+	bridgeBit = 0x80 // set in the version by mosquitto's bridges
 
 	hasWill     = 0x04
 	hasUsername = 0x80
@@ -55,7 +57,7 @@ const (
 	maxPacketSize  = 0x27
 )
 
-// ReadConnect reads the packet that first begins with, as far as it is there.
+// ReadConnect parses as much as is available of the packet at the start of first.
 func ReadConnect(first string) (c Connect, v Verdict) {
 	const longestHeader = 5
 	r := newReader(first, longestHeader)
@@ -81,12 +83,12 @@ func ReadConnect(first string) (c Connect, v Verdict) {
 	c.ClientID = r.text()
 	if flags&hasWill != 0 {
 		if version == V5 {
-			r.take(r.varint()) // its properties
+			r.take(r.varint()) // will properties
 		}
 		c.WillTopic = r.text()
-		r.text() // its message
+		r.text() // will message
 	}
-	if flags&hasUsername != 0 && (version != V31 || r.left > 0) { // 3.1 may announce one and end without it
+	if flags&hasUsername != 0 && (version != V31 || r.left > 0) { // 3.1 may set the flag but omit the name
 		c.Username = r.text()
 	}
 	r.take(r.left) // the password
@@ -104,7 +106,7 @@ func (c *Connect) setProperties(all string) bool {
 	return r.ok()
 }
 
-// UserProperty returns the value of the first one of that name, or "".
+// UserProperty returns the value of the first user property with the given name, or "".
 func (c *Connect) UserProperty(name string) string {
 	r := newReader(c.properties, len(c.properties))
 	for r.ok() && r.left > 0 {

@@ -1,9 +1,10 @@
 package mqtt
 
-// reader takes the values of a packet one after another. After the first that is missing or wrong all are empty.
+// reader reads the values of a packet in sequence. After a missing or invalid value, all further
+// values are empty.
 type reader struct {
 	rest    string
-	left    int // of the packet, whether it has come or not
+	left    int // bytes left in the packet, including those not yet received
 	verdict Verdict
 }
 
@@ -32,7 +33,7 @@ func (r *reader) number(size int) uint32 { return bigEndian(r.take(size)) }
 
 func (r *reader) text() string { return r.take(int(r.number(2))) }
 
-// varint takes up to four groups of seven bits, the lowest first.
+// varint reads up to four groups of seven bits, least significant first.
 func (r *reader) varint() (n int) {
 	for i := range 4 {
 		b := int(r.number(1))
@@ -44,7 +45,7 @@ func (r *reader) varint() (n int) {
 	return 0
 }
 
-// property takes one of CONNECT. Only a user property has a name.
+// property reads one CONNECT property. Only a user property has a name.
 func (r *reader) property() (id uint32, name, value string) {
 	switch id = r.number(1); id {
 	case problemInfo, responseInfo:
