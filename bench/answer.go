@@ -5,12 +5,12 @@ import (
 	"errors"
 )
 
-// answer is a response that is read piece by piece, and strictly.
+// answer is a strict, incremental parser for one response.
 type answer struct {
-	head  []byte // the start of its head
-	need  int64  // of the body, what is to come; -1: the head is to come
-	off   int64  // in the body
-	close bool   // it says that it is the connection's last
+	head  []byte // the incomplete head read so far
+	need  int64  // body bytes remaining; -1 until the head is complete
+	off   int64  // offset in the body
+	close bool   // the response has Connection: close
 }
 
 var (
@@ -19,10 +19,11 @@ var (
 	errRefused = errors.New("503")
 )
 
-// begin makes ready for the next response.
+// begin resets a for the next response.
 func (a *answer) begin() { *a = answer{head: a.head[:0], need: -1} }
 
-// take reads a part of a response whose body must be want. After an error the connection is of no more use.
+// take consumes part of a response whose body must equal want. After an error, the connection must
+// be closed.
 func (a *answer) take(b, want []byte) (done bool, err error) {
 	if a.need < 0 {
 		if len(a.head) > 0 {
@@ -53,7 +54,8 @@ func (a *answer) take(b, want []byte) (done bool, err error) {
 		a.need, a.close, b = h.length, h.close, b[end+len(headEnd):]
 	}
 	n := int64(len(b))
-	// The ends of each piece tell a loss or a shift; the whole was compared before the runs.
+	// Checking the ends of each piece detects lost or shifted bytes. Whole bodies were compared
+	// before the runs.
 	if n > a.need || n > 0 && (b[0] != want[a.off] || b[n-1] != want[a.off+n-1]) {
 		return false, errWrong
 	}
@@ -63,5 +65,5 @@ func (a *answer) take(b, want []byte) (done bool, err error) {
 
 var ok200 = []byte("HTTP/1.1 200 ")
 
-// maxHead bounds a head, here and at the upstream.
+// maxHead is the maximum size of a head, here and in the upstream.
 const maxHead = 16 << 10

@@ -1,72 +1,79 @@
 package main
 
-// Case is one thing that is measured, the same for every contestant.
+// Case is one benchmark scenario, which is the same for every contestant.
 type Case struct {
 	Name  string `json:"name"`
 	About string `json:"about"`
 	Kind  Kind   `json:"kind,omitempty"`
 	Front Front  `json:"front,omitempty"`
 
-	Program Program `json:"program,omitempty"`      // answers itself; "": the upstream does, behind proxies
-	Apps    int     `json:"applications,omitempty"` // compares Roost with so many applications, each with a host of its own, and with fewer
-	// Instances is how many of Program Roost runs behind one port; 0: one. Alone it is always one.
+	Program Program `json:"program,omitempty"`      // server to run as a local service; if empty, the proxies use the upstream
+	Apps    int     `json:"applications,omitempty"` // number of applications, each with its own host; compared with fewer
+	// Instances is the number of instances of Program that Roost runs behind one port; 0 means one.
+	// Without Roost there is always one.
 	Instances int `json:"instances,omitempty"`
 
-	// Pinned gives the proxy one CPU, and load generator and upstream another; else all share all CPUs.
+	// Pinned pins the proxy to one CPU, and the load generator and upstream to another. Otherwise
+	// all share all CPUs.
 	Pinned  bool    `json:"pinned"`
-	Threads int     `json:"threads"` // of the proxy
+	Threads int     `json:"threads"` // proxy threads
 	Conns   int     `json:"connections"`
-	Rate    float64 `json:"rate,omitempty"` // requests per second, open loop; 0: closed loop, as fast as it goes
-	// Share sets Rate to this share of what the slowest peer can do in the case named saturation.
+	Rate    float64 `json:"rate,omitempty"` // open-loop requests per second; 0 means closed loop at full speed
+	// Share sets Rate to this fraction of the slowest peer's throughput in the saturation case.
 	Share float64 `json:"share,omitempty"`
 	Path  string  `json:"path"`
-	Post  int     `json:"post,omitempty"` // bytes of request body; 0: a GET
-	// Streams is how many requests each connection has under way, by HTTP/2; 0: clients speak HTTP/1.1.
+	Post  int     `json:"post,omitempty"` // request body size in bytes; 0 for a GET
+	// Streams is the number of concurrent HTTP/2 requests per connection. If it is 0, clients use
+	// HTTP/1.1.
 	Streams int `json:"streams,omitempty"`
-	// GRPC makes the requests of Streams unary calls, which go to the nodes by HTTP/2 in clear text.
+	// GRPC makes the requests unary gRPC calls, which reach the nodes over cleartext HTTP/2. It
+	// requires Streams.
 	GRPC bool `json:"grpc,omitempty"`
-	// NodeTLS has the proxy speak HTTP/1.1 in TLS 1.3 to the nodes, and verify their certificate.
+	// NodeTLS makes the proxy use HTTP/1.1 over TLS 1.3 to the nodes, and verify their certificate.
 	NodeTLS bool `json:"node_tls,omitempty"`
-	// PerRequest opens a connection for each request and closes it after.
+	// PerRequest opens a new connection for each request.
 	PerRequest bool `json:"per_request,omitempty"`
-	// Upgrade asks for a WebSocket instead of a body.
+	// Upgrade requests a WebSocket upgrade instead of a body.
 	Upgrade bool `json:"upgrade,omitempty"`
-	// Slow is how many clients send a request head a byte a second meanwhile.
+	// Slow is the number of additional clients that send a request head at one byte per second.
 	Slow int `json:"slow,omitempty"`
-	// Limit is how many clients' connections the proxy is told to take at once; 0: as many as any other case needs.
+	// Limit is the proxy's configured limit of client connections. If it is 0, the limit is high
+	// enough for any other case.
 	Limit int `json:"limit,omitempty"`
-	// Tuned also runs the peers' tuned variants, where their defaults are known to cost them.
+	// Tuned also runs tuned variants of the peers, for cases in which their defaults are known to
+	// be slow.
 	Tuned bool `json:"-"`
 	Goal  Goal `json:"goal"`
 }
 
-// Kind is how a case is measured.
+// Kind selects how a case is measured.
 type Kind string
 
 const (
-	Loaded  Kind = ""      // requests, counted and timed
-	Idle    Kind = "idle"  // Conns connections that do nothing after one exchange: what they cost in memory
-	Slow    Kind = "slow"  // as Loaded, twice: alone, and beside Slow clients that never finish a head
-	Flooded Kind = "flood" // Conns connections where only Limit are taken
+	Loaded  Kind = ""      // requests are counted and timed
+	Idle    Kind = "idle"  // memory use of Conns connections that are idle after one exchange
+	Slow    Kind = "slow"  // like Loaded, run twice: without and with Slow clients
+	Flooded Kind = "flood" // Conns connections against a limit of Limit
 )
 
-// Front is what clients speak to the proxy.
+// Front is the protocol between the clients and the proxy.
 type Front string
 
 const (
 	HTTP  Front = ""
-	TLS   Front = "tls" // HTTP in TLS 1.3, ended by the proxy
-	Relay Front = "tcp" // any bytes; the key is the client's address
+	TLS   Front = "tls" // HTTP over TLS 1.3, terminated by the proxy
+	Relay Front = "tcp" // raw TCP, keyed by the client's address
 )
 
-// Goal is what Roost must reach in a case, and what it aims at; zero: nothing was set.
+// Goal holds the required and the desired result for Roost in a case. Zero means no goal.
 type Goal struct {
 	Of   Figure  `json:"of,omitempty"`
 	Must float64 `json:"must,omitempty"`
 	Aim  float64 `json:"aim,omitempty"`
 }
 
-// Figure is what of a sample is judged. All are ratios to the better peer, except for memory, which is in KiB.
+// Figure selects the metric that is judged. All are ratios to the better peer, except memory, which
+// is in KiB.
 type Figure string
 
 const (
@@ -78,16 +85,16 @@ const (
 // The upstream's paths.
 const (
 	pathSmall = "/s"    // 100 B
-	path32K   = "/32k"  // 32 KiB: two TLS records of the largest size
+	path32K   = "/32k"  // 32 KiB: two TLS records of the maximum size
 	path64K   = "/64k"  // 64 KiB
 	path1M    = "/1m"   // 1 MiB
-	pathHead  = "/head" // the request head as it arrived
-	pathEcho  = "/echo" // switches to a tunnel that returns what it gets
+	pathHead  = "/head" // echoes the request head
+	pathEcho  = "/echo" // upgrades to a tunnel that echoes its input
 )
 
 var bodyPaths = []string{pathSmall, path32K, path64K, path1M}
 
-// bodySize is the length of the body that the upstream answers on a path.
+// bodySize returns the size of the upstream's response body for a path.
 func bodySize(path string) int {
 	switch path {
 	case path32K:
@@ -101,19 +108,22 @@ func bodySize(path string) int {
 }
 
 const (
-	// nodes is how many servers the upstream is.
+	// nodes is the number of servers that the upstream simulates.
 	nodes = 4
-	// maxBody is the largest body either way.
+	// maxBody is the maximum size of a request or response body.
 	maxBody = 1 << 20
-	// saturation names the case that says how much each contestant can do at most.
+	// saturation is the name of the case that measures each contestant's maximum throughput.
 	saturation = "2core-c64"
-	// idleConns is enough for a share of a page per connection to be seen, and two descriptors each fit into 20,000.
+	// idleConns is large enough to measure a fraction of a page per connection, and small enough
+	// that two descriptors each fit in 20,000.
 	idleConns = 4000
-	// slowConns is a crowd that any one machine can make; each costs the proxy one descriptor.
+	// slowConns is a number of slow clients that any single machine can create. Each costs the
+	// proxy one descriptor.
 	slowConns = 10_000
-	// floodLimit is what a flood runs into.
+	// floodLimit is the connection limit in the flood case.
 	floodLimit = 8000
-	// ready is what a case without a limit of its own needs at most, with room for checks.
+	// ready is the connection limit for cases without their own. It includes room for health
+	// checks.
 	ready = 4096
 )
 
@@ -197,15 +207,15 @@ var cases = []Case{
 		Conns: 32, Path: pathSmall, Goal: Goal{CPU, 1.05, 1}},
 	{Name: "service-go-new", About: "a connection per 100 B GET of a Go server, 32 at once, one core", Program: Go, Pinned: true, Threads: 1,
 		Conns: 32, Path: pathSmall, PerRequest: true, Goal: Goal{CPU, 1.05, 1}},
-	// With -seconds 6: each instance has to compile for itself what it runs often.
+	// Run these with -seconds 6, since each instance has to JIT-compile its own hot code.
 	{Name: "service-node-3", About: "100 B keep-alive GET of three instances of a node.js server, 32 connections, two cores shared by all",
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, Goal: Goal{CPU, 1.05, 1}},
 	{Name: "service-node-new-3", About: "a connection per 100 B GET of three instances of a node.js server, 32 at once, two cores shared by all",
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, PerRequest: true, Goal: Goal{CPU, 1.05, 1}},
 }
 
-// body returns what every body of the bench is made of, from its first byte on: printable, and with a period that is
-// prime, so that a chunk lost, doubled or swapped does not go unseen.
+// body returns the first n bytes of the pattern used for all bodies. The pattern is printable and
+// has a prime period, so that lost, duplicated or swapped chunks are detected.
 func body(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {

@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// host is what requests ask for, and what the certificate is for.
+// host is the host name in requests and in the certificate.
 const host = "lb.example.test"
 
-// certificate is what all contestants show: one key on P-256, signed by itself.
+// certificate is the self-signed P-256 certificate that all contestants use.
 type certificate struct {
 	cert, key, both string // paths of PEM files
 	roots           *x509.CertPool
@@ -53,8 +53,9 @@ func makeCertificate(dir string) (certificate, error) {
 	return c, nil
 }
 
-// clientTLS is how the bench speaks TLS: 1.3 alone, one key exchange that all contestants know, and no resumption. Without
-// roots it believes any certificate: what checking it costs is none of the proxy's.
+// clientTLS returns the benchmark's TLS client configuration: TLS 1.3 only, one key exchange that
+// all contestants support, and no resumption. If roots is nil, it skips verification, which is not
+// part of the proxy's cost.
 func clientTLS(roots *x509.CertPool) *tls.Config {
 	return &tls.Config{ServerName: host, RootCAs: roots, InsecureSkipVerify: roots == nil, MinVersion: tls.VersionTLS13,
 		CurvePreferences: []tls.CurveID{tls.X25519}, DynamicRecordSizingDisabled: true}

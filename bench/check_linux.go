@@ -15,15 +15,16 @@ import (
 	"time"
 )
 
-// checkTimeout bounds all that is asked of one contestant before its runs.
+// checkTimeout is the timeout for each check of a contestant before its runs.
 const checkTimeout = 10 * time.Second
 
-// client talks to one contestant over one kept connection, strictly.
+// client sends requests to one contestant over one persistent connection, and validates the
+// responses strictly.
 type client struct {
 	conn    net.Conn
 	r       *bufio.Reader
 	to      target
-	session *session // nil: HTTP/1.1
+	session *session // nil for HTTP/1.1
 }
 
 // dial opens a connection from source address i.
@@ -41,7 +42,7 @@ func (t target) dial(ctx context.Context, i int) (*client, error) {
 	return &client{conn: conn, r: bufio.NewReader(conn)}, nil
 }
 
-// do sends one request and returns the answering node and the body.
+// do sends one request and returns the responding node and the body.
 func (c *client) do(cs Case, key string) (node string, content []byte, err error) {
 	if c.session != nil {
 		return c.do2(cs, key)
@@ -82,9 +83,10 @@ func (c *client) do2(cs Case, key string) (node string, content []byte, err erro
 	return st.in.head.get("x-node"), content, err
 }
 
-// check finds out whether a contestant does the work that it is measured for: bodies are right to the byte, each key
-// has one node and the keys spread over the nodes, the client's address is passed on, connections to nodes are kept. Of a
-// relay the first two are asked, and that it changes nothing; of TLS, that it is the one that all speak.
+// check verifies that a contestant does the work being measured: bodies are intact, each key maps
+// to one node, keys spread over all nodes, the client's address is forwarded, and connections to
+// nodes are reused. A TCP relay is checked only for intact bodies, affinity by source address, and
+// unmodified bytes. For TLS, check also verifies the negotiated parameters.
 func check(ctx context.Context, t target, front Front) error {
 	one, err := t.dial(ctx, 0)
 	if err != nil {
@@ -118,7 +120,7 @@ func check(ctx context.Context, t target, front Front) error {
 	return checkAffinity(ctx, one, t)
 }
 
-// checkHead looks at a request as the node saw it.
+// checkHead checks the request head that a node receives.
 func checkHead(c *client) error {
 	for range 2 {
 		_, content, err := c.do(Case{Path: pathHead}, "seen")
@@ -140,15 +142,15 @@ func checkHead(c *client) error {
 			return fmt.Errorf("a node saw X-Forwarded-For: %q", ip)
 		}
 		if seq != "1" {
-			return nil // a kept connection
+			return nil // the connection was reused
 		}
 	}
 	return errors.New("connections to nodes are not kept")
 }
 
-// checkAffinity asks for many keys, over a connection of their own each and over a shared one.
+// checkAffinity requests many keys twice: on a new connection each, and on a shared connection.
 func checkAffinity(ctx context.Context, shared *client, t target) error {
-	const keys = 64 // that none of four nodes has a tenth of its share of them is no chance
+	const keys = 64 // enough that all four nodes almost certainly get some
 	var first, second [keys]string
 	for i := range keys {
 		key := fmt.Sprintf("key-%d", i)
@@ -163,7 +165,7 @@ func checkAffinity(ctx context.Context, shared *client, t target) error {
 	return affine("key", first[:], second[:])
 }
 
-// checkRelayed finds out whether a relay leaves alone what it carries: one that reads and writes HTTP is none.
+// checkRelayed verifies that a TCP relay passes bytes unchanged, which an HTTP proxy would not.
 func checkRelayed(c *client) error {
 	cs := Case{Path: pathHead}
 	_, content, err := c.do(cs, "relayed")
@@ -176,7 +178,7 @@ func checkRelayed(c *client) error {
 	return nil
 }
 
-// checkSources connects from many addresses, twice.
+// checkSources checks affinity by connecting twice from each source address.
 func checkSources(ctx context.Context, t target) error {
 	var first, second [sources]string
 	for i := range sources {
@@ -191,7 +193,7 @@ func checkSources(ctx context.Context, t target) error {
 	return affine("address", first[:], second[:])
 }
 
-// node returns who answers over a connection of its own.
+// node requests a key on a new connection and returns the responding node.
 func (t target) node(ctx context.Context, i int, key string) (string, error) {
 	c, err := t.dial(ctx, i)
 	if err != nil {
@@ -202,7 +204,7 @@ func (t target) node(ctx context.Context, i int, key string) (string, error) {
 	return node, err
 }
 
-// affine compares who answered each of many keys the first and the second time.
+// affine checks that each key went to the same node both times, and that all nodes were used.
 func affine(what string, first, second []string) error {
 	seen := map[string]bool{}
 	for i, a := range first {

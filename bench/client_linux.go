@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// target is where a proxy is, and how it is spoken to.
+// target holds a proxy's port and the protocol to use.
 type target struct {
 	port  int // on loopback
 	tls   *tls.Config
@@ -30,14 +30,15 @@ func (c Case) target(port int, roots *x509.CertPool) target {
 	return t
 }
 
-// sources spreads connections over 127.0.0.2 and following: each has its own ports, so that a connection per request
-// does not run out of them while closed ones linger in TIME_WAIT.
+// sources is the number of source addresses, starting at 127.0.0.2. Each has its own port range, so
+// that one connection per request does not exhaust the ports with sockets in TIME_WAIT.
 const sources = 64
 
-// source is the address that connection i comes from.
+// source returns the source address of connection i.
 func source(i int) [4]byte { return [4]byte{127, 0, 0, byte(2 + i%sources)} }
 
-// connect opens connection number i, as whoever waits: load that is counted in single microseconds has its own way.
+// connect opens connection i with package net. The epoll load generator, where microseconds matter,
+// dials by itself.
 func (t target) connect(ctx context.Context, i int) (net.Conn, error) {
 	from := source(i)
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: from[:]}, Control: latePort, KeepAlive: -1}
@@ -53,7 +54,7 @@ func (t target) connect(ctx context.Context, i int) (net.Conn, error) {
 	return c, nil
 }
 
-// ask sends a request and reads its answer, whose body must be want.
+// ask sends a request and reads its response, whose body must equal want.
 func ask(conn net.Conn, a *answer, req, want, buf []byte) error {
 	a.begin()
 	if _, err := conn.Write(req); err != nil {
@@ -62,7 +63,7 @@ func ask(conn net.Conn, a *answer, req, want, buf []byte) error {
 	return hear(conn, a, want, buf)
 }
 
-// hear reads the answer to a request that was sent, or the rest of it.
+// hear reads the response, or the rest of it, to a request that was already sent.
 func hear(conn net.Conn, a *answer, want, buf []byte) error {
 	for {
 		n, err := conn.Read(buf)
@@ -78,13 +79,13 @@ func hear(conn net.Conn, a *answer, want, buf []byte) error {
 	}
 }
 
-// upgrade asks for a tunnel.
+// upgrade performs a WebSocket handshake.
 func upgrade(conn net.Conn, req []byte) error {
 	if _, err := conn.Write(req); err != nil {
 		return err
 	}
 	var head []byte
-	for b := make([]byte, 1); !bytes.HasSuffix(head, headEnd); head = append(head, b[0]) { // by one, to leave what follows
+	for b := make([]byte, 1); !bytes.HasSuffix(head, headEnd); head = append(head, b[0]) { // bytewise, to leave later data unread
 		if len(head) > maxHead {
 			return errAnswer
 		}
@@ -98,7 +99,7 @@ func upgrade(conn net.Conn, req []byte) error {
 	return nil
 }
 
-// echo sends a masked WebSocket frame with an empty mask through a tunnel, and wants it back.
+// echo sends a WebSocket frame with a zero mask through a tunnel, and checks that it is echoed.
 func echo(conn net.Conn) error {
 	frame := []byte("\x81\x85\x00\x00\x00\x00hello")
 	if _, err := conn.Write(frame); err != nil {
@@ -114,5 +115,5 @@ func echo(conn net.Conn) error {
 	return nil
 }
 
-// within gives a connection some time for all that follows.
+// within sets the connection's deadline to d from now.
 func within(conn net.Conn, d time.Duration) { conn.SetDeadline(time.Now().Add(d)) }

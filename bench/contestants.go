@@ -5,32 +5,33 @@ import "strings"
 // contestant is a proxy that can be measured.
 type contestant struct {
 	name  string
-	peer  bool // Roost is compared with it
-	tuned bool // a variant that runs only in cases that ask for it
+	peer  bool // a competing proxy that Roost is compared with
+	tuned bool // a variant that runs only in cases with Tuned
 	bin   string
-	apps  int      // how many applications it serves; 0: one, at any host
-	ask   []string // arguments that make it say its version and what it can do
-	// start says how to run it: arguments, files to write before (by path), and environment.
+	apps  int      // number of applications; 0 means one, for any host
+	ask   []string // arguments that make it print its version and features
+	// start returns its arguments, the files to write first (by path), and its environment.
 	start func(s setup) (args []string, files map[string]string, env []string)
-	// lacks says what it cannot do of a case, by what it said of itself; "": nothing. Nil: it can do all.
+	// lacks returns why the contestant cannot run a case, based on its version output, or "" if it
+	// can. If lacks is nil, it can run all cases.
 	lacks func(said string, c Case) string
 }
 
-// setup is one start of a contestant.
+// setup holds the parameters for one start of a contestant.
 type setup struct {
-	dir   string // its own, to be removed after
-	port  int    // to listen on, on loopback
+	dir   string // private directory, removed afterwards
+	port  int    // loopback port to listen on
 	nodes []int  // ports of the upstream's servers
 	c     Case
 	tuned bool
-	root  bool // we are root: nginx would change to a user that cannot enter dir
-	files int  // descriptors that a process may have, at most
+	root  bool // running as root, so nginx would switch to a user without access to dir
+	files int  // descriptor limit per process
 	said  string
 	tls   certificate
-	self  string // the bench
+	self  string // path of the bench binary
 }
 
-// conns is how many connections of clients the proxy must take, or may.
+// conns returns the limit of client connections to configure in the proxy.
 func (s setup) conns() int {
 	if s.c.Limit > 0 {
 		return s.c.Limit
@@ -38,10 +39,11 @@ func (s setup) conns() int {
 	return max(ready, s.c.Conns+ready/4)
 }
 
-// roostBefore is the Roost that -before names. It is no peer: goals are not relative to it.
+// roostBefore names the Roost binary given with -before. It is not a peer, so goals are not
+// relative to it.
 const roostBefore = "roost-before"
 
-// contestants in their order within a round.
+// contestants lists the contestants in the order in which each round runs them.
 var contestants = []contestant{
 	{name: "haproxy", peer: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy},
 	{name: "haproxy-tuned", peer: true, tuned: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy},
@@ -58,7 +60,7 @@ func contestantNames() (names []string) {
 	return names
 }
 
-// firstLine is what of a program's words is its version.
+// firstLine returns the first line of a program's output, such as its version.
 func firstLine(said string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(said), "\n")
 	return line

@@ -11,16 +11,18 @@ import (
 )
 
 const (
-	// openers is how many connections of a crowd are opened at a time: fewer than any backlog, and than any pool of
-	// connections to nodes.
+	// openers is the number of connections opened concurrently. It is smaller than any listen
+	// backlog or pool of connections to nodes.
 	openers = 32
-	// patience is how long one connection of a crowd may take for what it does at once.
+	// patience is the timeout for one dial or exchange.
 	patience = 10 * time.Second
-	// warmers are opened and closed before the memory of a proxy is looked at the first time.
+	// warmers is the number of connections opened and closed before a proxy's baseline memory is
+	// read.
 	warmers = 64
-	// prompt is how soon a flooded proxy answers whom it takes; whoever hears nothing by then is asked again at the end.
+	// prompt is the initial response timeout in a flood. Connections that time out are read again
+	// at the end.
 	prompt = 100 * time.Millisecond
-	// late is how long those have, all together.
+	// late is the total time allowed for those second reads.
 	late = 2 * time.Second
 )
 
@@ -30,7 +32,8 @@ type member struct {
 	answer answer
 }
 
-// crowd calls f for 0 to n-1, some at a time, until one fails, and waits for all.
+// crowd calls f for 0 to n-1, up to openers at a time, until a call fails. It waits for all calls
+// to return.
 func crowd(n int, f func(i int, buf []byte) error) error {
 	var next atomic.Int64
 	var failed atomic.Bool
@@ -53,7 +56,7 @@ func crowd(n int, f func(i int, buf []byte) error) error {
 	return <-errs
 }
 
-// open makes n connections and has one exchange on each.
+// open opens n connections and performs one exchange on each.
 func (l *Load) open(ctx context.Context, n int) ([]member, error) {
 	ms := make([]member, n)
 	err := crowd(n, func(i int, buf []byte) (err error) {
@@ -74,7 +77,7 @@ func (l *Load) open(ctx context.Context, n int) ([]member, error) {
 	return ms, err
 }
 
-// exchange does on a connection what the case is about.
+// exchange performs the case's exchange on a connection.
 func (l *Load) exchange(m *member, i int, buf []byte) error {
 	within(m.conn, patience)
 	if l.Case.Upgrade {
@@ -91,8 +94,8 @@ func hangUp(ms []member) {
 	}
 }
 
-// idle opens the connections of the case, has one exchange on each, lets them rest for the seconds of the load, and sees
-// what memory they cost the proxy. Afterwards all must still work.
+// idle measures the proxy's memory per idle connection. It opens the connections, performs one
+// exchange on each, and waits l.Seconds. Afterwards it checks that all connections still work.
 func (l *Load) idle(ctx context.Context) (s Sample, err error) {
 	ms, err := l.open(ctx, warmers)
 	hangUp(ms)
@@ -128,8 +131,8 @@ func (l *Load) idle(ctx context.Context) (s Sample, err error) {
 	return Sample{Requests: int64(len(ms)), Memory: float64(after-before) / float64(len(ms)), RSS: used.RSS, Errors: lost.Load()}, nil
 }
 
-// flood opens more connections than the proxy is to take, with a request on each, and counts what became of them. Then
-// those that were served ask once more.
+// flood opens more connections than the proxy's limit, sends a request on each, and counts the
+// outcomes. Connections that were served then send a second request.
 func (l *Load) flood(ctx context.Context) (s Sample, err error) {
 	ms := make([]member, l.Case.Conns)
 	defer func() { hangUp(ms) }()
@@ -181,7 +184,7 @@ func (l *Load) flood(ctx context.Context) (s Sample, err error) {
 	return s, err
 }
 
-// timedOut tells an answer that did not come from a connection that ended.
+// timedOut reports whether err is a timeout, as opposed to a closed connection.
 func timedOut(err error) bool {
 	var ne net.Error
 	return errors.As(err, &ne) && ne.Timeout()

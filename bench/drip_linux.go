@@ -9,27 +9,29 @@ import (
 	"time"
 )
 
-// Drips is what a crowd of slow clients tells: when it stands, and when it ends.
+// Drips is the report of the slow clients, sent once they are connected and again at the end.
 type Drips struct {
-	Open int // connections that stand
-	Cut  int // how often the proxy ended one, or did not take it; each is opened again
+	Open int // open connections
+	Cut  int // connections that the proxy closed or refused; each is reopened
 }
 
 // dripper is a crowd of clients that never finish a request head.
 type dripper struct {
 	load  *Load
-	conns []net.Conn // nil: to be opened again
+	conns []net.Conn // nil entries need to be reopened
 	cut   int
 }
 
 const (
-	// dripEvery is how often some of the clients send: the bytes of all are spread over dripRound.
+	// dripEvery is the interval at which the next subset of clients sends, to spread the writes
+	// over dripRound.
 	dripEvery = 10 * time.Millisecond
-	// dripRound is how often each client sends a byte.
+	// dripRound is the interval between two bytes from one client.
 	dripRound = time.Second
 )
 
-// drip opens connections on which it sends a request head, a byte a second each, until in ends.
+// drip opens connections and sends a request head on each at one byte per second, until in reaches
+// EOF.
 func (l *Load) drip(ctx context.Context, in io.Reader, out io.Writer) error {
 	d := &dripper{load: l, conns: make([]net.Conn, l.Case.Conns)}
 	defer d.hangUp()
@@ -41,7 +43,7 @@ func (l *Load) drip(ctx context.Context, in io.Reader, out io.Writer) error {
 		return fmt.Errorf("say that we drip: %w", err)
 	}
 	ended := make(chan struct{})
-	go func() { // until our parent closes our input, or ends
+	go func() { // wait until the parent closes our input or exits
 		defer close(ended)
 		io.Copy(io.Discard, in)
 	}()
@@ -71,7 +73,7 @@ func (d *dripper) open(ctx context.Context, i int) error {
 	return err
 }
 
-// step sends a byte on each connection of a group.
+// step sends one byte on each connection of a subset.
 func (d *dripper) step(ctx context.Context, group, groups int) {
 	for i := group; i < len(d.conns); i += groups {
 		var err error

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// haproxy: as installed, or with 64 KiB buffers and splicing for large bodies.
+// haproxy configures HAProxy with its defaults or, if tuned, with 64 KiB buffers and splicing for
+// large bodies.
 func haproxy(s setup) ([]string, map[string]string, []string) {
 	var b strings.Builder
-	// It counts two descriptors for each of maxconn, and would rather not start than have fewer; here it needs one for
-	// most of them.
+	// HAProxy reserves two descriptors per maxconn and by default refuses to start with fewer. Most
+	// connections here need only one.
 	fmt.Fprintf(&b, "global\n  nbthread %d\n  maxconn %d\n  ulimit-n %d\n  no strict-limits\n", s.c.Threads, s.conns(), s.files)
 	if s.tuned {
 		b.WriteString("  tune.bufsize 65536\n  tune.pipesize 262144\n")
@@ -21,7 +22,8 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 	}
 	fmt.Fprintf(&b, "defaults\n  mode %s\n  timeout connect 5s\n  timeout client 60s\n  timeout server 60s\n", mode)
 	if s.c.Front != Relay {
-		// By default it closes half of its idle connections to servers every 5 s, as while the others have their turns.
+		// By default HAProxy closes half of its idle server connections every 5 s, which would
+		// happen while other contestants run.
 		b.WriteString("  option forwardfor\n  http-reuse always\n  default-server pool-purge-delay 1h\n")
 	}
 	if s.tuned {
@@ -55,5 +57,6 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 	return []string{"-db", "-f", conf}, map[string]string{conf: b.String()}, nil
 }
 
-// suite is the TLS 1.3 cipher that all contestants use: the first choice of Go where the CPU knows AES.
+// suite is the TLS 1.3 cipher suite that all contestants use. It is Go's first choice on CPUs with
+// AES support.
 const suite = "TLS_AES_128_GCM_SHA256"

@@ -2,15 +2,15 @@ package main
 
 import "math/bits"
 
-// Hist counts durations in buckets whose width is at most 1/128 of their value, as HdrHistogram does. The zero value is
-// empty.
+// Hist counts durations in buckets whose width is at most 1/128 of their value, as HdrHistogram
+// does. The zero value is empty.
 type Hist struct {
 	counts [(64 - histBits + 1) << histBits]uint32
 	n      int64
 	max    int64
 }
 
-// histBits makes 2^7 buckets per power of two: below 1 % of error.
+// histBits gives 2^7 buckets per power of two, for an error below 1 %.
 const histBits = 7
 
 // Add counts one duration in nanoseconds; a negative one counts as zero.
@@ -21,7 +21,7 @@ func (h *Hist) Add(ns int64) {
 	h.max = max(h.max, ns)
 }
 
-// Merge adds all that another one counted.
+// Merge adds the counts of o to h.
 func (h *Hist) Merge(o *Hist) {
 	for i, c := range o.counts {
 		h.counts[i] += c
@@ -30,8 +30,8 @@ func (h *Hist) Merge(o *Hist) {
 	h.max = max(h.max, o.max)
 }
 
-// Quantile returns the least duration, in nanoseconds, that at least a share q of all do not exceed: the upper end of
-// its bucket, so never too little, and never more than the largest seen. Empty: 0.
+// Quantile returns the q-quantile in nanoseconds, or 0 if h is empty. The result is the upper end
+// of a bucket, so it is never too low, and it is capped at the largest value seen.
 func (h *Hist) Quantile(q float64) int64 {
 	want := int64(q * float64(h.n))
 	if float64(want) < q*float64(h.n) || want == 0 {
@@ -46,13 +46,13 @@ func (h *Hist) Quantile(q float64) int64 {
 	return h.max
 }
 
-// bucket maps v to its bucket: the values below 2^(histBits+1) each have their own.
+// bucket returns the bucket of v. Each value below 2^(histBits+1) has its own bucket.
 func bucket(v uint64) int {
 	shift := max(bits.Len64(v)-histBits-1, 0)
 	return shift<<histBits + int(v>>shift)
 }
 
-// upper is the largest value of a bucket.
+// upper returns the largest value of a bucket.
 func upper(i int) int64 {
 	shift := max(i>>histBits-1, 0)
 	return int64(i-shift<<histBits+1)<<shift - 1

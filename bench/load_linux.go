@@ -15,41 +15,42 @@ import (
 // Load is one run of the load generator.
 type Load struct {
 	Case    Case
-	Port    int // of the proxy, on loopback
+	Port    int // the proxy's loopback port
 	Seconds float64
 	Warm    float64
-	PIDs    []int // of the proxy: their CPU is read at both ends of the measured window
-	Ours    []int // other processes of the bench, so that they do not count as others
+	PIDs    []int // the proxy's processes, whose CPU time is measured
+	Ours    []int // other bench processes, excluded from Sample.Others
 }
 
 const (
-	// dialTimeout bounds the opening of all connections, before the clock runs.
+	// dialTimeout is the timeout for opening all connections, before measurement starts.
 	dialTimeout = 5 * time.Second
-	// grace is how long an open loop waits, after its window, for answers that are due: those that take longer count as
-	// errors.
+	// grace is how long an open loop waits for outstanding responses after its window. Slower
+	// responses count as errors.
 	grace = time.Second
-	// maxErrors ends a run that only produces errors.
+	// maxErrors is the number of errors at which a run is aborted.
 	maxErrors = 100_000
 )
 
-// loader is a load generator: all its connections in one epoll loop.
+// loader is a load generator that handles all its connections in one epoll loop.
 //
-// Closed loop: each connection sends its next request when the last is answered. Open loop: request i is due at i/rate
-// whatever happened to those before; it goes out when it is due and a connection is idle, and its latency counts from
-// when it was due, so that a stall is charged to every request it held up (no coordinated omission).
+// In a closed loop, each connection sends its next request after the previous response. In an open
+// loop, request i is due at i/rate regardless of earlier requests, and is sent once it is due and a
+// connection is idle. Its latency is measured from the due time, so that a stall is charged to
+// every request it delayed (no coordinated omission).
 type loader struct {
 	load   Load
 	poll   *poller
 	conns  []loadConn
-	idle   []int // connections without a request, used in turn, open loop only
+	idle   []int // FIFO of connections without a request; open loop only
 	start  time.Time
-	from   time.Duration // when the measured window begins; no latency counts of requests that were due before
-	next   int64         // open loop: the number of the request that is due next
+	from   time.Duration // start of the measured window; earlier requests have no latency recorded
+	next   int64         // number of the next request due; open loop only
 	done   int64
 	hist   Hist
 	errors int64
 	wrong  int64
-	err    error // ends the run
+	err    error // fatal error that ends the run
 	open   int   // connections established
 	body   []byte
 	buf    [256 << 10]byte
@@ -57,10 +58,10 @@ type loader struct {
 
 func (l *Load) target() target { return l.Case.target(l.Port, nil) }
 
-// runLoad does to a proxy what the case says and prints a Sample.
+// runLoad runs a case against a proxy and prints a Sample.
 func runLoad(load Load, out io.Writer) (err error) {
 	var s Sample
-	ctx := context.Background() // whoever started us ends us
+	ctx := context.Background() // the parent process stops us
 	switch {
 	case load.Case.Kind == Idle:
 		s, err = load.idle(ctx)
@@ -79,7 +80,7 @@ func runLoad(load Load, out io.Writer) (err error) {
 }
 
 func runLoader(load Load) (s Sample, err error) {
-	// Sleeping to the due time must not be rounded up by the usual 50 us.
+	// Keep the default timer slack of 50 us from delaying due requests.
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0); err != nil {
 		return s, fmt.Errorf("set the timer slack: %w", err)
 	}
@@ -138,7 +139,7 @@ func (l *loader) run() (Sample, error) {
 	return between(before, after, n1-n0, l.errors-e0, l.wrong, &l.hist), nil
 }
 
-// between is the sample of what happened from one sight to the next.
+// between returns the sample for the interval between two readings.
 func between(before, after sight, requests, errors, wrong int64, latencies *Hist) Sample {
 	s := Sample{Requests: requests, Seconds: (after.at - before.at).Seconds(), Errors: errors, Wrong: wrong, RSS: after.proxy.RSS,
 		Others: before.machine.others(after.machine, after.all()-before.all(), int64(after.at-before.at))}
@@ -149,7 +150,7 @@ func between(before, after sight, requests, errors, wrong int64, latencies *Hist
 	return s
 }
 
-// sight is what is seen at one end of the measured window.
+// sight is a reading of CPU usage at one end of the measured window.
 type sight struct {
 	at          time.Duration
 	proxy, ours Usage
@@ -172,7 +173,7 @@ func (l *Load) look(start time.Time) (s sight, err error) {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// established waits until every connection stands.
+// established waits until all connections are established.
 func (l *loader) established() error {
 	limit := time.Now().Add(dialTimeout)
 	for l.open < len(l.conns) {
@@ -197,7 +198,8 @@ func (l *loader) established() error {
 	return nil
 }
 
-// until runs to a time from the start; end is the window's.
+// until runs the load until time t. end is the end of the measured window. Both are relative to the
+// start.
 func (l *loader) until(t, end time.Duration) error {
 	for {
 		now := time.Since(l.start)
@@ -214,7 +216,8 @@ func (l *loader) until(t, end time.Duration) error {
 	}
 }
 
-// drain waits for the answers to all requests of an open loop that were due before the end of the window.
+// drain waits for the responses to all open-loop requests that were due before the end of the
+// window.
 func (l *loader) drain(end time.Duration) error {
 	for {
 		now := time.Since(l.start)
@@ -234,7 +237,8 @@ func (l *loader) drain(end time.Duration) error {
 	}
 }
 
-// fire sends every request that is due, as far as connections are idle, and returns how long until the next is due.
+// fire sends the requests that are due, as long as there are idle connections. It returns the time
+// until the next request is due.
 func (l *loader) fire(now, end time.Duration) time.Duration {
 	for {
 		due := seconds(float64(l.next) / l.load.Case.Rate)
@@ -245,7 +249,7 @@ func (l *loader) fire(now, end time.Duration) time.Duration {
 			return due - now
 		}
 		if len(l.idle) == 0 {
-			return end // an answer will wake us
+			return end // a response will wake us
 		}
 		i := l.idle[0]
 		l.idle = append(l.idle[:0], l.idle[1:]...)
@@ -254,7 +258,7 @@ func (l *loader) fire(now, end time.Duration) time.Duration {
 	}
 }
 
-// turn waits once and handles what is ready.
+// turn polls once and handles the ready connections.
 func (l *loader) turn(wait time.Duration) error {
 	events, err := l.poll.wait(max(wait, 0))
 	if err != nil {

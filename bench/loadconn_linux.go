@@ -13,9 +13,9 @@ type loadConn struct {
 	gen    int32
 	up     bool // established
 	req    []byte
-	toSend []byte // of the request
+	toSend []byte // unsent part of the request
 	busy   bool
-	since  time.Duration // when the request was due, from the start
+	since  time.Duration // when the request was due, relative to the start
 	answer answer
 }
 
@@ -47,7 +47,7 @@ func (l *loader) send(i int, due time.Duration) {
 	c := &l.conns[i]
 	if c.fd < 0 {
 		if err := l.dial(i); err != nil {
-			l.err = err // of this machine's making: no figure would mean anything
+			l.err = err // a local failure invalidates the measurement
 			return
 		}
 	}
@@ -56,7 +56,7 @@ func (l *loader) send(i int, due time.Duration) {
 	l.push(c)
 }
 
-// push sends what the socket takes; reading finds out what went wrong.
+// push writes as much as the socket accepts. The next read detects any error.
 func (l *loader) push(c *loadConn) {
 	for len(c.toSend) > 0 {
 		n, e := write(c.fd, c.toSend)
@@ -67,7 +67,7 @@ func (l *loader) push(c *loadConn) {
 	}
 }
 
-// ready sends and reads what a connection allows now.
+// ready writes to and reads from a connection until it would block.
 func (l *loader) ready(i int) {
 	c := &l.conns[i]
 	l.push(c)
@@ -87,7 +87,7 @@ func (l *loader) ready(i int) {
 		}
 		if done {
 			l.finish(i)
-			return // the next answer's edge is yet to come
+			return // the next response will trigger a new edge
 		}
 		if n < len(l.buf) {
 			return
@@ -95,9 +95,10 @@ func (l *loader) ready(i int) {
 	}
 }
 
-// take reads a part of a response. Not ok: it is not what was asked for, and the connection is of no more use.
+// take consumes part of a response. If ok is false, the response is wrong and the connection must
+// be closed.
 func (l *loader) take(c *loadConn, b []byte) (done, ok bool) {
-	err := errWrong // bytes that nobody asked for
+	err := errWrong // unsolicited bytes
 	if c.busy {
 		done, err = c.answer.take(b, l.body)
 	}
@@ -107,7 +108,7 @@ func (l *loader) take(c *loadConn, b []byte) (done, ok bool) {
 	return done, err == nil
 }
 
-// finish counts a request and goes on to the next.
+// finish records a completed request and frees its connection.
 func (l *loader) finish(i int) {
 	c := &l.conns[i]
 	now := time.Since(l.start)
@@ -121,7 +122,7 @@ func (l *loader) finish(i int) {
 	l.free(i, now)
 }
 
-// free gives a connection its next request, or puts it in line for one.
+// free sends a connection's next request or, in an open loop, adds the connection to the idle list.
 func (l *loader) free(i int, now time.Duration) {
 	l.conns[i].busy = false
 	if l.load.Case.Rate > 0 {
@@ -131,7 +132,7 @@ func (l *loader) free(i int, now time.Duration) {
 	l.send(i, now)
 }
 
-// broken ends a connection that is of no more use; the request on it, if any, failed.
+// broken closes a failed connection and counts its request, if any, as an error.
 func (l *loader) broken(i int) {
 	c := &l.conns[i]
 	l.hangUp(c)
@@ -142,6 +143,6 @@ func (l *loader) broken(i int) {
 }
 
 func (l *loader) hangUp(c *loadConn) {
-	unix.Close(c.fd) // nothing to do about a failure
+	unix.Close(c.fd) // close errors are irrelevant
 	c.fd = -1
 }

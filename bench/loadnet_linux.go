@@ -9,21 +9,22 @@ import (
 	"time"
 )
 
-// netLoader is a load generator that speaks TLS or HTTP/2: closed loop, a goroutine per connection. It costs more than the epoll
-// loop of loader; what counts is the proxy's CPU, and the proxy has the other core.
+// netLoader is a closed-loop load generator for TLS and HTTP/2, with one goroutine per connection.
+// It uses more CPU than loader, which is acceptable because only the proxy's CPU is measured and
+// the proxy has its own core.
 type netLoader struct {
 	load   Load
 	to     target
 	body   []byte
 	start  time.Time
-	from   time.Duration // when the measured window begins; no latency counts of requests that began before
+	from   time.Duration // start of the measured window; earlier requests have no latency recorded
 	end    time.Duration
 	done   atomic.Int64
 	errors atomic.Int64
 	wrong  atomic.Int64
 }
 
-// netClient is one connection after another, or one for all.
+// netClient is one client, which uses either one persistent connection or a series of connections.
 type netClient struct {
 	i      int
 	conn   net.Conn
@@ -31,7 +32,7 @@ type netClient struct {
 	req    []byte
 	buf    []byte
 	hist   Hist
-	err    error // ends the run
+	err    error // fatal error that ends the run
 }
 
 func (l *netLoader) run(ctx context.Context) (s Sample, err error) {
@@ -104,7 +105,7 @@ func (l *netLoader) client(ctx context.Context, c *netClient) {
 	c.hangUp()
 }
 
-// once sends one request, over a connection that stands or a new one.
+// once sends one request, dialing first if there is no open connection.
 func (l *netLoader) once(ctx context.Context, c *netClient) (err error) {
 	if c.conn == nil {
 		if c.conn, err = l.to.connect(ctx, c.i); err != nil {
@@ -129,7 +130,8 @@ func (c *netClient) hangUp() {
 	}
 }
 
-// streams keeps requests under way on one HTTP/2 connection until the window ends. The connection must last that long.
+// streams keeps requests in flight on one HTTP/2 connection until the window ends. Losing the
+// connection is a fatal error.
 func (l *netLoader) streams(c *netClient) error {
 	defer c.hangUp()
 	c.conn.SetDeadline(l.start.Add(l.end + dialTimeout))
@@ -161,7 +163,7 @@ func (l *netLoader) streams(c *netClient) error {
 	return nil
 }
 
-// count notes how a request ended.
+// count records the outcome of a request.
 func (l *netLoader) count(c *netClient, since time.Duration, err error) {
 	if err == errWrong {
 		l.wrong.Add(1)

@@ -1,13 +1,15 @@
-// Bench measures what proxies cost: it starts Roost and the peers found on this machine (HAProxy, nginx), an upstream
-// and a load generator, and compares CPU per request, requests per second and latencies.
+// Bench compares the cost of proxies. It starts Roost, the peers installed on this machine
+// (HAProxy, nginx), an upstream and a load generator, and compares CPU per request, requests per
+// second and latency.
 //
-// Guarantee: all contestants do the same work (affinity by the header X-Key, or by the client's address in a relay;
-// X-Forwarded-For, connections to the nodes kept, TLS 1.3 with one key, curve and cipher, no access log), which is checked
-// before a figure is taken; a case runs all of them interleaved, A B C A B C, and compares within a round. CPU is the
-// proxy's own, from the kernel's accounting of all its threads; so is its memory.
+// All contestants do the same work, which is verified before measuring: affinity by the X-Key
+// header (by client address in a TCP relay), X-Forwarded-For, persistent connections to nodes, TLS
+// 1.3 with the same key, curve and cipher, and no access log. Each case interleaves the contestants
+// (A B C A B C) and compares them within a round. CPU and memory are those of the proxy alone, from
+// the kernel's accounting of all its threads.
 //
-// Trap: on a shared machine requests per second and latencies are comparable within one table only, and only roughly;
-// the ratios of CPU per request hold.
+// On a shared machine, throughput and latency are only roughly comparable, and only within one
+// table. The ratios of CPU per request remain valid.
 package main
 
 import (
@@ -24,7 +26,7 @@ import (
 	"syscall"
 )
 
-// options are the command line.
+// options holds the command-line flags.
 type options struct {
 	cases   []Case
 	only    []string
@@ -36,8 +38,9 @@ type options struct {
 }
 
 func main() {
-	// Children are killed when the thread that started them ends (PR_SET_PDEATHSIG), and inherit its CPUs. This one
-	// stays as long as the process does.
+	// Children are killed when the thread that started them exits (PR_SET_PDEATHSIG), and they
+	// inherit its CPU affinity. Start them from the main thread, which lives as long as the
+	// process.
 	runtime.LockOSThread()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := command(ctx, os.Args[1:], os.Stdout, os.Stderr)
@@ -45,7 +48,8 @@ func main() {
 	os.Exit(code)
 }
 
-// command is main without the exit: 0 done, 1 failed, 2 used wrongly.
+// command runs the program and returns its exit code: 0 for success, 1 for failure, 2 for wrong
+// usage.
 func command(ctx context.Context, args []string, out, errs io.Writer) int {
 	if isChild(args) {
 		if err := child(args[0], args[1], out); err != nil {
@@ -64,7 +68,7 @@ func command(ctx context.Context, args []string, out, errs io.Writer) int {
 	}
 	err = run(ctx, o, out, errs)
 	if ctx.Err() != nil {
-		err = errors.New("interrupted") // what else went wrong is a consequence
+		err = errors.New("interrupted") // any other error is a consequence
 	}
 	if err != nil {
 		fmt.Fprintf(errs, "bench: %v\n", err)
@@ -73,12 +77,12 @@ func command(ctx context.Context, args []string, out, errs io.Writer) int {
 	return 0
 }
 
-// What the bench starts itself as: with a Load as JSON, but for the last one and the upstream.
+// Roles in which the bench re-executes itself. childLoad and childDrip take a Load as JSON.
 const (
 	childUpstream = "upstream"
 	childLoad     = "load"
 	childDrip     = "drip"
-	childServer   = "server" // with a port
+	childServer   = "server" // takes a port
 )
 
 func isChild(args []string) bool {
@@ -86,8 +90,8 @@ func isChild(args []string) bool {
 }
 
 const (
-	maxRounds  = 100 // rounds beyond this sharpen no median
-	maxSeconds = 60  // of one run: enough for any steady state here, and it bounds the whole
+	maxRounds  = 100 // more rounds do not improve the median
+	maxSeconds = 60  // per run; enough to reach a steady state, and limits the total time
 )
 
 func parse(args []string, errs io.Writer) (options, error) {

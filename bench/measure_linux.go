@@ -13,17 +13,17 @@ import (
 	"time"
 )
 
-// runner is a contestant that is up.
+// runner is a running contestant.
 type runner struct {
 	found
 	target  target
 	process *process
-	pids    []int // its tree
-	row     int   // of the result
+	pids    []int // its process tree
+	row     int   // index in Result.Rows
 }
 
-// measure runs one case: all contestants are started, checked, then put under load one at a time, in rounds. Whoever
-// cannot do it says so in its row, and spoils nobody else's.
+// measure runs one case. It starts and checks all contestants, and then loads them one at a time,
+// in rounds. A contestant that fails is marked invalid in its row, without affecting the others.
 func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, error) {
 	c, err := h.fit(ctx, c)
 	res := Result{Case: c}
@@ -35,7 +35,7 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 		proxy, own = h.cpus[0], h.cpus[1]
 	}
 	if c.Kind == Idle || c.Kind == Flooded {
-		rounds = 1 // what a proxy allocated once it keeps: only the first time tells
+		rounds = 1 // proxies keep allocated memory, so only the first round is meaningful
 	}
 	ports, up, err := h.upstream(ctx, c, own)
 	if err != nil {
@@ -71,7 +71,7 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 		for _, r := range runners {
 			row := &res.Rows[r.row]
 			if row.Invalid != "" {
-				continue // it does not do the work
+				continue // it has failed earlier
 			}
 			s, err := h.sample(ctx, c, r, own, up.cmd.Process.Pid)
 			if ctx.Err() != nil {
@@ -92,7 +92,7 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 	return res, nil
 }
 
-// fit makes a case fit the machine.
+// fit adapts a case to this machine's throughput and descriptor limit.
 func (h *harness) fit(ctx context.Context, c Case) (Case, error) {
 	if c.Share > 0 {
 		if h.most == 0 {
@@ -117,7 +117,7 @@ func (h *harness) fit(ctx context.Context, c Case) (Case, error) {
 	return c, nil
 }
 
-// spareFiles is how many descriptors are left for whatever else a process needs.
+// spareFiles is the number of descriptors reserved for a process's other needs.
 const spareFiles = 1000
 
 // upstream starts the nodes and returns their ports.
@@ -145,13 +145,13 @@ func (h *harness) upstream(ctx context.Context, c Case, cpu int) ([]int, *proces
 	return ports, p, nil
 }
 
-// checked runs a contestant that does the work.
+// checked starts a contestant and verifies that it does the required work.
 func (h *harness) checked(ctx context.Context, f found, c Case, ports []int, cpu int) (*runner, error) {
 	r, err := h.start(ctx, f, c, ports, cpu)
 	if err != nil {
 		return nil, err
 	}
-	if c.Program != "" { // there is nothing to place or to pass on
+	if c.Program != "" { // a local service has no affinity or forwarding to check
 		return r, nil
 	}
 	if err := check(ctx, r.target, c.Front); err != nil {
@@ -161,12 +161,13 @@ func (h *harness) checked(ctx context.Context, f found, c Case, ports []int, cpu
 	if c.Kind != Idle {
 		return r, nil
 	}
-	// What it allocated to pass would be there for the connections, and hide what they cost.
+	// Restart it, or memory allocated during the check would be reused and hide the cost of the
+	// connections.
 	r.process.stop()
 	return h.start(ctx, f, c, ports, cpu)
 }
 
-// start runs a contestant and waits until it takes connections.
+// start runs a contestant and waits until it serves requests.
 func (h *harness) start(ctx context.Context, f found, c Case, ports []int, cpu int) (*runner, error) {
 	c.Apps = f.apps
 	if f.lacks != nil {
@@ -189,7 +190,7 @@ func (h *harness) start(ctx context.Context, f found, c Case, ports []int, cpu i
 			return nil, fmt.Errorf("write the configuration of %s: %w", f.name, err)
 		}
 	}
-	if f.path == "" { // a program alone
+	if f.path == "" { // the program runs without Roost
 		f.path, args = args[0], args[1:]
 	}
 	p, err := spawn(prepare(ctx, syscall.SIGTERM, env, f.path, args...), cpu)
@@ -217,7 +218,8 @@ func freePort() (int, error) {
 	return ln.Addr().(*net.TCPAddr).Port, nil
 }
 
-// await polls until a request is answered: then workers are there, not only the listener.
+// await polls until a request succeeds, which shows that the workers are ready and not just the
+// listener.
 func (r *runner) await(ctx context.Context) error {
 	limit := time.NewTimer(checkTimeout)
 	defer limit.Stop()
@@ -244,7 +246,8 @@ func (r *runner) await(ctx context.Context) error {
 	}
 }
 
-// sample measures a contestant once. Ours are the processes that have a part in it, beside it and our own child.
+// sample measures a contestant once. ours lists the bench's other processes, apart from the load
+// generator.
 func (h *harness) sample(ctx context.Context, c Case, r *runner, cpu int, ours ...int) (Sample, error) {
 	switch c.Kind {
 	case Slow:
@@ -255,10 +258,11 @@ func (h *harness) sample(ctx context.Context, c Case, r *runner, cpu int, ours .
 	return h.load(ctx, Load{Case: c, Seconds: h.o.seconds, Warm: h.o.seconds / 4}, r, cpu, ours...)
 }
 
-// restSeconds is how long idle connections rest before the memory they cost is read: long enough for what is freed late.
+// restSeconds is how long connections stay idle before their memory is read. It allows for memory
+// that is freed late.
 const restSeconds = 3
 
-// slow measures a contestant alone, then beside slow clients.
+// slow measures a contestant without and then with slow clients.
 func (h *harness) slow(ctx context.Context, c Case, r *runner, cpu int, ours ...int) (s Sample, err error) {
 	load := Load{Case: c, Seconds: h.o.seconds, Warm: h.o.seconds / 4}
 	alone, err := h.load(ctx, load, r, cpu, ours...)
@@ -278,7 +282,7 @@ func (h *harness) slow(ctx context.Context, c Case, r *runner, cpu int, ours ...
 	if err != nil {
 		return s, fmt.Errorf("make a pipe: %w", err)
 	}
-	out, its, err := os.Pipe() // cmd's own would be closed when it ends, with its last words unread
+	out, its, err := os.Pipe() // cmd.StdoutPipe would be closed at exit, losing the final report
 	if err != nil {
 		return s, fmt.Errorf("make a pipe: %w", err)
 	}
@@ -310,10 +314,11 @@ func (h *harness) slow(ctx context.Context, c Case, r *runner, cpu int, ours ...
 	return s, nil
 }
 
-// crowdTimeout bounds the opening of thousands of connections, TLS included.
+// crowdTimeout is the timeout for opening thousands of connections, including TLS handshakes.
 const crowdTimeout = time.Minute
 
-// limit is twice what a load should take, and what it may wait: a load generator that hangs must not hang the bench.
+// limit returns the timeout for the load generator, in case it hangs: twice the expected duration,
+// plus its own timeouts.
 func (l *Load) limit() time.Duration {
 	d := 2*seconds(l.Warm+l.Seconds) + dialTimeout + grace
 	if l.Case.Kind == Idle || l.Case.Kind == Flooded {
@@ -322,7 +327,7 @@ func (l *Load) limit() time.Duration {
 	return d
 }
 
-// load puts a contestant under load once.
+// load runs the load generator against a contestant once.
 func (h *harness) load(ctx context.Context, load Load, r *runner, cpu int, ours ...int) (Sample, error) {
 	load.Port, load.PIDs, load.Ours, load.Case.Apps = r.target.port, r.pids, ours, r.apps
 	arg, err := json.Marshal(load)

@@ -8,8 +8,10 @@ import (
 	"strings"
 )
 
-// nginx: as installed, but connections are kept without end, and posted bodies in memory: its 8 KiB would spool them to
-// a file and then wait 40 ms for Nagle's algorithm. Tuned: 64 KiB buffers and no buffering of whole bodies.
+// nginx configures nginx with its defaults, except that connections are kept alive indefinitely and
+// request bodies stay in memory. The default 8 KiB buffer would spool bodies to a file and then
+// wait 40 ms for Nagle's algorithm. The tuned variant has 64 KiB buffers and does not buffer whole
+// bodies.
 func nginx(s setup) ([]string, map[string]string, []string) {
 	var b strings.Builder
 	if s.root {
@@ -28,7 +30,7 @@ func nginx(s setup) ([]string, map[string]string, []string) {
 		listen += " http2"
 	}
 	if s.c.Threads > 1 {
-		listen += " reuseport" // else one worker may get all connections
+		listen += " reuseport" // otherwise one worker may get all connections
 	}
 	if s.c.Front == Relay {
 		nginxStream(&b, s, listen)
@@ -39,10 +41,11 @@ func nginx(s setup) ([]string, map[string]string, []string) {
 	return []string{"-e", "stderr", "-p", s.dir, "-c", conf}, map[string]string{conf: b.String()}, nil
 }
 
-// nginxConns is what one worker may have: connections to nodes count, and no worker gets exactly its share of clients.
+// nginxConns returns worker_connections. It allows for connections to nodes, which count too, and
+// for an uneven spread of clients over workers.
 func nginxConns(s setup) int {
 	if s.c.Kind == Flooded {
-		return s.conns() / s.c.Threads // the nearest thing to a limit that it has
+		return s.conns() / s.c.Threads // nginx's closest equivalent of a connection limit
 	}
 	return 2 * s.conns()
 }
@@ -110,7 +113,8 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 `, listen, pass, connection)
 }
 
-// streamModule finds in the words of nginx -V where the module for TCP is; not dynamic: it is built in, or there is none.
+// streamModule finds the path of the stream module in the output of nginx -V. If dynamic is false,
+// the module is built in or absent.
 func streamModule(said string) (path string, dynamic bool) {
 	prefix, modules := "/usr/local/nginx", ""
 	for _, word := range strings.Fields(said) {

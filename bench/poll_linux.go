@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// poller is an epoll set of sockets, each registered once and edge-triggered. Upstream and load generator are one
-// thread each that does nothing else, so they block in the kernel by raw calls: the scheduler need not know.
+// poller is an epoll set of sockets, each registered once and edge-triggered. The upstream and the
+// load generator each run on one dedicated thread, so they can block in raw system calls that
+// bypass the Go scheduler.
 type poller struct {
 	fd     int
 	events [512]unix.EpollEvent
@@ -24,7 +25,8 @@ func newPoller() (*poller, error) {
 	return &poller{fd: fd}, nil
 }
 
-// add registers a socket under an id; gen comes back with its events, so that those of an earlier socket are known.
+// add registers a socket under an id. Its events carry gen, to distinguish them from stale events
+// of an earlier socket.
 func (p *poller) add(fd, id int, gen int32) error {
 	ev := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLET&0xffffffff, Fd: int32(id), Pad: gen}
 	if err := unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &ev); err != nil {
@@ -33,7 +35,7 @@ func (p *poller) add(fd, id int, gen int32) error {
 	return nil
 }
 
-// wait returns what is ready, at once or within the timeout; a negative one waits for ever.
+// wait returns the ready events, waiting up to timeout. A negative timeout waits indefinitely.
 func (p *poller) wait(timeout time.Duration) ([]unix.EpollEvent, error) {
 	var ts *unix.Timespec
 	if timeout >= 0 {
@@ -51,7 +53,7 @@ func (p *poller) wait(timeout time.Duration) ([]unix.EpollEvent, error) {
 	return p.events[:n], nil
 }
 
-// read and write are for non-blocking sockets, so they need not tell the scheduler either.
+// read and write are only used on non-blocking sockets, so they also bypass the scheduler.
 func read(fd int, b []byte) (int, syscall.Errno) {
 	n, _, e := syscall.RawSyscall(unix.SYS_READ, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
 	if e != 0 {
@@ -75,7 +77,8 @@ func noDelay(fd int) error {
 	return nil
 }
 
-// latePort lets the kernel choose a port when the other end is known: then each needs to be free towards that one only.
+// latePort defers the choice of a local port until connect, so that the port only has to be unique
+// per destination.
 func latePort(_, _ string, c syscall.RawConn) error {
 	var err error
 	if e := c.Control(func(fd uintptr) {

@@ -14,22 +14,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// process is a running child. It leads a process group, which is killed with it, and it gets a signal when the bench
-// dies, however that happens.
+// process is a running child. It leads a process group, which is killed with it. It receives a
+// signal if the bench dies for any reason.
 type process struct {
 	cmd    *exec.Cmd
 	words  *words
-	exited chan struct{} // closed when it ended
+	exited chan struct{} // closed when it has exited
 }
 
 const (
-	// stopTimeout is how long a child may take to end when asked, before it is killed.
+	// stopTimeout is how long a child may take to exit after SIGTERM, before it is killed.
 	stopTimeout = 3 * time.Second
-	// maxWords is what is kept of a child's messages, for errors.
+	// maxWords is the number of bytes of a child's stderr that are kept for error messages.
 	maxWords = 4 << 10
 )
 
-// words keeps the first messages of a child. It is written by one goroutine, and read when the child ended.
+// words keeps the beginning of a child's stderr. One goroutine writes it, and it is read only after
+// the child has exited.
 type words struct{ bytes.Buffer }
 
 func (w *words) Write(p []byte) (int, error) {
@@ -37,7 +38,8 @@ func (w *words) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// command prepares a child. The signal is what it gets when the bench dies: TERM for those who have children to end.
+// prepare returns a command for a child that receives sig if the bench dies. Use SIGTERM for
+// programs that must stop children of their own.
 func prepare(ctx context.Context, sig syscall.Signal, env []string, bin string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, bin, args...)
 	cmd.Env = append(os.Environ(), env...)
@@ -47,7 +49,7 @@ func prepare(ctx context.Context, sig syscall.Signal, env []string, bin string, 
 	return cmd
 }
 
-// spawn starts a prepared child on a CPU, or anywhere when cpu is negative.
+// spawn starts a prepared child, pinned to cpu unless cpu is negative.
 func spawn(cmd *exec.Cmd, cpu int) (*process, error) {
 	p := &process{cmd: cmd, words: &words{}, exited: make(chan struct{})}
 	cmd.Stderr = p.words
@@ -56,12 +58,13 @@ func spawn(cmd *exec.Cmd, cpu int) (*process, error) {
 	}
 	go func() {
 		defer close(p.exited)
-		cmd.Wait() // how it ended says its ProcessState
+		cmd.Wait() // the exit status is in cmd.ProcessState
 	}()
 	return p, nil
 }
 
-// onCPU calls f with this thread, and so with what f starts, on one CPU. The caller is locked to its thread.
+// onCPU calls f with the current thread pinned to cpu, so that processes started by f inherit the
+// affinity. The caller must be locked to its thread.
 func onCPU(cpu int, f func() error) error {
 	if cpu < 0 {
 		return f()
@@ -91,19 +94,19 @@ func allowed() (cpus []int, err error) {
 	return cpus, nil
 }
 
-// stop ends the child and its group, and waits for it.
+// stop terminates the child and its process group, and waits for the child.
 func (p *process) stop() {
 	pid := p.cmd.Process.Pid
-	syscall.Kill(-pid, syscall.SIGTERM) // it may have ended
+	syscall.Kill(-pid, syscall.SIGTERM) // it may already have exited
 	select {
 	case <-p.exited:
 	case <-time.After(stopTimeout):
 	}
-	syscall.Kill(-pid, syscall.SIGKILL) // and what it may have left behind
+	syscall.Kill(-pid, syscall.SIGKILL) // also kills leftover descendants
 	<-p.exited
 }
 
-// death says how the child ended.
+// death returns an error that describes how the child exited.
 func (p *process) death() error {
 	return fmt.Errorf("%s ended: %v: %s", p.cmd.Path, p.cmd.ProcessState, strings.TrimSpace(p.words.String()))
 }

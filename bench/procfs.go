@@ -9,15 +9,15 @@ import (
 	"strings"
 )
 
-// Usage is what processes used since they began.
+// Usage is the resource usage of processes since they started.
 type Usage struct {
-	Run       int64 // nanoseconds on a CPU, of all threads, exact
+	Run       int64 // exact CPU time of all threads, in nanoseconds
 	User, Sys int64 // clock ticks; the kernel samples this split, so only its proportion is used
 	RSS       int64 // bytes
 }
 
-// usage sums over all threads of the given processes. Threads that ended are not in it: none of the contestants ends
-// threads under a steady load.
+// usage sums the usage of all threads of the given processes. It misses threads that have exited,
+// but no contestant ends threads under a steady load.
 func usage(pids []int) (Usage, error) {
 	var u Usage
 	for _, pid := range pids {
@@ -29,7 +29,7 @@ func usage(pids []int) (Usage, error) {
 		for _, task := range tasks {
 			text, err := os.ReadFile(filepath.Join(dir, "task", task.Name(), "schedstat"))
 			if os.IsNotExist(err) && task.Name() != strconv.Itoa(pid) {
-				continue // ended since the directory was read
+				continue // the thread exited after the directory was read
 			}
 			if err != nil {
 				return u, fmt.Errorf("read the run time of process %d: %w", pid, err)
@@ -55,7 +55,8 @@ func usage(pids []int) (Usage, error) {
 	return u, nil
 }
 
-// memory is what processes hold in user memory that is theirs, in bytes: anonymous pages, not those of files.
+// memory returns the anonymous user memory of the processes in bytes, which excludes file-backed
+// pages.
 func memory(pids []int) (int64, error) {
 	var sum int64
 	for _, pid := range pids {
@@ -101,7 +102,7 @@ func parseSchedstat(text string) (int64, error) {
 	return run, nil
 }
 
-// Machine is how many CPUs there are, and what all of them did since they began, in clock ticks.
+// Machine holds the number of CPUs and their total times since boot, in clock ticks.
 type Machine struct {
 	CPUs        int
 	Busy, Total int64
@@ -116,7 +117,8 @@ func machine() (Machine, error) {
 	return parseMachine(string(text))
 }
 
-// parseMachine reads the lines "cpu" and "cpuN" of a stat file (proc_stat(5)). Time stolen by other guests is busy, too.
+// parseMachine parses the "cpu" and "cpuN" lines of a stat file (proc_stat(5)). Steal time counts
+// as busy.
 func parseMachine(text string) (m Machine, err error) {
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
@@ -127,7 +129,7 @@ func parseMachine(text string) (m Machine, err error) {
 			m.CPUs++
 			continue
 		}
-		for i, f := range fields[1:9] { // guest time, behind these, is in user time already
+		for i, f := range fields[1:9] { // guest time follows, but is already included in user time
 			n, err := strconv.ParseInt(f, 10, 64)
 			if err != nil {
 				return m, fmt.Errorf("cpu line of stat: %w", err)
@@ -144,7 +146,8 @@ func parseMachine(text string) (m Machine, err error) {
 	return m, nil
 }
 
-// others is the share of the machine that was used from m to to and is not ours, which ran for some nanoseconds of wall.
+// others returns the share of the machine that unrelated processes used between m and to. ours is
+// our own CPU time and wall is the elapsed time, both in nanoseconds.
 func (m Machine) others(to Machine, ours, wall int64) float64 {
 	if to.Total <= m.Total || wall <= 0 {
 		return 0
@@ -153,14 +156,15 @@ func (m Machine) others(to Machine, ours, wall int64) float64 {
 	return max(busy-float64(ours)/float64(wall)/float64(to.CPUs), 0)
 }
 
-// Stat is what the bench needs of /proc/PID/stat.
+// Stat holds the fields of /proc/PID/stat that the bench uses.
 type Stat struct {
 	Parent    int
 	User, Sys int64 // clock ticks
-	Pages     int64 // resident
+	Pages     int64 // resident pages
 }
 
-// parseStat reads a stat file (proc_pid_stat(5)). The name in parentheses may hold anything, parentheses too.
+// parseStat parses a stat file (proc_pid_stat(5)). The name in parentheses may contain any
+// character, including parentheses.
 func parseStat(text string) (Stat, error) {
 	i := strings.LastIndexByte(text, ')')
 	fields := strings.Fields(text[i+1:])
@@ -195,7 +199,7 @@ func tree(root int) ([]int, error) {
 		}
 		text, err := os.ReadFile(filepath.Join("/proc", d.Name(), "stat"))
 		if err != nil {
-			continue // ended
+			continue // the process has exited
 		}
 		st, err := parseStat(string(text))
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// roost: with its defaults, but nothing is probed, kept on disk or told to operators.
+// roost configures Roost with its defaults, but without health checks, state or admin API.
 func roost(s setup) ([]string, map[string]string, []string) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "loops: %d\n", s.c.Threads)
@@ -27,7 +27,7 @@ func roost(s setup) ([]string, map[string]string, []string) {
 	for i := range s.c.Apps {
 		names := appHost(s.c.Apps, i)
 		if i == 0 {
-			names += ", " + host // where checks go
+			names += ", " + host // the host that check uses
 		}
 		fmt.Fprintf(&b, "  - { match: { host: [ %s ] }, key: %q, pool: app%d }\n", names, key, i)
 	}
@@ -47,13 +47,13 @@ func roost(s setup) ([]string, map[string]string, []string) {
 	return []string{"serve", "-c", conf}, map[string]string{conf: b.String()}, nil
 }
 
-// appContestants take the place of the others in cases with Apps: Roost is compared with itself.
+// appContestants replace the usual contestants in cases with Apps, which compare Roost with itself.
 var appContestants = []contestant{
 	{name: "3 applications", peer: true, apps: 3, bin: "roost", start: roost},
 	{name: "300 applications", apps: 300, bin: "roost", start: roost},
 }
 
-// appHost is the host that connection i asks for, where there are so many applications.
+// appHost returns the host that connection i requests, given the number of applications.
 func appHost(apps, i int) string {
 	if apps == 0 {
 		return host

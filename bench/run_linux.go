@@ -21,7 +21,7 @@ import (
 	root "roost"
 )
 
-// Report is what -json prints.
+// Report is the output of -json.
 type Report struct {
 	Date    string   `json:"date"`
 	Kernel  string   `json:"kernel"`
@@ -30,35 +30,35 @@ type Report struct {
 	Rounds  int      `json:"rounds"`
 	Seconds float64  `json:"seconds"`
 	Results []Result `json:"results"`
-	// Verdicts are how Roost did in all of them.
+	// Verdicts holds Roost's verdict for each case.
 	Verdicts []Verdict `json:"verdicts"`
 }
 
-// found is a contestant on this machine.
+// found is a contestant that is available on this machine.
 type found struct {
 	contestant
 	path string
-	said string // of itself
+	said string // its version output
 }
 
-// harness is one invocation.
+// harness holds the state of one invocation.
 type harness struct {
 	o     options
-	dir   string // ours, removed at the end
+	dir   string // temporary directory, removed at the end
 	self  string
 	cpus  []int
-	files int // descriptors that a process may have, at most
+	files int // descriptor limit per process
 	tls   certificate
 	found []found
-	built string // Roost, once it is
+	built string // path of the Roost binary, once built
 
-	services []found                          // contestants of cases with a Program
-	apps     []found                          // and of those with Apps
-	most     float64                          // requests per second of the slowest peer in the case named saturation; 0: not measured yet
-	note     func(format string, args ...any) // progress, for people
+	services []found                          // contestants for cases with a Program
+	apps     []found                          // contestants for cases with Apps
+	most     float64                          // the slowest peer's requests/s in the saturation case; 0 until measured
+	note     func(format string, args ...any) // prints a progress message
 }
 
-// child runs one of the bench's own children.
+// child runs the bench in one of its child roles.
 func child(what, arg string, out io.Writer) error {
 	if what == childUpstream && arg != "" {
 		return runNetUpstream(arg, out)
@@ -79,8 +79,9 @@ func child(what, arg string, out io.Writer) error {
 	return runLoad(load, out)
 }
 
-// lean are the settings of those of our children that block by raw calls in one thread, so that nothing may stop the
-// world; what they allocate is bounded by their short lives. The others run as Go does, on one thread.
+// Environments for child processes. lean is for children that block their only thread in raw system
+// calls, so nothing may stop the world; their short lifetime bounds their allocations. calm is for
+// the others, which run normally on one thread.
 var (
 	lean = []string{"GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1"}
 	calm = []string{"GOMAXPROCS=1"}
@@ -155,7 +156,7 @@ func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 	return summary(out, rep.Verdicts)
 }
 
-// maxFiles bounds what contestants make tables for.
+// maxFiles caps the descriptor limit, from which contestants size their tables.
 const maxFiles = 1 << 17
 
 func kernel() string {
@@ -166,8 +167,8 @@ func kernel() string {
 	return unix.ByteSliceToString(u.Release[:])
 }
 
-// find looks for the contestants; peers that are missing are named and left out. Without Roost, if it is wanted, there
-// is nothing to find out.
+// find locates the contestants. Missing peers are reported and skipped, but a failure to build
+// Roost is an error.
 func (h *harness) find(ctx context.Context) error {
 	for _, c := range contestants {
 		if len(h.o.only) > 0 && !slices.Contains(h.o.only, c.name) || c.name == roostBefore && h.o.before == "" {
@@ -198,7 +199,7 @@ func (h *harness) find(ctx context.Context) error {
 	return nil
 }
 
-// findOurs looks for contestants that are Roost, or need no program.
+// findOurs locates contestants that use the Roost binary or need no binary.
 func (h *harness) findOurs(ctx context.Context, contestants []contestant) (all []found, err error) {
 	path, err := h.build(ctx)
 	if err != nil {
@@ -217,13 +218,13 @@ func (h *harness) findOurs(ctx context.Context, contestants []contestant) (all [
 	return all, nil
 }
 
-// say is what a program says.
+// say runs a program and returns its combined output.
 func say(ctx context.Context, path string, args ...string) (string, error) {
 	said, err := prepare(ctx, syscall.SIGKILL, nil, path, args...).CombinedOutput()
 	return string(said), err
 }
 
-// build makes Roost, once, from the module that the bench is part of.
+// build builds Roost once, from the module that contains the bench, and returns its path.
 func (h *harness) build(ctx context.Context) (string, error) {
 	if h.o.roost != "" {
 		return exec.LookPath(h.o.roost)

@@ -10,19 +10,21 @@ import (
 	"strconv"
 )
 
-// A case with a Program compares it alone with the same one that Roost has started. All that Roost runs counts, the program included.
+// A case with a Program compares that program running alone with the same program started by Roost.
+// The measurement covers all of Roost's processes, including the program.
 const (
-	Node Program = "node" // a server in node.js
-	Go   Program = "go"   // and in Go, which is the bench itself
+	Node Program = "node" // a node.js server
+	Go   Program = "go"   // a Go server, implemented by the bench itself
 )
 
-// Program is what answers in a case about services.
+// Program is the server used in a case that measures local services.
 type Program string
 
-// plainTCP: Go listens by MPTCP otherwise, and the kind of listener alone moves its figure by a tenth. One that Roost gives is plain.
+// plainTCP disables MPTCP, which Go listeners use by default and which alone changes the result by
+// a tenth. Listeners passed in by Roost use plain TCP.
 const plainTCP = "GODEBUG=multipathtcp=0"
 
-// serviceContestants take the place of the others in cases with a Program.
+// serviceContestants replace the usual contestants in cases with a Program.
 var serviceContestants = []contestant{
 	{name: "alone", peer: true, start: func(s setup) ([]string, map[string]string, []string) {
 		return s.program(), nil, []string{plainTCP}
@@ -41,7 +43,7 @@ var serviceContestants = []contestant{
 	}},
 }
 
-// program is the command of a case's program.
+// program returns the command line of a case's program.
 func (s setup) program() []string {
 	port := strconv.Itoa(s.port)
 	if s.c.Program == Node {
@@ -50,7 +52,7 @@ func (s setup) program() []string {
 	return []string{s.self, childServer, port}
 }
 
-// nodeServer is what most people write, without a framework.
+// nodeServer is a typical node.js server without a framework.
 const nodeServer = `
 const body = Buffer.from(Array.from({ length: 100 }, (_, i) => 33 + i % 89));
 require("http").createServer((req, res) => {
@@ -58,9 +60,9 @@ require("http").createServer((req, res) => {
 	res.end(body);
 }).listen(Number(process.argv[1]), "127.0.0.1");`
 
-// runServer is the same in Go.
+// runServer is the Go equivalent of nodeServer.
 func runServer(port string) error {
-	signal.Reset() // it ends as other programs do
+	signal.Reset() // restore default signal handling
 	answer := body(100)
 	return http.ListenAndServe("127.0.0.1:"+port, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", strconv.Itoa(len(answer)))

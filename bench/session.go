@@ -11,8 +11,9 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// session is the load generator's or the upstream's end of an HTTP/2 connection. It shares no code with Roost. To be cheap,
-// it has one goroutine for all streams, and writes only when it has nothing more to read.
+// session is the load generator's or the upstream's end of an HTTP/2 connection. It shares no code
+// with Roost. For efficiency, it uses one goroutine for all streams and writes only when there is
+// nothing more to read.
 type session struct {
 	conn    io.ReadWriter
 	server  bool
@@ -22,16 +23,16 @@ type session struct {
 	encoder *hpack.Encoder
 	decoder *hpack.Decoder
 
-	streams map[uint32]*stream // whose messages are arriving
-	sending []*stream          // that wait for a window
-	last    uint32             // the highest stream so far
-	into    *fields            // of the header block that is arriving
-	window  int                // of the connection, for sending
-	initial int                // of a new stream, for sending
-	taken   uint32             // bytes that the other end's window has not got back yet
+	streams map[uint32]*stream // streams with an incomplete incoming message
+	sending []*stream          // streams blocked by flow control
+	last    uint32             // highest stream ID so far
+	into    *fields            // destination of the header block being decoded
+	window  int                // connection send window
+	initial int                // initial send window of a stream
+	taken   uint32             // bytes received since the last WINDOW_UPDATE
 }
 
-// message is a request or an answer.
+// message is a request or a response.
 type message struct {
 	head     fields
 	body     []byte
@@ -40,7 +41,7 @@ type message struct {
 
 type fields []hpack.HeaderField
 
-// with appends names and values.
+// with appends fields, given as pairs of name and value.
 func (fs fields) with(pairs ...string) fields {
 	for p := range slices.Chunk(pairs, 2) {
 		fs = append(fs, hpack.HeaderField{Name: p[0], Value: p[1]})
@@ -59,10 +60,10 @@ func (fs fields) get(name string) string {
 
 type stream struct {
 	id     uint32
-	window int     // for sending, relative to the session's initial one
-	out    message // what is left to send
+	window int     // send window, relative to the session's initial window
+	out    message // unsent part of the message
 	in     message
-	want   []byte // if not nil, the body that arrives is compared with it instead of kept
+	want   []byte // if not nil, the incoming body is compared with this instead of stored
 	got    int
 	wrong  bool
 	ended  bool
@@ -70,7 +71,7 @@ type stream struct {
 }
 
 const (
-	streamWindow  = 4 * maxBody // so that no stream needs an update
+	streamWindow  = 4 * maxBody // large enough that no stream needs a WINDOW_UPDATE
 	sessionWindow = 16 << 20
 
 	// Defaults of RFC 9113, 6.5.2.
@@ -79,7 +80,7 @@ const (
 	tableSize   = 4096
 )
 
-// newSession begins a connection. A server has read the preface before.
+// newSession starts a connection. A server must already have read the preface.
 func newSession(conn io.ReadWriter, server bool) *session {
 	s := &session{conn: conn, server: server, streams: map[uint32]*stream{}, window: firstWindow, initial: firstWindow}
 	s.framer = http2.NewFramer(&s.out, bufio.NewReaderSize(s, 80<<10)) // its writes go to memory, and cannot fail
@@ -96,7 +97,7 @@ func newSession(conn io.ReadWriter, server bool) *session {
 	return s
 }
 
-// Read sends what the windows allow before it waits for more.
+// Read flushes as much output as flow control allows, and then reads from the connection.
 func (s *session) Read(p []byte) (int, error) {
 	s.sending = slices.DeleteFunc(s.sending, s.push)
 	if _, err := s.out.WriteTo(s.conn); err != nil {
@@ -105,7 +106,7 @@ func (s *session) Read(p []byte) (int, error) {
 	return s.conn.Read(p)
 }
 
-// ask sends a request on a new stream, in the memory of st.
+// ask sends a request on a new stream, reusing the memory of st.
 func (s *session) ask(st *stream, request message, want []byte) {
 	s.last = (s.last + 1) | 1
 	*st = stream{id: s.last, want: want, in: message{head: st.in.head[:0], trailers: st.in.trailers[:0]}}
@@ -113,7 +114,7 @@ func (s *session) ask(st *stream, request message, want []byte) {
 	s.send(st, request)
 }
 
-// send begins a message. Only one with a body can have trailers.
+// send starts sending a message. Trailers require a body.
 func (s *session) send(st *stream, m message) {
 	st.out = m
 	s.writeFields(st.id, m.head, len(m.body) == 0)
@@ -146,7 +147,7 @@ func (s *session) writeFields(id uint32, fs fields, end bool) {
 	s.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: s.block.Bytes(), EndStream: end, EndHeaders: true})
 }
 
-// next returns the next stream that has a whole message, or was reset.
+// next returns the next stream that has received a complete message or was reset.
 func (s *session) next() (*stream, error) {
 	for {
 		f, err := s.framer.ReadFrame()
@@ -165,7 +166,8 @@ func (s *session) next() (*stream, error) {
 	}
 }
 
-// stream finds whom a frame is for. If it is for the connection or a closed stream, that is one with the id 0.
+// stream returns the stream for a frame. For connection-level frames and closed streams, it returns
+// a dummy stream with ID 0.
 func (s *session) stream(id uint32) *stream {
 	if s.server && id > s.last {
 		s.last, s.streams[id] = id, &stream{id: id, in: message{head: make(fields, 0, 16)}}

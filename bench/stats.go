@@ -2,61 +2,62 @@ package main
 
 import "slices"
 
-// Sample is what one run of one contestant gave.
+// Sample is the result of one run of one contestant.
 type Sample struct {
 	Requests int64   `json:"requests"` // finished in the measured window
 	Seconds  float64 `json:"seconds"`
 	RPS      float64 `json:"rps"`
-	CPU      float64 `json:"cpu_us"`  // of the proxy, per request
-	User     float64 `json:"user_us"` // the part of it in user mode
+	CPU      float64 `json:"cpu_us"`  // the proxy's CPU time per request
+	User     float64 `json:"user_us"` // the part of CPU spent in user mode
 	Sys      float64 `json:"sys_us"`
 	Bench    float64 `json:"bench_us"` // CPU of load generator and upstream, per request
 	P50      float64 `json:"p50_us"`
 	P99      float64 `json:"p99_us"`
 	P999     float64 `json:"p999_us"`
 	Max      float64 `json:"max_us"`
-	Errors   int64   `json:"errors"` // broken connections, statuses other than 200, requests of an open loop never answered
-	Wrong    int64   `json:"wrong"`  // answers with wrong bytes
+	Errors   int64   `json:"errors"` // broken connections, non-200 statuses, unanswered open-loop requests
+	Wrong    int64   `json:"wrong"`  // responses with wrong bytes
 	RSS      int64   `json:"rss_bytes"`
-	Others   float64 `json:"others"` // share of the machine that others used meanwhile: how far to trust this
+	Others   float64 `json:"others"` // share of the machine used by other processes, a measure of noise
 
-	Memory float64 `json:"idle_bytes,omitempty"` // user memory of the proxy that each idle connection cost
+	Memory float64 `json:"idle_bytes,omitempty"` // the proxy's user memory per idle connection
 
-	// Beside slow clients.
-	AloneP99 float64 `json:"alone_p99_us,omitempty"` // just before, without them
-	Slow     int64   `json:"slow_clients,omitempty"` // that were connected at the end
-	Cut      int64   `json:"slow_cut,omitempty"`     // times that the proxy ended the connection of one
+	// Results with slow clients.
+	AloneP99 float64 `json:"alone_p99_us,omitempty"` // p99 just before, without slow clients
+	Slow     int64   `json:"slow_clients,omitempty"` // slow clients still connected at the end
+	Cut      int64   `json:"slow_cut,omitempty"`     // times that the proxy disconnected a slow client
 
-	// What became of a flood of connections.
+	// Outcomes of the connections in a flood.
 	Served  int64 `json:"served,omitempty"`
-	Refused int64 `json:"refused,omitempty"` // by a 503
-	Closed  int64 `json:"closed,omitempty"`  // without an answer
+	Refused int64 `json:"refused,omitempty"` // got a 503
+	Closed  int64 `json:"closed,omitempty"`  // closed without a response
 	Silent  int64 `json:"silent,omitempty"`  // neither answered nor closed
-	Kept    int64 `json:"kept,omitempty"`    // of those served: answered again, after the flood
+	Kept    int64 `json:"kept,omitempty"`    // served connections that were served again after the flood
 }
 
-// Row is a contestant's result in one case: medians over the rounds, but sums of errors.
+// Row is a contestant's result in one case. Errors are summed over the rounds; all other figures
+// are medians.
 type Row struct {
 	Name    string   `json:"name"`
 	Version string   `json:"version"`
 	Peer    bool     `json:"peer"`
-	Invalid string   `json:"invalid,omitempty"` // why its figures do not count
+	Invalid string   `json:"invalid,omitempty"` // why the figures are invalid
 	Median  Sample   `json:"median"`
-	CPUx    float64  `json:"cpu_ratio"` // median of per-round ratios to the better peer; 0: no peer
+	CPUx    float64  `json:"cpu_ratio"` // median of per-round ratios to the better peer; 0 without a peer
 	P50x    float64  `json:"p50_ratio"`
 	P99x    float64  `json:"p99_ratio"`
 	P999x   float64  `json:"p999_ratio"`
 	Rounds  []Sample `json:"rounds"`
 }
 
-// Result is one case.
+// Result holds the results of one case.
 type Result struct {
 	Case   Case   `json:"case"`
 	Better string `json:"better_peer,omitempty"`
 	Rows   []Row  `json:"rows"`
 }
 
-// of returns what is judged: microseconds, or KiB.
+// of returns the judged figure of a sample, in microseconds or KiB.
 func (f Figure) of(s Sample) float64 {
 	switch f {
 	case P99:
@@ -67,7 +68,8 @@ func (f Figure) of(s Sample) float64 {
 	return s.CPU
 }
 
-// settle fills in medians and ratios. The better peer is the valid one with the lower median of what is judged.
+// settle fills in medians and ratios. The better peer is the valid peer with the lowest median of
+// the judged figure.
 func (r *Result) settle() {
 	better := -1
 	for i := range r.Rows {
@@ -97,7 +99,8 @@ func (r *Result) settle() {
 	}
 }
 
-// slowest returns how many requests per second the slowest peer did; the slowest of all when there is no peer.
+// slowest returns the requests per second of the slowest peer, or of the slowest contestant if
+// there is no peer.
 func (r *Result) slowest() float64 {
 	var peers, all []float64
 	for _, row := range r.Rows {
@@ -118,8 +121,8 @@ func (r *Result) slowest() float64 {
 	return 0
 }
 
-// ratio is the median over rounds of a's figure to b's in the same round: what disturbs the machine for a while
-// disturbs both. Rounds in which b has none are left out; 0 when none remains.
+// ratio returns the median of the per-round ratios of a's figure to b's, so that temporary noise
+// affects both. It skips rounds in which b has no figure, and returns 0 if none remain.
 func ratio(a, b []Sample, of func(Sample) float64) float64 {
 	var rs []float64
 	for i := range min(len(a), len(b)) {
@@ -170,7 +173,7 @@ func pick[T int64 | float64](rounds []Sample, of func(Sample) T) T {
 	return median(xs)
 }
 
-// median is the middle one, or the mean of the middle two; 0 of nothing.
+// median returns the median of xs, or 0 if xs is empty.
 func median[T int64 | float64](xs []T) T {
 	if len(xs) == 0 {
 		return 0
@@ -179,7 +182,7 @@ func median[T int64 | float64](xs []T) T {
 	return (xs[(len(xs)-1)/2] + xs[len(xs)/2]) / 2
 }
 
-// count fills in latencies and the CPU between two readings, for the requests of the sample.
+// count fills in the latencies, and the CPU time per request between two readings.
 func (s *Sample) count(h *Hist, from, to Usage) {
 	us := func(ns int64) float64 { return float64(ns) / 1e3 }
 	s.P50, s.P99, s.P999, s.Max = us(h.Quantile(0.5)), us(h.Quantile(0.99)), us(h.Quantile(0.999)), us(h.max)

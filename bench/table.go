@@ -9,7 +9,8 @@ import (
 	"roost/internal/format/human"
 )
 
-// maxOthers is the share of the machine that may go to others before a table says so.
+// maxOthers is the share of the machine that other processes may use before a table shows a
+// warning.
 const maxOthers = 0.05
 
 // column is one figure of a row.
@@ -18,7 +19,7 @@ type column struct {
 	of   func(Row) string
 }
 
-// columns are what a case of a kind shows.
+// columns returns the columns for a kind of case.
 func columns(k Kind) []column {
 	count := func(name string, of func(Sample) int64) column {
 		return column{name, func(r Row) string { return strconv.FormatInt(of(r.Median), 10) }}
@@ -54,7 +55,7 @@ func columns(k Kind) []column {
 		column{"p99 x", func(r Row) string { return times(r.P99x) }}, column{"p99.9 x", func(r Row) string { return times(r.P999x) }})
 }
 
-// table prints a case for people.
+// table prints the results of a case in human-readable form.
 func table(w io.Writer, r Result) error {
 	cs := columns(r.Case.Kind)
 	head := []string{""}
@@ -90,7 +91,8 @@ func table(w io.Writer, r Result) error {
 	return err
 }
 
-// align lays cells out in columns: the first and the last of a long row to the left, all others to the right.
+// align formats rows in columns. The first column and any cells beyond the header are left-aligned;
+// the rest are right-aligned.
 func align(rows [][]string) string {
 	width := make([]int, len(rows[0]))
 	for _, row := range rows {

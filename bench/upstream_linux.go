@@ -10,30 +10,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// upstream is four HTTP servers in one epoll loop, cheap enough to never be what is measured.
+// upstream runs four HTTP servers in one epoll loop. It is cheap enough never to be the bottleneck.
 type upstream struct {
 	poll      *poller
 	listeners [nodes]int
 	conns     []upConn // by file descriptor
 	answers   [nodes]map[string][]byte
-	body      []byte // what a posted body must be
+	body      []byte // expected request body
 	buf       [256 << 10]byte
 }
 
 // upConn is one connection from a proxy.
 type upConn struct {
 	fd     int
-	gen    int32 // counts the connections that had this fd
+	gen    int32 // number of connections that have used this fd
 	node   int
-	in     []byte // the start of a head, or what came behind a request whose answer is not out yet
-	out    []byte // of the answer, what is to be sent
-	answer []byte // to be sent when the body is in
-	need   int64  // of the request's body, what is to come
-	off    int64  // in the request's body
+	in     []byte // an incomplete head, or input that follows a request whose response is pending
+	out    []byte // unsent part of the response
+	answer []byte // response to send once the request body is complete
+	need   int64  // request body bytes remaining
+	off    int64  // offset in the request body
 	seq    int    // requests so far
 	close  bool
-	echo   bool // a tunnel: what comes in goes out
-	broken bool // the posted body is wrong
+	echo   bool // the connection is a tunnel that echoes its input
+	broken bool // the request body is wrong
 }
 
 func newUpstream() *upstream {
@@ -82,7 +82,7 @@ func runUpstream(out io.Writer) error {
 	}
 }
 
-// listen opens server i on a free port of loopback. It is registered under an id below zero.
+// listen opens server i on a free loopback port, and registers it with a negative id.
 func (u *upstream) listen(i int) (port int, err error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -131,11 +131,11 @@ func (u *upstream) accept(node int) error {
 }
 
 func (u *upstream) drop(c *upConn) {
-	unix.Close(c.fd) // nothing to do about a failure
+	unix.Close(c.fd) // close errors are irrelevant
 	c.fd = -1
 }
 
-// serve does all that a connection allows now.
+// serve writes to and reads from a connection until it would block.
 func (u *upstream) serve(c *upConn) {
 	for {
 		if len(c.out) > 0 {
@@ -143,7 +143,7 @@ func (u *upstream) serve(c *upConn) {
 				return
 			}
 		}
-		// What is left over from before comes first.
+		// Process leftover input first.
 		left := copy(u.buf[:], c.in)
 		c.in = c.in[:0]
 		n, e := read(c.fd, u.buf[left:])
@@ -158,12 +158,13 @@ func (u *upstream) serve(c *upConn) {
 		}
 		c.in = append(c.in, rest...)
 		if len(c.out) == 0 && (e == unix.EAGAIN || n < len(u.buf)-left) {
-			return // drained: an edge will tell of more
+			return // drained; new input will trigger an edge
 		}
 	}
 }
 
-// flush sends what is to be sent; false: not all of it went, or the connection ended.
+// flush writes the pending output. It returns false if some output remains or the connection was
+// closed.
 func (u *upstream) flush(c *upConn) bool {
 	for len(c.out) > 0 {
 		n, e := write(c.fd, c.out)
@@ -183,12 +184,12 @@ func (u *upstream) flush(c *upConn) bool {
 	return true
 }
 
-// parse takes whole requests from b until an answer does not go out at once, and returns what it did not take. It is
-// not ok when the connection is to be dropped.
+// parse handles the requests in b until a response cannot be sent immediately, and returns the
+// unconsumed input. If ok is false, the connection must be closed.
 func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 	for len(b) > 0 {
 		if c.echo {
-			c.out = bytes.Clone(b) // the buffer is everybody's
+			c.out = bytes.Clone(b) // all connections share the buffer
 			u.flush(c)
 			return nil, c.fd >= 0
 		}

@@ -13,10 +13,12 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// upstreamGRPC is the argument of an upstream that speaks gRPC. One that speaks TLS gets the path of its certificate and key.
+// upstreamGRPC is the argument that selects a gRPC upstream. For a TLS upstream, the argument is
+// the path of its certificate and key.
 const upstreamGRPC = "grpc"
 
-// runNetUpstream is runUpstream for gRPC and for TLS, with a goroutine per connection. All end with the process.
+// runNetUpstream is like runUpstream, for gRPC and TLS. It uses one goroutine per connection, and
+// leaves them running until the process exits.
 func runNetUpstream(arg string, out io.Writer) error {
 	serve := grpcServer()
 	if arg != upstreamGRPC {
@@ -54,7 +56,7 @@ func runNetUpstream(arg string, out io.Writer) error {
 	return <-failed
 }
 
-// tlsServer answers HTTP/1.1, but only under the TLS that all contestants must speak.
+// tlsServer serves HTTP/1.1, but only with the TLS parameters required of all contestants.
 func tlsServer(pair tls.Certificate) func(node int, conn net.Conn) {
 	u := newUpstream()
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS13, CurvePreferences: []tls.CurveID{tls.X25519},
@@ -88,7 +90,7 @@ func tlsServer(pair tls.Certificate) func(node int, conn net.Conn) {
 	}
 }
 
-// grpcServer answers unary calls in clear text.
+// grpcServer serves unary gRPC calls without TLS.
 func grpcServer() func(node int, conn net.Conn) {
 	pattern := body(maxBody)
 	var answers [nodes]map[string]message
@@ -125,7 +127,7 @@ func grpcServer() func(node int, conn net.Conn) {
 	}
 }
 
-// headSeen is the answer on pathHead, in the form that it has over HTTP/1.1.
+// headSeen returns the response body for pathHead, in the same form as over HTTP/1.1.
 func headSeen(seq int, head fields) []byte {
 	b := fmt.Appendf(nil, "%d\r\n%s %s HTTP/1.1\r\nHost: %s\r\n", seq, head.get(":method"), pathHead, cmp.Or(head.get(":authority"), head.get("host")))
 	for _, f := range head {

@@ -8,7 +8,7 @@ import (
 	"roost/internal/format/human"
 )
 
-// Verdict is how Roost did in a case.
+// Verdict rates Roost's result in a case against its goal.
 type Verdict struct {
 	Case  string  `json:"case"`
 	Name  string  `json:"contestant"`
@@ -17,13 +17,14 @@ type Verdict struct {
 	Ours  string  `json:"figure"`
 	Ratio float64 `json:"ratio"`
 	Goal  Goal    `json:"goal"`
-	OK    string  `json:"ok"` // aim, must, NO; yes where there is only one measure; - where nothing was set or measured
+	OK    string  `json:"ok"` // "aim", "must" or "NO"; "yes" in pass/fail cases; "-" without a goal or result
 	P50x  float64 `json:"p50_ratio"`
 	P99x  float64 `json:"p99_ratio"`
 	P999x float64 `json:"p999_ratio"`
 }
 
-// verdicts judges every contestant of a case that is no peer, and compares it with roostBefore in a line of its own.
+// verdicts judges every contestant of a case that is not a peer, and adds a separate comparison
+// with roostBefore.
 func (r *Result) verdicts() (vs []Verdict) {
 	of := r.Case.Goal.Of
 	for _, row := range r.Rows {
@@ -54,7 +55,7 @@ func (r *Result) verdicts() (vs []Verdict) {
 	return vs
 }
 
-// figure is what of a sample stands in the verdict.
+// figure formats the figure of a sample that the verdict shows.
 func (r *Result) figure(s Sample) string {
 	if r.Case.Kind == Flooded {
 		return strconv.FormatInt(s.Served, 10) + " served"
@@ -82,7 +83,7 @@ func (r *Result) judge(s Sample, ratio float64) string {
 		return "-"
 	}
 	if s.Errors > 0 {
-		return "NO" // what fails is no work done
+		return "NO" // failed requests invalidate the result
 	}
 	switch {
 	case judged <= g.Aim:
@@ -100,7 +101,7 @@ func yes(ok bool) string {
 	return "NO"
 }
 
-// summary prints the verdicts for people.
+// summary prints the verdicts in human-readable form.
 func summary(w io.Writer, vs []Verdict) error {
 	rows := [][]string{{"case", "", "better peer", "its", "Roost", "ratio", "must", "aim", "ok?", "p50 x", "p99 x", "p99.9 x"}}
 	for _, v := range vs {

@@ -6,16 +6,17 @@ import (
 	"strconv"
 )
 
-// The upstream's and the load generator's ends of HTTP/1.1: just what the bench sends, and strict about it.
+// This file implements HTTP/1.1 for the upstream and the load generator. It strictly accepts only
+// the messages that the bench sends.
 
-// head is what matters of a request or response head.
+// head holds the relevant fields of a request or response head.
 type head struct {
-	length  int64 // Content-Length, 0 without
-	chunked bool  // a Transfer-Encoding: nobody in the bench needs one
+	length  int64 // Content-Length, or 0 if absent
+	chunked bool  // has a Transfer-Encoding, which the bench never uses
 	close   bool
 }
 
-// parseHead reads the fields of a whole head, start line and empty line included.
+// parseHead parses a complete head, including the start line and the final empty line.
 func parseHead(b []byte) (h head, err error) {
 	_, b, _ = bytes.Cut(b, crlf) // the start line
 	for {
@@ -46,7 +47,7 @@ var (
 	headEnd = []byte("\r\n\r\n")
 )
 
-// field returns a line's value if it has the name.
+// field returns the value of a header line if the line has the given name.
 func field(line []byte, name string) ([]byte, bool) {
 	if len(line) <= len(name) || line[len(name)] != ':' || !bytes.EqualFold(line[:len(name)], []byte(name)) {
 		return nil, false
@@ -54,7 +55,8 @@ func field(line []byte, name string) ([]byte, bool) {
 	return bytes.TrimSpace(line[len(name)+1:]), true
 }
 
-// request builds the request that a connection sends again and again: some 210 bytes of head, as a browser's API call.
+// request builds the request that a connection sends repeatedly. Its head has about 210 bytes, like
+// a browser's API call.
 func request(c Case, key string) []byte { return requestTo(host, c, key) }
 
 func requestTo(host string, c Case, key string) []byte {
@@ -77,19 +79,19 @@ func requestTo(host string, c Case, key string) []byte {
 	return append(b, body(c.Post)...)
 }
 
-// userKey is the key of client i of the bench.
+// userKey returns the key of client i.
 func userKey(i int) string { return fmt.Sprintf("user-%d", i*7919) }
 
-// The sample nonce of RFC 6455, 1.3, and what it is answered by.
+// The sample nonce of RFC 6455, 1.3, and the corresponding Sec-WebSocket-Accept value.
 const (
 	wsKey    = "dGhlIHNhbXBsZSBub25jZQ=="
 	wsAccept = "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
 )
 
-// switching is the upstream's answer to an upgrade.
+// switching is the upstream's response to an upgrade.
 const switching = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: " + wsAccept + "\r\n\r\n"
 
-// response builds the upstream's answer on a path; node says which of its servers answered.
+// response builds an upstream response. node identifies the responding server.
 func response(node int, content []byte) []byte {
 	b := fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nServer: upstream\r\nDate: Fri, 20 Nov 2026 16:58:46 GMT\r\n"+
 		"Content-Type: application/octet-stream\r\nContent-Length: %d\r\nX-Node: %d\r\n\r\n", len(content), node)

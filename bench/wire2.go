@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// request2 is request for HTTP/2, or a gRPC call.
+// request2 is like request, but builds an HTTP/2 request or a gRPC call.
 func request2(c Case, key string) message {
 	method, scheme := "GET", "http"
 	if c.Post > 0 || c.GRPC {
@@ -26,13 +26,13 @@ func request2(c Case, key string) message {
 	return message{head: head, body: body(c.Post)}
 }
 
-// grpcResponse is response for gRPC.
+// grpcResponse is like response, for gRPC.
 func grpcResponse(node int, content []byte) message {
 	return message{head: fields{}.with(":status", "200", "content-type", "application/grpc", "x-node", strconv.Itoa(node)),
 		body: grpcMessage(content), trailers: fields{}.with("grpc-status", "0")}
 }
 
-// grpcMessage puts gRPC's prefix before content: not compressed, and its length.
+// grpcMessage prepends gRPC's message prefix to content: a zero compression flag and the length.
 func grpcMessage(content []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(content))), content...)
 }
@@ -45,7 +45,7 @@ func grpcContent(b []byte) ([]byte, error) {
 	return b[5:], nil
 }
 
-// answered says what is wrong with the answer on a stream that has ended.
+// answered validates the response on a stream that has ended.
 func (st *stream) answered(grpc bool) error {
 	switch status := st.in.head.get(":status"); {
 	case st.reset:

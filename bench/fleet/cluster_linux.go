@@ -19,7 +19,7 @@ import (
 	"roost/internal/admin/client"
 )
 
-// With "user root" mosquitto keeps its user. Changing it would clear the signal that kills the broker with its parent.
+// With "user root", mosquitto does not switch users, which would clear its parent-death signal.
 const brokerConfig = `listener %s %s
 allow_anonymous true
 set_tcp_nodelay true
@@ -65,7 +65,8 @@ type process struct {
 	exited chan struct{}
 }
 
-// start runs cmd with its log in the run's directory. The run fails if the process exits before it is killed.
+// start runs cmd with its log in the run's directory. The run fails if the process exits before it
+// is killed.
 func (c *cluster) start(name string, cmd *exec.Cmd) (*process, error) {
 	log, err := os.Create(filepath.Join(c.Dir, name+".log"))
 	if err != nil {
@@ -104,7 +105,8 @@ func (c *cluster) stop() {
 	}
 }
 
-// command prepares a program to run in the run's directory, without the caller's Roost or Go runtime settings.
+// command prepares a program to run in the run's directory, without the caller's Roost or Go
+// runtime settings.
 func (c *cluster) command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir = c.Dir
@@ -189,7 +191,7 @@ func (c *cluster) startBalancers(ctx context.Context) error {
 		if err := c.writeFile(name+".yaml", config); err != nil {
 			return err
 		}
-		if i == 1 { // shows a mistake in -moves on the terminal
+		if i == 1 { // report an invalid -moves value on the terminal
 			if _, err := c.output(ctx, c.Roost, "check", name+".yaml"); err != nil {
 				return err
 			}
@@ -252,7 +254,8 @@ func (c *cluster) checkBalancers(ctx context.Context, check func(*roost.Status) 
 	return nil
 }
 
-// checkReady fails until a balancer has the same tables as all others, and finds no broker unhealthy.
+// checkReady returns an error until a balancer has the same tables as its peers and considers no
+// broker unhealthy.
 func (c *cluster) checkReady(s *roost.Status) error {
 	agreeing := 0
 	for _, m := range s.Members.Members {
@@ -264,7 +267,8 @@ func (c *cluster) checkReady(s *roost.Status) error {
 		return fmt.Errorf("cluster is not ready: %s", s.Members.Summary)
 	}
 	for _, n := range s.Pools[0].Nodes {
-		// Only three balancers check each broker. At the others it stays unproven until it gets a connection.
+		// Only three balancers check each broker. On the others it stays unproven until it gets a
+		// connection.
 		if n.Verdict != roost.Well.String() && n.Verdict != roost.Unproven.String() {
 			return fmt.Errorf("broker %s is %s", n.ID, n.Verdict)
 		}
@@ -280,7 +284,8 @@ func checkNoMoves(s *roost.Status) error {
 	return nil
 }
 
-// gossipRules count each packet to or from the gossip port once, with its IP and TCP or UDP headers.
+// gossipRules count each packet to or from the gossip port once, with its IP and TCP or UDP
+// headers.
 const gossipRules = `table ip fleet {
 	counter gossip {}
 	chain output {
@@ -336,8 +341,9 @@ func (c *cluster) sampleGossip(ctx context.Context) (gossipSample, error) {
 	return gossipSample{}, fmt.Errorf("no counter in output of nft: %s", out)
 }
 
-// memorySample holds the balancers' total anonymous resident memory and the machine's slab memory, in bytes. Pages of the binary are
-// left out, because the balancers share them and the kernel may drop them at any time.
+// memorySample holds the balancers' total anonymous resident memory and the machine's slab memory,
+// in bytes. Pages of the binary are left out, because the balancers share them and the kernel may
+// drop them at any time.
 type memorySample struct{ rss, slab int64 }
 
 func (c *cluster) sampleMemory() (s memorySample, err error) {

@@ -19,24 +19,27 @@ import (
 )
 
 const (
-	// A device reconnects after a random delay between half the backoff and all of it. The backoff doubles with each failed attempt.
+	// A device reconnects after a random delay between half the backoff and all of it. The backoff
+	// doubles with each failed attempt.
 	minBackoff = time.Second
 	maxBackoff = 4 * time.Second
-	// connectTimeout is longer than a balancer holds a client that exceeds the rate.
+	// connectTimeout is longer than a balancer delays a client that exceeds moves.rate.
 	connectTimeout = 15 * time.Second
-	// rampWindow bounds the devices of one process that have started and never connected. It slows the ramp down on a busy machine,
-	// where mosquitto's listen queue of 100 would otherwise overflow and fail health checks.
+	// rampWindow limits the devices per process that have started but not yet connected. It slows
+	// the ramp on a busy machine, where mosquitto's listen queue of 100 would otherwise overflow
+	// and fail health checks.
 	rampWindow = 64
 )
 
-// clientSpec describes one client process. It runs every device whose number is Index modulo Layout.Clients.
+// clientSpec describes one client process. It runs every device whose number is Index modulo
+// Layout.Clients.
 type clientSpec struct {
 	Index, Devices, GroupSize, Ramp int
 	Layout                          layout
 }
 
-// runClients starts the devices, and writes a line "DEVICE BROKER" to out whenever one connects or disconnects. The devices run until
-// the process exits.
+// runClients starts the devices, and writes a line "DEVICE BROKER" to out whenever one connects or
+// disconnects. The devices run until the process exits.
 func runClients(ctx context.Context, spec clientSpec, out io.Writer) {
 	interval := time.Second * time.Duration(spec.Layout.Clients) / time.Duration(spec.Ramp)
 	window := make(chan struct{}, rampWindow)
@@ -91,7 +94,8 @@ func (d device) run() {
 	}
 }
 
-// session makes one connection and holds it until it fails. It returns an error only if the device did not reach a broker.
+// session makes one connection and holds it until it fails. It returns an error only if the device
+// did not reach a broker.
 func (d device) session() error {
 	dialer := net.Dialer{Timeout: connectTimeout, KeepAlive: -1}
 	conn, err := dialer.Dial("tcp", d.balancer)
@@ -107,7 +111,8 @@ func (d device) session() error {
 	}
 	d.report(broker)
 
-	// The first ping comes at a random time, so that pings are spread evenly and short runs have their share of them.
+	// The first ping comes at a random time, so that pings are spread evenly and short runs have
+	// their share of them.
 	conn.SetDeadline(time.Now().Add(rand.N(keepAlive)))
 	for pinged := false; ; {
 		first, _, err := readPacket(r)
@@ -131,7 +136,8 @@ func (d device) subscribe(w io.Writer, r *bufio.Reader) (broker int, err error) 
 	if err := handshake(w, r, d.name); err != nil {
 		return 0, err
 	}
-	// The device leaves the shared topic at once. Mosquitto scans a topic's subscribers for each new one, which would be quadratic.
+	// Unsubscribe from the shared topic immediately. Mosquitto scans a topic's subscribers for each
+	// new subscriber, which would take quadratic time.
 	topic, qos := stringField(brokerTopic), []byte{0}
 	if _, err := w.Write(slices.Concat(
 		packet(typeSubscribe, uint16Field(1), stringField(d.name+"/commands"), qos, topic, qos),

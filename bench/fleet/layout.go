@@ -8,10 +8,11 @@ import (
 const (
 	// reservedFiles covers the descriptors of a process that are not device connections.
 	reservedFiles = 100
-	// maxPerAddress bounds the connections to one address, so that they need less than half of the local ports. Beyond that the
-	// kernel's search for a free port becomes slow.
+	// maxPerAddress bounds the connections to one address, so that they need less than half of the
+	// local ports. Beyond that the kernel's search for a free port becomes slow.
 	maxPerAddress = 25000
-	// minBrokers keeps the share of a joining broker below the default moves.per_minute, which would pause the rebalance.
+	// minBrokers keeps the share of a joining broker below the default moves.per_minute, which
+	// would pause the rebalance.
 	minBrokers   = 4
 	minBalancers = 3
 
@@ -22,7 +23,7 @@ const (
 // layout is the number of processes of each kind.
 type layout struct {
 	Balancers int
-	Brokers   int // in the pool at the start; one more joins
+	Brokers   int // initial size of the pool; one more broker joins later
 	Clients   int
 }
 
@@ -36,15 +37,18 @@ func planLayout(devices, fileLimit int) (layout, error) {
 		return (devices + each - 1) / each
 	}
 	return layout{
-		// Devices are divided evenly among balancers and clients. The margin is for connections that are still closing.
+		// Devices are divided evenly among balancers and clients. The margin is for connections
+		// that are still closing.
 		Balancers: max(minBalancers, processes(2, 85)),
 		Clients:   processes(1, 85),
-		// Brokers get whole groups by hash, so they need a wider margin. The join, the drain and the kill leave one broker fewer.
+		// Brokers get whole device groups by hash, so they need a wider margin. The join, the drain
+		// and the kill leave one broker fewer.
 		Brokers: max(minBrokers, processes(1, 75)+1),
 	}, nil
 }
 
-// Balancers and brokers are numbered from 1. Each has its own loopback address, so connections to it have a whole range of local ports.
+// Balancers and brokers are numbered from 1. Each has its own loopback address, so connections to
+// it have a whole range of local ports.
 func balancerAddress(i, port int) string { return loopbackAddress(1, i, port) }
 func brokerAddress(i int) string         { return loopbackAddress(2, i, mqttPort) }
 

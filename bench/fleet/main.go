@@ -1,9 +1,11 @@
-// Fleet measures how the cost of a Roost cluster grows with the number of MQTT devices. For each fleet size it starts mosquitto
-// brokers, balancers and clients in a new network namespace, connects the devices, and then adds a broker, drains one and kills one.
-// It prints a table, and fails if memory, recovery time or gossip grew faster than the fleet.
+// Fleet measures how the cost of a Roost cluster grows with the number of MQTT devices. For each
+// fleet size it starts mosquitto brokers, balancers and clients in a new network namespace,
+// connects the devices, and then adds a broker, drains one and kills one. It prints a table, and
+// fails if memory, recovery time or gossip grew faster than the fleet.
 //
-// All sizes use the numbers of processes that the largest needs under the descriptor limit. Recovery is timed from the devices'
-// reports of their brokers. The benchmark needs Linux, mosquitto, nft, ip, and either root or unprivileged user namespaces.
+// All sizes use the numbers of processes that the largest needs under the descriptor limit.
+// Recovery is timed from the devices' reports of their brokers. The benchmark needs Linux,
+// mosquitto, nft, ip, and either root or unprivileged user namespaces.
 package main
 
 import (
@@ -36,7 +38,8 @@ type options struct {
 const roleVariable = "ROOST_FLEET_ROLE"
 
 func main() {
-	// A child is killed when the thread that started it exits, so all children are started from the main thread.
+	// A child is killed when the thread that started it exits, so all children are started from the
+	// main thread.
 	runtime.LockOSThread()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := command(ctx)

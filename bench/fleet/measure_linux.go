@@ -13,7 +13,8 @@ const (
 	warmUp = 5 * time.Second
 	// restWindow covers one full state exchange of each balancer.
 	restWindow = 10 * time.Second
-	// stableFor is how long the fleet must stay settled for a step to end. It is not part of the measured time.
+	// stableFor is how long the fleet must stay settled for a step to end. It is not part of the
+	// measured time.
 	stableFor = 3 * time.Second
 )
 
@@ -59,7 +60,8 @@ func measure(ctx context.Context, spec runSpec) (r result, err error) {
 			return err
 		}
 	}
-	// The rebalance starts some seconds after the join. Until then the fleet looks settled, so the step also waits for groups to arrive.
+	// The rebalance starts some seconds after the join. Until then the fleet looks settled, so the
+	// step also waits for groups to arrive.
 	if r.Join, err = c.step(ctx, "join", nodes("add", brokerName(joined)+"="+brokerAddress(joined)), hasGroups(joined)); err != nil {
 		return r, err
 	}
@@ -108,8 +110,8 @@ func (c *cluster) gossipAtRest(ctx context.Context) (float64, error) {
 	return after.rateSince(before), err
 }
 
-// step makes a change and waits until the fleet has settled: all groups are whole, goal accepts their placement, and no balancer
-// reports further moves.
+// step makes a change and waits until the fleet has settled: each device group is on one broker,
+// goal accepts the placement, and no balancer reports further moves.
 func (c *cluster) step(ctx context.Context, name string, change func() error, goal func(placement) error) (stepResult, error) {
 	before := c.devices.snapshot()
 	start, err := c.sampleGossip(ctx)

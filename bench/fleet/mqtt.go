@@ -21,7 +21,7 @@ const (
 )
 
 const (
-	// brokerTopic has the broker's number as its retained message.
+	// brokerTopic is the topic whose retained message is the broker's number.
 	brokerTopic = "broker"
 	keepAlive   = 60 * time.Second
 	maxPacket   = 1024
@@ -52,7 +52,8 @@ func readPacket(r *bufio.Reader) (first byte, body []byte, err error) {
 	return first, body, err
 }
 
-// handshake sends a CONNECT with name as both client ID and user name, and waits for the broker to accept it.
+// handshake sends a CONNECT with name as both client ID and user name, and waits for the broker to
+// accept it.
 func handshake(w io.Writer, r *bufio.Reader, name string) error {
 	const version, userNameAndCleanSession = 4, 0x82
 	connect := packet(typeConnect, stringField("MQTT"), []byte{version, userNameAndCleanSession},

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// result holds the measurements of one fleet size. Memory is in bytes above the idle processes, summed over all balancers. Gossip is
-// in bytes per second that a balancer sends, on average.
+// result holds the measurements of one fleet size. Memory is in bytes above the idle baseline,
+// summed over all balancers. Gossip is the average number of bytes per second that a balancer
+// sends.
 type result struct {
 	Devices, Groups   int
 	RSS, FinalRSS     int64
@@ -22,7 +23,7 @@ type result struct {
 type stepResult struct {
 	Whole            time.Duration // until every device was connected and every group on one broker
 	Settled          time.Duration // until all balancers also reported no rebalance and no pending move
-	Moved            int           // groups
+	Moved            int           // device groups that moved
 	ExtraDisconnects int           // beyond one for each device of a moved group
 	Gossip           float64
 }
@@ -32,7 +33,7 @@ type growth int
 
 const (
 	unchecked growth = iota
-	perDevice        // already divided by the fleet size, so it may not grow
+	perDevice        // already divided by the fleet size, so it must not grow
 	total            // may grow by the same factor as the fleet
 )
 
@@ -67,8 +68,8 @@ func (r result) figures() []figure {
 	return figures
 }
 
-// report prints one column for each result, in ascending order of size. It compares the last with the first, and returns an error that
-// names each figure that grew faster than the fleet.
+// report prints one column for each result, in ascending order of size. It compares the last with
+// the first, and returns an error that names each figure that grew faster than the fleet.
 func report(out io.Writer, results []result) error {
 	first, last := results[0], results[len(results)-1]
 	limits := map[growth]float64{perDevice: 1, total: float64(last.Devices) / float64(first.Devices)}

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// The program runs itself again once for each fleet size, in a new network namespace, and that process starts the client processes.
+// The program re-executes itself once per fleet size, in a new network namespace. That process
+// starts the client processes.
 const (
 	roleMeasure = "measure"
 	roleClients = "clients"
@@ -54,7 +55,7 @@ func compareSizes(ctx context.Context, o options) error {
 		r, err := measureInNamespace(ctx, runSpec{options: o, Devices: devices, Layout: l})
 		if err != nil {
 			if len(results) > 0 {
-				report(os.Stdout, results) // the failed size is the error to return
+				report(os.Stdout, results) // ignore its error in favour of err
 			}
 			return fmt.Errorf("measure %d devices: %w", devices, err)
 		}
@@ -63,7 +64,8 @@ func compareSizes(ctx context.Context, o options) error {
 	return report(os.Stdout, results)
 }
 
-// useHardFileLimit raises the soft descriptor limit to the hard one, and returns it. The Go runtime does so too, but not for children.
+// useHardFileLimit raises the soft descriptor limit to the hard one, and returns it. The Go runtime
+// does so too, but not for children.
 func useHardFileLimit() (int, error) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// offline takes the place of a broker's number for a device that is not connected.
+// offline is the broker number of a device that is not connected.
 const offline = 0
 
-// tracker records the broker of each device, as the devices report it. Device d belongs to group d / groupSize.
+// tracker records the broker of each device, as the devices report it. Device d belongs to group d
+// / groupSize.
 type tracker struct {
 	groupSize int
 
@@ -36,7 +37,7 @@ func (t *tracker) record(device, broker int, now time.Time) {
 // placement is the state of the fleet at one moment.
 type placement struct {
 	homes       []int // the broker of each group, or offline unless all its devices are connected to one broker
-	offline     int   // devices
+	offline     int   // number of offline devices
 	disconnects int   // since the start
 	changed     time.Time
 }
@@ -60,7 +61,8 @@ func (t *tracker) snapshot() placement {
 	return p
 }
 
-// groupsAt returns the number of whole groups on a broker. For offline it returns the number of groups that are not whole.
+// groupsAt returns the number of groups whose devices are all on broker. For offline, it returns
+// the number of groups that are split or partly disconnected.
 func (p placement) groupsAt(broker int) (n int) {
 	for _, home := range p.homes {
 		if home == broker {
@@ -70,7 +72,8 @@ func (p placement) groupsAt(broker int) (n int) {
 	return n
 }
 
-// movedSince returns the number of groups whose broker has changed. Groups that had none do not count.
+// movedSince returns the number of groups whose broker has changed. Groups that had none do not
+// count.
 func (p placement) movedSince(before placement) (n int) {
 	for group, home := range p.homes {
 		if was := before.homes[group]; was != offline && was != home {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxBlocks = 50_000_000 // of all turns together
-	maxThink  = 300        // seconds between two turns of an agent
+	maxBlocks = 50_000_000 // maximum total over all turns
+	maxThink  = 300        // maximum seconds between two turns of an agent
 )
 
 // turn is one line of a .llm or .turns trace.
@@ -19,7 +19,7 @@ type turn struct {
 	conversation int
 	time         float64 // .llm: since the start; .turns: since the previous response
 	in, out      int     // tokens
-	blocks       []int   // of the prompt; equal numbers mean equal prefixes
+	blocks       []int   // prompt blocks; equal numbers mean equal prefixes
 }
 
 func readTurns(r io.Reader) (turns []*turn, err error) {
@@ -52,7 +52,7 @@ func readTurns(r io.Reader) (turns []*turn, err error) {
 	return turns, err
 }
 
-// readChats reads a .llm trace, in which each turn has its time.
+// readChats reads a .llm trace, in which each turn has a timestamp.
 func readChats(r io.Reader, o *options) (*scene, error) {
 	turns, err := readTurns(r)
 	if err != nil {
@@ -73,14 +73,14 @@ func readChats(r io.Reader, o *options) (*scene, error) {
 
 func cacheTokens(o *options) int { return int(o.number("mem", 2, 0.01, 100) * 1e6) }
 
-// readAgents reads a .turns trace. Each node has a number of seats. A seat plays one conversation after the other, and sends a turn only
-// after the response to the previous one.
+// readAgents reads a .turns trace. Each node adds a number of seats, which are closed-loop clients.
+// A seat plays conversations one after another, and sends a turn only after the previous response.
 func readAgents(r io.Reader, o *options) (*scene, error) {
 	turns, err := readTurns(r)
 	if err != nil {
 		return nil, err
 	}
-	conversations := repeat(turns, 3) // two hours need more than the trace has
+	conversations := repeat(turns, 3) // the trace is too short for two hours
 	sc := &scene{keys: len(conversations), nodes: 8, warmUp: 1200, length: 7200, missName: "prefilled"}
 	seats, tokens := int(o.number("seats", 12, 1, 1000)), cacheTokens(o)
 	sc.newModel = func(p *player) model {
@@ -104,7 +104,8 @@ func readAgents(r io.Reader, o *options) (*scene, error) {
 	return sc, nil
 }
 
-// repeat groups turns by conversation, several times over. Each copy has its own blocks, except for those that conversations share.
+// repeat groups turns by conversation and makes the given number of copies. Each copy has its own
+// blocks, except for blocks shared between conversations.
 func repeat(turns []*turn, times int) (conversations [][]*turn) {
 	owner, shared := map[int]int{}, map[int]bool{}
 	for _, t := range turns {

@@ -10,14 +10,14 @@ import (
 
 const (
 	coldStart     = 1.0   // seconds until a new container runs
-	keepAlive     = 600.0 // seconds for which an idle container stays, unless its memory is needed
+	keepAlive     = 600.0 // seconds that an idle container is kept, unless its memory is needed
 	minutesPerDay = 1440
 )
 
 // function is one line of a .fn trace.
 type function struct {
 	memory    int   // MB
-	durations []int // milliseconds, at 0, 1, 25, 50, 75, 99 and 100 percent
+	durations []int // milliseconds, at percentiles 0, 1, 25, 50, 75, 99 and 100
 	calls     []int // by minute of the day
 }
 
@@ -55,14 +55,14 @@ func (f *function) duration(q float64) float64 {
 	return low * math.Pow(high/low, (q-at[i-1])/(at[i]-at[i-1]))
 }
 
-// functionScene draws the calls, and sizes the pool for them.
+// functionScene generates the calls and sizes the pool for them.
 func functionScene(all []function, o *options) (*scene, error) {
 	from := int(o.number("hour", 10, 0, 23) * 60)
 	minutes := int(o.number("minutes", 30, 11, float64(minutesPerDay-from)))
 	burst := o.number("burst", 60, 0, 60)
 	sc := &scene{keys: len(all), nodes: 16, warmUp: 600, length: float64(60 * minutes), missName: "cold starts"}
 	rnd := traceRand()
-	var cores, memory float64 // in use on average; and one container of each function that is called
+	var cores, memory float64 // average use; memory includes one container per called function
 	for key, f := range all {
 		timer, before := rnd.Float64()*60, len(sc.arrivals)
 		for minute, calls := range f.calls[from : from+minutes] {
@@ -97,8 +97,8 @@ func functionScene(all []function, o *options) (*scene, error) {
 	return sc, nil
 }
 
-// functionNodes run each call in a container of its own, as fn, OpenWhisk and Lambda do. The delay of a call is the time that it takes
-// beyond its own duration.
+// functionNodes models nodes that run each call in its own container, as fn, OpenWhisk and Lambda
+// do. A call's delay is its latency minus its own duration.
 type functionNodes []*functionNode
 
 type functionNode struct {
@@ -107,9 +107,9 @@ type functionNode struct {
 	cpu              processor
 	memory           int
 	busyMem, idleMem int
-	idle             list.List               // of idleContainer, the oldest first
-	idleOf           map[int][]*list.Element // the same by function
-	waiting          []*request              // for memory
+	idle             list.List               // of idleContainer, oldest first
+	idleOf           map[int][]*list.Element // the elements of idle, by function
+	waiting          []*request              // calls waiting for memory
 }
 
 type idleContainer struct {
@@ -123,7 +123,8 @@ func (nodes functionNodes) start(r *request) {
 	}
 }
 
-// admit runs a call in an idle container or a new one. It reports false if there is no memory for that.
+// admit runs a call in an idle container or a new one. It reports false if there is no memory for
+// that.
 func (n *functionNode) admit(r *request) bool {
 	for n.idle.Len() > 0 && n.now-n.idle.Front().Value.(idleContainer).since > keepAlive {
 		n.evictOldest()
@@ -155,7 +156,7 @@ func (n *functionNode) evictOldest() {
 	n.idleMem -= n.functions[key].memory
 }
 
-// release ends a call, and keeps its container.
+// release finishes a call and keeps its container idle.
 func (n *functionNode) release(r *request) {
 	memory := n.functions[r.key].memory
 	n.idleMem, n.busyMem = n.idleMem+memory, n.busyMem-memory
@@ -166,14 +167,14 @@ func (n *functionNode) release(r *request) {
 	}
 }
 
-// processor shares its cores equally among the jobs that run. A job uses one core at most.
+// processor shares its cores equally among the running jobs. A job uses at most one core.
 type processor struct {
 	*player
 	cores    float64
-	jobs     heap[func()] // by the progress at which they end
+	jobs     heap[func()] // ordered by the progress at which they finish
 	progress float64      // CPU time of a job that has run from the start
 	since    float64      // when progress was updated
-	version  int          // cancels the event that was scheduled last
+	version  int          // incremented to cancel the last scheduled event
 }
 
 func (c *processor) speed() float64 { return min(1, c.cores/float64(max(1, len(c.jobs)))) }

@@ -11,8 +11,9 @@ const (
 	generatedAPI       = "api"
 )
 
-// generateFunctions makes a day of 1,000 functions. Their rates follow Zipf's law, their durations are log-normal, and each has
-// occasional minutes with twenty times its usual calls.
+// generateFunctions generates a day of calls to 1,000 functions. Their rates follow Zipf's law,
+// their durations are log-normal, and each has occasional minutes with twenty times its usual
+// calls.
 func generateFunctions() []function {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	all := make([]function, 1000)
@@ -35,8 +36,9 @@ func generateFunctions() []function {
 	return all
 }
 
-// generateAPI makes two minutes of short requests, half of them for three keys. They end long before a load report arrives, which
-// shows whether balancers overreact to old figures.
+// generateAPI generates two minutes of short requests, half of them for three keys. The requests
+// finish long before a load report arrives, which shows whether balancers overreact to stale
+// reports.
 func generateAPI(o *options) *scene {
 	sc := &scene{keys: 1000, nodes: 16, warmUp: 60, length: 120, missName: "misses"}
 	rate, duration := o.number("rate", 3000, 1, 100_000), o.number("duration", 0.1, 0.0001, 60)
@@ -59,7 +61,8 @@ func generateAPI(o *options) *scene {
 	return sc
 }
 
-// apiNodes run all requests at once. A miss is counted, but takes no time. The delay of a request is the time beyond its own duration.
+// apiNodes models nodes that run all requests concurrently. A miss is counted but takes no time. A
+// request's delay is its latency minus its own duration.
 type apiNodes []*apiNode
 
 type apiNode struct {

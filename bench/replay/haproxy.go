@@ -6,16 +6,17 @@ import (
 	"slices"
 )
 
-// pointsPerNode is what HAProxy gives a server of weight 100.
+// pointsPerNode is the number of ring points that HAProxy gives a server of weight 100.
 const pointsPerNode = 1600
 
-// haproxy models "hash-type consistent" with "hash-balance-factor". A balancer divides factor percent of its requests in flight among
-// the nodes, at least one to each. A key takes the first node on the ring that is below its part.
+// haproxy models "hash-type consistent" with "hash-balance-factor". Each balancer divides factor
+// percent of its requests in flight among the nodes as their quotas, at least one each. A key takes
+// the first node on the ring that is below its quota.
 type haproxy struct {
 	*player
 	factor   int
 	ring     []ringPoint
-	first    []int   // by key: its place on the ring
+	first    []int   // each key's position on the ring
 	inFlight [][]int // by balancer and node
 	totals   []int   // by balancer
 }

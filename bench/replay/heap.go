@@ -1,6 +1,7 @@
 package main
 
-// heap holds values by time, the earliest first. container/heap would allocate for each of millions of events.
+// heap is a min-heap of values ordered by time. It avoids container/heap, which would allocate for
+// each of millions of events.
 type heap[T any] []timed[T]
 
 type timed[T any] struct {

@@ -5,14 +5,14 @@ import "slices"
 const (
 	blockTokens    = 512
 	prefillPerStep = 4096   // tokens
-	prefillSpeed   = 10_000 // tokens a second
+	prefillSpeed   = 10_000 // tokens per second
 	stepTime       = 0.015  // seconds
 	contextTime    = 20e-9  // seconds that each token of a decoding request adds to a step
 )
 
-// inference models servers of a language model with a prefix cache. A server works in steps. Each step yields one token for every
-// request that decodes, and prefills the uncached tokens of waiting requests in their order. The delay of a request is the time to its
-// first token.
+// inference models language model servers with a prefix cache. A server works in steps. Each step
+// yields one token for every decoding request, and prefills the uncached tokens of waiting requests
+// in arrival order. A request's delay is its time to first token.
 type inference []*inferenceNode
 
 type inferenceNode struct {
@@ -21,12 +21,12 @@ type inferenceNode struct {
 	cache    *lru
 	running  bool
 	step     int
-	admitted int // tokens of the requests that prefill or decode
-	context  int // tokens of those that decode
+	admitted int // tokens of prefilling and decoding requests
+	context  int // tokens of decoding requests
 
 	waiting   []*prompt
-	prefilled []*prompt     // during the present step
-	decoding  heap[*prompt] // by their last step
+	prefilled []*prompt     // prefill completes in the current step
+	decoding  heap[*prompt] // ordered by their last step
 }
 
 type prompt struct {
@@ -60,7 +60,7 @@ func (n *inferenceNode) nextStep() {
 			n.running = false
 			return
 		}
-		steps = min(4, int(n.decoding[0].at)-n.step) // fewer events
+		steps = min(4, int(n.decoding[0].at)-n.step) // batch steps to schedule fewer events
 	}
 	n.step += steps
 	n.events.push(n.now+float64(steps)*(stepTime+contextTime*float64(n.context))+float64(tokens)/prefillSpeed, n.nextStep)
@@ -98,7 +98,8 @@ func (n *inferenceNode) prefill() (tokens int) {
 	return tokens
 }
 
-// admit reports false while the request's context does not fit beside the others.
+// admit starts a request. It returns false if the request's context does not fit alongside the
+// others.
 func (n *inferenceNode) admit(p *prompt) bool {
 	t := p.turn
 	if n.admitted > 0 && n.admitted+t.in > n.capacity {

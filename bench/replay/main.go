@@ -1,9 +1,10 @@
-// Replay plays traces of real traffic in virtual time through Roost's placement, and through HAProxy's rule for comparison.
+// Replay plays traces of real traffic in virtual time through Roost's placement, and through a
+// model of HAProxy's algorithm for comparison.
 //
 //	replay [-traces DIR] [-balancers 1,3] [-seeds 3] [-rules haproxy,roost] [SCENE...]
 //
-// Tables, the choice of a node, the decay of loads and the load reports are the production code. The nodes are models, and requests
-// spend no time on the network. docs/LOAD.md describes scenes, rules and columns.
+// Tables, node selection, load decay and load reports use the production code. The nodes are
+// models, and there is no network latency. docs/LOAD.md describes the scenes, rules and columns.
 package main
 
 import (
@@ -80,7 +81,7 @@ func run(args []string, out io.Writer) error {
 	return nil
 }
 
-// average plays a scene with the seeds 1 to n, side by side.
+// average plays a scene concurrently with the seeds 1 to n, and returns the mean result.
 func average(sc *scene, r rule, balancers, n int) (mean result, err error) {
 	results, errs := make([]result, n), make([]error, n)
 	var wg sync.WaitGroup

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// options are the settings that follow the name of a scene or rule, as in "azure-a:nodes=4:minutes=120".
+// options are the settings that follow the name of a scene or rule, as in
+// "azure-a:nodes=4:minutes=120".
 type options struct {
 	unread map[string]string
 	known  []string

@@ -12,15 +12,15 @@ import (
 type request struct {
 	at       float64
 	key      int
-	duration float64 // of a function call on a core of its own
-	turn     *turn   // of a conversation
+	duration float64 // run time on a dedicated core
+	turn     *turn   // set for conversation traces
 	then     func()  // called when the request has ended; may be nil
 
 	balancer, node int
 	attempt        roost.Attempt
 }
 
-// A model plays the nodes. It calls [player.finish] once for each request that it starts.
+// A model simulates the nodes. It calls [player.finish] once for each request that it starts.
 type model interface {
 	start(r *request)
 }
@@ -45,7 +45,7 @@ type player struct {
 // result holds the columns of the output.
 type result struct {
 	misses                          float64 // percent
-	load, loadBySecond, worstSecond float64 // largest node to mean node
+	load, loadBySecond, worstSecond float64 // ratio of the busiest node's load to the mean
 	meanDelay, p99Delay             float64
 	nodesPerKey                     float64
 }
@@ -60,7 +60,8 @@ func (r *result) add(o result, weight float64) {
 	r.nodesPerKey += o.nodesPerKey * weight
 }
 
-// play runs a scene once. The seed changes the homes of the keys, and which balancer gets a request.
+// play runs a scene once. The seed changes the homes of the keys, and which balancer gets a
+// request.
 func play(sc *scene, r rule, balancers int, seed uint64) (result, error) {
 	p := &player{scene: sc, rnd: rand.New(rand.NewPCG(seed, 1)), balancers: balancers, meter: newLoadMeter(sc.nodes),
 		nodesOfKeys: map[[2]int]bool{}, keysSeen: map[int]bool{}}
@@ -90,7 +91,7 @@ func play(sc *scene, r rule, balancers int, seed uint64) (result, error) {
 		nodesPerKey: float64(len(p.nodesOfKeys)) / float64(len(p.keysSeen))}, p.cluster.check()
 }
 
-// every calls do at first, and then at each step until the scene ends.
+// every calls do at time first, and then at intervals of step until the scene ends.
 func (p *player) every(first, step float64, do func()) {
 	at := first
 	var next func()
@@ -120,7 +121,7 @@ func (p *player) send(r *request) {
 	p.model.start(r)
 }
 
-// countMisses records that a request missed so many of its containers, objects or tokens.
+// countMisses records how many of a request's containers, objects or tokens were cache misses.
 func (p *player) countMisses(r *request, missed, of int) {
 	if r.at >= p.warmUp {
 		p.missed, p.total = p.missed+float64(missed), p.total+float64(of)
@@ -143,8 +144,8 @@ func (p *player) finish(r *request, delay float64) {
 type loadMeter struct {
 	inFlight         []int
 	since            []float64
-	second, minute   []float64 // integrals of the present second and minute
-	seconds, minutes []float64 // largest to mean, for each that has ended
+	second, minute   []float64 // integrals over the current second and minute
+	seconds, minutes []float64 // maximum-to-mean ratio of each completed period
 }
 
 func newLoadMeter(nodes int) loadMeter {

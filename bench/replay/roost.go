@@ -17,8 +17,8 @@ import (
 type roostSettings struct {
 	spread bool
 	loss   float64 // share of the load reports that is lost
-	late   float64 // seconds that they are under way; gossip drops those that take more than one
-	old    int     // balancers that do not spread load, as in an older release
+	late   float64 // delay of load reports in seconds; gossip drops them after one second
+	old    int     // number of balancers that do not spread load, as in an older release
 }
 
 // roostCluster is a cluster of Roost balancers with one table.
@@ -67,7 +67,7 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	return c, nil
 }
 
-// publish makes a new view, in which the first nodes take requests.
+// publish creates a new view in which the first takers nodes take requests.
 func (m *member) publish(takers int) {
 	views := []roost.PoolView{*m.pool}
 	m.pool = &views[0]
@@ -81,7 +81,7 @@ func (m *member) publish(takers int) {
 
 func (c *roostCluster) clock() int64 { return int64(c.now * 1e9) }
 
-// tick does the work of control and gossip.
+// tick simulates packages control and gossip: it sends a member's load reports to its peers.
 func (c *roostCluster) tick(from *member) {
 	for _, report := range from.loads.Tick(c.clock(), len(c.members) > 1) {
 		received, err := wire.DecodeLoads(wire.EncodeLoads(report))

@@ -2,7 +2,7 @@ package main
 
 import "fmt"
 
-// A cluster is all balancers of a run.
+// A cluster is the set of balancers in a run.
 type cluster interface {
 	begin(r *request) (node int)
 	end(r *request)
@@ -10,7 +10,7 @@ type cluster interface {
 	check() error
 }
 
-// rule is a way to choose nodes.
+// rule is an algorithm for choosing nodes.
 type rule struct {
 	name       string
 	newCluster func(p *player, seed uint64) (cluster, error)

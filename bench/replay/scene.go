@@ -18,13 +18,13 @@ import (
 // Limits on a trace, about ten times the largest that the docs use.
 const (
 	maxRequests = 20_000_000
-	maxID       = 20_000_000 // of a key or a block
+	maxID       = 20_000_000 // maximum ID of a key or block
 	maxLine     = 1 << 20
 )
 
 // scene is a trace together with the nodes that serve it. Times are in seconds.
 type scene struct {
-	arrivals       []arrival // by time; a model may send more
+	arrivals       []arrival // sorted by time; a model may send additional requests
 	keys, nodes    int
 	warmUp, length float64
 	join           float64 // when the last node starts to take requests
@@ -42,7 +42,8 @@ func (sc *scene) sortArrivals() {
 	slices.SortStableFunc(sc.arrivals, func(a, b arrival) int { return cmp.Compare(a.at, b.at) })
 }
 
-// traceRand draws what a trace leaves open, such as the times within a minute. All seeds and rules get the same requests.
+// traceRand returns the random source for details that a trace lacks, such as times within a
+// minute. Its seed is fixed, so that all runs and rules get the same requests.
 func traceRand() *rand.Rand { return rand.New(rand.NewPCG(7, 7)) }
 
 // readerOf returns the reader for a file name, or nil if the file is not a trace.
@@ -79,13 +80,14 @@ func listTraces(dir string) (map[string]string, error) {
 	return traces, nil
 }
 
-// defaultScenes returns a scene for each trace in the folder, or the generated scenes if it has none.
+// defaultScenes returns a scene for each trace in the folder, or the generated scenes if it has
+// none.
 func defaultScenes(dir string) ([]string, error) {
 	traces, err := listTraces(dir)
 	if len(traces) == 0 {
 		return []string{generatedFunctions, generatedAPI + ":join=100"}, err
 	}
-	published := map[string]string{"azure-a": ":minutes=120", "azure-c": ":nodes=32", "agents-a": ":seats=20"} // in docs/LOAD.md
+	published := map[string]string{"azure-a": ":minutes=120", "azure-c": ":nodes=32", "agents-a": ":seats=20"} // the options used in docs/LOAD.md
 	var specs []string
 	for name := range traces {
 		specs = append(specs, name+published[name])
