@@ -122,8 +122,8 @@ const (
 	slowConns = 10_000
 	// floodLimit is the connection limit in the flood case.
 	floodLimit = 8000
-	// ready is the connection limit for cases without their own. It includes room for health
-	// checks.
+	// ready is the connection limit for cases without their own. It leaves room for the connections
+	// that check opens.
 	ready = 4096
 )
 

@@ -54,7 +54,7 @@ func webCommand() *cobra.Command {
 	return cmd
 }
 
-// explainNoLink adds to a refusal what to do about it.
+// explainNoLink adds advice to an error response from the link route.
 func explainNoLink(err error) error {
 	var p *client.Problem
 	if !errors.As(err, &p) {
@@ -73,11 +73,11 @@ func explainNoLink(err error) error {
 	return err
 }
 
-// webLink is a link, and the way to it from another machine.
+// webLink is a login link, with the SSH command that makes it reachable from another machine.
 type webLink struct {
 	api.Link
 	SSH    string `json:"ssh"`
-	SSHURL string `json:"ssh_url"` // the link while SSH runs
+	SSHURL string `json:"ssh_url"` // the link's URL through the SSH tunnel
 }
 
 func withTunnel(link api.Link, destination string) (webLink, error) {
@@ -86,12 +86,12 @@ func withTunnel(link api.Link, destination string) (webLink, error) {
 		return webLink{}, fmt.Errorf("read the balancer's link: %w", err)
 	}
 	port := u.Port()
-	if n, _ := strconv.Atoi(port); n < 1024 { // ssh would need root for it
+	if n, _ := strconv.Atoi(port); n < 1024 { // forwarding a privileged port needs root
 		port = "7070"
 	}
 	u.Host = net.JoinHostPort("127.0.0.1", port)
 	forward := port + ":" + link.Address
-	if strings.Contains(forward, "[") { // a pattern for shells
+	if strings.Contains(forward, "[") { // quote IPv6 brackets for the shell
 		forward = "'" + forward + "'"
 	}
 	return webLink{link, "ssh -N -L " + forward + " " + destination, u.String()}, nil
