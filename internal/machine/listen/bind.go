@@ -11,15 +11,16 @@ import (
 	"strings"
 )
 
-// bindAddr is a parsed address to listen on: a path, or a port on some IPs. ":80", "0.0.0.0:80" and "[::]:80" mean the
-// same, as in package net.
+// bindAddr is a parsed listen address: a unix socket path, or a port and its IP addresses. As in
+// package net, ":80", "0.0.0.0:80" and "[::]:80" are equivalent.
 type bindAddr struct {
 	path string
-	port int // 0: a new one each time, or none
+	port int // 0 for an ephemeral port, or if there is no port
 	ips  []netip.Addr
 }
 
-// parseBind looks up a name. It returns the zero bindAddr for what Open would refuse.
+// parseBind parses address and resolves its host name. It returns the zero bindAddr for an address
+// that Open would reject.
 func parseBind(address string) bindAddr {
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {
 		return bindAddr{path: path}
@@ -32,7 +33,8 @@ func parseBind(address string) bindAddr {
 	return bindAddr{port: int(port), ips: resolve(host)}
 }
 
-// matches reports whether a socket at a is the one that Open would make for the address.
+// matches reports whether a socket bound to a is equivalent to the socket that Open would create
+// for b.
 func (b *bindAddr) matches(a net.Addr) bool {
 	if b.path != "" {
 		return a.Network() == "unix" && samePath(b.path, a.String())
@@ -47,19 +49,19 @@ func (b *bindAddr) matches(a net.Addr) bool {
 	})
 }
 
-// covers reports whether everything that arrives at a is for the address too.
+// covers reports whether b matches every connection that arrives at a.
 func (b *bindAddr) covers(a net.Addr) bool {
 	tcp, ok := a.(*net.TCPAddr)
 	return b.matches(a) || ok && b.port != 0 && tcp.Port == b.port && slices.ContainsFunc(b.ips, netip.Addr.IsUnspecified)
 }
 
-// overlaps reports whether something can arrive that is for a as well as for the address.
+// overlaps reports whether some connection can match both a and b.
 func (b *bindAddr) overlaps(a net.Addr) bool {
 	tcp, ok := a.(*net.TCPAddr)
 	return ok && (b.covers(a) || b.port != 0 && tcp.Port == b.port && tcp.AddrPort().Addr().IsUnspecified())
 }
 
-// resolve returns what a host to listen on means; nothing when it cannot be found.
+// resolve returns the IP addresses of a host to listen on, or nil if the lookup fails.
 func resolve(host string) []netip.Addr {
 	if host == "" {
 		return []netip.Addr{netip.IPv6Unspecified()}
@@ -69,14 +71,14 @@ func resolve(host string) []netip.Addr {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // Open reports a name that cannot be found
+	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // Open reports lookup errors
 	for i := range ips {
 		ips[i] = ips[i].Unmap()
 	}
 	return ips
 }
 
-// samePath reports whether two paths lead to one socket, as /run and /var/run do.
+// samePath reports whether two paths refer to the same socket, as paths under /run and /var/run do.
 func samePath(a, b string) bool {
 	if filepath.Clean(a) == filepath.Clean(b) {
 		return true

@@ -18,16 +18,18 @@ import (
 	"roost/internal/machine/watch"
 )
 
-// Certs are the certificates of one listener, chosen by SNI: exact names first, then wildcards of one label, then the
-// first certificate. Of several for one name, such as RSA and ECDSA, the first that the client can use is taken. With them
-// go the authorities of its clients, and its ticket keys.
+// Certs holds the certificates of one listener, along with its client CAs and session ticket keys.
+//
+// A certificate is selected by SNI: exact names come first, then single-label wildcards, then the
+// first certificate. If a name has several certificates, such as RSA and ECDSA, the first that the
+// client supports is used.
 type Certs struct {
 	current atomic.Pointer[selection]
 	stale   atomic.Pointer[[]roost.StaleFile]
 	opts    CertOptions
 
-	mu          sync.Mutex // guards the four below; handshakes never take it
-	pairs       []*pair    // in the order of configuration
+	mu          sync.Mutex // guards the next four fields; handshakes never take it
+	pairs       []*pair    // in configuration order
 	authorities reloadable[*x509.CertPool]
 	revoked     reloadable[pki.Revoked]
 	tickets     reloadable[[][32]byte]
@@ -35,30 +37,33 @@ type Certs struct {
 	watch *watch.Watcher
 }
 
-// CertOptions are what Certs are given beside their files.
+// CertOptions holds the options of [OpenCerts].
 type CertOptions struct {
-	Log     *slog.Logger
+	Log *slog.Logger
+	// Permits is a semaphore that limits concurrent private key operations across all listeners
+	// that share it. A signature takes 20 µs to 1 ms of CPU, and handshakes must not take all CPUs
+	// from the event loops. nil means no limit.
 	Permits chan struct{}
-	// Permits bound how many private keys sign at once, over all listeners that are given it: each signature holds a place
-	// in it. It costs a processor 20 µs to 1 ms, which others beside event loops must not all take at once. Nil: no bound.
 }
 
-// datesEvery is how often the certificates' dates are looked at, to warn of one that no client accepts any more.
+// datesEvery is how often validity periods are checked, to warn about certificates that clients no
+// longer accept.
 const datesEvery = time.Minute
 
-// selection is what a handshake chooses from. It is immutable.
+// selection is the immutable set of certificates and keys that handshakes use.
 type selection struct {
 	all         []*tls.Certificate
-	names       map[string][]*tls.Certificate // lower case; "*.example.com" stands as ".example.com"
+	names       map[string][]*tls.Certificate // keys are lower case; "*.example.com" is ".example.com"
 	status      []roost.CertStatus
 	authorities *x509.CertPool
 	revoked     pki.Revoked
 	tickets     [][32]byte
 }
 
-// OpenCerts reads the files of t; the error names every one that cannot be used, and why. A certificate out of its time is
-// used, with a warning, because some answer is better than none; a response that cannot be stapled is left out, with a
-// warning too. Changes are followed while Run runs.
+// OpenCerts loads the files of t. The error names every unusable file and the reason. An expired or
+// not yet valid certificate is used with a warning, which is better than failing every handshake.
+// An OCSP response that cannot be stapled is omitted, also with a warning. Call Run to reload files
+// when they change.
 func OpenCerts(t *roost.TLS, o CertOptions) (*Certs, error) {
 	c := &Certs{opts: o, watch: watch.New(o.Log)}
 	if err := c.Replace(t); err != nil {
@@ -67,7 +72,8 @@ func OpenCerts(t *roost.TLS, o CertOptions) (*Certs, error) {
 	return c, nil
 }
 
-// Replace serves other files from the next handshake on, or, if any of them cannot be used, changes nothing.
+// Replace switches to the files of t, starting with the next handshake. If any file is unusable, it
+// changes nothing.
 func (c *Certs) Replace(t *roost.TLS) error {
 	if len(t.Certificates) == 0 {
 		return errors.New("TLS needs at least one certificate")
@@ -82,7 +88,7 @@ func (c *Certs) Replace(t *roost.TLS) error {
 	tickets := reloadable[[][32]byte]{what: "ticket key", files: t.TicketKeys, add: addTicketKey}
 	revoked := reloadable[pki.Revoked]{what: "revocation list", files: slices.Concat(t.ClientCA, t.ClientCRL), add: addRevoked}
 	_, err1 := authorities.read()
-	if err1 == nil { // else both would report the same file
+	if err1 == nil { // otherwise both would report the same file
 		_, err1 = revoked.read()
 	}
 	_, err2 := tickets.read()
@@ -100,7 +106,7 @@ func (c *Certs) Replace(t *roost.TLS) error {
 	return nil
 }
 
-// Run follows changes of the files until ctx ends.
+// Run reloads the files when they change, until ctx is done.
 func (c *Certs) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -126,7 +132,7 @@ func (c *Certs) Run(ctx context.Context) error {
 func (c *Certs) files() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	files := slices.Concat(c.revoked.files, c.tickets.files) // the first include those of the authorities
+	files := slices.Concat(c.revoked.files, c.tickets.files) // revoked.files includes the CA files
 	for _, p := range c.pairs {
 		files = append(files, p.file.Cert, p.file.Key)
 		if p.file.OCSP != "" {
@@ -136,11 +142,15 @@ func (c *Certs) files() []string {
 	return files
 }
 
-// TLS is the configuration of a listener that shows these certificates, now and after every change. A minVersion of 0
-// means TLS 1.2, which every client of the last decade supports; curves, and cipher suites unless some are given, are Go's choice. Of the protocols
-// (ALPN), best first, one is agreed on; without any, whatever the client offers is left to it. Keep the result
-// for the listener's life: sessions resume over reloads because the ticket keys, if no files hold them, are made and
-// rotated by crypto/tls, and live in it.
+// TLS returns a listener configuration that always serves the current certificates.
+//
+// A minVersion of 0 means TLS 1.2, which every client of the last decade supports. Curves are Go's
+// defaults, as are cipher suites unless ciphers is given. protocols lists the ALPN protocols in
+// order of preference; if it is empty, the client's offer is ignored.
+//
+// Keep the result for the lifetime of the listener so that sessions resume across reloads. Unless
+// ticket keys come from files, crypto/tls generates and rotates them and stores them in the
+// returned Config.
 func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string, ciphers ...uint16) *tls.Config {
 	type inner struct {
 		of   *selection
@@ -150,7 +160,7 @@ func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		s := c.current.Load()
 		in := last.Load()
-		if in == nil || in.of != s { // two handshakes may make the same one at once
+		if in == nil || in.of != s { // concurrent handshakes may build the same config
 			in = &inner{s, s.config(minVersion, auth, protocols)}
 			in.conf.CipherSuites = ciphers
 			last.Store(in)
@@ -159,8 +169,9 @@ func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string
 	}}
 }
 
-// config is what handshakes go by while nothing changes. A session whose client was signed by an authority that is not in
-// it any more is not resumed, and its client is then refused like any other.
+// config builds the TLS configuration for handshakes that use s. If the CA of a client's
+// certificate has been removed, the client's session is not resumed, and the client is rejected
+// like any other.
 func (s *selection) config(minVersion uint16, auth roost.ClientAuth, protocols []string) *tls.Config {
 	conf := &tls.Config{
 		MinVersion:     cmp.Or(minVersion, tls.VersionTLS12),
@@ -203,8 +214,8 @@ func (s *selection) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate
 	return fit[0], nil
 }
 
-// reload reads every file again. What changed and is good is used from the next handshake on; what is bad is logged,
-// once for each reason, and the old one stays.
+// reload rereads every file. Valid changes apply from the next handshake. If a file is invalid, its
+// previous contents stay in use, and the error is logged once per distinct reason.
 func (c *Certs) reload() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,7 +255,7 @@ func (c *Certs) reload() {
 	c.updateStale()
 }
 
-// updateStaples reads the OCSP responses again, and reports whether what can be stapled has changed.
+// updateStaples rereads the OCSP responses and reports whether any staple changed.
 func (c *Certs) updateStaples() (changed bool) {
 	now := time.Now()
 	for _, p := range c.pairs {
@@ -253,7 +264,7 @@ func (c *Certs) updateStaples() (changed bool) {
 	return changed
 }
 
-// publish makes what was read what handshakes choose from.
+// publish makes the loaded certificates and keys available to handshakes.
 func (c *Certs) publish() {
 	s := &selection{names: map[string][]*tls.Certificate{}, authorities: c.authorities.value, revoked: c.revoked.value, tickets: c.tickets.value}
 	for _, p := range c.pairs {
@@ -268,7 +279,7 @@ func (c *Certs) publish() {
 	c.current.Store(s)
 }
 
-// warnDates logs, once for each, certificates that clients refuse because of their dates.
+// warnDates logs one warning for each certificate that is expired or not yet valid.
 func (c *Certs) warnDates() {
 	now := time.Now()
 	for _, p := range c.pairs {

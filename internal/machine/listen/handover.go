@@ -11,21 +11,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Socket is an open listener and the address that it was asked for with.
+// Socket is an open listener and its configured address.
 type Socket struct {
 	Address  string
 	Listener net.Listener
 }
 
-// Handover is what another process needs to serve our sockets beside us, or in our place.
+// Handover holds the descriptors and environment that another process needs to serve our sockets,
+// alongside this process or instead of it.
 type Handover struct {
-	Files     []*os.File // its descriptors from 3 on, in this order
-	Env       string     // to be in its environment: NAME=VALUE
+	Files     []*os.File // the other process's descriptors, starting at 3
+	Env       string     // NAME=VALUE to add to its environment
 	listeners []net.Listener
 }
 
-// HandOver makes duplicates of sockets for a process that will [Inherit] them. Nothing about our own changes; the receiver says
-// what this process itself inherited. Close the handover when the other process has started.
+// HandOver duplicates the sockets for a process that will [Inherit] them. Our own listeners are
+// unaffected. The receiver identifies the sockets that this process itself inherited. Close the
+// Handover once the other process has started.
 func (in *Inherited) HandOver(open []Socket) (*Handover, error) {
 	h := &Handover{}
 	var what []socketInfo
@@ -43,14 +45,14 @@ func (in *Inherited) HandOver(open []Socket) (*Handover, error) {
 	}
 	text, err := json.Marshal(what)
 	if err != nil {
-		panic(err) // strings and booleans always have a form
+		panic(err) // marshaling these types cannot fail
 	}
 	h.Env = Variable + "=" + string(text)
 	return h, nil
 }
 
-// Taken says that the other process serves: the paths of unix sockets are now its own to remove, and closing our
-// listeners leaves them.
+// Taken records that the other process is serving. That process now owns the paths of unix sockets,
+// so closing our listeners no longer removes them.
 func (h *Handover) Taken() {
 	for _, ln := range h.listeners {
 		if u, ok := ln.(*net.UnixListener); ok {
@@ -59,16 +61,17 @@ func (h *Handover) Taken() {
 	}
 }
 
-// Close closes the duplicates. Our listeners and the other process's stay.
+// Close closes the duplicates. The listeners of both processes stay open.
 func (h *Handover) Close() {
 	for _, f := range h.Files {
 		f.Close()
 	}
 }
 
-// duplicate is not the listener's own File: of that one, os/exec makes a blocking descriptor, and all duplicates of a
-// socket are blocking together. A listener of ours would then hang in accept, beyond the reach of Close, whenever the
-// other process is faster.
+// duplicate returns a duplicate of socket's descriptor. It avoids the listener's File method,
+// because os/exec would put that file into blocking mode, which applies to all duplicates of a
+// socket. Whenever the other process accepted a connection first, our listener would then block in
+// accept, where Close cannot interrupt it.
 func duplicate(socket any, name string) (*os.File, error) {
 	fd, err := duplicateFD(socket)
 	if err != nil {
@@ -93,7 +96,8 @@ func duplicateFD(socket any) (fd int, err error) {
 	return fd, derr
 }
 
-// Files returns duplicates of a listener's sockets. What waits in them is not lost when the listener is closed.
+// Files returns duplicates of a listener's sockets. They keep queued connections alive after the
+// listener is closed.
 func Files(ln net.Listener) (files []*os.File, err error) {
 	for _, one := range sockets([]net.Listener{ln}) {
 		f, err := duplicate(one, "")
@@ -108,7 +112,8 @@ func Files(ln net.Listener) (files []*os.File, err error) {
 	return files, nil
 }
 
-// FromFiles makes a listener of sockets of one address, however many, and closes the files.
+// FromFiles returns a single listener for any number of sockets on one address. It closes the
+// files.
 func FromFiles(files []*os.File) (net.Listener, error) {
 	var lns []net.Listener
 	var errs []error

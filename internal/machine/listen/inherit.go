@@ -12,46 +12,52 @@ import (
 	"syscall"
 )
 
-// Variable is the environment variable in which a process gives its sockets to the next ([Inherited.HandOver]): a JSON array of
-// objects, one for each descriptor from 3 on. Versions of Roost meet in it: fields may be added to the objects, none
-// may change.
+// Variable is the environment variable through which a process passes its sockets to its successor
+// (see [Inherited.HandOver]). It holds a JSON array with one object per descriptor, starting at 3.
+// Different versions of Roost exchange it, so fields may be added but never changed.
 const Variable = "ROOST_LISTENERS"
 
-// firstFD is the first descriptor that is passed, after the standard three, by systemd (sd_listen_fds(3)) and by us.
+// firstFD is the first passed descriptor, both for systemd (sd_listen_fds(3)) and for Roost.
 const firstFD = 3
 
 const (
-	// maxInherited bounds what is believed of a number of descriptors: a typing error must not make us touch thousands.
+	// maxInherited is the maximum value of LISTEN_FDS, so that a typo cannot make the process touch
+	// thousands of descriptors.
 	maxInherited = 1024
-	// maxHandedOver bounds the sockets of the process before, of which each listener has one for each loop: more than a variable of
-	// the environment holds.
+	// maxHandedOver is the maximum number of sockets from the previous process, where each listener
+	// has one per event loop. It is more than fits in an environment variable.
 	maxHandedOver = 8 << 10
 )
 
-// Inherited are the listening sockets that this process was started with, by systemd's socket activation or by the
-// process that it replaces. A nil *Inherited has none. It is not for concurrent use.
+// Inherited holds the listening sockets that this process received at startup, from systemd socket
+// activation or from the process that it replaces. A nil *Inherited has no sockets. It is not safe
+// for concurrent use.
 type Inherited struct {
 	sockets   []*inheritedSocket
-	leftPaths []string // paths of unix sockets that no Open asked for. Own removes them
+	leftPaths []string // paths of unclaimed unix sockets, which Own removes
 }
 
 // inheritedSocket is a socket that this process was started with.
 type inheritedSocket struct {
 	socketInfo
-	name    string // for people
+	name    string // for messages
 	ln      net.Listener
 	claimed bool
 }
 
-// socketInfo is what the process before says of one socket.
+// socketInfo is the previous process's description of one socket.
 type socketInfo struct {
-	Address  string `json:"address"`            // as it was configured; "" from systemd
-	Listener int    `json:"listener,omitempty"` // which one: two may have port 0, and one may have several sockets
-	Foreign  bool   `json:"foreign,omitempty"`  // the path of a unix socket is its maker's to remove, never ours
+	Address string `json:"address"` // as configured; empty from systemd
+	// Listener is the index of the socket's listener. Two listeners may both have port 0, and one
+	// listener may have several sockets.
+	Listener int `json:"listener,omitempty"`
+	// Foreign means that the creator of a unix socket removes its path, and Roost must not.
+	Foreign bool `json:"foreign,omitempty"`
 }
 
-// Inherit takes over the sockets that this process was started with, and clears the environment of them, so that no child
-// believes they are its own. It is called once, early. The error says which descriptor cannot be listened on, and why.
+// Inherit takes over the sockets that this process was started with. It removes the related
+// environment variables so that child processes do not claim the sockets. Call it once, early. The
+// error names the unusable descriptor and the reason.
 func Inherit() (*Inherited, error) {
 	infos, names, err := parseEnvironment(os.Getenv, os.Getpid())
 	for _, v := range []string{Variable, "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES", "LISTEN_PIDFDID"} {
@@ -72,7 +78,7 @@ func Inherit() (*Inherited, error) {
 	return in, nil
 }
 
-// parseEnvironment returns which sockets the environment announces, and names for them.
+// parseEnvironment returns the sockets listed in the environment, and their names.
 func parseEnvironment(getenv func(string) string, pid int) (infos []socketInfo, names []string, err error) {
 	if text := getenv(Variable); text != "" {
 		if err := json.Unmarshal([]byte(text), &infos); err != nil {
@@ -87,7 +93,7 @@ func parseEnvironment(getenv func(string) string, pid int) (infos []socketInfo, 
 		return infos, names, nil
 	}
 	if getenv("LISTEN_PID") != strconv.Itoa(pid) {
-		return nil, nil, nil // none, or meant for a process above us (sd_listen_fds(3))
+		return nil, nil, nil // unset, or meant for an ancestor (sd_listen_fds(3))
 	}
 	n, err := strconv.ParseUint(getenv("LISTEN_FDS"), 10, 32)
 	if err != nil || n > maxInherited {
@@ -100,14 +106,14 @@ func parseEnvironment(getenv func(string) string, pid int) (infos []socketInfo, 
 			names = append(names, "")
 		}
 		if names[i] == "" {
-			names[i] = "unknown" // systemd's own word
+			names[i] = "unknown" // systemd's default name
 		}
 	}
 	return infos, names, nil
 }
 
-// listenerFromFD makes a listener of a descriptor, which is closed, or says why it cannot be one. Then it is left alone: it may be
-// anything.
+// listenerFromFD converts fd to a listener and closes fd. If fd is not a listening stream socket,
+// it returns an error and leaves fd open, because fd may be in use for something else.
 func listenerFromFD(fd int) (net.Listener, error) {
 	kind, err := syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_TYPE)
 	switch {
@@ -133,11 +139,14 @@ func listenerFromFD(fd int) (net.Listener, error) {
 	return newLazyListener(ln)
 }
 
-// Open listens on address: with the inherited sockets that are meant for it, however many, or else with n as OpenReusePort does,
-// and beside inherited sockets that overlap it. Meant for it are those that the process before had under the same text, or else
-// those that are bound to it. systemd may give one socket for IPv4 and one for IPv6 where one address was asked for:
-// then the listener accepts from both. Inherited sockets that address covers, and that no Open asked for, are taken over
-// as in [OpenOverlapping].
+// Open returns a listener for address. It uses all inherited sockets that are meant for address:
+// those that the previous process had configured with the same string, or else those bound to the
+// address. systemd may pass separate IPv4 and IPv6 sockets for one address; the listener then
+// accepts from both.
+//
+// If there are no such sockets, Open opens n new ones like OpenReusePort, even if inherited sockets
+// overlap address. Unclaimed inherited sockets that address covers are taken over as in
+// [OpenOverlapping].
 func (in *Inherited) Open(address string, n int) (net.Listener, error) {
 	if in == nil {
 		return OpenReusePort(address, n)
@@ -176,7 +185,7 @@ func (in *Inherited) Claim(address string) net.Listener {
 	return joinListeners(lns)
 }
 
-// socketsFor are the unclaimed sockets that are meant for address.
+// socketsFor returns the unclaimed sockets that are meant for address.
 func (in *Inherited) socketsFor(address string) (mine []*inheritedSocket) {
 	for _, s := range in.sockets {
 		if !s.claimed && s.Address == address && (mine == nil || s.Listener == mine[0].Listener) {
@@ -203,7 +212,7 @@ func (in *Inherited) listeners() []net.Listener {
 	return lns
 }
 
-// CloseRest closes the sockets that no Open asked for, and says which they were.
+// CloseRest closes the unclaimed sockets and returns their addresses and names.
 func (in *Inherited) CloseRest() []string {
 	if in == nil {
 		return nil
@@ -227,9 +236,10 @@ func (in *Inherited) CloseRest() []string {
 	return rest
 }
 
-// Own is called once this process serves in place of the one before: from now on the paths of the unix sockets that it
-// gave are removed by us: when we close them, and now those that no Open asked for. Until then they are its own, and a start
-// that fails leaves them alone.
+// Own takes ownership of the paths of inherited unix sockets. Call it once this process has
+// replaced the previous one. Paths of unclaimed sockets are removed now, and the others when their
+// listeners close. Until then the paths belong to the previous process, so a failed start leaves
+// them in place.
 func (in *Inherited) Own() {
 	if in == nil {
 		return
@@ -240,12 +250,13 @@ func (in *Inherited) Own() {
 		}
 	}
 	for _, path := range in.leftPaths {
-		os.Remove(path) // one that is gone already is no trouble
+		os.Remove(path) // it may already be gone
 	}
 	in.leftPaths = nil
 }
 
-// isForeign reports whether the path of a unix socket is another's to remove.
+// isForeign reports whether another program is responsible for removing the path of the unix socket
+// ln.
 func (in *Inherited) isForeign(ln net.Listener) bool {
 	return in != nil && slices.ContainsFunc(in.sockets, func(s *inheritedSocket) bool { return s.ln == ln && s.Foreign })
 }

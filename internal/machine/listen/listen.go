@@ -1,10 +1,11 @@
-// Package listen opens the addresses that take traffic and keeps the certificates that are shown on them.
+// Package listen opens listening sockets and manages their TLS certificates.
 //
-// A listener that opened is exclusively ours, and a TLS handshake never waits: certificates are read through one atomic
-// pointer, and a changed file that cannot be used leaves the old certificate in place.
+// No other process can bind the address of an open listener. TLS handshakes never wait for a
+// reload, because they read certificates through one atomic pointer. If a changed file is unusable,
+// the old certificate stays in use.
 //
-// Trap: session ticket keys belong to the *tls.Config. Take one from [Certs.TLS] and keep it for the listener's life;
-// it follows changed files by itself.
+// Session ticket keys are stored in the *tls.Config, so call [Certs.TLS] once and keep the result
+// for the lifetime of the listener. That Config picks up changed files automatically.
 package listen
 
 import (
@@ -22,25 +23,30 @@ import (
 )
 
 const (
-	// lookupTimeout bounds the look-up of a host name to listen on, so that a start without DNS fails instead of hanging.
+	// lookupTimeout limits the lookup of a host name to listen on, so that startup without DNS
+	// fails instead of hanging.
 	lookupTimeout = 5 * time.Second
-	// answerTimeout bounds the question whether anyone answers on a unix socket. Its kernel answers, not its owner.
+	// answerTimeout limits the dial that tests whether a unix socket is in use. The kernel
+	// completes that dial without involving the socket's owner.
 	answerTimeout = time.Second
-	// socketMode lets owner and group connect; others are kept out, as they may reach every pool through the socket.
+	// socketMode allows only the owner and group to connect, because the socket gives access to
+	// every pool.
 	socketMode fs.FileMode = 0o660
-	// firstUnprivileged is the first port that any user may listen on (ip_unprivileged_port_start's default).
+	// firstUnprivileged is the first port that any user may listen on (ip_unprivileged_port_start's
+	// default).
 	firstUnprivileged = 1024
 )
 
-// maxUnixPath is how long the path of a unix socket can be: sun_path less its final NUL.
+// maxUnixPath is the maximum length of a unix socket path: the size of sun_path without its final
+// NUL.
 const maxUnixPath = len(syscall.RawSockaddrUnix{}.Path) - 1
 
-// Open listens on host:port, :port (every interface, IPv4 and IPv6), [v6]:port or unix:/path. The error says what stands
-// in the way and wraps the system's.
+// Open listens on host:port, :port (all interfaces, IPv4 and IPv6), [v6]:port or unix:/path. The
+// error explains the cause and wraps the system error.
 //
-// A unix socket gets mode 0660 and is removed when the listener is closed. One that a dead process left behind is
-// replaced; one on which a process answers is not. Accepted TCP connections have TCP_NODELAY set and the backlog is the
-// system's limit (net.core.somaxconn), both by Go's defaults.
+// A unix socket gets mode 0660 and is removed when the listener is closed. A stale socket left by a
+// dead process is replaced, but a socket in use is not. By Go's defaults, accepted TCP connections
+// have TCP_NODELAY set, and the backlog is the system limit (net.core.somaxconn).
 func Open(address string) (net.Listener, error) {
 	open := openTCP
 	name, unix := strings.CutPrefix(address, "unix:")
@@ -72,15 +78,16 @@ func openTCP(address string) (net.Listener, error) {
 	return newLazyListener(ln)
 }
 
-// listenConfig is for plain TCP. Multipath TCP, which Go would take where the system has it, costs each connection of
-// clients that do not use it, and splice and the event loops can't handle its sockets.
+// listenConfig returns a configuration for plain TCP. Go enables Multipath TCP where available, but
+// that adds overhead to every connection from clients that do not use it, and neither splice nor
+// the event loops can handle its sockets.
 func listenConfig(control func(network, address string, c syscall.RawConn) error) *net.ListenConfig {
 	lc := &net.ListenConfig{Control: control}
 	lc.SetMultipathTCP(false)
 	return lc
 }
 
-// explain adds to the system's reason what an operator can do about it.
+// explain adds advice for the operator to a system error.
 func explain(err error, port uint64) error {
 	switch err = systemError(err); {
 	case errors.Is(err, fs.ErrPermission) && 0 < port && port < firstUnprivileged:
@@ -110,7 +117,8 @@ func openUnix(path string) (net.Listener, error) {
 	if err != nil {
 		return nil, systemError(err)
 	}
-	// Until here the umask decided. Connecting needs the right to write, which an ordinary one (022) gives to us alone.
+	// Until now the umask determined the mode. Connecting requires write permission, which the
+	// usual umask (022) grants only to the owner.
 	if err := os.Chmod(path, socketMode); err != nil {
 		ln.Close()
 		return nil, fmt.Errorf("let owner and group connect: %w", systemError(err))
@@ -118,12 +126,12 @@ func openUnix(path string) (net.Listener, error) {
 	return ln, nil
 }
 
-// removeStale removes the socket of a process that is gone.
+// removeStale removes a unix socket whose process has exited.
 //
-// Two processes that start on one stale socket at the same time: (1) nobody answers either; (2) A removes the file and binds;
-// (3) B would remove A's new socket, and A would be deaf. B finds in (3) that the file is not the one it asked about. What
-// remains is the moment between that look and the removal; starting one balancer twice in the same instant is the
-// operator's error already.
+// Two processes, A and B, may find the same stale socket at once. If A removes the file and binds,
+// B must not remove A's new socket, which would make A unreachable. B therefore checks that the
+// file is still the one that it dialed. A small race remains between that check and the removal,
+// but starting the same balancer twice at once is already an operator error.
 func removeStale(path string) error {
 	found, err := os.Lstat(path)
 	if err != nil {
@@ -148,7 +156,7 @@ func removeStale(path string) error {
 	return nil
 }
 
-// systemError is the part of err that our own message does not already say.
+// systemError strips from err the context that our own messages already include.
 func systemError(err error) error {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno

@@ -8,19 +8,21 @@ import (
 	"time"
 )
 
-// deliverLimit is how long a connection that was accepted just before Close waits for a last call of Accept.
-// A loop that accepts until an error makes that call within microseconds.
+// deliverLimit is how long a connection accepted just before Close waits for a final Accept call. A
+// loop that accepts until it gets an error makes that call within microseconds.
 const deliverLimit = time.Second
 
-// multiListener accepts from several sockets as from one. It has a goroutine for each socket from the first Accept on; callers that
-// serve the single sockets never call that. The goroutines end with Close, or within deliverLimit when they hold a connection for a
-// last Accept. Close does not wait for them, because its caller may hold a lock that the accepting goroutine needs, as in the engine.
+// multiListener combines several sockets into one listener. The first Accept starts one goroutine
+// per socket; callers that serve the sockets individually never call Accept. The goroutines exit on
+// Close, or within deliverLimit if they hold a connection for a final Accept. Close does not wait
+// for them, because its caller may hold a lock that the accepting goroutine needs, as the engine
+// does.
 type multiListener struct {
 	lns       []net.Listener
 	startOnce sync.Once
 	accepted  chan result
 	closing   chan struct{}
-	ended     chan struct{} // closed when no goroutine is left
+	ended     chan struct{} // closed when all goroutines have exited
 	close     func() error
 }
 
@@ -29,7 +31,7 @@ type result struct {
 	err  error
 }
 
-// joinListeners makes one listener of lns.
+// joinListeners combines lns into one listener.
 func joinListeners(lns []net.Listener) net.Listener {
 	if len(lns) == 1 {
 		return lns[0]
@@ -37,7 +39,7 @@ func joinListeners(lns []net.Listener) net.Listener {
 	return newMultiListener(lns)
 }
 
-// sockets are the single sockets that lns consist of.
+// sockets returns the individual sockets of lns.
 func sockets(lns []net.Listener) []net.Listener {
 	var all []net.Listener
 	for _, ln := range lns {
@@ -67,7 +69,7 @@ func newMultiListener(lns []net.Listener) *multiListener {
 	return s
 }
 
-// Sockets are the single ones. Whoever serves them does not call Accept.
+// Sockets returns the individual sockets. A caller that serves them must not call Accept.
 func (s *multiListener) Sockets() []net.Listener { return s.lns }
 
 func (s *multiListener) startAccepting() {
@@ -75,13 +77,14 @@ func (s *multiListener) startAccepting() {
 	for _, ln := range s.lns {
 		wg.Go(func() { s.acceptFrom(ln) })
 	}
-	go func() { // ends with the others
+	go func() { // exits after the accepting goroutines
 		wg.Wait()
 		close(s.ended)
 	}()
 }
 
-// acceptFrom passes on what ln accepts, and errors that concern one connection, until it is closed or its deadline passes.
+// acceptFrom delivers ln's connections and per-connection errors until ln is closed or its deadline
+// passes.
 func (s *multiListener) acceptFrom(ln net.Listener) {
 	for {
 		conn, err := ln.Accept()
@@ -92,7 +95,8 @@ func (s *multiListener) acceptFrom(ln net.Listener) {
 	}
 }
 
-// deliver waits for an Accept. What was accepted just before Close must not get lost, because no other process can accept it any more.
+// deliver passes r to an Accept call. A connection accepted just before Close must still be
+// delivered, because no other process can accept it any more.
 func (s *multiListener) deliver(r result) {
 	select {
 	case s.accepted <- r:
@@ -110,7 +114,8 @@ func (s *multiListener) deliver(r result) {
 	}
 }
 
-// Accept fails once everything that was accepted before a Close or a deadline has been passed on.
+// Accept returns the next connection. After Close or a deadline, it fails only once all accepted
+// connections have been delivered.
 func (s *multiListener) Accept() (net.Conn, error) {
 	s.startOnce.Do(s.startAccepting)
 	select {
@@ -126,12 +131,12 @@ func (s *multiListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr is that of the first socket.
+// Addr returns the address of the first socket.
 func (s *multiListener) Addr() net.Addr { return s.lns[0].Addr() }
 
 func (s *multiListener) Close() error { return s.close() }
 
-// SetDeadline ends Accept at t. Then only Close is left to do.
+// SetDeadline makes Accept fail at t. After the deadline, the listener can only be closed.
 func (s *multiListener) SetDeadline(t time.Time) error {
 	for _, ln := range s.lns {
 		if d, ok := ln.(interface{ SetDeadline(time.Time) error }); ok {

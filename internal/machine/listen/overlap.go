@@ -9,13 +9,15 @@ import (
 	"syscall"
 )
 
-// OpenOverlapping is [OpenReusePort] for a process that holds sockets, of which some may overlap address: ":80" overlaps "10.0.0.1:80", and
-// the other way round. Connections go to the socket with the more precise address while both are open. Where the system
-// does not allow it, the error says which socket is in the way.
+// OpenOverlapping is like [OpenReusePort], but allows address to overlap the sockets in held, which
+// this process has open. For example, ":80" and "10.0.0.1:80" overlap. While both are open,
+// connections go to the socket with the more specific address. If the system forbids the overlap,
+// the error names the conflicting socket.
 //
-// leaving are those of held that will be closed. What address covers of them is taken along: the listener accepts from
-// those sockets too, so that what waits in them, or arrives until they are closed, is not lost. With sockets of just this
-// address among them it needs no others, however many they are.
+// leaving is the subset of held that is about to be closed. The new listener also accepts from the
+// sockets in leaving that address covers, so that connections queued there, or arriving before they
+// close, are not lost. If any of those sockets are bound to exactly this address, no new sockets
+// are opened, regardless of n.
 func OpenOverlapping(address string, n int, held, leaving []net.Listener) (net.Listener, error) {
 	bind := parseBind(address)
 	exact := false
@@ -52,7 +54,9 @@ func openOverlapping(address string, n int, held []net.Listener) (net.Listener, 
 	bind := parseBind(address)
 	held = slices.DeleteFunc(sockets(held), func(h net.Listener) bool { return !bind.overlaps(h.Addr()) })
 	if len(held) == 0 {
-		return nil, err // sockets of others are in the way, and those that share would let us in
+		// The conflict is with another process. Do not retry with SO_REUSEPORT, which would succeed
+		// if that process has set it too.
+		return nil, err
 	}
 	if err = reusePort(held); err == nil {
 		ln, err = openReusePort(address)
@@ -67,7 +71,7 @@ func openOverlapping(address string, n int, held []net.Listener) (net.Listener, 
 	return addSockets(ln, address, n)
 }
 
-// reopen is a listener of its own on the socket of another.
+// reopen returns an independent listener on the same socket as ln.
 func reopen(ln net.Listener) (net.Listener, error) {
 	f, err := duplicate(ln, "")
 	if err != nil {

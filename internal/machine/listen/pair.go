@@ -18,12 +18,12 @@ import (
 // pair is a certificate and its key, as last read.
 type pair struct {
 	file   roost.CertFile
-	sum    [sha256.Size]byte // of both files
-	cert   *tls.Certificate  // with the staple, while there is a good one
-	warned bool              // logged: its dates are in the past or the future
+	sum    [sha256.Size]byte // hash of both files
+	cert   *tls.Certificate  // includes the OCSP staple while that is valid
+	warned bool              // the warning about its validity period was logged
 
-	problem       fileProblem // with the certificate or its key
-	stapleProblem fileProblem // why it has no staple
+	problem       fileProblem // why the certificate or key file is unusable
+	stapleProblem fileProblem // why there is no staple
 }
 
 func readPair(f roost.CertFile, permits chan struct{}) (*pair, error) {
@@ -46,14 +46,14 @@ func readPair(f roost.CertFile, permits chan struct{}) (*pair, error) {
 		return nil, err
 	}
 	if permits != nil {
-		signer := limitedSigner{cert.PrivateKey.(crypto.Signer), permits} // KeyPair has no others
+		signer := limitedSigner{cert.PrivateKey.(crypto.Signer), permits} // KeyPair returns only signers
 		cert.PrivateKey = signer
 		if key, ok := signer.Signer.(crypto.Decrypter); ok {
 			cert.PrivateKey = limitedDecrypter{signer, key}
 		}
 	}
 	sum := sha256.New()
-	fmt.Fprintf(sum, "%d\n", len(chain)) // so that no byte can move from one file to the other unseen
+	fmt.Fprintf(sum, "%d\n", len(chain)) // the length makes the boundary between the files part of the hash
 	sum.Write(chain)
 	sum.Write(key)
 	p := &pair{file: f, cert: &cert}
@@ -61,20 +61,23 @@ func readPair(f roost.CertFile, permits chan struct{}) (*pair, error) {
 	return p, nil
 }
 
-// limitedSigner is a private key that signs within permits. The handshake around it holds none, since it waits for a client.
+// limitedSigner is a private key that holds a permit while signing. The rest of the handshake runs
+// without a permit, because it waits for the client.
 type limitedSigner struct {
 	crypto.Signer
 	permits chan struct{}
 }
 
-// Sign waits for a permit, without a limit: each is returned within a millisecond.
+// Sign signs digest. It waits for a permit without a timeout, since permits are released within a
+// millisecond.
 func (p limitedSigner) Sign(rand io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
 	p.permits <- struct{}{}
 	defer func() { <-p.permits }()
 	return p.Signer.Sign(rand, digest, opts)
 }
 
-// limitedDecrypter is an RSA key, which also decrypts for the cipher suites with RSA key exchange.
+// limitedDecrypter is a limitedSigner for an RSA key, which also decrypts in cipher suites with RSA
+// key exchange.
 type limitedDecrypter struct {
 	limitedSigner
 	key crypto.Decrypter
@@ -86,8 +89,8 @@ func (p limitedDecrypter) Decrypt(rand io.Reader, text []byte, opts crypto.Decry
 	return p.key.Decrypt(rand, text, opts)
 }
 
-// updateStaple staples the response in the file, while it is good, and reports whether this changed the certificate. What is
-// wrong with it is logged once.
+// updateStaple staples the OCSP response from the file if it is valid, and otherwise removes the
+// staple. It reports whether the certificate changed. Each problem is logged once.
 func (p *pair) updateStaple(now time.Time, log *slog.Logger) (changed bool) {
 	if p.file.OCSP == "" {
 		return false
@@ -109,13 +112,14 @@ func (p *pair) updateStaple(now time.Time, log *slog.Logger) (changed bool) {
 	if bytes.Equal(p.cert.OCSPStaple, s.DER) {
 		return false
 	}
-	cert := *p.cert // handshakes use the old one
+	cert := *p.cert // copy, because handshakes still use the old value
 	cert.OCSPStaple = s.DER
 	p.cert = &cert
 	return true
 }
 
-// names are those that a certificate is chosen for: its DNS names, or the common name of an old one that has none.
+// names returns the server names that select cert: its DNS names, or the common name for a legacy
+// certificate without any.
 func names(cert *tls.Certificate) []string {
 	if leaf := cert.Leaf; len(leaf.DNSNames) > 0 || len(leaf.IPAddresses) > 0 || leaf.Subject.CommonName == "" {
 		return append([]string{}, leaf.DNSNames...)

@@ -11,29 +11,32 @@ import (
 	"roost"
 )
 
-// OpenSocket is what a plan knows of one. A retired one is closed already, but has its id until its last connection has ended.
+// OpenSocket describes an existing socket to [MakePlan]. A retired socket is already closed, but
+// keeps its ID until its last connection ends.
 type OpenSocket struct {
 	ID      roost.ListenerID
 	Address string // as configured
 	Name    string
-	Service roost.ServiceID // whose listener it is. There may be no socket of ours then
+	Service roost.ServiceID // the local service that listens here; this process may then have no socket
 	Foreign bool            // another program listens there
 	Retired bool
 }
 
-// Plan is how open sockets become those that a configuration wants.
+// Plan describes how to get from the open sockets to the listeners of a configuration.
 type Plan struct {
-	IDs    []roost.ListenerID // by listener
-	Keep   []int              // by listener: the index of the socket that it keeps; -1: one is to be opened
-	Retire []int              // indexes of sockets that are not wanted any more
+	IDs    []roost.ListenerID // ID for each listener
+	Keep   []int              // for each listener, the index of the socket to keep, or -1 to open one
+	Retire []int              // indexes of sockets that are no longer needed
 }
 
-// maxSockets bounds the open ones, retired ones included: each costs a view in every snapshot, and a retired one stays until its last
-// connection has ended. It leaves room for many reloads that each move hundreds of listeners.
+// maxSockets is the maximum number of sockets, including retired ones. Each needs a view in every
+// snapshot, and a retired socket remains until its last connection ends. The limit leaves room for
+// many reloads that each move hundreds of listeners.
 const maxSockets = math.MaxUint16 / 8
 
-// MakePlan compares what is open with what is wanted. A socket is its address: a listener that is renamed, moves within the file, or
-// turns TLS on or off keeps its socket and its id. What is new gets the lowest ids that nothing uses.
+// MakePlan compares the open sockets with the wanted listeners. Sockets are identified by address,
+// so a listener keeps its socket and ID when it is renamed, moved within the file, or has TLS
+// turned on or off. New sockets get the lowest unused IDs.
 func MakePlan(open []OpenSocket, want []roost.Listener) (Plan, error) {
 	p := Plan{IDs: make([]roost.ListenerID, len(want)), Keep: make([]int, len(want))}
 	taken := make([]bool, len(open))
@@ -47,7 +50,7 @@ func MakePlan(open []OpenSocket, want []roost.Listener) (Plan, error) {
 		}
 		return false
 	}
-	// Port 0 may be wanted more than once; then the names tell which is which.
+	// Several listeners may have port 0, so match by name first.
 	for i := range want {
 		p.Keep[i] = -1
 		keep(i, func(s *OpenSocket) bool { return s.Name == want[i].Name })
@@ -77,10 +80,12 @@ func MakePlan(open []OpenSocket, want []roost.Listener) (Plan, error) {
 	return p, nil
 }
 
-// SameAddress reports whether two addresses, as configured, mean one socket: ":80", "0.0.0.0:80" and "[::]:80" do.
+// SameAddress reports whether two configured addresses refer to the same socket, as ":80",
+// "0.0.0.0:80" and "[::]:80" do.
 func SameAddress(a, b string) bool { return a == b || normalize(a) == normalize(b) }
 
-// Overlap reports whether a connection can be for two addresses that are not the same, as for ":80" and "127.0.0.1:80".
+// Overlap reports whether two different addresses can match the same connection, as ":80" and
+// "127.0.0.1:80" can.
 func Overlap(a, b string) bool {
 	hostA, portA, errA := net.SplitHostPort(normalize(a))
 	hostB, portB, errB := net.SplitHostPort(normalize(b))

@@ -12,18 +12,18 @@ import (
 	"roost/internal/format/pki"
 )
 
-// reloadable is a value read from files, as it was when they were last good.
+// reloadable holds the last valid value loaded from a set of files.
 type reloadable[T any] struct {
 	what  string
 	files []string
-	add   func(to T, file []byte) (T, error) // what to and the contents of one file are together
+	add   func(to T, file []byte) (T, error) // adds the contents of one file to a value
 	value T
-	sum   [sha256.Size]byte // of the files
+	sum   [sha256.Size]byte // hash of the files
 
 	problem fileProblem
 }
 
-// read makes a new value of the files, if they changed.
+// read rereads the files, and replaces the value if they changed.
 func (k *reloadable[T]) read() (changed bool, err error) {
 	sum := sha256.New()
 	var value T
@@ -45,7 +45,8 @@ func (k *reloadable[T]) read() (changed bool, err error) {
 	return true, nil
 }
 
-// reload is read for one whose old value stays when the new one cannot be used. That is logged, once for each reason.
+// reload is like read, but logs an error instead of returning it, once per distinct reason. After
+// an error, the old value stays in use.
 func (k *reloadable[T]) reload(log *slog.Logger) (changed bool) {
 	changed, err := k.read()
 	if k.problem.set(err) {

@@ -12,14 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OpenReusePort is [Open] with n sockets on one address, over which the kernel spreads what arrives (SO_REUSEPORT), so that
-// each of n loops accepts from its own. The result accepts from all of them, and has them by Sockets() []net.Listener. It
-// is one socket, without that method, for a unix socket, for n below 2, and where the system does not spread: outside of
-// Linux.
+// OpenReusePort is like [Open], but opens n sockets on the address with SO_REUSEPORT. The kernel
+// distributes connections among them, so each of n event loops can accept from its own socket. The
+// listener accepts from all of them, and exposes them through a Sockets() []net.Listener method. It
+// is a single socket without that method for a unix address, for n below 2, and on systems other
+// than Linux, which do not distribute connections.
 //
-// The address is as exclusively ours as by Open: the first socket is bound before any is told to share. Trap: closing one
-// socket of several resets what waits in its queue, which the others cannot take (net.ipv4.tcp_migrate_req is off by
-// default). So their number never changes in a process, and an upgrade passes on all of them.
+// As with Open, binding fails if another process uses the address, because the first socket is
+// bound before SO_REUSEPORT is set.
+//
+// Closing one of the sockets resets its queued connections, which the other sockets cannot take
+// over (net.ipv4.tcp_migrate_req is off by default). The number of sockets therefore never changes
+// within a process, and an upgrade passes on all of them.
 func OpenReusePort(address string, n int) (net.Listener, error) {
 	ln, err := Open(address)
 	if err != nil {
@@ -28,7 +32,7 @@ func OpenReusePort(address string, n int) (net.Listener, error) {
 	return addSockets(ln, address, n)
 }
 
-// addSockets adds what ln lacks of n sockets, or closes it.
+// addSockets opens further sockets on ln's address until there are n. On error it closes ln.
 func addSockets(ln net.Listener, address string, n int) (net.Listener, error) {
 	if n <= 1 || runtime.GOOS != "linux" || ln.Addr().Network() != "tcp" {
 		return ln, nil
@@ -37,7 +41,7 @@ func addSockets(ln net.Listener, address string, n int) (net.Listener, error) {
 	err := reusePort(lns)
 	for err == nil && len(lns) < n {
 		var next net.Listener
-		if next, err = openReusePort(ln.Addr().String()); err == nil { // not address: its port may be 0
+		if next, err = openReusePort(ln.Addr().String()); err == nil { // address itself may have port 0
 			lns = append(lns, next)
 		}
 	}
@@ -48,8 +52,8 @@ func addSockets(ln net.Listener, address string, n int) (net.Listener, error) {
 	return joinListeners(lns), nil
 }
 
-// openReusePort opens an address on which sockets that share their port may listen already. Only processes of the same user that
-// also ask to share can join them.
+// openReusePort listens on address with SO_REUSEPORT, possibly alongside existing sockets. Only
+// processes of the same user that also set the option can share the port.
 func openReusePort(address string) (net.Listener, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
@@ -60,7 +64,7 @@ func openReusePort(address string) (net.Listener, error) {
 	return newLazyListener(ln)
 }
 
-// reusePort lets sockets share their port. Linux allows this for a socket that listens already.
+// reusePort sets SO_REUSEPORT on lns. Linux allows this on a socket that is already listening.
 func reusePort(lns []net.Listener) error {
 	for _, ln := range lns {
 		sc, ok := ln.(syscall.Conn)
@@ -78,7 +82,7 @@ func reusePort(lns []net.Listener) error {
 	return nil
 }
 
-// setReusePort is a [net.ListenConfig]'s Control.
+// setReusePort is a Control function for [net.ListenConfig] that sets SO_REUSEPORT.
 func setReusePort(_, _ string, c syscall.RawConn) error {
 	var set error
 	err := c.Control(func(fd uintptr) {

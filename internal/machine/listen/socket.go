@@ -9,18 +9,20 @@ import (
 	"time"
 )
 
-// lazyListener is a listening TCP socket that the Go scheduler watches only after the first Accept. Event loops accept from
-// the socket itself; the scheduler would be woken beside them for each connection that arrives, which costs a third of
-// what a short connection costs in all.
+// lazyListener is a listening TCP socket that is registered with Go's netpoller only on the first
+// Accept. The event loops accept from the descriptor directly. If it were registered, every new
+// connection would also wake the Go scheduler, which accounts for a third of the total cost of a
+// short connection.
 type lazyListener struct {
 	addr net.Addr
 
-	mu sync.Mutex // guards the two below
-	fd int        // -1: closed
+	mu sync.Mutex // guards the next two fields
+	fd int        // -1 after Close
 	ln net.Listener
 }
 
-// newLazyListener makes a socket of a TCP listener, which it closes. Others stay as they are.
+// newLazyListener converts a TCP listener to a lazyListener and closes the original. It returns
+// other listeners unchanged.
 func newLazyListener(ln net.Listener) (net.Listener, error) {
 	if _, ok := ln.(*net.TCPListener); !ok {
 		return ln, nil
@@ -33,7 +35,7 @@ func newLazyListener(ln net.Listener) (net.Listener, error) {
 	return &lazyListener{addr: ln.Addr(), fd: fd}, nil
 }
 
-// netListener returns the listener that the Go scheduler watches.
+// netListener returns a listener that is registered with the netpoller, creating it on first use.
 func (s *lazyListener) netListener() (net.Listener, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +64,7 @@ func (s *lazyListener) Accept() (net.Conn, error) {
 	return ln.Accept()
 }
 
-// SetDeadline ends Accept at t, as that of [net.TCPListener] does.
+// SetDeadline sets the deadline for Accept, like that of [net.TCPListener].
 func (s *lazyListener) SetDeadline(t time.Time) error {
 	ln, err := s.netListener()
 	if err != nil {
@@ -87,10 +89,10 @@ func (s *lazyListener) Close() error {
 	return err
 }
 
-// SyscallConn lets the descriptor be used, and duplicated, while it is open.
+// SyscallConn gives access to the descriptor, for example to duplicate it, while it is open.
 func (s *lazyListener) SyscallConn() (syscall.RawConn, error) { return (*rawConn)(s), nil }
 
-// rawConn is a socket as a syscall.RawConn.
+// rawConn implements syscall.RawConn for a lazyListener.
 type rawConn lazyListener
 
 func (o *rawConn) Control(f func(fd uintptr)) error {
@@ -102,7 +104,7 @@ func (o *rawConn) Control(f func(fd uintptr)) error {
 func (*rawConn) Read(func(uintptr) bool) error  { return errors.ErrUnsupported }
 func (*rawConn) Write(func(uintptr) bool) error { return errors.ErrUnsupported }
 
-// lockedRawConn is the same for callers that hold the lock.
+// lockedRawConn is like rawConn, for callers that already hold the lock.
 type lockedRawConn lazyListener
 
 func (l *lockedRawConn) SyscallConn() (syscall.RawConn, error) { return l, nil }

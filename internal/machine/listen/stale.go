@@ -7,13 +7,13 @@ import (
 	"roost"
 )
 
-// fileProblem is why files cannot be used now. The zero value means that they can.
+// fileProblem records why files are currently unusable. The zero value means that they are usable.
 type fileProblem struct {
 	reason string
 	since  time.Time
 }
 
-// set takes what came of reading the files, and reports whether that is a new reason.
+// set records the result of reading the files, and reports whether err is a new or different error.
 func (t *fileProblem) set(err error) (news bool) {
 	if err == nil {
 		*t = fileProblem{}
@@ -27,10 +27,11 @@ func (t *fileProblem) set(err error) (news bool) {
 	return news
 }
 
-// Stale lists the files that cannot be used as they are now, until they are mended.
+// Stale returns the files whose current contents are unusable. A file is listed until it is fixed.
 func (c *Certs) Stale() []roost.StaleFile { return *c.stale.Load() }
 
-// updateStale builds the list for Stale, which must not wait for a slow disk. Called with mu held.
+// updateStale precomputes the result of Stale, which must not wait for a slow disk. The caller
+// holds mu.
 func (c *Certs) updateStale() {
 	stale := []roost.StaleFile{}
 	add := func(t fileProblem, setting string, files ...string) {

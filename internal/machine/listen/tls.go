@@ -9,24 +9,26 @@ import (
 	"roost"
 )
 
-// TLSState is the TLS of an open socket. A reload may turn it on and off and change all of it.
+// TLSState holds the TLS settings of an open socket. A reload may turn TLS on or off, or change any
+// setting.
 type TLSState struct {
 	on      atomic.Bool
-	current atomic.Pointer[TLSConfig] // it stays when TLS is switched off, for handshakes under way
-	// outer lives as long as the socket, and the ticket keys in it, where no files hold them: sessions resume over reloads.
+	current atomic.Pointer[TLSConfig] // kept when TLS is turned off, for handshakes in progress
+	// outer lives as long as the socket. It holds the ticket keys unless they come from files, so
+	// sessions resume across reloads.
 	outer *tls.Config
 }
 
-// TLSConfig is what handshakes use under one configuration. nil is clear text.
+// TLSConfig holds the handshake settings for one configuration. A nil *TLSConfig means plaintext.
 type TLSConfig struct {
 	want      roost.TLS
-	protocols []string // as in ALPN
+	protocols []string // ALPN protocols
 	certs     *Certs
 	conf      *tls.Config
-	unfollow  func() // ends following the files of certs
+	unfollow  func() // stops watching the files of certs
 }
 
-// NewTLSState returns one that is off.
+// NewTLSState returns a TLSState with TLS turned off.
 func NewTLSState() *TLSState {
 	t := &TLSState{}
 	t.outer = &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -35,7 +37,7 @@ func NewTLSState() *TLSState {
 	return t
 }
 
-// Config is for a new connection; nil is clear text.
+// Config returns the configuration for a new connection, or nil if TLS is off.
 func (t *TLSState) Config() *tls.Config {
 	if !t.on.Load() {
 		return nil
@@ -43,7 +45,7 @@ func (t *TLSState) Config() *tls.Config {
 	return t.outer
 }
 
-// Certs are those in use; nil is clear text.
+// Certs returns the certificates in use, or nil if TLS is off.
 func (t *TLSState) Certs() *Certs { return cmp.Or(t.inUse(), &TLSConfig{}).certs }
 
 func (t *TLSState) inUse() *TLSConfig {
@@ -53,8 +55,8 @@ func (t *TLSState) inUse() *TLSConfig {
 	return t.current.Load()
 }
 
-// Prepare opens what want needs, and changes nothing yet. Files that are in use already are not read again; they follow changes by
-// themselves.
+// Prepare loads the files that want needs, but does not put them in effect. If the same files are
+// already in use, they are not reread, because they are reloaded automatically.
 func (t *TLSState) Prepare(want *roost.TLS, protocols []string, o CertOptions) (*TLSConfig, error) {
 	if want == nil {
 		return nil, nil
@@ -76,7 +78,8 @@ func (t *TLSState) Prepare(want *roost.TLS, protocols []string, o CertOptions) (
 	return next, nil
 }
 
-// Protocols are those that a listener's clients may choose from by ALPN. There are none for raw TCP: only the node knows its protocol.
+// Protocols returns the ALPN protocols that a listener offers. It returns nil for raw TCP, where
+// the protocol is up to the node.
 func Protocols(set *roost.ListenerSettings) []string {
 	switch {
 	case set.Protocol == roost.ServesTCP:
@@ -94,7 +97,8 @@ func sameFiles(a, b *roost.TLS) bool {
 		slices.Equal(a.TicketKeys, b.TicketKeys)
 }
 
-// Use switches to what Prepare returned. follow follows the files of certificates until unfollow.
+// Use switches to a configuration returned by Prepare. It calls follow to start watching new
+// certificate files, and the returned unfollow function to stop.
 func (t *TLSState) Use(next *TLSConfig, follow func(*Certs) (unfollow func())) {
 	before := t.inUse()
 	if next != nil {
@@ -109,7 +113,8 @@ func (t *TLSState) Use(next *TLSConfig, follow func(*Certs) (unfollow func())) {
 	}
 }
 
-// Close ends following the files, when the socket closes. Connections that it still gave may go on to use them.
+// Close stops watching the certificate files. Call it when the socket closes. Connections that were
+// already accepted may continue to use the certificates.
 func (t *TLSState) Close() {
 	if c := t.inUse(); c != nil {
 		c.unfollow()

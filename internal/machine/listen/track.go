@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// TrackedListener tells when it was first accepted from, and when it was closed.
+// TrackedListener is a listener that signals when accepting starts and when it is closed.
 type TrackedListener struct {
 	net.Listener
-	Accepting, Closed chan struct{} // closed then
+	Accepting, Closed chan struct{} // closed at the respective event
 	accepting, closed func()
 }
 
+// Track wraps ln in a TrackedListener.
 func Track(ln net.Listener) *TrackedListener {
 	l := &TrackedListener{Listener: ln, Accepting: make(chan struct{}), Closed: make(chan struct{})}
 	l.accepting, l.closed = sync.OnceFunc(func() { close(l.Accepting) }), sync.OnceFunc(func() { close(l.Closed) })
@@ -25,7 +26,8 @@ func (l *TrackedListener) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-// Sockets are the single ones that the listener consists of, for an engine that accepts from them by itself, and begins now.
+// Sockets returns the listener's individual sockets, for an engine that accepts from them directly.
+// Calling it counts as the start of accepting.
 func (l *TrackedListener) Sockets() []net.Listener {
 	defer l.accepting()
 	if multi, ok := l.Listener.(interface{ Sockets() []net.Listener }); ok {
@@ -40,7 +42,7 @@ func (l *TrackedListener) Close() error {
 	return err
 }
 
-// SetDeadline ends Accept at t, as that of [net.TCPListener] does.
+// SetDeadline sets the deadline for Accept, like that of [net.TCPListener].
 func (l *TrackedListener) SetDeadline(t time.Time) error {
 	if d, ok := l.Listener.(interface{ SetDeadline(time.Time) error }); ok {
 		return d.SetDeadline(t)
