@@ -8,15 +8,15 @@ import (
 	"roost"
 )
 
-// followedPool is what an older process keeps of a pool beside its view.
+// followedPool is the state that an older process keeps for a pool in addition to its view.
 type followedPool struct {
-	stamp   int64            // of the placement in force
-	behind  bool             // a later one could not be used
-	dropped []roost.NodeView // that the table does not name any more, while something is open there
+	stamp   int64            // stamp of the placement in effect
+	behind  bool             // a later placement could not be applied
+	dropped []roost.NodeView // nodes that left the table but still have requests or connections
 }
 
-// place changes view as p says. Nodes keep their live counters, by which the engine knows their connections. On an error moves are
-// paused, because they would follow a table that is out of date.
+// place applies p to view. Nodes keep their live counters, which the engine uses to identify their
+// connections. On error, moves are paused, because they would follow a stale table.
 func (f *followedPool) place(view *roost.PoolView, p *Placement, tables Tables) error {
 	view.Pace, view.Minority = roost.Pace{Rate: p.Rate, Paused: p.Paused}, p.Minority
 	view.Settings.Moves.Rate, view.Settings.Moves.LimitsNew = p.PoolRate, p.LimitsNew
@@ -54,7 +54,7 @@ func (f *followedPool) place(view *roost.PoolView, p *Placement, tables Tables) 
 	return nil
 }
 
-// table is the one that p means, for a process that has t.
+// table returns the table that p describes, given the process's current table t.
 func (p *Placement) table(t *roost.Table, tables Tables) (_ *roost.Table, err error) {
 	switch {
 	case t.Digest == p.Digest:

@@ -16,28 +16,35 @@ import (
 	"roost"
 )
 
-// Link joins a process that was replaced, and still has connections, with the one that serves now. The older one says what it has
-// open, the other what is in force for nodes. A process that is upgraded passes the links to older ones on to its child, so that each
-// older process is linked with the latest one, even when those in between have ended.
+// Link connects an older process, which was replaced but still has connections, to the latest
+// process. The older process reports its open connections, and the latest process sends the current
+// state of the nodes. In an upgrade, a process passes its links on to its child, so every older
+// process stays linked to the latest one even if the processes in between have exited.
 //
-// Messages are JSON, a line each, and each has the whole state but for placements: when one is lost, a later one makes up for it. Versions
-// meet here: fields may be added, none may change. A version without links neither sends nor reads.
+// Messages are JSON, one per line. Except for placements, each message carries the full state, so a
+// later message makes up for a lost one. Different versions of Roost exchange these messages, so
+// fields may be added but never changed. A version that predates links neither sends nor reads.
 type Link struct {
 	conn    net.Conn
 	lines   *bufio.Scanner
 	sending sync.Mutex
 }
 
-// Message is what processes send on a link.
+// Message is a message on a [Link].
 type Message struct {
-	Open  *Open     `json:"open,omitempty"`  // from the older process
-	Older []Open    `json:"older,omitempty"` // with the first Open: the last Open of each process before it, in the order of their links
-	Rules *[]Ruling `json:"rules,omitempty"` // from the latest process: all nodes that are not simply in use
+	// Open is sent by the older process.
+	Open *Open `json:"open,omitempty"`
+	// Older accompanies the first Open. It holds the last Open of each process older than the
+	// sender, in the order of their links.
+	Older []Open `json:"older,omitempty"`
+	// Rules is sent by the latest process. It lists all nodes that are not in normal use.
+	Rules *[]Ruling `json:"rules,omitempty"`
 
-	Placements []Placement `json:"placements,omitempty"` // with Rules: the pools with owners that have changed
+	// Placements accompanies Rules. It lists the exclusive pools that have changed.
+	Placements []Placement `json:"placements,omitempty"`
 }
 
-// Open is what a process that was replaced still has.
+// Open describes the connections and requests that a replaced process still has.
 type Open struct {
 	Listeners []OpenListener `json:"listeners,omitempty"`
 	Nodes     []OpenNode     `json:"nodes,omitempty"`
@@ -45,13 +52,13 @@ type Open struct {
 	Census    []roost.Census `json:"census,omitempty"`
 }
 
-// OpenPool is a pool for which the process takes placements.
+// OpenPool is a pool for which an older process accepts placements.
 type OpenPool struct {
 	Pool   roost.PoolID `json:"pool"`
-	Owners bool         `json:"owners,omitempty"` // by the table that it has
+	Owners bool         `json:"owners,omitempty"` // the pool is exclusive in the process's table
 	Table  roost.Digest `json:"table"`
-	Stamp  int64        `json:"stamp,omitempty"` // of the placement in force
-	Moved  uint64       `json:"moved,omitempty"` // connections that it has sent to another node
+	Stamp  int64        `json:"stamp,omitempty"` // stamp of the placement in effect
+	Moved  uint64       `json:"moved,omitempty"` // connections that the process has moved to another node
 }
 
 // OpenListener is a listener whose clients are still connected.
@@ -61,7 +68,7 @@ type OpenListener struct {
 	Connections int64  `json:"connections"`
 }
 
-// OpenNode is a node that something is still open at.
+// OpenNode is a node that still has requests or connections.
 type OpenNode struct {
 	Pool        roost.PoolID `json:"pool"`
 	Node        roost.NodeID `json:"node"`
@@ -70,22 +77,27 @@ type OpenNode struct {
 	Connections int64        `json:"connections,omitempty"`
 }
 
-// Ruling is what is in force for a node.
+// Ruling is the state of a node as decided by the latest process.
 type Ruling struct {
 	Pool   roost.PoolID `json:"pool"`
 	Node   roost.NodeID `json:"node"`
-	Closed bool         `json:"closed,omitempty"` // it gets nothing new
-	Cut    bool         `json:"cut,omitempty"`    // what is still open there is ended
-	CutAt  int64        `json:"cut_at,omitempty"` // or will be then, Unix nanoseconds
-	Dead   bool         `json:"dead,omitempty"`   // it does not answer
-	Lost   bool         `json:"lost,omitempty"`   // its machine is silent: what is open there ends, unless it is heard there
-	Agreed bool         `json:"agreed,omitempty"` // that it is dead, among all balancers: its keys live elsewhere
+	Closed bool         `json:"closed,omitempty"` // the node gets no new traffic
+	Cut    bool         `json:"cut,omitempty"`    // its remaining connections are closed
+	CutAt  int64        `json:"cut_at,omitempty"` // when they will be closed, in Unix nanoseconds
+	Dead   bool         `json:"dead,omitempty"`   // the node is unhealthy
+	// Lost means that the node's machine is unreachable. The older process closes its connections
+	// to the node, unless it still receives traffic from the node.
+	Lost bool `json:"lost,omitempty"`
+	// Agreed means that the balancers agree that the node has failed, so its keys have moved to
+	// other nodes.
+	Agreed bool `json:"agreed,omitempty"`
 }
 
 const (
-	// maxLine bounds what is read at once: 60,000 nodes with long names.
+	// maxLine is the maximum message size, enough for 60,000 nodes with long names.
 	maxLine = 16 << 20
-	// sendTimeout bounds the wait for a process that does not read: an old version, or one that is stopped.
+	// sendTimeout is the write timeout. The other process may not be reading because it is an old
+	// version or is stopped.
 	sendTimeout = time.Second
 )
 
@@ -95,7 +107,7 @@ func newLink(c net.Conn) *Link {
 	return l
 }
 
-// newLinkPair makes a link, and the other process's end of it.
+// newLinkPair returns a new link and the file for the other process's end.
 func newLinkPair() (ours *Link, theirs *os.File, err error) {
 	syscall.ForkLock.RLock()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
@@ -114,9 +126,9 @@ func newLinkPair() (ours *Link, theirs *os.File, err error) {
 	return ours, theirs, err
 }
 
-// linkOf makes a link of a socket, and closes f.
+// linkOf returns a link on the socket f, and closes f.
 func linkOf(f *os.File) (*Link, error) {
-	defer f.Close() // the connection has one of its own
+	defer f.Close() // the connection has a duplicate
 	c, err := net.FileConn(f)
 	if err != nil {
 		return nil, err
@@ -124,7 +136,8 @@ func linkOf(f *os.File) (*Link, error) {
 	return newLink(c), nil
 }
 
-// duplicate duplicates our end for a child that takes over the link. The socket stays non-blocking, which both ends of a duplicate share.
+// duplicate duplicates our end for a child that takes over the link. It keeps the socket
+// non-blocking, because duplicates share that mode.
 func (l *Link) duplicate() (*os.File, error) {
 	raw, err := l.conn.(syscall.Conn).SyscallConn()
 	if err != nil {
@@ -138,24 +151,25 @@ func (l *Link) duplicate() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "link"), derr
 }
 
-// Send sends m. After a second it gives up, and the message may be cut off.
+// Send sends m. It times out after a second, which may leave a truncated message on the link.
 func (l *Link) Send(m Message) error {
 	text, err := json.Marshal(m)
 	if err != nil {
-		panic(err) // these types have nothing that JSON does not
+		panic(err) // marshaling these types cannot fail
 	}
 	l.sending.Lock()
 	defer l.sending.Unlock()
 	l.conn.SetWriteDeadline(time.Now().Add(sendTimeout))
-	_, err = l.conn.Write(append(append([]byte{'\n'}, text...), '\n')) // the first ends a message that was cut off before
+	// The leading newline terminates any earlier truncated message.
+	_, err = l.conn.Write(append(append([]byte{'\n'}, text...), '\n'))
 	return err
 }
 
-// Receive waits for the next message. An error means that the other process has ended.
+// Receive waits for the next message. An error means that the other process has exited.
 func (l *Link) Receive() (Message, error) {
 	for l.lines.Scan() {
 		var m Message
-		if json.Unmarshal(l.lines.Bytes(), &m) == nil { // else the line is empty, or was cut off
+		if json.Unmarshal(l.lines.Bytes(), &m) == nil { // skip empty and truncated lines
 			return m, nil
 		}
 	}
@@ -164,5 +178,5 @@ func (l *Link) Receive() (Message, error) {
 
 var errLinkEnded = errors.New("the other process has ended")
 
-// Close ends our part of the link, and Receive.
+// Close closes our end of the link and unblocks Receive.
 func (l *Link) Close() error { return l.conn.Close() }

@@ -11,35 +11,40 @@ import (
 )
 
 const (
-	// LookEvery is how often either side looks whether it has news for the other.
+	// LookEvery is how often each side of a link checks for changes to send.
 	LookEvery = 100 * time.Millisecond
-	// repeatAfter is how often it says all of it anyway: during an upgrade the process that is replaced may hear, or say, the last word.
-	repeatAfter = 10 // rounds
-	// greetLimit bounds the wait for what the process that was just replaced has open. It is said before that one lets us begin.
+	// repeatAfter is how often the full state is resent even without changes. During an upgrade,
+	// the process being replaced may have consumed or sent the last message.
+	repeatAfter = 10 // in rounds of LookEvery
+	// greetLimit is the timeout for the parent's first Open message. The parent sends that message
+	// before it allows this process to serve.
 	greetLimit = time.Second
-	// lostAfter is how long nothing must have been heard here of a node that the latest process has lost.
+	// lostAfter is how long an older process must have received nothing from a node before it, too,
+	// treats a node that the latest process has lost as lost.
 	lostAfter = 5 * time.Second
 )
 
-// OlderProcesses are those that were replaced, and still have connections: for a day, if they are WebSockets. Operators ask the latest
-// process, so each older one tells it what is open there, and goes by what is in force here. The zero value has none.
+// OlderProcesses tracks the processes that were replaced but still have connections, which can last
+// a day for WebSockets. Operators query only the latest process, so each older process reports its
+// open connections to this one and follows the node states in effect here. The zero value is an
+// empty set.
 type OlderProcesses struct {
 	start    func(name string, run func(context.Context) error) (stop func())
-	parent   *olderProcess // that this one replaced; nil: none, or one without a link
-	stopTell func()        // ends tell; nil: it was not started
+	parent   *olderProcess // the process that this one replaced; nil if none, or if it has no link
+	stopTell func()        // stops tell; nil if tell was not started
 
-	mu    sync.Mutex // guards all, and what they said
+	mu    sync.Mutex // guards all and the state that the processes reported
 	all   []*olderProcess
-	moved map[roost.PoolID]uint64 // by all of them since this process began
+	moved map[roost.PoolID]uint64 // connections moved by older processes since this one started
 }
 
 type olderProcess struct {
 	link  *Link
-	open  Open          // as it last said
-	spoke chan struct{} // closed when it has, or has ended
-	stop  func()        // listening to it
+	open  Open          // last reported state
+	spoke chan struct{} // closed after its first message, or when it exits
+	stop  func()        // stops receiving from the process
 
-	sent map[roost.PoolID]*sentPool // only tell uses it
+	sent map[roost.PoolID]*sentPool // used only by tell
 }
 
 func (o *OlderProcesses) list() []*olderProcess {
@@ -48,7 +53,8 @@ func (o *OlderProcesses) list() []*olderProcess {
 	return slices.Clone(o.all)
 }
 
-// Links are those to all of them, for a process that replaces this one. open is what they last said, in that order.
+// Links returns the links to all older processes, for passing to this process's successor. open
+// returns their last reported states, in the same order.
 func (o *OlderProcesses) Links() (links []*Link, open func() []Open) {
 	all := o.list()
 	for _, p := range all {
@@ -67,8 +73,9 @@ func (o *OlderProcesses) open(all []*olderProcess) []Open {
 	return open
 }
 
-// Meet listens to the process that this one is about to replace, the first of links. Those before it still speak with that one. start
-// runs what is needed for that.
+// Meet registers links and starts receiving from the first one, which leads to the process that
+// this one is about to replace. The processes older than that still communicate with it until Lead
+// is called. start is used to run goroutines.
 func (o *OlderProcesses) Meet(links []*Link, start func(string, func(context.Context) error) (stop func())) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,7 +98,7 @@ func (o *OlderProcesses) listen(p *olderProcess) {
 	})
 }
 
-// receive takes what a process says until it has ended.
+// receive handles messages from p until the link is closed.
 func (o *OlderProcesses) receive(p *olderProcess) {
 	spoke := sync.OnceFunc(func() { close(p.spoke) })
 	defer spoke()
@@ -107,7 +114,7 @@ func (o *OlderProcesses) receive(p *olderProcess) {
 			o.countMoves(p.open.Pools, m.Open.Pools)
 			p.open = *m.Open
 		}
-		for i, open := range m.Older { // our parent speaks for those before it, which have said nothing to us yet
+		for i, open := range m.Older { // the parent reports for older processes that have sent us nothing yet
 			if i+1 < len(o.all) {
 				o.all[i+1].open = open
 			}
@@ -128,14 +135,15 @@ func (o *OlderProcesses) countMoves(before, now []OpenPool) {
 	}
 }
 
-// InForce is where the latest process finds what it tells older ones.
+// InForce gives access to the state that the latest process sends to older ones.
 type InForce struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
-	Status   func() roost.Status // knows the deadlines of drains
+	Status   func() roost.Status // provides the drain deadlines
 	Tables   Tables
 }
 
-// Lead speaks with all of them from now on, and returns when it is known what they have open.
+// Lead starts communicating with all older processes. It returns once their open connections are
+// known, or after greetLimit.
 func (o *OlderProcesses) Lead(current InForce) {
 	if o.parent == nil {
 		return
@@ -154,7 +162,7 @@ func (o *OlderProcesses) Lead(current InForce) {
 	o.stopTell = o.start("older processes", func(ctx context.Context) error { o.tell(ctx, current); return nil })
 }
 
-// Leave leaves them to the process that has just replaced this one.
+// Leave stops using the links, which this process's successor has taken over.
 func (o *OlderProcesses) Leave() {
 	if o.stopTell != nil {
 		o.stopTell()
@@ -164,7 +172,8 @@ func (o *OlderProcesses) Leave() {
 	}
 }
 
-// tell says what is in force, until ctx ends or there are no older processes any more.
+// tell sends the current rules and placements to older processes, until ctx is done or none are
+// left.
 func (o *OlderProcesses) tell(ctx context.Context, current InForce) {
 	tick := time.NewTicker(LookEvery)
 	defer tick.Stop()
@@ -180,7 +189,7 @@ func (o *OlderProcesses) tell(ctx context.Context, current InForce) {
 		rules = now
 		for i, p := range all {
 			if news := p.placements(s, &open[i], open, current.Tables, time.Now()); due || len(news) > 0 {
-				p.link.Send(Message{Rules: &rules, Placements: news}) // a process that does not read is stopped, or an old version
+				p.link.Send(Message{Rules: &rules, Placements: news}) // fails if the process is stopped or is an old version
 			}
 		}
 		select {
@@ -203,7 +212,7 @@ func (o *OlderProcesses) AddCensus(own []roost.Census) []roost.Census {
 	return roost.SumCensuses(all)
 }
 
-// AddMoves adds the connections that older processes have moved since this one began.
+// AddMoves adds the connections that older processes have moved since this process started.
 func (o *OlderProcesses) AddMoves(pools []roost.PoolStatus) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -216,7 +225,8 @@ func (o *OlderProcesses) AddMoves(pools []roost.PoolStatus) {
 	}
 }
 
-// AddNodes adds what older processes have open at nodes. A node that is in no table any more is shown for as long as they have.
+// AddNodes adds the requests and connections of older processes to the nodes in pools. A node that
+// has left the table is listed as long as an older process still uses it.
 func (o *OlderProcesses) AddNodes(pools []roost.PoolStatus) {
 	for _, open := range o.open(o.list()) {
 		for _, n := range open.Nodes {
@@ -239,7 +249,8 @@ func (o *OlderProcesses) AddNodes(pools []roost.PoolStatus) {
 	}
 }
 
-// AddListeners adds the clients of older processes. A listener that is gone is shown for as long as it has some.
+// AddListeners adds the client connections of older processes to ls. A removed listener is listed
+// as long as it has connections.
 func (o *OlderProcesses) AddListeners(ls []roost.ListenerStatus) []roost.ListenerStatus {
 	for _, open := range o.open(o.list()) {
 		for _, l := range open.Listeners {

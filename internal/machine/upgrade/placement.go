@@ -7,11 +7,12 @@ import (
 	"roost"
 )
 
-// In a pool with owners an older process must know where every key lives now, so that its engine finds the connections that are
-// elsewhere. It names its pools (OpenPool), and gets a Placement whenever one of them changes. A placement builds on the one
-// before. If it is not confirmed, one follows that builds on nothing.
+// In an exclusive pool, an older process needs the current owner of every key, so that its engine
+// can find connections that are at the wrong node. The process lists its pools (OpenPool) and
+// receives a Placement whenever one of them changes. Each placement is relative to the previous
+// one. If a placement is not acknowledged, a self-contained one follows.
 
-// Tables turns tables into bytes, and back. The functions are those of package place.
+// Tables holds the functions of package place that encode and decode tables.
 type Tables struct {
 	Encode func(*roost.Table) []byte
 	Decode func([]byte) (*roost.Table, error)
@@ -19,25 +20,27 @@ type Tables struct {
 	Patch  func(old *roost.Table, delta []byte) (*roost.Table, error)
 }
 
-// Placement is where the keys of a pool live. Deaths and drains are in the rules of the same message.
+// Placement describes which nodes own the keys of a pool. Node failures and drains are in the Rules
+// of the same message.
 type Placement struct {
 	Pool  roost.PoolID `json:"pool"`
-	Stamp int64        `json:"stamp"` // by which it is confirmed
+	Stamp int64        `json:"stamp"` // echoed in OpenPool as the acknowledgment
 
-	Digest roost.Digest `json:"digest"`          // of the table
-	Table  []byte       `json:"table,omitempty"` // all of it,
-	Delta  []byte       `json:"delta,omitempty"` // or what changed, or neither
-	Nodes  []PlacedNode `json:"nodes,omitempty"` // in the order of its roster
+	Digest roost.Digest `json:"digest"`          // digest of the table
+	Table  []byte       `json:"table,omitempty"` // the full table, if sent
+	Delta  []byte       `json:"delta,omitempty"` // otherwise the changes, if any
+	Nodes  []PlacedNode `json:"nodes,omitempty"` // in the order of the table's roster
 
-	Rate     int  `json:"rate,omitempty"` // this process's part of PoolRate
+	Rate     int  `json:"rate,omitempty"` // the receiver's share of PoolRate
 	Paused   bool `json:"paused,omitempty"`
 	Minority bool `json:"minority,omitempty"`
 
-	PoolRate  int  `json:"pool_rate,omitempty"` // what an engine needs of roost.MoveSettings
+	// PoolRate and LimitsNew are the fields of roost.MoveSettings that the engine needs.
+	PoolRate  int  `json:"pool_rate,omitempty"`
 	LimitsNew bool `json:"limits_new,omitempty"`
 }
 
-// PlacedNode is how a node is reached.
+// PlacedNode describes how to reach a node.
 type PlacedNode struct {
 	Address string            `json:"address,omitempty"`
 	Ports   map[string]string `json:"ports,omitempty"`
@@ -46,13 +49,14 @@ type PlacedNode struct {
 	Via     roost.MemberID    `json:"via,omitempty"`
 }
 
-// The wait for a confirmation doubles from confirmWithin to confirmAtLast: a process may be unable to read our tables.
+// The acknowledgment timeout doubles from confirmWithin up to confirmAtLast, because an older
+// process may be unable to decode our tables.
 const (
 	confirmWithin = time.Second
 	confirmAtLast = time.Minute
 )
 
-// sentPool is what an older process was last told of a pool.
+// sentPool is the state of a pool that was last sent to an older process.
 type sentPool struct {
 	view     roost.PoolView
 	stamp    int64
@@ -60,7 +64,8 @@ type sentPool struct {
 	resendAt time.Time
 }
 
-// placements are the news for a process that has open. all is what all older processes have.
+// placements returns the placements to send to p. open is the state that p reported, and all holds
+// the states of all older processes.
 func (p *olderProcess) placements(s *roost.Snapshot, open *Open, all []Open, tables Tables, now time.Time) (news []Placement) {
 	for _, has := range open.Pools {
 		i := poolIndex(s, has.Pool)
@@ -79,7 +84,8 @@ func (p *olderProcess) placements(s *roost.Snapshot, open *Open, all []Open, tab
 	return news
 }
 
-// partOfRate divides the balancer's rate between one older process and the others that have something to move.
+// partOfRate returns one older process's share of the balancer's move rate, which is divided among
+// the older processes that have connections to move.
 func partOfRate(view *roost.PoolView, open *Open, all []Open) int {
 	parts := 1
 	for i := range all {
@@ -105,12 +111,13 @@ func (s *sentPool) next(view *roost.PoolView, has OpenPool, tables Tables, now t
 		if has.Table != next.Digest {
 			next.Table = tables.Encode(view.Table)
 		}
-	} else if s.view.Table.SlotBits != view.Table.SlotBits { // Patch refuses a divided table
+	} else if s.view.Table.SlotBits != view.Table.SlotBits { // Patch rejects a table whose slots were split
 		next.Table = tables.Encode(view.Table)
 	} else if s.view.Table.Digest != next.Digest {
 		next.Delta = tables.Delta(s.view.Table, view.Table)
 	}
-	s.view, s.stamp = *view, max(now.UnixNano(), s.stamp+1) // unlike those of the process before this one
+	// Using the time keeps stamps distinct from those that our parent sent.
+	s.view, s.stamp = *view, max(now.UnixNano(), s.stamp+1)
 	next.Stamp = s.stamp
 	return next, true
 }

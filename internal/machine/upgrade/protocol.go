@@ -11,27 +11,29 @@ import (
 	"syscall"
 )
 
-// Parent and child may be of different versions: fields may be added to their messages, none may change.
+// Parent and child may be different versions, so fields may be added to their messages but never
+// changed.
 //
-// The parent sets Variable to pipes. The child writes one report, a line. The parent answers one word: wordServe or
-// wordStop. An answer that ends without a word means that the parent has died; then the child is all there is, and serves.
+// The parent sets Variable to a pipes value. The child writes a single-line report. The parent
+// replies with wordServe or wordStop. EOF instead of a reply means that the parent has died, in
+// which case the child is the only process left and starts serving.
 
-// Variable is the environment variable by which a child knows its parent.
+// Variable is the environment variable through which a child finds its parent.
 const Variable = "ROOST_UPGRADE"
 
-// pipes are descriptors of the child, as JSON in Variable.
+// pipes lists the child's descriptors. It is passed as JSON in Variable.
 type pipes struct {
-	Report int `json:"report"` // to be written
-	Answer int `json:"answer"` // to be read
-	Stderr int `json:"stderr"` // the standard error to have once it is ready; until then, the parent reads along
+	Report int `json:"report"` // the child writes its report here
+	Answer int `json:"answer"` // the child reads the reply here
+	Stderr int `json:"stderr"` // becomes stderr once the child is ready; until then the parent copies its stderr
 
-	Links []int `json:"links,omitempty"` // to the parent, and to processes that were replaced before it
+	Links []int `json:"links,omitempty"` // to the parent, then to older processes
 }
 
 // report is the child's only message.
 type report struct {
 	Version string `json:"version,omitempty"`
-	PID     int    `json:"pid,omitempty"` // not always the process that was started, which may be a wrapper
+	PID     int    `json:"pid,omitempty"` // may differ from the started process, which can be a wrapper
 	Error   string `json:"error,omitempty"`
 }
 
@@ -41,16 +43,18 @@ const (
 )
 
 const (
-	// maxReport bounds a report, whose error may list every mistake of a configuration.
+	// maxReport is the maximum size of a report, whose error may list every mistake in a
+	// configuration.
 	maxReport = 64 << 10
-	// maxTail bounds what is kept of a child's standard error: a Go panic's first lines, or the end of a log.
+	// maxTail is how much of a child's stderr is kept: enough for the first lines of a Go panic, or
+	// the end of a log.
 	maxTail = 4 << 10
 )
 
-// errGivenUp ends a child whose parent does not wait for it any more.
+// errGivenUp is returned in a child whose parent has stopped waiting for it.
 var errGivenUp = errors.New("the process to be replaced has given up waiting, and goes on serving")
 
-// readReport returns io.EOF when there is none.
+// readReport reads the child's report. It returns io.EOF if the child sent none.
 func readReport(from io.Reader) (report, error) {
 	line, err := bufio.NewReader(io.LimitReader(from, maxReport)).ReadBytes('\n')
 	if err != nil {
@@ -69,14 +73,15 @@ func readReport(from io.Reader) (report, error) {
 	return rep, nil
 }
 
-// Parent is the process that started this one to be replaced by it. A nil *Parent is none: its methods do nothing.
+// Parent is the process that started this one as its replacement. The methods of a nil *Parent do
+// nothing.
 type Parent struct {
 	report, answer, stderr *os.File
 	links                  []*Link
 }
 
-// FromParent returns the process that this one replaces, or nil when it was started in an ordinary way. It is called once,
-// early, and clears the environment of it.
+// FromParent returns the process that this one replaces, or nil after a normal start. It removes
+// Variable from the environment. Call it once, early.
 func FromParent() *Parent {
 	text := os.Getenv(Variable)
 	os.Unsetenv(Variable)
@@ -84,7 +89,7 @@ func FromParent() *Parent {
 	if text == "" || json.Unmarshal([]byte(text), &p) != nil {
 		return nil
 	}
-	// A wrapper may have closed the descriptors that the environment names, and opened something else under their numbers.
+	// A wrapper may have closed these descriptors and reused their numbers.
 	if p.Stderr < 3 || !isPipe(p.Report) || !isPipe(p.Answer) {
 		return nil
 	}
@@ -95,7 +100,7 @@ func FromParent() *Parent {
 	parent := &Parent{report: open(p.Report), answer: open(p.Answer), stderr: open(p.Stderr)}
 	for _, fd := range p.Links {
 		if !isSocket(fd) {
-			break // the first is the parent's; the others are in the order of its Message.Older
+			break // do not skip a link: their order must match Message.Older
 		}
 		l, err := linkOf(os.NewFile(uintptr(fd), Variable))
 		if err != nil {
@@ -106,8 +111,8 @@ func FromParent() *Parent {
 	return parent
 }
 
-// Links are those to the processes that were replaced, for use after Ready: to the parent, and to older ones. The caller closes them.
-// A parent of a version without links gives none.
+// Links returns the links to the parent and to older processes, for use after Ready. The caller
+// must close them. There are none if the parent's version predates links.
 func (p *Parent) Links() []*Link {
 	if p == nil {
 		return nil
@@ -124,8 +129,9 @@ func isKind(fd int, kind uint32) bool {
 	return fd > 2 && syscall.Fstat(fd, &s) == nil && uint32(s.Mode)&syscall.S_IFMT == kind
 }
 
-// Ready says that everything is open and can serve, and waits for the parent's word to begin. An error means that the parent
-// has given up: this process must end without having served. When the parent has died, there is none.
+// Ready reports to the parent that this process can serve, and waits for permission to start. An
+// error means that the parent has given up, and this process must exit without serving. If the
+// parent has died, Ready returns nil.
 func (p *Parent) Ready(version string) error {
 	if p == nil {
 		return nil
@@ -134,7 +140,7 @@ func (p *Parent) Ready(version string) error {
 	if err := replaceStderr(p.stderr); err != nil {
 		return err
 	}
-	p.sendReport(report{Version: version, PID: os.Getpid()}) // the answer shows whether this arrived
+	p.sendReport(report{Version: version, PID: os.Getpid()}) // the reply shows whether the report arrived
 	word, err := bufio.NewReader(p.answer).ReadString('\n')
 	if word == wordServe || word == "" && errors.Is(err, io.EOF) {
 		return nil
@@ -142,14 +148,15 @@ func (p *Parent) Ready(version string) error {
 	return errGivenUp
 }
 
-// Fail says why this process cannot start.
+// Fail reports to the parent why this process cannot start.
 func (p *Parent) Fail(err error) {
 	if p == nil {
 		return
 	}
 	defer p.close()
 	text := err.Error()
-	p.sendReport(report{Error: strings.ToValidUTF8(text[:min(len(text), maxReport/8)], "")}) // JSON makes at most 6 bytes of one
+	// JSON escaping expands a byte to at most 6 bytes.
+	p.sendReport(report{Error: strings.ToValidUTF8(text[:min(len(text), maxReport/8)], "")})
 }
 
 func (p *Parent) sendReport(r report) error {
@@ -169,9 +176,9 @@ func (p *Parent) close() {
 
 // tail keeps the last lines written to it.
 type tail struct {
-	mu   sync.Mutex // guards both: a child that is never quiet still writes when they are read
+	mu   sync.Mutex // guards text and cut; the child may still be writing when they are read
 	text []byte
-	cut  bool // it begins within a line
+	cut  bool // text may begin in the middle of a line
 }
 
 func (t *tail) Write(p []byte) (int, error) {

@@ -13,22 +13,25 @@ import (
 )
 
 // countAfter is how often the census is taken.
-const countAfter = 3 // rounds
+const countAfter = 3 // in rounds of LookEvery
 
-// Replaced is this process once another one has replaced it.
+// Replaced holds the state of this process after an upgrade has replaced it.
 type Replaced struct {
 	Snapshot  *atomic.Pointer[roost.Snapshot]
 	Listeners func() []roost.ListenerStatus
-	Census    func() []roost.Census // of this process alone
-	StopPlan  func()                // ends what else writes Snapshot
+	Census    func() []roost.Census // counts the connections of this process only
+	StopPlan  func()                // stops the other writers of Snapshot
 	Tables    Tables
 	Log       *slog.Logger
 
-	placed *roost.Snapshot // the last of its own, with the placements since; nil: it still decides for itself
+	// placed is this process's own last snapshot, with all placements since then applied. It is nil
+	// until the first rules arrive.
+	placed *roost.Snapshot
 	pools  map[roost.PoolID]followedPool
 }
 
-// Follow goes by what the process that serves now says, and tells it what is open here, until ctx ends.
+// Follow applies the rules and placements from the latest process, and reports this process's open
+// connections to it, until ctx is done.
 func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 	said := make(chan Message)
 	var listening sync.WaitGroup
@@ -44,7 +47,7 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 		now, changed := rules, false
 		select {
 		case <-ctx.Done():
-			ended = true // the last moves are still told
+			ended = true // run once more to report the last moves
 		case m := <-said:
 			now, changed = *m.Rules, r.placed == nil || len(m.Placements) > 0
 			r.place(m.Placements)
@@ -52,7 +55,7 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 			round++
 		}
 		if r.placed == nil {
-			continue // an old version would not read what it is told
+			continue // the other process may be an old version that does not read
 		}
 		if now = cutDue(now, time.Now().UnixNano()); changed || !slices.Equal(now, rules) {
 			rules = now
@@ -64,7 +67,7 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 		}
 		if open := r.open(census); round%repeatAfter == 0 || !reflect.DeepEqual(open, told) {
 			told = open
-			l.Send(Message{Open: &open}) // what is not heard now is said again
+			l.Send(Message{Open: &open}) // a lost message is resent later
 		}
 	}
 	return nil
@@ -74,7 +77,7 @@ func receiveRules(ctx context.Context, l *Link, said chan<- Message) {
 	for {
 		m, err := l.Receive()
 		if err != nil {
-			return // the latest process has ended. What was in force stays
+			return // the latest process has exited; its last rules stay in effect
 		}
 		if m.Rules != nil {
 			select {
@@ -118,7 +121,7 @@ func (r *Replaced) open(census []roost.Census) Open {
 	return open
 }
 
-// StillOpen is what this process has open, without what older ones have.
+// StillOpen returns the open connections and requests of this process, excluding older processes.
 func StillOpen(s *roost.Snapshot, ls []roost.ListenerStatus, census []roost.Census) Open {
 	open := Open{Census: census}
 	for _, l := range ls {
@@ -129,7 +132,7 @@ func StillOpen(s *roost.Snapshot, ls []roost.ListenerStatus, census []roost.Cens
 	for i := range s.Pools {
 		p, before := &s.Pools[i], len(open.Nodes)
 		open.addNodes(p.ID, p.Nodes)
-		if hasOwners(p) || len(open.Nodes) > before { // the latest process may have given it owners
+		if hasOwners(p) || len(open.Nodes) > before { // the latest process may have made the pool exclusive
 			open.Pools = append(open.Pools, OpenPool{Pool: p.ID, Owners: hasOwners(p), Table: p.Table.Digest, Moved: p.Live.Moved.Load()})
 		}
 	}

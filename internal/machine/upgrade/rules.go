@@ -7,11 +7,13 @@ import (
 	"roost"
 )
 
-// Rules are what is in force for nodes that are not simply in use. status knows the deadlines of drains.
+// Rules returns a Ruling for each node that is not in normal use. status provides the drain
+// deadlines.
 func Rules(s *roost.Snapshot, status func() roost.Status) []Ruling {
 	deadlines := map[[2]string]int64{}
 	drains := func(n roost.NodeView) bool { return n.Duty == roost.DutyDraining }
-	if slices.ContainsFunc(s.Pools, func(p roost.PoolView) bool { return slices.ContainsFunc(p.Nodes, drains) }) { // else this is all too much
+	// status is expensive, so call it only if a node is draining.
+	if slices.ContainsFunc(s.Pools, func(p roost.PoolView) bool { return slices.ContainsFunc(p.Nodes, drains) }) {
 		for _, p := range status().Pools {
 			for _, n := range p.Nodes {
 				if n.Held != nil && n.Held.Deadline != nil {
@@ -36,7 +38,8 @@ func Rules(s *roost.Snapshot, status func() roost.Status) []Ruling {
 	return all
 }
 
-// markLost has the engine end what is open to nodes of which neither the latest process nor this one hears anything.
+// markLost marks nodes from which neither the latest process nor this one receives anything, so
+// that the engine closes their connections.
 func markLost(s *roost.Snapshot, rules []Ruling, now int64) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
@@ -53,7 +56,8 @@ func markLost(s *roost.Snapshot, rules []Ruling, now int64) {
 	}
 }
 
-// cutDue cuts nodes whose drain's deadline has passed: the latest process may have ended before it could say so.
+// cutDue sets Cut for nodes whose drain deadline has passed, because the latest process may have
+// exited before sending that rule.
 func cutDue(rules []Ruling, now int64) []Ruling {
 	due := func(r Ruling) bool { return !r.Cut && r.CutAt != 0 && r.CutAt <= now }
 	if slices.ContainsFunc(rules, due) {
@@ -65,7 +69,8 @@ func cutDue(rules []Ruling, now int64) []Ruling {
 	return rules
 }
 
-// applyRules is a snapshot whose nodes are as another process says. Those of which it says nothing are simply in use.
+// applyRules returns a copy of s with the node states from rules. Nodes without a rule are in
+// normal use.
 func applyRules(s *roost.Snapshot, rules []Ruling, seq uint64) *roost.Snapshot {
 	type nodeKey struct {
 		pool roost.PoolID

@@ -1,11 +1,12 @@
-// Package upgrade starts the binary again beside the running process and gives it the sockets, so that a new version
-// serves without a connection refused or dropped.
+// Package upgrade starts a new binary alongside the running process and passes it the listening
+// sockets, so that a new version takes over without refusing or dropping a connection.
 //
-// Guarantee: a child that fails, hangs or dies before it is ready leaves nothing behind, and its parent as it was; it has
-// served nothing, for it begins at its parent's word. A child that got the word lives on without its parent.
+// The child starts serving only when its parent allows it. A child that fails, hangs or dies before
+// it is ready has therefore served nothing; it is cleaned up, and the parent is unaffected. Once it
+// is serving, the child no longer depends on its parent.
 //
-// Trap: between Start and the end of the old process both run. What one process alone may do, such as changing the store,
-// the parent stops doing before Start.
+// Both processes run from Start until the old one exits. Before calling Start, the parent must stop
+// any work that only one process may do, such as writing to the store.
 package upgrade
 
 import (
@@ -23,42 +24,44 @@ import (
 )
 
 const (
-	// DefaultTimeout is how long a new process may take until it is ready: a second as a rule, but a large store on a slow
-	// disk is checked for up to a minute. The operator who asked for the upgrade waits as long.
+	// DefaultTimeout is how long a new process may take to become ready. That usually takes a
+	// second, but checking a large store on a slow disk can take up to a minute. The operator who
+	// requested the upgrade waits for the same time.
 	DefaultTimeout = 90 * time.Second
-	// endTimeout bounds the wait for what a killed child leaves to the system: its end, and the end of its output, which
-	// a process that it started in a session of its own may hold open.
+	// endTimeout limits the wait for a killed child to exit and for its stderr to close. A process
+	// that the child started in a separate session may keep stderr open.
 	endTimeout = 2 * time.Second
 )
 
-// Options are what a new process is started with. Its standard input and output are those of this process.
+// Options configures the new process. It shares this process's stdin and stdout.
 type Options struct {
-	Path    string         // of the binary; "": as this process was called, looked up again
-	Args    []string       // without the program's name; nil: those of this process
-	Env     []string       // NAME=VALUE, on top of this process's environment
-	Files   []*os.File     // its descriptors from 3 on
-	Timeout time.Duration  // until it is ready; 0: DefaultTimeout
-	Older   []*Link        // to processes that were replaced before this one; the new one takes them over
-	Open    func() Message // what this process has open, sent before the new one serves; nil: nothing is sent
+	Path    string         // path of the binary; if empty, os.Args[0] is looked up again
+	Args    []string       // without the program name; if nil, those of this process
+	Env     []string       // NAME=VALUE, added to this process's environment
+	Files   []*os.File     // the child's descriptors, starting at 3
+	Timeout time.Duration  // time to become ready; 0 means DefaultTimeout
+	Older   []*Link        // links to older processes, which the child takes over
+	Open    func() Message // if not nil, builds the Open message sent before the child serves
 }
 
-// Child is the process that serves from now on.
+// Child is the new process, which is now serving.
 type Child struct {
 	Version string
 	PID     int
-	Link    *Link // the caller's to close
+	Link    *Link // must be closed by the caller
 	process *childProcess
 }
 
-// Ended is closed when the child has ended while this process still lives; Err then says how.
+// Ended returns a channel that is closed when the child exits. Err then returns the cause.
 func (c *Child) Ended() <-chan struct{} { return c.process.ended }
 
-// Err says how the child ended, once Ended is closed; nil: by itself, with status 0.
+// Err returns the child's exit error once Ended is closed, or nil for exit status 0.
 func (c *Child) Err() error { return c.process.err }
 
-// Start runs the new binary and returns when it is ready and was told to serve. Otherwise the error says why it was not:
-// in its own words if it had any, else with the last lines of its standard error, which go to ours all the while.
-// The end of ctx ends a child that is not ready.
+// Start runs the new binary and returns once the child is ready and has been allowed to serve. On
+// failure, the error contains the child's own error message, or else the last lines of its stderr.
+// Until the child is ready, its stderr is copied to ours. Canceling ctx kills a child that is not
+// yet ready.
 func Start(ctx context.Context, o Options) (*Child, error) {
 	c, err := start(ctx, o)
 	if err != nil {
@@ -104,8 +107,9 @@ func start(ctx context.Context, o Options) (*Child, error) {
 	return c, nil
 }
 
-// findBinary finds what to run in place of this process: what it was called as, which follows a symbolic link that was
-// turned and a file that was replaced; or else, where that leads nowhere, the path of the image it runs from.
+// findBinary returns the path of the binary to start. It looks up the name by which this process
+// was called, which picks up a changed symlink or a replaced file. If that fails, it returns the
+// path of the running executable.
 func findBinary(called string, image func() (string, error)) (string, error) {
 	path, err := exec.LookPath(called)
 	if err != nil {
@@ -120,21 +124,21 @@ func findBinary(called string, image func() (string, error)) (string, error) {
 type childProcess struct {
 	process *os.Process
 	link    *Link
-	report  *os.File // what it says; see protocol.go
+	report  *os.File // carries the child's report; see protocol.go
 	answer  *os.File
 	stderr  *os.File
 
 	ended       chan struct{} // closed when the process has been reaped
-	err         error         // how it ended
-	stderrTail  tail          // of its standard error; complete when quiet is closed
+	err         error         // exit error
+	stderrTail  tail          // complete once stderrEnded is closed
 	stderrEnded chan struct{}
 }
 
-// launch starts the process and the goroutines that belong to it: one reaps it, one passes on its standard error. Both
-// end with it, or with this process.
+// launch starts the child, along with one goroutine that reaps it and one that copies its stderr.
+// Both run until the child or this process exits.
 func launch(o Options) (*childProcess, error) {
 	r := &childProcess{ended: make(chan struct{}), stderrEnded: make(chan struct{})}
-	var theirs [4]*os.File // its ends: report, answer, stderr, link
+	var theirs [4]*os.File // the child's ends: report, answer, stderr, link
 	var err error
 	for i, make := range []func() error{
 		func() (err error) { r.report, theirs[0], err = os.Pipe(); return },
@@ -169,7 +173,7 @@ func launch(o Options) (*childProcess, error) {
 	}
 	pipes, err := json.Marshal(fds)
 	if err != nil {
-		panic(err) // numbers always have a form
+		panic(err) // marshaling numbers cannot fail
 	}
 	cmd := &exec.Cmd{
 		Path:       o.Path,
@@ -179,7 +183,8 @@ func launch(o Options) (*childProcess, error) {
 		Stdout:     os.Stdout,
 		Stderr:     theirs[2],
 		ExtraFiles: slices.Concat(o.Files, []*os.File{theirs[0], theirs[1], os.Stderr}, links),
-		// A group of its own: killing it reaches what a wrapper started, and what is typed at our terminal does not reach it.
+		// Use a separate process group, so that a kill also reaches processes started by a wrapper,
+		// and signals from our terminal do not reach the child.
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true},
 	}
 	if err := cmd.Start(); err != nil {
@@ -201,14 +206,14 @@ func launch(o Options) (*childProcess, error) {
 
 func (r *childProcess) close() {
 	for _, f := range []*os.File{r.report, r.answer, r.stderr} {
-		f.Close() // a nil file says so
+		f.Close() // safe on a nil file
 	}
 	if r.link != nil {
 		r.link.Close()
 	}
 }
 
-// waitReady reads the child's report and, when the child is ready, tells it to serve.
+// waitReady reads the child's report and, if the child is ready, allows it to serve.
 func (r *childProcess) waitReady(ctx context.Context, open func() Message) (*Child, error) {
 	defer context.AfterFunc(ctx, func() { r.report.SetReadDeadline(time.Unix(1, 0)) })()
 	rep, err := readReport(r.report)
@@ -228,7 +233,7 @@ func (r *childProcess) waitReady(ctx context.Context, open func() Message) (*Chi
 		return nil, childError(rep.Error)
 	}
 	if open != nil {
-		r.link.Send(open()) // when this fails, the next message has it
+		r.link.Send(open()) // on failure, the next message carries the same state
 	}
 	if _, err := r.answer.WriteString(wordServe); err != nil {
 		return nil, errors.New("it ended when it was ready")
@@ -236,7 +241,7 @@ func (r *childProcess) waitReady(ctx context.Context, open func() Message) (*Chi
 	return &Child{Version: rep.Version, PID: rep.PID, Link: r.link, process: r}, nil
 }
 
-// childError is a failure in the child's own words.
+// childError is an error message reported by the child.
 type childError string
 
 func (r childError) Error() string { return string(r) }
@@ -248,10 +253,10 @@ func describe(err error) string {
 	return err.Error()
 }
 
-// stop ends a child that was not told to serve, and all its processes. One that killing does not reach, because it made a session
-// of its own, is told.
+// stop kills the process group of a child that has not been allowed to serve. It also sends
+// wordStop, for a child that escaped the process group by starting its own session.
 func (r *childProcess) stop() {
-	r.answer.WriteString(wordStop) // fails when it has ended already
+	r.answer.WriteString(wordStop) // fails if the child has already exited
 	syscall.Kill(-r.process.Pid, syscall.SIGKILL)
 	limit := time.After(endTimeout)
 	for _, done := range []<-chan struct{}{r.ended, r.stderrEnded} {
@@ -263,7 +268,7 @@ func (r *childProcess) stop() {
 	r.closePipes()
 }
 
-// closePipes closes our ends; the process goes on, or has ended.
+// closePipes closes our ends of the report and answer pipes. It does not stop the child.
 func (r *childProcess) closePipes() {
 	r.report.Close()
 	r.answer.Close()
