@@ -1,4 +1,4 @@
-// Package atomicfile replaces a file whole or not at all.
+// Package atomicfile replaces the contents of a file atomically.
 package atomicfile
 
 import (
@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 )
 
-// Replace gives a file new contents, for its owner alone. A crash or a full disk leaves the old ones or the new ones, never a part.
+// Replace writes text to file, with access for the owner only. After a crash or a full disk, the
+// file has either the old or the new contents, never a partial write.
 func Replace(file string, text []byte) error {
 	if was, err := os.ReadFile(file); err == nil && bytes.Equal(was, text) {
 		return nil
@@ -17,7 +18,7 @@ func Replace(file string, text []byte) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) // fails once it was renamed
+	defer os.Remove(f.Name()) // fails harmlessly after the rename
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err

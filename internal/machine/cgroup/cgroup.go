@@ -1,6 +1,8 @@
-// Package cgroup reads what the machine and the control groups of this process, versions 1 and 2, let it use.
+// Package cgroup reads the memory and CPU limits that the machine and cgroups (v1 and v2) impose on
+// this process.
 //
-// Trap: a group is bounded by those above it, too, and a container may see its own group as the root.
+// The limits of a cgroup's ancestors also apply, and a container may see its own cgroup as the
+// root.
 package cgroup
 
 import (
@@ -12,7 +14,8 @@ import (
 	"strings"
 )
 
-// Memory returns how many bytes the process may use; 0 where the system does not say. root is that of the file system.
+// Memory returns how many bytes the process may use, or 0 if that is unknown. root is the root of
+// the file system.
 func Memory(root fs.FS) int64 {
 	least := int64(math.MaxInt64)
 	text, _ := fs.ReadFile(root, "proc/meminfo")
@@ -35,13 +38,13 @@ func Memory(root fs.FS) int64 {
 	return least
 }
 
-// CPUs returns how many CPUs' time the process may use, 0.5 for half of one; 0: as much as there is.
+// CPUs returns the CPU quota of the process, such as 0.5 for half a CPU, or 0 if there is no quota.
 func CPUs(root fs.FS) float64 {
 	least := math.Inf(1)
 	for _, dir := range groups(root, "cpu") {
 		text, _ := fs.ReadFile(root, dir+"/cpu.max")
 		quota, period, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
-		q, err1 := strconv.ParseInt(quota, 10, 64) // else "max"
+		q, err1 := strconv.ParseInt(quota, 10, 64) // fails for "max"
 		p, err2 := strconv.ParseInt(period, 10, 64)
 		if err1 != nil || err2 != nil {
 			q, _ = number(root, dir, "cpu.cfs_quota_us") // -1: no quota
@@ -57,7 +60,8 @@ func CPUs(root fs.FS) float64 {
 	return least
 }
 
-// groups returns the directories of the process's group in the hierarchy of a controller, and of all groups above it.
+// groups returns the directories of the process's cgroup and of all its ancestors in the hierarchy
+// of controller.
 func groups(root fs.FS, controller string) (dirs []string) {
 	text, _ := fs.ReadFile(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(text)) {
@@ -70,7 +74,7 @@ func groups(root fs.FS, controller string) (dirs []string) {
 		case parts[0] == "0" && parts[1] == "": // version 2
 			top = "sys/fs/cgroup"
 		case strings.Contains(","+parts[1]+",", ","+controller+","):
-			top = "sys/fs/cgroup/" + controller // a link where controllers share a hierarchy
+			top = "sys/fs/cgroup/" + controller // a symlink if controllers share a hierarchy
 		default:
 			continue
 		}

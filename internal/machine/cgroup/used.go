@@ -7,13 +7,15 @@ import (
 	"strings"
 )
 
-// MemoryUsed returns how full the memory is, from 0 to 1: that of the machine, or of a group of this process if that is nearer to its
-// limit. The page cache counts as free. ok is false where the system does not say.
+// MemoryUsed returns the fraction of memory in use, from 0 to 1, for the machine or for a cgroup of
+// this process, whichever is closer to its limit. The page cache counts as free. ok is false if the
+// system provides no figures.
 func MemoryUsed(root fs.FS) (used float64, ok bool) {
 	return fullest(root, groups(root, "memory"))
 }
 
-// MemoryUsedBy is MemoryUsed for the processes of the group in dir, a path in root. ok is false if that is no group.
+// MemoryUsedBy is like MemoryUsed for the cgroup in dir, which is a path in root. ok is false if
+// dir is not a cgroup.
 func MemoryUsedBy(root fs.FS, dir string) (used float64, ok bool) {
 	var dirs []string
 	for ; dir != "."; dir = path.Dir(dir) {
@@ -43,14 +45,15 @@ func fullest(root fs.FS, dirs []string) (used float64, ok bool) {
 		if !known || len(stat) == 0 {
 			continue
 		}
-		// Not "file" or "cache": they include tmpfs, which cannot be dropped. In version 1 only the totals cover the groups below.
+		// The "file" and "cache" counters are unsuitable because they include tmpfs, which cannot
+		// be reclaimed. In cgroup v1, only the total_ counters include child cgroups.
 		cache := max(stat["active_file"]+stat["inactive_file"], stat["total_active_file"]+stat["total_inactive_file"])
 		used, ok = max(used, float64(bytes-cache-stat["slab_reclaimable"])/float64(limit)), true
 	}
 	return min(max(used, 0), 1), ok
 }
 
-// firstNumber reads a file that has another name in version 1.
+// firstNumber reads a number from the cgroup v2 file name, or else from the v1 file oldName.
 func firstNumber(root fs.FS, dir, name, oldName string) (int64, bool) {
 	if n, ok := number(root, dir, name); ok {
 		return n, true
@@ -58,7 +61,7 @@ func firstNumber(root fs.FS, dir, name, oldName string) (int64, bool) {
 	return number(root, dir, oldName)
 }
 
-// counters reads lines that begin with a name and a number.
+// counters parses a file whose lines begin with a name and a number.
 func counters(root fs.FS, file string) map[string]int64 {
 	all := map[string]int64{}
 	text, _ := fs.ReadFile(root, file)

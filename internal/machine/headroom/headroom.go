@@ -1,8 +1,9 @@
-// Package headroom warns before the process runs out of descriptors, or of local ports to a node.
+// Package headroom warns before the process runs out of file descriptors, or of local ports for
+// connections to a node.
 //
-// Guarantee: it reads counters, and never lists sockets, so a million connections cost no more than ten.
-//
-// Trap: the figures are estimates. All ports of a node are counted together, and sockets in TIME_WAIT or of other processes not at all.
+// It reads counters and never lists sockets, so a check costs no more for a million connections
+// than for ten. The figures are therefore estimates: all ports of a node are counted together, and
+// sockets in TIME_WAIT or of other processes are not counted.
 package headroom
 
 import (
@@ -24,20 +25,20 @@ const (
 	warnPercent = 80
 	checkEvery  = time.Second
 	repeatAfter = 10 * time.Minute
-	// dynamicPorts are those from 49152 on, which macOS uses.
+	// dynamicPorts is the number of ports from 49152 up, the ephemeral range on macOS.
 	dynamicPorts = 1 << 14
 )
 
-// Watcher needs all of its exported fields.
+// Watcher logs a warning when descriptors or ports run low. All exported fields must be set.
 type Watcher struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
-	Clients  func() int64 // open connections
+	Clients  func() int64 // returns the number of open client connections
 	Log      *slog.Logger
 
 	warnedOfPorts, warnedOfDescriptors time.Time
 }
 
-// Run watches until ctx ends.
+// Run checks periodically until ctx is done.
 func (w *Watcher) Run(ctx context.Context) {
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
@@ -82,7 +83,8 @@ func (w *Watcher) check(now time.Time, descriptors, ports int64) {
 	}
 }
 
-// sources returns from how many addresses a node is dialled. For one with a name it assumes the family that has fewer.
+// sources returns the number of source addresses from which node is dialed. If the node's address
+// is a host name, it assumes the address family with fewer source addresses.
 func sources(pool *roost.PoolView, node *roost.NodeView) int64 {
 	if pool.Settings.Source == nil {
 		return 1
@@ -106,7 +108,7 @@ func sources(pool *roost.PoolView, node *roost.NodeView) int64 {
 	return max(1, v6)
 }
 
-// Descriptors returns how many the process may have open.
+// Descriptors returns the process's limit on open file descriptors.
 func Descriptors() int {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {

@@ -1,4 +1,4 @@
-// Package memory gives memory back to the system while little happens.
+// Package memory returns unused memory to the operating system while the process is mostly idle.
 package memory
 
 import (
@@ -8,24 +8,30 @@ import (
 	"time"
 )
 
-// collector decides when memory is given back. Go collects when the heap has doubled, and keeps what it freed for the next time. After
-// a wave of TLS handshakes that is several times what their connections need, and while those are idle nothing comes that would
-// collect. With it an idle TLS connection takes 4.2 KiB instead of 7.6.
+// collector decides when to release memory. Go collects garbage when the heap has doubled, and
+// keeps freed memory for reuse. After a burst of TLS handshakes, the heap is several times larger
+// than the connections need, and idle connections never trigger another collection. Forcing one
+// reduces an idle TLS connection from 7.6 to 4.2 KiB.
 type collector struct {
-	seen      uint64 // bytes ever allocated, when it was looked last
-	collected uint64 // and when it was collected
+	seen      uint64 // total bytes allocated at the last check
+	collected uint64 // total bytes allocated at the last collection
 }
 
 const (
-	// quietFor is how long little must be allocated, so that a collection delays no requests.
+	// quietFor is how long allocation must stay low before a collection, so that the collection
+	// delays no requests.
 	quietFor = time.Second
-	// quietBytes lets the control plane's own work pass, and a few handshakes.
+	// quietBytes is the allocation threshold for quietFor. It leaves room for the control plane's
+	// own work and a few handshakes.
 	quietBytes = 1 << 20
-	// minGarbage is what a collection must be able to bring, if it is also an eighth of what lives: what marking costs.
+	// minGarbage is the minimum allocation since the last collection that justifies another. The
+	// amount must also be at least an eighth of the live heap, whose size determines the cost of
+	// marking.
 	minGarbage = 4 << 20
 )
 
-// due tells whether to collect, by how many bytes were ever allocated, and live.
+// due reports whether to collect now, given the total bytes allocated and the size of the live
+// heap.
 func (c *collector) due(allocated, live uint64) bool {
 	quiet := allocated-c.seen < quietBytes
 	c.seen = allocated
@@ -36,7 +42,8 @@ func (c *collector) due(allocated, live uint64) bool {
 	return true
 }
 
-// Release collects what is garbage when little new comes, and gives what is free to the system, until ctx ends.
+// Release collects garbage and returns free memory to the operating system whenever allocation is
+// low, until ctx is done.
 func Release(ctx context.Context) error {
 	heap := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	tick := time.NewTicker(quietFor)

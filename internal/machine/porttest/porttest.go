@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Free returns a loopback address that nobody listens on. Its port is left in TIME_WAIT, so for a minute Linux gives it to nobody who
-// asks for any port. A server that names it gets it, with SO_REUSEADDR.
+// Free returns an unused loopback address. Its port is left in TIME_WAIT, so for a minute Linux
+// does not assign it as an ephemeral port. A server with SO_REUSEADDR can still bind it explicitly.
 func Free(t testing.TB) string {
 	t.Helper()
 	addr, err := Reserve()
@@ -41,7 +41,7 @@ func Reserve() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	server.Close() // the side that closes first waits
+	server.Close() // the side that closes first enters TIME_WAIT
 	io.Copy(io.Discard, client)
 	return ln.Addr().String(), nil
 }

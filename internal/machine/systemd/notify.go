@@ -1,9 +1,9 @@
-// Package systemd tells the service manager how the service is (sd_notify(3)).
+// Package systemd reports the state of the process to the service manager (sd_notify(3)).
 //
-// Without NOTIFY_SOCKET in the environment, and so anywhere but under systemd and what speaks its protocol, everything
-// here does nothing. No call takes longer than a second.
+// All functions do nothing unless NOTIFY_SOCKET is set, as it is by systemd and compatible
+// managers. No call takes longer than a second.
 //
-// Trap: after Reloading the manager waits for Ready, whatever became of the reload.
+// After Reloading, the manager waits for Ready, so call Ready even if the reload failed.
 package systemd
 
 import (
@@ -15,13 +15,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sendTimeout bounds a message: a manager whose queue is full must not hold up traffic.
+// sendTimeout is the write timeout for a message, so that a manager with a full queue cannot delay
+// traffic.
 const sendTimeout = time.Second
 
-// Ready says that the service serves, at its start and after a reload.
+// Ready reports that the process is serving, after startup or a reload.
 func Ready() error { return Notify("READY=1") }
 
-// Reloading says that a reload began. Type=notify-reload needs the time of it (systemd 253).
+// Reloading reports that a reload has begun. It includes the timestamp that Type=notify-reload
+// requires (systemd 253).
 func Reloading() error {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
@@ -30,13 +32,14 @@ func Reloading() error {
 	return Notify(fmt.Sprintf("RELOADING=1\nMONOTONIC_USEC=%d", now.Nano()/1000))
 }
 
-// Stopping says that the service drains and ends.
+// Stopping reports that the process is draining and will exit.
 func Stopping() error { return Notify("STOPPING=1") }
 
-// MainPID says that another process is the service from now on. Only the present one is believed (NotifyAccess=main).
+// MainPID makes pid the main process of the systemd service. With NotifyAccess=main, only the
+// current main process may send this.
 func MainPID(pid int) error { return Notify(fmt.Sprintf("MAINPID=%d", pid)) }
 
-// Notify sends state as it is: lines of NAME=VALUE.
+// Notify sends state, which consists of NAME=VALUE lines, unchanged.
 func Notify(state string) error {
 	address := os.Getenv("NOTIFY_SOCKET")
 	if address == "" {

@@ -10,23 +10,24 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// watchDirectories watches the directories that matter now and forgets those that no longer do. One that cannot be watched is left
-// to the poll, which tries again.
+// watchDirectories watches the directories that files currently depend on, and removes watches that
+// are no longer needed. A directory that cannot be watched is covered by polling, and each poll
+// retries the watch.
 func (w *Watcher) watchDirectories(notices *fsnotify.Watcher, files, before []string) []string {
 	dirs := allDirectories(files)
 	for _, d := range before {
 		if !slices.Contains(dirs, d) {
-			notices.Remove(d) // fails when the directory is gone, and its watch with it
+			notices.Remove(d) // fails if the directory, and with it the watch, is gone
 		}
 	}
 	for {
 		for _, d := range dirs {
-			// Again each time: a directory made anew under its old name has no watch yet.
+			// Add the watch every time, because a recreated directory has none.
 			if err := notices.Add(d); err != nil && !slices.Contains(before, d) {
 				w.log.Warn("changed files are noticed late: cannot watch directory", "dir", d, "err", err, "poll", w.poll)
 			}
 		}
-		// What was made between looking and watching gave no notice.
+		// A directory created between the scan and Add produced no event, so scan again.
 		now := allDirectories(files)
 		if !slices.ContainsFunc(now, func(d string) bool { return !slices.Contains(dirs, d) }) {
 			return dirs
@@ -43,11 +44,13 @@ func allDirectories(files []string) (dirs []string) {
 	return slices.Compact(dirs)
 }
 
-// maxLinks is how many symbolic links a path may lead over, as for Linux.
+// maxLinks is the maximum number of symlinks in a path, the same as in Linux.
 const maxLinks = 40
 
-// directories are the real ones in which a change of file shows: where any symbolic link on the way to it stands, and where it is in
-// the end. Of a way that leads nowhere yet it is the last directory that is there: in it the next one will be made.
+// directories returns the real directories in which a change to file produces an event: those that
+// contain a symlink on its path, and the one that contains the final target. If the path does not
+// exist yet, the result ends with the last existing directory, where the next component will be
+// created.
 func directories(file string) (dirs []string) {
 	path, err := filepath.Abs(file)
 	if err != nil {
@@ -57,7 +60,7 @@ func directories(file string) (dirs []string) {
 	for links := 0; len(ahead) > 0; {
 		name := ahead[0]
 		ahead = ahead[1:]
-		next := filepath.Join(at, name) // at is no link, so that .. leads out of it
+		next := filepath.Join(at, name) // at contains no symlink, so ".." resolves correctly
 		if next == at {
 			continue
 		}

@@ -1,10 +1,11 @@
-// Package watch notices when files change: certificates, and the configuration.
+// Package watch detects changes to files such as certificates and the configuration.
 //
-// Only contents count: a file that was touched, or written again as it was, has not changed. What changed
-// without a notice from the system is found at the next look, within a minute.
+// Only contents count, so a file that is touched or rewritten with the same bytes has not changed.
+// Changes that produce no file system event are found by polling within a minute.
 //
-// Trap: this package and the caller each read the files. A call of changed says that something may be new; the
-// callback reads and compares for itself. No change is left without a call.
+// This package and the caller read the files separately. A callback therefore means only that
+// something may have changed, and must reread and compare the files itself. Every change is
+// followed by a callback.
 package watch
 
 import (
@@ -21,53 +22,57 @@ import (
 )
 
 const (
-	// quietTime is how long the directories must be quiet before files are read: a certificate and its key are written one
-	// after the other, and half of a change is no news.
+	// quietTime is how long the directories must be free of events before files are read. A
+	// certificate and its key are written one after the other, and should be read only when both
+	// are done.
 	quietTime = 100 * time.Millisecond
-	// maxQuietWait bounds that wait, for a directory that is never quiet.
+	// maxQuietWait limits that wait, for a directory that changes constantly.
 	maxQuietWait = time.Second
-	// pollEvery is how often the files are read without any notice. Notices do not come from network file systems, from
-	// some overlays, when a directory above a watched one is renamed, or when the system has no watch left (inotify's
-	// max_user_watches). Certificates are renewed days before they expire: a minute is soon, and costs a few small reads.
+	// pollEvery is how often the files are read regardless of events. There are no events on
+	// network file systems and some overlays, when an ancestor of a watched directory is renamed,
+	// or when inotify's max_user_watches is exhausted. Certificates are renewed days before they
+	// expire, so a minute is soon enough, and costs only a few small reads.
 	pollEvery = time.Minute
-	// maxRead bounds what is read of one file. A longer one is known by its size and time alone, as a large file of groups is.
+	// maxRead is the maximum size of a file that is hashed. Larger files, such as a long list of
+	// device groups, are compared by size and modification time.
 	maxRead = 16 << 20
 )
 
-// Watcher watches one set of files. Make it with New.
+// Watcher watches one set of files. Create it with New.
 type Watcher struct {
 	log     *slog.Logger
-	lookNow chan struct{} // has Run look now
+	lookNow chan struct{} // makes Run check immediately
 	watcher func() (*fsnotify.Watcher, error)
 	poll    time.Duration
 }
 
-// New returns a watcher that does nothing until Run. Directories that cannot be watched are logged, and polled.
+// New returns a Watcher, which is inactive until Run is called. Directories that cannot be watched
+// are logged and polled.
 func New(log *slog.Logger) *Watcher {
 	return &Watcher{log: log, lookNow: make(chan struct{}, 1), watcher: fsnotify.NewWatcher, poll: pollEvery}
 }
 
-// Look makes Run ask for the files and read them now, as after files named others.
+// Look makes Run fetch the list of files and read them now. Call it when the list has changed.
 func (w *Watcher) Look() {
 	select {
 	case w.lookNow <- struct{}{}:
-	default: // Run has not seen the last one yet, which is enough for both
+	default: // a check is already pending
 	}
 }
 
-// Run calls changed after the files' contents, or the files themselves, changed, until ctx ends. It also calls it once
-// at its start: what changed between the caller's reading and now is not known. files is asked before each look. Both
-// are called by Run's goroutine only.
+// Run calls changed whenever the list of files or their contents change, until ctx is done. It also
+// calls changed once at the start, because the files may have changed since the caller read them.
+// It calls files before each check. Both callbacks run on Run's goroutine.
 //
-// Run watches directories, not files, because files are replaced: by rename, or by turning a symbolic link as
-// Kubernetes does.
+// Run watches directories rather than files, because files are often replaced by a rename or, as in
+// Kubernetes, by switching a symlink.
 func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()) error {
 	tick := time.NewTicker(w.poll)
 	defer tick.Stop()
 	notices, err := w.watcher()
 	if err != nil {
 		w.log.Warn("changed files are noticed late: cannot watch directories", "err", err, "poll", w.poll)
-		notices = &fsnotify.Watcher{} // its channels are nil: nothing ever comes
+		notices = &fsnotify.Watcher{} // its channels are nil, so no events arrive
 	} else {
 		defer notices.Close() // waits for the watcher's goroutine
 	}
@@ -75,14 +80,14 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 	var watched []string
 	for {
 		names := files()
-		// Watch first, then read: what changes after the read is noticed.
+		// Watch before reading, so that any change after the read produces an event.
 		if err == nil {
 			watched = w.watchDirectories(notices, names, watched)
 		}
 		if now := readAll(names); !slices.Equal(now, seen) {
 			seen = now
 			changed()
-			w.Look() // it may be other files now
+			w.Look() // the list of files may have changed
 		}
 		select {
 		case <-ctx.Done():
@@ -97,7 +102,7 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 	}
 }
 
-// waitUntilQuiet waits until the directories are quiet.
+// waitUntilQuiet waits until no event has arrived for quietTime, but at most maxQuietWait.
 func waitUntilQuiet(ctx context.Context, w *fsnotify.Watcher) {
 	limit, cancel := context.WithTimeout(ctx, maxQuietWait)
 	defer cancel()
@@ -116,12 +121,12 @@ func waitUntilQuiet(ctx context.Context, w *fsnotify.Watcher) {
 	}
 }
 
-// contents is what files held at one look, in their order.
+// contents holds the hashes of the files at one check, in list order.
 type contents []content
 
 type content struct {
 	name string
-	sum  [sha256.Size]byte // of the bytes, or of why they cannot be read
+	sum  [sha256.Size]byte // hash of the contents, or of the read error
 }
 
 func readAll(files []string) contents {
