@@ -9,14 +9,15 @@ import (
 	"roost/internal/store/sqlstore"
 )
 
-// checkEvery is how often a local store is asked whether it works, and how soon after a failure it is tried again.
+// checkEvery is how often a local store is checked, and how soon a failed write is retried.
 const checkEvery = 5 * time.Second
 
-// Local is the store of one balancer. While its disk is full, changes are refused and traffic goes on.
+// Local is the Storage for a store that belongs to a single balancer. While its disk is full,
+// changes are rejected but traffic continues.
 type Local struct {
 	writer
 	claim      *sqlstore.Claim
-	CheckEvery time.Duration // not to be changed once Run runs
+	CheckEvery time.Duration // must not be changed after Run starts
 }
 
 func (l *Local) Keep(m *roost.Manifest, tables []*roost.Table) {
@@ -24,7 +25,7 @@ func (l *Local) Keep(m *roost.Manifest, tables []*roost.Table) {
 	l.enqueue(m)
 }
 
-// Propose is never called: this balancer decides without its store.
+// Propose is never called, because tables take effect without waiting for a local store.
 func (l *Local) Propose(*roost.Manifest, []*roost.Table) {}
 
 func (l *Local) Run(ctx context.Context) error {
@@ -33,7 +34,7 @@ func (l *Local) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-l.wake:
-			if l.Status().Fault == "" { // else the next check tries, so that a broken store is not asked all the time
+			if l.Status().Fault == "" { // otherwise the next check retries, to avoid hammering a broken store
 				l.write()
 			}
 		case <-tick.C:
@@ -52,7 +53,7 @@ func (l *Local) write() {
 	}
 }
 
-// check finds out whether the store can be read and, after a fault, written again.
+// check tests whether the store is readable and, after a fault, whether it is writable again.
 func (l *Local) check() {
 	l.mu.Lock()
 	failing, paused, waits := l.fault != "", l.paused, l.waiting != nil
@@ -64,11 +65,12 @@ func (l *Local) check() {
 	err := l.call(func(ctx context.Context) (err error) {
 		now, err = l.store.Peek(ctx)
 		if err == nil && failing && !waits {
-			_, err = l.store.Greet(ctx, roost.Member{ID: "self"}) // the least that can be written
+			_, err = l.store.Greet(ctx, roost.Member{ID: "self"}) // the smallest possible write
 		}
 		return err
 	})
-	// Only a write proves that a fault has ended. A read alone would clear one that began after failing was read.
+	// Only a write proves that a fault has ended. A read alone would clear one that began after
+	// failing was read.
 	if err != nil || failing && !waits {
 		l.note(err)
 	}
@@ -81,7 +83,8 @@ func (l *Local) check() {
 	}
 }
 
-// Published leaves out a table that cannot be read: keys of its pool may move, but traffic matters more.
+// Published returns the stored manifest and tables. It omits unreadable tables: keys of their pools
+// may move, but serving traffic matters more.
 func (l *Local) Published() (*roost.Manifest, []*roost.Table, error) {
 	return l.published(func(pool roost.PoolID, err error) error {
 		l.o.Log.Warn("a stored table cannot be used; keys of its pool may move", "pool", string(pool), "error", err)
@@ -109,6 +112,6 @@ func (l *Local) Release() {
 	}
 }
 
-// Follow and Look have nothing to do: there are no others.
+// Follow does nothing, and neither does Look, because no other balancer uses the store.
 func (l *Local) Follow(context.Context) error { return nil }
 func (l *Local) Look()                        {}

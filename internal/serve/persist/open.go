@@ -21,25 +21,26 @@ import (
 )
 
 const (
-	// openLimit bounds the opening of a store, which looks at all of it.
+	// openLimit is the timeout for opening a store, which includes checking all of its contents.
 	openLimit = time.Minute
-	// retryEvery is how often a database that is waited for is tried, and tryLimit how long that may take.
+	// retryEvery is the interval between attempts to reach a shared database in Await, and tryLimit
+	// is the timeout for each attempt.
 	retryEvery = time.Second
 	tryLimit   = 10 * time.Second
-	// tellEvery is how often it is said that it is still waited for.
+	// tellEvery is how often Await logs that it is still waiting.
 	tellEvery = time.Minute
 )
 
-// SecondBalancer is how two balancers run on one machine.
+// SecondBalancer is advice, for error messages, on running two balancers on one machine.
 const SecondBalancer = "a second balancer on this machine needs a directory and an admin address of its own: --state and --admin, or state and admin.listen"
 
-// copyName is the file in the state directory that has the copy of a shared store.
+// copyName is the name of the local copy of a shared store, in the state directory.
 const copyName = "store.copy"
 
-// isShared reports whether cfg names a database on a server. Else it is a file, or memory.
+// isShared reports whether cfg names a database server rather than a file or the memory store.
 func isShared(cfg *roost.Config) bool { return strings.Contains(cfg.Store, "://") }
 
-// Open opens the store that cfg names, for New.
+// Open opens the store that cfg names. Pass the results to New.
 func Open(cfg *roost.Config, log *slog.Logger) (store.Store, *sqlstore.Claim, error) {
 	path, claim, err := claimFile(cfg, log)
 	if err != nil {
@@ -60,9 +61,12 @@ func Open(cfg *roost.Config, log *slog.Logger) (store.Store, *sqlstore.Claim, er
 	return s, claim, err
 }
 
-// claimFile returns the path of the SQLite file that a balancer uses, and a claim to it, which no other balancer has at the same time;
-// nil where there is no file, or it cannot be claimed. When the database of the state directory is that of a balancer with other
-// listeners, this one has another there, named by its first listener: also after a restart, and whichever of the two starts first.
+// claimFile returns the path of the balancer's SQLite file and an exclusive claim on it. The claim
+// is nil if the store is not a file or cannot be claimed.
+//
+// If a balancer with different listeners holds the default database in the state directory, this
+// balancer uses a second file there, named after its first listener. It keeps using that file after
+// a restart, regardless of which balancer starts first.
 func claimFile(cfg *roost.Config, log *slog.Logger) (path string, c *sqlstore.Claim, err error) {
 	path = cfg.Store
 	if path == "memory" || isShared(cfg) {
@@ -83,7 +87,7 @@ func claimFile(cfg *roost.Config, log *slog.Logger) (path string, c *sqlstore.Cl
 	switch {
 	case errors.Is(err, store.Locked):
 		return path, nil, fmt.Errorf("%w: %s; %s", err, owner, SecondBalancer)
-	case err != nil: // such as a directory that may only be read: then the store says what that means
+	case err != nil: // such as a read-only directory; opening the store reports the consequences
 		log.Warn("the database cannot be claimed: another balancer could use it, too", "database", path, "error", err)
 		return path, nil, nil
 	}
@@ -92,9 +96,10 @@ func claimFile(cfg *roost.Config, log *slog.Logger) (path string, c *sqlstore.Cl
 
 const listensOn = " that listens on "
 
-// describe is what a balancer says of itself to others that want its database.
+// describe returns the description of this balancer that other balancers see when they try to claim
+// its database.
 func describe(cfg *roost.Config) string {
-	machine, err := os.Hostname() // the file may be on a disk that several have
+	machine, err := os.Hostname() // several machines may share the disk
 	if err != nil {
 		machine = "an unnamed machine"
 	}
@@ -105,14 +110,16 @@ func describe(cfg *roost.Config) string {
 	return fmt.Sprint("process ", os.Getpid(), " on ", machine, listensOn, strings.Join(addresses, ", "))
 }
 
-// sharesListener reports whether the owner, as it described itself, has one of our addresses. In another container that is possible.
+// sharesListener reports whether the owner's description includes one of our listen addresses. That
+// is possible if the owner runs in another container.
 func sharesListener(cfg *roost.Config, owner string) bool {
 	_, addresses, _ := strings.Cut(owner, listensOn)
 	theirs := strings.Split(addresses, ", ")
 	return slices.ContainsFunc(cfg.Listeners, func(l roost.Listener) bool { return slices.Contains(theirs, l.Address) })
 }
 
-// ownDatabase is the file of a balancer that is not the only one in its state directory.
+// ownDatabase returns the database path for a balancer that shares its state directory with
+// another.
 func ownDatabase(cfg *roost.Config) string {
 	name := strings.Map(func(r rune) rune {
 		if strings.ContainsRune(":/[]", r) {
@@ -123,8 +130,9 @@ func ownDatabase(cfg *roost.Config) string {
 	return filepath.Join(cfg.State, "roost-"+strings.Trim(name, "-")+".db")
 }
 
-// Await waits until a shared database can be reached, if there is no copy of it here to start with. Meanwhile it calls waiting once a
-// second. It returns false when ctx ended before. What else is wrong with the database is for Open to say.
+// Await waits until the shared database is reachable, unless there is a local copy to start from.
+// It calls waiting once a second until then, and returns false if ctx is done first. Other problems
+// with the database are left for Open to report.
 func Await(ctx context.Context, cfg *roost.Config, log *slog.Logger, waiting func()) bool {
 	if !isShared(cfg) || cfg.State != "" && mirror.HasCopy(filepath.Join(cfg.State, copyName)) {
 		return true

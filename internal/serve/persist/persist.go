@@ -1,12 +1,16 @@
-// Package persist brings what a balancer decides into its store, and what others decided out of it.
+// Package persist writes a balancer's tables and edits to its store, and reads those written by
+// other balancers.
 //
-// A store is of one of two kinds. [Local] belongs to one balancer, which serves by what it decided at once and stores it afterwards.
-// [Shared] belongs to several and has the last word: what the leader proposes is in force once it is stored under its lease.
+// There are two kinds of store. A [Local] store belongs to one balancer, which uses new tables
+// immediately and stores them afterwards. A [Shared] store is used by several balancers and is
+// authoritative: the leader's proposal takes effect only once it is stored under the leader's
+// lease.
 //
-// Guarantee: no call of a store is unbounded, control waits for none, and a store that fails is noticed even when nobody changes
-// anything.
+// Every call to the store has a timeout, and the control loop never waits for one. A failing store
+// is detected even when nothing changes.
 //
-// Trap: a call that failed may have been carried out. To publish again what is in force is no error, so it is simply repeated.
+// A call that returned an error may still have taken effect. Publishing the current manifest again
+// is not an error, so a failed publish is simply retried.
 package persist
 
 import (
@@ -27,43 +31,55 @@ import (
 	"roost/internal/store/sqlstore"
 )
 
-// callLimit bounds one call of the store: SQLite waits 2 s for a lock, and one that needs longer than this for a few pages is not one
-// to wait for.
+// callLimit is the timeout for one call to the store. SQLite waits up to 2 s for a lock, and a
+// store that needs longer than callLimit for a few pages is not worth waiting for.
 const callLimit = 5 * time.Second
 
-// Storage is what a balancer needs of either kind of store.
+// Storage is the balancer's interface to either kind of store.
 type Storage interface {
-	Keep(*roost.Manifest, []*roost.Table)                // what is in force from now on. It does not wait
-	Propose(*roost.Manifest, []*roost.Table)             // what is to be in force once the store has it. It does not wait
-	Published() (*roost.Manifest, []*roost.Table, error) // what any process stored last; nil: nothing yet
+	// Keep records tables that are now in effect. It does not block.
+	Keep(*roost.Manifest, []*roost.Table)
+	// Propose submits tables that take effect once they are stored. It does not block.
+	Propose(*roost.Manifest, []*roost.Table)
+	// Published returns the tables that any process stored last, or nil if there are none yet.
+	Published() (*roost.Manifest, []*roost.Table, error)
 	Load() (*roost.Edits, error)
 	Save(before, after *roost.Edits) error
-	Settle(context.Context) // waits until all is stored, or the store fails: then, too, the balancer goes on
+	// Settle waits until all pending tables are stored or the store fails. The balancer continues
+	// in either case.
+	Settle(context.Context)
 
-	Run(context.Context) error    // stores what waits until ctx ends, and then once more
-	Follow(context.Context) error // watches what other balancers do until ctx ends
-	Look()                        // at what others changed, now
+	// Run writes pending tables until ctx is done, and then one last time.
+	Run(context.Context) error
+	// Follow watches for other balancers' changes until ctx is done.
+	Follow(context.Context) error
+	// Look triggers an immediate check for other balancers' changes.
+	Look()
 
-	Pause()   // another process writes from now on
-	Resume()  // that process failed
-	Release() // lets another balancer have the store's file while this one still ends
+	// Pause stops writing, because another process takes over.
+	Pause()
+	// Resume undoes Pause after that process has failed.
+	Resume()
+	// Release lets another balancer claim the store's file while this one is still shutting down.
+	Release()
 	Status() roost.StoreStatus
 	Close() error
 }
 
-// Options are what a Storage is given. Its functions are not called before Run.
+// Options configures a Storage. The callbacks are not called before Run.
 type Options struct {
 	Tables *tablecache.Cache
 	Log    *slog.Logger
-	Found  func(rev uint64) // is told the revision of the edits that each look at the store finds
+	Found  func(rev uint64) // called with the revision of the stored edits at each check
 
 	// Only a shared store uses these.
 	Self    roost.Incarnation
 	MayLead func() bool
-	Handle  func(control.Event) // ManifestReceived, ProposalFailed and LeaseChanged
+	Handle  func(control.Event) // receives ManifestReceived, ProposalFailed and LeaseChanged
 }
 
-// New returns a [Local] or a [Shared]. claim keeps other balancers from the store's file; nil: there is none.
+// New returns a [Local] or a [Shared]. claim, which may be nil, keeps other balancers from using
+// the store's file.
 func New(s store.Store, claim *sqlstore.Claim, o Options) Storage {
 	if s.Shared() {
 		return newShared(s, o)
@@ -71,18 +87,18 @@ func New(s store.Store, claim *sqlstore.Claim, o Options) Storage {
 	return &Local{writer: newWriter(s, o), claim: claim, CheckEvery: checkEvery}
 }
 
-// writer is what both kinds have in common.
+// writer implements the parts common to Local and Shared.
 type writer struct {
 	o     Options
 	store store.Store
-	wake  chan struct{} // has an element when something waits
+	wake  chan struct{} // signals that there is work for Run
 
-	mu      sync.Mutex            // guards all below
-	waiting *roost.Manifest       // not stored yet: only the latest, so this cannot grow
-	stored  map[roost.Digest]bool // tables that the store has
-	paused  bool                  // another process writes
-	fault   string                // why the store cannot be used now; "": it can
-	tried   chan struct{}         // closed, and made anew, when waiting was tried to be stored, or dropped
+	mu      sync.Mutex            // guards the fields below
+	waiting *roost.Manifest       // latest manifest not yet stored; earlier ones are dropped
+	stored  map[roost.Digest]bool // tables that are in the store
+	paused  bool                  // another process has taken over writing
+	fault   string                // why the store is unusable; empty if it works
+	tried   chan struct{}         // closed and replaced when waiting is attempted or dropped
 }
 
 func newWriter(s store.Store, o Options) writer {
@@ -103,8 +119,9 @@ func (w *writer) enqueue(m *roost.Manifest) {
 	w.wakeRun()
 }
 
-// publish stores what waits. lease says by which right, and keep whether it still waits after an error. It returns what was sent, or
-// nil when nothing was, or it is sent again at once.
+// publish stores the pending manifest. lease returns the lease to write it under, and keep reports
+// whether the manifest stays pending after an error. publish returns the manifest and tables that
+// it sent, or nil if it sent nothing or has scheduled an immediate retry.
 func (w *writer) publish(lease func(*roost.Manifest) store.Lease, keep func(error) bool) (m *roost.Manifest, sent map[roost.Digest][]byte, err error) {
 	w.mu.Lock()
 	m, stored := w.waiting, w.stored
@@ -118,7 +135,8 @@ func (w *writer) publish(lease func(*roost.Manifest) store.Lease, keep func(erro
 	by := lease(m)
 	sent = w.o.Tables.Missing(m, func(d roost.Digest) bool { return stored[d] })
 	err = w.do(func(ctx context.Context) error { return w.store.Publish(ctx, by, m, sent) })
-	again := store.KindOf(err) == store.Conflict && len(stored) > 0 // it may have other tables than was thought: it is given all, once
+	// After a conflict, w.stored may be wrong, so retry once with all tables.
+	again := store.KindOf(err) == store.Conflict && len(stored) > 0
 	w.mu.Lock()
 	if !again && (err == nil || !keep(err)) && w.waiting == m {
 		w.waiting = nil
@@ -140,7 +158,7 @@ func (w *writer) publish(lease func(*roost.Manifest) store.Lease, keep func(erro
 	return m, sent, err
 }
 
-// wakeSettle is called with mu held.
+// wakeSettle wakes the callers of Settle. The caller holds mu.
 func (w *writer) wakeSettle() {
 	close(w.tried)
 	w.tried = make(chan struct{})
@@ -173,7 +191,8 @@ func (w *writer) Load() (e *roost.Edits, err error) {
 	return e, err
 }
 
-// published does the work of Published. unreadable is asked about a table that cannot be read; when it returns nil, that is left out.
+// published implements Published. It calls unreadable for each table that cannot be decoded, and
+// omits the table if unreadable returns nil.
 func (w *writer) published(unreadable func(roost.PoolID, error) error) (m *roost.Manifest, tables []*roost.Table, err error) {
 	var encoded map[roost.Digest][]byte
 	err = w.call(func(ctx context.Context) error { m, encoded, err = w.store.Published(ctx, w.o.Tables.Has); return err })
@@ -226,20 +245,20 @@ func (w *writer) Resume() {
 	w.wakeRun()
 }
 
-// declined reports whether an error is that of a store that works.
+// declined reports whether err is a rejection by a working store, rather than a store failure.
 func declined(err error) bool {
 	e, ok := errors.AsType[*store.Error](err)
 	return ok && (e.Kind == store.Conflict || e.Kind == store.Fenced || e.Kind == store.Held)
 }
 
-// do makes a call that changes something, and notes whether the store works.
+// do performs a write and records whether the store works.
 func (w *writer) do(f func(context.Context) error) error {
 	err := w.call(f)
 	w.note(err)
 	return err
 }
 
-// note takes the outcome of a call, which says whether the store works.
+// note updates the store's fault state from the result of a call.
 func (w *writer) note(err error) {
 	fault := ""
 	if err != nil && !declined(err) {
@@ -254,12 +273,12 @@ func (w *writer) note(err error) {
 		w.o.Log.Error("changes cannot be kept now, and are refused; traffic goes on", "error", err)
 	case fault == "" && before != "":
 		w.o.Log.Info("the store works again", "store", name(w.store))
-		w.wakeRun() // what waits need not wait for the next check
+		w.wakeRun() // write pending tables without waiting for the next check
 	}
 }
 
-// call bounds a call. It goes on when the request that needs it is cancelled: of a call that was broken off nobody knows whether it was
-// carried out.
+// call runs f with a timeout. It ignores cancellation of the request that caused it, because the
+// outcome of an aborted call would be unknown.
 func (w *writer) call(f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), callLimit)
 	defer cancel()
@@ -270,7 +289,7 @@ func (w *writer) call(f func(context.Context) error) error {
 	return err
 }
 
-// Status has a Fault while changes cannot be kept.
+// Status returns the store's status. Fault is set while changes cannot be stored.
 func (w *writer) Status() roost.StoreStatus {
 	w.mu.Lock()
 	defer w.mu.Unlock()

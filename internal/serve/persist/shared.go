@@ -11,16 +11,17 @@ import (
 	"roost/internal/store/mirror"
 )
 
-// Shared is a store that several balancers use. The one that has its lease leads.
+// Shared is the Storage for a store that several balancers use. The holder of the store's lease is
+// the leader.
 type Shared struct {
 	writer
 	watch *lease.Watch
 
 	// Guarded by mu.
-	toCopy     *roost.Manifest // not in the copy on this balancer's disk yet
-	lease      store.Lease     // zero: another balancer leads, or none
-	had        roost.Epoch     // the store had this, or a later one, when it was last looked at
-	unreadable string          // why what the store has in force cannot be read; "": it can
+	toCopy     *roost.Manifest // not yet written to the local copy
+	lease      store.Lease     // zero unless this balancer is the leader
+	had        roost.Epoch     // minimum epoch of the store as of the last check
+	unreadable string          // why the store's current tables are unreadable; empty if readable
 }
 
 func newShared(db store.Store, o Options) *Shared {
@@ -29,7 +30,8 @@ func newShared(db store.Store, o Options) *Shared {
 	return s
 }
 
-// mayLead also returns the latest term that is known here. A balancer that cannot read what is in force must not lead.
+// mayLead reports whether this balancer may become the leader, and returns the latest known term. A
+// balancer that cannot read the store's current tables must not lead.
 func (s *Shared) mayLead() (term uint64, ok bool) {
 	s.mu.Lock()
 	unreadable := s.unreadable != ""
@@ -43,7 +45,8 @@ func (s *Shared) mayLead() (term uint64, ok bool) {
 	return term, true
 }
 
-// Keep only writes the copy on this balancer's disk, for a start while the store is away: what is in force came from the store.
+// Keep only updates the local copy, which allows startup while the store is unreachable. The tables
+// came from the store, so they need not be written there.
 func (s *Shared) Keep(m *roost.Manifest, tables []*roost.Table) {
 	s.o.Tables.Put(m, tables)
 	s.mu.Lock()
@@ -61,7 +64,7 @@ func (s *Shared) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-s.wake:
-			if s.Status().Fault == "" { // else it is tried after the next look
+			if s.Status().Fault == "" { // otherwise retried after the next check
 				s.write()
 			}
 			s.copy()
@@ -73,18 +76,19 @@ func (s *Shared) Run(ctx context.Context) error {
 	}
 }
 
-// Follow watches the store, and holds its lease when no other balancer does, until ctx ends.
+// Follow watches the store until ctx is done, and takes the lease whenever no other balancer holds
+// it.
 func (s *Shared) Follow(ctx context.Context) error { return s.watch.Run(ctx) }
 
 func (s *Shared) Look() { s.watch.Poke() }
 
-// Release has nothing to do: others may always use the store.
+// Release does nothing, because other balancers can always use a shared store.
 func (s *Shared) Release() {}
 
 func (s *Shared) copy() {
 	s.mu.Lock()
 	m := s.toCopy
-	if s.paused { // the copy, too, is the other process's, which knows later edits
+	if s.paused { // the other process also owns the copy, and has newer edits
 		m = nil
 	} else {
 		s.toCopy = nil
@@ -95,12 +99,14 @@ func (s *Shared) copy() {
 	}
 }
 
-// write stores what is proposed. What the store does not take is proposed again by control, if it is still wished.
+// write stores the pending proposal. If that fails, control proposes the tables again if it still
+// needs them.
 func (s *Shared) write() {
 	m, sent, err := s.publish(func(m *roost.Manifest) store.Lease {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return store.Lease{Holder: s.lease.Holder, Term: m.Epoch.Term} // by which it was decided: a later term is no right to write it
+		// Use the manifest's term rather than the current one, so that a stale proposal is fenced.
+		return store.Lease{Holder: s.lease.Holder, Term: m.Epoch.Term}
 	}, func(error) bool { return false })
 	switch {
 	case m == nil:
@@ -118,17 +124,17 @@ func (s *Shared) write() {
 	}
 }
 
-// looked reads what others changed, by what the store says of itself.
+// looked handles the result of a check of the store, and loads other balancers' changes.
 func (s *Shared) looked(now store.Peek) {
 	inForce := s.o.Tables.InForce()
 	s.mu.Lock()
 	waits, lease, had := s.waiting != nil, s.lease, s.had
-	if inForce != nil { // it came from the store, so the next look, which has not begun, must find it there
+	if inForce != nil { // it came from the store, so the next check must find at least this epoch
 		s.had = inForce.Epoch
 	}
 	s.mu.Unlock()
 	if lease != (store.Lease{}) && now.Epoch.Compare(had) < 0 {
-		s.setLease(lease, now) // a backup was restored, with this very lease in it
+		s.setLease(lease, now) // a backup that contains our current lease was restored
 		return
 	}
 	s.o.Found(now.Rev)
@@ -142,13 +148,14 @@ func (s *Shared) looked(now store.Peek) {
 	}
 	s.noteUnreadable(err)
 	if waits {
-		s.wakeRun() // only Run writes: two that publish would mistake what the store has
+		s.wakeRun() // only Run writes; concurrent publishes would corrupt s.stored
 	}
 }
 
 func (s *Shared) noteUnreadable(err error) {
 	unreadable := ""
-	if kind := store.KindOf(err); kind == store.Corrupt || kind == store.Newer { // else the store is away, which is told elsewhere
+	// Other errors mean that the store is unreachable, which is logged elsewhere.
+	if kind := store.KindOf(err); kind == store.Corrupt || kind == store.Newer {
 		unreadable = err.Error()
 	}
 	s.mu.Lock()
@@ -160,19 +167,21 @@ func (s *Shared) noteUnreadable(err error) {
 	}
 }
 
-// setLease begins to write by l, or with the zero lease ends that. now is what the store has then.
+// setLease starts writing under l, or stops writing if l is zero. now is the store's state at that
+// time.
 func (s *Shared) setLease(l store.Lease, now store.Peek) {
 	s.mu.Lock()
 	s.lease, s.waiting = l, nil
 	s.wakeSettle()
 	s.mu.Unlock()
 	if l != (store.Lease{}) {
-		s.Published() // to know which tables it has. If it fails, the store is given all
+		s.Published() // refresh s.stored; on failure, the next publish sends all tables
 	}
 	s.o.Handle(control.LeaseChanged{Term: l.Term, Epoch: now.Epoch})
 }
 
-// Published fails when a table cannot be read: a later version wrote it.
+// Published returns the stored manifest and tables. It fails if a table is unreadable, which means
+// that a newer version wrote it.
 func (s *Shared) Published() (*roost.Manifest, []*roost.Table, error) {
 	return s.published(func(pool roost.PoolID, err error) error {
 		return &store.Error{Kind: store.Corrupt, Store: name(s.store), Err: fmt.Errorf("read the table of pool %q: %w", pool, err)}
