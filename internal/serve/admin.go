@@ -11,19 +11,19 @@ import (
 	"roost/internal/machine/listen"
 )
 
-// adminListener is an open socket for operators.
+// adminListener is an open socket for the admin API or metrics.
 type adminListener struct {
 	address string // as configured
 	socket  *listen.TrackedListener
 	tls     *listen.TLSState
 	token   bool
 	public  bool
-	stop    func() // ends serving; requests under way finish
+	stop    func() // stops serving; requests in progress finish
 }
 
-// adminSetting is what a configuration says of one.
+// adminSetting is the configuration of one adminListener.
 type adminSetting struct {
-	path, address string // the setting, and what it says
+	path, address string // the setting's path and value
 	token, public bool
 	tls           *roost.TLS
 }
@@ -43,7 +43,7 @@ func adminSettings(a *roost.Admin) (all []adminSetting) {
 
 func (l *adminListener) matches(s adminSetting) bool { return listen.SameAddress(l.address, s.address) }
 
-// prepareAdmin opens the sockets for operators.
+// prepareAdmin opens the admin sockets that next needs.
 func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.Listener, error), fail func(string, error)) {
 	for _, s := range adminSettings(&next.cfg.Admin) {
 		i := slices.IndexFunc(b.inUse.admin, func(l *adminListener) bool { return l.matches(s) })
@@ -65,7 +65,7 @@ func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.List
 		}
 		next.admin, next.adminTLS = append(next.admin, l), append(next.adminTLS, conf)
 	}
-	if next.token = new(admin.Token); next.cfg.Admin.Address == "" { // it fits nothing
+	if next.token = new(admin.Token); next.cfg.Admin.Address == "" { // the zero token matches nothing
 		return
 	}
 	t, created, err := admin.OpenToken(next.cfg.Admin.Token)
@@ -79,7 +79,7 @@ func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.List
 	next.token = &t
 }
 
-// installAdmin serves operators by the listeners of next, and by no others.
+// installAdmin starts serving the admin listeners of next, and closes all others.
 func (b *Balancer) installAdmin(next *pendingConfig) {
 	b.token.Store(next.token)
 	for i, l := range next.admin {
@@ -94,7 +94,7 @@ func (b *Balancer) installAdmin(next *pendingConfig) {
 		}
 		l.stop = b.support.start("admin", func(ctx context.Context) error {
 			err := b.admin.Serve(ctx, l.socket, admin.Door{Public: l.public, Token: l.token, TLS: l.tls.Config})
-			if err != nil && ctx.Err() != nil { // a request did not end in time, which is no failure of the balancer
+			if err != nil && ctx.Err() != nil { // a request outlasted the shutdown, which is not fatal
 				b.log.Warn("an admin listener was cut off", "error", err)
 				return nil
 			}
@@ -102,13 +102,13 @@ func (b *Balancer) installAdmin(next *pendingConfig) {
 		})
 	}
 	closeAdmin(slices.DeleteFunc(slices.Clone(b.inUse.admin), func(l *adminListener) bool { return slices.Contains(next.admin, l) }))
-	b.inUse.mu.Lock() // for readers without changeLock
+	b.inUse.mu.Lock() // for readers that do not hold changeLock
 	b.inUse.admin = next.admin
 	b.inUse.mu.Unlock()
 }
 
-// closeAdmin closes listeners, and waits until they accept no more. Requests under way finish: one of them may have asked for this
-// reload or upgrade.
+// closeAdmin closes listeners and waits until they stop accepting. It lets requests in progress
+// finish, because one of them may have triggered this reload or upgrade.
 func closeAdmin(listeners []*adminListener) {
 	for _, l := range listeners {
 		l.stop()

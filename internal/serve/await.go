@@ -19,13 +19,18 @@ import (
 
 var errAwaits = errors.New("waiting for the shared database")
 
-// AwaitStore waits until a database that balancers share can be reached, if this balancer has no copy of it to start with: what the
-// file says is not what operators changed there, nor where the others have their keys. Clients are refused meanwhile, so that a
-// load balancer before this one sends them to another. The admin listener says that it lives, and why it is not ready. It returns false
-// when ctx ended before. Otherwise Open is to follow, which says what else is wrong.
+// AwaitStore waits until the shared database is reachable, unless this balancer has a local copy to
+// start from. The configuration file alone is not enough: it lacks operators' edits and the tables
+// that the other balancers use.
+//
+// Meanwhile client connections are refused, so that an upstream load balancer sends them elsewhere.
+// The admin listener reports that the process is alive and why it is not ready.
+//
+// AwaitStore returns false if ctx is done first. Otherwise call Open next, which reports any other
+// problems.
 func AwaitStore(ctx context.Context, cfg *roost.Config, o Options) bool {
 	if o.Parent != nil {
-		return true // the process before an upgrade goes on when this one fails
+		return true // in an upgrade, the old process keeps serving if this one fails
 	}
 	log := slog.New(logging.New(o.LogTo, cfg.Log))
 	doors := newGroup(make(chan error, 1))
@@ -43,13 +48,13 @@ func AwaitStore(ctx context.Context, cfg *roost.Config, o Options) bool {
 		waited = true
 	})
 	if waited && there {
-		tell("STATUS=") // systemd would go on to show it
+		tell("STATUS=") // otherwise systemd keeps showing the old status
 	}
 	return there
 }
 
-// openWaitingAdmin lets operators and their programs ask why there is no traffic. Without it the wait is the same, so that what fails
-// here is only said.
+// openWaitingAdmin opens the admin listeners so that operators and monitors can find out why the
+// balancer is not serving. The wait does not depend on them, so errors are only logged.
 func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger) {
 	var token admin.Token
 	if cfg.State != "" {

@@ -6,9 +6,10 @@ package serve
 //	service instances changed ────┘                          │
 //	announcements changed ──────────▶ publishAnnouncements ──┘
 //
-// publishMu is held from adding the announced services until control has applied the result. Control therefore receives updates in the
-// order in which they were computed, and an announcement cannot restore the configuration from before a reload. Announcements do not
-// take changeLock, so they never wait for an operator's change or for the store.
+// publishMu is held from adding the announced services until control has applied the result.
+// Control therefore receives updates in the order in which they were computed, and an announcement
+// cannot restore the configuration from before a reload. Announcements do not take changeLock, so
+// they never wait for an operator's change or for the store.
 
 import (
 	"context"
@@ -21,12 +22,12 @@ import (
 	"roost/internal/plan/control"
 )
 
-// announcementInterval is the minimum time between two updates for announcements. A single announcement takes effect at once, and
-// those of many agents that start together are batched.
+// announcementInterval is the minimum time between two updates for announcements. A single
+// announcement takes effect at once, and those of many agents that start together are batched.
 const announcementInterval = 100 * time.Millisecond
 
-// configure replaces the configuration was with cfg. It starts the node sources of cfg, and publishes cfg together with the nodes of
-// those sources and of local services.
+// configure replaces the configuration was with cfg. It starts the node sources of cfg, and
+// publishes cfg together with the nodes of those sources and of local services.
 func (b *Balancer) configure(was, cfg *roost.Config) error {
 	b.startTracing(cfg) // before any snapshot samples requests
 	listed, settle := b.sources.Follow(b.support.ctx, cfg.Pools)
@@ -35,21 +36,22 @@ func (b *Balancer) configure(was, cfg *roost.Config) error {
 	return err
 }
 
-// publishConfig adds the announced services to cfg, and passes the result and listed to control. On an error nothing has changed. The
-// caller holds changeLock.
+// publishConfig adds the announced services to cfg, and passes the result and listed to control. On
+// an error nothing has changed. The caller holds changeLock.
 func (b *Balancer) publishConfig(cfg *roost.Config, listed []roost.Listing) error {
 	b.publishMu.Lock()
 	defer b.publishMu.Unlock()
 	return b.publish(b.support.ctx, b.announced.Extend(cfg), listed)
 }
 
-// publishAnnouncements applies the current announcements to the configuration in use, and passes the result to control.
+// publishAnnouncements applies the current announcements to the configuration in use, and passes
+// the result to control.
 func (b *Balancer) publishAnnouncements(ctx context.Context) error {
 	b.publishMu.Lock()
 	defer b.publishMu.Unlock()
 	update, ok := b.announced.Refresh()
 	if !ok {
-		return nil // the first publishConfig will include them
+		return nil // the first publishConfig will include the announcements
 	}
 	return b.publish(ctx, update, nil)
 }
@@ -67,7 +69,8 @@ func (b *Balancer) withdrawListeners() error {
 	return b.publish(b.support.ctx, update, nil)
 }
 
-// publish passes an update and listed to control in one step, and commits the update if control accepts it. The caller holds publishMu.
+// publish passes an update and listed to control in one step, and commits the update if control
+// accepts it. The caller holds publishMu.
 func (b *Balancer) publish(ctx context.Context, update announced.Update, listed []roost.Listing) error {
 	if update.Changed || len(listed) > 0 {
 		cfg := update.Config
@@ -83,7 +86,8 @@ func (b *Balancer) publish(ctx context.Context, update announced.Update, listed 
 	return nil
 }
 
-// followAnnouncements publishes announcements when they change and saves them for the next start, until ctx ends.
+// followAnnouncements publishes announcements when they change and saves them for the next start,
+// until ctx ends.
 func (b *Balancer) followAnnouncements(ctx context.Context) error {
 	for {
 		select {

@@ -8,37 +8,41 @@ import (
 	"time"
 )
 
-// A balancer that was asked to end is still sent clients: Kubernetes takes a pod out of its Service at the moment in which it sends
-// SIGTERM, and other machines learn of it seconds later; load balancers ask /readyz only once in a while. So everything is served for
-// some time more.
+// Clients keep arriving after a balancer receives SIGTERM. Kubernetes removes a pod from its
+// Service at the moment it sends the signal, and other machines see that only seconds later. Load
+// balancers poll /readyz only at intervals. The balancer therefore keeps serving normally during a
+// drain delay.
 
 const (
-	// announceFor is the last part of that time, in which answers say that their connection closes: clients move to new ones, which by
-	// then lead elsewhere, before the sockets close.
+	// announceFor is the final part of the drain delay, in which responses announce that their
+	// connection will close. Clients then reconnect, by now to another balancer, before the sockets
+	// close.
 	announceFor = 2 * time.Second
-	// quietAfter is how long no client must have come before the delay may end early.
+	// quietAfter is how long no client must have arrived for the delay to end early.
 	quietAfter = 2 * time.Second
-	// quietCheckEvery is how often that is checked.
+	// quietCheckEvery is how often that condition is checked.
 	quietCheckEvery = 50 * time.Millisecond
 )
 
-// visits remember roughly when a client's exchange last ended.
+// visits records approximately when the last client exchange ended.
 type visits struct{ last atomic.Int64 } // Unix nanoseconds
 
-// note is called on the request path by all loops. It writes ten times a second at most, so that they do not fight for the line.
+// note records that an exchange ended. All event loops call it on the request path, so it writes at
+// most ten times a second to avoid cache line contention.
 func (v *visits) note(now int64) {
 	if now-v.last.Load() > int64(100*time.Millisecond) {
 		v.last.Store(now)
 	}
 }
 
-// arrivals says whether clients may still come: some did a moment ago.
+// arrivals tracks recent client activity to estimate whether more clients will arrive.
 type arrivals struct {
-	clients int64     // connections that were open when it was looked last
-	last    time.Time // when the last client came, as far as that was seen
+	clients int64     // open connections at the last check
+	last    time.Time // time of the last observed client activity
 }
 
-// expected is to be called often, with the time when an exchange last ended, and the number of open connections.
+// expected reports whether a client was active within quietAfter. Call it frequently, with the end
+// time of the last exchange and the number of open connections.
 func (a *arrivals) expected(now, ended time.Time, clients int64) bool {
 	if clients > a.clients {
 		a.last = now
@@ -50,8 +54,9 @@ func (a *arrivals) expected(now, ended time.Time, clients int64) bool {
 	return now.Sub(a.last) < quietAfter
 }
 
-// delayDrain serves everything as before until the delay of the drain, which began then, is over: the time that was set, or, with
-// DelayWhileBusy, less when no client comes any more. SkipDelay and the end of ctx end it at once.
+// delayDrain keeps serving normally until DrainDelay has passed since began. With DelayWhileBusy,
+// it returns earlier if clients stop arriving. SkipDelay or the cancellation of ctx ends the delay
+// immediately.
 func (b *Balancer) delayDrain(ctx context.Context, began time.Time) {
 	delay := b.o.DrainDelay - time.Since(began)
 	if delay <= 0 {
@@ -81,17 +86,19 @@ func (b *Balancer) delayDrain(ctx context.Context, began time.Time) {
 	}
 }
 
-// announceClose has answers tell clients that their connection closes (in HTTP/2 by GOAWAY), while new ones are still accepted. For that,
-// control has all listeners leave the configuration, and the engine, which accepts from them, is told nothing.
+// announceClose makes responses announce that their connection will close (with GOAWAY in HTTP/2),
+// while new connections are still accepted. It does so by removing all listeners from control's
+// configuration without retiring them in the engine.
 func (b *Balancer) announceClose() {
 	if err := b.withdrawListeners(); err != nil {
 		b.log.Warn("clients are not told that their connections will close", "error", err)
 	}
 }
 
-// ResolveDrainDelay validates DrainDelay if the operator gave it, and otherwise sets the default. A given delay always applies in full.
-// So does the default in Kubernetes, which routes clients to a terminating pod for some seconds. Elsewhere the default delay ends as
-// soon as clients stop arriving.
+// ResolveDrainDelay validates DrainDelay if the operator gave it, and otherwise sets the default. A
+// given delay always applies in full. So does the default in Kubernetes, which routes clients to a
+// terminating pod for some seconds. Elsewhere the default delay ends as soon as clients stop
+// arriving.
 func (o *Options) ResolveDrainDelay(given bool) error {
 	if given {
 		if o.DrainDelay < 0 || o.DrainDelay >= o.Drain {
@@ -104,5 +111,6 @@ func (o *Options) ResolveDrainDelay(given bool) error {
 	return nil
 }
 
-// SkipDelay makes a drain, now or later, refuse new connections at once. It is for a balancer that is ended at a terminal.
+// SkipDelay makes the current or a future drain refuse new connections immediately. It is meant for
+// a balancer that is stopped from a terminal.
 func (b *Balancer) SkipDelay() { b.skipDelay() }

@@ -16,7 +16,8 @@ import (
 	"roost/internal/store"
 )
 
-// changeLock is held by whoever changes what is served: the start, a change, a listing, a reload, an upgrade, the end.
+// changeLock serializes operations that change the served state: startup, operators' changes, node
+// listings, reloads, upgrades and shutdown.
 type changeLock chan struct{}
 
 func (l changeLock) tryLock() bool {
@@ -30,7 +31,8 @@ func (l changeLock) tryLock() bool {
 
 func (l changeLock) unlock() { <-l }
 
-// unlockChanges also checks the store if reconcile could not do so meanwhile.
+// unlockChanges releases changeLock, and triggers a check of the store if reconcile had to skip one
+// while the lock was held.
 func (b *Balancer) unlockChanges() {
 	b.changeLock.unlock()
 	if b.edits.missed.Swap(false) {
@@ -38,7 +40,7 @@ func (b *Balancer) unlockChanges() {
 	}
 }
 
-// lockChanges fails at once when nothing may be changed now.
+// lockChanges acquires changeLock. It fails immediately if the balancer is not accepting changes.
 func (b *Balancer) lockChanges(ctx context.Context) error {
 	if err := b.acceptsChanges(); err != nil {
 		return err
@@ -46,12 +48,13 @@ func (b *Balancer) lockChanges(ctx context.Context) error {
 	return b.waitForLock(ctx)
 }
 
-// waitForLock also waits for an upgrade under way, which may fail, but for no lock that is held for good.
+// waitForLock is like lockChanges, but also waits for an upgrade in progress, since that may fail.
+// It gives up when the lock will never be released, after an upgrade or at shutdown.
 func (b *Balancer) waitForLock(ctx context.Context) error {
 	select {
 	case b.changeLock <- struct{}{}:
 		err := b.acceptsChanges()
-		if err != nil { // since we began to wait
+		if err != nil { // the state changed while we waited
 			b.changeLock.unlock()
 		}
 		return err
@@ -69,7 +72,7 @@ var (
 	errReplaced = &roost.ChangeError{Code: roost.CodeEnding, Text: "another process serves in the place of this one: ask again"}
 )
 
-// acceptsChanges says why nothing may be changed here now, or nil.
+// acceptsChanges returns nil if changes are allowed now, and otherwise the reason why not.
 func (b *Balancer) acceptsChanges() error {
 	switch {
 	case b.draining.Load():
@@ -80,24 +83,29 @@ func (b *Balancer) acceptsChanges() error {
 	return nil
 }
 
-// condition is what other balancers must know of this one. With a shared store it is never read-only: it gives back the lease instead.
+// condition returns the state that this balancer reports to its peers. With a shared store it is
+// never read-only, because it releases the lease instead.
 func (b *Balancer) condition() control.Condition {
 	return control.Condition{ReadOnly: !b.sharesStore && (b.acceptsChanges() != nil || b.storage.Status().Fault != ""), Draining: b.draining.Load()}
 }
 
 const (
-	// conflictTimeout bounds the retries of a change that loses the race for the next revision of a shared store. It is a time, not
-	// a count: the loser has to reload first, so it can lose to every change of a burst on another balancer.
+	// conflictTimeout bounds the retries of a change that loses the race for the next revision of a
+	// shared store. It is a time, not a count: the loser has to reload first, so it can lose to
+	// every change of a burst on another balancer.
 	conflictTimeout = 5 * time.Second
-	// inForceLimit is how long a change waits for the balancer that leads to fold it into the tables. It is kept by then, and in force
-	// soon after, or when there is a leader again.
+	// inForceLimit is how long a change waits for the leader to apply it to the tables. The change
+	// is already stored, so after a timeout it still takes effect soon, or once there is a leader
+	// again.
 	inForceLimit = 3 * time.Second
-	// inForceCheckEvery is how often it checks without new tables: a later change may have undone this one.
+	// inForceCheckEvery is how often waitInForce rechecks when no new tables arrive, because a
+	// later change may have undone the awaited one.
 	inForceCheckEvery = 100 * time.Millisecond
 )
 
-// Change makes one change, and returns once requests are served by it. With ifRev it is made only if nobody changed
-// anything since that revision. The error is a *roost.ChangeError, or the end of ctx while another change was made.
+// Change applies one change and returns once it is in effect for requests. If ifRev is not nil, the
+// change is applied only if that is still the current revision. The error is a *roost.ChangeError,
+// or ctx's error if ctx was done while waiting for another change.
 func (b *Balancer) Change(ctx context.Context, c roost.Change, ifRev *uint64) (api.Changed, error) {
 	return b.changeIf(ctx, c, func() error {
 		if ifRev != nil && *ifRev != b.edits.stored.Rev {
@@ -107,7 +115,7 @@ func (b *Balancer) Change(ctx context.Context, c roost.Change, ifRev *uint64) (a
 	})
 }
 
-// changeIf calls check under changeLock before each try.
+// changeIf applies c if check succeeds. It calls check with changeLock held, before each attempt.
 func (b *Balancer) changeIf(ctx context.Context, c roost.Change, check func() error) (api.Changed, error) {
 	if err := b.control.CheckPeers(ctx, c); err != nil {
 		return api.Changed{}, err
@@ -117,11 +125,11 @@ func (b *Balancer) changeIf(ctx context.Context, c roost.Change, check func() er
 	if err != nil {
 		return api.Changed{}, err
 	}
-	b.waitInForce(c) // without changeLock: others may change something meanwhile
+	b.waitInForce(c) // without changeLock, so that other changes can proceed
 	return api.Changed{Revision: rev, Pool: c.On(), Epoch: epochOf(b.snapshot.Load(), c.On())}, nil
 }
 
-// change returns the revision that has the change.
+// change applies and stores c, and returns the revision that includes it.
 func (b *Balancer) change(ctx context.Context, c roost.Change, check func() error) (rev uint64, err error) {
 	if err := b.lockChanges(ctx); err != nil {
 		return 0, err
@@ -141,7 +149,7 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, check func() erro
 		}
 		err = b.saveEdits(next)
 		if made, ok := errors.AsType[*roost.ChangeError](err); ok && made.Code == roost.CodeRevMoved && b.sharesStore && time.Now().Before(deadline) {
-			continue // on top of the other one
+			continue // retry on top of the conflicting change
 		}
 		if err != nil {
 			return 0, err
@@ -151,7 +159,8 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, check func() erro
 	}
 }
 
-// waitInForce waits until the table in force has a change: at once where this balancer leads.
+// waitInForce waits until the current table reflects c, which is immediately if this balancer is
+// the leader.
 func (b *Balancer) waitInForce(c roost.Change) {
 	ctx, cancel := context.WithTimeout(b.support.ctx, inForceLimit)
 	defer cancel()
@@ -169,14 +178,15 @@ func (b *Balancer) waitInForce(c roost.Change) {
 	}
 }
 
-// saveEdits makes a change. The tables are stored, too, before it returns: after a change that was answered, a restart moves no key.
+// saveEdits stores and applies next. It also waits for the new tables to be stored, so that a
+// restart after an acknowledged change moves no keys.
 func (b *Balancer) saveEdits(next *roost.Edits) error {
 	next, err := b.markEdits(b.edits.stored, next)
 	if err != nil {
 		return &roost.ChangeError{Code: roost.CodeBadChange, Text: err.Error()}
 	}
 	err = b.storeEdits(next)
-	if errors.Is(err, store.Conflict) { // it was made without knowing of another
+	if errors.Is(err, store.Conflict) { // next is based on a stale revision
 		if err := b.applyStored(); err != nil {
 			return err
 		}
@@ -188,7 +198,7 @@ func (b *Balancer) saveEdits(next *roost.Edits) error {
 	return storeAway(err)
 }
 
-// storeEdits stores next, and then puts it in force.
+// storeEdits stores next and then applies it.
 func (b *Balancer) storeEdits(next *roost.Edits) error {
 	if err := b.storage.Save(b.edits.stored, next); err != nil {
 		return err
@@ -200,7 +210,7 @@ func (b *Balancer) storeEdits(next *roost.Edits) error {
 	return nil
 }
 
-// storeAway makes an error of the store one that operators are told.
+// storeAway converts a store error to a ChangeError for operators.
 func storeAway(err error) error {
 	if _, told := errors.AsType[*roost.ChangeError](err); err == nil || told {
 		return err
@@ -208,10 +218,11 @@ func storeAway(err error) error {
 	return &roost.ChangeError{Code: roost.CodeStoreAway, Text: err.Error()}
 }
 
-// merges reports whether balancers send each other their edits.
+// merges reports whether balancers exchange and merge their edits.
 func (b *Balancer) merges() bool { return !b.sharesStore && !b.peers.Alone() }
 
-// markEdits marks what next changes with the time and this balancer's name, if balancers merge their edits.
+// markEdits marks the differences between prev and next with the time and this balancer's name, if
+// balancers merge their edits.
 func (b *Balancer) markEdits(prev, next *roost.Edits) (*roost.Edits, error) {
 	if !b.merges() {
 		return next, nil
@@ -219,7 +230,7 @@ func (b *Balancer) markEdits(prev, next *roost.Edits) (*roost.Edits, error) {
 	return replica.Mark(prev, next, time.Now().UnixNano(), b.startConfig.Gossip.Member)
 }
 
-// applyEdits puts e in force.
+// applyEdits puts e into effect.
 func (b *Balancer) applyEdits(e *roost.Edits) error {
 	before := b.edits.given.Swap(e)
 	if err := b.control.Edit(b.support.ctx, e); err != nil {
@@ -230,14 +241,15 @@ func (b *Balancer) applyEdits(e *roost.Edits) error {
 	return nil
 }
 
-// applyStored puts in force what the store has, if that is something else.
+// applyStored loads the edits from the store and applies them if their revision differs from the
+// one in effect.
 func (b *Balancer) applyStored() error {
 	theirs, err := b.storage.Load()
 	if err != nil {
 		return storeAway(err)
 	}
 	served := b.edits.served.Load()
-	if theirs.Rev == served.Rev { // a change of this balancer, seen just before it was in force
+	if theirs.Rev == served.Rev { // our own change, detected just before it took effect
 		return nil
 	}
 	if b.sharesStore && theirs.Rev < served.Rev {
@@ -255,11 +267,13 @@ func (b *Balancer) applyStored() error {
 	return nil
 }
 
-// restoreEdits writes what is in force back to a shared store that lacks it: a backup was restored, which must not undo what all
-// balancers have. Each of them tries. One is first, and the others find its revision.
+// restoreEdits writes the edits in effect back to a shared store that has lost them. This happens
+// when a backup is restored, which must not undo edits that all balancers already use. Every
+// balancer attempts the write; one succeeds, and the others load its revision.
 func (b *Balancer) restoreEdits(theirs, served *roost.Edits) error {
 	b.log.Error("the store has forgotten changes: a backup was restored. They stay in force, and are stored anew", "served", served.Rev, "revision", theirs.Rev)
-	again := &roost.Edits{Rev: served.Rev, Pools: served.Pools} // not a later one, which another may have had already
+	// Keep the revision, because another balancer may already have seen the next number.
+	again := &roost.Edits{Rev: served.Rev, Pools: served.Pools}
 	if err := b.storage.Save(theirs, again); err != nil {
 		return storeAway(err)
 	}
@@ -270,15 +284,17 @@ func (b *Balancer) restoreEdits(theirs, served *roost.Edits) error {
 	return nil
 }
 
-// reconcile gets the revision that a check found in the store. If another one is in force here, another process wrote it, a backup was
-// restored, or a write succeeded that seemed to fail. Otherwise it would come into force with the next restart.
+// reconcile is called with the revision that a check found in the store, and applies the stored
+// edits if that revision is not the one in effect. Otherwise they would take effect only at the
+// next restart. Revisions differ if another process wrote to the store, a backup was restored, or a
+// write that reported failure actually succeeded.
 func (b *Balancer) reconcile(found uint64) {
 	served := b.edits.served.Load()
 	if served == nil || found == served.Rev || b.acceptsChanges() != nil {
-		return // it starts or ends
+		return // starting or shutting down
 	}
 	if b.edits.missed.Store(true); !b.changeLock.tryLock() {
-		return // the change under way may be this one. If not, unlockChanges checks again
+		return // the change in progress may be the one found; unlockChanges checks again
 	}
 	b.edits.missed.Store(false)
 	defer b.changeLock.unlock()
@@ -287,8 +303,8 @@ func (b *Balancer) reconcile(found uint64) {
 	}
 }
 
-// revertEdits stores the edits before again, under a new revision, in place of those that control refused: the store must not have
-// what is not in force.
+// revertEdits replaces next, which control rejected, with the previous edits under a new revision.
+// The store must not hold edits that are not in effect.
 func (b *Balancer) revertEdits(next *roost.Edits, why error) error {
 	again := *b.edits.stored
 	again.Rev = next.Rev + 1
@@ -297,14 +313,14 @@ func (b *Balancer) revertEdits(next *roost.Edits, why error) error {
 		err = b.storage.Save(next, before)
 	}
 	if err != nil {
-		b.edits.stored = next // as far as the store is concerned; control still has the edits before
+		b.edits.stored = next // the store has next, but control still has the previous edits
 		return &roost.ChangeError{Code: roost.CodeStoreAway, Text: fmt.Sprintf("%v; and the store cannot take it back: %v", why, err)}
 	}
 	b.edits.stored = before
 	return &roost.ChangeError{Code: roost.CodeBadChange, Text: errors.Join(why, b.applyEdits(before)).Error()}
 }
 
-// merge adds the changes of another balancer to those made here, stores the result and puts it in force.
+// merge merges a peer's edits into the local ones, then stores and applies the result.
 func (b *Balancer) merge(ctx context.Context, theirs *roost.Edits) error {
 	if err := b.lockChanges(ctx); err != nil {
 		return err
@@ -324,8 +340,8 @@ func (b *Balancer) merge(ctx context.Context, theirs *roost.Edits) error {
 	return nil
 }
 
-// Mend gives new marks to changes that were made while a clock was far ahead. Balancers that merge changes refuse them otherwise,
-// until that time has come.
+// Mend gives new timestamps to edits that were made while a clock was far ahead. Otherwise,
+// balancers that merge edits reject them until that time is reached.
 func (b *Balancer) Mend(ctx context.Context) (api.Mended, error) {
 	if err := b.lockChanges(ctx); err != nil {
 		return api.Mended{}, err
@@ -347,7 +363,7 @@ func (b *Balancer) Mend(ctx context.Context) (api.Mended, error) {
 	return done, nil
 }
 
-// remarked says in which marks two versions of edits differ.
+// remarked describes the edits whose marks differ between before and after.
 func remarked(before, after *roost.Edits) (lines []string) {
 	if after.Met != before.Met {
 		lines = append(lines, "the day when it last met another balancer")
@@ -360,7 +376,7 @@ func remarked(before, after *roost.Edits) (lines []string) {
 		switch k.Kind {
 		case "node":
 			line += "node " + k.Name
-		case "pin": // its name is a digest of the key
+		case "pin": // k.Name is only a digest of the key
 			line += "pins"
 		case "homes":
 			line += "homes"
@@ -377,7 +393,7 @@ func revMoved(rev uint64) error {
 	return &roost.ChangeError{Code: roost.CodeRevMoved, Text: fmt.Sprintf("somebody else made a change; the ETag is now \"%d\": look again", rev)}
 }
 
-// List takes what a source lists in a pool now, in place of what it listed there before.
+// List replaces the nodes that one node source lists for a pool.
 func (b *Balancer) List(ctx context.Context, l roost.Listing) error {
 	if err := b.lockChanges(ctx); err != nil {
 		return err
@@ -390,7 +406,8 @@ func (b *Balancer) List(ctx context.Context, l roost.Listing) error {
 	return nil
 }
 
-// withTime gives a hold without a time the time of now: a deadline counts from when it was said, not from when it is made.
+// withTime sets the start of a hold to now if it has none, so that a deadline counts from the
+// request rather than from when the change is applied.
 func withTime(c roost.Change, now time.Time) roost.Change {
 	if h, ok := c.(roost.SetHold); ok && h.Hold.Since == (roost.Stamp{}) {
 		h.Hold.Since.Wall = uint64(now.UnixNano())
@@ -399,7 +416,7 @@ func withTime(c roost.Change, now time.Time) roost.Change {
 	return c
 }
 
-// describe says what a change is, for the log.
+// describe returns a description of c for the log.
 func describe(c roost.Change) string {
 	switch c := c.(type) {
 	case roost.AddNode:

@@ -20,11 +20,11 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// engine is what carries traffic, and what it needs.
+// engine bundles the traffic engine with its resources.
 type engine struct {
 	*reactor.Engine
 	loops    int
-	permits  chan struct{} // one for each that may do heavy work beside the loops
+	permits  chan struct{} // semaphore for CPU-heavy work outside the event loops
 	headroom headroom.Watcher
 }
 
@@ -35,9 +35,10 @@ func (e *engine) Run(ctx context.Context) error {
 	return e.Engine.Run(ctx)
 }
 
-// countLoops is how many event loops a process has that starts by cfg. As many as
-// CPUs are those that affinity, and the quota of a container, give us. GOMAXPROCS begins with that, but for a quota below two, and grows
-// here. One for each CPU is best also where other programs use them: then two loops take a little less CPU per request than one.
+// countLoops returns the number of event loops for a process that starts with cfg. The default is
+// the number of CPUs that the affinity mask and the cgroup quota allow. GOMAXPROCS starts at that
+// value, except with a quota below two, and reserveProcs later raises it. One loop per CPU is best
+// even if other programs share the CPUs: two loops then use slightly less CPU per request than one.
 func countLoops(cfg *roost.Config) int {
 	loops := min(runtime.NumCPU(), runtime.GOMAXPROCS(0))
 	if quota := cgroup.CPUs(os.DirFS("/")); quota > 0 && os.Getenv("GOMAXPROCS") == "" {
@@ -46,9 +47,9 @@ func countLoops(cfg *roost.Config) int {
 	return cmp.Or(cfg.Loops, loops)
 }
 
-// reserveProcs lets other work run beside loops: each holds its place among GOMAXPROCS also while it waits for events, so there
-// must be one more. Work that takes long needs one of the permits, as many as there are such places: it would hold up the
-// rest of the process, and take CPUs from loops.
+// reserveProcs raises GOMAXPROCS to at least loops+1, because each event loop occupies a P even
+// while it waits for events. It returns a semaphore with one permit per spare P. CPU-heavy work
+// must hold a permit, or it would stall the rest of the process and take CPUs from the loops.
 func reserveProcs(loops int) (permits chan struct{}) {
 	places := max(runtime.GOMAXPROCS(0), loops+1)
 	runtime.GOMAXPROCS(places)
@@ -66,7 +67,8 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	return err
 }
 
-// laterChanges are the settings of now that take effect in the next process only.
+// laterChanges returns warnings for the changed settings in now that take effect only after a
+// restart or upgrade.
 func (b *Balancer) laterChanges(now *roost.Config) (ms []roost.Mistake) {
 	if was := b.startConfig.Loops; was != now.Loops {
 		ms = append(ms, restartMistake(now, "loops", "say roost upgrade",
@@ -81,7 +83,7 @@ func (b *Balancer) laterChanges(now *roost.Config) (ms []roost.Mistake) {
 
 var errAlone = errors.New("this balancer is alone")
 
-// dialThroughPeer connects to a node that this balancer cannot reach, through one that can.
+// dialThroughPeer connects to an unreachable node by relaying through a peer that can reach it.
 func (b *Balancer) dialThroughPeer(ctx context.Context, way *roost.Way) (net.Conn, error) {
 	cluster := b.peers.Cluster()
 	if cluster == nil {

@@ -7,11 +7,11 @@ import (
 	"sync"
 )
 
-// group owns goroutines by name, ends them, and awaits their end. Make it with newGroup.
+// group runs named goroutines, cancels them and waits for them. Create it with newGroup.
 type group struct {
-	ctx    context.Context // of all of them, until end
+	ctx    context.Context // parent context of all goroutines; canceled by end
 	cancel context.CancelFunc
-	failed chan<- error // is told the first failure; it has room for one
+	failed chan<- error // receives the first failure; has a buffer of one
 	wg     sync.WaitGroup
 	mu     sync.Mutex // guards errs
 	errs   []error
@@ -22,7 +22,7 @@ func newGroup(failed chan<- error) *group {
 	return &group{ctx: ctx, cancel: cancel, failed: failed}
 }
 
-// start runs f until it returns; its error is kept for end. stop ends it, and does not wait.
+// start runs f in a goroutine and saves its error for end. stop cancels f without waiting for it.
 func (g *group) start(name string, f func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(g.ctx)
 	g.wg.Go(func() {
@@ -37,13 +37,14 @@ func (g *group) start(name string, f func(context.Context) error) (stop func()) 
 		g.mu.Unlock()
 		select {
 		case g.failed <- err:
-		default: // the first failure is enough to end the balancer
+		default: // the first failure already shuts the balancer down
 		}
 	})
 	return cancel
 }
 
-// end ends all, waits for them and returns what went wrong. Nothing is started afterwards.
+// end cancels all goroutines, waits for them and returns their errors. start must not be called
+// afterwards.
 func (g *group) end() error {
 	g.cancel()
 	g.wg.Wait()

@@ -18,17 +18,18 @@ import (
 
 const (
 	historyName = "groups"
-	// saveHistoryEvery is how much history a crash loses.
+	// saveHistoryEvery is how often the history is saved, and thus how much of it a crash can lose.
 	saveHistoryEvery = 5 * time.Second
 )
 
-// historyFile keeps the history of groups in the state directory: which are asleep, and which will return to another node.
+// historyFile stores the history of connection groups in the state directory: which groups are
+// sleeping, and which will return to another node.
 type historyFile struct {
-	dir string // "": nothing is kept
+	dir string // if empty, nothing is stored
 	log *slog.Logger
 
 	mu      sync.Mutex
-	saved   []byte // what the file has; nil: it is empty or missing
+	saved   []byte // current file contents; nil if the file is empty or missing
 	failing bool
 }
 
@@ -48,11 +49,11 @@ func (f *historyFile) read() (histories []moves.History) {
 	return histories
 }
 
-// write does nothing if the histories are unchanged.
+// write saves histories if they have changed.
 func (f *historyFile) write(histories []moves.History) {
 	var text []byte
 	if len(histories) > 0 {
-		text, _ = json.Marshal(histories) // numbers and texts cannot fail
+		text, _ = json.Marshal(histories) // marshaling numbers and strings cannot fail
 	}
 	if bytes.Equal(text, f.saved) {
 		return
@@ -66,7 +67,7 @@ func (f *historyFile) write(histories []moves.History) {
 	f.failing = err != nil
 }
 
-// saveHistory writes the file, unless control has not begun or has ended.
+// saveHistory writes the history file if control is running.
 func (b *Balancer) saveHistory(ctx context.Context) {
 	f := &b.history
 	f.mu.Lock()

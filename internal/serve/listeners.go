@@ -9,18 +9,19 @@ import (
 	"roost/internal/machine/listen"
 )
 
-// listener is an open socket that takes traffic.
+// listener is a listener for client traffic.
 type listener struct {
 	id     roost.ListenerID
-	socket *listen.TrackedListener // nil: a service or another program accepts there
+	socket *listen.TrackedListener // nil if a local service or another program accepts here
 	tls    *listen.TLSState
 
 	// Guarded by inUse.mu.
-	conf    *roost.Listener // as configured now, or, when it is retired, last
+	conf    *roost.Listener // current configuration, or the last one if retired
 	retired bool
 }
 
-// address is where it listens. Of a service the supervisor knows it better.
+// address returns the listen address. For a local service it returns the configured address; the
+// supervisor has the actual one.
 func (l *listener) address() string {
 	if l.socket == nil {
 		return l.conf.Address
@@ -28,14 +29,15 @@ func (l *listener) address() string {
 	return l.socket.Addr().String()
 }
 
-// allListeners are those that take traffic, in the order of the configuration, and then those that are retired.
+// allListeners returns the active listeners in configuration order, followed by the retired ones.
 func (b *Balancer) allListeners() []*listener {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
 	return slices.Clone(b.inUse.listeners)
 }
 
-// install puts next in place of what was served before: control serves next.cfg already, and nothing can fail any more.
+// install replaces the listeners, certificates and logs in use with those of next. Control must
+// already have applied next.cfg. Nothing can fail at this point.
 func (b *Balancer) install(next *pendingConfig) {
 	b.inUse.mu.Lock()
 	var fresh []*listener
@@ -79,8 +81,9 @@ func (b *Balancer) install(next *pendingConfig) {
 	b.rendered.Configure()
 }
 
-// awaitClosed waits until sockets accept no more: after a reload others may use their addresses, and after an upgrade clients get the
-// new process. It takes milliseconds, but an engine that lacks descriptors may pause between two tries to accept.
+// awaitClosed waits until the listeners stop accepting, so that their addresses are free after a
+// reload, and clients reach the new process after an upgrade. This usually takes milliseconds, but
+// an engine that is out of descriptors may pause between accept attempts.
 func awaitClosed(listeners []*listener) {
 	limit := time.NewTimer(closeLimit)
 	defer limit.Stop()
@@ -98,13 +101,14 @@ func awaitClosed(listeners []*listener) {
 
 const closeLimit = 2 * time.Second
 
-// followCerts reloads certificates when their files change, until unfollow.
+// followCerts reloads certificates when their files change, until unfollow is called.
 func (b *Balancer) followCerts(c *listen.Certs) (unfollow func()) {
 	return b.support.start("certificates", c.Run)
 }
 
-// serve takes traffic from l until it is retired and its last connection has ended. It returns once that has begun, or else
-// the engine would not know yet what it is to retire.
+// serve starts serving l in the background, until l is retired and its last connection has ended.
+// It returns once the engine is accepting, because the engine cannot retire a listener that it has
+// not yet registered.
 func (b *Balancer) serve(l *listener) {
 	b.traffic.start("listener "+l.conf.Name, func(ctx context.Context) error {
 		err := b.engine.Serve(ctx, l.socket, l.id, l.tls.Config)
@@ -121,6 +125,6 @@ func (b *Balancer) serve(l *listener) {
 	})
 	select {
 	case <-l.socket.Accepting:
-	case <-l.socket.Closed: // it ends already
+	case <-l.socket.Closed: // already shutting down
 	}
 }

@@ -12,19 +12,19 @@ import (
 // accessLog is the access log in use. Reloads replace it.
 type accessLog struct {
 	current       atomic.Pointer[accesslog.Log]
-	droppedBefore atomic.Uint64 // lines that those before lost
-	stop          func()        // ends now
+	droppedBefore atomic.Uint64 // lines dropped by previous logs
+	stop          func()        // stops the current log
 }
 
-// lateLimit is how long a log that was replaced is still written: a request that found it in use adds its line within
-// microseconds, or, when its thread does not run, milliseconds.
+// lateLimit is how long a replaced log keeps accepting lines. A request that already loaded the old
+// log adds its line within microseconds, or milliseconds if its thread is descheduled.
 const lateLimit = time.Second
 
-// use writes to l from now on.
+// use makes l the current access log.
 func (a *accessLog) use(l *accesslog.Log, g *group, log *slog.Logger) {
 	old, stop := a.current.Swap(l), a.stop
 	a.stop = g.start("access log", func(ctx context.Context) error {
-		if err := l.Run(ctx); err != nil { // lines are lost; that ends no balancer, and makes no end a failure
+		if err := l.Run(ctx); err != nil { // lost lines must not stop the balancer or fail its shutdown
 			log.Warn("the access log was not closed cleanly", "error", err)
 		}
 		return nil
@@ -45,22 +45,22 @@ func (a *accessLog) use(l *accesslog.Log, g *group, log *slog.Logger) {
 	})
 }
 
-// dropped is how many lines were lost since the start.
+// dropped returns the number of lines dropped since startup.
 func (a *accessLog) dropped() uint64 { return a.droppedBefore.Load() + a.current.Load().Dropped() }
 
-// ReopenLogs opens the access log by its name again, after it was rotated.
+// ReopenLogs reopens the access log file, for use after log rotation.
 func (b *Balancer) ReopenLogs() {
 	l := b.access.current.Load()
 	if l == nil {
-		return // the start is not over: it has just been opened
+		return // still starting, so the log has only just been opened
 	}
 	b.log.Info("opening the access log again", "file", b.config().Log.Access)
 	l.Reopen()
 }
 
-// closeLog closes a log that was opened and is not going to be used.
+// closeLog closes a log that was opened but never used.
 func closeLog(l *accesslog.Log) {
 	ended, end := context.WithCancel(context.Background())
 	end()
-	l.Run(ended) // it is empty: there is nothing that could fail
+	l.Run(ended) // cannot fail, because the log is empty
 }

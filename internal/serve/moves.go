@@ -9,7 +9,8 @@ import (
 	"roost/internal/plan/place"
 )
 
-// Rebalance starts to even out the nodes of a pool, or stops that until the next start.
+// Rebalance starts evening out the connections across a pool's nodes. With stop, it suspends
+// rebalancing until it is started again.
 func (b *Balancer) Rebalance(ctx context.Context, pool roost.PoolID, stop bool) error {
 	if err := b.acceptsChanges(); err != nil {
 		return err

@@ -37,11 +37,13 @@ import (
 	"roost/internal/traffic/warm"
 )
 
-// stateMode keeps the directory of token, socket and database from other users.
+// stateMode hides the state directory, which holds the token, socket and database, from other
+// users.
 const stateMode = 0o700
 
-// Open opens everything that can fail before traffic: state, sockets, certificates, logs, the store. All problems are
-// reported at once; on any, what was opened is closed again. Run must follow.
+// Open opens everything that can fail before serving begins: the state directory, sockets,
+// certificates, logs and the store. It reports all problems at once, and on error closes everything
+// that it opened. After a successful Open, the caller must call Run.
 func Open(cfg *roost.Config, o Options) (*Balancer, error) {
 	return openWith(cfg, o, persist.Open)
 }
@@ -91,11 +93,11 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	if len(errs) == 0 {
 		errs = append(errs, b.openStorage(cfg, open, pending))
 	}
-	if errors.Join(errs...) == nil && o.Parent == nil { // else the process before still accepts
+	if errors.Join(errs...) == nil && o.Parent == nil { // in an upgrade, the old process is still accepting
 		errs = append(errs, b.applyServices(pending))
 	}
 	if err := errors.Join(errs...); err != nil {
-		b.services.End(b.hurried) // a supervisor that was started just now
+		b.services.End(b.hurried) // stop a supervisor that was just started
 		pending.close()
 		o.Inherited.CloseRest()
 		return nil, err
@@ -104,11 +106,12 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 		b.log.Warn("an inherited socket is not in the configuration, and was closed", "socket", rest)
 	}
 	b.pending = pending
-	b.changeLock <- struct{}{} // until it is served
+	b.changeLock <- struct{}{} // held until the balancer is serving
 	return b, nil
 }
 
-// openStorage reads what a process before left, and makes the parts of the balancer with it. Nothing runs yet.
+// openStorage opens the store, loads the state saved by a previous process, and builds the
+// balancer's components from it. It does not run them yet.
 func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendingConfig) error {
 	s, claim, err := open(cfg, b.log)
 	if err != nil {
@@ -124,7 +127,7 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 		MayLead: func() bool { return b.snapshot.Load() != nil && b.acceptsChanges() == nil && !b.control.Yields() },
 		Handle:  func(e control.Event) { b.control.Handle(b.support.ctx, e) }})
 	pending.undo = append(pending.undo, b.storage.Release, func() { b.storage.Close() })
-	context.AfterFunc(b.ending, b.storage.Release) // the next one need not wait for connections that end
+	context.AfterFunc(b.ending, b.storage.Release) // so that the next balancer need not wait for our drain
 	if b.edits.stored, err = b.storage.Load(); err != nil {
 		return err
 	}
@@ -150,7 +153,7 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 	return b.join(origin, others)
 }
 
-// join makes the parts of the balancer and connects them.
+// join creates the balancer's components and connects them.
 func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	keys := warm.New()
 	if err := b.openEngine(keys); err != nil {
@@ -187,7 +190,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	return b.peers.Open(b.support.ctx, b.control)
 }
 
-// record takes a finished exchange, on the request path.
+// record handles a finished exchange. It runs on the request path.
 func (b *Balancer) record(r *roost.Record) {
 	b.visits.note(r.Start + r.Nanos)
 	b.metrics.Observe(r)
@@ -197,17 +200,18 @@ func (b *Balancer) record(r *roost.Record) {
 	}
 }
 
-// pendingConfig is what a new configuration needs, opened and not in use yet. close gives it up.
+// pendingConfig holds the resources that were opened for a new configuration but are not yet in
+// use. close releases them.
 type pendingConfig struct {
 	cfg       *roost.Config
-	listeners []*listener         // by listener of cfg: those that stay, and new ones
-	tls       []*listen.TLSConfig // by listener of cfg; nil is clear text
+	listeners []*listener         // parallel to cfg.Listeners; both kept and new listeners
+	tls       []*listen.TLSConfig // parallel to cfg.Listeners; nil means plaintext
 	retire    []*listener
 	admin     []*adminListener
-	adminTLS  []*listen.TLSConfig // as tls is
-	access    *accesslog.Log      // nil: the one in use stays
+	adminTLS  []*listen.TLSConfig // parallel to admin; nil means plaintext
+	access    *accesslog.Log      // nil to keep the current log
 	token     *admin.Token
-	undo      []func() // closes what was opened
+	undo      []func() // functions that close the opened resources
 }
 
 func (p *pendingConfig) close() {
@@ -216,13 +220,14 @@ func (p *pendingConfig) close() {
 	}
 }
 
-// problem is why a configuration cannot be used on this machine now, and the setting that asked for it.
+// problem is an error that makes a configuration unusable on this machine right now, with the path
+// of the setting that caused it.
 type problem struct {
 	path string
 	err  error
 }
 
-// explain adds what to do when an admin listener or socket is another balancer's.
+// explain returns the error, with advice if another balancer already uses an admin address.
 func (p *problem) explain() error {
 	if strings.HasPrefix(p.path, "admin.") && errors.Is(p.err, syscall.EADDRINUSE) {
 		return fmt.Errorf("%w: %s", p.err, persist.SecondBalancer)
@@ -230,8 +235,9 @@ func (p *problem) explain() error {
 	return p.err
 }
 
-// prepare opens what cfg needs beside what is there, n sockets on one address by open, which is told what will be closed. It
-// changes nothing of what is in use. On problems the caller closes what it returns all the same.
+// prepare opens the resources that cfg needs beyond those in use, and leaves the latter unchanged.
+// It calls open to open n sockets on an address, passing the listeners that are about to be closed.
+// If there are problems, the caller must still close the returned pendingConfig.
 func (b *Balancer) prepare(cfg *roost.Config, open func(address string, n int, leaving []net.Listener) (net.Listener, error)) (*pendingConfig, []problem) {
 	cfg.Service = changes.Service(cfg)
 	next := &pendingConfig{cfg: cfg}
@@ -278,11 +284,13 @@ func (b *Balancer) prepare(cfg *roost.Config, open func(address string, n int, l
 		}
 		var l *listener
 		if j := p.Keep[i]; j >= 0 {
-			if l = listeners[j]; l.socket == nil && conf.Service == "" { // the supervisor would not release it after an upgrade
+			// Do not keep the service's socket: the supervisor did not release it after an upgrade,
+			// so applyServices must fetch it.
+			if l = listeners[j]; l.socket == nil && conf.Service == "" {
 				l = &listener{id: l.id, tls: l.tls}
 			}
 		} else if conf.Service != "" || b.services.Holds(conf.Address) {
-			l = &listener{id: conf.ID, tls: listen.NewTLSState()} // applyServices brings the socket, if the engine needs one
+			l = &listener{id: conf.ID, tls: listen.NewTLSState()} // applyServices adds the socket if the engine needs one
 		} else {
 			ln, err := opening(conf.Address, b.engine.loops)
 			if err != nil {

@@ -9,7 +9,8 @@ import (
 	"roost/internal/admin/api"
 )
 
-// Preview says what Change would do, or why it would refuse. It holds up no change.
+// Preview returns the effect that Change would have, or the error that it would return. It does not
+// block other changes.
 func (b *Balancer) Preview(ctx context.Context, c roost.Change) (api.Changed, error) {
 	if err := b.acceptsChanges(); err != nil {
 		return api.Changed{}, err
@@ -24,7 +25,7 @@ func (b *Balancer) Preview(ctx context.Context, c roost.Change) (api.Changed, er
 	return api.Changed{Revision: t.Edits.Rev, Pool: c.On(), Epoch: t.Before.Table.Epoch.String(), Preview: t.Compare(b.view.Keys(c.On()))}, nil
 }
 
-// ChangeAsShown is Change, if a preview of it would still have this etag.
+// ChangeAsShown is like Change, but applies c only if its preview still has the given etag.
 func (b *Balancer) ChangeAsShown(ctx context.Context, c roost.Change, etag string) (api.Changed, error) {
 	return b.changeIf(ctx, c, func() error {
 		t, err := b.control.Try(ctx, withTime(c, time.Now()))

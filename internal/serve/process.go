@@ -1,6 +1,7 @@
 package serve
 
-// This file has the process-wide setup that all commands which run a balancer share. Open and Run never call it.
+// This file has the process-wide setup that all commands which run a balancer share. Open and Run
+// never call it.
 
 import (
 	"cmp"
@@ -16,20 +17,22 @@ import (
 	"roost/internal/machine/cgroup"
 )
 
-// heapShare is the share of the cgroup's memory limit that the Go runtime may use. The rest is for the kernel, whose socket buffers
-// also count against the limit.
+// heapShare is the share of the cgroup's memory limit that the Go runtime may use. The rest is for
+// the kernel, whose socket buffers also count against the limit.
 const heapShare = 0.75
 
-// LimitMemory sets the runtime's soft memory limit from the cgroup's limit, unless GOMEMLIMIT is set. It leaves GOGC alone: requests
-// on the event loops do not allocate, so rarer collections would gain nothing and let garbage from TLS handshakes and HTTP/2 pile up.
+// LimitMemory sets the runtime's soft memory limit from the cgroup's limit, unless GOMEMLIMIT is
+// set. It leaves GOGC alone: requests on the event loops do not allocate, so rarer collections
+// would gain nothing and let garbage from TLS handshakes and HTTP/2 pile up.
 func LimitMemory() {
 	if limit := cgroup.Memory(os.DirFS("/")); limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(float64(limit) * heapShare))
 	}
 }
 
-// streamMemory returns how many bytes HTTP/2 streams may hold: a third of the runtime's limit, which is a quarter of the cgroup's or
-// the machine's memory. The rest is for connections, and for garbage until it is collected.
+// streamMemory returns how many bytes HTTP/2 streams may hold: a third of the runtime's limit,
+// which is a quarter of the cgroup's or the machine's memory. The rest is for connections, and for
+// garbage until it is collected.
 func streamMemory() int64 {
 	return cmp.Or(memoryLimit()/3, 1<<30)
 }
@@ -42,30 +45,33 @@ func memoryLimit() int64 {
 	return 0
 }
 
-// NotifySignals returns a channel for the signals that RunWithSignals handles; release it with signal.Stop. Call it before any slow
-// startup work, because an unhandled SIGHUP terminates the process.
+// NotifySignals returns a channel for the signals that RunWithSignals handles; release it with
+// signal.Stop. Call it before any slow startup work, because an unhandled SIGHUP terminates the
+// process.
 func NotifySignals() chan os.Signal {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1)
 	return signals
 }
 
-// IgnoreSIGPIPE keeps the process running if stdout or stderr is closed, until stop is called. Log lines are lost, but traffic
-// continues. Short-lived commands should not call it.
+// IgnoreSIGPIPE keeps the process running if stdout or stderr is closed, until stop is called. Log
+// lines are lost, but traffic continues. Short-lived commands should not call it.
 func IgnoreSIGPIPE() (stop func()) {
 	ignored := make(chan os.Signal, 1) // never read: the write returns an error
 	signal.Notify(ignored, syscall.SIGPIPE)
 	return func() { signal.Stop(ignored) }
 }
 
-// duplicateSignalWindow is the time in which a repeated signal counts once. timeout(1) and npm forward signals that the terminal has
-// already sent to the whole process group.
+// duplicateSignalWindow is the time in which a repeated signal counts once. timeout(1) and npm
+// forward signals that the terminal has already sent to the whole process group.
 const duplicateSignalWindow = 100 * time.Millisecond
 
-// RunWithSignals is like Run, but also handles signals: SIGHUP reloads, and SIGUSR1 reopens the logs.
+// RunWithSignals is like Run, but also handles signals: SIGHUP reloads, and SIGUSR1 reopens the
+// logs.
 //
-// The caller must cancel ctx on the first SIGINT or SIGTERM, which starts the drain. SIGINT also skips the drain delay. A second signal
-// aborts the drain, and a third gets the system's default handling.
+// The caller must cancel ctx on the first SIGINT or SIGTERM, which starts the drain. SIGINT also
+// skips the drain delay. A second signal aborts the drain, and a third gets the system's default
+// handling.
 func (b *Balancer) RunWithSignals(ctx context.Context, signals <-chan os.Signal) error {
 	running, ended := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup

@@ -19,31 +19,34 @@ import (
 	"roost/internal/machine/watch"
 )
 
-// What asks for a reload.
+// Triggers of a reload.
 const (
 	BySignal = "signal"
-	ByFile   = "file" // it, or one that it names, changed
+	ByFile   = "file" // the configuration file, or a file that it names, changed
 	byAPI    = "api"
 )
 
-// Codes of mistakes that are not in the file itself.
+// Codes for reload errors that are not mistakes in the file itself.
 const (
 	codeNoFile     = "no_file"
 	codeUnreadable = "unreadable"
 	codeRestart    = "needs_restart"
-	codeUnusable   = "unusable" // on this machine, now
+	codeUnusable   = "unusable" // on this machine at this time
 	codeNotNow     = "not_now"
 )
 
-// Reload reads the configuration again and serves by it, or with dry only says what that would change. A configuration with
-// any mistake changes nothing. A file that says what is in use already is left alone when by is ByFile.
+// Reload rereads the configuration and applies it. With dry, it only reports what would change. A
+// configuration with any error changes nothing. If by is ByFile and the configuration is the one
+// already in use, Reload does nothing.
 func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
-	begin := b.waitForLock // a signal is not sent twice, and a file does not change again: an upgrade that may yet fail is waited for
+	// Signals and file changes are not repeated, so they wait for an upgrade in progress, which may
+	// still fail.
+	begin := b.waitForLock
 	if by == byAPI {
 		begin = b.lockChanges
 	}
 	if err := begin(ctx); err != nil {
-		if by != ByFile { // else no operator asked
+		if by != ByFile { // warn only if an operator requested the reload
 			b.log.Warn("reload refused", "by", by, "error", err)
 		}
 		return b.complete(api.Reload{Errors: []roost.Mistake{{Code: codeNotNow, Message: err.Error()}}})
@@ -72,7 +75,7 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	return r
 }
 
-// complete fills in what follows from the rest.
+// complete fills in the derived fields of r.
 func (b *Balancer) complete(r api.Reload) api.Reload {
 	r.OK, r.Digest = len(r.Errors) == 0, b.config().Digest.String()
 	if !r.OK || r.Changes == nil {
@@ -81,8 +84,8 @@ func (b *Balancer) complete(r api.Reload) api.Reload {
 	return r
 }
 
-// readConfig loads the configuration and compares it with the one in use. The configuration is nil when it has mistakes; missed are the
-// files that these may come from.
+// readConfig loads the configuration and compares it with the one in use. If it has errors, the
+// returned configuration is nil, and missed lists the files that may have caused them.
 func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string) {
 	if b.o.Load == nil {
 		return nil, api.Reload{Errors: []roost.Mistake{{Code: codeNoFile,
@@ -107,7 +110,7 @@ func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string)
 	return cfg, r, nil
 }
 
-// restartMistakes are the changes that a running process cannot make.
+// restartMistakes returns errors for changes that a running process cannot apply.
 func restartMistakes(was, now *roost.Config) (ms []roost.Mistake) {
 	for _, s := range []struct{ path, was, now string }{{"state", was.State, now.State}, {"store", was.Store, now.Store}} {
 		if s.was == s.now {
@@ -131,7 +134,8 @@ func restartMistake(cfg *roost.Config, path, fix, text string) roost.Mistake {
 	return m
 }
 
-// unchanged tells whether what was read is in use already, or is as wrong as it was when it was last tried.
+// unchanged reports whether cfg is already in use or, if cfg is nil, whether the last reload failed
+// with the same errors.
 func (b *Balancer) unchanged(cfg *roost.Config, errors []roost.Mistake) bool {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
@@ -141,7 +145,8 @@ func (b *Balancer) unchanged(cfg *roost.Config, errors []roost.Mistake) bool {
 	return b.inUse.reloaded.OK && cfg.Digest == b.inUse.cfg.Digest
 }
 
-// apply opens what cfg needs, publishes it, and retires what it does not need; or it changes nothing and says why.
+// apply opens the resources that cfg needs, publishes cfg, and retires resources that are no longer
+// needed. On failure it changes nothing and returns the errors.
 func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
 	var held []net.Listener
 	for _, s := range b.openSockets() {
@@ -171,7 +176,7 @@ func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
 	return ms
 }
 
-// logReload says everywhere how a reload went.
+// logReload records the result of a reload in the status, metrics and log.
 func (b *Balancer) logReload(by string, r api.Reload) {
 	b.inUse.mu.Lock()
 	b.inUse.reloaded = roost.ReloadStatus{At: time.Now(), By: by, OK: r.OK, Errors: r.Errors, Warnings: r.Warnings}
@@ -211,14 +216,14 @@ func mistakeAttrs(m roost.Mistake) []any {
 	return attrs
 }
 
-// retryFiles has the files whose change may mend a reload that failed. A configuration often arrives before the certificates that it
-// names.
+// retryFiles holds the files whose change may fix a failed reload. A configuration is often
+// deployed before the certificates that it names.
 type retryFiles struct {
-	files   atomic.Pointer[[]string] // nil: none
+	files   atomic.Pointer[[]string] // nil if there are none
 	watcher atomic.Pointer[watch.Watcher]
 }
 
-// set makes a change of files a reload, until it is called again.
+// set replaces the list of files whose change triggers a reload.
 func (w *retryFiles) set(files []string) {
 	w.files.Store(&files)
 	if watcher := w.watcher.Load(); watcher != nil {
@@ -226,12 +231,13 @@ func (w *retryFiles) set(files []string) {
 	}
 }
 
-// concernsFiles reports whether a configuration that was right could not be used for a file that changed since it was read.
+// concernsFiles reports whether m is about a certificate or token file, which may have changed
+// since the configuration was validated.
 func concernsFiles(m roost.Mistake) bool {
 	return strings.HasSuffix(m.Path, ".tls") || m.Path == "admin.token"
 }
 
-// filesOf are the files that a configuration names and that are opened by its listeners.
+// filesOf returns the files that the listeners of cfg open.
 func filesOf(cfg *roost.Config) []string {
 	files := []string{cfg.Admin.Token}
 	add := func(t *roost.TLS) {
@@ -264,7 +270,8 @@ func (b *Balancer) watch(ctx context.Context) error {
 	return w.Run(ctx, files, func() { b.Reload(ctx, ByFile, false) })
 }
 
-// tellSystemd notes that the service manager could not be told something, which changes nothing else.
+// tellSystemd logs a failed notification of the service manager. Such a failure has no other
+// effect.
 func (b *Balancer) tellSystemd(err error) {
 	if err != nil {
 		b.log.Warn("the service manager was not told", "error", err)

@@ -16,15 +16,17 @@ import (
 )
 
 const (
-	// stopChangesLimit bounds how long the end waits for a change or reload under way. An upgrade is told to give up.
+	// stopChangesLimit is how long shutdown waits for a change or reload in progress. An upgrade in
+	// progress is canceled.
 	stopChangesLimit = 10 * time.Second
-	// logDrainEvery and logUpgradedEvery are how often a process says what it still waits for: while it drains, and after an upgrade.
+	// logDrainEvery and logUpgradedEvery are how often a process logs its remaining connections,
+	// during a drain and after an upgrade respectively.
 	logDrainEvery    = 5 * time.Second
 	logUpgradedEvery = time.Hour
 )
 
-// Run starts everything in the order in which one needs the other, serves until ctx ends, a part breaks, or another
-// process took over, and ends everything in the opposite order.
+// Run starts all components in dependency order and serves until ctx is done, a component fails, or
+// another process takes over. It then stops the components in reverse order.
 func (b *Balancer) Run(ctx context.Context) error {
 	defer b.storage.Close()
 	decided := make(chan struct{})
@@ -51,11 +53,11 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.services.End(b.hurried)
 	}
 	b.end()
-	b.relay.Drain(b.ending) // if start failed, that was not done yet
+	b.relay.Drain(b.ending) // not yet done if start failed
 	return errors.Join(err, b.traffic.end(), b.support.end())
 }
 
-// start publishes the first snapshot, and only then takes traffic.
+// start publishes the first snapshot and only then accepts traffic.
 func (b *Balancer) start() error {
 	b.peers.WaitForTables(b.support.ctx)
 	err := b.applyEdits(b.edits.stored)
@@ -75,7 +77,7 @@ func (b *Balancer) start() error {
 	}
 	if b.o.Parent != nil {
 		err := b.applyServices(b.pending)
-		if err == nil { // there may be more of them
+		if err == nil { // there may be new service instances
 			err = b.publishConfig(b.pending.cfg, b.services.Nodes(&roost.Config{}, b.pending.cfg))
 		}
 		if err != nil {
@@ -95,7 +97,7 @@ func (b *Balancer) start() error {
 	b.pending = nil
 	b.support.start("render", func(context.Context) error { b.rendered.Run(b.hurried); return nil })
 	context.AfterFunc(b.ending, b.rendered.Stop)
-	b.changeLock.unlock() // Open locked it: changes wait until everything is open
+	b.changeLock.unlock() // locked by Open, so that changes wait for startup
 	b.log.Info("event loops carry traffic", "loops", b.engine.loops)
 	if b.watchesFiles {
 		b.support.start("configuration files", b.watch)
@@ -107,8 +109,8 @@ func (b *Balancer) start() error {
 	return nil
 }
 
-// wait waits for the end of ctx, for a part that broke, or for the process that takes over, and then for the connections
-// that are left. What broke is reported by its group.
+// wait blocks until ctx is done, a component fails, or another process takes over, and then drains
+// the remaining connections. A component's error is returned by its goroutine group.
 func (b *Balancer) wait(ctx context.Context) error {
 	select {
 	case <-b.replaced:
@@ -120,7 +122,8 @@ func (b *Balancer) wait(ctx context.Context) error {
 	}
 	began := time.Now()
 	b.draining.Store(true)
-	b.support.start("listings", func(ctx context.Context) error { b.peers.Save(ctx); return nil }) // while the others are heard
+	// Save while gossip from the peers still arrives.
+	b.support.start("listings", func(ctx context.Context) error { b.peers.Save(ctx); return nil })
 	b.end()
 	b.tellSystemd(systemd.Stopping())
 	b.log.Info("draining", "deadline", b.o.Drain, "delay", b.o.DrainDelay, "connections", b.open())
@@ -139,7 +142,8 @@ func (b *Balancer) wait(ctx context.Context) error {
 	return nil
 }
 
-// drainAfterUpgrade serves what is left here after an upgrade. The end of ctx shortens it as it would any drain.
+// drainAfterUpgrade serves the connections that remain after an upgrade. Once ctx is done, the
+// normal drain deadline applies.
 func (b *Balancer) drainAfterUpgrade(ctx context.Context) error {
 	last, cancel := context.WithTimeout(b.hurried, b.o.UpgradeDrain)
 	defer cancel()
@@ -159,7 +163,8 @@ func (b *Balancer) drainAfterUpgrade(ctx context.Context) error {
 	return nil
 }
 
-// Leave ends this balancer as SIGTERM does, and has the others count on it no more.
+// Leave shuts this balancer down as SIGTERM does, and notifies its peers that it is leaving the
+// cluster for good.
 func (b *Balancer) Leave(ctx context.Context) error {
 	if err := b.control.Handle(ctx, control.Leaving{}); err != nil {
 		return errEnding
@@ -168,7 +173,8 @@ func (b *Balancer) Leave(ctx context.Context) error {
 	return nil
 }
 
-// endConnections ends the engine's connections in the way that end says, and what is carried for others beside.
+// endConnections drains the engine's connections by calling end. In parallel it drains the
+// connections relayed for peers, and those of local services.
 func (b *Balancer) endConnections(ctx context.Context, end func(context.Context) error) error {
 	var beside sync.WaitGroup
 	var cut error
@@ -186,26 +192,26 @@ func (b *Balancer) endConnections(ctx context.Context, end func(context.Context)
 	return errors.Join(err, cut)
 }
 
-// stopChanges takes changeLock for good: nothing is changed or started any more. A change that does not end in time is left to
-// itself.
+// stopChanges acquires changeLock permanently, so that nothing more is changed or started. It stops
+// waiting for a change in progress after stopChangesLimit.
 func (b *Balancer) stopChanges() {
 	limit := time.NewTimer(stopChangesLimit)
 	defer limit.Stop()
 	select {
 	case b.changeLock <- struct{}{}:
-	case <-b.replaced: // the upgrade holds it for good
+	case <-b.replaced: // the upgrade holds the lock permanently
 	case <-limit.C:
 		b.log.Warn("a change under way does not end")
 	}
 }
 
-// Hurry cuts short whatever Run waits for: connections that are still open are cut off now.
+// Hurry aborts the drain and closes all remaining connections immediately.
 func (b *Balancer) Hurry() {
 	b.log.Warn("no more waiting: what is still open is cut off")
 	b.hurry()
 }
 
-// logProgress says again and again what Run waits for, until stop is called.
+// logProgress periodically logs the connections that Run is waiting for, until stop is called.
 func (b *Balancer) logProgress(what string, every time.Duration) (stop func()) {
 	return b.support.start("progress", func(ctx context.Context) error {
 		tick := time.NewTicker(every)

@@ -1,12 +1,15 @@
-// Package serve joins the other packages into a running balancer: control publishes snapshots, the engine carries traffic by
-// them, probes feed health, a store keeps what operators changed, admin shows it all. It changes while it runs: by an
-// operator's change, by a reload, and by an upgrade, which gives all sockets to a new process.
+// Package serve assembles the other packages into a running balancer. The control loop publishes
+// snapshots, the engine routes traffic by them, health checks report on nodes, a store saves
+// operators' edits, and the admin API exposes the state. A running balancer can be modified by an
+// operator's change, by a reload, or by an upgrade, which passes all sockets to a new process.
 //
-// Guarantee: Run returns only after every goroutine it started has ended, and no accepted request is cut before the
-// drain deadline. A change or reload happens whole or not at all; a store that fails stops changes, never traffic.
+// Run returns only after every goroutine that it started has exited, and no accepted request is
+// aborted before the drain deadline. Changes and reloads are atomic. A store failure blocks
+// changes, but never traffic.
 //
-// Trap: the packages that serve joins do not know each other; what connects two of them belongs here and nowhere
-// else. Whatever changes what is served takes changeLock first, except announcements: see configure.go.
+// The assembled packages do not depend on each other, and code that connects two of them belongs
+// here. Any code that changes the served state must first take changeLock. Announcements are the
+// exception; see configure.go.
 package serve
 
 import (
@@ -38,59 +41,68 @@ import (
 	"roost/internal/traffic/tracing"
 )
 
-// Options are what a balancer is given beside its configuration.
+// Options holds the parameters of a balancer that are not part of its configuration.
 type Options struct {
 	Version string
-	// LogTo gets the log for operators, in the level and format of the current configuration. nil: nothing is logged.
+	// LogTo receives the operator log, in the level and format of the current configuration. If
+	// nil, nothing is logged.
 	LogTo io.Writer
-	// Load reads the configuration again, for a reload. Nil: it came from flags alone, and there is nothing to read.
+	// Load rereads the configuration for a reload. It is nil if the configuration came from flags
+	// alone.
 	Load func() (*roost.Config, config.Diagnostics, error)
-	// Listed is what other sources list already, so that the first snapshot has it. List brings what they list later.
+	// Listed holds the initial listings of other node sources, to be included in the first
+	// snapshot. Use List for later updates.
 	Listed []roost.Listing
-	// Record gets each finished exchange, on the request path. It must not keep what the record points to. nil: it is not called.
+	// Record, if not nil, is called on the request path for each finished exchange. It must not
+	// retain the record or any data that the record points to.
 	Record func(*roost.Record)
-	// Listening is called once traffic is taken, with each listener's name and real address, in the order of the
-	// configuration. nil: it is not called.
+	// Listening, if not nil, is called once the balancer accepts traffic. It receives the name and
+	// actual address of each listener, in configuration order.
 	Listening func([]roost.ListenerStatus)
-	// Heard and Rendered are those of [deploy.Options].
+	// Heard and Rendered are passed to [deploy.Options].
 	Heard    func() bool
 	Rendered func(name string, text []byte)
-	// Describe adds to each status what only the caller knows. nil: it is not called.
+	// Describe, if not nil, adds the caller's own information to each status.
 	Describe func(*roost.Status)
-	// Drain bounds the wait for requests in flight after the context ended; 0 means DefaultDrain.
+	// Drain is how long to wait for requests in flight after the context is done. 0 means
+	// DefaultDrain.
 	Drain time.Duration
-	// DrainDelay is the first part of Drain, in which everything is still served, new connections too, and only readiness fails:
-	// load balancers before this one need time to notice that. 0: there is none.
+	// DrainDelay is the first part of Drain, in which only the readiness check fails and even new
+	// connections are still served. It gives upstream load balancers time to react. 0 means no
+	// delay.
 	DrainDelay time.Duration
-	// DelayWhileBusy ends that part as soon as no client comes any more.
+	// DelayWhileBusy ends the drain delay as soon as clients stop arriving.
 	DelayWhileBusy bool
-	// UpgradeDrain bounds how long connections may stay here after an upgrade; 0 means DefaultUpgradeDrain.
+	// UpgradeDrain is how long this process keeps serving its connections after an upgrade. 0 means
+	// DefaultUpgradeDrain.
 	UpgradeDrain time.Duration
 
-	// TemporaryState says that nobody uses the state directory after this process. If it is killed, services end, too.
+	// TemporaryState means that the state directory is not used after this process exits. Local
+	// services then also stop if this process is killed.
 	TemporaryState bool
 
-	Inherited *listen.Inherited // sockets that the process was started with; nil: none
-	Parent    *upgrade.Parent   // the process that this one replaces; nil: none
-	Program   *upgrade.Options  // what an upgrade starts; nil: there is none
+	Inherited *listen.Inherited // sockets that the process was started with, or nil
+	Parent    *upgrade.Parent   // the process that this one replaces, or nil
+	Program   *upgrade.Options  // the program that an upgrade starts; nil disables upgrades
 }
 
-// DefaultDrain is how long an ending balancer waits for its requests: below the 30 s after which Kubernetes kills and
-// the 90 s of systemd, so that it is Roost that says what it cut.
+// DefaultDrain is how long a balancer waits for requests at shutdown. It is below the kill timeouts
+// of Kubernetes (30 s) and systemd (90 s), so that Roost can log the connections that it cuts off.
 const DefaultDrain = 25 * time.Second
 
-// DefaultDrainDelay is how long a balancer is still sent clients after it was asked to end: in Kubernetes a second or two, and more
-// when its control plane is busy.
+// DefaultDrainDelay covers the time in which clients still arrive after shutdown begins. In
+// Kubernetes that is a second or two, and more if the control plane is busy.
 const DefaultDrainDelay = 5 * time.Second
 
-// DefaultUpgradeDrain is how long a process that was upgraded serves the connections it still has: WebSockets of a working
-// day, and no longer, so that old processes do not add up for ever.
+// DefaultUpgradeDrain is how long a replaced process keeps serving its connections. It is long
+// enough for WebSockets that last a working day, and keeps old processes from accumulating forever.
 const DefaultUpgradeDrain = 24 * time.Hour
 
 // ErrCut is returned by Run when the drain deadline cut off requests or tunnels.
 var ErrCut = errors.New("drain deadline passed with connections still open")
 
-// Run serves cfg until ctx ends, then drains. An error before that is one that kept it from starting.
+// Run serves cfg until ctx is done, and then drains. It returns early with an error if the balancer
+// cannot start.
 func Run(ctx context.Context, cfg *roost.Config, o Options) error {
 	b, err := Open(cfg, o)
 	if err != nil {
@@ -99,18 +111,19 @@ func Run(ctx context.Context, cfg *roost.Config, o Options) error {
 	return b.Run(ctx)
 }
 
-// Balancer is one balancer; all it owns is opened by Open and ended by Run.
+// Balancer is a running load balancer. Open acquires all its resources, and Run releases them
+// before it returns.
 type Balancer struct {
 	o           Options
-	startConfig *roost.Config  // what this process started with: some of it cannot change later
-	pending     *pendingConfig // what Open opened and Run installs
+	startConfig *roost.Config  // configuration at startup; some settings cannot change later
+	pending     *pendingConfig // resources opened by Open, which Run installs
 	lifecycle
 
 	log    *slog.Logger
 	logs   *logging.Handler
 	events *admin.Events
 	access accessLog
-	spans  atomic.Pointer[tracing.Exporter] // nil until a configuration has tracing
+	spans  atomic.Pointer[tracing.Exporter] // nil until a configuration enables tracing
 
 	snapshot atomic.Pointer[roost.Snapshot]
 	control  *control.Loop
@@ -118,11 +131,12 @@ type Balancer struct {
 	engine   engine
 	tables   *tablecache.Cache
 	storage  persist.Storage
-	// sharesStore says that other balancers change the same edits in the store. Then these need not be merged, a change that conflicts
-	// with another is tried again, and what a restored backup lacks is stored again.
+	// sharesStore reports that other balancers write their edits to the same store. In that case
+	// edits are not merged, a conflicting change is retried, and edits lost by restoring a backup
+	// are written again.
 	sharesStore bool
 	peers       *peers.Peers
-	relay       *relay.Relay // for other balancers
+	relay       *relay.Relay // relays connections for peers
 	services    *services.Services
 	announced   *announced.Services
 	sources     *discover.Sources
@@ -137,7 +151,7 @@ type Balancer struct {
 
 	retry retryFiles
 
-	changeLock changeLock // guards what edits and inUse say. Whoever writes the rest of inUse holds it, too
+	changeLock changeLock // guards changes to edits; all writers of inUse hold it too
 	edits      edits
 	inUse      inUse
 
@@ -145,44 +159,52 @@ type Balancer struct {
 	withdrawn bool       // the drain delay is in its last part, so control gets no listeners; guarded by publishMu
 }
 
-// lifecycle is how a balancer starts and ends.
+// lifecycle holds the state for starting and stopping a balancer.
 type lifecycle struct {
 	started time.Time
-	support *group       // what traffic needs: control, probes, the store, the admin API
-	traffic *group       // listeners
-	failed  <-chan error // the first failure of a part
+	support *group       // runs control, health checks, the store and the admin API
+	traffic *group       // runs the listeners
+	failed  <-chan error // receives the first failure of a component
 
 	draining     atomic.Bool
-	upgrading    atomic.Bool   // it stays set after an upgrade that worked
-	replaced     chan struct{} // closed when another process serves instead of this one
-	watchesFiles bool          // and reloads when they change
-	stopGossip   func()        // nil: this balancer is alone
-	stopControl  func()        // also ends probes and the watch of a shared store. From then on another process says what is in the snapshot
+	upgrading    atomic.Bool   // stays set after a successful upgrade
+	replaced     chan struct{} // closed when another process has taken over
+	watchesFiles bool          // reload when configuration files change
+	stopGossip   func()        // nil if this balancer is not in a cluster
+	// stopControl stops control, health checks and the watch on a shared store. Afterwards, the
+	// latest process determines the snapshot.
+	stopControl func()
 
-	// Each of these contexts is ended by the function below it: when an operator has the balancer leave, when Run begins to end, when
-	// nothing may be waited for any more, and when a drain may not be delayed.
+	// Each context is canceled by the function below it:
+	//
+	//	left       when an operator makes the balancer leave the cluster
+	//	ending     when Run begins to shut down
+	//	hurried    when the drain is aborted
+	//	undelayed  when the drain delay must be skipped
 	left, ending, hurried, undelayed context.Context
 	leave, end, hurry, skipDelay     context.CancelFunc
 
 	visits visits
 }
 
-// edits are what operators changed, and what other sources list.
+// edits holds operators' edits and the initial listings of other node sources.
 type edits struct {
 	stored *roost.Edits    // guarded by changeLock
-	listed []roost.Listing // at the start
+	listed []roost.Listing // listings at startup
 	served atomic.Pointer[roost.Edits]
-	given  atomic.Pointer[roost.Edits] // for peers that ask. Set before control takes them, because peers ask at once
-	missed atomic.Bool                 // another balancer's change was noticed while changeLock was held
+	// given holds the edits served to peers. It is set before control applies them, because peers
+	// then request them immediately.
+	given  atomic.Pointer[roost.Edits]
+	missed atomic.Bool // a peer's change was detected while changeLock was held
 }
 
 // inUse is the configuration in use, and its sockets.
 type inUse struct {
 	admin   []*adminListener // written with both changeLock and mu held. Either is enough to read it
-	claimed []listen.Socket  // inherited, for services that don't have them yet; guarded by changeLock
+	claimed []listen.Socket  // inherited sockets not yet passed to local services; guarded by changeLock
 
-	mu        sync.Mutex // guards all below, and what listeners say of it
+	mu        sync.Mutex // guards the fields below, and conf and retired of each listener
 	cfg       *roost.Config
-	listeners []*listener // in the order of the configuration, then retired ones
+	listeners []*listener // in configuration order, followed by retired listeners
 	reloaded  roost.ReloadStatus
 }

@@ -12,12 +12,14 @@ import (
 	"roost/internal/machine/listen"
 )
 
-// ServiceLogs copies what a service's programs write. See services.Services.Logs.
+// ServiceLogs writes the output of a local service's programs to the writer. See
+// services.Services.Logs.
 func (b *Balancer) ServiceLogs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
 	return b.services.Logs(ctx, id, lines, follow, to)
 }
 
-// moveInstances has requests find the instances of services where another supervisor has them.
+// moveInstances republishes the addresses of local services' instances after another supervisor has
+// taken them over.
 func (b *Balancer) moveInstances(ctx context.Context) error {
 	if err := b.lockChanges(ctx); err != nil {
 		return err
@@ -27,8 +29,9 @@ func (b *Balancer) moveInstances(ctx context.Context) error {
 	return b.publishConfig(cfg, b.services.Nodes(cfg, cfg))
 }
 
-// applyServices has the supervisor run the services of next. Sockets move along with their addresses, from the engine to a service and
-// back: those that next.listeners lack come from there. On an error nothing has changed.
+// applyServices makes the supervisor run the local services of next. When an address moves between
+// the engine and a service, its socket moves too, so missing sockets in next.listeners are filled
+// in from the supervisor. If the supervisor rejects the services, nothing has changed.
 func (b *Balancer) applyServices(next *pendingConfig) error {
 	given, leaving, beside := slices.Clone(b.inUse.claimed), []*listener{}, []*listener{}
 	for _, l := range next.retire {
@@ -38,7 +41,7 @@ func (b *Balancer) applyServices(next *pendingConfig) error {
 		if taken(listen.SameAddress) {
 			leaving = append(leaving, l)
 		} else if taken(listen.Overlap) {
-			beside = append(beside, l) // it accepts until the service does
+			beside = append(beside, l) // keeps accepting until the service does
 		} else {
 			continue
 		}
@@ -72,7 +75,7 @@ func (b *Balancer) applyServices(next *pendingConfig) error {
 	for i, l := range next.listeners {
 		if conf := &next.cfg.Listeners[i]; l.socket == nil && conf.Service == "" && conf.ServedBy == "" {
 			ln := take(conf.Address)
-			if ln == nil { // a service had one that overlaps it, or the supervisor has ended meanwhile
+			if ln == nil { // a service had an overlapping address, or the supervisor has exited
 				if ln, err = listen.OpenOverlapping(conf.Address, b.engine.loops, open, open); err != nil {
 					return err
 				}
@@ -87,10 +90,11 @@ func (b *Balancer) applyServices(next *pendingConfig) error {
 	return nil
 }
 
-// servicesPause is between two tries to apply services.
+// servicesPause is the interval between attempts to apply local services.
 const servicesPause = 2 * time.Second
 
-// retryServices applies a configuration that is in use again until the supervisor takes its services, or another one is in use.
+// retryServices reapplies cfg, which is already in use, until the supervisor accepts its services
+// or another configuration replaces it.
 func (b *Balancer) retryServices(ctx context.Context, cfg *roost.Config) {
 	for done := false; !done; {
 		select {
@@ -98,12 +102,12 @@ func (b *Balancer) retryServices(ctx context.Context, cfg *roost.Config) {
 		case <-ctx.Done():
 			return
 		}
-		if b.waitForLock(ctx) != nil { // another process does it
+		if b.waitForLock(ctx) != nil { // this process was replaced or is shutting down
 			return
 		}
 		if done = b.config() != cfg; !done {
 			again := *cfg
-			again.Listeners = slices.Clone(cfg.Listeners) // requests still read the others
+			again.Listeners = slices.Clone(cfg.Listeners) // requests still read the original slice
 			if done = len(b.apply(&again)) == 0; done {
 				b.log.Info("services are as configured")
 			}
@@ -112,12 +116,13 @@ func (b *Balancer) retryServices(ctx context.Context, cfg *roost.Config) {
 	}
 }
 
-// requestTime is how long a client may take from its connection to its request, when both come just as an address leaves the engine. One
-// far away, or on a busy host, needs more than a moment. New connections wait as long if others stay open.
+// requestTime is how long a client that connects just as an address leaves the engine has to send
+// its request. A distant client, or one on a busy host, needs more than a moment. If older
+// connections stay open, new connections are delayed for this long.
 const requestTime = time.Second
 
-// leaveAddresses lets the engine accept no more from listeners. Connections that were accepted a moment ago get the time to be served: their
-// routes may go with the reload.
+// leaveAddresses stops the engine from accepting on the listeners. It then waits up to requestTime
+// for recently accepted connections to be served, because the reload may remove their routes.
 func (b *Balancer) leaveAddresses(leaving []*listener) {
 	for _, l := range leaving {
 		b.engine.Retire(l.id)
@@ -135,7 +140,7 @@ func (b *Balancer) leaveAddresses(leaving []*listener) {
 	}
 }
 
-// resume goes on with a listener that the engine had to give up.
+// resume serves l again, on the socket ln, after the engine has given it up.
 func (b *Balancer) resume(l *listener, ln net.Listener) {
 	again := &listener{id: l.id, socket: listen.Track(ln), tls: l.tls, conf: l.conf}
 	b.inUse.mu.Lock()
@@ -145,7 +150,8 @@ func (b *Balancer) resume(l *listener, ln net.Listener) {
 	b.serve(again)
 }
 
-// refuse answers for a service whose program can't start: the listener's view in the snapshot has no routes, but says so.
+// refuse makes the engine respond on ln for a local service whose program cannot start. The
+// listener's view in the snapshot has no routes, and yields an error response instead.
 func (b *Balancer) refuse(id roost.ServiceID, ln net.Listener) (stop func()) {
 	all := b.allListeners()
 	i := slices.IndexFunc(all, func(l *listener) bool { return l.conf.Service == id })
@@ -153,7 +159,7 @@ func (b *Balancer) refuse(id roost.ServiceID, ln net.Listener) (stop func()) {
 		return func() { ln.Close() }
 	}
 	b.traffic.start("service "+string(id), func(ctx context.Context) error {
-		b.engine.Serve(ctx, ln, all[i].id, nil) // it only fails when ln is closed
+		b.engine.Serve(ctx, ln, all[i].id, nil) // fails only when ln is closed
 		return nil
 	})
 	return func() {

@@ -17,7 +17,7 @@ func (b *Balancer) config() *roost.Config {
 	return b.inUse.cfg
 }
 
-// Status is control's view, and what only serve knows.
+// Status returns control's status, extended with the state of the other components.
 func (b *Balancer) Status() roost.Status {
 	s := b.control.Status()
 	s.Version, s.Started, s.Draining = b.o.Version, b.started, b.draining.Load()
@@ -31,7 +31,7 @@ func (b *Balancer) Status() roost.Status {
 	b.view.Describe(s.Pools)
 	b.announced.Describe(&s)
 	s.Services, s.Render = b.services.Known(), b.rendered.Status()
-	if cluster := b.peers.Cluster(); cluster != nil { // control knows its own name alone
+	if cluster := b.peers.Cluster(); cluster != nil { // control has only this balancer's name, not its address
 		s.Members.Members = slices.Clone(s.Members.Members)
 		for i := range s.Members.Members {
 			if m := &s.Members.Members[i]; m.ID == s.Members.Self {
@@ -47,7 +47,8 @@ func (b *Balancer) Status() roost.Status {
 	return s
 }
 
-// listenerStatus are those of the configuration, and then those that still have connections from before.
+// listenerStatus returns the status of the configured listeners, followed by retired listeners that
+// still have connections.
 func (b *Balancer) listenerStatus() []roost.ListenerStatus {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
@@ -63,16 +64,17 @@ func (b *Balancer) listenerStatus() []roost.ListenerStatus {
 	return ls
 }
 
-// connections are the open client connections by listener, those of older processes included.
+// connections returns the number of open client connections per listener, including those of older
+// processes.
 func (b *Balancer) connections() map[string]int64 {
 	m := map[string]int64{}
 	for _, l := range b.older.AddListeners(b.listenerStatus()) {
-		m[l.Name] += l.Connections // a retired one may share its name with a new one
+		m[l.Name] += l.Connections // a retired listener may have the same name as a new one
 	}
 	return m
 }
 
-// open is how many connections clients have open in this process.
+// open returns the number of open client connections in this process.
 func (b *Balancer) open() (n int64) {
 	for _, l := range b.listenerStatus() {
 		n += l.Connections
@@ -80,7 +82,8 @@ func (b *Balancer) open() (n int64) {
 	return n
 }
 
-// staleFiles are the files of listeners, and of the one for operators, that changed and cannot be used.
+// staleFiles returns the TLS files of traffic and admin listeners that have changed and are now
+// unusable.
 func (b *Balancer) staleFiles() (all []roost.StaleFile) {
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
@@ -103,7 +106,7 @@ func (b *Balancer) staleFiles() (all []roost.StaleFile) {
 	return all
 }
 
-// ready says why a balancer should get no traffic, or nil.
+// ready returns nil if the balancer should receive traffic, and otherwise the reason why not.
 func (b *Balancer) ready() error {
 	if b.draining.Load() {
 		return errors.New("draining")
@@ -116,7 +119,7 @@ func (b *Balancer) ready() error {
 
 var errNoTable = errors.New("no table yet")
 
-// Config is the configuration in use, and how the last reload went.
+// Config returns the configuration in use and the result of the last reload.
 func (b *Balancer) Config() api.Config {
 	text := b.announced.Effective()
 	b.inUse.mu.Lock()
@@ -124,7 +127,7 @@ func (b *Balancer) Config() api.Config {
 	return api.Config{Digest: b.inUse.cfg.Digest.String(), Files: append([]string{}, b.inUse.cfg.Files...), YAML: string(text), Reload: b.inUse.reloaded}
 }
 
-// Explain says what would happen to a request at this moment.
+// Explain describes how a request would be handled right now.
 func (b *Balancer) Explain(q api.Request) (api.Explanation, error) {
 	s := b.snapshot.Load()
 	if s == nil {
@@ -138,7 +141,7 @@ func (b *Balancer) Explain(q api.Request) (api.Explanation, error) {
 	return *e, nil
 }
 
-// Key says where a key lives now.
+// Key returns the current placement of a key.
 func (b *Balancer) Key(pool roost.PoolID, key string) (api.Key, error) {
 	if s := b.snapshot.Load(); s != nil {
 		return explain.Key(s, pool, key)
@@ -146,7 +149,7 @@ func (b *Balancer) Key(pool roost.PoolID, key string) (api.Key, error) {
 	return api.Key{}, errNoTable
 }
 
-// Table is a pool's table, with the homes of every slot when rows is set.
+// Table returns a pool's table. If rows is set, it includes the homes of every slot.
 func (b *Balancer) Table(pool roost.PoolID, rows bool) (api.Table, error) {
 	s := b.snapshot.Load()
 	if s == nil {
@@ -164,7 +167,8 @@ func (b *Balancer) Table(pool roost.PoolID, rows bool) (api.Table, error) {
 	return t, err
 }
 
-// explainPins makes pins, sorted by key, say what they were asked for, and by whom.
+// explainPins annotates pins, which must be sorted by key, with the requested nodes or homes and
+// with the origin of the request.
 func explainPins(pins []api.Pin, intents []roost.PinIntent, by string) {
 	for _, in := range intents {
 		i, found := slices.BinarySearchFunc(pins, in.Key, func(p api.Pin, key string) int { return strings.Compare(p.Key, key) })

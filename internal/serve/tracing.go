@@ -8,19 +8,20 @@ import (
 	"roost/internal/traffic/tracing"
 )
 
-// startTracing makes the exporter when a configuration first asks for it. It then lasts as long as the process.
+// startTracing creates the span exporter when a configuration first enables tracing. The exporter
+// then runs for the life of the process.
 func (b *Balancer) startTracing(cfg *roost.Config) {
 	if cfg.Tracing.Endpoint == "" || b.spans.Load() != nil {
 		return
 	}
-	host, _ := os.Hostname() // without it spans name no instance
+	host, _ := os.Hostname() // on error, spans have no instance name
 	e := tracing.New(tracing.Options{Settings: func() roost.Tracing { return b.config().Tracing }, Version: b.o.Version,
 		Instance: cmp.Or(string(b.startConfig.Gossip.Member), host), Log: b.log})
 	b.spans.Store(e)
 	b.support.start("tracing", e.Run)
 }
 
-// trace takes a sampled exchange, on the request path.
+// trace handles a sampled exchange. It runs on the request path.
 func (b *Balancer) trace(r *roost.Record, t *roost.Trace) {
 	b.spans.Load().Add(r, t, b.snapshot.Load().Listener(r.Listener).Name)
 }

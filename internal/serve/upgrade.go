@@ -13,11 +13,12 @@ import (
 	"roost/internal/machine/upgrade"
 )
 
-// Upgrade starts the program anew, gives it all sockets, and returns when it serves. This process then ends with the last
-// of its connections. When the new one fails, nothing has changed; the error has its last words.
+// Upgrade starts a new process, passes it all sockets, and returns once it is serving. This process
+// then exits when its last connection ends. If the new process fails, nothing has changed, and the
+// error includes its last output.
 //
-// No connection is refused: (1) the new process has the sockets before (2) this one stops accepting, and (3) accepts what the kernel
-// has queued by then.
+// No connection is refused, because the new process has the sockets before this one stops
+// accepting, and accepts any connections that the kernel has queued by then.
 func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	if b.o.Program == nil {
 		return api.Upgrade{}, errors.New("this balancer does not know which program to start")
@@ -31,13 +32,13 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 		b.upgrading.Store(false)
 		b.storage.Resume()
 		if b.ending.Err() != nil {
-			b.storage.Release() // as every end does; this one came before Resume
+			b.storage.Release() // shutdown released the claim before Resume took it again
 		}
 		b.unlockChanges()
 		b.log.Error("upgrade failed; this process goes on", "error", err)
 		return api.Upgrade{}, err
 	}
-	// From here on changeLock is never unlocked: nothing changes in this process any more.
+	// changeLock is never released after this point, so this process accepts no more changes.
 	b.tellSystemd(systemd.MainPID(child.PID))
 	left := b.open()
 	b.older.Leave()
@@ -46,7 +47,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	b.services.Leave()
 	b.rendered.Stop()
 	closeAdmin(b.inUse.admin)
-	b.inUse.mu.Lock() // requests that came in by them may still look
+	b.inUse.mu.Lock() // admin requests in progress may still read the list
 	b.inUse.admin = nil
 	b.inUse.mu.Unlock()
 	b.support.start("new process", func(ctx context.Context) error {
@@ -54,7 +55,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 		case <-child.Ended():
 			if err := child.Err(); err != nil {
 				b.log.Error("the new process has ended; nobody takes new connections", "pid", child.PID, "error", err)
-			} else { // it was told to, or was upgraded itself
+			} else { // it was stopped on purpose, or upgraded in turn
 				b.log.Info("the new process has ended", "pid", child.PID)
 			}
 		case <-ctx.Done():
@@ -65,20 +66,22 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	if b.stopGossip != nil {
 		b.stopGossip() // the new process waits for the port
 	}
-	awaitClosed(b.allListeners()) // by Run. Clients that connect after the answer get the new process
+	// Run closes the listeners. Wait for that, so that clients that connect after our response
+	// reach the new process.
+	awaitClosed(b.allListeners())
 	b.log.Info("upgraded: the new process serves, this one ends with its last connection", "version", child.Version, "pid", child.PID, "connections", left)
 	return api.Upgrade{Version: child.Version, PID: child.PID, Left: left}, nil
 }
 
-// startChild returns when the new process serves, with our sockets.
+// startChild starts the new process with our sockets, and returns once it is serving.
 func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	if b.storage.Status().Kind == "memory" && b.edits.stored.Rev > 0 {
 		return nil, &roost.ChangeError{Code: roost.CodeStoreAway, Text: fmt.Sprintf("%d changes were made through the API, and the memory store cannot hand them over: use store: sqlite", b.edits.stored.Rev)}
 	}
 	b.peers.Save(ctx)
 	b.saveHistory(ctx)
-	b.storage.Settle(ctx) // the new process starts with our last tables
-	b.storage.Pause()     // and stores its own
+	b.storage.Settle(ctx) // the new process starts from our latest tables
+	b.storage.Pause()     // and is the only writer from now on
 	handover, err := b.o.Inherited.HandOver(b.openSockets())
 	if err != nil {
 		return nil, fmt.Errorf("upgrade: %w", err)
@@ -87,7 +90,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(b.ending, cancel)() // a balancer that ends waits for no child
+	defer context.AfterFunc(b.ending, cancel)() // shutdown cancels the upgrade
 	o := *b.o.Program
 	o.Files, o.Env = handover.Files, slices.Concat(o.Env, []string{handover.Env}, b.services.Environment())
 	var theirs func() []upgrade.Open
@@ -104,7 +107,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	return child, nil
 }
 
-// openSockets are those that this process accepts from, or has for services.
+// openSockets returns the sockets that this process accepts from or holds for local services.
 func (b *Balancer) openSockets() (all []listen.Socket) {
 	for _, l := range b.allListeners() {
 		if !l.retired && l.socket != nil {
