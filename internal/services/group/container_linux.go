@@ -14,9 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Of returns the processes of a container that others have started, by its first one. Their control group stays when this Group is removed.
-// Where they have none of their own, or we may not freeze it, they are those of its process namespace, and get signals. In our namespace
-// they are the first one and its descendants, without orphans.
+// Of returns the Group of a container that another program started, given the PID of its init
+// process. Remove leaves the container's cgroup in place.
+//
+// If the container has no cgroup of its own, or we may not freeze that cgroup, the Group consists
+// of the processes in the container's PID namespace and is controlled by signals. If the container
+// shares our PID namespace, the Group consists of init and its descendants, excluding orphans.
 func Of(init int) (*Group, error) {
 	p, err := readProcess(init)
 	if err != nil {
@@ -37,7 +40,7 @@ func Of(init int) (*Group, error) {
 	return g, err
 }
 
-// owns reports whether a control group has this container and nothing else, and we may freeze it.
+// owns reports whether the cgroup in dir contains only this container and may be frozen by us.
 func (g *Group) owns(dir string, kind Kind) bool {
 	file := "cgroup.freeze"
 	if kind == Freezer {
@@ -53,12 +56,12 @@ func (g *Group) owns(dir string, kind Kind) bool {
 	})
 }
 
-// processesBelow lists a control group and those below it: some containers make their own.
+// processesBelow lists the processes in a cgroup and its descendants, which some containers create.
 func processesBelow(dir string) (pids []int, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if isFull(err) {
 			return err
-		} else if err != nil || !d.IsDir() { // it is removed with the container
+		} else if err != nil || !d.IsDir() { // the cgroup disappears with the container
 			return nil
 		}
 		text, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
@@ -75,7 +78,7 @@ func processesBelow(dir string) (pids []int, err error) {
 	return pids, err
 }
 
-// inNamespace returns the living processes as Of tells.
+// inNamespace returns the container's live processes, as described at Of.
 func (g *Group) inNamespace() (found []process, err error) {
 	namespace := func(pid string) string {
 		link, _ := os.Readlink("/proc/" + pid + "/ns/pid")
@@ -87,7 +90,7 @@ func (g *Group) inNamespace() (found []process, err error) {
 	}
 	wanted := namespace(strconv.Itoa(g.leader))
 	if !slices.ContainsFunc(all, g.knows) || wanted == "" {
-		return nil, nil // and with it, the kernel has ended all others
+		return nil, nil // init has exited, so the kernel has killed the rest
 	}
 	shared := wanted == namespace("self")
 	parents := map[int]int{}
@@ -106,13 +109,15 @@ func (g *Group) inNamespace() (found []process, err error) {
 			return pid != g.leader
 		})
 	}
-	slices.SortFunc(found, func(a, b process) int { return cmp.Or(cmp.Compare(a.since, b.since), a.pid-b.pid) }) // parents are older
+	// Sorting by start time puts parents first.
+	slices.SortFunc(found, func(a, b process) int { return cmp.Or(cmp.Compare(a.since, b.since), a.pid-b.pid) })
 	return found, nil
 }
 
-// EndContainer asks a container to end, as "docker stop" does, by a SIGTERM to its first process. The kernel keeps from that one what it has
-// no handler for, and then the container would run on: so the others get it, and a first process without others is killed, as SIGTERM
-// does outside of containers.
+// EndContainer stops a container like "docker stop", by sending SIGTERM to its init process. The
+// kernel discards signals for which init has no handler, so the container would keep running. In
+// that case the other processes get SIGTERM instead. If there are none, init is killed, which is
+// the effect that SIGTERM has outside a container.
 func (g *Group) EndContainer() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -136,8 +141,9 @@ func (g *Group) EndContainer() error {
 	return err
 }
 
-// KillUnlessHandled kills a container whose first process has no handler for SIGTERM. It is for a process that sends the signal to
-// itself in order to end, as node.js does from its default handler. Outside of a container that would end it.
+// KillUnlessHandled kills a container whose init process has no handler for SIGTERM. It is for a
+// process that tries to exit by sending itself that signal, as the default handler of node.js does.
+// That works only outside a container.
 func (g *Group) KillUnlessHandled() error {
 	if inMask(g.leader, unix.SIGTERM, "SigCgt", "SigIgn") {
 		return nil
@@ -145,7 +151,8 @@ func (g *Group) KillUnlessHandled() error {
 	return unix.Kill(g.leader, unix.SIGKILL)
 }
 
-// ChildAbove returns the child of this process that another one descends from; 0: it does not.
+// ChildAbove returns the child of this process that is pid or an ancestor of pid, or 0 if there is
+// none.
 func ChildAbove(pid int) int {
 	for pid > 1 {
 		p, err := readProcess(pid)
@@ -160,7 +167,7 @@ func ChildAbove(pid int) int {
 	return 0
 }
 
-// Reap waits for a child of this process that nobody else waits for, no longer than a time.
+// Reap waits up to limit for a child that no other code waits for, and reaps it.
 func Reap(pid int, limit time.Duration) {
 	if fd, err := unix.PidfdOpen(pid, 0); err == nil {
 		defer unix.Close(fd)

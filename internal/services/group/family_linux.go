@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// process is what /proc tells of one.
+// process holds fields from /proc/PID/stat.
 type process struct {
 	pid, parent, session int
 	state                byte
-	since                uint64 // its start, so that another one with its number isn't taken for it
+	since                uint64 // start time, to detect PID reuse
 }
 
 func readProcess(pid int) (process, error) {
@@ -23,7 +23,8 @@ func readProcess(pid int) (process, error) {
 	if err != nil {
 		return process{}, err
 	}
-	f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])) // a name may have spaces and parentheses
+	// The command name may contain spaces and parentheses.
+	f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(f) < 20 {
 		return process{}, fmt.Errorf("process %d: no state", pid)
 	}
@@ -34,10 +35,11 @@ func readProcess(pid int) (process, error) {
 	return p, nil
 }
 
-// isFull reports whether too many files are open. Then nobody knows what runs, which must not be taken for nothing.
+// isFull reports whether err means that too many files are open. The process list is then unknown,
+// and must not be treated as empty.
 func isFull(err error) bool { return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) }
 
-// readProcesses returns all of this host.
+// readProcesses returns all processes on this host.
 func readProcesses() (all []process, err error) {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -53,15 +55,16 @@ func readProcesses() (all []process, err error) {
 		p, e := readProcess(pid)
 		if isFull(e) {
 			return nil, e
-		} else if e == nil { // else it has ended
+		} else if e == nil { // otherwise the process has exited
 			all = append(all, p)
 		}
 	}
 	return all, err
 }
 
-// family returns all living descendants of the first process, parents before children. Orphans are children of this process, and
-// belong to the family if they were seen in it, are in a session of it, or have its name in their environment.
+// family returns the program's first process and all its live descendants, parents before children.
+// Orphans are reparented to this process. An orphan belongs to the family if it was seen there
+// before, is in one of the family's sessions, or has the group's name in its environment.
 func (g *Group) family() (found []process, err error) {
 	if g.container {
 		return g.inNamespace()
@@ -76,12 +79,12 @@ func (g *Group) family() (found []process, err error) {
 		children[p.parent] = append(children[p.parent], p)
 		if g.knows(p) {
 			sessions[p.session] = true
-		} else if p.pid == g.leader { // another one with its number, which the kernel only gives away after the session
+		} else if p.pid == g.leader { // the PID was reused, so the leader's session is gone
 			delete(sessions, p.pid)
 		}
 	}
 	own, _ := unix.Getsid(0)
-	delete(sessions, own) // where programs get no session of their own
+	delete(sessions, own) // in case programs run in our own session
 	delete(sessions, 0)
 	var take func(p process)
 	take = func(p process) {
@@ -104,7 +107,7 @@ func (g *Group) family() (found []process, err error) {
 		}
 	}
 	known := map[int]uint64{}
-	if since, ok := g.known[g.leader]; ok { // also after its end
+	if since, ok := g.known[g.leader]; ok { // keep the leader even after it exits
 		known[g.leader] = since
 	}
 	g.known = known
@@ -124,8 +127,9 @@ func (g *Group) marked(pid int) bool {
 	return strings.Contains("\x00"+string(text)+"\x00", "\x00"+g.Environment()+"\x00")
 }
 
-// stopAll returns a function that sends SIGSTOP to all, and reports whether all had stopped before it was called. One that had not may have
-// started another, which is not in the list.
+// stopAll returns a function that sends SIGSTOP to all processes, and reports whether all of them
+// were already stopped at its previous call. A process that was still running may have forked a
+// child that is missing from the list.
 func (g *Group) stopAll() func() bool {
 	before := map[int]uint64{}
 	return func() bool {
@@ -165,8 +169,9 @@ func stopped(pid int) bool {
 	return true
 }
 
-// Orphans returns the processes of a resumed group that another process has started, so that they are not our descendants. Without a
-// control group these are the session of the first process and their descendants, if that process still runs.
+// Orphans returns the processes of a resumed group that was started by another process, and whose
+// members are therefore not our descendants. Without a cgroup, it returns the processes in the
+// first process's session and their descendants, provided that the first process is still running.
 func (g *Group) Orphans() []int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -183,7 +188,7 @@ func (g *Group) Orphans() []int {
 		return nil
 	}
 	var pids []int
-	children := map[int][]int{} // outside of the session
+	children := map[int][]int{} // only processes outside the session
 	for _, p := range all {
 		if p.session == g.leader {
 			pids = append(pids, p.pid)

@@ -1,11 +1,13 @@
-// Package group holds all processes of a program together, also those that left their parent: to freeze, thaw, count and end them.
+// Package group tracks all processes of a program, including orphans, so that they can be frozen,
+// thawed, measured and killed together.
 //
-// It makes a control group below its own, of version 2 or of version 1's freezer. Where it may not, it finds all descendants in /proc
-// and sends them signals. This process becomes a subreaper: orphans become its children, and ReapOrphans collects them.
+// It creates a cgroup below the current one, using cgroup v2 or the v1 freezer. If that is not
+// permitted, it finds the descendants in /proc and sends them signals. Signals are the last resort,
+// because SIGSTOP is visible to a process's parent. The calling process becomes a subreaper, so
+// orphans become its children; ReapOrphans reaps them.
 //
-// Guarantee: Freeze returns when nothing of the group runs any more, and Kill reaches frozen ones, too.
-//
-// Trap: SIGSTOP is visible to a program's parent. So signals come last.
+// Freeze returns only when no process of the group is running, and Kill also kills frozen
+// processes.
 package group
 
 import (
@@ -13,42 +15,44 @@ import (
 	"time"
 )
 
-// Kind is how processes are held together.
+// Kind is the mechanism that tracks and controls a group's processes.
 type Kind uint8
 
 const (
 	Signals Kind = iota
-	Freezer      // of control groups, version 1
-	Unified      // control groups, version 2
+	Freezer      // cgroup v1 freezer
+	Unified      // cgroup v2
 )
 
 func (k Kind) String() string {
 	return [...]string{"signals", "control groups, version 1", "control groups, version 2"}[k]
 }
 
-// freezeTime is how long a process may take to freeze. One that waits for a disk can't.
+// freezeTime is the timeout for freezing. A process that is blocked on disk I/O cannot be frozen.
 const freezeTime = time.Second
 
-// Saved is a Group for a process that takes this one's place by execve.
+// Saved is the state of a Group that is passed across execve.
 type Saved struct {
 	Name   string
 	Kind   Kind
-	Path   string // of the control group
+	Path   string // cgroup directory
 	Leader int
 	Known  map[int]uint64
-	Ended  time.Duration // CPU time of ended processes
+	Ended  time.Duration // CPU time of processes that have exited
 
 	Container bool
 }
 
-// mark is in the environment of a program's processes, and tells whose they are when they have left their parent and its session.
+// mark is the prefix of the environment variable that identifies a program's processes even after
+// they leave their parent and session.
 const mark = "ROOST_GROUP="
 
-// Environment belongs in the environment of the program.
+// Environment returns the NAME=VALUE entry that must be added to the program's environment.
 func (g *Group) Environment() string { return mark + g.name }
 
-// Dir is the control group's directory, for a program to be started in it; nil if that can't be done. Close is Remove's.
+// Dir returns the open cgroup directory in which to start the program, or nil if that is not
+// supported. Remove closes it.
 func (g *Group) Dir() *os.File { return g.dir }
 
-// Kind tells how the processes are held together.
+// Kind returns the mechanism that the group uses.
 func (g *Group) Kind() Kind { return g.kind }

@@ -17,24 +17,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Group is all processes of one program. Its methods may be called by several goroutines.
+// Group is the set of all processes of one program. It is safe for concurrent use.
 type Group struct {
 	name string
 	kind Kind
-	path string // of the control group
+	path string // cgroup directory
 	dir  *os.File
 
 	container bool // see Of
 
-	mu     sync.Mutex            // guards what follows
-	leader int                   // whoever started it waits for it, and we must not
-	known  map[int]uint64        // when processes of the family began, which only signals need
-	used   map[int]time.Duration // CPU time of those that run
-	ended  time.Duration         // and of those that did
-	frozen []process             // by signals, parents first; nil: none, or not by this process
+	mu     sync.Mutex            // guards the fields below
+	leader int                   // first process; reaped by its starter, never by this package
+	known  map[int]uint64        // start times of the family's processes; needed only with signals
+	used   map[int]time.Duration // CPU time of each live process
+	ended  time.Duration         // total CPU time of processes that have exited
+	frozen []process             // processes that we stopped with SIGSTOP, parents first, or nil
 }
 
-// New makes a group. One that a control group of this name was left behind for has its processes, which Kill ends.
+// New creates a group. If a cgroup with this name was left behind, the group includes its
+// processes, which Kill can remove.
 func New(name string) (*Group, error) {
 	var errs []error
 	for _, kind := range []Kind{Unified, Freezer, Signals} {
@@ -58,7 +59,8 @@ func open(name string, kind Kind) (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Access(filepath.Join(own, "cgroup.procs"), unix.W_OK); err != nil { // the kernel wants that to move a process below it
+	// The kernel requires this permission to move a process into a child cgroup.
+	if err := unix.Access(filepath.Join(own, "cgroup.procs"), unix.W_OK); err != nil {
 		return nil, fmt.Errorf("use the control group %s: %w", own, err)
 	}
 	path := filepath.Join(own, name)
@@ -72,8 +74,9 @@ func open(name string, kind Kind) (*Group, error) {
 	return Resume(Saved{Name: name, Kind: kind, Path: path})
 }
 
-// Beside returns the directory of a control group beside that of this process, for one that outlives it: who ends a service ends its whole
-// group. It is nil where we may not make one.
+// Beside opens a sibling of this process's cgroup, creating it if needed, or returns nil if that is
+// not permitted. It is for a process that must outlive this one, because stopping a systemd service
+// kills the service's whole cgroup.
 func Beside(name string) *os.File {
 	own, err := ownDir("/", Unified)
 	if err != nil {
@@ -98,7 +101,7 @@ func Beside(name string) *os.File {
 	return dir
 }
 
-// Resume goes on with a group of the process whose place this one has taken.
+// Resume restores a group that was saved by this process's predecessor.
 func Resume(s Saved) (*Group, error) {
 	g := &Group{name: s.Name, kind: s.Kind, path: s.Path, leader: s.Leader, known: s.Known, used: map[int]time.Duration{}, ended: s.Ended}
 	if g.known == nil {
@@ -107,7 +110,8 @@ func Resume(s Saved) (*Group, error) {
 	if g.container = s.Container; g.container {
 		return g, nil
 	}
-	// Without a control group, orphans are found as our children. With one, Yama still lets us inspect only our descendants.
+	// Without a cgroup, being a subreaper is how we find orphans. With one it is still needed,
+	// because Yama lets us inspect only our descendants.
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, fmt.Errorf("become the parent of orphans: %w", err)
 	}
@@ -121,14 +125,14 @@ func Resume(s Saved) (*Group, error) {
 	return g, nil
 }
 
-// Saved is for Resume.
+// Saved returns the state that Resume needs.
 func (g *Group) Saved() Saved {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return Saved{Name: g.name, Kind: g.kind, Path: g.path, Leader: g.leader, Known: maps.Clone(g.known), Ended: g.ended, Container: g.container}
 }
 
-// Add takes in the program's first process, and what it may have started already.
+// Add adds the program's first process, along with any processes that it has already started.
 func (g *Group) Add(pid int) error {
 	p, err := readProcess(pid)
 	if err != nil {
@@ -142,12 +146,12 @@ func (g *Group) Add(pid int) error {
 		return nil
 	}
 	if g.kind == Unified {
-		if pids, err := g.processes(); err == nil && slices.Contains(pids, pid) { // it was started in Dir
+		if pids, err := g.processes(); err == nil && slices.Contains(pids, pid) { // already started in Dir
 			return nil
 		}
 	}
 	moved := map[int]bool{}
-	for { // a child that was started before its parent moved stayed behind
+	for { // repeat, because a child forked before its parent moved stays behind
 		more := false
 		all, err := g.family()
 		if err != nil {
@@ -168,7 +172,8 @@ func (g *Group) Add(pid int) error {
 	}
 }
 
-// Processes returns those that run or are frozen, parents before their children where signals hold them together.
+// Processes returns the PIDs of all running or frozen processes. With [Signals], parents come
+// before their children.
 func (g *Group) Processes() ([]int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -181,7 +186,7 @@ func (g *Group) processes() (pids []int, err error) {
 	}
 	var family []int
 	if g.kind != Unified {
-		all, err := g.family() // which also reaps orphans
+		all, err := g.family() // also reaps orphans
 		if err != nil {
 			return nil, fmt.Errorf("list the processes of %s: %w", g.name, err)
 		}
@@ -197,11 +202,13 @@ func (g *Group) processes() (pids []int, err error) {
 		return nil, fmt.Errorf("list the processes of %s: %w", g.name, err)
 	}
 	for _, word := range strings.Fields(string(text)) {
-		if pid, err := strconv.Atoi(word); err == nil && pid > 0 && !slices.Contains(pids, pid) { // 0: outside of our process namespace
+		// A PID of 0 is a process outside our PID namespace.
+		if pid, err := strconv.Atoi(word); err == nil && pid > 0 && !slices.Contains(pids, pid) {
 			pids = append(pids, pid)
 		}
 	}
-	for _, pid := range family { // Add may have missed one that was just executing another file: then nothing tells whose it is
+	// Add may have missed a process that was in the middle of execve and could not be identified.
+	for _, pid := range family {
 		if !slices.Contains(pids, pid) && g.write("cgroup.procs", strconv.Itoa(pid)) == nil {
 			pids = append(pids, pid)
 		}
@@ -209,7 +216,7 @@ func (g *Group) processes() (pids []int, err error) {
 	return pids, nil
 }
 
-// Signal sends a signal to all processes. Frozen ones notice it when they are thawed.
+// Signal sends sig to all processes. Frozen processes handle it when they are thawed.
 func (g *Group) Signal(sig syscall.Signal) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -226,7 +233,8 @@ func (g *Group) signal(sig syscall.Signal) error {
 	return err
 }
 
-// Freeze stops all processes, and returns when the last one has. If one can't, all run on.
+// Freeze suspends all processes and returns when the last one has stopped. If any process cannot be
+// frozen, all are thawed again.
 func (g *Group) Freeze() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -262,7 +270,8 @@ func (g *Group) freeze() error {
 
 var errSlow = fmt.Errorf("a process still runs after %v; it may wait for a disk", freezeTime)
 
-// patiently asks again until it is done. It is for what the kernel tells nobody.
+// patiently polls done with backoff for up to freezeTime. It is for state changes that have no
+// kernel notification.
 func patiently(done func() bool) error {
 	pause := 50 * time.Microsecond
 	for end := time.Now().Add(freezeTime); !done(); pause = min(2*pause, 10*time.Millisecond) {
@@ -274,7 +283,7 @@ func patiently(done func() bool) error {
 	return nil
 }
 
-// Thaw lets all processes run on. One that isn't frozen doesn't notice.
+// Thaw resumes all processes. It has no effect on processes that are not frozen.
 func (g *Group) Thaw() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -288,12 +297,13 @@ func (g *Group) thaw() error {
 	case Freezer:
 		return g.write("freezer.state", "THAWED")
 	}
-	all, err := g.frozen, error(nil) // looking for them in /proc would take longer than all the rest of a wake
+	// Use the saved list, because scanning /proc would take longer than the rest of a wakeup.
+	all, err := g.frozen, error(nil)
 	g.frozen = nil
 	if all == nil {
 		all, err = g.family()
 	}
-	for _, p := range slices.Backward(all) { // children first, so that no parent finds one stopped
+	for _, p := range slices.Backward(all) { // children first, so that no parent sees a stopped child
 		if now, gone := readProcess(p.pid); gone != nil || now.since != p.since {
 			continue // it was killed
 		}
@@ -304,26 +314,28 @@ func (g *Group) thaw() error {
 	return err
 }
 
-// Kill ends all processes, also frozen ones. It doesn't wait for them.
+// Kill kills all processes, including frozen ones. It does not wait for them to exit.
 func (g *Group) Kill() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.kind == Unified && g.write("cgroup.kill", "1") == nil { // Linux 5.14
+	if g.kind == Unified && g.write("cgroup.kill", "1") == nil { // since Linux 5.14
 		return g.thaw()
 	}
-	// None may start another one between the list and its signal. Whoever can't be frozen is killed all the same.
+	// Freeze first, so that no process forks between being listed and being signaled. Processes
+	// that cannot be frozen are killed anyway.
 	g.freeze()
 	err := g.signal(unix.SIGKILL)
-	if g.kind != Signals { // in version 1 a frozen process doesn't even die
+	if g.kind != Signals { // in cgroup v1, a frozen process dies only when thawed
 		err = errors.Join(err, g.thaw())
 	}
 	return err
 }
 
-// fullTime is between two tries while too many files are open.
+// fullTime is the retry interval while too many files are open.
 const fullTime = 100 * time.Millisecond
 
-// Wait returns true once all processes have ended, or false after a time; it waits for ever if that is negative.
+// Wait waits up to limit for all processes to exit, and reports whether they did. A negative limit
+// means no timeout.
 func (g *Group) Wait(limit time.Duration) bool {
 	ended := g.wait(limit)
 	for ; !ended && limit < 0; ended = g.wait(limit) { // too many files are open
@@ -348,7 +360,7 @@ func (g *Group) wait(limit time.Duration) bool {
 			left = int(max(time.Until(end), 0) / time.Millisecond)
 		}
 		fd, err := unix.PidfdOpen(pids[0], 0)
-		if err == unix.ESRCH { // it has just ended
+		if err == unix.ESRCH { // the process has just exited
 			continue
 		} else if err != nil {
 			return false
@@ -361,11 +373,12 @@ func (g *Group) wait(limit time.Duration) bool {
 	}
 }
 
-// await returns true when the control group's events are as wanted, or false after a time.
+// await waits up to limit until done returns true for the contents of cgroup.events, and reports
+// whether it did.
 func (g *Group) await(limit time.Duration, done func(events string) bool) bool {
 	f, err := os.Open(filepath.Join(g.path, "cgroup.events"))
 	if err != nil {
-		return errors.Is(err, fs.ErrNotExist) // it was removed, so it was empty
+		return errors.Is(err, fs.ErrNotExist) // only an empty cgroup can be removed
 	}
 	defer f.Close()
 	text := make([]byte, 256)
@@ -380,12 +393,12 @@ func (g *Group) await(limit time.Duration, done func(events string) bool) bool {
 				return false
 			}
 		}
-		// Reading has armed it: a change since then is reported.
+		// Poll reports any change since the last read.
 		unix.Poll([]unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLPRI}}, left)
 	}
 }
 
-// Remove removes the control group. All processes must have ended.
+// Remove removes the cgroup. All its processes must have exited.
 func (g *Group) Remove() error {
 	if g.dir != nil {
 		g.dir.Close()
@@ -408,7 +421,7 @@ func usable(path string, kind Kind) error {
 		return err
 	}
 	text, err := os.ReadFile(filepath.Join(path, "cgroup.type"))
-	if t := strings.TrimSpace(string(text)); err == nil && t != "domain" { // ours is for threads
+	if t := strings.TrimSpace(string(text)); err == nil && t != "domain" { // our own cgroup is threaded
 		return fmt.Errorf("%s takes no processes: %s", path, t)
 	}
 	return err

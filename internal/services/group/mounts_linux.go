@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// ownDir returns the directory of this process's control group.
+// ownDir returns the directory of this process's cgroup.
 func ownDir(root string, kind Kind) (string, error) { return dirOf(root, "self", kind) }
 
-// dirOf returns the directory of a process's control group, in the hierarchy of version 2 or in that of version 1's freezer.
-// root is that of the file system.
+// dirOf returns the directory of a process's cgroup in the v2 hierarchy or the v1 freezer
+// hierarchy. root is the root of the file system.
 func dirOf(root, process string, kind Kind) (string, error) {
 	text, err := os.ReadFile(filepath.Join(root, "proc", process, "cgroup"))
 	if err != nil {
@@ -34,7 +34,8 @@ func dirOf(root, process string, kind Kind) (string, error) {
 		if own == "" || len(f) < 5 || len(t) < 3 || !(kind == Unified && t[0] == "cgroup2" || kind == Freezer && t[0] == "cgroup" && has(t[2], "freezer")) {
 			continue
 		}
-		// A container may see only its own part of the hierarchy, and yet its path from the top.
+		// A container may have only its own subtree mounted, while its cgroup path still starts at
+		// the real root.
 		below, err := filepath.Rel(unescape(f[3]), own)
 		if strings.HasPrefix(own, "/..") {
 			return "", fmt.Errorf("%v: process %s is in a group that we cannot see", kind, process)
@@ -48,7 +49,7 @@ func dirOf(root, process string, kind Kind) (string, error) {
 
 func has(list, word string) bool { return strings.Contains(","+list+",", ","+word+",") }
 
-// unescape turns the kernel's \040 back into a space.
+// unescape decodes the octal escapes of mountinfo, such as \040 for a space.
 func unescape(s string) string {
 	for i := 0; i+3 < len(s); i++ {
 		if n, err := strconv.ParseUint(s[i+1:i+4], 8, 8); s[i] == '\\' && err == nil {

@@ -11,7 +11,7 @@ import (
 
 var errLinux = errors.New("services need Linux")
 
-// Group is there on Linux only.
+// Group is implemented only on Linux.
 type Group struct {
 	name string
 	kind Kind

@@ -8,10 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reapTime is how long a child that has ended is left for the code that started it, which wants its exit status.
+// reapTime is how long an exited child is left unreaped, so that the code that started it can
+// collect its exit status.
 const reapTime = 2 * time.Second
 
-// ReapOrphans collects the ended children of this process that no other code waits for, until done is closed.
+// ReapOrphans reaps exited children that no other code waits for, until done is closed.
 func ReapOrphans(done <-chan struct{}) {
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, unix.SIGCHLD)
@@ -36,7 +37,8 @@ func ReapOrphans(done <-chan struct{}) {
 	}
 }
 
-// zombies returns the children of this process that have ended. It reads /proc only if there is one.
+// zombies returns the exited children of this process. It scans /proc only if there is at least
+// one.
 func zombies() (found []process) {
 	var info unix.Siginfo
 	if unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) != nil || info.Signo == 0 {

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SignalProcess sends a signal to the main thread of a process, or to any thread if the main one blocks it or has ended. That is the
-// kernel's choice for a running process. For a frozen one it picks any thread, and a Python program then never notices the signal.
+// SignalProcess sends sig to the main thread of a process, or to any thread if the main thread
+// blocks sig or has exited. The kernel makes the same choice for a running process. For a frozen
+// process it picks an arbitrary thread, in which case a Python program never handles the signal.
 func SignalProcess(pid int, sig unix.Signal) error {
 	if p, err := readProcess(pid); err != nil || p.state == 'Z' || inMask(pid, sig, "SigBlk") {
 		return unix.Kill(pid, sig)
@@ -19,7 +20,8 @@ func SignalProcess(pid int, sig unix.Signal) error {
 	return unix.Tgkill(pid, pid, sig)
 }
 
-// inMask reports whether a signal is in one of the named masks of a process's main thread (proc_pid_status(5)).
+// inMask reports whether a signal is in one of the named masks of a process's main thread
+// (proc_pid_status(5)).
 func inMask(pid int, sig unix.Signal, masks ...string) bool {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	for line := range strings.Lines(string(text)) {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CPU returns how much CPU time all processes have used, also those that have ended. Where control groups don't count it, that of
-// short ones is missing.
+// CPU returns the total CPU time of the group, including processes that have exited. Without cgroup
+// v2 accounting, short-lived processes are missed.
 func (g *Group) CPU() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -26,13 +26,13 @@ func (g *Group) CPU() time.Duration {
 	now, sum := map[int]time.Duration{}, time.Duration(0)
 	for _, pid := range pids {
 		var t unix.Timespec
-		if unix.ClockGettime(int32(^pid<<3|2), &t) == nil { // as clock_getcpuclockid makes it
+		if unix.ClockGettime(int32(^pid<<3|2), &t) == nil { // the clock ID that clock_getcpuclockid returns
 			now[pid] = time.Duration(t.Nano())
 			sum += now[pid]
 		}
 	}
 	for pid, used := range g.used {
-		if now[pid] < used { // it ended, and another one may have its number
+		if now[pid] < used { // the process exited, and its PID may have been reused
 			g.ended += used
 		}
 	}
@@ -40,7 +40,8 @@ func (g *Group) CPU() time.Duration {
 	return g.ended + sum
 }
 
-// Memory returns how many bytes all processes have in use. What they share counts once, about.
+// Memory returns the resident memory of all processes in bytes. Shared pages are counted
+// approximately once.
 func (g *Group) Memory() int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
