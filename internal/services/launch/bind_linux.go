@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bind answers a call of bind.
+// bind handles a bind call. It returns false if the kernel should execute the call.
 func (c *calls) bind(call *notification) bool {
 	address, err := boundAddress(call)
 	if err != nil {
@@ -25,7 +25,7 @@ func (c *calls) bind(call *notification) bool {
 			c.tell(b)
 			return false
 		case own.given, c.unused[own.cookie]:
-			return true // the call was interrupted after our answer, and comes again
+			return true // a restart of a call that we already handled
 		}
 		b.Problem = c.give(call, own, address.Addr())
 		b.Given = b.Problem == nil
@@ -41,19 +41,19 @@ func (c *calls) bind(call *notification) bool {
 	})
 }
 
-// listen answers a call of listen.
+// listen handles a listen call. It returns false if the kernel should execute the call.
 func (c *calls) listen(own tcpSocket) bool {
 	switch {
 	case own.given:
 		c.tell(Bind{Port: c.program.Port, Family: own.family, Given: true, Listens: true})
-		return true // not run, so that our backlog stays
+		return true // skip the call to preserve our backlog
 	case !c.unused[own.cookie]:
 		c.tell(Bind{Port: portOf(own.fd), Family: own.family, Listens: true})
 	}
 	return false
 }
 
-// give puts our listener in place of the program's own socket.
+// give replaces the program's own socket with our listener.
 func (c *calls) give(call *notification, own tcpSocket, ip netip.Addr) error {
 	listener, err := c.program.Listener(own.family)
 	if err != nil {
@@ -73,7 +73,8 @@ func (c *calls) replace(call *notification, own tcpSocket, listener int, ip neti
 	if err != nil {
 		return err
 	}
-	// With one socket for two addresses, the program would find both readable and block in its second accept.
+	// If one socket stood in for two addresses, the program would see both as readable and block in
+	// its second accept.
 	if before, ok := c.bound[cookie]; ok && before != ip && hasOpen(int(call.Thread), listener) {
 		return ErrUnused
 	}
@@ -93,7 +94,8 @@ func (c *calls) replace(call *notification, own tcpSocket, listener int, ip neti
 	return nil
 }
 
-// listenAt makes a socket listen, and returns a duplicate of it, or nil.
+// listenAt binds socket to address and makes it listen. It returns a duplicate of the socket, or
+// nil on error.
 func listenAt(socket int, address netip.AddrPort) *os.File {
 	if unix.SetNonblock(socket, true) != nil || unix.Bind(socket, sockaddr(address)) != nil || unix.Listen(socket, -1) != nil {
 		return nil

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The kernel's structs: seccomp_notif, seccomp_notif_resp and seccomp_notif_addfd.
+// These types mirror the kernel's seccomp_notif, seccomp_notif_resp and seccomp_notif_addfd.
 type (
 	notification struct {
 		ID     uint64
-		Thread uint32 // not a process: see openFile
+		Thread uint32 // a thread ID, not a PID; see openFile
 		_      uint32
 		Number int32
 		Arch   uint32
@@ -36,16 +36,16 @@ type (
 	}
 )
 
-// calls answers the filtered system calls of a program.
+// calls handles the intercepted system calls of a program.
 type calls struct {
 	program Program
 	fd      int
-	ended   chan struct{} // closed when no process is left that could call
+	ended   chan struct{} // closed when no filtered process is left
 
-	mu     sync.Mutex            // held while a call is answered, and from save to resume
-	given  map[uint64]Family     // listeners that the program got, by their cookies, and what it asked for
-	bound  map[uint64]netip.Addr // the address for which it got each of them
-	unused map[uint64]bool       // its own sockets, as in Bind.Unused
+	mu     sync.Mutex            // held while handling a call, and from save until resume
+	given  map[uint64]Family     // requested family of each listener given, by socket cookie
+	bound  map[uint64]netip.Addr // address that the program bound for each of those listeners
+	unused map[uint64]bool       // cookies of the program's unused sockets; see Bind.Unused
 }
 
 func serve(fd int, given map[uint64]Family, p Program) *calls {
@@ -53,7 +53,7 @@ func serve(fd int, given map[uint64]Family, p Program) *calls {
 		given = map[uint64]Family{}
 	}
 	c := &calls{program: p, fd: fd, given: given, bound: map[uint64]netip.Addr{}, unused: map[uint64]bool{}, ended: make(chan struct{})}
-	if fd < 0 { // the program had ended before it was saved
+	if fd < 0 { // the program exited before it was saved
 		close(c.ended)
 		return c
 	}
@@ -61,11 +61,12 @@ func serve(fd int, given map[uint64]Family, p Program) *calls {
 	return c
 }
 
-// serve ends with the last process of the program.
+// serve handles calls until the program's last process exits.
 func (c *calls) serve() {
 	defer close(c.ended)
 	for {
-		// It takes a thread: Go's own poller gives up at the single POLLERR that the kernel reports when a signal disturbs it.
+		// Block a thread in poll. Go's netpoller would give up on the transient POLLERR that the
+		// kernel reports when a signal interrupts it.
 		poll := []unix.PollFd{{Fd: int32(c.fd), Events: unix.POLLIN}}
 		_, err := unix.Poll(poll, -1)
 		c.mu.Lock()
@@ -86,16 +87,18 @@ func (c *calls) serve() {
 func (c *calls) next() {
 	var call notification
 	if ioctl(c.fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) != nil {
-		return // its thread was ended meanwhile
+		return // the calling thread has been killed
 	}
 	reply := response{ID: call.ID}
 	if !c.answer(&call, &reply) {
 		reply.Flags = unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE
 	}
-	ioctl(c.fd, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply)) // else ended, or interrupted, and then it calls again
+	// This fails if the thread was killed, or if it was interrupted and will repeat the call.
+	ioctl(c.fd, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply))
 }
 
-// answer reports whether reply is the result of the call. Otherwise the kernel runs the call.
+// answer handles a call and reports whether reply holds its result. Otherwise the kernel executes
+// the call.
 func (c *calls) answer(call *notification, reply *response) bool {
 	if call.Arch != arch {
 		return false // a container's filter also reports 32-bit programs
@@ -123,15 +126,16 @@ func (c *calls) answer(call *notification, reply *response) bool {
 	return false
 }
 
-// tcpSocket is our duplicate of the socket that a call is about.
+// tcpSocket is our duplicate of the socket that a call operates on.
 type tcpSocket struct {
 	fd     int
 	cookie uint64
 	family Family
-	given  bool // it is our listener
+	given  bool // the socket is our listener
 }
 
-// withSocket returns the result of f for the socket of a call, or false if that is not a TCP socket.
+// withSocket calls f with the socket of a call and returns the result. It returns false if the
+// descriptor is not a TCP socket.
 func (c *calls) withSocket(call *notification, f func(tcpSocket) bool) bool {
 	fd, err := openFile(int(call.Thread), call.file())
 	if err != nil {
@@ -140,7 +144,7 @@ func (c *calls) withSocket(call *notification, f func(tcpSocket) bool) bool {
 	}
 	defer unix.Close(fd)
 	if !c.waits(call) {
-		return false // all that we read may be of another thread with the same number
+		return false // the thread ID may have been reused, so fd cannot be trusted
 	}
 	own := tcpSocket{fd: fd}
 	own.cookie, _ = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
@@ -150,10 +154,10 @@ func (c *calls) withSocket(call *notification, f func(tcpSocket) bool) bool {
 	return own.family != 0 && f(own)
 }
 
-// file returns the descriptor that a call is about.
+// file returns the descriptor argument of a call.
 func (n *notification) file() int { return int(int32(n.Args[0])) }
 
-// waits reports whether the thread of a call is still there and waits for our answer.
+// waits reports whether the calling thread is still waiting for our reply.
 func (c *calls) waits(call *notification) bool {
 	return ioctl(c.fd, notifyIDValid, unsafe.Pointer(&call.ID)) == nil
 }
@@ -164,10 +168,10 @@ func (c *calls) tell(b Bind) {
 	}
 }
 
-// failed tells of a call that we could not look into.
+// failed reports to the Bound callback that a call could not be inspected.
 func (c *calls) failed(call *notification, err error) {
 	switch {
-	case errors.Is(err, unix.EFAULT), errors.Is(err, unix.EBADF): // the program's mistake, of which the kernel will tell it
+	case errors.Is(err, unix.EFAULT), errors.Is(err, unix.EBADF): // the program's own error, which the kernel will return
 	case !c.waits(call):
 	case errors.Is(err, unix.EPERM):
 		c.tell(Bind{Problem: errors.New("no right to see what the program binds: run Roost as the same user, or give it CAP_SYS_PTRACE")})
@@ -176,7 +180,7 @@ func (c *calls) failed(call *notification, err error) {
 	}
 }
 
-// save stops answering, and lets our descriptor outlive an execve.
+// save stops handling calls and clears close-on-exec on the notification descriptor.
 func (c *calls) save() (fd int, given map[uint64]Family) {
 	c.mu.Lock()
 	if c.fd >= 0 {

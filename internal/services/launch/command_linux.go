@@ -17,7 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// find returns the file of the command. Of several in PATH it is the first that the program's user may run.
+// find returns the path of the command's executable. If PATH has several matches, it returns the
+// first that the program's user may execute.
 func (p Program) find() (string, error) {
 	if p.Dir != "" {
 		if info, err := os.Stat(p.Dir); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
@@ -45,7 +46,7 @@ func (p Program) find() (string, error) {
 	}
 	found := ""
 	for _, file := range files {
-		file, err := filepath.Abs(file) // as the program starts in another directory
+		file, err := filepath.Abs(file) // the program starts in a different directory
 		if err != nil {
 			return "", err
 		}
@@ -61,14 +62,15 @@ func (p Program) find() (string, error) {
 	}
 	switch {
 	case found != "":
-		return found, nil // the kernel has the last word: there are more rights than those in modes
+		return found, nil // let the kernel decide, since mode bits are not the only permissions
 	case strings.Contains(name, "/"):
 		return "", fmt.Errorf("%w: %s", ErrNotFound, files[0])
 	}
 	return "", fmt.Errorf("%w: %s is in no directory of PATH=%s", ErrNotFound, name, path)
 }
 
-// Check returns the error of a Start that is sure to fail: what it needs is not there, or we may not execute it.
+// Check returns an error if Start is certain to fail, because the command or directory is missing
+// or the command is not executable.
 func (p Program) Check() error {
 	path, err := p.find()
 	if err == nil && p.Credential == nil && errors.Is(unix.Access(path, unix.X_OK), unix.EACCES) {
@@ -77,7 +79,7 @@ func (p Program) Check() error {
 	return err
 }
 
-// explain says why the kernel did not start a file that is there.
+// explain returns a clearer error for a failure to execute an existing file.
 func (p Program) explain(file string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EACCES):
@@ -94,7 +96,7 @@ func (p Program) explain(file string, err error) error {
 		if p.barrier(file) != "" {
 			return fmt.Errorf("%w: %s may not execute %s; allow it with chmod +x", ErrNotAllowed, p.user(), file)
 		}
-		return fmt.Errorf("%w: start %s: %w", ErrNotAllowed, file, err) // such as a file system without exec
+		return fmt.Errorf("%w: start %s: %w", ErrNotAllowed, file, err) // for example, a noexec mount
 	case errors.Is(err, syscall.EPERM) && p.Credential != nil:
 		return fmt.Errorf("%w: only root can start a program as %s", ErrNotAllowed, p.user())
 	case errors.Is(err, syscall.ENOENT):
@@ -105,8 +107,8 @@ func (p Program) explain(file string, err error) error {
 	return err
 }
 
-// barrier returns the first part of a path, or of the one that it links to, that the program's user may not enter, or execute if it is
-// the last; "": none, by their modes.
+// barrier returns the first prefix of path, or of its symlink target, for which the program's user
+// lacks search or execute permission according to the mode bits. It returns "" if there is none.
 func (p Program) barrier(path string) string {
 	paths := []string{path}
 	if target, err := filepath.EvalSymlinks(path); err == nil {
@@ -119,7 +121,7 @@ func (p Program) barrier(path string) string {
 			}
 			info, err := os.Stat(path[:end])
 			if err != nil {
-				break // we can't see more either
+				break // we cannot inspect the rest either
 			}
 			if !p.mayExecute(info) {
 				return path[:end]

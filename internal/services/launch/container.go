@@ -12,18 +12,19 @@ import (
 	"syscall"
 )
 
-// Container is what an OCI runtime says of a container whose seccomp profile has listenerPath, and an action SCMP_ACT_NOTIFY for bind
-// and listen. It says so on a unix socket, once for each container, and then starts it.
+// Container is the state that an OCI runtime sends for a container whose seccomp profile has a
+// listenerPath and uses SCMP_ACT_NOTIFY for bind and listen. The runtime sends it over a unix
+// socket, once per container, before starting the container.
 type Container struct {
 	ID            string
 	PID           int
 	Metadata      string   // listenerMetadata of the profile
-	Notifications *os.File // for Adopt
+	Notifications *os.File // seccomp notification descriptor, to pass to Adopt
 }
 
-// Receive reads the one message of a runtime's connection. Set a deadline.
+// Receive reads the single message that a runtime sends on conn. The caller should set a deadline.
 func Receive(conn *net.UnixConn) (Container, error) {
-	const limit = 1 << 20 // the state of a container has its annotations too
+	const limit = 1 << 20 // the container state includes annotations
 	text, rights := make([]byte, 64<<10), make([]byte, syscall.CmsgSpace(16*4))
 	n, nr, _, _, err := conn.ReadMsgUnix(text, rights)
 	if err != nil {
@@ -46,7 +47,8 @@ func Receive(conn *net.UnixConn) (Container, error) {
 		Metadata string
 		State    struct{ ID string }
 	}
-	all := io.MultiReader(bytes.NewReader(text[:n]), io.LimitReader(conn, limit)) // to the end of the value: runc keeps the connection
+	// Read only to the end of the JSON value, because runc keeps the connection open.
+	all := io.MultiReader(bytes.NewReader(text[:n]), io.LimitReader(conn, limit))
 	if err := json.NewDecoder(all).Decode(&message); err != nil {
 		return Container{}, fmt.Errorf("state of a container: %w", err)
 	}

@@ -9,14 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A program repeats a refused accept at once while clients wait, so each refusal is delayed by this many milliseconds. The delay is
-// short for an event loop, which has other work to do.
+// A program retries a refused accept immediately while clients are waiting, so each refusal is
+// delayed by this many milliseconds. The delay is short for an event loop, which has other work to
+// do.
 const (
 	eventLoopDelay = 1
 	blockingDelay  = 20
 )
 
-// accept answers a call of accept. At a closed gate the call returns a probe's connection, or fails in a way that programs retry.
+// accept handles an accept call. While the gate is closed, the call returns a readiness check's
+// connection, or fails with an error that programs retry.
 func (c *calls) accept(call *notification, reply *response) bool {
 	if c.program.Gate == nil {
 		return false
@@ -42,7 +44,8 @@ func (c *calls) accept(call *notification, reply *response) bool {
 	})
 }
 
-// handOver waits up to delay for a connection at probes, and returns its descriptor in the program.
+// handOver waits up to delay milliseconds for a connection on probes, installs it in the program,
+// and returns its descriptor there.
 func (c *calls) handOver(call *notification, probes syscall.Conn, delay int) (fd int, ok bool) {
 	flags := 0
 	if call.Number == unix.SYS_ACCEPT4 {

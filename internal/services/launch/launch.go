@@ -1,12 +1,15 @@
-// Package launch starts an unmodified program and gives it our listener when it binds its port. The kernel then hands connections to
-// the program itself, and those that waited before it was started are answered.
+// Package launch starts an unmodified program and substitutes our listener for the socket on which
+// the program binds its port. The program then accepts connections directly from the kernel,
+// including those that were queued before it started.
 //
-// A seccomp filter tells us of each bind and listen of the program and of all its descendants, and they wait for our answer. For the
-// program's port the answer is a descriptor of our listener in place of its own socket; everything else goes on as it was called.
+// A seccomp filter suspends each bind and listen call of the program and its descendants until this
+// package replies. For the program's port, the reply replaces the program's socket with a
+// descriptor of our listener. All other calls proceed unchanged. The kernel does not report calls
+// by 32-bit programs, or a bind through io_uring.
 //
-// Traps: this helps programs and does not confine them, as they could change their arguments after we looked. When we end, every later
-// bind and listen of the program fails with ENOSYS, so whoever holds a Process has to live on, by Saved and Resume if need be. The
-// kernel does not tell of 32-bit programs, nor of a bind by io_uring.
+// The filter is not a security boundary, because a program can change a call's arguments after they
+// were inspected. Once this process exits, the program's bind and listen calls fail with ENOSYS.
+// The holder of a Process must therefore keep running, using Saved and Resume across an execve.
 package launch
 
 import (
@@ -17,45 +20,56 @@ import (
 	"syscall"
 )
 
-// Program says what to start.
+// Program describes a program to start.
 type Program struct {
-	Command     []string            // the first is looked for in the PATH of Environment; with a slash, from Dir
-	Dir         string              // "": ours
+	// Command[0] is looked up in the PATH of Environment. If it contains a slash, it is resolved
+	// relative to Dir.
+	Command     []string
+	Dir         string              // working directory; empty means ours
 	Environment []string            // NAME=value
-	Credential  *syscall.Credential // nil: as we are
-	Output      *os.File            // gets stdout and stderr; nil: nobody
-	Group       *os.File            // directory of its control group (version 2), where the kernel can start it there; nil: ours
+	Credential  *syscall.Credential // nil means our own user and groups
+	Output      *os.File            // receives stdout and stderr; nil discards them
+	Group       *os.File            // cgroup v2 directory to start in, if the kernel supports it; nil means ours
 	Port        uint16
 
-	// HidePort makes our listener say Port, not its own, when the program asks by getsockname. Workers of node.js's cluster module
-	// refuse to listen otherwise. Every getsockname then takes a round trip to us, far more than the call itself, and Go makes one for
-	// each connection. Needless where both ports are the same.
+	// HidePort makes getsockname on our listener return Port instead of the real port. Without it,
+	// workers of the node.js cluster module refuse to listen. Every getsockname then needs a round
+	// trip to this process, which costs far more than the call itself, and Go programs make that
+	// call for every connection. It is unnecessary if the two ports are equal.
 	HidePort bool
 
-	// Listener gives the socket that takes the place of the program's own when it binds Port. It is asked at each bind, and some
-	// programs bind several times, or once for each family. The file stays the caller's. It has to be of this family, or the program
-	// reads rubbish as its clients' addresses, and of plain TCP, which net.Listen does not make (SetMultipathTCP). Whether it blocks
-	// changes with the program, so poll it before you accept.
-	// With an error other than ErrUnused the program binds its own socket. A program without Listener gets no filter, and Bound is
-	// never called.
+	// Listener returns the socket that replaces the program's own when the program binds Port. It
+	// is called for each bind; some programs bind repeatedly, or once per family. The caller keeps
+	// ownership of the socket.
+	//
+	// The socket must have the requested family, or the program reads garbage as client addresses.
+	// It must be plain TCP, which net.Listen does not create by default (see SetMultipathTCP). The
+	// program can change its blocking mode, so poll before accepting from it.
+	//
+	// On any error other than ErrUnused, the program binds its own socket. If Listener is nil, no
+	// filter is installed and Bound is never called.
 	Listener func(Family) (syscall.Conn, error)
 
-	// Gate, if set, is called for each accept, which costs the program a round trip to us. While the gate is not open, the program
-	// gets no connections from our listener, only those that wait in probes, which may be nil. Gate must not block.
+	// Gate, if set, is called for each accept, which costs the program a round trip to this
+	// process. While the gate is closed, the program gets no connections from our listener, only
+	// from probes, which may be nil. Gate must not block.
 	Gate func() (open bool, probes syscall.Conn)
 
-	// Shares means that another program accepts from the same listener, so this one must not change its options or shut it down.
+	// Shares means that another program accepts from the same listener, so this one must not change
+	// its options or shut it down.
 	Shares bool
 
-	// Raised is called when the first process of a container sends SIGTERM to itself, which the kernel ignores.
+	// Raised is called when the first process of a container sends SIGTERM to itself, which the
+	// kernel ignores.
 	Raised func()
 
-	// Bound is told of each bind and listen of a TCP socket, of other ports too, before the program goes on; nil: nobody is. Like
-	// Listener it is called from a goroutine of the Process, and must not wait for Saved.
+	// Bound, if not nil, is called for each bind and listen on a TCP socket, on any port, before
+	// the program continues. Like Listener, it runs on a goroutine of the Process and must not wait
+	// for Saved.
 	Bound func(Bind)
 }
 
-// filtered returns the names of the system calls that wait for our answer.
+// filtered returns the names of the system calls to intercept.
 func (p *Program) filtered() []string {
 	names := []string{"bind", "listen"}
 	if p.HidePort {
@@ -70,12 +84,12 @@ func (p *Program) filtered() []string {
 	return names
 }
 
-// Family says whose connections a socket takes.
+// Family is the set of IP versions that a socket accepts.
 type Family int
 
 const (
 	IPv4     Family = iota + 1
-	IPv6            // and IPv4
+	IPv6            // dual-stack: also accepts IPv4
 	IPv6Only        // with IPV6_V6ONLY
 )
 
@@ -91,27 +105,30 @@ func (f Family) String() string {
 	return "unknown"
 }
 
-// Bind is a call of bind or listen. Programs bind ports to see whether they are free; the one that listens is ready.
+// Bind describes a bind or listen call. Programs may bind a port just to test whether it is free,
+// so only a listen shows that the program is ready.
 type Bind struct {
-	Port    uint16 // as the program knows it; 0 in a bind: any
+	Port    uint16 // port as the program sees it; 0 in a bind means any port
 	Family  Family
-	Given   bool // it has our listener
+	Given   bool // the program received our listener
 	Listens bool
-	Problem error // why it could not get our listener, or why we can't know
+	Problem error // why it could not be given our listener, or why the call could not be inspected
 
-	// Unused is set if the program bound Port at this address and will get no clients there, usually because it has our listener at
-	// another address. Its socket is bound to a free port on loopback instead.
+	// Unused is set if the program bound Port on this address but will get no clients there,
+	// usually because it already has our listener on another address. Its socket is bound to a free
+	// loopback port instead.
 	Unused netip.Addr
 
-	// Replaced is the socket that our listener replaced, if the program has a network of its own. It listens there at the address
-	// that the program asked for. The receiver must close it.
+	// Replaced is the socket that our listener replaced, if the program has its own network
+	// namespace. It listens in that namespace, on the address that the program requested. The
+	// receiver must close it.
 	Replaced *os.File
 }
 
-// Exit is how a program ended.
+// Exit describes how a program exited.
 type Exit struct {
-	Status int            // -1: a signal ended it, or nobody knows
-	Signal syscall.Signal // 0: it ended by itself
+	Status int            // -1 if killed by a signal, or if unknown
+	Signal syscall.Signal // 0 if not killed by a signal
 }
 
 func (e Exit) String() string {
@@ -124,22 +141,26 @@ func (e Exit) String() string {
 	return fmt.Sprintf("ended with status %d", e.Status)
 }
 
-// Errors of Start wrap one of these, and say in the owner's words what is wrong and what to do.
+// Errors from Start wrap one of these, and explain the problem and its fix in terms meant for the
+// service's owner.
 var (
 	ErrNotFound    = errors.New("command not found")
 	ErrNotAllowed  = errors.New("not allowed")
 	ErrNoDirectory = errors.New("working directory not found")
 
-	// ErrNoHandover means that no program here, or not this one, can be given a listener. Without Program.Listener it starts.
+	// ErrNoHandover means that a listener cannot be handed to this program, or to any program on
+	// this system. The program can still start without Program.Listener.
 	ErrNoHandover = errors.New("cannot hand over a listener")
 )
 
-// ErrUnused is returned by Program.Listener for a family in which no client can arrive. See Bind.Unused.
+// ErrUnused is returned by Program.Listener for a family in which no client can arrive. See
+// Bind.Unused.
 var ErrUnused = errors.New("no client can arrive at this socket")
 
-// Saved is a Process in the hands of a new version of us, which takes our place by execve. Descriptors are numbers that stay open.
+// Saved is the state of a Process that is passed across execve to a new version of this program.
+// Its descriptors stay open under the same numbers.
 type Saved struct {
 	PID           int
-	Notifications int               // -1: none
-	Given         map[uint64]Family // listeners, by their cookies
+	Notifications int               // seccomp notification descriptor, or -1
+	Given         map[uint64]Family // listeners given to the program, by socket cookie
 }

@@ -9,28 +9,28 @@ import (
 
 var errLinux = fmt.Errorf("%w: services need Linux on amd64 or arm64", ErrNoHandover)
 
-// Process is a program that was started.
+// Process is a started program.
 type Process struct{ PID int }
 
-// Check leaves it to Start to fail.
+// Check returns nil on this platform, where Start always fails.
 func (Program) Check() error { return nil }
 
-// Start fails here.
+// Start always fails on this platform.
 func Start(Program) (*Process, error) { return nil, errLinux }
 
-// Resume fails here.
+// Resume always fails on this platform.
 func Resume(Saved, Program) (*Process, error) { return nil, errLinux }
 
-// Adopt fails here.
+// Adopt always fails on this platform.
 func Adopt(int, *os.File, Program) (*Process, error) { return nil, errLinux }
 
-// Wait returns at once.
+// Wait returns immediately.
 func (*Process) Wait() Exit { return Exit{Status: -1} }
 
-// Ended is never closed.
+// Ended returns a nil channel.
 func (*Process) Ended() <-chan struct{} { return nil }
 
-// Saved returns nothing.
+// Saved returns the zero value.
 func (*Process) Saved() Saved { return Saved{} }
 
 // Continue does nothing.

@@ -10,13 +10,13 @@ import (
 	"github.com/moby/profiles/seccomp"
 )
 
-// Profile returns a seccomp profile for Docker or Podman, whose runtime then sends a Container to the unix socket at path. It forbids what
-// their default profile forbids.
+// Profile returns a seccomp profile for Docker or Podman that makes the runtime send a Container to
+// the unix socket at path. It keeps the restrictions of their default profile.
 func Profile(podman bool, path string, p Program) ([]byte, error) {
 	var base []byte
 	var err error
 	if podman {
-		for _, file := range []string{"/etc/containers/seccomp.json", "/usr/share/containers/seccomp.json"} { // in Podman's order
+		for _, file := range []string{"/etc/containers/seccomp.json", "/usr/share/containers/seccomp.json"} { // in Podman's search order
 			if base, err = os.ReadFile(file); err == nil {
 				break
 			}
@@ -27,7 +27,7 @@ func Profile(podman bool, path string, p Program) ([]byte, error) {
 			return nil, err
 		}
 	}
-	var profile map[string]any // so that nothing is lost that is newer than we are
+	var profile map[string]any // a map preserves unknown fields
 	if err := json.Unmarshal(base, &profile); err != nil {
 		return nil, fmt.Errorf("the default seccomp profile: %w", err)
 	}
@@ -49,7 +49,7 @@ func Profile(podman bool, path string, p Program) ([]byte, error) {
 	rules, _ := profile["syscalls"].([]any)
 	for _, rule := range rules {
 		rule, _ := rule.(map[string]any)
-		if all, ok := rule["names"].([]any); ok { // one call can't have two rules
+		if all, ok := rule["names"].([]any); ok { // a system call cannot appear in two rules
 			all = slices.DeleteFunc(all, func(name any) bool { return slices.Contains(calls, name) })
 			if len(all) == 0 {
 				continue

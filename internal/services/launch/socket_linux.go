@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// familyOf returns the family of a TCP socket, and 0 for all others.
+// familyOf returns the family of a TCP socket, or 0 for any other descriptor.
 func familyOf(fd int) Family {
 	protocol, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PROTOCOL)
-	if protocol != unix.IPPROTO_TCP && protocol != unix.IPPROTO_MPTCP { // the latter is how Go listens
+	if protocol != unix.IPPROTO_TCP && protocol != unix.IPPROTO_MPTCP { // Go programs listen with MPTCP
 		return 0
 	}
 	switch domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); domain {
@@ -38,7 +38,7 @@ func portOf(fd int) uint16 {
 	return 0
 }
 
-// dress makes our listener behave as the program's own socket would.
+// dress copies the blocking mode and socket options from the program's own socket to our listener.
 func dress(listener, own int) error {
 	flags, err := unix.FcntlInt(uintptr(own), unix.F_GETFL, 0)
 	if err != nil {
@@ -50,9 +50,10 @@ func dress(listener, own int) error {
 	for _, o := range options {
 		o.copy(listener, own)
 	}
-	// A program can end a listener for all who have it, by shutdown.
+	// A previous program may have called shutdown, which stops the listener for every process that
+	// shares it.
 	if listens, _ := unix.GetsockoptInt(listener, unix.SOL_SOCKET, unix.SO_ACCEPTCONN); listens == 0 {
-		if err := unix.Listen(listener, -1); err != nil { // as many as net.core.somaxconn allows
+		if err := unix.Listen(listener, -1); err != nil { // the backlog is capped at net.core.somaxconn
 			return fmt.Errorf("listen: %w", err)
 		}
 	}
@@ -61,12 +62,13 @@ func dress(listener, own int) error {
 
 type option struct{ level, name int }
 
-// options are what connections inherit from their listener, and how it accepts. What counts at a bind alone is the listener's own matter,
-// IPV6_V6ONLY too, and so is SO_MARK.
+// options lists the socket options that connections inherit from their listener, or that affect
+// accept. It omits options that matter only at bind time, such as IPV6_V6ONLY, and also SO_MARK;
+// the listener keeps its own values for those.
 var options = []option{
 	{unix.SOL_SOCKET, unix.SO_RCVBUF},
 	{unix.SOL_SOCKET, unix.SO_SNDBUF},
-	{unix.SOL_SOCKET, unix.SO_BUF_LOCK}, // after those two, which lock the sizes
+	{unix.SOL_SOCKET, unix.SO_BUF_LOCK}, // must follow the two above, which lock the sizes
 	{unix.SOL_SOCKET, unix.SO_KEEPALIVE},
 	{unix.SOL_SOCKET, unix.SO_LINGER},
 	{unix.SOL_SOCKET, unix.SO_RCVTIMEO},
@@ -84,20 +86,21 @@ var options = []option{
 	{unix.IPPROTO_IPV6, unix.IPV6_TCLASS},
 }
 
-// copy sets what differs. An option may not exist: on sockets of MPTCP, in old kernels, in the other family. Then nothing happens.
+// copy copies the option if its value differs. It does nothing if the option is unsupported, as
+// some are on MPTCP sockets, on old kernels, or in the other address family.
 func (o option) copy(to, from int) {
 	wanted, is := o.get(from), o.get(to)
 	if wanted == nil || is == nil || bytes.Equal(wanted, is) {
 		return
 	}
 	if o.level == unix.SOL_SOCKET && (o.name == unix.SO_RCVBUF || o.name == unix.SO_SNDBUF) {
-		*(*int32)(unsafe.Pointer(&wanted[0])) /= 2 // the kernel doubles what it is told
+		*(*int32)(unsafe.Pointer(&wanted[0])) /= 2 // the kernel doubles the value that is set
 	}
 	unix.Syscall6(unix.SYS_SETSOCKOPT, uintptr(to), uintptr(o.level), uintptr(o.name), uintptr(unsafe.Pointer(&wanted[0])), uintptr(len(wanted)), 0)
 }
 
 func (o option) get(fd int) []byte {
-	value := make([]byte, 16) // the longest are a timeval and the name of a congestion control
+	value := make([]byte, 16) // fits the largest values: a timeval or a congestion control name
 	size := uint32(len(value))
 	_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(o.level), uintptr(o.name), uintptr(unsafe.Pointer(&value[0])),
 		uintptr(unsafe.Pointer(&size)), 0)

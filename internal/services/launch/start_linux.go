@@ -14,15 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Process is a program that was started, with all its descendants.
+// Process is a started program, including all its descendants.
 type Process struct {
-	PID     int // of the first process
+	PID     int // PID of the first process
 	process *os.Process
 	exit    func() Exit
-	calls   *calls // nil: a program without Listener
+	calls   *calls // nil if the program has no Listener
 }
 
-// Start starts a program. It gets a session of its own, so that Ctrl-C in a terminal reaches us alone.
+// Start starts a program in its own session, so that Ctrl-C in a terminal reaches only this
+// process.
 func Start(p Program) (*Process, error) {
 	path, err := p.find()
 	if err != nil {
@@ -40,7 +41,7 @@ func Start(p Program) (*Process, error) {
 	attr := &os.ProcAttr{Dir: p.Dir, Env: p.Environment, Files: []*os.File{null, output, output},
 		Sys: &syscall.SysProcAttr{Setsid: true, Credential: p.Credential}}
 	if p.Environment == nil {
-		attr.Env = []string{} // nil is ours
+		attr.Env = []string{} // nil would inherit our environment
 	}
 	if p.Group != nil {
 		attr.Sys.UseCgroupFD, attr.Sys.CgroupFD = true, int(p.Group.Fd())
@@ -49,7 +50,9 @@ func Start(p Program) (*Process, error) {
 
 	begin := func() (*os.Process, error) {
 		process, err := os.StartProcess(path, p.Command, attr)
-		if err != nil && attr.Sys.UseCgroupFD { // before Linux 5.7, and where a filter forbids clone3. Then its owner has to move it there
+		// Starting in a cgroup fails before Linux 5.7, or if a filter forbids clone3. The caller
+		// then has to move the process into the cgroup.
+		if err != nil && attr.Sys.UseCgroupFD {
 			attr.Sys.UseCgroupFD = false
 			process, err = os.StartProcess(path, p.Command, attr)
 		}
@@ -85,7 +88,7 @@ func Start(p Program) (*Process, error) {
 	return newProcess(process, serve(notifications, nil, p)), nil
 }
 
-// Resume goes on where the process before an execve ended.
+// Resume restores a Process that was saved before an execve.
 func Resume(saved Saved, p Program) (*Process, error) {
 	process, err := os.FindProcess(saved.PID)
 	if err != nil {
@@ -100,8 +103,9 @@ func Resume(saved Saved, p Program) (*Process, error) {
 	return newProcess(process, serve(saved.Notifications, saved.Given, p)), nil
 }
 
-// Adopt serves the program in a container, whose runtime gave us the notifications of its seccomp filter. See Receive. Its Listener and
-// Port count, and Bound; the rest is the runtime's. The file is the Process's from now on.
+// Adopt handles the intercepted calls of a program in a container, given the seccomp notification
+// descriptor from its runtime (see Receive). Only the callbacks and port settings of p are used;
+// the runtime determines the rest. Adopt takes ownership of notifications.
 func Adopt(pid int, notifications *os.File, p Program) (*Process, error) {
 	defer notifications.Close()
 	if kind, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", notifications.Fd())); err != nil || kind != "anon_inode:seccomp notify" {
@@ -124,12 +128,12 @@ func newProcess(process *os.Process, calls *calls) *Process {
 	return p
 }
 
-// Wait returns when the first process has ended. Others of the program may go on.
+// Wait waits for the first process to exit. Other processes of the program may still be running.
 func (p *Process) Wait() Exit { return p.exit() }
 
 func (p *Process) wait() Exit {
 	state, err := p.process.Wait()
-	if err != nil { // not our child, but a container's, whose runtime gets the status
+	if err != nil { // a container's process is not our child; its runtime gets the status
 		if p.calls != nil {
 			<-p.calls.ended
 		}
@@ -142,8 +146,9 @@ func (p *Process) wait() Exit {
 	return Exit{Status: state.ExitCode()}
 }
 
-// Ended is closed when no process of the program is left, descendants in other sessions and groups included. It is nil for a program
-// without Listener. Before Linux 6.11, processes that nobody has waited for count too.
+// Ended returns a channel that is closed when all processes of the program have exited, including
+// descendants in other sessions and process groups. It returns nil for a program without a
+// Listener. Before Linux 6.11, unreaped processes also keep the channel open.
 func (p *Process) Ended() <-chan struct{} {
 	if p.calls == nil {
 		return nil
@@ -151,8 +156,9 @@ func (p *Process) Ended() <-chan struct{} {
 	return p.calls.ended
 }
 
-// Saved stops answering the program, and returns what Resume needs after an execve. Start nothing in between, as it would inherit the
-// descriptors. If execve fails, call Continue.
+// Saved stops handling the program's calls and returns the state that Resume needs after an execve.
+// Do not start any process before the execve, because it would inherit the descriptors. If execve
+// fails, call Continue.
 func (p *Process) Saved() Saved {
 	saved := Saved{PID: p.PID, Notifications: -1}
 	if p.calls != nil {
@@ -168,14 +174,17 @@ func (p *Process) Continue() {
 	}
 }
 
-// onOwnThread runs f on a thread that ends with it, so that nothing else gets its filter.
+// onOwnThread runs f on an OS thread that exits afterwards, so that a seccomp filter installed by f
+// affects no other code.
 func onOwnThread(f func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // never unlocked: so the thread ends with the goroutine, and Go clones no other from it
+		// The thread is never unlocked, so it exits with the goroutine, and the runtime clones no
+		// threads from it.
+		runtime.LockOSThread()
 		if unix.Gettid() == unix.Getpid() {
-			onOwnThread(f) // the first thread never ends. While we hold it, this takes another one
+			onOwnThread(f) // the main thread never exits; holding it forces f onto another
 			runtime.UnlockOSThread()
 			return
 		}
@@ -191,8 +200,8 @@ const (
 
 var arch = map[string]uint32{"amd64": unix.AUDIT_ARCH_X86_64, "arm64": unix.AUDIT_ARCH_AARCH64}[runtime.GOARCH]
 
-// installFilter makes the named calls wait for our answer, on this thread and in all processes that come from it. It returns the
-// descriptor of the notifications.
+// installFilter installs a seccomp filter that intercepts the named calls on this thread and in all
+// processes started from it. It returns the notification descriptor.
 func installFilter(names []string) (int, error) {
 	const load, equal, end = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, unix.BPF_RET | unix.BPF_K
 	numbers := map[string]uint32{"bind": unix.SYS_BIND, "listen": unix.SYS_LISTEN, "getsockname": unix.SYS_GETSOCKNAME,
@@ -208,20 +217,22 @@ func installFilter(names []string) (int, error) {
 	program = append(program, unix.SockFilter{Code: end, K: unix.SECCOMP_RET_ALLOW}, unix.SockFilter{Code: end, K: unix.SECCOMP_RET_USER_NOTIF})
 	filter := unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}
 	install := func(flags uintptr) (int, syscall.Errno) {
-		// Without SPEC_ALLOW, kernels before 5.16 turn on mitigations of speculation for a filtered program, which slow it down.
+		// Without SPEC_ALLOW, kernels before 5.16 enable speculation mitigations for a filtered
+		// program, which slow it down.
 		flags |= unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW
 		fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&filter)))
 		return int(fd), errno
 	}
 
-	// Go programs interrupt their own threads all the time. With this flag a call isn't repeated for that.
+	// Go programs signal their own threads constantly. This flag keeps those signals from
+	// restarting an intercepted call.
 	flags := uintptr(unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV)
 	fd, errno := install(flags)
 	if errno == unix.EINVAL { // before Linux 5.19
 		flags = 0
 		fd, errno = install(flags)
 	}
-	if errno == unix.EACCES { // without CAP_SYS_ADMIN the program has to give up setuid
+	if errno == unix.EACCES { // without CAP_SYS_ADMIN, a filter requires no_new_privs, which disables setuid
 		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 			return -1, err
 		}
@@ -237,10 +248,11 @@ func installFilter(names []string) (int, error) {
 	return fd, nil
 }
 
-// tryCalls tries on ourselves what we will do to the program, since a filter or an old kernel may stand in the way.
+// tryCalls tests on this process the operations that will be applied to the program, since an outer
+// seccomp filter or an old kernel may prevent them.
 func tryCalls(notifications int) error {
 	add := addFile{Source: uint32(notifications)}
-	if err := ioctl(notifications, notifyAdd, unsafe.Pointer(&add)); err != unix.ENOENT { // there is no call 0
+	if err := ioctl(notifications, notifyAdd, unsafe.Pointer(&add)); err != unix.ENOENT { // ENOENT is expected, since no call has ID 0
 		return noHandover("ioctl", unix.ENOSYS)
 	}
 	own, err := openFile(os.Getpid(), notifications)
@@ -254,7 +266,8 @@ func tryCalls(notifications int) error {
 	return nil
 }
 
-// keepsRights returns an error if a program would lack the rights of its file's owner, since installFilter gave them up on this thread.
+// keepsRights returns an error if path is setuid or setgid and would not gain its privileges,
+// because installFilter set no_new_privs on this thread.
 func keepsRights(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || info.Mode()&(os.ModeSetuid|os.ModeSetgid) == 0 {

@@ -15,9 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file reads and writes the memory and the descriptors of a thread that waits for our answer.
+// This file accesses the memory and descriptors of a thread that is suspended in an intercepted
+// call.
 
-// boundAddress reads the address that a program binds. It is invalid unless it is one of IPv4 or IPv6.
+// boundAddress reads the address argument of a bind call. The result is invalid unless the address
+// is IPv4 or IPv6.
 func boundAddress(call *notification) (netip.AddrPort, error) {
 	name := make([]byte, min(uint32(call.Args[2]), unix.SizeofSockaddrInet6))
 	if len(name) < unix.SizeofSockaddrInet4 {
@@ -38,7 +40,7 @@ func boundAddress(call *notification) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(ip, binary.BigEndian.Uint16(name[2:])), nil
 }
 
-// writeName answers a call of getsockname with another port.
+// writeName writes the result of a getsockname call, substituting port for the real one.
 func writeName(call *notification, socket int, port uint16) error {
 	name := make([]byte, unix.SizeofSockaddrInet6)
 	size := uint32(len(name))
@@ -50,7 +52,8 @@ func writeName(call *notification, socket int, port uint16) error {
 	return writeAddress(call, name[:size])
 }
 
-// writeAddress returns an address through the second and third argument of a call, as getsockname and accept do.
+// writeAddress returns an address through the second and third arguments of a call, as getsockname
+// and accept do.
 func writeAddress(call *notification, name []byte) error {
 	size := uint32(len(name))
 	room := make([]byte, 4)
@@ -84,7 +87,7 @@ func moveMemory(move func(int, []unix.Iovec, []unix.RemoteIovec, uint) (int, err
 	return err
 }
 
-// openFile returns a descriptor of our own for a file that a thread has open.
+// openFile duplicates a thread's descriptor fd into this process.
 func openFile(thread, fd int) (int, error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
 	if err != nil {
@@ -92,7 +95,7 @@ func openFile(thread, fd int) (int, error) {
 	}
 	_, rest, _ := strings.Cut(string(status), "\nTgid:\t")
 	number, _, _ := strings.Cut(rest, "\n")
-	process, err := strconv.Atoi(number) // pidfd_open takes threads since Linux 6.9 only
+	process, err := strconv.Atoi(number) // pidfd_open accepts threads only since Linux 6.9
 	if err != nil {
 		return -1, err
 	}
@@ -126,7 +129,7 @@ func hasOpen(thread, socket int) bool {
 	})
 }
 
-// hasOwnNetwork reports whether a thread is in another network namespace than we are.
+// hasOwnNetwork reports whether a thread is in a different network namespace from ours.
 func hasOwnNetwork(thread int) bool {
 	ours, _ := os.Readlink("/proc/self/ns/net")
 	theirs, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", thread))
