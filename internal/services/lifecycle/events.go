@@ -6,70 +6,75 @@ import (
 	"roost"
 )
 
-// Event is something that happened to a service.
+// Event is an input to a [Machine].
 type Event interface{ event() }
 
 type (
-	// Wanted says what the configuration has now. It may come again without a change.
+	// Wanted carries the service's current configuration. It may be repeated without a change.
 	Wanted struct{ Service roost.Service }
-	// Unwanted says that the service left the configuration. Once State is Removed, the machine can be dropped.
+	// Unwanted reports that the service was removed from the configuration. Once State is Removed,
+	// the machine can be discarded.
 	Unwanted struct {
-		Last bool // Roost ends, and nobody serves its clients after it. So idle connections aren't waited for
-		Now  bool // nor anything else: the program is killed
+		Last bool // Roost is shutting down with no successor, so do not wait for idle connections
+		Now  bool // kill the program without waiting for anything
 	}
-	// Waiting answers Watch.
+	// Waiting is the response to Watch.
 	Waiting struct{}
-	// Listening says that the program listens on a port: its own with our listener, or another one.
+	// Listening reports that the program listens on a port: either the configured port, through our
+	// listener, or a different one.
 	Listening struct {
 		Instance int
 		Port     uint16
 	}
-	// NotReady reports that the program listens on its port, but its readiness check has failed. Listening follows when it passes.
+	// NotReady reports that the program listens on its port, but its readiness check has failed.
+	// Listening follows when it passes.
 	NotReady struct {
 		Instance int
 		Why      string
 	}
-	// Ended says that the first process has ended, with how many of the others Left. It comes once more when all have.
+	// Ended reports that the first process has exited, with Left other processes remaining. If any
+	// remain, it is sent again when all have exited.
 	Ended struct {
 		Instance  int
 		Status    int
-		Signal    string // its name; "": it ended by itself, with Status
-		LastWords string // of its output, by the function of that name
+		Signal    string // name of the fatal signal; empty if it exited with Status
+		LastWords string // result of the LastWords function for its output
 		Left      int
 	}
-	// Failed says that Start could not be done.
+	// Failed reports that Start failed.
 	Failed struct {
 		Instance int
-		Why      string // and what to do
-		Relay    bool   // it can start, but cannot be given a listener
-		Again    bool   // the next start will be done differently, so it follows at once
+		Why      string // the cause and the suggested fix
+		Relay    bool   // the program can start, but cannot be given a listener
+		Again    bool   // the next start uses different settings, so retry immediately
 	}
-	// Seen answers Look.
+	// Seen is the response to Look.
 	Seen struct {
 		Open       int           // connections that the program has accepted
-		Unanswered int           // of them, those whose client spoke last
-		Waiting    int           // connections in the queue of the program's own listener
-		Handshakes int           // connections that will be there soon
-		LastByte   int64         // when one went either way on an open connection; 0: never
-		CPU        time.Duration // used by all processes since their start
-		Client     string        // of the most recently used connection; "": unknown
-		Uploaded   uint64        // bytes sent on the open connections that the program has made itself
+		Unanswered int           // accepted connections on which the client sent data last
+		Waiting    int           // connections queued on the program's own listener
+		Handshakes int           // connections with a TCP handshake in progress
+		LastByte   int64         // time of the last byte in either direction on an open connection, or 0
+		CPU        time.Duration // total CPU time of all processes
+		Client     string        // client of the most recently used connection; empty if unknown
+		Uploaded   uint64        // bytes sent on the program's open outbound connections
 	}
-	// Unfrozen says that Freeze could not be done. The Look after it is left out.
+	// Unfrozen reports that Freeze failed. The Look that follows Freeze is skipped.
 	Unfrozen struct{ Why string }
-	// Unready answers End: the program's container has not started, and can only end when it has.
+	// Unready is a response to End. It reports that the program's container has not started yet,
+	// and cannot be stopped until it has.
 	Unready struct{}
-	// Asked is an operator's wish.
+	// Asked is a command from an operator.
 	Asked uint8
-	// Tick is due at Machine.Next.
+	// Tick must be delivered at Machine.Next.
 	Tick struct{}
 )
 
 const (
-	Wake    Asked = iota // run now
-	Sleep                // freeze now, if it was silent for a second; the next byte wakes it
-	Stop                 // end; the next connection starts it
-	Restart              // end and start
+	Wake    Asked = iota // start or thaw now
+	Sleep                // freeze now if idle for a second; the next byte thaws it
+	Stop                 // stop; the next connection starts it
+	Restart              // stop, then start
 )
 
 func (Wanted) event()    {}
@@ -85,37 +90,43 @@ func (Unready) event()   {}
 func (Asked) event()     {}
 func (Tick) event()      {}
 
-// Action is something to be done for a service.
+// Action is an operation that a [Machine] requires its caller to perform.
 type Action interface{ action() }
 
 type (
-	// Start starts the program. It gets the listener in which connections wait, or the engine takes them to the program's own.
+	// Start starts the program. The program gets the listener on which connections are queued,
+	// unless Relayed is set, in which case the balancer forwards them to the program's own port.
 	Start struct {
 		Instance int
 		Relayed  bool
 	}
-	// Freeze returns when all processes are frozen.
+	// Freeze freezes all processes, and completes once they are frozen.
 	Freeze struct{}
 	Thaw   struct{}
-	// Look wants Seen, before any other event.
+	// Look requests a Seen event, which must be delivered before any other event.
 	Look struct{}
-	// Watch wants one Waiting when a connection waits in the listener, or an open one of the frozen program has bytes to read, also
-	// if that is so already. It ends with the next Thaw, Start, Divert or End.
+	// Watch requests a single Waiting event as soon as a connection is queued on the listener, or
+	// an open connection of the frozen program has data to read, even if that is already the case.
+	// The next Thaw, Start, Divert or End cancels the request.
 	Watch struct{}
-	// Divert lets new connections wait in another listener, which is the next instance's. The program keeps what has reached its own.
+	// Divert queues new connections on another listener, for the next instance. The program keeps
+	// the connections that have already reached its own listener.
 	Divert struct{}
-	// End thaws all processes and sends them SIGTERM. From now on the program gets no listener.
+	// End thaws all processes and sends them SIGTERM. From then on, the program is not given a
+	// listener.
 	End struct{}
-	// KeepAlive lets the kernel check whether the clients of the open connections still exist.
+	// KeepAlive enables TCP keep-alive on the open connections, to detect clients that have
+	// disappeared.
 	KeepAlive struct{}
-	// Kill ends all processes at once.
+	// Kill kills all processes immediately.
 	Kill struct{}
-	// Refuse lets the engine accept and answer 503, with Retry-After, or takes the listener back.
+	// Refuse with On makes the engine accept connections and respond with 503 and Retry-After.
+	// Without On, it takes the listener back from the engine.
 	Refuse struct {
 		On    bool
 		Retry time.Duration
 	}
-	// Log is for operators, and names the service.
+	// Log writes a message for operators. Text includes the service's name.
 	Log struct {
 		Warn bool
 		Text string

@@ -10,10 +10,11 @@ import (
 	"roost/internal/format/human"
 )
 
-// complaint is how runtimes begin the line that says what is wrong: node.js, Python, Java, Go, and Docker and Podman.
+// complaint matches the error lines of node.js, Python, Java, Go, Docker and Podman.
 var complaint = regexp.MustCompile(`^(?:Uncaught |Exception in thread "[^"]*" )?(?:Error: |docker: (?:Error response from daemon: )?|((?:[\w.]*(?:Error|Exception)|panic|fatal error)(?: \[\w+\])?: ))(.+)`)
 
-// LastWords finds in the end of a program's output the line that says why it ended. Many print where it was after what it was.
+// LastWords returns the line near the end of a program's output that explains why it exited. That
+// is often not the last line, because many runtimes print a stack trace after the error.
 func LastWords(output string) string {
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	for i := len(lines) - 1; i >= 0; i-- {
@@ -28,13 +29,14 @@ func (m *Machine) log(warn bool, format string, args ...any) {
 	m.do(Log{Warn: warn, Text: string(m.Service.ID) + ": " + fmt.Sprintf(format, args...)})
 }
 
-// problem keeps what is wrong for who asks, and tells it.
+// problem stores a message in m.Problem and logs it.
 func (m *Machine) problem(format string, args ...any) {
 	m.Problem = fmt.Sprintf(format, args...)
 	m.log(true, "%s", m.Problem)
 }
 
-// late tells why a program is not reached. It goes on: some need minutes.
+// late reports why a starting program is still unreachable, once it has taken too long. The program
+// keeps running, because some need minutes to start.
 func (m *Machine) late() {
 	switch {
 	case m.Late:
@@ -54,7 +56,8 @@ func (m *Machine) late() {
 	m.refuse(true, maxPause)
 }
 
-// listenerHasItsPort reports whether a program that tests its port by connecting to it reaches our listener.
+// listenerHasItsPort reports whether a program that tests its port by connecting to it reaches our
+// listener.
 func (m *Machine) listenerHasItsPort() bool {
 	return len(m.Service.Listeners) > 0 && strings.HasSuffix(m.Service.Listeners[0], fmt.Sprint(":", m.Service.Port))
 }
@@ -84,7 +87,7 @@ func (m *Machine) failed(e Failed) {
 	m.over()
 }
 
-// ended decides what follows when a program ends, by itself or because it was told to.
+// ended handles the exit of a program, whether expected or not.
 func (m *Machine) ended(e Ended) {
 	if e.Instance != m.Instance {
 		return
@@ -98,12 +101,12 @@ func (m *Machine) ended(e Ended) {
 	}
 	if e.Left == 0 {
 		m.over()
-	} else if m.State != Ending { // "npm start" is three processes, and any of them could go on accepting
+	} else if m.State != Ending { // "npm start" has three processes, and any could keep accepting
 		m.end()
 	}
 }
 
-// over follows when nothing of the instance runs any more.
+// over moves to the next state once all processes of the instance have exited.
 func (m *Machine) over() {
 	switch {
 	case m.Gone || m.Then == ThenStop && !m.alwaysRuns():
@@ -115,7 +118,7 @@ func (m *Machine) over() {
 	}
 }
 
-// verdict judges an end that nobody asked for.
+// verdict logs an unexpected exit and decides what happens next.
 func (m *Machine) verdict(e Ended) Then {
 	how := "ended with status " + strconv.Itoa(e.Status)
 	if e.Signal != "" {
@@ -143,7 +146,7 @@ func (m *Machine) verdict(e Ended) Then {
 	return m.retry()
 }
 
-// retry lets the next start wait the longer, the more have failed in a row.
+// retry schedules the next start, with exponential backoff for consecutive failures.
 func (m *Machine) retry() Then {
 	m.Failures++
 	n := m.Failures - 1

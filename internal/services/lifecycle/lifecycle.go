@@ -1,19 +1,24 @@
-// Package lifecycle decides when the program of a service starts, freezes, thaws and ends.
+// Package lifecycle decides when the program of a local service starts, freezes, thaws and stops.
 //
-//	         connection          it listens          silence           more silence, nothing open
-//	stopped ────────────▶ starting ─────▶ running ─────────▶ frozen ─────────────────────────────▶ draining ─▶ ending ─▶ stopped
-//	   ▲                     │               ▲                 │
-//	   └─────── paused ◀─────┘ it ended      └─────────────────┘ connection, or a byte on an open one
+//	         connection            listens           idle           idle longer, none open
+//	stopped ───────────▶ starting ────────▶ running ──────▶ frozen ───────────────────────▶ draining
+//	   ▲                   ▲  │                ▲               │                               │
+//	   │           backoff │  │ early exit     └───────────────┘                               │
+//	   │                   │  ▼                new connection or data                          ▼
+//	   │                  paused                                                             ending
+//	   └───────────────────────────────────────────────────────────────────────────────────────┘
 //
-// A Machine is one service, or one instance of several; then Scale decides how many there are. Who drives it gives it events and does what
-// it returns, in order, before the next event. So an answer to Look is younger than the Freeze before it, and no event has to be matched with
-// an action.
+// A Machine controls one service, or one of its several instances, whose number Scale decides. The
+// caller feeds it events, and must perform the returned actions in order before delivering the next
+// event. The response to a Look therefore always reflects the preceding Freeze, and events never
+// need to be matched with actions.
 //
-// Guarantee: a program is only told to end when none of its connections is open, or after drainTime. What waits is left for the next
-// instance.
+// A program is sent SIGTERM only when it has no open connections, or after drainTime. Queued
+// connections are left for the next instance.
 //
-// Trap: a program must not accept before Listening was stepped, or a stop that comes meanwhile would take it for one without
-// connections. The callback that gives it its listener is the place for that.
+// The program must not accept a connection before Step has processed Listening. Otherwise a stop in
+// the meantime would assume that it has no connections. Deliver Listening from the callback that
+// hands the program its listener.
 package lifecycle
 
 import (
@@ -26,85 +31,105 @@ import (
 )
 
 const (
-	wellTime   = 5 * time.Second  // a program that listened as long ran well, and is started again at once
-	freeEnds   = 3                // as many short runs in a row are followed by a start at once, too, if they listened
-	maxPause   = time.Minute      // before a start
-	longPause  = 4 * time.Second  // clients do not wait for longer ones, but get a 503
-	otherTime  = 5 * time.Second  // a program may open its other ports first
-	listenTime = time.Minute      // after which clients are not kept waiting for a program that does not listen
-	drainTime  = 10 * time.Second // for open connections, before an end that was asked for
-	closeTime  = 7 * time.Second  // for a thawed program to close idle connections; node.js needs 6 s
-	endTime    = 10 * time.Second // from SIGTERM to SIGKILL, unless the service has a StopTimeout
-	answerTime = 2 * time.Minute  // a client that spoke last may wait as long for an answer that needs only time; a database's reply wakes
-	sleepTime  = time.Second      // of silence is enough when an operator wants sleep
-	synTime    = time.Second      // a handshake takes no longer, or the client sends again and reaches the next instance
+	// wellTime is how long a program must listen to count as stable. A stable program is restarted
+	// immediately when it exits.
+	wellTime = 5 * time.Second
+	// freeEnds is the number of consecutive short runs that are also restarted immediately,
+	// provided that the program listened.
+	freeEnds = 3
+	// maxPause is the maximum backoff before a restart.
+	maxPause = time.Minute
+	// longPause is the backoff from which clients get a 503 instead of waiting.
+	longPause = 4 * time.Second
+	// otherTime is how long a program may listen only on other ports, which it may open first.
+	otherTime = 5 * time.Second
+	// listenTime is how long clients are kept waiting for a program to listen.
+	listenTime = time.Minute
+	// drainTime is how long open connections may delay a requested stop.
+	drainTime = 10 * time.Second
+	// closeTime is how long a thawed program gets to close idle connections; node.js needs 6 s.
+	closeTime = 7 * time.Second
+	// endTime is the time from SIGTERM to SIGKILL, unless the service has a StopTimeout.
+	endTime = 10 * time.Second
+	// answerTime is how long a client that is awaiting a response keeps the program from freezing.
+	// It matters only for responses that depend on time passing, since a database's reply thaws the
+	// program.
+	answerTime = 2 * time.Minute
+	// sleepTime is the idle time that suffices when an operator requests Sleep.
+	sleepTime = time.Second
+	// synTime is the maximum duration of a TCP handshake. After that, the client retransmits and
+	// reaches the next instance.
+	synTime    = time.Second
 	drainLook  = 50 * time.Millisecond
 	seldomLook = 5 * time.Second
-	busy       = 0.02    // of a CPU: less is an idle runtime's housekeeping
-	uploadRate = 4 << 10 // bytes a second: less is a heartbeat
+	// busy is the fraction of a CPU below which usage counts as an idle runtime's housekeeping.
+	busy = 0.02
+	// uploadRate is the rate, in bytes per second, below which outbound data counts as a heartbeat.
+	uploadRate = 4 << 10
 )
 
-// State is what a service does now.
+// State is the lifecycle state of a service.
 type State uint8
 
 const (
-	Stopped  State = iota // the next connection starts it
-	Starting              // its program runs, and does not listen yet
-	Running               // it listens
-	Frozen                // it listens, and takes no CPU time
-	Draining              // new connections wait for the next instance, open ones may finish
-	Ending                // it got SIGTERM
-	Paused                // it could not start, or ended soon, and is started again later
-	Removed               // it left the configuration, and nothing of it runs
+	Stopped  State = iota // not running; the next connection starts it
+	Starting              // running, but not yet listening
+	Running               // running and listening
+	Frozen                // listening, but using no CPU time
+	Draining              // open connections may finish; new ones wait for the next instance
+	Ending                // SIGTERM was sent
+	Paused                // in backoff after a failed start or an early exit
+	Removed               // removed from the configuration, with no processes left
 )
 
 func (s State) String() string {
 	return [...]string{"stopped", "starting", "running", "frozen", "draining", "ending", "paused", "removed"}[s]
 }
 
-// Machine is one service with at most one instance. Its exported fields are its whole state, so that it survives in JSON when the
-// supervisor is replaced; others only read them. All times are those of Step. The zero value waits for Wanted.
+// Machine is the state machine of a service with at most one instance. Its exported fields hold its
+// entire state, so that it can be saved as JSON when the supervisor is replaced; callers must only
+// read them. All times are on the clock passed to Step. The zero value waits for a Wanted event.
 type Machine struct {
 	Service  roost.Service
 	State    State
 	Since    int64  // when State began
-	Instance int    // counts starts; events of earlier ones are ignored
-	Problem  string // what is wrong and what to do, without the service's name; "": nothing
-	Relayed  string // why it has no listener of ours; "": it has
-	Next     int64  // Step wants a Tick at this time; 0: it only waits for events
+	Instance int    // number of starts; events from earlier instances are ignored
+	Problem  string // current problem and its fix, without the service's name; empty if none
+	Relayed  string // why the program cannot be given our listener; empty if it can
+	Next     int64  // when to deliver the next Tick; 0 if none is needed
 
-	Started  int64         // when this instance did
-	Listened int64         // when it listened first; 0: not yet
-	Active   int64         // the last sign of life: bytes, connections, CPU time, operators
-	Looked   int64         // when Seen came last
-	Open     int           // connections then
-	CPU      time.Duration // used until then
-	Uploaded uint64        // as in Seen, then
-	Traffic  int64         // the last sign of a client
-	KeptUpBy string        // what keeps it from stopping, for people; "": nothing
+	Started  int64         // when this instance started
+	Listened int64         // when it first listened; 0 if it has not
+	Active   int64         // last activity: data, connections, CPU use or an operator's command
+	Looked   int64         // time of the last Seen event
+	Open     int           // open connections at that time
+	CPU      time.Duration // total CPU time at that time
+	Uploaded uint64        // Seen.Uploaded at that time
+	Traffic  int64         // last client activity
+	KeptUpBy string        // readable reason why it is not stopping; empty if none
 	Reported int64         // the value of Traffic for which KeptUpBy was logged
-	NotReady string        // why its readiness check failed last
-	Fresh    bool          // frozen, and not yet looked at
-	CloseBy  int64         // thawed to close idle connections until then
-	StopFrom int64         // no stop is tried before
-	Other    uint16        // a port that it listens on instead
-	Late     bool          // operators were told that it does not listen
-	Stiff    bool          // it cannot be frozen
-	Killed   bool          // it did not end by itself
-	Unready  bool          // its end waits for its container
-	Refusing bool          // the engine answers
-	Failures int           // short runs in a row
-	Then     Then          // after the end of the instance
-	Pause    time.Duration // before the next start
-	Held     bool          // an operator stopped it: Min does not count until it is started
-	Gone     bool          // it left the configuration
+	NotReady string        // why the last readiness check failed
+	Fresh    bool          // just frozen; the Seen event is still pending
+	CloseBy  int64         // if thawed to close idle connections, the deadline for that
+	StopFrom int64         // earliest time to try stopping
+	Other    uint16        // a port that it listens on instead of the configured one
+	Late     bool          // its failure to listen in time was logged
+	Stiff    bool          // freezing this instance failed
+	Killed   bool          // it was sent SIGKILL
+	Unready  bool          // stopping must wait for its container to start
+	Refusing bool          // the engine responds to clients with 503
+	Failures int           // consecutive failed starts or short runs
+	Then     Then          // what to do after the instance exits
+	Pause    time.Duration // backoff before the next start
+	Held     bool          // stopped by an operator; Min is ignored until the next start
+	Gone     bool          // removed from the configuration
 	Last     bool          // as in Unwanted
 
 	now  int64
 	acts []Action
 }
 
-// Then is what follows the end of an instance.
+// Then is the action to take after an instance exits.
 type Then uint8
 
 const (
@@ -113,7 +138,7 @@ const (
 	ThenPause
 )
 
-// Step takes in what happened, and returns what is to be done, in this order.
+// Step processes an event and returns the actions to perform, in order.
 func (m *Machine) Step(now int64, e Event) []Action {
 	m.now, m.acts = now, nil
 	switch e := e.(type) {
@@ -153,12 +178,12 @@ func (m *Machine) do(a ...Action) { m.acts = append(m.acts, a...) }
 
 func (m *Machine) enter(s State) { m.State, m.Since = s, m.now }
 
-// past reports whether d has gone by since at.
+// past reports whether d has elapsed since at.
 func (m *Machine) past(at int64, d time.Duration) bool { return m.now-at >= int64(d) }
 
 func (m *Machine) alwaysRuns() bool { return m.Service.Min > 0 && !m.Held && !m.Gone }
 
-// wanted takes the service as the configuration has it now.
+// wanted applies the service's current configuration.
 func (m *Machine) wanted(s roost.Service) {
 	old := m.Service
 	m.Service = s
@@ -170,7 +195,7 @@ func (m *Machine) wanted(s roost.Service) {
 	}
 	if changed {
 		m.Held, m.Relayed = false, ""
-		m.refuse(false, 0) // perhaps that was mended, so clients wait for the next start
+		m.refuse(false, 0) // the change may be a fix, so let clients wait for the next start
 	}
 	switch m.State {
 	case Stopped, Removed:
@@ -190,7 +215,7 @@ func (m *Machine) wanted(s roost.Service) {
 			m.finish(ThenStart)
 		}
 	case Frozen:
-		if changed { // nobody needs it now
+		if changed { // it is idle, so there is no need to restart it now
 			m.log(false, "its configuration changed, so it ends; the next connection starts it")
 			m.finish(ThenStop)
 		} else if m.alwaysRuns() {
@@ -224,7 +249,7 @@ func (m *Machine) waiting() {
 	case Running:
 		m.Active = m.now
 	}
-	// In all other states it waits for what comes next anyway.
+	// In all other states, the connection waits for a transition that is already pending.
 }
 
 func (m *Machine) asked(a Asked) {
@@ -297,7 +322,7 @@ func (m *Machine) listening(e Listening) {
 		return
 	}
 	if e.Port != m.Service.Port {
-		if !m.Late || m.Other == 0 { // the last one: ports for debuggers and metrics come first
+		if !m.Late || m.Other == 0 { // keep the latest, since debug and metrics ports open first
 			m.Other, m.Late = e.Port, false
 		}
 		return
@@ -309,7 +334,7 @@ func (m *Machine) listening(e Listening) {
 	m.refuse(false, 0)
 }
 
-// refuse lets the engine answer for the service, or no longer.
+// refuse turns the engine's 503 responses for the service on or off.
 func (m *Machine) refuse(on bool, retry time.Duration) {
 	if on || m.Refusing {
 		m.do(Refuse{On: on, Retry: retry})
@@ -331,16 +356,16 @@ func (m *Machine) thaw() {
 
 func (m *Machine) unfrozen(e Unfrozen) {
 	if m.State == Frozen {
-		m.Stiff = true // until its next start; it can still stop
+		m.Stiff = true // until the next start; it can still be stopped
 		m.log(true, "cannot be frozen: %s", e.Why)
 		m.thaw()
 	}
 }
 
-// finish ends the instance as soon as it has no connection open.
+// finish stops the instance as soon as it has no open connections.
 func (m *Machine) finish(then Then) {
 	m.Then = then
-	if m.State == Starting { // it has none
+	if m.State == Starting { // it has no connections yet
 		m.end()
 		return
 	}
@@ -360,7 +385,7 @@ func (m *Machine) end() {
 
 func (m *Machine) stopTimeout() time.Duration { return cmp.Or(m.Service.StopTimeout, endTime) }
 
-// tick does what only time brings.
+// tick handles timeouts and periodic checks.
 func (m *Machine) tick() {
 	switch m.State {
 	case Starting:
@@ -379,7 +404,7 @@ func (m *Machine) tick() {
 				m.log(true, "still ran %s after SIGTERM, so it was killed; let it end on SIGTERM, or raise stop_timeout", human.DurationRounded(m.stopTimeout()))
 			}
 			m.Killed = true
-			m.enter(Ending) // it is done again if even that takes long
+			m.enter(Ending) // restart the timeout, to repeat the kill if necessary
 			m.do(Kill{})
 		}
 	case Paused:
@@ -389,7 +414,7 @@ func (m *Machine) tick() {
 	}
 }
 
-// next returns when Step wants to be called again.
+// next returns the time of the next Tick, or 0 if none is needed.
 func (m *Machine) next() int64 {
 	switch m.State {
 	case Starting:
@@ -416,7 +441,7 @@ func (m *Machine) next() int64 {
 	return 0
 }
 
-// stopAt returns when a frozen instance has been silent for long enough to stop; 0: never.
+// stopAt returns when the instance will have been idle long enough to stop, or 0 if it never stops.
 func (m *Machine) stopAt() int64 {
 	if m.Service.Stop == 0 || m.alwaysRuns() {
 		return 0
@@ -424,7 +449,7 @@ func (m *Machine) stopAt() int64 {
 	return max(m.Active+int64(m.Service.Stop), m.StopFrom)
 }
 
-// lookEvery returns how often a running instance is looked at; 0: it never rests.
+// lookEvery returns how often to check a running instance, or 0 if it never freezes or stops.
 func (m *Machine) lookEvery() time.Duration {
 	freeze, stop := m.freezeAfter(), m.Service.Stop
 	switch {
@@ -441,7 +466,7 @@ func (m *Machine) lookEvery() time.Duration {
 	return min(max(freeze/10, drainLook), seldomLook)
 }
 
-// freezeAfter returns after how much silence the instance freezes; 0: never.
+// freezeAfter returns the idle time after which the instance freezes, or 0 if it never does.
 func (m *Machine) freezeAfter() time.Duration {
 	if m.Stiff || m.alwaysRuns() {
 		return 0

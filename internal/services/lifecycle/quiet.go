@@ -8,10 +8,11 @@ import (
 	"roost/internal/format/human"
 )
 
-// tickTime is how far apart two readings of the time of one byte can be: the kernel counts it in ticks of up to 10 ms.
+// tickTime is the maximum difference between two readings of the same byte's timestamp. The kernel
+// measures it in ticks of up to 10 ms.
 const tickTime = 20 * time.Millisecond
 
-// seen decides by what the kernel tells of the program's connections.
+// seen handles the kernel's data on the program's connections.
 func (m *Machine) seen(e Seen) {
 	open, cpu, since := m.Open, m.CPU, max(m.Looked, m.Since)
 	first, uploaded := m.Looked == 0, e.Uploaded-min(m.Uploaded, e.Uploaded)
@@ -62,7 +63,7 @@ func describeClients(e Seen) string {
 	return ""
 }
 
-// rest lets a silent program freeze or stop.
+// rest freezes or stops a program that has been idle for long enough.
 func (m *Machine) rest(e Seen) {
 	if at := m.stopAt(); at > 0 && m.now >= at && e.Open == 0 {
 		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
@@ -82,14 +83,15 @@ func (m *Machine) rest(e Seen) {
 	}
 }
 
-// owes reports whether a client may wait for an answer. One that spoke last and wants none, as some WebSockets do, is not waited for
-// for ever.
+// owes reports whether a client may be waiting for a response. That assumption expires after
+// answerTime, because some clients, such as WebSockets, send data without expecting a response.
 func (m *Machine) owes(e Seen) bool { return e.Unanswered > 0 && !m.past(e.LastByte, answerTime) }
 
-// asleep looks at a frozen program.
+// asleep handles a Seen event for a frozen program.
 func (m *Machine) asleep(e Seen) {
 	if m.Fresh {
-		// Between the last look and the freeze the program may have read a request, of which no byte is left to wake it.
+		// The program may have read a request between the last check and the freeze. No unread data
+		// would then be left to wake it.
 		m.Fresh = false
 		if e.Waiting > 0 || m.owes(e) || e.LastByte > m.Active+int64(tickTime) {
 			m.thaw()
@@ -101,7 +103,7 @@ func (m *Machine) asleep(e Seen) {
 	if at := m.stopAt(); at == 0 || m.now < at {
 		return
 	}
-	if e.Waiting+e.Handshakes > 0 { // it is about to wake
+	if e.Waiting+e.Handshakes > 0 { // a connection is about to wake it
 		m.StopFrom = m.now + int64(time.Second)
 		return
 	}
@@ -110,13 +112,13 @@ func (m *Machine) asleep(e Seen) {
 		m.finish(ThenStop)
 		return
 	}
-	// A frozen server does not close idle connections. Give it the time for that.
+	// A frozen server cannot close idle connections, so thaw it for a while.
 	m.CloseBy = m.now + int64(closeTime)
 	m.enter(Running)
 	m.do(Thaw{})
 }
 
-// closing looks at a program that was thawed to close its idle connections.
+// closing handles a Seen event for a program that was thawed to close its idle connections.
 func (m *Machine) closing(e Seen, came bool) {
 	switch {
 	case came || m.owes(e):
@@ -126,17 +128,18 @@ func (m *Machine) closing(e Seen, came bool) {
 		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 	case m.now >= m.CloseBy:
-		m.StopFrom = m.now + max(int64(m.Service.Stop), m.now-m.Active) // ever less often
+		m.StopFrom = m.now + max(int64(m.Service.Stop), m.now-m.Active) // back off between attempts
 		m.log(false, "stays frozen instead of stopping: %s", m.KeptUpBy)
 		m.do(KeepAlive{})
 		m.freeze()
 	}
 }
 
-// drain ends the program when nothing can reach it any more. New connections go elsewhere, so a count of none stays true.
+// drain stops the program once it has no connections left. New connections go to another listener,
+// so a count of zero is final.
 func (m *Machine) drain(e Seen) {
 	reached := e.Open + e.Waiting
-	if e.Handshakes > 0 && !m.past(m.Since, synTime) { // older than the diversion, perhaps
+	if e.Handshakes > 0 && !m.past(m.Since, synTime) { // the handshakes may predate the Divert
 		reached++
 	}
 	idle := m.Last && e.Waiting+e.Handshakes == 0 && !m.owes(e) && m.past(max(e.LastByte, m.Since), sleepTime)

@@ -7,50 +7,66 @@ import (
 )
 
 const (
-	lookTime   = 250 * time.Millisecond // between two looks at instances
-	quickLook  = 20 * time.Millisecond  // while connections wait, which may be over in a moment
-	waitTime   = 100 * time.Millisecond // for which they wait before another instance starts
-	soonOver   = 10                     // a queue that gets shorter by such a part meanwhile is worked off in a second
-	fullTime   = 500 * time.Millisecond // for which the CPU is full before that
-	fullShare  = 0.8                    // of a CPU, for each instance
-	calmShare  = 0.5                    // of one, for each that would be left
-	calmTime   = 750 * time.Millisecond // before there are fewer
-	calmStarts = 5                      // and as many times what a start takes, so that starts cost little
-	regretTime = 2 * time.Second        // who needs more so soon after there were fewer waits longer the next time
+	// lookTime is the normal interval between checks of the instances.
+	lookTime = 250 * time.Millisecond
+	// quickLook is the interval while connections are queued, which may not last long.
+	quickLook = 20 * time.Millisecond
+	// waitTime is how long connections must be queued before another instance starts.
+	waitTime = 100 * time.Millisecond
+	// If a queue shrinks by 1/soonOver within waitTime, it will be empty within a second.
+	soonOver = 10
+	// fullTime is how long the CPU must be saturated before another instance starts.
+	fullTime = 500 * time.Millisecond
+	// fullShare is the fraction of a CPU per instance that counts as saturated.
+	fullShare = 0.8
+	// calmShare is the fraction of a CPU per remaining instance below which fewer instances
+	// suffice.
+	calmShare = 0.5
+	// calmTime is how long the load must be low before scaling down.
+	calmTime = 750 * time.Millisecond
+	// The load must also be low for calmStarts times the startup time, to amortize starts.
+	calmStarts = 5
+	// Scaling up within regretTime of scaling down increases the delay before the next scale-down.
+	regretTime = 2 * time.Second
 	maxCalm    = 10 * time.Minute
-	longQueue  = 8 // connections more than others have let an instance catch up first
+	// longQueue is the excess queue length above which an instance must catch up before it gets new
+	// connections.
+	longQueue = 8
 )
 
-// Scale decides how many instances of a service take connections. Like Machine it survives in JSON, and its times are those of Step.
+// Scale decides how many instances of a service take connections. Like Machine, it can be saved as
+// JSON, and its times are on the clock passed to Step.
 //
-// More start when connections wait, or when each uses most of a CPU. There are fewer when the rest would do for a while.
+// It scales up when connections are queued, or when each instance uses most of a CPU. It scales
+// down when fewer instances would have sufficed for a while.
 type Scale struct {
-	Want int   // instances; 0: nobody has asked yet
-	Next int64 // Step wants to be called at this time
+	Want int   // desired number of instances; 0 before the first Step
+	Next int64 // when to call Step next
 
-	Ready   int           // instances that listened then
-	Settled int64         // since when
-	Waits   int64         // since when connections have waited at each look; 0: they don't
-	Queue   int           // how many did then
-	Full    int64         // since when the CPU has been full; 0: it is not
-	Calm    int64         // since when fewer would do; 0: they would not
-	Fewer   int64         // when there were fewer the last time
-	Keep    time.Duration // how long it has to be calm, beside what starts ask for
-	From    int64         // since when Used counts
-	Used    time.Duration // CPU time
-	Busy    float64       // CPUs in use before From
+	Ready   int           // instances that were ready at the last Step
+	Settled int64         // when Ready last changed
+	Waits   int64         // since when every check has found queued connections, or 0
+	Queue   int           // queue length at time Waits
+	Full    int64         // since when the CPU has been saturated, or 0
+	Calm    int64         // since when fewer instances would have sufficed, or 0
+	Fewer   int64         // time of the last scale-down
+	Keep    time.Duration // scale-down delay, unless calmStarts requires a longer one
+	From    int64         // start of the current measurement period
+	Used    time.Duration // CPU time used since From
+	Busy    float64       // CPUs in use in the previous period
 }
 
-// Load is what one instance does.
+// Load is the current load of one instance.
 type Load struct {
-	Ready   bool          // it listens
+	Ready   bool          // the instance is listening
 	Waiting int           // connections in its queue
-	CPU     time.Duration // used since the last Step
-	Shares  bool          // it accepts from the first instance's queue, and has none of its own
+	CPU     time.Duration // CPU time since the last Step
+	Shares  bool          // it has no queue of its own, and accepts from the first instance's
 }
 
-// Step looks at all instances that take connections, or soon will, and returns why there should be more or fewer. "": there should not, or
-// the configuration says so. start is how long the program needs to listen.
+// Step updates s.Want from the loads of all instances that take connections or soon will. It
+// returns the reason for scaling up or down, or "" if the count is unchanged or dictated by the
+// configuration. start is how long the program takes to start listening.
 func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Load) (why string) {
 	n, ready, waiting := len(all), 0, 0
 	for _, l := range all {
@@ -70,7 +86,7 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	}
 	step := max(1, n/2)
 	if waiting < s.Queue-s.Queue/soonOver {
-		s.Waits = 0 // and from now on again
+		s.Waits = 0 // the queue is shrinking fast enough, so restart the timer
 	}
 	if since(&s.Waits, waiting > 0 && waiting >= ready, now); s.Waits == now {
 		s.Queue = waiting
@@ -81,8 +97,8 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	s.Want = min(max(n, least), max(of.Max, 1))
 	long := func(at int64, d time.Duration) bool { return at > 0 && now-at >= int64(d) }
 	switch {
-	case s.Want != n: // as the configuration says
-	case ready < n: // what the next one will change is not known yet
+	case s.Want != n: // dictated by the configuration
+	case ready < n: // wait to see the effect of the instance that is starting
 	case n < of.Max && long(s.Waits, waitTime) && long(s.Settled, waitTime):
 		why = "connections wait"
 	case n < of.Max && long(s.Full, fullTime) && s.From > s.Settled:
@@ -102,7 +118,7 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	every := lookTime
 	switch {
 	case s.Want != n || ready < n:
-	case least >= of.Max: // only one that hangs would matter
+	case least >= of.Max: // no scaling is possible; check only for hung instances
 		every = time.Second
 	case n < of.Max && s.Waits > 0:
 		every = quickLook
@@ -111,7 +127,7 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	return why
 }
 
-// since keeps the time from which on something is so.
+// since maintains *at as the time since which a condition has held, or 0 while it does not.
 func since(at *int64, is bool, now int64) {
 	if !is {
 		*at = 0
@@ -120,8 +136,8 @@ func since(at *int64, is bool, now int64) {
 	}
 }
 
-// Takes reports which instances should get new connections. One that hangs, or has a long queue from a time when there were fewer, gets none
-// until it is no longer far behind the others.
+// Takes reports which instances should get new connections. An instance that hangs, or has a long
+// queue from before a scale-up, gets none until it has nearly caught up with the others.
 func Takes(all []Load) []bool {
 	takes, fewest := make([]bool, len(all)), -1
 	for _, l := range all {
