@@ -13,10 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// holder is a process and its descriptor of a socket.
+// holder identifies a socket by a process and its descriptor number there.
 type holder struct{ pid, fd int }
 
-// socketsOf returns the sockets of some processes by inode. It returns nil without processes, or if we may not read their descriptors.
+// socketsOf returns the sockets of the processes, by inode. It returns nil if processes is empty,
+// or if we may not read their descriptors.
 func socketsOf(processes []int) map[uint32]holder {
 	if len(processes) == 0 {
 		return nil
@@ -44,7 +45,8 @@ func socketsOf(processes []int) map[uint32]holder {
 	return inodes
 }
 
-// each calls f with a duplicate of each socket that is still open. Unlike sock_diag, this reaches into the network of a container.
+// each calls f with a duplicate of each socket that is still open. Unlike sock_diag, this also
+// works for sockets in a container's network namespace.
 func each(sockets map[uint32]holder, f func(fd int)) {
 	byProcess := map[int][]int{}
 	for _, h := range sockets {
@@ -67,21 +69,22 @@ func each(sockets map[uint32]holder, f func(fd int)) {
 
 // activity describes the sockets of a program.
 type activity struct {
-	ports    []uint16 // at which it listens
+	ports    []uint16 // ports that it listens on
 	clients  []accepted
 	uploaded uint64 // as in Connections
-	uploads  bool   // one of its own connections has unsent bytes
+	uploads  bool   // an outbound connection has unsent bytes
 }
 
-// inspect finds the clients among the sockets of a program that listens at port and perhaps elsewhere. The program's connections to
-// itself are not clients.
+// inspect finds the client connections among the sockets of a program that listens on port, and
+// possibly on other ports. The program's connections to itself do not count as clients.
 func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 	type ends struct{ local, remote netip.AddrPort }
 	found, connections := activity{ports: []uint16{port}}, map[ends]*unix.TCPInfo{}
 	each(sockets, func(fd int) {
 		name, _ := unix.Getsockname(fd)
 		if path, ok := name.(*unix.SockaddrUnix); ok {
-			if isUnixClient(fd, path.Name, processes) { // the kernel keeps no times for it, so it counts as busy
+			// The kernel keeps no timestamps for unix sockets, so treat them as busy.
+			if isUnixClient(fd, path.Name, processes) {
 				found.clients = append(found.clients, accepted{path: path.Name, unanswered: true})
 			}
 			return
@@ -111,10 +114,11 @@ func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 	return found
 }
 
-// isUnixClient reports whether a unix socket was accepted from another program. An accepted socket has the name of its listener.
+// isUnixClient reports whether a unix socket was accepted from another program. An accepted socket
+// has the name of its listener.
 func isUnixClient(fd int, name string, processes []int) bool {
 	kind, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE)
-	if name == "" || name[0] == '@' || kind == unix.SOCK_DGRAM { // sockets of clients may have an abstract name, too
+	if name == "" || name[0] == '@' || kind == unix.SOCK_DGRAM { // client sockets can have abstract names too
 		return false
 	}
 	if _, err := unix.Getpeername(fd); err != nil {
@@ -129,7 +133,8 @@ func isListener(fd int) bool {
 	return listens != 0
 }
 
-// addrPort converts the result of getsockname or getpeername. It is invalid for other families than IPv4 and IPv6.
+// addrPort converts the result of getsockname or getpeername. The result is invalid for families
+// other than IPv4 and IPv6.
 func addrPort(a unix.Sockaddr, _ error) netip.AddrPort {
 	switch a := a.(type) {
 	case *unix.SockaddrInet4:
@@ -140,8 +145,8 @@ func addrPort(a unix.Sockaddr, _ error) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// KeepAlive turns on TCP keep-alive for the clients of a program. The kernel then ends the connection of a client that has vanished,
-// after a minute of silence and another minute of probes.
+// KeepAlive turns on TCP keep-alive for a program's client connections. The kernel then closes the
+// connection of a vanished client after one idle minute and another minute of probes.
 func KeepAlive(port uint16, processes ...int) {
 	theirs := socketsOf(processes)
 	ports := inspect(theirs, port, processes).ports
@@ -156,7 +161,8 @@ func KeepAlive(port uint16, processes ...int) {
 	})
 }
 
-// Holds reports whether one of the processes has a socket open. It returns true if that cannot be found out.
+// Holds reports whether any of the processes has socket open. It returns true if that cannot be
+// determined.
 func Holds(socket syscall.Conn, processes []int) bool {
 	var stat unix.Stat_t
 	control(socket, func(fd int) { unix.Fstat(fd, &stat) })

@@ -30,9 +30,10 @@ const (
 		1<<unix.BPF_TCP_CLOSE_WAIT | 1<<unix.BPF_TCP_LAST_ACK | 1<<unix.BPF_TCP_CLOSING | 1<<newSynRecv
 )
 
-// Look reports the connections at a port. Without processes it counts all accepted ones. With processes it counts only theirs, and also
-// their clients at other ports and at unix sockets. A connection that is just being accepted may be missing, unless the processes are
-// frozen. Where the kernel has no sock_diag, the times are missing.
+// Look returns the state of the connections on a local port. Without processes, it counts all
+// accepted connections. With processes, it counts only theirs, including their clients on other
+// ports and on unix sockets. A connection that is just being accepted may be missed unless the
+// processes are frozen. If the kernel lacks sock_diag, timestamps are unavailable.
 func Look(port uint16, processes ...int) (Connections, error) {
 	c, all, err := diagnose(port)
 	if err != nil {
@@ -43,7 +44,8 @@ func Look(port uint16, processes ...int) (Connections, error) {
 	}
 	latest, ports := accepted{silence: math.MaxInt64}, []uint16{port}
 	uploads := false
-	// Their sockets come after the connections: what they accept meanwhile was still waiting when it was counted.
+	// List the processes' sockets after the connections, so that a connection accepted in between
+	// has been counted as waiting.
 	if theirs := socketsOf(processes); theirs != nil {
 		crowded := len(all) >= mostConnections
 		all = slices.DeleteFunc(all, func(a accepted) bool { return theirs[a.inode] == holder{} })
@@ -83,11 +85,11 @@ func Look(port uint16, processes ...int) (Connections, error) {
 	return c, nil
 }
 
-// accepted is a connection that a program has.
+// accepted is a client connection that a program has accepted.
 type accepted struct {
 	inode      uint32
 	client     netip.AddrPort
-	path       string // of a unix socket, instead of client
+	path       string // set instead of client for a unix socket
 	silence    time.Duration
 	unanswered bool
 }
@@ -97,7 +99,7 @@ func (a *accepted) setTimes(info *unix.TCPInfo) {
 	switch {
 	case info == nil:
 		a.silence = math.MaxInt64
-	case info.Notsent_bytes > 0: // a download whose client pauses
+	case info.Notsent_bytes > 0: // a download that the client has paused
 		a.silence, a.unanswered = 0, true
 	default:
 		a.silence = time.Duration(min(info.Last_data_recv, info.Last_data_sent)) * time.Millisecond
@@ -105,7 +107,7 @@ func (a *accepted) setTimes(info *unix.TCPInfo) {
 	}
 }
 
-// Waiters returns the connections that wait at a port, or whose handshake has begun.
+// Waiters returns the connections on a port that are in the accept queue or in their handshake.
 func Waiters(port uint16) (all []Waiter, err error) {
 	err = dumpAll(port, wantedStates, func(answer []byte) bool {
 		var c Connections
@@ -144,7 +146,9 @@ func addresses(answer []byte) (local, remote netip.AddrPort) {
 	return end(answer[4:], answer[8:]), end(answer[6:], answer[24:])
 }
 
-// add counts a connection. One without an inode has no program: it was not accepted yet, or is closed and only its last bytes go out.
+// add counts a connection and reports whether a program has accepted it. A connection without an
+// inode belongs to no program: either it has not been accepted yet, or it is closed and still
+// sending its last bytes.
 func (c *Connections) add(state uint8, inode uint32) (accepted bool) {
 	switch {
 	case state == newSynRecv || state == unix.BPF_TCP_SYN_RECV:
@@ -171,7 +175,8 @@ func diagnose(port uint16) (c Connections, all []accepted, err error) {
 	return c, all, err
 }
 
-// lastEnd returns the last connection that the program closed before its client did. The kernel remembers those for a minute.
+// lastEnd returns the most recent connection that the program closed before its client did. Such
+// connections stay in TIME_WAIT for a minute.
 func lastEnd(ports []uint16) (accepted, error) {
 	const remembered, enough = time.Minute, 1000
 	last := accepted{silence: math.MaxInt64}
@@ -193,13 +198,13 @@ func lastEnd(ports []uint16) (accepted, error) {
 	return last, nil
 }
 
-// dumpAll is dump for both families.
+// dumpAll calls dump for IPv4 and IPv6.
 func dumpAll(port uint16, states uint32, take func(answer []byte) bool) error {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return err
 	}
-	defer unix.Close(fd) // also in the midst of an answer
+	defer unix.Close(fd) // also abandons a partly read response
 	buffer, more := make([]byte, 32<<10), true
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		err := dump(fd, family, port, states, buffer, func(answer []byte) bool {
@@ -213,7 +218,8 @@ func dumpAll(port uint16, states uint32, take func(answer []byte) bool) error {
 	return nil
 }
 
-// dump asks for all connections of a local port in some states, until take has enough. Then nothing more can be asked.
+// dump calls take for each connection on a local port that is in one of states, until take returns
+// false. After such an early return, fd cannot be used for further requests.
 func dump(fd int, family byte, port uint16, states uint32, buffer []byte, take func(answer []byte) bool) error {
 	q := make([]byte, unix.NLMSG_HDRLEN+requestSize)
 	binary.NativeEndian.PutUint32(q, uint32(len(q)))
@@ -254,7 +260,8 @@ func dump(fd int, family byte, port uint16, states uint32, buffer []byte, take f
 	}
 }
 
-// tcpInfo finds TCP_INFO in an answer's attributes. An older kernel has less of it.
+// tcpInfo extracts TCP_INFO from the attributes of a sock_diag response. Older kernels return fewer
+// fields.
 func tcpInfo(b []byte) *unix.TCPInfo {
 	for len(b) >= 4 {
 		size, kind := int(binary.NativeEndian.Uint16(b)), binary.NativeEndian.Uint16(b[2:])
@@ -274,7 +281,7 @@ func tcpInfo(b []byte) *unix.TCPInfo {
 	return nil
 }
 
-// read is for kernels without sock_diag. dir is /proc/net.
+// read is the fallback for kernels without sock_diag. dir is /proc/net.
 func read(dir string, port uint16) (c Connections, all []accepted, err error) {
 	for _, name := range []string{"/tcp", "/tcp6"} {
 		f, err := os.Open(dir + name)
@@ -300,18 +307,19 @@ func read(dir string, port uint16) (c Connections, all []accepted, err error) {
 	return c, all, nil
 }
 
-// Queued returns how many connections wait in a listener's queue.
+// Queued returns the length of a listener's accept queue.
 func Queued(listener syscall.Conn) (n int, err error) {
 	e := control(listener, func(fd int) {
 		var info *unix.TCPInfo
 		if info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			n = int(info.Unacked) // of a listener
+			n = int(info.Unacked) // for a listener, this field holds the queue length
 		}
 	})
 	return n, errors.Join(e, err)
 }
 
-// control lends the descriptor. File.Fd would change O_NONBLOCK, which the program shares.
+// control calls use with f's descriptor. It avoids File.Fd, which would clear O_NONBLOCK, a flag
+// shared with the program.
 func control(f syscall.Conn, use func(fd int)) error {
 	raw, err := f.SyscallConn()
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 var errLinux = errors.New("services need Linux")
 
-// Watcher is there on Linux only.
+// Watcher is implemented only on Linux.
 type Watcher struct{}
 
 func Look(uint16, ...int) (Connections, error)      { return Connections{}, errLinux }

@@ -1,9 +1,12 @@
-// Package sockets tells from the kernel what the connections of a program do that accepts for itself, and wakes when one needs it.
+// Package sockets queries the kernel for the state of another program's connections, and detects
+// when a frozen or stopped program must be woken.
 //
-// Guarantee: no rights are needed, except those of the user who started the program. Nothing is read or accepted, and no descriptor of
-// the program is kept: its end closes its connections.
+// It needs no privileges beyond those of the user who started the program. It never reads data or
+// accepts connections. It keeps none of the program's descriptors, so the program's connections
+// still close when it exits.
 //
-// Trap: a connection that came and went between two looks is only seen if the program closed it first, as HTTP/1.0 does.
+// A connection that opens and closes between two calls of Look is detected only if the program
+// closed it first, as in HTTP/1.0.
 package sockets
 
 import (
@@ -11,26 +14,27 @@ import (
 	"time"
 )
 
-// Connections are those of a program's clients.
+// Connections summarizes a program's client connections.
 type Connections struct {
-	Accepted   int       // by a program that has not closed them
-	Unanswered int       // of them, those whose client spoke last
-	Waiting    int       // in the queue of a listener
-	Handshakes int       // there soon
-	LastByte   time.Time // when one went either way, or a connection was made or closed; zero: the kernel does not say
-	Latest     string    // the client of the most recently used connection, for people; "": unknown
-	Uploaded   uint64    // bytes sent on the open connections that the program has made itself
+	Accepted   int       // accepted by the program and not yet closed
+	Unanswered int       // accepted connections on which the client sent data last
+	Waiting    int       // in a listener's accept queue
+	Handshakes int       // with a TCP handshake in progress
+	LastByte   time.Time // last data transfer, connect or close; zero if unknown
+	Latest     string    // client of the most recently used connection, for display; empty if unknown
+	Uploaded   uint64    // bytes sent on the program's open outbound connections
 }
 
 // Waiter is a connection that no program has accepted yet.
 type Waiter struct {
 	Client, Local netip.AddrPort
-	IPv4          bool          // it waits in an IPv4 socket, not in a dual-stack one
-	For           time.Duration // since its handshake
+	IPv4          bool          // queued on an IPv4 socket rather than a dual-stack one
+	For           time.Duration // time since the handshake
 }
 
 // IsLocal reports whether a client that has connected to the address local is on this host.
 func IsLocal(client, local netip.Addr) bool { return client.IsLoopback() || client == local }
 
-// mostConnections is how many are looked at. Who has as many is neither silent nor about to stop.
+// mostConnections is the maximum number of connections examined. A program with that many is
+// neither idle nor about to stop.
 const mostConnections = 20_000

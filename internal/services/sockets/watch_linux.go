@@ -12,28 +12,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Watcher waits for what a frozen program must wake up for.
+// Watcher waits for socket events that require waking a frozen program.
 type Watcher struct {
 	epoll *os.File
 	raw   syscall.RawConn
 	woken bool
 }
 
-// Marks of the sockets whose events count even if they come before Watch returns.
+// These flags mark sockets whose events count even if they occur before Watch returns.
 const (
 	client = 1 << iota // a listener, or an accepted connection
-	writer             // it was full, so EPOLLOUT is news
+	writer             // its send buffer was full, so EPOLLOUT is a change
 )
 
-// Watch begins to wait for a connection at one of the listeners, or for bytes, an end or new room on a socket of one of the processes,
-// which must be frozen or stopped. What clients have sent before counts. What others have does not: many programs leave the end of an idle
-// connection to a database unread for ever.
+// Watch starts watching for a connection on any of the listeners, and for data, EOF or newly free
+// buffer space on any socket of the processes, which must be frozen or stopped. Data that clients
+// sent earlier also counts. Earlier events on other sockets do not, because many programs never
+// read the EOF of an idle database connection.
 func Watch(listeners []syscall.Conn, pids []int) (*Watcher, error) {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, err
 	}
-	unix.SetNonblock(fd, true) // so that the runtime's own epoll waits for it, and no thread does
+	unix.SetNonblock(fd, true) // so that the netpoller waits for it instead of a thread
 	w := &Watcher{epoll: os.NewFile(uintptr(fd), "epoll")}
 	if w.raw, err = w.epoll.SyscallConn(); err != nil {
 		w.Close()
@@ -57,12 +58,12 @@ func Watch(listeners []syscall.Conn, pids []int) (*Watcher, error) {
 			return nil, fmt.Errorf("watch the connections of process %d: %w", pid, err)
 		}
 	}
-	w.raw.Control(func(fd uintptr) { w.take(int(fd)) }) // what is there already is reported once
+	w.raw.Control(func(fd uintptr) { w.take(int(fd)) }) // consume the events that are already pending
 	return w, nil
 }
 
-// watchProcess adds all sockets of a process. They need not stay open here: a watched file stays watched until its last descriptor is
-// closed anywhere.
+// watchProcess adds all sockets of a process to epoll. It need not keep its duplicates open,
+// because epoll watches a file until the last descriptor in any process is closed.
 func watchProcess(epoll, pid int, ports map[uint16]bool) error {
 	process, err := unix.PidfdOpen(pid, 0)
 	if err == unix.ESRCH {
@@ -89,7 +90,7 @@ func watchProcess(epoll, pid int, ports map[uint16]bool) error {
 			continue
 		}
 		fd, err := unix.PidfdGetfd(process, number, 0)
-		if err == unix.ESRCH || err == unix.EBADF { // it has just been killed
+		if err == unix.ESRCH || err == unix.EBADF { // the process has just been killed
 			continue
 		} else if err != nil {
 			return err
@@ -111,7 +112,7 @@ func watchSocket(epoll, fd int, ports map[uint16]bool) error {
 		return add(epoll, fd, client)
 	case domain == unix.AF_UNIX:
 		return add(epoll, fd, 0)
-	case domain != unix.AF_INET && domain != unix.AF_INET6: // the kernel's own news
+	case domain != unix.AF_INET && domain != unix.AF_INET6: // such as netlink sockets, which carry kernel messages
 		return nil
 	}
 	var mark int32
@@ -123,17 +124,17 @@ func watchSocket(epoll, fd int, ports map[uint16]bool) error {
 
 func add(epoll, fd int, mark int32) error {
 	events := uint32(unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET)
-	if isFull(fd) { // a paused download or upload goes on when the other side reads again
+	if isFull(fd) { // a paused transfer resumes when the other side reads again
 		events, mark = events|unix.EPOLLOUT, mark|writer
 	}
 	err := unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: mark})
-	if err == unix.EEXIST { // processes share it
+	if err == unix.EEXIST { // several processes share the socket
 		return nil
 	}
 	return err
 }
 
-// isFull reports whether a socket has unsent bytes and takes no more.
+// isFull reports whether a socket has unsent bytes and is not writable.
 func isFull(fd int) bool {
 	if unsent, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ); err != nil || unsent == 0 {
 		return false
@@ -142,7 +143,8 @@ func isFull(fd int) bool {
 	return n <= 0
 }
 
-// take takes all events, and reports whether there was any. It remembers those of clients.
+// take consumes all pending events and reports whether there were any. It sets w.woken for events
+// on marked sockets.
 func (w *Watcher) take(fd int) (any bool) {
 	var events [64]unix.EpollEvent
 	for {
@@ -159,7 +161,8 @@ func (w *Watcher) take(fd int) (any bool) {
 	}
 }
 
-// Wait returns true once the program is needed, and false when Close was first. It may be called once.
+// Wait blocks until the program must be woken and returns true, or returns false if Close is called
+// first. It may be called only once.
 func (w *Watcher) Wait() bool {
 	defer w.Close()
 	if w.woken {
@@ -168,5 +171,5 @@ func (w *Watcher) Wait() bool {
 	return w.raw.Read(func(fd uintptr) bool { return w.take(int(fd)) }) == nil
 }
 
-// Close ends Wait.
+// Close releases the Watcher and unblocks Wait.
 func (w *Watcher) Close() error { return w.epoll.Close() }
