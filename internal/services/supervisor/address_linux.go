@@ -20,27 +20,30 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// address is where clients connect to a service. New connections come to its front sockets, one for each family that its program
-// binds. A program has the one that was in front when it bound its port. Before it ends, another one takes that place.
+// address is the listen address of a service. New connections arrive at its front sockets, one for
+// each family that the program binds. A program gets the socket that is in front when it binds its
+// port. Before the program is stopped, a new socket takes over the front position.
 //
-// A further instance may have separate sockets beside them. New connections then come to one of the running instances' sockets, by chance.
+// Additional instances may have separate sockets on the same address. New connections are then
+// distributed randomly among the sockets of the running instances.
 //
-// A socket may be left without a program, for example by one that died while it was told to end. Its local clients are forwarded to
-// the front sockets, and the others are reset.
+// A socket can be left without a program, for example if the program dies while it is being
+// stopped. Local clients queued on such a socket are forwarded to the front sockets, and other
+// clients are reset.
 type address struct {
-	text     string // of the configuration
+	text     string // as configured
 	host     *net.TCPAddr
 	forwards *forwards
-	beside   bool // it overlaps another one
+	beside   bool // it overlaps another address
 
-	mu    sync.Mutex                  // guards what follows
-	all   map[launch.Family][]*socket // as the kernel's array has them
+	mu    sync.Mutex                  // guards the fields below
+	all   map[launch.Family][]*socket // in the order of the kernel's SO_REUSEPORT array
 	front map[launch.Family]*socket
-	known []launch.Family // that the last program asked for; nil: unknown
-	heir  string          // where its clients go now: another address overlaps it. "": nowhere else
+	known []launch.Family // families that the last program bound; nil if unknown
+	heir  string          // overlapping address that takes over its clients; empty if none
 }
 
-// synTime is how long a handshake takes at most. After that, clients begin again.
+// synTime is the maximum duration of a TCP handshake. After that, clients retransmit their SYN.
 const synTime = time.Second
 
 func newAddress(text string, f *forwards) (*address, error) {
@@ -54,14 +57,14 @@ func newAddress(text string, f *forwards) (*address, error) {
 	return &address{text: text, host: host, forwards: f, all: map[launch.Family][]*socket{}, front: map[launch.Family]*socket{}}, nil
 }
 
-// isOpen reports whether connections can come.
+// isOpen reports whether the address has a front socket to receive connections.
 func (a *address) isOpen() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.front) > 0
 }
 
-// isOurs reports whether there is a socket that wasn't released.
+// isOurs reports whether any socket of the address has not been released.
 func (a *address) isOurs() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -82,7 +85,7 @@ func (a *address) open() error {
 		family = launch.IPv4
 	}
 	s, err := openSocket(a.host, family, first)
-	if errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EADDRNOTAVAIL) { // IPv6 is off
+	if errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EADDRNOTAVAIL) { // IPv6 is disabled
 		s, err = openSocket(a.host, launch.IPv4, first)
 	}
 	if err == nil && a.host.Port == 0 {
@@ -94,7 +97,7 @@ func (a *address) open() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if isNew {
-		clear(a.all) // what was released is closed
+		clear(a.all) // the released sockets have been closed
 	}
 	a.add(s)
 	a.spread(s.family)
@@ -102,7 +105,8 @@ func (a *address) open() error {
 	return nil
 }
 
-// adopt takes the engine's sockets, which may have been ours before. Programs accept from one, so begin empties the others.
+// adopt takes over the engine's sockets, which the supervisor may have released earlier. A program
+// accepts from only one socket, so begin empties the others.
 func (a *address) adopt(files []*os.File) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -141,7 +145,8 @@ func (a *address) adopt(files []*os.File) error {
 	return nil
 }
 
-// begin lets new connections come to the right sockets alone.
+// begin steers new connections to the intended sockets, empties the extra ones, and opens missing
+// families.
 func (a *address) begin() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -158,7 +163,7 @@ func (a *address) begin() {
 	a.openFamilies()
 }
 
-// String is the address with the port that it got.
+// String returns the address with its actual port.
 func (a *address) String() string {
 	host, _, _ := net.SplitHostPort(a.text)
 	return net.JoinHostPort(host, strconv.Itoa(a.host.Port))
@@ -166,13 +171,15 @@ func (a *address) String() string {
 
 func (a *address) port() uint16 { return uint16(a.host.Port) }
 
-// add puts a socket in front. a.mu is held, or nobody else knows the address yet.
+// add makes s the front socket of its family. The caller holds a.mu, unless the address is not yet
+// shared.
 func (a *address) add(s *socket) {
 	a.all[s.family] = append(a.all[s.family], s)
 	a.front[s.family] = s
 }
 
-// spread lets new connections come to the sockets whose programs take them, or to the front one while there are none. a.mu is held.
+// spread steers new connections to the sockets that have takes set, or to the front socket if there
+// are none. The caller holds a.mu.
 func (a *address) spread(family launch.Family) {
 	list := a.all[family]
 	var places []int
@@ -189,7 +196,8 @@ func (a *address) spread(family launch.Family) {
 	}
 }
 
-// take lets new connections come to the sockets of an instance, or no longer. It is only needed where there are several.
+// take starts or stops steering new connections to the sockets of an instance. It is needed only
+// with several instances.
 func (a *address) take(sockets []*socket, takes bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -201,14 +209,15 @@ func (a *address) take(sockets []*socket, takes bool) {
 	}
 }
 
-// divert puts other sockets in front of those that a program has. Where that can't be done, new connections have to wait in their
-// clients: a port below 1024 that root opened can't be opened once more by us. If pause isn't allowed either, they still reach the program,
-// and keep it from ending for as long as it may drain.
+// divert replaces the front sockets that a program holds with new ones. That can fail: for example,
+// we cannot reopen a port below 1024 that root opened. The old socket is then paused, so that new
+// clients wait and retransmit. If pausing is not permitted either, new connections still reach the
+// program and can delay its stop until the drain timeout.
 func (a *address) divert(taken []*socket) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, old := range a.front {
-		if !slices.Contains(taken, old) { // it is the next instance's already, and no program would leave it
+		if !slices.Contains(taken, old) { // already reserved for the next instance; no program would release it
 			continue
 		}
 		if a.heir != "" {
@@ -220,7 +229,7 @@ func (a *address) divert(taken []*socket) {
 	}
 }
 
-// replace puts another socket in front. a.mu is held.
+// replace opens a new front socket in place of old. The caller holds a.mu.
 func (a *address) replace(old *socket) error {
 	s, err := openSocket(a.host, old.family, false)
 	if err != nil {
@@ -232,7 +241,7 @@ func (a *address) replace(old *socket) error {
 	return nil
 }
 
-// divertFrom lets new connections go to the other instances.
+// divertFrom steers new connections away from the sockets of an additional instance.
 func (a *address) divertFrom(further []*socket) {
 	a.take(further, false)
 	a.mu.Lock()
@@ -242,7 +251,8 @@ func (a *address) divertFrom(further []*socket) {
 	}
 }
 
-// leave takes back the sockets of the first instance's program, which has ended. Clients in a front socket wait for the next program.
+// leave takes back the sockets of the first instance's program after it has exited. Clients queued
+// on a front socket wait for the next program.
 func (a *address) leave(taken []*socket) {
 	a.take(taken, false)
 	a.mu.Lock()
@@ -258,7 +268,7 @@ func (a *address) leave(taken []*socket) {
 	a.abandon(unused)
 }
 
-// abandon closes sockets that no program will get again.
+// abandon closes sockets that no program will use again.
 func (a *address) abandon(unused []*socket) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -273,7 +283,8 @@ func (a *address) abandon(unused []*socket) {
 	}
 }
 
-// release gives the front sockets away for good. What is in others is still forwarded to them.
+// release gives up the front sockets permanently and returns them. Connections queued on the other
+// sockets are still forwarded to them.
 func (a *address) release() (listeners []Listener) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -285,13 +296,13 @@ func (a *address) release() (listeners []Listener) {
 		for _, other := range a.all[family] {
 			if !other.released {
 				alone = false
-				other.pause() // if the engine closes its own, no connection must come here
+				other.pause() // it must get no connections if the engine closes its socket
 			}
 		}
 		if alone {
-			s.chooseAny() // the engine may have one for each of its loops
+			s.chooseAny() // the engine may have one socket per event loop
 		}
-		if file, err := openFile(s.file); err == nil { // else too many are open, and whoever wants the address opens it anew
+		if file, err := openFile(s.file); err == nil { // on failure (too many open files), the new owner reopens the address
 			listeners = append(listeners, Listener{Address: a.text, File: file})
 		}
 		s.file.Close()
@@ -310,9 +321,10 @@ func (a *address) files() (files []syscall.Conn) {
 	return files
 }
 
-// empty forwards what waits in a socket or is about to, and closes it. Its goroutine ends soon, and forwards.emptying waits for it.
+// empty starts a goroutine that forwards the connections that are queued on s or still in their
+// handshake, and then closes s. The goroutine is short-lived, and forwards.emptying tracks it.
 func (a *address) empty(s *socket) {
-	if s.empties { // since its address was retired, before its program ended
+	if s.empties { // started when the address was retired, before the program exited
 		return
 	}
 	if s.left == 0 {
@@ -350,7 +362,7 @@ func (a *address) empty(s *socket) {
 	})
 }
 
-// target returns where connections are forwarded to.
+// target returns the address to which connections are forwarded.
 func (a *address) target() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -371,8 +383,10 @@ func (a *address) lockedTarget() string {
 	return (&net.TCPAddr{IP: ip, Port: a.host.Port, Zone: a.host.Zone}).String()
 }
 
-// remove closes a socket in which nothing waits, or returns false. The kernel puts the last one of its array in its place, and until front is
-// chosen again, new connections may come to any. So it must not be done while a program has one and is about to end.
+// remove closes s if its queue is empty, and reports whether it did. On close, the kernel moves the
+// last socket of its array into the free position, and new connections may reach any socket until
+// the steering is updated. remove therefore also refuses while a draining program holds one of the
+// sockets.
 func (a *address) remove(s *socket) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -383,7 +397,7 @@ func (a *address) remove(s *socket) bool {
 	return true
 }
 
-// unlist closes a socket, and mirrors what the kernel then does to its array. a.mu is held.
+// unlist closes s and mirrors the resulting change to the kernel's array. The caller holds a.mu.
 func (a *address) unlist(s *socket) {
 	list := a.all[s.family]
 	i, last := slices.Index(list, s), len(list)-1
@@ -391,7 +405,7 @@ func (a *address) unlist(s *socket) {
 	list = list[:last]
 	a.all[s.family] = list
 	if a.front[s.family] == nil && !slices.ContainsFunc(list, func(s *socket) bool { return !s.released }) {
-		s.chooseAny() // of the engine's, as this one is paused
+		s.chooseAny() // s is paused, so the kernel picks among the engine's sockets
 	}
 	s.close()
 	if len(list) > 1 {
@@ -399,7 +413,8 @@ func (a *address) unlist(s *socket) {
 	}
 }
 
-// drains reports whether a program has a socket that is no longer in front. a.mu is held.
+// drains reports whether a program holds a socket that is no longer in front. The caller holds
+// a.mu.
 func (a *address) drains() bool {
 	for _, list := range a.all {
 		if slices.ContainsFunc(list, func(s *socket) bool { return s.left > 0 && !s.empties && !s.released }) {

@@ -2,10 +2,12 @@ package supervisor
 
 import "debug/elf"
 
-// ThisBinary is the binary that runs. The one at its path may be another by now.
+// ThisBinary refers to the running executable, even if the file at its original path has been
+// replaced.
 const ThisBinary = "/proc/self/exe"
 
-// Build returns what tells a binary from all others, also from those that call themselves by the same version. "": nothing does.
+// Build returns the Go build ID of the binary at path, which distinguishes even binaries with the
+// same version. It returns "" if there is none.
 func Build(path string) string {
 	f, err := elf.Open(path)
 	if err != nil {
@@ -17,6 +19,6 @@ func Build(path string) string {
 		return ""
 	}
 	text, _ := note.Data()
-	const header = 16 // sizes, type and "Go"
+	const header = 16 // ELF note header: sizes, type and "Go"
 	return string(text[min(header, len(text)):])
 }

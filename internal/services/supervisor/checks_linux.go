@@ -44,7 +44,8 @@ func checkHTTP(ctx context.Context, address, path string) error {
 	return nil
 }
 
-// checkPostgres works like pg_isready: each reply to a startup message counts, except the error cannot_connect_now.
+// checkPostgres works like pg_isready: any reply to a startup message means ready, except the error
+// cannot_connect_now.
 func checkPostgres(ctx context.Context, address string) error {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -63,7 +64,8 @@ func checkPostgres(ctx context.Context, address string) error {
 	if kind[0] != 'E' {
 		return nil
 	}
-	if fields, _ := io.ReadAll(io.LimitReader(c, 4<<10)); bytes.Contains(fields, []byte("C57P03\x00")) { // it closes after an error
+	// The server closes the connection after an error, so ReadAll returns.
+	if fields, _ := io.ReadAll(io.LimitReader(c, 4<<10)); bytes.Contains(fields, []byte("C57P03\x00")) {
 		return errors.New("PostgreSQL does not accept connections yet")
 	}
 	return nil

@@ -13,18 +13,20 @@ import (
 	"roost"
 )
 
-// Client asks a supervisor. Several goroutines may use it, and nothing has to be closed: each call has a connection of its own.
+// Client is a client of a supervisor. It is safe for concurrent use. Each call uses its own
+// connection, so a Client need not be closed.
 type Client struct {
-	Version      string // of the supervisor
-	Build        string // of its binary, as the function Build tells
-	WithBalancer bool   // as in its Options
+	Version      string // the supervisor's version
+	Build        string // the supervisor's build ID; see the function Build
+	WithBalancer bool   // the supervisor's Options.WithBalancer
 	path         string
 }
 
-// helloTime is more than a supervisor needs to say that it is there, also while another version takes its place.
+// helloTime is the timeout for Dial. It is long enough even while the supervisor is being upgraded.
 const helloTime = 10 * time.Second
 
-// Dial looks whether a supervisor answers at this socket. ErrNotRunning: nobody does.
+// Dial returns a client for the supervisor at the socket path. The error wraps ErrNotRunning if no
+// supervisor listens there.
 func Dial(path string) (*Client, error) {
 	c := &Client{path: path}
 	ctx, cancel := context.WithTimeout(context.Background(), helloTime)
@@ -39,32 +41,34 @@ func Dial(path string) (*Client, error) {
 	return c, nil
 }
 
-// Apply says which services are wanted, all of them. Others end. If it fails, nothing has changed.
+// Apply sets the complete list of wanted services, and stops all others. On error, nothing has
+// changed.
 //
-// given are sockets that the engine had at addresses that are a service's now. released are those of addresses that no service has any
-// more. Connections wait in both, so none is lost if the engine first stops accepting from the former, and goes on with the latter.
+// given holds the engine's sockets whose addresses now belong to a service. released holds the
+// sockets whose addresses no longer belong to one. Connections stay queued on both, so none is lost
+// if the engine stops accepting from given before the call and accepts from released afterwards.
 func (c *Client) Apply(ctx context.Context, services []roost.Service, given []Listener) (released []Listener, err error) {
 	var sockets []Listener
 	_, err = c.exchange(ctx, request{Call: "apply", Services: services, Addresses: addresses(given)}, given, &sockets)
 	return sockets, err
 }
 
-// Status returns all services, in order of their names.
+// Status returns the status of all services, sorted by name.
 func (c *Client) Status(ctx context.Context) ([]Status, error) {
 	answer, err := c.call(ctx, request{Call: "status"}, nil)
 	return answer.Services, err
 }
 
-// Wake lets a service run now.
+// Wake starts or thaws a service now.
 func (c *Client) Wake(ctx context.Context, id roost.ServiceID) error { return c.ask(ctx, "wake", id) }
 
-// Sleep freezes a service that is silent. The next byte wakes it.
+// Sleep freezes an idle service. The next byte wakes it.
 func (c *Client) Sleep(ctx context.Context, id roost.ServiceID) error { return c.ask(ctx, "sleep", id) }
 
-// Stop ends a service. The next connection starts it.
+// Stop stops a service. The next connection starts it.
 func (c *Client) Stop(ctx context.Context, id roost.ServiceID) error { return c.ask(ctx, "stop", id) }
 
-// Restart ends a service and starts it.
+// Restart stops a service and starts it again.
 func (c *Client) Restart(ctx context.Context, id roost.ServiceID) error {
 	return c.ask(ctx, "restart", id)
 }
@@ -74,16 +78,17 @@ func (c *Client) ask(ctx context.Context, what string, id roost.ServiceID) error
 	return err
 }
 
-// Take returns duplicates of a service's listeners, with which the engine answers while Status.Refusing or Status.Relayed is set. They
-// are closed when it no longer is.
+// Take returns duplicates of a service's listeners, for the balancer to accept from while
+// Status.Refusing or Status.Relayed is set. The caller must close them when that ends.
 //
-// Trap: the program may get the same sockets, and then decides whether they block. Poll before accept.
+// The program may get the same sockets and switch them to blocking mode, so poll before accepting.
 func (c *Client) Take(ctx context.Context, id roost.ServiceID) (listeners []Listener, err error) {
 	_, err = c.exchange(ctx, request{Call: "take", Service: id}, nil, &listeners)
 	return listeners, err
 }
 
-// Logs copies the last lines of a service's output, and then what follows until ctx ends.
+// Logs copies the last lines of a service's output. With follow, it keeps copying new output until
+// ctx is done.
 func (c *Client) Logs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
 	conn, answer, err := c.open(ctx, request{Call: "logs", Service: id, Lines: lines, Follow: follow}, nil)
 	if err != nil {
@@ -104,8 +109,9 @@ func (c *Client) Logs(ctx context.Context, id roost.ServiceID, lines int, follow
 	return err
 }
 
-// Watch tells the state of all services, and then each change, also of the supervisor that takes this one's place. It returns when ctx
-// ends, or with ErrNotRunning.
+// Watch calls f with the status of every service, and then with each new event. It reconnects if
+// the supervisor is upgraded. It returns when ctx is done, or with ErrNotRunning when the
+// supervisor has exited.
 func (c *Client) Watch(ctx context.Context, f func(Event)) error {
 	for {
 		conn, answer, err := c.open(ctx, request{Call: "watch"}, nil)
@@ -134,20 +140,21 @@ func (c *Client) Watch(ctx context.Context, f func(Event)) error {
 	}
 }
 
-// Upgrade lets another binary take the supervisor's place. It returns when that one answers. Programs and connections don't notice. If it
-// can't take over, nothing has changed.
+// Upgrade replaces the supervisor with the binary at path, and returns when the new supervisor
+// responds. Programs and connections are unaffected. If the binary cannot take over, nothing
+// changes.
 func (c *Client) Upgrade(ctx context.Context, path string) error {
 	_, err := c.call(ctx, request{Call: "upgrade", Path: path}, nil)
 	return err
 }
 
-// End ends all services and the supervisor, and returns when they have.
+// End stops all services and the supervisor, and waits for the services to exit.
 func (c *Client) End(ctx context.Context) error {
 	_, err := c.call(ctx, request{Call: "end"}, nil)
 	return err
 }
 
-// Kill is End without waiting for connections or programs.
+// Kill is like End, but does not wait for connections to finish or for programs to exit gracefully.
 func (c *Client) Kill(ctx context.Context) error {
 	_, err := c.call(ctx, request{Call: "kill"}, nil)
 	return err
@@ -157,7 +164,8 @@ func (c *Client) call(ctx context.Context, q request, with []Listener) (reply, e
 	return c.exchange(ctx, q, with, nil)
 }
 
-// exchange asks and returns the answer, and the sockets that came along.
+// exchange sends a request and returns the reply. If sockets is not nil, it receives the sockets
+// sent with the reply.
 func (c *Client) exchange(ctx context.Context, q request, with []Listener, sockets *[]Listener) (reply, error) {
 	conn, answer, err := c.open(ctx, q, with)
 	if err != nil {
@@ -185,12 +193,13 @@ func (r reply) err() error {
 	return nil
 }
 
-// open asks, and returns the first answer. A supervisor that is replaced just then doesn't answer, so the next one is asked.
+// open sends a request and returns the connection and the first reply. It retries once if there is
+// no reply, which happens while the supervisor is being upgraded.
 func (c *Client) open(ctx context.Context, q request, with []Listener) (*conn, reply, error) {
 	for again := false; ; again = true {
 		conn, answer, err := c.tryOpen(ctx, q, with)
 		if ctx.Err() != nil {
-			if conn != nil { // the answer came just in time
+			if conn != nil { // the reply arrived just as ctx ended
 				conn.Close()
 			}
 			return nil, reply{}, context.Cause(ctx)

@@ -13,42 +13,43 @@ import (
 	"roost"
 )
 
-// Client and supervisor may be of different versions. Fields and calls may be added, but keep their meaning.
+// The client and the supervisor may be different versions. Fields and calls may be added, but
+// existing ones must keep their meaning.
 type (
 	request struct {
 		Call      string          `json:"call"`
 		Service   roost.ServiceID `json:"service,omitempty"`
 		Services  []roost.Service `json:"services,omitempty"`
-		Addresses []string        `json:"addresses,omitempty"` // of the sockets that come along
+		Addresses []string        `json:"addresses,omitempty"` // one per attached socket
 		Lines     int             `json:"lines,omitempty"`
 		Follow    bool            `json:"follow,omitempty"`
 		Path      string          `json:"path,omitempty"`
 	}
 	reply struct {
 		Error     string   `json:"error,omitempty"`
-		Unknown   bool     `json:"unknown,omitempty"` // the service
+		Unknown   bool     `json:"unknown,omitempty"` // the service does not exist
 		Version   string   `json:"version,omitempty"`
 		Build     string   `json:"build,omitempty"`
 		Services  []Status `json:"services,omitempty"`
 		Addresses []string `json:"addresses,omitempty"`
 
-		Address *AddressError `json:"address_error,omitempty"` // beside Error
+		Address *AddressError `json:"address_error,omitempty"` // set in addition to Error
 
 		WithBalancer bool `json:"with_balancer,omitempty"`
 	}
 )
 
 const (
-	maxLine  = 16 << 20 // 10,000 services with long commands
+	maxLine  = 16 << 20 // enough for 10,000 services with long commands
 	maxFiles = 4096
-	perWrite = 200 // the kernel takes 253 descriptors at once
+	perWrite = 200 // the kernel allows 253 descriptors per message
 )
 
-// conn speaks JSON, a line each, with descriptors beside it.
+// conn exchanges JSON messages, one per line, with attached file descriptors.
 type conn struct {
 	*net.UnixConn
 	input []byte
-	files []*os.File // received, and not yet asked for
+	files []*os.File // received but not yet taken
 }
 
 // Listener is a listening socket. An address may have several.
@@ -87,7 +88,7 @@ func (c *conn) send(message any, with []Listener) error {
 			}
 			numbers = append(numbers, n)
 		}
-		// Each write carries some text, as descriptors don't travel alone.
+		// Descriptors cannot be sent without data, so each write carries one byte of the message.
 		if _, _, err := c.WriteMsgUnix(text[:1], syscall.UnixRights(numbers...), nil); err != nil {
 			return err
 		}
@@ -97,7 +98,8 @@ func (c *conn) send(message any, with []Listener) error {
 	return err
 }
 
-// number returns a file's descriptor, which stays valid until it is closed. File.Fd could make it blocking.
+// number returns f's descriptor, which is valid until f is closed. It avoids File.Fd, which could
+// switch the file to blocking mode.
 func number(f *os.File) (n int, err error) {
 	raw, err := f.SyscallConn()
 	if err == nil {
@@ -106,7 +108,7 @@ func number(f *os.File) (n int, err error) {
 	return n, err
 }
 
-// receive reads a line.
+// receive reads and decodes one message.
 func (c *conn) receive(message any) error {
 	for {
 		if i := bytes.IndexByte(c.input, '\n'); i >= 0 {
@@ -152,7 +154,7 @@ func (c *conn) fill() error {
 	return err
 }
 
-// take returns the sockets that came with a message.
+// take returns the sockets that were attached to a message.
 func (c *conn) take(addresses []string) (listeners []Listener, err error) {
 	if len(addresses) > len(c.files) {
 		return nil, fmt.Errorf("%d sockets were announced, and %d came", len(addresses), len(c.files))

@@ -21,29 +21,33 @@ import (
 	"roost/internal/services/launch"
 )
 
-// processes are those of a program. Of "docker run" these are two groups: the command, which waits, and the container, which Docker has
-// started elsewhere. The program is the latter. The command ends with it, and tidies up. All that is said of Docker here holds for Podman.
+// processes is the set of a program's processes. For "docker run" there are two groups: the docker
+// command, which just waits, and the container, which Docker starts elsewhere. The container is the
+// actual program; when it exits, the command cleans up and exits too. Everything here about Docker
+// also applies to Podman.
 type processes struct {
 	*group.Group
-	docker    bool                        // it is such a command
-	agent     *agent                      // of its container; nil: there is none, or it has no listener of ours
-	container atomic.Pointer[group.Group] // nil: it was not started yet
-	monitor   atomic.Int64                // the process that Podman leaves with a container, if it is an orphan of ours; 0: none
+	docker    bool                        // the command is "docker run"
+	agent     *agent                      // nil without a container, or if it does not get our listener
+	container atomic.Pointer[group.Group] // nil until the container has started
+	monitor   atomic.Int64                // PID of Podman's container monitor if it was reparented to us, else 0
 }
 
-// Add takes in the first process. What else Docker's command starts may be for all containers, and stay: a name server, for example.
+// Add adds the first process. For a docker command, it does not move the process into our cgroup,
+// because the command may start helpers, such as a name server, that serve all containers and must
+// outlive it.
 func (p *processes) Add(pid int) error {
 	if !p.docker {
 		return p.Group.Add(pid)
 	}
-	if command, err := group.Of(pid); err == nil { // else it has ended already
+	if command, err := group.Of(pid); err == nil { // otherwise the command has already exited
 		p.Group.Remove()
 		p.Group = command
 	}
 	return nil
 }
 
-// program returns the container, or the command while there is none yet.
+// program returns the container's group, or the command's if the container has not started.
 func (p *processes) program() *group.Group {
 	if container := p.container.Load(); container != nil {
 		return container
@@ -51,7 +55,7 @@ func (p *processes) program() *group.Group {
 	return p.Group
 }
 
-// left returns the container, or the command if that has gone.
+// left returns the container's group if it still has processes, and otherwise the command's.
 func (p *processes) left() *group.Group {
 	if all, _ := p.program().Processes(); len(all) > 0 {
 		return p.program()
@@ -65,8 +69,9 @@ func (p *processes) Memory() int64             { return p.program().Memory() }
 func (p *processes) Freeze() error             { return p.program().Freeze() }
 func (p *processes) Thaw() error               { return p.program().Thaw() }
 
-// End lets the program end. A command that has not started its container yet goes on until agent.take hears of that one and kills it: ended
-// earlier, it could leave a container behind that was made and never started, and whose name is taken.
+// End asks the program to exit. A docker command that has not yet started its container keeps
+// running until agent.take receives the container and kills it. Stopping the command earlier could
+// leave behind a container that was created but never started, and that blocks its name.
 func (p *processes) End() error {
 	if left := p.left(); left != p.Group {
 		return left.EndContainer()
@@ -77,13 +82,15 @@ func (p *processes) End() error {
 	return p.Group.Signal(unix.SIGTERM)
 }
 
-// awaitsContainer reports whether its command has not started its container yet: it may still pull the image.
+// awaitsContainer reports whether the command has yet to start its container, for example because
+// it is still pulling the image.
 func (p *processes) awaitsContainer() bool { return p.agent != nil && p.container.Load() == nil }
 
-// Kill leaves the command alone while there is a container, which it may have to remove. If it stays, the next Kill ends it.
+// Kill kills the container if it is running, and spares the command, which may have to remove the
+// container. If the command does not exit, the next Kill kills it.
 func (p *processes) Kill() error { return p.left().Kill() }
 
-// removeTime is how long Podman may take to remove a container that has ended.
+// removeTime is how long Podman may take to remove a container that has exited.
 const removeTime = 10 * time.Second
 
 func (p *processes) Wait(limit time.Duration) bool {
@@ -103,21 +110,22 @@ func (p *processes) Remove() error {
 	return p.Group.Remove()
 }
 
-// agent gets the kernel's notifications of a container from its runtime: those of the program, and of each one that "docker exec" or a
-// health check starts there.
+// agent receives a container's seccomp notification descriptors from its runtime: one for the
+// program, and one for each process that "docker exec" or a container health check starts.
 type agent struct {
 	instance *instance
 	program  *program
-	what     launch.Program // for all of them
-	path     string         // of the socket where the runtime finds us. The seccomp profile that tells it so is beside it
+	what     launch.Program // used for all those processes
+	path     string         // socket that the runtime connects to; the seccomp profile is path + ".json"
 
 	listener  *net.UnixListener
-	accepting chan struct{}     // closed when accept has ended
-	served    []*launch.Process // belongs to accept, as do those below
-	saved     []launch.Saved    // while the service is on hold
+	accepting chan struct{}     // closed when accept has returned
+	served    []*launch.Process // owned by accept, as is saved
+	saved     []launch.Saved    // set while the service is on hold
 }
 
-// runWords returns how many words of a command come before the options of "docker run" or "podman run"; 0: it is another command.
+// runWords returns the number of words that precede the options of "docker run" or "podman run", or
+// 0 for any other command.
 func runWords(command []string) int {
 	if len(command) == 0 || !slices.Contains([]string{"docker", "podman"}, path.Base(command[0])) {
 		return 0
@@ -136,7 +144,7 @@ func runWords(command []string) int {
 	return 0
 }
 
-// hasProfile reports whether a command has chosen a seccomp profile.
+// hasProfile reports whether options select a seccomp profile.
 func hasProfile(options []string) bool {
 	for i, word := range options {
 		if strings.HasPrefix(word, "--security-opt=seccomp") || i > 0 && options[i-1] == "--security-opt" && strings.HasPrefix(word, "seccomp") {
@@ -146,7 +154,7 @@ func hasProfile(options []string) bool {
 	return false
 }
 
-// contain prepares the start of a container. Other programs stay as they are.
+// contain adjusts what for starting a container. It leaves other programs unchanged.
 func (i *instance) contain(p *program, what *launch.Program) error {
 	at := runWords(what.Command)
 	if at == 0 {
@@ -167,11 +175,11 @@ func (i *instance) contain(p *program, what *launch.Program) error {
 	a := &agent{instance: i, program: p, what: *what}
 	dir := filepath.Dir(i.service.sup.o.Socket)
 	if what.Credential != nil {
-		dir = "/run" // the user can't enter ours
+		dir = "/run" // the service's user cannot access our directory
 	}
 	h := fnv.New32a()
 	h.Write([]byte(mark))
-	a.path = filepath.Join(dir, fmt.Sprintf("c-%08x", h.Sum32())) // short, as paths of sockets have to be
+	a.path = filepath.Join(dir, fmt.Sprintf("c-%08x", h.Sum32())) // socket paths must be short
 	if err := a.open(); err != nil {
 		return fmt.Errorf("prepare its container: %w", err)
 	}
@@ -182,12 +190,14 @@ func (i *instance) contain(p *program, what *launch.Program) error {
 	return nil
 }
 
-// noContainer says why a container gets no listener. Then it has to be reached as Docker's users do.
+// noContainer returns the error for a container that cannot be given a listener. It must then be
+// reached through a published port.
 func noContainer(port uint16, why string) error {
 	return fmt.Errorf(`%w: %s, or add "--publish 127.0.0.1:%d:%d"`, launch.ErrNoHandover, why, port, port)
 }
 
-// dockerVariables are those by which Docker is found from the shell that Roost was started in.
+// dockerVariables returns the variables in our environment that the docker command uses to find its
+// daemon.
 func dockerVariables() (found []string) {
 	for _, name := range []string{"DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "XDG_RUNTIME_DIR", "DBUS_SESSION_BUS_ADDRESS"} {
 		if value, ok := os.LookupEnv(name); ok {
@@ -202,7 +212,7 @@ func (a *agent) open() (err error) {
 	if err != nil {
 		return err
 	}
-	os.Remove(a.path) // of a supervisor that was killed
+	os.Remove(a.path) // may be left over from a killed supervisor
 	os.Remove(a.path + ".json")
 	if err := os.WriteFile(a.path+".json", profile, 0o600); err != nil {
 		return err
@@ -210,7 +220,7 @@ func (a *agent) open() (err error) {
 	if a.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: a.path}); err != nil {
 		return err
 	}
-	a.listener.SetUnlinkOnClose(false) // the next version of us has it, too
+	a.listener.SetUnlinkOnClose(false) // the socket must survive an upgrade
 	err = os.Chmod(a.path, 0o600)
 	if c := a.what.Credential; c != nil {
 		err = errors.Join(err, os.Chown(a.path, int(c.Uid), int(c.Gid)), os.Chown(a.path+".json", int(c.Uid), int(c.Gid)))
@@ -221,7 +231,7 @@ func (a *agent) open() (err error) {
 	return err
 }
 
-// close lets accept end.
+// close makes accept return, and removes the socket and the profile.
 func (a *agent) close() {
 	a.listener.Close()
 	os.Remove(a.path)
@@ -235,7 +245,7 @@ func (a *agent) accept() {
 	defer close(a.accepting)
 	for {
 		conn, err := a.listener.AcceptUnix()
-		if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) { // the latter is hold's
+		if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) { // hold sets the deadline
 			return
 		} else if err != nil { // too many files are open
 			a.instance.warn("hear of its container", err)
@@ -246,7 +256,7 @@ func (a *agent) accept() {
 		c, err := launch.Receive(conn)
 		foreign := isForeign(conn, c.PID)
 		conn.Close()
-		if errors.Is(err, io.EOF) { // catchUp
+		if errors.Is(err, io.EOF) { // an empty connection from catchUp
 			continue
 		} else if err != nil {
 			a.instance.warn("hear of its container", err)
@@ -256,7 +266,8 @@ func (a *agent) accept() {
 	}
 }
 
-// catchUp returns when the containers are taken whose runtimes have connected so far: accept serves in order, so it queues behind them.
+// catchUp waits until the containers of all runtimes that have already connected have been
+// processed. It queues its own connection behind theirs, since accept handles connections in order.
 func (a *agent) catchUp() {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: a.path})
 	if err != nil {
@@ -268,8 +279,9 @@ func (a *agent) catchUp() {
 	conn.Read(make([]byte, 1))
 }
 
-// isForeign reports whether the process that a runtime tells of is not the one with this number here, or not the runtime's to stop. A
-// service's user may connect to our socket, and must not have us stop what belongs to others.
+// isForeign reports whether the PID that a runtime sent is from a different PID namespace, or
+// belongs to a process that the runtime has no right to stop. A service's user can connect to our
+// socket, and must not be able to make us stop other users' processes.
 func isForeign(conn *net.UnixConn, pid int) (foreign bool) {
 	foreign = true
 	raw, err := conn.SyscallConn()
@@ -278,7 +290,8 @@ func isForeign(conn *net.UnixConn, pid int) (foreign bool) {
 	}
 	raw.Control(func(fd uintptr) {
 		peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-		if err != nil || peer.Pid == 0 || pid <= 1 { // 0: it is in a process namespace that we can't see
+		// A peer PID of 0 means that the peer is in a PID namespace that we cannot see.
+		if err != nil || peer.Pid == 0 || pid <= 1 {
 			return
 		}
 		foreign = os.Geteuid() == 0 && peer.Uid != 0 && !isRootless(pid, peer.Uid)
@@ -286,7 +299,7 @@ func isForeign(conn *net.UnixConn, pid int) (foreign bool) {
 	return foreign
 }
 
-// isRootless reports whether a process is in a user namespace that a user has made.
+// isRootless reports whether a process is in a user namespace that user created.
 func isRootless(pid int, user uint32) bool {
 	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/user", pid))
 	if err != nil {
@@ -297,7 +310,8 @@ func isRootless(pid int, user uint32) bool {
 	return err == nil && owner == user
 }
 
-// take serves a container, or a program that was started in it later.
+// take starts handling the intercepted calls of a container, or of a process that was started in
+// the container later.
 func (a *agent) take(c launch.Container, foreign bool) {
 	i, p := a.instance, a.program
 	welcome := false
@@ -306,12 +320,12 @@ func (a *agent) take(c launch.Container, foreign bool) {
 		case i.program != p:
 		case p.group.container.Load() != nil:
 			welcome = true
-		case p.told && !foreign: // it was to end meanwhile
+		case p.told && !foreign: // the program was stopped in the meantime
 			unix.Kill(c.PID, unix.SIGKILL)
 		default:
 			if err := p.join(c.PID, foreign); err != nil {
 				p.problem = err.Error()
-				i.warn("end it", p.group.Group.Signal(unix.SIGTERM)) // which the command passes on
+				i.warn("end it", p.group.Group.Signal(unix.SIGTERM)) // the command forwards the signal
 				return
 			}
 			welcome = true
@@ -337,7 +351,7 @@ func (a *agent) take(c launch.Container, foreign bool) {
 	a.served = append(a.served, process)
 }
 
-// join takes in the processes of the container.
+// join adds the container's processes to the program.
 func (p *program) join(init int, foreign bool) error {
 	if foreign {
 		return noContainer(p.group.agent.what.Port, "its container can't be seen from here, as if Roost were in one itself; run both on the host")
@@ -354,7 +368,7 @@ func (p *program) join(init int, foreign bool) error {
 	return nil
 }
 
-// hold lets accept end, and stops answering the container. Nil agents do nothing.
+// hold stops accept, and stops handling the container's calls. It does nothing on a nil agent.
 func (a *agent) hold() {
 	if a == nil {
 		return
@@ -384,12 +398,12 @@ func (a *agent) begin() {
 	a.instance.service.running.Go(a.accept)
 }
 
-// savedContainer is what savedProgram lacks of a container.
+// savedContainer is the container-specific part of savedProgram.
 type savedContainer struct {
 	Path     string
 	Listener int
 	Served   []launch.Saved
-	Group    *group.Saved // nil: it was not started yet
+	Group    *group.Saved // nil if the container has not started
 	Monitor  int64
 }
 
@@ -405,7 +419,7 @@ func (p *processes) save(number func(syscall.Conn) int) *savedContainer {
 	return saved
 }
 
-// resumeProcesses goes on with those of a program.
+// resumeProcesses restores a program's process groups and container agent after an upgrade.
 func (i *instance) resumeProcesses(p *program, own group.Saved, saved *savedContainer) error {
 	g, err := group.Resume(own)
 	if err != nil || saved == nil {

@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// descriptor is an open socket that the runtime's poller does not know. With an os.File our process would wake up for each connection that
-// a program accepts.
+// descriptor is an open socket that is not registered with Go's netpoller. With an os.File, this
+// process would wake up for every connection that a program accepts.
 type descriptor struct {
-	mu sync.RWMutex // held while the number is in use
-	fd int          // -1: closed
+	mu sync.RWMutex // held while fd is in use
+	fd int          // -1 after Close
 }
 
 // newDescriptor duplicates a file's socket.
@@ -36,7 +36,8 @@ func duplicate(f syscall.Conn) (fd int, err error) {
 	return fd, nil
 }
 
-// openFile returns a file of the same socket, which the poller knows until it is closed.
+// openFile duplicates a socket as an os.File, which stays registered with the netpoller until it is
+// closed.
 func openFile(of syscall.Conn) (*os.File, error) {
 	fd, err := duplicate(of)
 	if err != nil {
@@ -45,7 +46,7 @@ func openFile(of syscall.Conn) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "listener"), nil
 }
 
-// SyscallConn lends the descriptor to those who only need its number.
+// SyscallConn gives access to the descriptor. Only Control is supported.
 func (d *descriptor) SyscallConn() (syscall.RawConn, error) { return d, nil }
 
 func (d *descriptor) Control(f func(fd uintptr)) error {
@@ -58,10 +59,10 @@ func (d *descriptor) Control(f func(fd uintptr)) error {
 	return nil
 }
 
-// Read fails: nobody would wake it.
+// Read is unsupported, because the netpoller does not watch the descriptor.
 func (d *descriptor) Read(func(fd uintptr) bool) error { return errors.ErrUnsupported }
 
-// Write fails.
+// Write is unsupported, like Read.
 func (d *descriptor) Write(func(fd uintptr) bool) error { return errors.ErrUnsupported }
 
 func (d *descriptor) Close() error {

@@ -13,24 +13,26 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// A program reads its clients' addresses correctly only from a socket of the family that it has asked for, and no client can be moved
-// from one socket to another. So an address without a host starts with two sockets: one for IPv4, and a dual-stack one, which gets only
-// IPv6 clients while the other exists. Once the families of the program are known, only its own are opened.
+// A program reads client addresses correctly only from a socket of the family that it requested,
+// and a queued client cannot be moved to another socket. A wildcard address therefore starts with
+// two sockets: an IPv4 socket, and a dual-stack socket that gets only IPv6 clients while the IPv4
+// socket exists. Once the program's families are known, only those are opened.
 //
-//	the program binds    it gets
-//	IPv4                 the IPv4 socket
-//	IPv4 and IPv6        both sockets
-//	dual-stack           the dual-stack socket; but the IPv4 one if clients from other hosts already wait there
+//	program binds   program gets
+//	IPv4            the IPv4 socket
+//	IPv4 and IPv6   both sockets
+//	dual-stack      the dual-stack socket, or the IPv4 socket if remote clients are queued there
 
-// isAnywhere reports whether the address has no host.
+// isAnywhere reports whether the address is a wildcard address.
 func (a *address) isAnywhere() bool { return a.host.IP == nil || a.host.IP.IsUnspecified() }
 
-// isDualStack reports whether a program with these families accepts IPv4 clients from an IPv6 socket.
+// isDualStack reports whether a program with these families accepts IPv4 clients from an IPv6
+// socket.
 func isDualStack(families []launch.Family) bool {
 	return slices.Contains(families, launch.IPv6) && !slices.Contains(families, launch.IPv4)
 }
 
-// expects reports whether the next program will probably take a socket.
+// expects reports whether the next program is likely to use a socket of this family.
 func (a *address) expects(family launch.Family) bool {
 	if family == launch.IPv4 {
 		return !isDualStack(a.known)
@@ -38,8 +40,9 @@ func (a *address) expects(family launch.Family) bool {
 	return !slices.Equal(a.known, []launch.Family{launch.IPv4})
 }
 
-// openFamilies opens the front sockets that are expected and missing. Without IPv6, or without the right to open a low port again,
-// there are fewer. a.mu is held.
+// openFamilies opens the expected front sockets that are missing. It skips those that cannot be
+// opened, for example without IPv6 or without permission to reopen a privileged port. The caller
+// holds a.mu.
 func (a *address) openFamilies() {
 	if !a.isAnywhere() {
 		return
@@ -51,7 +54,7 @@ func (a *address) openFamilies() {
 	}
 }
 
-// openFront returns nil if the socket cannot be opened. a.mu is held.
+// openFront opens a new front socket for family, or returns nil on failure. The caller holds a.mu.
 func (a *address) openFront(family launch.Family) *socket {
 	s, err := openSocket(a.host, family, false)
 	if err != nil {
@@ -62,7 +65,8 @@ func (a *address) openFront(family launch.Family) *socket {
 	return s
 }
 
-// frontOf returns the front socket of a family, or nil. Both kinds of IPv6 count as one. a.mu is held.
+// frontOf returns the front socket for family, or nil. It treats IPv6 and IPv6Only as one family.
+// The caller holds a.mu.
 func (a *address) frontOf(family launch.Family) *socket {
 	if s := a.front[family]; s != nil || family == launch.IPv4 {
 		return s
@@ -73,7 +77,8 @@ func (a *address) frontOf(family launch.Family) *socket {
 	return a.front[launch.IPv6Only]
 }
 
-// closest returns the front socket of a family, or else any. Most programs cope with that. a.mu is held.
+// closest returns the front socket for family, or else any front socket, which most programs
+// tolerate. The caller holds a.mu.
 func (a *address) closest(family launch.Family) (*socket, error) {
 	if s := a.frontOf(family); s != nil {
 		return s, nil
@@ -87,8 +92,8 @@ func (a *address) closest(family launch.Family) (*socket, error) {
 	return nil, listenError(a.text, net.ErrClosed)
 }
 
-// listener returns the front socket for the first instance's program, which binds a family. hasIPv4 is set if it has
-// bound IPv4 separately.
+// listener returns the front socket for the first instance's program when it binds family. hasIPv4
+// reports whether the program has bound IPv4 separately.
 func (a *address) listener(family launch.Family, hasIPv4 bool) (*socket, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -114,14 +119,16 @@ func (a *address) hasRemoteIPv4Clients() bool {
 	return err != nil || slices.ContainsFunc(waiters, func(w sockets.Waiter) bool { return w.IPv4 && !sockets.IsLocal(w.Client.Addr(), w.Local.Addr()) })
 }
 
-// shared returns the front socket for a further instance that shares the first one's queue.
+// shared returns the front socket for an additional instance that shares the first instance's
+// queue.
 func (a *address) shared(family launch.Family) (*socket, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.closest(family)
 }
 
-// another returns a separate socket for a further instance, which has taken some.
+// another returns a separate socket for an additional instance. It reuses a socket from taken if
+// one has the right family.
 func (a *address) another(family launch.Family, taken []*socket) (*socket, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -134,7 +141,7 @@ func (a *address) another(family launch.Family, taken []*socket) (*socket, error
 			return s, nil
 		}
 	}
-	a.spread(front.family) // or the kernel would choose the new one, too
+	a.spread(front.family) // otherwise the kernel would also pick the new socket
 	s, err := openSocket(a.host, front.family, false)
 	if err != nil {
 		return nil, listenError(a.text, err)
@@ -143,8 +150,8 @@ func (a *address) another(family launch.Family, taken []*socket) (*socket, error
 	return s, nil
 }
 
-// settleTime returns how long a program that has begun to listen may take to bind its other family. Clients of that family wait as
-// long, so it is short unless the last program has bound both.
+// settleTime returns how long to wait for a listening program to bind its other family. Clients of
+// that family wait for the same time, so it is short unless the previous program bound both.
 func (a *address) settleTime(taken []*socket) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -154,8 +161,8 @@ func (a *address) settleTime(taken []*socket) time.Duration {
 	return 100 * time.Millisecond
 }
 
-// settle closes the front sockets that a program has not taken, and remembers the families that it has asked for, if they are given.
-// It reports whether a dual-stack program got the IPv4 socket.
+// settle closes the front sockets that a program has not taken, and records the families in asked
+// unless it is empty. It reports whether a dual-stack program got the IPv4 socket.
 func (a *address) settle(taken []*socket, asked []launch.Family) (narrowed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -163,7 +170,7 @@ func (a *address) settle(taken []*socket, asked []launch.Family) (narrowed bool)
 		a.known = asked
 	}
 	if !slices.ContainsFunc(taken, func(s *socket) bool { return a.front[s.family] == s }) {
-		return false // the address was given away
+		return false // the address was released
 	}
 	for _, s := range a.front {
 		if !slices.Contains(taken, s) {
@@ -173,8 +180,9 @@ func (a *address) settle(taken []*socket, asked []launch.Family) (narrowed bool)
 	return isDualStack(asked) && a.front[launch.IPv4] != nil
 }
 
-// widen replaces the IPv4 socket of a dual-stack program that is about to end, and reports whether it did. IPv4 clients reach the new
-// socket only when the old ones are closed; until then they retry. a.mu is held.
+// widen replaces the IPv4 socket of a dual-stack program that is about to stop with a dual-stack
+// socket, and reports whether it did. IPv4 clients reach the new socket only after the old ones are
+// closed, and retransmit until then. The caller holds a.mu.
 func (a *address) widen(old *socket) bool {
 	if old.family != launch.IPv4 || !a.isAnywhere() || !isDualStack(a.known) || a.front[launch.IPv6] == nil && a.openFront(launch.IPv6) == nil {
 		return false
@@ -189,8 +197,9 @@ func (a *address) widen(old *socket) bool {
 	return true
 }
 
-// drop closes a socket at once that no program has, and forwards its local clients. Unlike empty, it does not wait for handshakes,
-// because the socket would hide the others from its family's clients meanwhile. a.mu is held.
+// drop immediately closes a socket that no program holds, and forwards its queued local clients.
+// Unlike empty, it does not wait for handshakes, because the socket would meanwhile keep clients of
+// its family from reaching the other sockets. The caller holds a.mu.
 func (a *address) drop(s *socket) {
 	if a.front[s.family] == s {
 		delete(a.front, s.family)

@@ -16,35 +16,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forwards are the connections that a service's program can't accept by itself. Only clients on this host are forwarded, from their own
-// address. A client from another host would look like a local one to the program, and pass its access rules, so it is reset instead.
+// forwards tracks the connections that a service's program cannot accept directly. Only clients on
+// this host are forwarded, with their own source address. A client from another host is reset
+// instead, because the program would see it as local and let it bypass its access rules.
 type forwards struct {
-	log func(warn bool, text string) // nil: resets are not logged
+	log func(warn bool, text string) // if nil, resets are not logged
 
 	running  sync.WaitGroup
-	emptying sync.WaitGroup // listeners
-	hurry    atomic.Bool    // emptying has to end now
-	gate     sync.RWMutex   // closed while the process is replaced
+	emptying sync.WaitGroup // goroutines that empty listeners
+	hurry    atomic.Bool    // makes those goroutines finish without waiting for draining programs
+	gate     sync.RWMutex   // write-locked during an upgrade of the supervisor
 
-	mu  sync.Mutex // guards what follows
+	mu  sync.Mutex // guards the fields below
 	all map[*forward]context.CancelFunc
-	own map[netip.AddrPort]int // our ends of connections to programs, and how often each was forwarded
+	own map[netip.AddrPort]int // forward counts, by local address of our connection to a program
 }
 
-// forward is one connection. It can be interrupted at any time, and goes on in another process.
+// forward is one forwarded connection. It can be interrupted at any time and resumed after an
+// upgrade.
 type forward struct {
 	to      string
-	ends    [2]*net.TCPConn // the client, and the program, which is nil before it was reached
-	pending [2][]byte       // read from one, and not yet written to the other
-	ended   [2]bool         // all of it was
-	own     netip.AddrPort  // of forwards.own
-	turns   int             // before this one
+	ends    [2]*net.TCPConn // client and program; the latter is nil until connected
+	pending [2][]byte       // read from ends[i], not yet written to the other end
+	ended   [2]bool         // ends[i] has reached EOF or failed
+	own     netip.AddrPort  // key in forwards.own
+	turns   int             // how often the connection was forwarded before
 }
 
 const (
-	dialTime = 2 * time.Minute // for which the program's queue may be full
+	dialTime = 2 * time.Minute // dial timeout; the program's accept queue may be full
 	maxTurns = 20
-	turnTime = 50 * time.Millisecond // before a connection that came back is forwarded again
+	turnTime = 50 * time.Millisecond // delay before forwarding a connection that looped back
 )
 
 var errReset = errors.New("the connection cannot be forwarded")
@@ -57,7 +59,7 @@ func (f *forwards) accept(listener *os.File, target func(client netip.AddrPort) 
 	}
 	var failed error
 	err = raw.Read(func(fd uintptr) bool {
-		f.gate.RLock() // no connection is between the socket and the list when the process is replaced
+		f.gate.RLock() // an upgrade must not miss a connection that is accepted but not yet listed
 		defer f.gate.RUnlock()
 		n, _, err := unix.Accept4(int(fd), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 		switch err {
@@ -74,13 +76,14 @@ func (f *forwards) accept(listener *os.File, target func(client netip.AddrPort) 
 	return errors.Join(err, failed)
 }
 
-// add forwards an accepted connection. It returns errReset if the client is not local, or if target returns "".
+// add forwards an accepted connection. It returns errReset if the client is not local, or if target
+// returns "".
 func (f *forwards) add(fd int, target func(client netip.AddrPort) string) error {
 	client, err := connOf(fd)
 	if err != nil {
 		return err
 	}
-	if client.RemoteAddr() == nil { // it has gone already
+	if client.RemoteAddr() == nil { // the client has already disconnected
 		return client.Close()
 	}
 	to := target(addressOf(client.RemoteAddr()))
@@ -93,17 +96,17 @@ func (f *forwards) add(fd int, target func(client netip.AddrPort) string) error 
 		f.run(&forward{to: to, turns: turns, ends: [2]*net.TCPConn{client}})
 		return nil
 	}
-	return client.Close() // nobody else listens any more
+	return client.Close() // only the supervisor still listens there
 }
 
-// report logs the clients of an address that were reset.
+// report logs how many clients of an address were reset.
 func (f *forwards) report(address string, resets int) {
 	if resets > 0 && f.log != nil {
 		f.log(true, fmt.Sprintf("%s: reset %d waiting clients from other hosts, because the program could not be given their socket", address, resets))
 	}
 }
 
-// connOf makes a connection of a descriptor.
+// connOf converts a descriptor to a connection, and closes the descriptor.
 func connOf(fd int) (*net.TCPConn, error) {
 	file := os.NewFile(uintptr(fd), "connection")
 	defer file.Close()
@@ -114,7 +117,8 @@ func connOf(fd int) (*net.TCPConn, error) {
 	return c.(*net.TCPConn), nil
 }
 
-// turns returns how often a connection was forwarded already. While sockets come and go, it may come back to us.
+// turns returns how often a connection has already been forwarded. While sockets are being
+// replaced, a forwarded connection can loop back to the supervisor.
 func (f *forwards) turns(client *net.TCPConn) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -138,7 +142,7 @@ func (f *forwards) run(c *forward) {
 		defer f.running.Done()
 		defer cancel()
 		if c.run(ctx, f) && ctx.Err() != nil {
-			return // interrupt wants it
+			return // leave it open for interrupt to collect
 		}
 		for _, end := range c.ends {
 			if end != nil {
@@ -152,7 +156,8 @@ func (f *forwards) run(c *forward) {
 	}()
 }
 
-// bind chooses our address of a connection to a program before it is made, so that we know it when it comes back to us.
+// bind binds and records the source address of a connection to a program before it is dialed, so
+// that the connection is recognized if it loops back.
 func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 	source, ok := SourceFor(c.ends[0], c.to)
 	if !ok {
@@ -174,7 +179,7 @@ func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 		if port, failed = portOf(int(fd)); failed == nil {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			delete(f.own, c.own) // of an earlier dial
+			delete(f.own, c.own) // left from an earlier dial
 			c.own = netip.AddrPortFrom(source, uint16(port))
 			f.own[c.own] = c.turns + 1
 		}
@@ -182,7 +187,8 @@ func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 	return errors.Join(err, failed)
 }
 
-// interrupt stops all, and returns those that have to go on. gate is closed.
+// interrupt stops all forwarding and returns the connections that must be resumed. The caller holds
+// gate.
 func (f *forwards) interrupt() (open []*forward) {
 	f.mu.Lock()
 	for _, cancel := range f.all {
@@ -197,7 +203,7 @@ func (f *forwards) interrupt() (open []*forward) {
 	return open
 }
 
-// run reports whether there is more to do, which is so when ctx ends.
+// run forwards the connection. It returns true if ctx interrupted it before it finished.
 func (c *forward) run(ctx context.Context, f *forwards) bool {
 	if c.ends[1] == nil {
 		if c.turns > 0 {
@@ -230,7 +236,8 @@ func (c *forward) run(ctx context.Context, f *forwards) bool {
 	return more[0] || more[1]
 }
 
-// dial connects to the target. A later reload may have closed that one, and then the client's own destination has the service again.
+// dial connects to the target. If a later reload has closed the target, the service is back on the
+// client's original destination, so dial falls back to that.
 func (c *forward) dial(ctx context.Context, f *forwards) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: dialTime, Control: func(_, _ string, raw syscall.RawConn) error { return f.bind(c, raw) }}
 	dialer.SetMultipathTCP(false)
@@ -242,7 +249,7 @@ func (c *forward) dial(ctx context.Context, f *forwards) (net.Conn, error) {
 	return conn, err
 }
 
-// copy brings what one end says to the other. It returns true when it was interrupted.
+// copy copies data from ends[i] to the other end. It returns true if it was interrupted.
 func (c *forward) copy(i int) bool {
 	from, to := c.ends[i], c.ends[1-i]
 	buffer := make([]byte, 16<<10)
@@ -259,7 +266,7 @@ func (c *forward) copy(i int) bool {
 		case err == io.EOF:
 			c.ended[i] = true
 			to.CloseWrite()
-		case err != nil: // one is gone, so the other is told
+		case err != nil: // one end failed, so reset both
 			c.ended[i] = true
 			for _, end := range c.ends {
 				end.SetLinger(0)
@@ -272,7 +279,7 @@ func (c *forward) copy(i int) bool {
 
 type savedForward struct {
 	To      string
-	Ends    [2]int // -1: not yet
+	Ends    [2]int // descriptors; -1 if not yet connected
 	Pending [2][]byte
 	Ended   [2]bool
 	Turns   int

@@ -15,7 +15,8 @@ import (
 
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// identity returns who a program runs as, and its environment. The credential is nil if that is us.
+// identity returns the credential and environment for a service's program. The credential is nil if
+// the program runs as our own user.
 func identity(s roost.Service) (*syscall.Credential, []string, error) {
 	name, group, hasGroup := strings.Cut(s.User, ":")
 	who, err := lookUp(name)
@@ -63,7 +64,7 @@ func identity(s roost.Service) (*syscall.Credential, []string, error) {
 	return credential, with(environment, s.Environment), nil
 }
 
-// Check says what keeps a service's program from starting, as far as that is known before.
+// Check returns an error if a service's program is known in advance to be unable to start.
 func Check(s roost.Service) error {
 	credential, environment, err := identity(s)
 	if err != nil {
@@ -72,7 +73,7 @@ func Check(s roost.Service) error {
 	return launch.Program{Command: s.Command, Dir: s.Dir, Environment: environment, Credential: credential}.Check()
 }
 
-// with returns an environment in which later variables take the place of earlier ones.
+// with adds the variables in more to environment, replacing any with the same name.
 func with(environment, more []string) []string {
 	for _, v := range more {
 		name, _, _ := strings.Cut(v, "=")
@@ -89,7 +90,8 @@ func with(environment, more []string) []string {
 	return environment
 }
 
-// lookUp finds a user by name or number; "": us. Containers often have numbers without names.
+// lookUp finds a user by name or UID; "" means the current user. It accepts UIDs without a name,
+// which are common in containers.
 func lookUp(name string) (*user.User, error) {
 	if name == "" {
 		name = strconv.Itoa(os.Geteuid())

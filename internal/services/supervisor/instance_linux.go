@@ -18,10 +18,10 @@ type instance struct {
 	service *service
 	queue   queue
 	machine lifecycle.Machine
-	program *program         // nil: none runs
-	watcher *sockets.Watcher // nil: nobody waits for connections
+	program *program         // nil if no program is running
+	watcher *sockets.Watcher // nil unless waiting for connections
 	wakes   wakes
-	retry   time.Duration // for the clients that are refused
+	retry   time.Duration // Retry-After value for refused clients
 }
 
 // wakes describes the starts and thaws of an instance.
@@ -29,13 +29,13 @@ type wakes struct {
 	count  int
 	last   time.Time
 	took   time.Duration
-	client string // that caused the last one; "": none did
+	client string // client that caused the last wake; empty if none
 }
 
 func (i *instance) step(e lifecycle.Event) {
 	before := i.machine.State
 	for e != nil {
-		var answer lifecycle.Event // to a Look or a Start, before anything else happens
+		var answer lifecycle.Event // an action's response, delivered before any other event
 		for _, a := range i.machine.Step(now(), e) {
 			if next := i.act(a); next != nil {
 				answer = next
@@ -139,20 +139,21 @@ func (i *instance) port() uint16 {
 func (i *instance) look() lifecycle.Event {
 	seen, err := i.see()
 	if err == nil && i.machine.State == lifecycle.Draining && seen.Open+seen.Waiting == 0 {
-		// Only the end follows, so it has to be sure. Between two questions to the kernel the program may have accepted a connection, but not
-		// while it is frozen. It stays so until it is told to end, or step returns.
+		// The program is stopped next, so the count must be exact. A running program could accept a
+		// connection between two kernel queries, so freeze it and count again. It stays frozen
+		// until it is sent SIGTERM or step returns.
 		if i.program.still = i.program.group.Freeze() == nil; i.program.still {
 			seen, err = i.see()
 		}
 	}
-	if err != nil { // as if it were busy
+	if err != nil { // assume that the program is busy
 		i.warn("look at its connections", err)
 		return lifecycle.Seen{Open: 1, Unanswered: 1, LastByte: now()}
 	}
 	return seen
 }
 
-// see asks the kernel about the program.
+// see queries the kernel for the program's connections and CPU time.
 func (i *instance) see() (seen lifecycle.Seen, err error) {
 	s, p, drains := i.service, i.program, i.machine.State == lifecycle.Draining
 	processes, err := p.group.Processes()
@@ -168,17 +169,18 @@ func (i *instance) see() (seen lifecycle.Seen, err error) {
 		seen.LastByte = now() - int64(time.Since(c.LastByte))
 	}
 	if i == s.first {
-		if !drains && (s.scale.Want > 1 || slices.ContainsFunc(s.others, (*instance).shares)) { // the others need its sockets
+		// Keep the first instance awake, because the others need its sockets.
+		if !drains && (s.scale.Want > 1 || slices.ContainsFunc(s.others, (*instance).shares)) {
 			seen.LastByte = now()
 		}
-	} else if !drains || i.shares() { // connections that it does not have are for other instances
+	} else if !drains || i.shares() { // connections that it has not accepted go to other instances
 		seen.Handshakes = 0
 		if seen.Open == 0 {
 			seen.LastByte = 0
 		}
 	}
-	for _, l := range i.queue.own(p) { // after Look: a handshake may end meanwhile
-		if !drains || l.left > 0 { // else it is the next instance's, too
+	for _, l := range i.queue.own(p) { // after Look, because a handshake may complete in between
+		if !drains || l.left > 0 { // otherwise the socket is also the next instance's
 			n, _ := sockets.Queued(l.file)
 			seen.Waiting += n
 		}
@@ -186,14 +188,14 @@ func (i *instance) see() (seen lifecycle.Seen, err error) {
 	return seen, nil
 }
 
-// watch waits for connections, and for bytes to a frozen program.
+// watch starts waiting for new connections, and for data sent to a frozen program.
 func (i *instance) watch() lifecycle.Event {
 	i.unwatch()
 	s := i.service
 	var files []syscall.Conn
 	if i == s.first {
 		files = s.address.files()
-	} else if i.program == nil { // only resize starts it again
+	} else if i.program == nil { // only resize restarts an additional instance
 		return nil
 	} else {
 		for _, l := range i.program.taken {
@@ -214,7 +216,7 @@ func (i *instance) watch() lifecycle.Event {
 		return lifecycle.Unfrozen{Why: err.Error()}
 	case err != nil:
 		i.warn("wait for its connections", err)
-		return lifecycle.Waiting{} // better than to miss one
+		return lifecycle.Waiting{} // a needless start is better than a missed connection
 	}
 	i.watcher = w
 	s.running.Go(func() {
@@ -231,14 +233,15 @@ func (i *instance) watch() lifecycle.Event {
 	return nil
 }
 
-// wakeForClient starts or thaws the program. It looks the client up afterwards, so that the client does not wait for that.
+// wakeForClient starts or thaws the program. It looks up the client's address only afterwards, to
+// avoid delaying the client.
 func (i *instance) wakeForClient() {
 	stopped := i.machine.State == lifecycle.Stopped
 	i.step(lifecycle.Waiting{})
 	port := i.service.address.port()
 	if waiters, _ := sockets.Waiters(port); len(waiters) > 0 {
 		i.wakes.client = slices.MaxFunc(waiters, func(a, b sockets.Waiter) int { return cmp.Compare(a.For, b.For) }).Client.String()
-	} else if i.program != nil { // it was faster
+	} else if i.program != nil { // the program has already accepted the connection
 		processes, _ := i.program.group.Processes()
 		c, _ := sockets.Look(port, processes...)
 		i.wakes.client = c.Latest

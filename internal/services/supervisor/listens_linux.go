@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// listens reports whether somebody listens on a port of this host.
+// listens reports whether any process on this host listens on a TCP port.
 func listens(port uint16) bool {
 	local := fmt.Sprintf(":%04X", port)
 	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {

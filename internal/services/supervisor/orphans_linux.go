@@ -14,10 +14,11 @@ import (
 	"roost/internal/services/group"
 )
 
-// A supervisor that is killed leaves its programs behind. They still accept connections, but nobody thaws them, and they cannot bind
-// again. So the next supervisor ends them. It finds them by a file that exists while a program runs.
+// A supervisor that is killed leaves its programs running. They still accept connections, but they
+// cannot bind again, and frozen ones are never thawed. The next supervisor therefore stops them. It
+// finds them through a file that exists while a program runs.
 
-// orphanTime is how long they may take to end.
+// orphanTime is how long orphaned programs get to exit after SIGTERM.
 const orphanTime = 2 * time.Second
 
 // runningFile is the content of NAME.running.
@@ -35,7 +36,8 @@ func (i *instance) runningPath() string {
 	return filepath.Join(i.service.sup.o.State, fileName(i.id)+".running")
 }
 
-// recordProgram writes the running file, when the program has started and again when its container has.
+// recordProgram writes the running file. It is called when the program starts, and again when its
+// container starts.
 func (i *instance) recordProgram(p *program) {
 	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}}
 	if container := p.group.container.Load(); container != nil {
@@ -48,7 +50,7 @@ func (i *instance) recordProgram(p *program) {
 	i.warn("record its processes", err)
 }
 
-// endOrphans ends the programs of a supervisor that was killed.
+// endOrphans stops the programs left behind by a supervisor that was killed.
 func (s *supervisor) endOrphans() {
 	var files []string
 	entries, _ := os.ReadDir(s.o.State)
@@ -82,7 +84,7 @@ func recordedGroups(files []string) (groups []*group.Group) {
 			continue
 		}
 		for _, saved := range file.Groups {
-			if g, err := group.Resume(saved); err == nil { // else its control group is gone
+			if g, err := group.Resume(saved); err == nil { // otherwise its cgroup is gone
 				groups = append(groups, g)
 			}
 		}
@@ -90,8 +92,9 @@ func recordedGroups(files []string) (groups []*group.Group) {
 	return groups
 }
 
-// markedOrphans finds processes by their environment, unless they have overwritten it. Programs of earlier releases have no running
-// file, and neither has one that the supervisor was just starting.
+// markedOrphans finds orphaned processes by their environment, which works unless they have
+// overwritten it. It covers programs without a running file: those from earlier releases, and any
+// that the supervisor was just starting.
 func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 	const variable = "ROOST_GROUP="
 	mark, names := []byte(variable+groupPrefix(s.o)), map[string]bool{}
@@ -104,7 +107,7 @@ func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 			}
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
 			pids, names[string(entry[len(variable):])] = append(pids, pid), true
-			if g, err := group.Of(pid); err == nil { // a container has a control group of its own
+			if g, err := group.Of(pid); err == nil { // a container has its own cgroup
 				groups = append(groups, g)
 			}
 		}
@@ -117,7 +120,8 @@ func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 	return groups, pids
 }
 
-// endProcesses sends SIGTERM, thaws the groups, and sends SIGKILL after orphanTime. It waits until the processes have ended.
+// endProcesses sends SIGTERM, thaws the groups, and sends SIGKILL after orphanTime. It waits for
+// the processes to exit.
 func endProcesses(pids []int, groups []*group.Group) {
 	var fds []int
 	for _, pid := range pids {

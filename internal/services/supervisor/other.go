@@ -12,14 +12,14 @@ import (
 
 var errLinux = errors.New("services need Linux")
 
-// Run fails here.
+// Run always fails on this platform.
 func Run(context.Context, Options) error { return errLinux }
 
-// Check leaves it to Start to fail.
+// Check returns nil on this platform, where Start always fails.
 func Check(roost.Service) error { return nil }
 
-// Start fails here.
+// Start always fails on this platform.
 func Start(context.Context, Options, ...string) (*Client, error) { return nil, errLinux }
 
-// Gather does nothing here.
+// Gather does nothing on this platform.
 func Gather(*os.File) (undo func()) { return func() {} }

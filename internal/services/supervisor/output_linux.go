@@ -16,23 +16,24 @@ import (
 )
 
 const (
-	logSize  = 8 << 20  // of a file, after which the next one begins. The one before is kept
-	tailSize = 64 << 10 // in memory
-	behind   = 256      // pieces that a reader may be late
+	logSize  = 8 << 20  // size at which a log file is rotated; one old file is kept
+	tailSize = 64 << 10 // bytes of recent output kept in memory
+	behind   = 256      // chunks by which a reader may lag
 )
 
-// output is what a service's programs write. All of them have the same pipe, so that it outlives them and us.
+// output collects the output of a service's programs. They all share one pipe, which outlives both
+// the programs and upgrades of the supervisor.
 type output struct {
 	path        string
 	read, write *os.File
 	raw         syscall.RawConn
 	done        chan struct{}
 
-	mu      sync.Mutex // guards what follows
-	file    *os.File   // nil: it can't be written
+	mu      sync.Mutex // guards the fields below
+	file    *os.File   // nil if the log file cannot be opened
 	size    int64
 	tail    []byte
-	last    int // of tail, written by the program that runs
+	last    int // bytes written by the current program
 	readers map[chan []byte]struct{}
 }
 
@@ -46,7 +47,7 @@ func newOutput(dir string, id roost.ServiceID) (*output, error) {
 
 func logPath(dir string, id roost.ServiceID) string { return filepath.Join(dir, fileName(id)+".log") }
 
-// readTail returns the last whole lines of a log that an earlier supervisor has written.
+// readTail returns the last complete lines of a log written by an earlier supervisor.
 func readTail(path string) []byte {
 	f, err := os.Open(path)
 	if err != nil {
@@ -61,7 +62,7 @@ func readTail(path string) []byte {
 	return text
 }
 
-// openOutput goes on with a pipe.
+// openOutput starts collecting output from an existing pipe.
 func openOutput(dir string, id roost.ServiceID, pipe [2]int, tail []byte) (*output, error) {
 	unix.CloseOnExec(pipe[0])
 	unix.CloseOnExec(pipe[1])
@@ -98,7 +99,7 @@ func (o *output) open() (err error) {
 	return err
 }
 
-// drain reads all that is in the pipe.
+// drain reads until the pipe is empty.
 func (o *output) drain(fd int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -133,14 +134,15 @@ func (o *output) add(text []byte) {
 	for r := range o.readers {
 		select {
 		case r <- bytes.Clone(text):
-		default: // it is too slow, and must ask again
+		default: // the reader is too slow and must reconnect
 			delete(o.readers, r)
 			close(r)
 		}
 	}
 }
 
-// begin is called before a program starts, whose user has to be able to open /dev/stdout.
+// begin prepares for the start of a program. It gives the pipe to the program's user, who must be
+// able to open /dev/stdout.
 func (o *output) begin(credential *syscall.Credential) {
 	uid, gid := os.Geteuid(), os.Getegid()
 	if credential != nil {
@@ -152,7 +154,7 @@ func (o *output) begin(credential *syscall.Credential) {
 	o.mu.Unlock()
 }
 
-// words returns the end of what the program has written that ran last.
+// words returns the end of the most recent program's output.
 func (o *output) words() string {
 	o.raw.Control(func(fd uintptr) { o.drain(int(fd)) })
 	o.mu.Lock()
@@ -160,7 +162,7 @@ func (o *output) words() string {
 	return string(o.tail[len(o.tail)-min(o.last, len(o.tail)):])
 }
 
-// lines returns the last lines.
+// lines returns the last n lines.
 func (o *output) lines(n int) []byte {
 	text := o.tail
 	at := len(text)
@@ -173,7 +175,8 @@ func (o *output) lines(n int) []byte {
 	return bytes.Clone(text[at:])
 }
 
-// follow gives the last lines to f, and then what comes, until ctx ends or f fails.
+// follow passes the last lines to f. With more, it then passes new output until ctx is done or f
+// fails.
 func (o *output) follow(ctx context.Context, lines int, more bool, f func([]byte) error) error {
 	o.mu.Lock()
 	text := o.lines(lines)

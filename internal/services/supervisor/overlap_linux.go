@@ -12,14 +12,16 @@ import (
 	"roost"
 )
 
-// overlap reports whether a connection can be for two addresses, given by their keys: ":80" overlaps "127.0.0.1:80". While both are open, the
-// more precise one gets it.
+// overlap reports whether two addresses, given as keys, can match the same connection, as ":80" and
+// "127.0.0.1:80" can. While both are open, the more specific address gets the connection.
 func overlap(a, b string) bool {
-	i, j := strings.LastIndexByte(a, ':'), strings.LastIndexByte(b, ':') // there may be 10,000, each of which is compared with all others
+	// Avoid full parsing: there may be 10,000 addresses, each compared with all others.
+	i, j := strings.LastIndexByte(a, ':'), strings.LastIndexByte(b, ':')
 	return i >= 0 && j >= 0 && a[i:] == b[j:] && a[i:] != ":0" && (i == 0 || j == 0)
 }
 
-// byPort returns the addresses of services by their ports, as only those of one port overlap.
+// byPort groups the addresses of services by port, since only addresses with the same port can
+// overlap.
 func byPort(keys map[roost.ServiceID]string) map[string][]string {
 	ports := map[string][]string{}
 	for _, key := range keys {
@@ -30,7 +32,8 @@ func byPort(keys map[roost.ServiceID]string) map[string][]string {
 	return ports
 }
 
-// heirOf returns where clients of an address get to a service whose own address overlaps it, while both are open. "": there is none.
+// heirOf finds a service whose address overlaps key, and returns an address that reaches that
+// service while both are open. It returns "" if there is no such service.
 func heirOf(key string, ports map[string][]string) string {
 	host, port, _ := net.SplitHostPort(key)
 	for _, other := range ports[port] {
@@ -40,7 +43,7 @@ func heirOf(key string, ports map[string][]string) string {
 		if to, _, _ := net.SplitHostPort(other); to != "" {
 			return other
 		} else if host == "127.0.0.1" {
-			return net.JoinHostPort("127.0.0.2", port) // is this host, too
+			return net.JoinHostPort("127.0.0.2", port) // also a loopback address
 		} else {
 			return net.JoinHostPort("127.0.0.1", port)
 		}
@@ -48,15 +51,15 @@ func heirOf(key string, ports map[string][]string) string {
 	return ""
 }
 
-// leaveTo says where clients of the address go from now on; "": they stay.
+// leaveTo sets the address that takes over this address's clients, or "" for none.
 func (a *address) leaveTo(heir string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.heir = heir
 }
 
-// retire gives up an address with an heir, or returns false. Who waits there is forwarded. Who knocks there now tries again after a second, and
-// reaches the heir.
+// retire closes an address that has an heir, and reports whether it had one. Queued clients are
+// forwarded. Clients that connect now retransmit after a second and reach the heir.
 func (a *address) retire() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -65,15 +68,16 @@ func (a *address) retire() bool {
 	}
 	for family, s := range a.front {
 		delete(a.front, family)
-		if s.left == 0 { // else a program has it, and finishes what is there
+		if s.left == 0 { // otherwise a program holds it and serves its queue
 			a.empty(s)
 		}
 	}
 	return true
 }
 
-// beside reports whether an address overlaps another one that we have, or that the engine has and gave along. Then it can't be opened unless it
-// shares its port.
+// beside reports whether an address overlaps one of our addresses, or one of the sockets given by
+// the engine. Such an address can be opened only with SO_REUSEPORT, which beside sets on the
+// overlapping given sockets.
 func (s *supervisor) beside(key string, given map[string][]*os.File) (any bool) {
 	for other, files := range given {
 		if other != key && overlap(key, other) {
@@ -88,7 +92,7 @@ func (s *supervisor) beside(key string, given map[string][]*os.File) (any bool) 
 	return any || slices.ContainsFunc(slices.Collect(maps.Keys(s.addresses)), func(other string) bool { return other != key && overlap(key, other) })
 }
 
-// pauseFiles lets no new connections come to sockets of the engine, which closes them.
+// pauseFiles blocks new connections to sockets that the engine is about to close.
 func pauseFiles(listeners []*os.File) {
 	for _, f := range listeners {
 		if d, err := newDescriptor(f); err == nil {
@@ -98,8 +102,9 @@ func pauseFiles(listeners []*os.File) {
 	}
 }
 
-// Gather sends all new connections to the first of the engine's sockets at one address, which is the one that a program will get. Call
-// it before the engine stops accepting, and call undo if the engine keeps the sockets.
+// Gather sends all new connections to the first of the engine's sockets at one address, which is
+// the one that a program will get. Call it before the engine stops accepting, and call undo if the
+// engine keeps the sockets.
 func Gather(first *os.File) (undo func()) {
 	with := func(f func(*socket) error) {
 		if d, err := newDescriptor(first); err == nil {

@@ -23,21 +23,21 @@ type program struct {
 	address  *address
 	group    *processes
 	process  *launch.Process
-	ready    roost.Readiness           // as configured at its start
+	ready    roost.Readiness           // as configured when the program started
 	hidePort bool                      // as in launch.Program
-	gate     *gate                     // nil: its calls of accept are not filtered
-	saved    launch.Saved              // while the service is on hold
+	gate     *gate                     // nil if its accept calls are not intercepted
+	saved    launch.Saved              // set while the service is on hold
 	ended    chan struct{}             // closed when no process is left
-	taken    []*socket                 // of address: it has them, or will soon
-	asked    map[*socket]launch.Family // the family for which it got each of them; empty after an upgrade
-	given    bool                      // it has one of the sockets
+	taken    []*socket                 // sockets of address that it holds or is about to get
+	asked    map[*socket]launch.Family // family requested for each socket; empty after an upgrade
+	given    bool                      // it has received one of the sockets
 	listens  bool
 	told     bool          // SIGTERM was sent
-	used     time.Duration // CPU time, when load asked
-	still    bool          // frozen for the time of a step
-	problem  string        // why it was killed at its start
-	again    bool          // the next start will not have that problem
-	notice   string        // a limitation that operators should know of while it runs
+	used     time.Duration // CPU time at the last call of load
+	still    bool          // frozen until the current step returns
+	problem  string        // why it was killed during startup
+	again    bool          // the next start will avoid that problem
+	notice   string        // a limitation to show to operators while it runs
 }
 
 func (i *instance) start(a lifecycle.Start) lifecycle.Event {
@@ -63,7 +63,7 @@ func (i *instance) start(a lifecycle.Start) lifecycle.Event {
 	return nil
 }
 
-// killTime is how long a killed process may take to end.
+// killTime is how long a killed process may take to exit.
 const killTime = 5 * time.Second
 
 func (i *instance) launch(p *program, relayed bool) (err error) {
@@ -77,7 +77,7 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 		return err
 	}
 	p.group = &processes{Group: own}
-	if left, _ := p.group.Processes(); len(left) > 0 { // of a supervisor that was killed
+	if left, _ := p.group.Processes(); len(left) > 0 { // left over from a killed supervisor
 		p.group.Kill()
 		if !p.group.Wait(killTime) {
 			return fmt.Errorf("%d processes of an earlier instance can't be ended; they may wait for a disk", len(left))
@@ -97,7 +97,7 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 	return nil
 }
 
-// describe returns a program as launch needs it, also one that already runs.
+// describe returns the launch.Program for p, for starting it or for resuming it after an upgrade.
 func (i *instance) describe(p *program, relayed bool) launch.Program {
 	of := i.machine.Service
 	what := launch.Program{Command: of.Command, Dir: of.Dir, Port: of.Port, HidePort: p.hidePort, Shares: i.shares()}
@@ -152,8 +152,8 @@ func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
 	return taken.file, nil
 }
 
-// held returns the sockets that a program still has open, and the families for which it got them. Some programs bind their port once
-// only to see whether it is free.
+// held returns the sockets that a program still has open, and the families that it requested for
+// them. Some programs first bind their port only to test whether it is free.
 func (p *program) held() (open []*socket, families []launch.Family) {
 	if len(p.taken) == 0 {
 		return nil, nil
@@ -172,7 +172,8 @@ func (p *program) held() (open []*socket, families []launch.Family) {
 	return open, families
 }
 
-// bound is called before a bind or listen of the program returns. So it accepts nothing before the machine knows that it listens.
+// bound is called before a bind or listen call of the program returns. The program therefore cannot
+// accept a connection before the machine has received Listening.
 func (i *instance) bound(p *program, b launch.Bind) {
 	p.given = p.given || b.Given
 	if b.Replaced != nil {
@@ -192,7 +193,7 @@ func (i *instance) bound(p *program, b launch.Bind) {
 	case !b.Listens || p.listens || !b.Given && b.Port == i.machine.Service.Port:
 	case !b.Given:
 		i.step(lifecycle.Listening{Instance: p.number, Port: b.Port})
-	case p.told: // it would accept, and then end
+	case p.told: // it would accept connections and then exit
 		i.warn("kill it", p.group.Kill())
 	default:
 		p.listens = true
@@ -204,7 +205,8 @@ func (i *instance) bound(p *program, b launch.Bind) {
 	}
 }
 
-// listening follows the program's first listen, and is repeated after an upgrade of the supervisor.
+// listening is called after the program's first listen call, and again after an upgrade of the
+// supervisor.
 func (i *instance) listening(p *program) {
 	s := i.service
 	if port := i.machine.Service.Port; port != p.address.port() {
@@ -258,7 +260,7 @@ func (i *instance) settle(p *program) {
 	}
 }
 
-// attend waits for what a program does.
+// attend starts goroutines that wait for the program to exit and, if it is relayed, to listen.
 func (i *instance) attend(p *program, relayed bool) {
 	i.service.running.Go(func() { i.await(p) })
 	if relayed {
@@ -274,7 +276,7 @@ func (i *instance) await(p *program) {
 	if exit.Signal != 0 {
 		e.Signal = unix.SignalName(exit.Signal)
 	}
-	if p.group.awaitsContainer() { // "run --detach" may end before we have heard of it
+	if p.group.awaitsContainer() { // "run --detach" may exit before its container is reported
 		p.group.agent.catchUp()
 	}
 	if left, _ := p.group.Processes(); len(left) > 0 {
@@ -282,7 +284,7 @@ func (i *instance) await(p *program) {
 		s.do(func() { i.ended(p, e) })
 		e.Left = 0
 	}
-	p.group.Wait(-1) // also for one that is not listed any more, but has not quite ended
+	p.group.Wait(-1) // also waits for a process that is unlisted but still exiting
 	s.do(func() { i.ended(p, e) })
 }
 
@@ -295,7 +297,7 @@ func (i *instance) ended(p *program, e lifecycle.Ended) {
 	}
 	close(p.ended)
 	i.service.sup.selfCalls.remove(p)
-	p.group.Remove() // if it can't be, the next instance uses it
+	p.group.Remove() // on failure, the next instance reuses the cgroup
 	os.Remove(i.runningPath())
 	i.program, i.service.changed = nil, true
 	if p.problem == "" {
@@ -306,7 +308,8 @@ func (i *instance) ended(p *program, e lifecycle.Ended) {
 	i.queue.leave(p, i.program)
 }
 
-// seek waits until a program that has no listener of ours listens. The kernel does not report that, so it asks ever less often.
+// seek waits until a relayed program, which does not have our listener, is listening. The kernel
+// sends no notification for that, so seek polls with backoff.
 func (i *instance) seek(p *program, port uint16) {
 	for pause := 10 * time.Millisecond; !listens(port); pause = min(2*pause, time.Second) {
 		select {

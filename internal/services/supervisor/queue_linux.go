@@ -8,19 +8,21 @@ import (
 
 // queue is where the clients of an instance wait until its program accepts them.
 type queue interface {
-	// socket returns the listener for a program that binds a family.
+	// socket returns the listener for a program that binds family f.
 	socket(p *program, f launch.Family) (*socket, error)
-	// own returns the sockets whose waiting clients no other instance would accept.
+	// own returns the sockets whose queued clients no other instance would accept.
 	own(p *program) []*socket
-	// admit lets new clients reach a running program, or stops that.
+	// admit starts or stops sending new clients to a running program.
 	admit(p *program, on bool)
-	// divert keeps new clients from a program for good, because it is about to end.
+	// divert permanently stops sending new clients to a program that is about to be stopped.
 	divert(p *program)
-	// leave takes back the sockets of a program that has ended. If the instance was started again at once, next is its new program.
+	// leave takes back the sockets of a program that has exited. If the instance was restarted
+	// immediately, next is its new program.
 	leave(p, next *program)
 }
 
-// frontQueue is the first instance's: the front sockets of the address, which also hold clients while nothing runs.
+// frontQueue is the queue of the first instance. It consists of the address's front sockets, which
+// also hold clients while no program is running.
 type frontQueue struct{}
 
 func (frontQueue) socket(p *program, f launch.Family) (*socket, error) {
@@ -33,8 +35,8 @@ func (frontQueue) admit(p *program, on bool) { p.address.take(p.taken, on) }
 func (frontQueue) divert(p *program)         { p.address.divert(p.taken) }
 func (frontQueue) leave(p, _ *program)       { p.address.leave(p.taken) }
 
-// separateQueue has sockets of its own, to which the kernel sends a share of the new connections. That costs nothing, but it does not
-// help clients that already wait in another socket.
+// separateQueue has its own sockets, to which the kernel sends a share of the new connections. That
+// adds no overhead, but does not help clients that are already queued on another socket.
 type separateQueue struct{}
 
 func (separateQueue) socket(p *program, f launch.Family) (*socket, error) {
@@ -57,7 +59,8 @@ func (separateQueue) leave(p, next *program) {
 	p.address.abandon(unused)
 }
 
-// sharedQueue accepts from the front sockets together with the first instance. Only its gate can keep clients from such a program.
+// sharedQueue accepts from the front sockets together with the first instance. Only its gate can
+// keep clients away from such a program.
 type sharedQueue struct{}
 
 func (sharedQueue) socket(p *program, f launch.Family) (*socket, error) { return p.address.shared(f) }

@@ -20,11 +20,12 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// gate decides whether a program's calls of accept get clients. It starts closed. While it is closed the clients stay in the listener's
-// queue, and the program gets the connections of readiness checks from a private socket.
+// gate controls whether a program's accept calls return clients. It starts closed. While it is
+// closed, clients stay in the listener's queue, and the program instead gets readiness check
+// connections from a private socket.
 type gate struct {
 	open   atomic.Bool
-	probes atomic.Pointer[probeSocket] // nil: no check runs
+	probes atomic.Pointer[probeSocket] // nil unless checks are running
 }
 
 type probeSocket struct {
@@ -32,7 +33,7 @@ type probeSocket struct {
 	port int // on 127.0.0.1
 }
 
-// state is for launch.Program.Gate.
+// state implements launch.Program.Gate.
 func (g *gate) state() (open bool, probes syscall.Conn) {
 	if s := g.probes.Load(); s != nil {
 		probes = s.file
@@ -52,7 +53,8 @@ func (p *program) admit(open bool) {
 	}
 }
 
-// knock makes an empty connection to the address. A program that has found its gate closed may call accept again only for a new client.
+// knock opens and closes a connection to the address. A program whose accept failed at a closed
+// gate may not call accept again until a new client arrives.
 func (a *address) knock() {
 	if c, err := net.DialTimeout("tcp", a.target(), knockTime); err == nil {
 		c.Close()
@@ -60,15 +62,15 @@ func (a *address) knock() {
 }
 
 const (
-	knockTime = 20 * time.Millisecond // before the first knock for a probe that the program has not accepted
-	checkTime = 5 * time.Second       // for one check
+	knockTime = 20 * time.Millisecond // delay before the first knock for a probe that is still queued
+	checkTime = 5 * time.Second       // timeout for one check
 )
 
 func hasChecks(r roost.Readiness) bool {
 	return r.Delay > 0 || r.HTTP != "" || r.Protocol != "" || len(r.Command) > 0
 }
 
-// awaitReady reports to the machine that the program listens, once its checks have passed.
+// awaitReady sends Listening to the machine once the program's readiness checks have passed.
 func (i *instance) awaitReady(p *program) {
 	of := i.machine.Service
 	ready := func() {
@@ -93,7 +95,7 @@ func (i *instance) awaitReady(p *program) {
 			case <-ctx.Done():
 			}
 		})
-		port := int(of.Port) // of a relayed program
+		port := int(of.Port) // a relayed program is checked on its own port
 		if p.gate != nil {
 			probes, err := openProbeSocket()
 			if err != nil {
@@ -126,7 +128,8 @@ func openProbeSocket() (*probeSocket, error) {
 	return &probeSocket{s, port}, nil
 }
 
-// knockForProbes makes the program call accept while a probe waits, because the program watches only its listener.
+// knockForProbes makes the program call accept while a probe is queued, since the program polls
+// only its listener.
 func knockForProbes(ctx context.Context, probes *probeSocket, a *address) {
 	for wait := knockTime; sleep(ctx, wait); {
 		if n, _ := sockets.Queued(probes.file); n == 0 {
@@ -138,7 +141,7 @@ func knockForProbes(ctx context.Context, probes *probeSocket, a *address) {
 	}
 }
 
-// sleep returns false if ctx ends first.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -148,7 +151,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// checkUntilReady repeats the checks, ever less often. It returns false if ctx ends first.
+// checkUntilReady repeats the checks with backoff until they pass. It returns false if ctx is done
+// first.
 func (i *instance) checkUntilReady(ctx context.Context, p *program, of roost.Service, port int) bool {
 	report := func(why string) {
 		i.service.do(func() { i.step(lifecycle.NotReady{Instance: p.number, Why: why}) })
@@ -174,7 +178,8 @@ func (i *instance) checkUntilReady(ctx context.Context, p *program, of roost.Ser
 	}
 }
 
-// checkCommand runs a command as the service's user. ROOST_PORT tells it where it reaches the program.
+// checkCommand runs a readiness command as the service's user. ROOST_PORT holds the port on which
+// the command can reach the program.
 func (i *instance) checkCommand(ctx context.Context, of roost.Service, command []string, port int) error {
 	credential, environment, err := identity(of)
 	if err != nil {
@@ -188,7 +193,7 @@ func (i *instance) checkCommand(ctx context.Context, of roost.Service, command [
 	defer output.Close()
 	var process *launch.Process
 	err = errors.New("the service is gone")
-	i.service.do(func() { // not during an upgrade, when it would inherit our descriptors
+	i.service.do(func() { // do excludes upgrades, during which the command would inherit our descriptors
 		process, err = launch.Start(launch.Program{Command: command, Dir: of.Dir, Credential: credential, Output: output,
 			Environment: with(environment, []string{fmt.Sprint("ROOST_PORT=", port)})})
 	})

@@ -23,31 +23,33 @@ import (
 	"roost/internal/services/lifecycle"
 )
 
-// supervisor is the process.
+// supervisor holds the state of the supervisor process.
 type supervisor struct {
 	o         Options
-	start     time.Time // of the clock that now reads
-	lock      *os.File  // of the state directory, which is nobody else's
+	start     time.Time // wall time at which the clock of now was zero
+	lock      *os.File  // exclusive lock on the state directory
 	listener  *net.UnixListener
 	forwards  forwards
 	selfCalls selfCalls
 	running   sync.WaitGroup
-	over      chan struct{} // closed when all services have ended for good
+	over      chan struct{} // closed when all services have stopped at shutdown
 
-	// calls is held by whoever answers a call, and alone by who changes what services there are, or replaces the process.
+	// calls is read-locked while serving a call, and write-locked to add or remove services or to
+	// upgrade the process.
 	calls     sync.RWMutex
 	services  map[roost.ServiceID]*service
-	addresses map[string]*address // by keyOf; also those that only a program has which ends
+	addresses map[string]*address // by keyOf; includes addresses held only by a stopping program
 	keys      map[roost.ServiceID]string
 	ending    bool
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	alone    *time.Timer
 	watchers map[chan Event]struct{}
 	states   map[roost.ServiceID]Status
 }
 
-// Run is the supervisor's process. It returns when ctx ends or a client wants it, and all services have ended.
+// Run runs the supervisor until ctx is done or a client requests shutdown. It returns when all
+// services have stopped.
 func Run(ctx context.Context, o Options) (err error) {
 	ready := begun()
 	defer func() { ready(err) }()
@@ -100,14 +102,14 @@ func Run(ctx context.Context, o Options) (err error) {
 	s.selfCalls.running.Wait()
 	s.forwards.emptying.Wait()
 	s.forwards.interrupt()
-	if forgotten { // nobody else cleans up
+	if forgotten { // no balancer is left to clean up
 		os.RemoveAll(o.State)
-		os.Remove(filepath.Dir(o.Socket)) // unless something else is there
+		os.Remove(filepath.Dir(o.Socket)) // fails unless the directory is empty
 	}
 	return s.lock.Close()
 }
 
-// open makes sure that there is one supervisor, and listens.
+// open ensures that this is the only supervisor, and listens on its socket.
 func (s *supervisor) open() (err error) {
 	if err := os.MkdirAll(s.o.State, 0o700); err != nil {
 		return err
@@ -133,14 +135,15 @@ func (s *supervisor) open() (err error) {
 		s.lock.Close()
 		return err
 	}
-	s.listener.SetUnlinkOnClose(false) // the next one has it
+	s.listener.SetUnlinkOnClose(false) // the socket must survive an upgrade
 	return os.Chmod(s.o.Socket, 0o600)
 }
 
-// groupName is the same for the next supervisor with this state directory, which ends what is left.
+// groupName returns the name of a service's group.Group. The name is the same for every
+// supervisor with this state directory, so that the next one can stop leftover processes.
 func (s *supervisor) groupName(id roost.ServiceID) string { return groupPrefix(s.o) + fileName(id) }
 
-// fileName is a service's name without slashes.
+// fileName returns a service's name with slashes replaced.
 func fileName(id roost.ServiceID) string { return strings.ReplaceAll(string(id), "/", "_") }
 
 func groupPrefix(o Options) string {
@@ -157,7 +160,7 @@ func (s *supervisor) time(at int64) time.Time {
 	return s.start.Add(time.Duration(at)).Round(0)
 }
 
-// log tells operators, who read the balancer's log.
+// log logs a message, and also sends it to watchers, because operators read the balancer's log.
 func (s *supervisor) log(warn bool, text string) {
 	level := slog.LevelInfo
 	if warn {
@@ -180,7 +183,8 @@ func (s *supervisor) tell(status Status) {
 	s.broadcast(Event{Service: &status})
 }
 
-// maxBehind is how many events a watcher may be late. Then it has to ask for all again.
+// maxBehind is the number of events by which a watcher may lag. A slower watcher is disconnected
+// and must fetch the full state again.
 const maxBehind = 1000
 
 func (s *supervisor) broadcast(e Event) {
@@ -194,7 +198,8 @@ func (s *supervisor) broadcast(e Event) {
 	}
 }
 
-// watch returns all states and a channel for what follows, which is closed at the end.
+// watch returns the status of all services and a channel of subsequent events, which is closed at
+// shutdown.
 func (s *supervisor) watch() (all []Status, next chan Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,7 +230,8 @@ func (s *supervisor) unwatchAll() {
 	}
 }
 
-// removed is called when nothing of a service is left. It may come back meanwhile.
+// removed deletes a service after its last process has exited, unless it has been configured again
+// in the meantime.
 func (s *supervisor) removed(v *service) {
 	s.running.Go(func() {
 		s.calls.Lock()
@@ -242,7 +248,7 @@ func (s *supervisor) removed(v *service) {
 	})
 }
 
-// end ends all services.
+// end begins stopping all services.
 func (s *supervisor) end() {
 	s.calls.Lock()
 	defer s.calls.Unlock()
@@ -252,7 +258,8 @@ func (s *supervisor) end() {
 	}
 }
 
-// endNext ends the services that no remaining one depends on. The others keep their addresses meanwhile. s.calls is held.
+// endNext stops the services that no remaining service depends on. The others keep their addresses
+// meanwhile. The caller holds s.calls.
 func (s *supervisor) endNext() {
 	needed := map[roost.ServiceID]bool{}
 	for _, v := range s.services {
@@ -263,17 +270,17 @@ func (s *supervisor) endNext() {
 		})
 	}
 	next := slices.DeleteFunc(slices.Collect(maps.Keys(s.keys)), func(id roost.ServiceID) bool { return needed[id] })
-	if len(next) == 0 && len(s.keys) == len(s.services) { // they depend on each other
+	if len(next) == 0 && len(s.keys) == len(s.services) { // dependency cycle
 		next = slices.Collect(maps.Keys(s.keys))
 	}
 	s.leave(next, true)
-	closeAll(s.release(s.keys)) // from now on, their clients are refused
+	closeAll(s.release(s.keys)) // their clients are refused from now on
 	if len(s.services) == 0 {
 		close(s.over)
 	}
 }
 
-// kill cuts short what end waits for.
+// kill kills the programs that end is waiting for.
 func (s *supervisor) kill() {
 	s.calls.Lock()
 	defer s.calls.Unlock()
@@ -284,7 +291,8 @@ func (s *supervisor) kill() {
 	closeAll(s.release(nil))
 }
 
-// apply says which services are wanted. It changes nothing if it fails, or if the client has given up meanwhile: that one counts on it.
+// apply sets the list of wanted services. It changes nothing if it fails, or if the client has
+// already disconnected, since a client that timed out assumes that nothing changed.
 func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (released []Listener, err error) {
 	s.calls.Lock()
 	defer s.calls.Unlock()
@@ -308,7 +316,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 	}
 	fresh, outputs := map[string]*address{}, map[roost.ServiceID]*output{}
 	defer func() {
-		for _, a := range fresh { // only if it failed
+		for _, a := range fresh { // non-empty only on failure
 			closeAll(a.release())
 		}
 		for _, o := range outputs {
@@ -344,7 +352,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 	}
 	var leaving []roost.ServiceID
 	for id, key := range s.keys {
-		if keys[id] != key { // gone, or elsewhere
+		if keys[id] != key { // removed, or moved to another address
 			leaving = append(leaving, id)
 		}
 	}
@@ -370,7 +378,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 			v.step(lifecycle.Wanted{Service: w})
 		})
 	}
-	for key, list := range files { // the engine closes them now
+	for key, list := range files { // the engine is about to close these
 		if heirOf(key, ports) != "" {
 			pauseFiles(list)
 		}
@@ -378,7 +386,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 	return released, nil
 }
 
-// leave lets services end.
+// leave begins stopping the services in ids.
 func (s *supervisor) leave(ids []roost.ServiceID, last bool) {
 	for _, id := range ids {
 		delete(s.keys, id)
@@ -387,7 +395,7 @@ func (s *supervisor) leave(ids []roost.ServiceID, last bool) {
 	}
 }
 
-// release gives up all addresses but some.
+// release gives up all addresses except those in kept.
 func (s *supervisor) release(kept map[roost.ServiceID]string) (released []Listener) {
 	left := maps.Clone(s.addresses)
 	for _, key := range kept {
@@ -406,7 +414,7 @@ func (s *supervisor) release(kept map[roost.ServiceID]string) (released []Listen
 	return released
 }
 
-// openAddress opens the address of a service, or goes on with the sockets that the engine had there.
+// openAddress opens the address of a service, or adopts the engine's sockets for that address.
 func (s *supervisor) openAddress(key string, w roost.Service, given map[string][]*os.File) (a *address, err error) {
 	if a = s.addresses[key]; a == nil {
 		text := "127.0.0.1:0"
@@ -428,10 +436,11 @@ func (s *supervisor) openAddress(key string, w roost.Service, given map[string][
 	return a, a.open()
 }
 
-// ownKey begins the keys of addresses that nobody else can want: on a port that the kernel chose.
+// ownKey is the key prefix for addresses with a kernel-assigned port, which cannot conflict with
+// others.
 const ownKey = "service "
 
-// keyOf returns the same for all forms of an address.
+// keyOf returns the canonical form of an address.
 func keyOf(text string) (string, error) {
 	a, err := net.ResolveTCPAddr("tcp", text)
 	if err != nil {

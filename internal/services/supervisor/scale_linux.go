@@ -10,23 +10,26 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// The first instance of a service lives as if it were alone. The others follow lifecycle.Scale:
+// The first instance of a service behaves as if it were the only one. Additional instances are
+// controlled by lifecycle.Scale:
 //
-//	resize    looks at all instances, and carries out the decision
-//	more      starts another one, which gets connections once it listens
-//	rest      keeps new connections from one, which ends when it is silent
+//	resize  measures all instances and carries out the decision
+//	more    starts an instance, which gets connections once it listens
+//	rest    stops sending connections to an instance, which exits when idle
 
 const (
-	restTime    = 100 * time.Millisecond // of silence, before an instance ends that gets no more connections
-	backlogTime = 50 * time.Millisecond  // clients that have waited as long need an instance that shares their queue
-	lookShare   = 50                     // looking takes at most 1/50 of the time. Without control groups all of /proc is read
+	restTime    = 100 * time.Millisecond // idle time before a resting instance stops
+	backlogTime = 50 * time.Millisecond  // queueing time from which a new instance must share the queue
+	// lookShare limits measuring to 1/50 of the time. Without cgroups, each measurement scans all
+	// of /proc.
+	lookShare = 50
 )
 
-// resize lets more or fewer instances take connections, if it is time for that.
+// resize adjusts the number of instances that take connections.
 func (s *service) resize() {
 	first := &s.first.machine
 	of := first.Service
-	if first.Relayed != "" { // the next one would find its port taken
+	if first.Relayed != "" { // a second instance would find its port in use
 		of.Min, of.Max = 0, 1
 	}
 	s.others = slices.DeleteFunc(s.others, func(i *instance) bool {
@@ -61,7 +64,8 @@ func (s *service) resize() {
 	s.scale.Next = max(s.scale.Next, now()+lookShare*took)
 }
 
-// active returns the instances that take connections, or soon will: the first one, the others that run, and then the rest.
+// active returns the instances that take connections or soon will: the first instance, then the
+// running ones, then the rest.
 func (s *service) active() []*instance {
 	running, late := []*instance{s.first}, []*instance(nil)
 	for _, i := range s.others {
@@ -76,7 +80,7 @@ func (s *service) active() []*instance {
 	return append(running, late...)
 }
 
-// load reports what an instance has done since the last call.
+// load returns the instance's queue length, and its CPU use since the last call.
 func (i *instance) load() (l lifecycle.Load) {
 	p := i.program
 	if p == nil || i.machine.State != lifecycle.Running {
@@ -97,7 +101,8 @@ func (s *service) hasBacklog() bool {
 	return slices.ContainsFunc(waiters, func(w sockets.Waiter) bool { return w.For >= backlogTime })
 }
 
-// more lets a resting instance go on, or starts another one. If shares is set, that instance shares the first one's queue.
+// more reactivates a resting instance or starts a new one. If shares is set, that instance shares
+// the first instance's queue.
 func (s *service) more(shares bool) {
 	of := s.first.machine.Service
 	for _, i := range s.others {
@@ -117,19 +122,20 @@ func (s *service) more(shares bool) {
 	i.step(lifecycle.Wanted{Service: i.needed(of)})
 }
 
-// needed returns the configuration of a further instance while the load needs it.
+// needed returns the configuration for an additional instance while the load requires it.
 func (i *instance) needed(of roost.Service) roost.Service {
 	of.ID, of.Min, of.Max, of.Freeze, of.Stop = i.id, 1, 1, 0, 0
-	if !i.shares() { // resize decides when it gets clients, and no probe could reach it
+	if !i.shares() { // resize decides when it gets clients, and probes could not reach it
 		of.Ready = roost.Readiness{}
 	}
 	return of
 }
 
-// rests reports whether a further instance is no longer needed.
+// rests reports whether an additional instance is no longer needed.
 func (i *instance) rests() bool { return i.machine.Gone || i.machine.Service.Min == 0 }
 
-// rest lets a further instance end. Connections may be open for long: then it freezes meanwhile, as the first one would.
+// rest lets an additional instance stop once it is idle. If connections stay open for long, the
+// instance freezes in the meantime, as the first instance would.
 func (i *instance) rest(freeze time.Duration) {
 	if i.machine.State != lifecycle.Running {
 		i.step(lifecycle.Unwanted{})
@@ -138,11 +144,11 @@ func (i *instance) rest(freeze time.Duration) {
 	i.queue.admit(i.program, false)
 	of := i.machine.Service
 	of.Min, of.Freeze, of.Stop = 0, freeze, restTime
-	i.step(lifecycle.Waiting{}) // its silence begins now
+	i.step(lifecycle.Waiting{}) // restart its idle timer
 	i.step(lifecycle.Wanted{Service: of})
 }
 
-// follow applies an event that is meant for the whole service to a further instance.
+// follow applies a service-wide event to an additional instance.
 func (i *instance) follow(e lifecycle.Event) {
 	switch e := e.(type) {
 	case lifecycle.Wanted:
@@ -151,7 +157,7 @@ func (i *instance) follow(e lifecycle.Event) {
 		} else if of := e.Service; !i.machine.Gone {
 			of.ID, of.Min, of.Stop = i.id, 0, restTime
 			i.step(lifecycle.Wanted{Service: of})
-			if i.machine.State == lifecycle.Draining { // it changed
+			if i.machine.State == lifecycle.Draining { // the configuration changed
 				i.step(lifecycle.Unwanted{})
 			}
 		}

@@ -16,25 +16,26 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// selfCalls lets programs connect to the port that they have bound, on loopback, and forwards those connections to their service's
-// address. Several programs may have bound the same port, so on the host each caller is looked up, and other callers are reset. A
-// container has a listener of its own.
+// selfCalls lets a program connect to the port that it bound, on loopback, by forwarding such
+// connections to its service's address. Several programs on the host may have bound the same port,
+// so each connection's owner is looked up, and connections from other processes are reset. A
+// container has its own listener.
 type selfCalls struct {
 	forwards *forwards
 	running  sync.WaitGroup
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	listeners []selfListener
-	programs  map[*program]uint16 // that use the host's listeners, and their ports
+	programs  map[*program]uint16 // ports of the programs that use the host's listeners
 }
 
 type selfListener struct {
 	file      *os.File
-	port      uint16   // on the host
-	container *program // instead of port
+	port      uint16   // set for a listener on the host
+	container *program // set instead of port for a listener in a container
 }
 
-// add lets a program reach itself at a port of the host, unless it has a container's listener.
+// add lets a program reach itself on a port of the host, unless it has a listener in its container.
 func (c *selfCalls) add(p *program, port uint16) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,7 +53,7 @@ func (c *selfCalls) add(p *program, port uint16) error {
 		file, err := listenFile(netip.AddrPortFrom(netip.MustParseAddr(ip), port))
 		if err == nil {
 			c.serve(selfListener{file: file, port: port})
-		} else if ip == "127.0.0.1" { // IPv6 may be off
+		} else if ip == "127.0.0.1" { // ignore errors for ::1, since IPv6 may be disabled
 			return err
 		}
 	}
@@ -68,7 +69,8 @@ func listenFile(at netip.AddrPort) (*os.File, error) {
 	return openFile(ln)
 }
 
-// addContainer serves a listener in the network of a program's container, and closes it when the program ends.
+// addContainer serves a listener in the network namespace of a program's container. The listener is
+// closed when the program exits.
 func (c *selfCalls) addContainer(p *program, file *os.File) {
 	c.resume(selfListener{file: file, container: p})
 }
@@ -80,7 +82,7 @@ func (c *selfCalls) resume(l selfListener) {
 	c.serve(l)
 }
 
-// serve accepts until the listener is closed. c.mu is held.
+// serve starts accepting from l until l is closed. The caller holds c.mu.
 func (c *selfCalls) serve(l selfListener) {
 	c.listeners = append(c.listeners, l)
 	c.running.Go(func() {
@@ -96,7 +98,8 @@ func (c *selfCalls) serve(l selfListener) {
 	})
 }
 
-// target returns where a connection is forwarded to, or "" if it does not come from a program with this port.
+// target returns the address to forward a connection to, or "" if the client is not a program that
+// bound this port.
 func (c *selfCalls) target(l selfListener, client netip.AddrPort) string {
 	if l.container != nil {
 		return l.container.target()
@@ -115,7 +118,8 @@ func (c *selfCalls) target(l selfListener, client netip.AddrPort) string {
 	return ""
 }
 
-// target returns the address at which a program is reached from this host, also before it is ready.
+// target returns the address on which the program is reachable from this host, even before it is
+// ready.
 func (p *program) target() string {
 	if p.gate != nil {
 		if probes := p.gate.probes.Load(); probes != nil {
@@ -125,7 +129,7 @@ func (p *program) target() string {
 	return p.address.target()
 }
 
-// remove closes the listeners that only an ended program has used.
+// remove closes the listeners that only the exited program p was using.
 func (c *selfCalls) remove(p *program) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,14 +139,15 @@ func (c *selfCalls) remove(p *program) {
 	c.close(func(l selfListener) bool { return l.container == p || unused && l.port == port })
 }
 
-// yield frees a port of the host for a socket that really needs it.
+// yield frees a port on the host for a service address or a relayed program that needs it.
 func (c *selfCalls) yield(port uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.close(func(l selfListener) bool { return l.container == nil && l.port == port })
 }
 
-// close shuts listeners down, which frees their ports at once and ends their goroutines. c.mu is held.
+// close shuts down the matching listeners, which frees their ports immediately and stops their
+// goroutines. The caller holds c.mu.
 func (c *selfCalls) close(which func(selfListener) bool) {
 	c.listeners = slices.DeleteFunc(c.listeners, func(l selfListener) bool {
 		if !which(l) {

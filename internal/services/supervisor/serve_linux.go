@@ -15,7 +15,7 @@ import (
 	"roost/internal/services/lifecycle"
 )
 
-// accept answers clients until the listener is closed.
+// accept serves clients until the listener is closed.
 func (s *supervisor) accept() {
 	for {
 		c, err := s.listener.AcceptUnix()
@@ -30,7 +30,8 @@ func (s *supervisor) accept() {
 	}
 }
 
-// serve answers the calls of one client, the first of which may have been made to the process before.
+// serve handles the calls of one client. If first is not nil, it is the reply to a call that was
+// made before this process was upgraded.
 func (s *supervisor) serve(c *conn, first *reply) {
 	defer c.Close()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -39,7 +40,7 @@ func (s *supervisor) serve(c *conn, first *reply) {
 	defer close(stop)
 	s.running.Go(func() {
 		select {
-		case <-s.over: // whoever waits for the end is answered by then
+		case <-s.over: // leave a second to reply to clients that wait for shutdown
 			c.SetReadDeadline(time.Now())
 			c.SetWriteDeadline(time.Now().Add(time.Second))
 			cancel()
@@ -48,7 +49,7 @@ func (s *supervisor) serve(c *conn, first *reply) {
 	})
 	if err := allowed(c); err != nil {
 		c.SetDeadline(time.Now().Add(time.Second))
-		c.Read(make([]byte, 1)) // else it might fail to ask, and not read why
+		c.Read(make([]byte, 1)) // otherwise the client's write could fail before it reads the error
 		c.send(reply{Error: err.Error()}, nil)
 		return
 	}
@@ -66,7 +67,8 @@ func (s *supervisor) serve(c *conn, first *reply) {
 	}
 }
 
-// allowed refuses other users. Whoever may apply services starts programs as us.
+// allowed rejects clients other than root and our own user, because a client can start programs as
+// our user.
 func allowed(c *conn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -86,7 +88,7 @@ func allowed(c *conn) error {
 	return nil
 }
 
-// answer returns false after the last answer of a connection.
+// answer handles one request. It returns false if the connection should be closed.
 func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 	given, err := c.take(q.Addresses)
 	if err != nil {
@@ -109,7 +111,7 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 		err = s.with(q, func(v *service) {
 			v.do(func() {
 				for _, f := range v.address.files() {
-					if file, err := openFile(f); err == nil { // else too many are open
+					if file, err := openFile(f); err == nil { // fails if too many files are open
 						with = append(with, Listener{Address: v.address.text, File: file})
 					}
 				}
@@ -129,7 +131,7 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 			s.kill()
 		}
 		<-s.over
-		s.forwards.emptying.Wait() // then their ports are free for the next one
+		s.forwards.emptying.Wait() // so that the ports are free for the next supervisor
 	default:
 		err = fmt.Errorf("this supervisor, of version %s, does not know %q; let it take the new version", s.o.Version, q.Call)
 	}
@@ -142,7 +144,7 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 	return c.send(a, with) == nil
 }
 
-// hasGone reports whether a client waits for no answer any more.
+// hasGone reports whether the client has closed its connection.
 func hasGone(c *conn) (gone bool) {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -155,7 +157,7 @@ func hasGone(c *conn) (gone bool) {
 	return gone || err != nil
 }
 
-// with calls f with a service.
+// with calls f with the service that q names.
 func (s *supervisor) with(q request, f func(*service)) error {
 	s.calls.RLock()
 	defer s.calls.RUnlock()

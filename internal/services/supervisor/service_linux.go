@@ -12,7 +12,8 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// service is an address and the instances of a program behind it. One goroutine drives them all.
+// service is an address and the program instances that serve it. A single goroutine drives all
+// instances.
 type service struct {
 	id      roost.ServiceID
 	sup     *supervisor
@@ -21,14 +22,15 @@ type service struct {
 	quit    chan struct{} // closed when the service is gone
 	running sync.WaitGroup
 
-	// The other fields, and those of instances, belong to the goroutine of run. Other goroutines use do.
-	address *address    // of the next program; supervisor.apply sets it
+	// The remaining fields, and the fields of the instances, are owned by run's goroutine. Other
+	// goroutines must use do.
+	address *address    // address for the next program; set by supervisor.apply
 	first   *instance   // started by the first connection, and the last one to stop
 	others  []*instance // started by resize
 	scale   lifecycle.Scale
 	traits  traits
 	status  Status // as last published
-	changed bool   // since then
+	changed bool   // an instance has changed since status was published
 }
 
 func newService(sup *supervisor, id roost.ServiceID, o *output) *service {
@@ -39,7 +41,7 @@ func newService(sup *supervisor, id roost.ServiceID, o *output) *service {
 
 func (s *service) instances() []*instance { return append([]*instance{s.first}, s.others...) }
 
-// run ends when quit is closed.
+// run is the service's event loop. It returns when quit is closed.
 func (s *service) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -90,7 +92,8 @@ func (s *service) do(f func()) bool {
 	}
 }
 
-// now is the time of all machines. It goes on when the process is replaced.
+// now returns the monotonic time in nanoseconds that all machines use. The clock is continuous
+// across upgrades.
 func now() int64 {
 	var t unix.Timespec
 	unix.ClockGettime(unix.CLOCK_MONOTONIC, &t)
@@ -137,20 +140,21 @@ func (s *service) publish() {
 		if i.rests() {
 			continue
 		}
-		if i.machine.State == lifecycle.Running && m.State != lifecycle.Frozen { // clients are served, whatever the first one does
+		// Clients are being served, regardless of the first instance's state.
+		if i.machine.State == lifecycle.Running && m.State != lifecycle.Frozen {
 			s.status.State, s.status.Refusing = lifecycle.Running.String(), false
 		}
 		if s.status.Problem == "" && i.machine.Problem != "" {
 			s.status.Problem = "another instance: " + i.machine.Problem
 		}
 	}
-	old.Connections = m.Open // alone it is no news
+	old.Connections = m.Open // a change in Connections alone is not published
 	if s.status != old {
 		s.sup.tell(s.status)
 	}
 }
 
-// current returns the status with the fields that have to be looked up.
+// current returns the status, including the fields that are computed on demand.
 func (s *service) current() (status Status, ok bool) {
 	ok = s.do(func() {
 		status = s.status

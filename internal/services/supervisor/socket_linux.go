@@ -16,16 +16,17 @@ import (
 type socket struct {
 	file     *descriptor
 	family   launch.Family
-	left     int64 // since when new connections go elsewhere; 0: they come here
-	released bool  // it is the engine's, and only counts
-	empties  bool  // no program has it
-	takes    bool  // new connections come here beside others, or instead of those in front
-	extra    bool  // it is one of several that the engine had, and programs accept from one
+	left     int64 // when new connections were diverted from it; 0 if they were not
+	released bool  // handed to the engine; kept only for its position in the array
+	empties  bool  // no program holds it, and it is being emptied or closed
+	takes    bool  // it gets a share of new connections, instead of only the front socket
+	extra    bool  // a surplus socket from the engine; programs accept from only one
 	cookie   uint64
 }
 
-// openSocket opens a socket of an address. The first one is refused if somebody else has the address; others share it. The family is that
-// of the address if it has a host.
+// openSocket opens a listening socket on host. With first, it fails if another process uses the
+// address; otherwise it shares the port with existing sockets. family applies only to wildcard
+// addresses.
 func openSocket(host *net.TCPAddr, family launch.Family, first bool) (*socket, error) {
 	anywhere := host.IP == nil || host.IP.IsUnspecified()
 	domain, name := unix.AF_INET6, unix.Sockaddr(nil)
@@ -72,7 +73,7 @@ func openSocket(host *net.TCPAddr, family launch.Family, first bool) (*socket, e
 		err = share()
 	}
 	if err == nil {
-		err = unix.Listen(fd, -1) // as many as net.core.somaxconn allows
+		err = unix.Listen(fd, -1) // the backlog is capped at net.core.somaxconn
 	}
 	var cookie uint64
 	if err == nil {
@@ -85,7 +86,8 @@ func openSocket(host *net.TCPAddr, family launch.Family, first bool) (*socket, e
 	return &socket{file: &descriptor{fd: fd}, family: family, cookie: cookie}, nil
 }
 
-// adoptSocket shares a listening socket that somebody else opened.
+// adoptSocket duplicates a listening socket that another process opened, and sets SO_REUSEPORT on
+// it.
 func adoptSocket(f *os.File) (*socket, error) {
 	file, err := newDescriptor(f)
 	if err != nil {
@@ -144,8 +146,9 @@ func portOf(fd int) (int, error) {
 	return 0, err
 }
 
-// choose gives all new connections to some of the sockets that share an address and a family, to each as many: the kernel's array has them
-// at these places. Every user may do that. Where there is none, the kernel chooses by hash.
+// choose distributes new connections evenly among the sockets at the given positions in the
+// kernel's SO_REUSEPORT array for this address and family. It needs no privileges. If a position
+// has no socket, the kernel chooses by hash.
 func (s *socket) choose(places ...int) error {
 	const random = 1<<32 - 0x1000 + 56 // SKF_AD_OFF + SKF_AD_RANDOM
 	var program []unix.SockFilter
@@ -164,15 +167,15 @@ func (s *socket) choose(places ...int) error {
 	return s.attach(unix.SO_ATTACH_REUSEPORT_CBPF, program)
 }
 
-// chooseAny undoes choose for all of them.
+// chooseAny undoes choose for all sockets in the array.
 func (s *socket) chooseAny() error {
 	return s.control(func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_REUSEPORT_BPF, 0) })
 }
 
-// pause drops the packets that would begin a connection, so that clients send them again after a second. Those that have begun go on. Some
-// kernels let only root do that.
+// pause drops incoming SYN packets, so that clients retransmit them after a second. Handshakes in
+// progress continue. Some kernels allow this only for root.
 func (s *socket) pause() error {
-	const flags, syn, ack = 13, 2, 16 // of the TCP header
+	const flags, syn, ack = 13, 2, 16 // offset and bits of the TCP flags
 	return s.attach(unix.SO_ATTACH_FILTER, []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: flags},
 		{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: syn | ack},
@@ -191,7 +194,7 @@ func (s *socket) attach(option int, program []unix.SockFilter) error {
 	return s.control(func(fd int) error { return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, option, &p) })
 }
 
-// close ends the socket for all who have it.
+// close shuts the socket down for every process that holds it.
 func (s *socket) close() {
 	s.control(func(fd int) error { return unix.Shutdown(fd, unix.SHUT_RDWR) })
 	s.file.Close()

@@ -7,8 +7,9 @@ import (
 	"roost/internal/services/sockets"
 )
 
-// SourceFor returns the address from which a client's connection may be forwarded to target: the client's own, or the loopback address
-// of the other family. It returns false for a client on another host, whose address we cannot use.
+// SourceFor returns the source address for forwarding a client's connection to target: the client's
+// own address, or loopback if target is in the other family. It returns false for a client on
+// another host, whose address we cannot bind.
 func SourceFor(client net.Conn, target string) (netip.Addr, bool) {
 	to, err := netip.ParseAddrPort(target)
 	from := addressOf(client.RemoteAddr()).Addr()

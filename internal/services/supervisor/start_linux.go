@@ -18,17 +18,21 @@ import (
 	"roost/internal/services/group"
 )
 
-// readyVariable has the descriptor on which a supervisor in the background says that it answers, or why it can't.
+// readyVariable holds the descriptor on which a background supervisor reports that it is ready, or
+// why it failed to start.
 const readyVariable = "ROOST_SUPERVISOR_READY"
 
 const ready = "ready"
 
-// Start starts this binary with args, which has to call Run with the same options, in the background. It returns when that one answers.
-// If another one was faster, that one is the client's.
+// Start runs this binary in the background with args, which must make it call Run with the same
+// options. It returns a client once the supervisor responds. If another supervisor started first,
+// the client connects to that one.
 //
-// The supervisor has a session of its own, so it outlives this process, its terminal, and a signal to its group. Where we may, it has a
-// control group beside ours, too, unless it ends when it is Alone. Else a service manager that stops this process's unit ends the supervisor
-// and all services; one in a unit of its own is started by the service manager, not by this function.
+// The supervisor gets its own session, so it outlives this process and its terminal, and is not
+// reached by signals to this process group. Where permitted, it also gets a cgroup that is a
+// sibling of ours, unless o.Alone is set. Without that cgroup, a service manager that stops this
+// process's unit also stops the supervisor and all services. A supervisor with its own unit is
+// started by the service manager, not by this function.
 func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	if err := os.MkdirAll(o.State, 0o700); err != nil {
 		return nil, err
@@ -63,7 +67,7 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 		defer beside.Close()
 		c.SysProcAttr.UseCgroupFD, c.SysProcAttr.CgroupFD = true, int(beside.Fd())
 	}
-	if err = c.Start(); err != nil && beside != nil { // the kernel has the last word
+	if err = c.Start(); err != nil && beside != nil { // the kernel may still reject the cgroup
 		c = &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdout: log, Stderr: log, ExtraFiles: c.ExtraFiles, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 		err = c.Start()
 	}
@@ -72,7 +76,7 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 		return nil, fmt.Errorf("start a supervisor: %w", err)
 	}
 	ended := make(chan struct{})
-	go func() { // ends with the supervisor, or with us
+	go func() { // runs until the supervisor or this process exits
 		defer close(ended)
 		c.Wait()
 		if beside != nil {
@@ -84,7 +88,7 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	text, _ := io.ReadAll(said)
 	switch {
 	case ctx.Err() != nil:
-		c.Process.Kill() // it has no services yet, and no client that would end it later
+		c.Process.Kill() // it has no services yet, and no client to stop it later
 		<-ended
 		return nil, context.Cause(ctx)
 	case string(text) == ready, strings.Contains(string(text), ErrRunning.Error()):
@@ -95,7 +99,8 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	return nil, fmt.Errorf("start a supervisor: %w", errors.New(string(text)))
 }
 
-// begun returns a function that tells Start how it went, once.
+// begun returns a function that reports the result of startup to Start. Only its first call has an
+// effect.
 func begun() func(error) {
 	fd, err := strconv.Atoi(os.Getenv(readyVariable))
 	if err != nil {

@@ -1,16 +1,21 @@
-// Package supervisor keeps services running while balancers come and go. It is a process of its own, asked over a unix socket, and has
-// what can't be given back: listeners, the kernel's notifications, and children. A new version takes its place by execve.
+// Package supervisor keeps local services running across restarts and upgrades of the balancer. The
+// supervisor is a separate process that is controlled over a unix socket. It holds the resources
+// that cannot be recreated: listeners, seccomp notification descriptors and child processes. A new
+// version replaces it through execve.
 //
-//	Client ── unix socket ──▶ supervisor ──▶ service: a goroutine that does what the lifecycle.Machine of each instance decides
-//	                              │             │ start, freeze, thaw, end
+//	Client ── unix socket ──▶ supervisor ──▶ service
+//	                              │             │ start, freeze, thaw, stop
 //	                              ▼             ▼
-//	                           address ──────▶ program
+//	                           address ─────▶ program
 //
-// Guarantee: a client that has connected to a service's address is served by its program, this instance or the next one, which sees the
-// client's own address. Where both cannot hold, the client is reset and that is logged.
+// Each service has a goroutine that carries out the decisions of its instances' lifecycle.Machines.
 //
-// Trap: when the supervisor is killed, programs go on with what they have, but nobody starts them again, and they can't listen any more.
-// The next supervisor ends them.
+// A client that connects to a service's address is served by the current or the next instance of
+// the program, which sees the client's real address. If that is impossible, the client is reset and
+// the reset is logged.
+//
+// If the supervisor is killed, programs keep running, but they are not restarted and cannot open
+// new listeners. The next supervisor stops them.
 package supervisor
 
 import (
@@ -21,52 +26,54 @@ import (
 	"roost"
 )
 
-// Options are those of a supervisor.
+// Options configures a supervisor.
 type Options struct {
-	Socket  string        // where it is asked. Only our user and root get an answer
-	State   string        // directory for the output of programs. Each supervisor needs its own
-	Version string        // of Roost, for clients
-	Alone   time.Duration // it ends after as long without a client that watches, and removes State; 0: it stays
-	Log     *slog.Logger  // nil: slog.Default()
+	Socket  string        // path of the control socket; only our user and root may use it
+	State   string        // directory for program output; each supervisor needs its own
+	Version string        // Roost version, reported to clients
+	Alone   time.Duration // if not 0, exit and remove State after this long without a watcher
+	Log     *slog.Logger  // nil means slog.Default()
 
-	Ready        func() // called when it answers; nil: nobody asks
-	WithBalancer bool   // a balancer started it, and ends it with itself. Clients are told
+	Ready        func() // if not nil, called once the socket is listening
+	WithBalancer bool   // a balancer started it and stops it at shutdown; reported to clients
 }
 
-// Status is what operators see of a service.
+// Status is the state of a service as shown to operators.
 type Status struct {
-	ID          roost.ServiceID `json:"id"`
-	State       string          `json:"state"`
-	Since       time.Time       `json:"since"` // of State
-	Starts      int             `json:"starts"`
-	Started     time.Time       `json:"started,omitzero"`   // of this instance; zero: never
-	Woken       time.Time       `json:"woken,omitzero"`     // when it last started or thawed
-	Wakes       int             `json:"wakes"`              // how often it started or thawed
-	Took        time.Duration   `json:"took,omitempty"`     // from Woken until it ran
-	WokenBy     string          `json:"woken_by,omitempty"` // the client that caused that
-	Problem     string          `json:"problem,omitempty"`
-	Refusing    bool            `json:"refusing,omitempty"` // the engine answers with 503, and Retry
-	Retry       time.Duration   `json:"retry,omitempty"`
-	Relayed     string          `json:"relayed,omitempty"` // why it can't be given a listener, and runs behind the engine; "": it can
-	Address     string          `json:"address"`           // where it accepts; instead of port 0, the one it got
-	Port        uint16          `json:"port"`              // that the program binds
-	Connections int             `json:"connections"`       // when they were last counted
-	Instances   int             `json:"instances"`         // that run or are frozen
+	ID       roost.ServiceID `json:"id"`
+	State    string          `json:"state"`
+	Since    time.Time       `json:"since"` // when State began
+	Starts   int             `json:"starts"`
+	Started  time.Time       `json:"started,omitzero"`   // start of the current instance; zero if never started
+	Woken    time.Time       `json:"woken,omitzero"`     // when it last started or thawed
+	Wakes    int             `json:"wakes"`              // how often it started or thawed
+	Took     time.Duration   `json:"took,omitempty"`     // time from Woken until it was running
+	WokenBy  string          `json:"woken_by,omitempty"` // the client that caused the last wake
+	Problem  string          `json:"problem,omitempty"`
+	Refusing bool            `json:"refusing,omitempty"` // the engine responds with 503 and Retry
+	Retry    time.Duration   `json:"retry,omitempty"`
+	// Relayed is the reason why the program cannot be given a listener, so that the balancer
+	// forwards its connections. It is empty otherwise.
+	Relayed     string `json:"relayed,omitempty"`
+	Address     string `json:"address"`     // listen address, with the actual port
+	Port        uint16 `json:"port"`        // port that the program binds
+	Connections int    `json:"connections"` // open connections at the last count
+	Instances   int    `json:"instances"`   // running or frozen instances
 
-	// Only Client.Status has these, of all instances together.
+	// These fields are set only by Client.Status, and cover all instances.
 	KeptUpBy  string        `json:"kept_up_by,omitempty"`
 	Processes int           `json:"processes,omitempty"`
 	CPU       time.Duration `json:"cpu,omitempty"`
 	Memory    int64         `json:"memory,omitempty"`
 }
 
-// Event is a Service's new state or a Log line.
+// Event is either a service's new status or a log message.
 type Event struct {
 	Service *Status `json:"service,omitempty"`
 	Log     *Log    `json:"log,omitempty"`
 }
 
-// Log is a line for operators. It names the service.
+// Log is a message for operators. Text includes the service's name.
 type Log struct {
 	Warn bool   `json:"warn,omitempty"`
 	Text string `json:"text"`

@@ -14,9 +14,10 @@ import (
 	"roost/internal/services/launch"
 )
 
-// traits are facts about a program that are needed before it starts, but show only while it runs. They are kept in NAME.traits.
+// traits holds facts about a program that are needed before it starts, but can be observed only
+// while it runs. They are stored in NAME.traits.
 type traits struct {
-	Families    []launch.Family // for which it binds its port; nil: unknown
+	Families    []launch.Family // families in which it binds its port; nil if unknown
 	NodeCluster bool            // it needs launch.Program.HidePort
 }
 
@@ -43,14 +44,15 @@ func (s *service) learn(t traits) {
 	s.first.warn("record its traits", err)
 }
 
-// namesNode reports whether a command runs node.js directly. That saves a program with the cluster module its second start.
+// namesNode reports whether a command runs node.js directly. Detecting this in advance spares a
+// program that uses the cluster module a second start.
 func namesNode(command []string) bool {
 	return slices.ContainsFunc(command, func(word string) bool {
 		return slices.Contains([]string{"node", "nodejs", "npm", "npx", "yarn", "pnpm", "pm2-runtime"}, path.Base(word))
 	})
 }
 
-// procFiles returns one file in /proc of each process of a program.
+// procFiles returns the contents of /proc/PID/name for each process of a program.
 func procFiles(p *program, name string) (all [][]byte) {
 	pids, _ := p.group.Processes()
 	for _, pid := range pids {
@@ -60,8 +62,9 @@ func procFiles(p *program, name string) (all [][]byte) {
 	return all
 }
 
-// hasNodeWorkers reports whether a program uses the cluster module of node.js. Its workers exist by the time its port is bound, and
-// refuse a listener that has another port than theirs.
+// hasNodeWorkers reports whether a program uses the node.js cluster module. Its workers already
+// exist when the port is bound, and they reject a listener whose port differs from the one they
+// requested.
 func hasNodeWorkers(p *program) bool {
 	return slices.ContainsFunc(procFiles(p, "environ"), func(text []byte) bool { return bytes.Contains(text, []byte("NODE_UNIQUE_ID=")) })
 }
@@ -70,9 +73,10 @@ func isApache(p *program) bool {
 	return slices.ContainsFunc(procFiles(p, "comm"), func(name []byte) bool { return string(name) == "apache2\n" || string(name) == "httpd\n" })
 }
 
-// watchdog returns the name of a server whose main process kills workers that miss their heartbeat, if the program has one. After a
-// thaw such a server kills the worker that serves the waking client. Short thaws in between do not help: a worker may need a second of
-// running time for one heartbeat.
+// watchdog returns the name of a server whose main process kills workers that miss their heartbeat,
+// if the program has one. After a thaw such a server kills the worker that serves the waking
+// client. Short thaws in between do not help: a worker may need a second of running time for one
+// heartbeat.
 func watchdog(p *program) string {
 	lines := procFiles(p, "cmdline")
 	if len(lines) < 2 {

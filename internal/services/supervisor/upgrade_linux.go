@@ -25,16 +25,17 @@ import (
 )
 
 const (
-	stateVariable  = "ROOST_SUPERVISOR_STATE" // the descriptor of a file in memory with a state
-	askVariable    = "ROOST_SUPERVISOR_ASK"   // a stateFormat: can this binary go on with it?
-	stateFormat    = 3                        // grows when an older version couldn't go on
-	separateFormat = 2                        // of a state in which no program has a gate
-	aloneFormat    = 1                        // of a state in which no service has further instances
+	stateVariable  = "ROOST_SUPERVISOR_STATE" // descriptor of a memfd that holds the saved state
+	askVariable    = "ROOST_SUPERVISOR_ASK"   // asks a binary whether it can resume this state format
+	stateFormat    = 3                        // incremented when older versions cannot resume the state
+	separateFormat = 2                        // sufficient if no program has a gate
+	aloneFormat    = 1                        // sufficient if no service has additional instances
 	yes            = "roost can take over\n"
 	askTime        = 10 * time.Second
 )
 
-// state is a supervisor on its way through execve. Descriptors are numbers that stay open. Fields may be added.
+// state is the supervisor's state as passed across execve. Descriptors stay open under the same
+// numbers. Fields may be added.
 type (
 	state struct {
 		Lock, Listener, Caller int
@@ -63,7 +64,7 @@ type (
 	}
 	savedService struct {
 		ID      roost.ServiceID
-		Key     string // "": it is not wanted any more
+		Key     string // empty if the service is no longer wanted
 		Address int
 		Machine lifecycle.Machine
 		Status  Status
@@ -72,8 +73,8 @@ type (
 		Last    int
 		Program *savedProgram
 		Scale   lifecycle.Scale
-		Others  []savedService // further instances, which have no output of their own
-		Shares  bool           // a further instance has a sharedQueue
+		Others  []savedService // additional instances, which have no output of their own
+		Shares  bool           // the additional instance has a sharedQueue
 	}
 	savedProgram struct {
 		Number, Address        int
@@ -85,21 +86,22 @@ type (
 		Problem                string
 		Used                   time.Duration
 		Ready                  roost.Readiness
-		HidePort               *bool // nil: as namesNode returns
+		HidePort               *bool // if nil, use the result of namesNode
 		Gated, GateOpen, Again bool
 		Notice                 string
 		SelfCalls              []int // listeners in its container
 	}
 )
 
-// upgrade replaces the process. It only returns if that fails, and then all goes on.
+// upgrade replaces this process with the binary at path. It returns only on failure, in which case
+// the supervisor continues as before.
 func (s *supervisor) upgrade(c *conn, path string) error {
 	s.calls.RLock()
 	format := s.format()
 	s.calls.RUnlock()
 	path, err := exec.LookPath(path)
 	if err == nil {
-		err = canTakeOver(path, format) // others are answered meanwhile
+		err = canTakeOver(path, format) // without the lock, so that other calls are served
 	}
 	s.calls.Lock()
 	defer s.calls.Unlock()
@@ -121,12 +123,12 @@ func (s *supervisor) upgrade(c *conn, path string) error {
 	}()
 	for _, v := range s.services {
 		held = append(held, v.hold())
-		v.output.mu.Lock() // what is in the pipe is left for the next process
+		v.output.mu.Lock() // leave unread output in the pipe for the next process
 		held = append(held, v.output.mu.Unlock)
 	}
 	s.forwards.hurry.Store(true)
 	defer s.forwards.hurry.Store(false)
-	s.forwards.emptying.Wait() // a second at most
+	s.forwards.emptying.Wait() // takes at most a second
 	s.forwards.gate.Lock()
 	forwards := s.forwards.interrupt()
 	var kept []int
@@ -160,7 +162,7 @@ func (s *supervisor) upgrade(c *conn, path string) error {
 	return fmt.Errorf("run %s: %w", path, err)
 }
 
-// format returns what a binary has to know that takes over.
+// format returns the lowest state format that a binary must support to take over.
 func (s *supervisor) format() int {
 	format := aloneFormat
 	for _, v := range s.services {
@@ -176,7 +178,8 @@ func (s *supervisor) format() int {
 	return format
 }
 
-// canTakeOver asks a binary, as another one would end all services.
+// canTakeOver runs the binary at path to check that it supports format. Executing an incompatible
+// binary would stop all services.
 func canTakeOver(path string, format int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), askTime)
 	defer cancel()
@@ -190,7 +193,7 @@ func canTakeOver(path string, format int) error {
 	return nil
 }
 
-// asked answers canTakeOver.
+// asked reports whether canTakeOver started this process, and if so writes the response.
 func asked() bool {
 	format, err := strconv.Atoi(os.Getenv(askVariable))
 	if err == nil && format <= stateFormat {
@@ -208,14 +211,15 @@ func (s *service) programs() (all []*program) {
 	return all
 }
 
-// hold stops a service between two steps, until release is called. Its programs run on, but their filtered calls wait.
+// hold suspends a service between two steps until release is called. Its programs keep running, but
+// their intercepted calls block.
 func (s *service) hold() (release func()) {
 	for {
 		var programs []*program
 		s.do(func() { programs = s.programs() })
 		for _, p := range programs {
 			p.group.agent.hold()
-			p.saved = p.process.Saved() // meanwhile run answers what the program asks
+			p.saved = p.process.Saved() // run must keep serving the program's callbacks until this returns
 		}
 		same, resume := make(chan bool), make(chan struct{})
 		s.running.Go(func() {
@@ -309,7 +313,8 @@ func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
 	return saved
 }
 
-// resume goes on where the process before has stopped. It returns the client that wanted it.
+// resume restores the state saved before an upgrade, if any. It returns the connection of the
+// client that requested the upgrade.
 func (s *supervisor) resume() (*conn, error) {
 	number, err := strconv.Atoi(os.Getenv(stateVariable))
 	if err != nil {
@@ -374,7 +379,7 @@ func (s *supervisor) resume() (*conn, error) {
 	for _, l := range saved.SelfCalls {
 		s.selfCalls.resume(selfListener{file: inherit(l.FD, "listener"), port: l.Port})
 	}
-	s.calls.RLock() // a service may end at once
+	s.calls.RLock() // a service may be removed immediately
 	defer s.calls.RUnlock()
 	for _, v := range s.services {
 		v.running.Go(v.run)
@@ -382,23 +387,24 @@ func (s *supervisor) resume() (*conn, error) {
 			for _, i := range v.instances() {
 				i.goOn()
 			}
-			v.changed = true // the version before may have known less, or had no time to forget it
+			v.changed = true // the saved status may be incomplete or stale
 		})
 	}
 	connection, err := net.FileConn(inherit(saved.Caller, "client"))
 	if err != nil {
-		return nil, nil // it has gone
+		return nil, nil // the client has disconnected
 	}
 	return &conn{UnixConn: connection.(*net.UnixConn)}, nil
 }
 
-// inherit makes a file of a descriptor that has outlived execve.
+// inherit returns a file for a descriptor that was inherited across execve.
 func inherit(fd int, name string) *os.File {
 	unix.CloseOnExec(fd)
 	return os.NewFile(uintptr(fd), name)
 }
 
-// resumeService restores a service, with the addresses in their saved order and the sockets by descriptor.
+// resumeService restores a service. places holds the addresses in their saved order, and taken maps
+// descriptors to sockets.
 func (s *supervisor) resumeService(from savedService, places []*address, taken map[int]*socket) error {
 	o, err := openOutput(s.o.State, from.ID, from.Output, from.Tail)
 	if err != nil {
@@ -462,7 +468,7 @@ func (i *instance) resume(from savedService, places []*address, taken map[int]*s
 	return nil
 }
 
-// goOn starts again what was waiting for the instance before execve.
+// goOn restarts the background waits that the instance had before execve.
 func (i *instance) goOn() {
 	if p := i.program; p != nil && p.listens {
 		i.listening(p)
