@@ -12,8 +12,8 @@ import (
 	"roost/internal/services/supervisor"
 )
 
-// acceptors accept for programs that can't: because they don't start, or because they can't be given a listener. They belong to the
-// goroutine that watches.
+// acceptors accepts connections on behalf of programs that fail to start or cannot be given a
+// listener. Only the goroutine of Services.watch uses it.
 type acceptors struct {
 	s   *Services
 	all map[roost.ServiceID]acceptor
@@ -24,26 +24,26 @@ type acceptor struct {
 	stop func()
 }
 
-// duty is what is done with connections of a service.
+// duty is how the balancer handles the connections of a service.
 type duty uint8
 
 const (
-	nothing duty = iota // its program accepts them, or will soon
-	refuse              // the engine answers
-	forward             // to the program's own port
+	nothing duty = iota // the program accepts them, or will soon
+	refuse              // respond with 503
+	forward             // forward them to the program's own port
 )
 
 func dutyOf(s *supervisor.Status) duty {
 	switch {
 	case s.Refusing:
 		return refuse
-	case s.Relayed != "" && s.State == "running": // else they wait, and wake it
+	case s.Relayed != "" && s.State == "running": // in other states, queued connections wake the service
 		return forward
 	}
 	return nothing
 }
 
-// follow does what a service's new state asks for.
+// follow starts or stops accepting for a service according to its new status.
 func (a *acceptors) follow(ctx context.Context, status supervisor.Status) {
 	id, does := status.ID, dutyOf(&status)
 	if status.State == "removed" {
@@ -99,7 +99,8 @@ func (a *acceptors) stop() {
 	}
 }
 
-// refuseRequests answers the engine for a node whose program can't start. Requests that may be repeated then go to the key's next home.
+// refuseRequests responds with 503 to the engine's requests for a node whose program cannot start.
+// Retryable requests then go to the key's next home.
 func refuseRequests(ln net.Listener, retry *atomic.Int32) (stop func()) {
 	server := &http.Server{ReadTimeout: dialTime, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0), Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Connection", "close")
@@ -109,7 +110,7 @@ func refuseRequests(ln net.Listener, retry *atomic.Int32) (stop func()) {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		server.Serve(ln) // until it is closed
+		server.Serve(ln) // returns when the server is closed
 	}()
 	return func() {
 		server.Close()

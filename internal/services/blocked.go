@@ -10,15 +10,17 @@ import (
 	"roost/internal/services/supervisor"
 )
 
-// A reload is refused if the address of a service is in use. After a start, or when another supervisor takes over, there is nothing to go
-// back to. Then only that service is blocked, and the others run.
+// A reload is rejected if the address of a service is in use. At startup, or when a new supervisor
+// takes over, there is no previous state to fall back to. In those cases only the affected service
+// is blocked, and the others run.
 
-// blockedPause is between two tries to open the addresses of blocked services.
+// blockedPause is the interval between attempts to open the addresses of blocked services.
 const blockedPause = 2 * time.Second
 
 func anyService(roost.ServiceID) bool { return true }
 
-// applyExcept applies services, except those whose address cannot be opened and that mayBlock allows to be left out. s.telling is held.
+// applyExcept applies the wanted services. It leaves out a service whose address cannot be opened
+// if mayBlock returns true for it. The caller holds s.telling.
 func (s *Services) applyExcept(ctx context.Context, c *supervisor.Client, wanted []roost.Service, given []supervisor.Listener,
 	mayBlock func(roost.ServiceID) bool) ([]supervisor.Listener, error) {
 	problems := map[roost.ServiceID]supervisor.Status{}
@@ -67,7 +69,7 @@ func (s *Services) setBlocked(problems map[roost.ServiceID]supervisor.Status) {
 	}
 }
 
-// retryBlocked applies the services again while some are blocked, until ctx ends.
+// retryBlocked reapplies the services as long as any are blocked, until ctx is done.
 func (s *Services) retryBlocked(ctx context.Context) {
 	for {
 		select {
@@ -82,7 +84,7 @@ func (s *Services) retryBlocked(ctx context.Context) {
 		}
 		s.telling.Lock()
 		once, cancel := s.limited(ctx)
-		if _, err := s.applyExcept(once, s.Client(), s.configured(), nil, anyService); err == nil { // else watch starts another supervisor
+		if _, err := s.applyExcept(once, s.Client(), s.configured(), nil, anyService); err == nil { // on error, watch starts a new supervisor
 			s.look(once, s.Client())
 		}
 		cancel()

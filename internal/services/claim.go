@@ -8,8 +8,9 @@ import (
 	"syscall"
 )
 
-// claim keeps other balancers from our supervisor, as each would end the services of the other. Processes that an upgrade starts share it
-// with those that they replace.
+// claim takes a file lock that keeps other balancers from using our supervisor, because each
+// balancer would stop the other's services. A process started by an upgrade shares the lock with
+// the process that it replaces.
 func (s *Services) claim() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

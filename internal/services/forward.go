@@ -11,7 +11,8 @@ import (
 	"roost/internal/services/supervisor"
 )
 
-// forwards are connections that are carried to a program's own port. The bytes are not looked at, as if the program had accepted them.
+// forwards tracks the connections that are forwarded to a program's own port. Bytes are copied
+// without inspection, as if the program had accepted the connection itself.
 type forwards struct {
 	accepts sync.WaitGroup
 	running sync.WaitGroup
@@ -21,11 +22,12 @@ type forwards struct {
 	ended bool
 }
 
-// dialTime is how long a program's queue may be full.
+// dialTime is the timeout for connecting to a program, whose accept queue may be full.
 const dialTime = 30 * time.Second
 
-// giveBack forwards a connection that was accepted too late to its own destination, where a program now accepts. A client from another
-// host is reset, because the program would take it for a local one.
+// giveBack handles a connection that was accepted after a program took over the listener, by
+// forwarding it to its original destination. A client from another host is reset instead, because
+// the program would mistake it for a local client.
 func (f *forwards) giveBack(client net.Conn) {
 	to := client.LocalAddr().String()
 	if source, ok := supervisor.SourceFor(client, to); ok {
@@ -36,7 +38,7 @@ func (f *forwards) giveBack(client net.Conn) {
 	client.Close()
 }
 
-// run forwards a connection in the background. from is our own address, or nil for any.
+// run forwards a connection in the background. from is the source address, or nil for any.
 func (f *forwards) run(client net.Conn, from net.Addr, to string) {
 	if !f.add(client) {
 		client.Close()
@@ -46,7 +48,7 @@ func (f *forwards) run(client net.Conn, from net.Addr, to string) {
 		defer f.remove(client)
 		program, err := (&net.Dialer{LocalAddr: from, Timeout: dialTime}).Dial("tcp", to)
 		if err != nil {
-			client.(*net.TCPConn).SetLinger(0) // the client sees a reset, as it would without us
+			client.(*net.TCPConn).SetLinger(0) // reset the client, as a direct connection would be
 			return
 		}
 		if !f.add(program) {
@@ -61,7 +63,7 @@ func (f *forwards) run(client net.Conn, from net.Addr, to string) {
 	})
 }
 
-// carry copies what one end says, and then its end. An end that broke breaks the other.
+// carry copies data in one direction and then propagates EOF. On error it resets both connections.
 func carry(to, from net.Conn) {
 	if _, err := io.Copy(to, from); err != nil {
 		for _, c := range []net.Conn{to, from} {
@@ -73,7 +75,7 @@ func carry(to, from net.Conn) {
 	to.(*net.TCPConn).CloseWrite()
 }
 
-// add reports false after the end.
+// add registers c. It returns false if drain has already cut off all connections.
 func (f *forwards) add(c net.Conn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +93,8 @@ func (f *forwards) remove(c net.Conn) {
 	c.Close()
 }
 
-// drain waits until all have ended. At the end of ctx it cuts them off. Nobody accepts any more.
+// drain waits for all forwarded connections to end, and closes them when ctx is done. The listeners
+// must already be closed.
 func (f *forwards) drain(ctx context.Context) {
 	f.accepts.Wait()
 	defer context.AfterFunc(ctx, func() {

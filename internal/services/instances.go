@@ -13,7 +13,7 @@ import (
 	"roost"
 )
 
-// instances returns those of a service that a pool uses, else none.
+// instances returns the instance IDs of a service that a pool uses, or nil for other services.
 func (s *Services) instances(id roost.ServiceID) (all []roost.ServiceID) {
 	for _, w := range s.configured() {
 		if name, instance := serviceOf(w.ID); name == id && instance != "" {
@@ -23,8 +23,8 @@ func (s *Services) instances(id roost.ServiceID) (all []roost.ServiceID) {
 	return all
 }
 
-// asked returns what the supervisor calls a service that an operator wants something of. A restart is for the instances that run; if none
-// does, it starts all.
+// asked returns the supervisor's IDs to which an operator's command for a service applies. A
+// restart applies to the instances that are not stopped, or to all instances if all are stopped.
 func (s *Services) asked(id roost.ServiceID, what string) []roost.ServiceID {
 	all := s.instances(id)
 	if len(all) == 0 {
@@ -42,7 +42,7 @@ func (s *Services) asked(id roost.ServiceID, what string) []roost.ServiceID {
 	return all
 }
 
-// sumUp makes one status of those of all instances.
+// sumUp combines the statuses of each service's instances into one status per service.
 func sumUp(all []roost.ServiceStatus) (services []roost.ServiceStatus) {
 	byService := map[roost.ServiceID][]roost.ServiceStatus{}
 	for _, s := range all {
@@ -60,11 +60,12 @@ func sumUp(all []roost.ServiceStatus) (services []roost.ServiceStatus) {
 	return services
 }
 
-// sum begins with the instance that decides the state: one that changes its own, or else the most lively.
+// sum combines the statuses of one service's instances. The state is taken from an instance in
+// transition, or else from the most active instance.
 func sum(list []roost.ServiceStatus) roost.ServiceStatus {
 	states := []string{"starting", "draining", "ending", "running", "frozen", "paused", "stopped"}
 	address := list[0].Address
-	if more := len(list) - 1; more > 0 { // they are those of nodes, and listed there
+	if more := len(list) - 1; more > 0 { // the other addresses are listed with the pool's nodes
 		address += fmt.Sprintf(" and %d more", more)
 	}
 	slices.SortStableFunc(list, func(a, b roost.ServiceStatus) int {
@@ -92,7 +93,8 @@ func sum(list []roost.ServiceStatus) roost.ServiceStatus {
 	return all
 }
 
-// mergeLogs writes what all instances write, line by line, with the names of their nodes. It returns when all have ended.
+// mergeLogs interleaves the logs of all instances, prefixing each line with the name of its node.
+// It returns when all logs have ended.
 func mergeLogs(ctx context.Context, all []roost.ServiceID, to io.Writer, logs func(context.Context, roost.ServiceID, io.Writer) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -104,7 +106,7 @@ func mergeLogs(ctx context.Context, all []roost.ServiceID, to io.Writer, logs fu
 			name, instance := serviceOf(id)
 			w := &namedLines{to: to, mu: &mu, name: fmt.Sprintf("%s-%s | ", name, instance)}
 			if errs[i] = errors.Join(logs(ctx, id, w), w.flush()); errs[i] != nil {
-				cancel() // nobody reads
+				cancel() // the reader has gone
 			}
 		})
 	}
@@ -112,15 +114,15 @@ func mergeLogs(ctx context.Context, all []roost.ServiceID, to io.Writer, logs fu
 	return cmp.Or(errs...)
 }
 
-// maxLine is how much of a line is held until its end comes.
+// maxLine is the maximum number of bytes buffered while waiting for a newline.
 const maxLine = 64 << 10
 
-// namedLines writes whole lines behind a name.
+// namedLines is a writer that emits whole lines, each prefixed with a name.
 type namedLines struct {
 	to   io.Writer
-	mu   *sync.Mutex // guards to, which others share
+	mu   *sync.Mutex // guards to, which is shared with other writers
 	name string
-	rest []byte // of a line without its end
+	rest []byte // incomplete last line
 }
 
 func (w *namedLines) Write(text []byte) (int, error) {
@@ -149,7 +151,7 @@ func (w *namedLines) write(out []byte) error {
 	return err
 }
 
-// flush writes a last line that has no end.
+// flush writes the incomplete last line, if any.
 func (w *namedLines) flush() error {
 	if len(w.rest) == 0 {
 		return nil

@@ -11,9 +11,10 @@ import (
 	"roost/internal/services/supervisor"
 )
 
-// listener accepts from sockets that a program may get at any time, which then decides whether they block. So it asks before it accepts,
-// and has a goroutine for each that nobody waits for: if the program was faster, that one hangs until the next connection. After Close,
-// late gets it.
+// listener accepts from sockets that a program may take over at any time and switch to blocking
+// mode. It therefore polls before accepting, on one goroutine per socket, and Close does not wait
+// for those goroutines. If the program accepts a connection first, the goroutine blocks until the
+// next one arrives. Connections accepted after Close are passed to late.
 type listener struct {
 	address  net.Addr
 	accepted chan net.Conn
@@ -22,7 +23,7 @@ type listener struct {
 	late     func(net.Conn)
 }
 
-// newListener owns the files.
+// newListener returns a listener for sockets and takes ownership of their files.
 func newListener(sockets []supervisor.Listener, late func(net.Conn)) (net.Listener, error) {
 	if len(sockets) == 0 {
 		return nil, errors.New("it has no listener")
@@ -54,10 +55,10 @@ func newListener(sockets []supervisor.Listener, late func(net.Conn)) (net.Listen
 	return l, nil
 }
 
-// acceptPause is between two tries to accept when the system refuses, in milliseconds.
+// acceptPause is the delay in milliseconds before retrying a failed accept.
 const acceptPause = 100
 
-// accept ends with Close, or with the socket.
+// accept accepts from socket until the listener is closed or the socket is shut down.
 func (l *listener) accept(socket, wake *os.File) {
 	fd, woken := -1, -1
 	for file, number := range map[*os.File]*int{socket: &fd, wake: &woken} {
@@ -83,9 +84,9 @@ func (l *listener) accept(socket, wake *os.File) {
 		case nil:
 		case unix.EAGAIN, unix.EINTR, unix.ECONNABORTED:
 			continue
-		case unix.EINVAL: // it listens no more
+		case unix.EINVAL: // the socket is no longer listening
 			return
-		default: // often too many files are open
+		default: // usually too many open files
 			unix.Poll(ready[1:], acceptPause)
 			continue
 		}

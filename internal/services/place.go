@@ -2,13 +2,14 @@ package services
 
 import "path/filepath"
 
-// These variables tell the process after an upgrade where the supervisor is, as its own configuration may lead elsewhere, or nowhere.
+// These environment variables pass the supervisor's location to the new process in an upgrade,
+// whose own configuration may name a different location or none.
 const (
 	dirVariable       = "ROOST_SERVICES"
 	temporaryVariable = "ROOST_SERVICES_TEMPORARY"
 )
 
-// Environment is for the process that takes this one's place.
+// Environment returns the variables to pass to this process's successor in an upgrade.
 func (s *Services) Environment() []string {
 	if s.Client() == nil {
 		return nil
@@ -16,7 +17,7 @@ func (s *Services) Environment() []string {
 	return []string{dirVariable + "=" + filepath.Dir(s.socket), temporaryVariable + "=" + s.temporary}
 }
 
-// use says where the supervisor is, and which directory goes with the balancer.
+// use sets the supervisor's directory, and the temporary directory to remove at shutdown.
 func (s *Services) use(dir, temporary string) {
 	s.socket, s.dir, s.temporary = filepath.Join(dir, "services.sock"), filepath.Join(dir, "services"), temporary
 }

@@ -9,17 +9,20 @@ import (
 	"roost"
 )
 
-// The supervisor knows nothing of pools. Each instance of a service that a pool uses is a service of its own there, with a listener of its
-// own, so that it keeps its keys, and sleeps when they do. Its name has a character that the configuration's names can't have, and that
-// names of files can.
+// instanceMark separates the service name from the number in an instance's ID. It is valid in file
+// names, but not in names in the configuration.
+//
+// The supervisor has no concept of pools. Each instance of a service that a pool uses is a separate
+// service there, with its own listener, so that it keeps its keys and sleeps when they are idle.
 const instanceMark = "@"
 
-// instanceID is the name of an instance at the supervisor, from 1 on.
+// instanceID returns the supervisor's ID for an instance. Instances are numbered from 1.
 func instanceID(id roost.ServiceID, instance int) roost.ServiceID {
 	return id + instanceMark + roost.ServiceID(strconv.Itoa(instance))
 }
 
-// serviceOf returns the service of the configuration, and the instance if a pool uses it, else "".
+// serviceOf splits id into the configured service and the instance number, which is "" unless a
+// pool uses the service.
 func serviceOf(id roost.ServiceID) (service roost.ServiceID, instance string) {
 	name, instance, _ := strings.Cut(string(id), instanceMark)
 	return roost.ServiceID(name), instance
@@ -52,7 +55,7 @@ func supervised(cfg *roost.Config) (all []roost.Service) {
 	return all
 }
 
-// leavingInstances returns those that were wanted before, and are not now.
+// leavingInstances returns the previously wanted instances that are missing from wanted.
 func (s *Services) leavingInstances(wanted []roost.Service) (all []roost.Service) {
 	for _, old := range s.configured() {
 		_, instance := serviceOf(old.ID)
@@ -63,10 +66,12 @@ func (s *Services) leavingInstances(wanted []roost.Service) (all []roost.Service
 	return all
 }
 
-// Nodes lists the instances of services in the pools of cfg that use them. Where was, the configuration before, had some, and cfg has none,
-// it lists none.
+// Nodes returns a listing of service instances for each pool in cfg that uses a local service. It
+// returns an empty listing for a pool that used a service in the previous configuration, was, but
+// no longer does.
 //
-// They are reached over loopback, so they are nodes of this balancer alone: config refuses such pools in a cluster.
+// Instances are reached over loopback, so only this balancer can use them. Package config rejects
+// such pools in a cluster.
 func (s *Services) Nodes(was, cfg *roost.Config) (all []roost.Listing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +86,7 @@ func (s *Services) Nodes(was, cfg *roost.Config) (all []roost.Listing) {
 			service := &cfg.Services[at]
 			for i := 1; i <= service.Max; i++ {
 				address := s.states[instanceID(service.ID, i)].Address
-				if address == "" { // nobody listens there yet. The node is listed all the same, as keys belong to it
+				if address == "" { // not listening yet, but list the node anyway so that it keeps its keys
 					address = fmt.Sprintf("unix:/%s", service.Node(i))
 				}
 				l.Nodes = append(l.Nodes, roost.Node{ID: service.Node(i), Addr: address, Weight: roost.WeightOne, Sleeps: true})

@@ -1,9 +1,12 @@
-// Package services joins a balancer with the supervisor, which runs services: programs that accept their connections themselves. It finds
-// or starts the supervisor, tells it which services are wanted, and accepts for programs that can't.
+// Package services connects a balancer to the supervisor, which runs local services: programs that
+// accept their own connections. It finds or starts the supervisor, sends it the list of wanted
+// services, and accepts connections on behalf of programs that cannot.
 //
-// Guarantee: a connection that has reached an address waits while the address moves between engine and service.
+// When an address moves between the engine and a service, connections to it stay queued and are not
+// lost.
 //
-// Trap: the supervisor outlives a balancer that is killed or upgraded. Only End ends it, and only one that a balancer started.
+// The supervisor outlives a balancer that is killed or upgraded. Only End stops it, and only if a
+// balancer started it.
 package services
 
 import (
@@ -28,59 +31,65 @@ import (
 	"roost/internal/services/supervisor"
 )
 
-// Options are what a balancer tells of itself.
+// Options holds the balancer's settings and callbacks for [New].
 type Options struct {
 	Version string
 	Log     *slog.Logger
-	// Go runs f until the balancer ends, or stop is called.
+	// Go runs f in a goroutine until the balancer shuts down or stop is called.
 	Go func(name string, f func(context.Context) error) (stop func())
-	// Temporary: the state directory goes with the balancer. If that is killed, no other one finds its services, so they end.
+	// Temporary means that the state directory is discarded with the balancer. If the balancer is
+	// killed, no other balancer could find its services, so they are stopped.
 	Temporary bool
-	// Refuse answers the connections of a service's listener by 503, until stop is called. Nil: a plain HTTP server does.
+	// Refuse responds with 503 to connections on a service's listener, until stop is called. If it
+	// is nil, a plain HTTP server is used.
 	Refuse func(id roost.ServiceID, ln net.Listener) (stop func())
-	// Moved is called when Nodes has other addresses, because another supervisor runs. It is called again when it fails.
+	// Moved is called when a new supervisor has changed the addresses that Nodes returns. It is
+	// retried if it fails.
 	Moved func(context.Context) error
-	// Tolerant lets the first Apply succeed although the addresses of some services are in use, if there are several listeners.
+	// Tolerant lets the first Apply succeed even if the addresses of some services are in use,
+	// provided that the configuration has several listeners.
 	Tolerant bool
 }
 
-// Services are those of one balancer. Without any, there is no supervisor, and nothing runs.
+// Services manages the local services of one balancer. If there are none, no supervisor is started.
 type Services struct {
 	o           Options
-	socket, dir string        // of the supervisor
-	temporary   string        // a directory that goes with the balancer
-	inherited   bool          // from the process that this one replaces
+	socket, dir string        // the supervisor's socket and state directory
+	temporary   string        // directory to remove at shutdown, if any
+	inherited   bool          // the location came from the process that this one replaces
 	limit       time.Duration // answerTime, except in tests
 	forwards    forwards
 	pastStart   atomic.Bool   // Apply was called
 	blocking    chan struct{} // signals that blocked is not empty
-	telling     sync.Mutex    // held while the supervisor is told which services are wanted, so that the last word is the newest
+	telling     sync.Mutex    // serializes updates of the supervisor's services, so that the newest wins
 
-	mu      sync.Mutex // guards what follows; never held while the supervisor is asked
-	claimed *os.File   // as claim says; nil: not yet, or no more
+	mu      sync.Mutex // guards the fields below; never held during a call to the supervisor
+	claimed *os.File   // lock file held by claim, or nil
 	client  *supervisor.Client
-	started bool // by this process, as is applied
-	applied bool
-	wanted  []roost.Service // as supervised returns them
+	started bool            // this process started the supervisor
+	applied bool            // an Apply of this process has succeeded
+	wanted  []roost.Service // as returned by supervised
 	leaving bool            // the supervisor has instances that are no longer wanted
 	states  map[roost.ServiceID]supervisor.Status
 	blocked map[roost.ServiceID]bool // wanted, but unknown to the supervisor, because their addresses cannot be opened
 	retry   map[roost.ServiceID]*atomic.Int32
-	unwatch func() // nil: nobody watches
+	unwatch func() // stops watch; nil if it was not started
 	watched chan struct{}
 }
 
-// New does nothing yet but look whether a supervisor runs, which a balancer before may have left.
+// New returns a Services that is connected to the supervisor if a previous balancer left one
+// running. It starts nothing.
 //
-// The supervisor's socket is in the state directory, because a service manager removes the one for sockets with the balancer's unit.
+// The supervisor's socket is in the state directory, because a service manager removes the runtime
+// directory when the balancer's unit stops.
 func New(cfg *roost.Config, o Options) *Services {
 	s := &Services{o: o, limit: answerTime, blocking: make(chan struct{}, 1), states: map[roost.ServiceID]supervisor.Status{}, retry: map[roost.ServiceID]*atomic.Int32{}}
 	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
-	os.Unsetenv(dirVariable) // programs need not know
+	os.Unsetenv(dirVariable) // keep it out of programs' environments
 	os.Unsetenv(temporaryVariable)
 	if s.inherited = dir != ""; !s.inherited {
 		if dir = cfg.State; dir == "" && cfg.Admin.Socket != "" {
-			dir = cfg.Admin.Socket + ".services" // nobody else's
+			dir = cfg.Admin.Socket + ".services" // unique to this balancer
 			temporary = dir
 		}
 	}
@@ -93,7 +102,7 @@ func New(cfg *roost.Config, o Options) *Services {
 	}
 	c, err := supervisor.Dial(s.socket)
 	if err != nil {
-		return s // Apply says why, if services are wanted
+		return s // Apply reports the error if services are wanted
 	}
 	s.client = c
 	ctx, cancel := context.WithTimeout(context.Background(), askTime)
@@ -102,28 +111,29 @@ func New(cfg *roost.Config, o Options) *Services {
 	return s
 }
 
-// aloneTime is how long the supervisor of a temporary balancer waits for it. A busy machine may take seconds to start both.
+// aloneTime is how long the supervisor of a temporary balancer keeps running without that balancer.
+// A busy machine may take seconds to start both.
 const aloneTime = 5 * time.Second
 
-// askTime is how long a supervisor may take for an answer that needs no program.
+// askTime is the timeout for supervisor calls that do not wait for a program.
 const askTime = 10 * time.Second
 
-// answerTime is how long a supervisor may take to change services, or to be replaced. One that hangs would keep all others from changing
-// anything, for ever.
+// answerTime is the timeout for changing services or upgrading the supervisor. Without it, a hung
+// supervisor would block all other changes forever.
 const answerTime = 30 * time.Second
 
 func (s *Services) limited(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("the supervisor has not answered for %v", s.limit))
 }
 
-// Client asks the supervisor. It is nil if none runs for this balancer.
+// Client returns the supervisor's client, or nil if this balancer has no supervisor.
 func (s *Services) Client() *supervisor.Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.client
 }
 
-// States are the services as they were last heard of, by name.
+// States returns the last reported status of each service, sorted by name.
 func (s *Services) States() (all []supervisor.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,14 +143,16 @@ func (s *Services) States() (all []supervisor.Status) {
 	return all
 }
 
-// Address is where a service accepts, or else the one that is configured: its port may be 0.
+// Address returns the actual address of a service if it is known, and otherwise configured, whose
+// port may be 0.
 func (s *Services) Address(id roost.ServiceID, configured string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return cmp.Or(s.states[id].Address, configured)
 }
 
-// Retry has the seconds after which clients of a service may come again, while it refuses them. For "" it is nil.
+// Retry returns the Retry-After value, in seconds, for clients that a service refuses. It returns
+// nil if id is empty.
 func (s *Services) Retry(id roost.ServiceID) *atomic.Int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,8 +162,8 @@ func (s *Services) Retry(id roost.ServiceID) *atomic.Int32 {
 	return s.retry[id]
 }
 
-// Holds reports whether a service accepts at an address, or at one that overlaps it. Then Apply releases its socket, and nobody can open
-// another before.
+// Holds reports whether a service listens on address or on an overlapping one. If so, the address
+// cannot be opened until Apply has released the service's socket.
 func (s *Services) Holds(address string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,7 +171,7 @@ func (s *Services) Holds(address string) bool {
 	for _, w := range s.wanted {
 		held = append(held, w.Listeners...)
 	}
-	if !s.applied { // they are of a balancer before
+	if !s.applied { // the services were started by a previous balancer
 		for _, status := range s.states {
 			held = append(held, status.Address)
 		}
@@ -167,12 +179,16 @@ func (s *Services) Holds(address string) bool {
 	return !strings.HasSuffix(address, ":0") && slices.ContainsFunc(held, func(h string) bool { return listen.SameAddress(h, address) || listen.Overlap(h, address) })
 }
 
-// Apply says which services are wanted: those of cfg. given are the engine's sockets at addresses that are a service's now, and stop lets the
-// engine accept no more from them. A program may make its socket a blocking one, and an event loop would hang in accept.
+// Apply makes the supervisor run the services of cfg. given holds the engine's sockets whose
+// addresses now belong to a service. Apply calls stop to make the engine stop accepting from them,
+// because a program may switch its socket to blocking mode, which would hang an event loop in
+// accept.
 //
-// released are sockets at addresses that no service has any more. On an error, nothing has changed, and they are those that were given.
+// released holds the sockets whose addresses no longer belong to a service. On error, nothing has
+// changed and released holds the given sockets.
 //
-// Instances that are no longer wanted stay until Finish, because requests still go there.
+// Instances that are no longer wanted keep running until Finish, because requests are still routed
+// to them.
 func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.Socket, stop func()) (released []listen.Socket, err error) {
 	wanted, atStart := supervised(cfg), !s.pastStart.Swap(true)
 	if len(wanted) == 0 && s.Client() == nil {
@@ -228,7 +244,8 @@ func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.
 	return released, nil
 }
 
-// Finish ends what the last Apply has left, once requests go elsewhere.
+// Finish stops the instances that the last Apply left running. Call it once requests are no longer
+// routed to them.
 func (s *Services) Finish(ctx context.Context) {
 	s.telling.Lock()
 	defer s.telling.Unlock()
@@ -245,15 +262,15 @@ func (s *Services) Finish(ctx context.Context) {
 	}
 }
 
-// look notes the states of all services.
+// look fetches and records the status of all services.
 func (s *Services) look(ctx context.Context, c *supervisor.Client) {
-	all, _ := c.Status(ctx) // Watch tells them again
+	all, _ := c.Status(ctx) // on error, Watch delivers the statuses later
 	for _, status := range all {
 		s.note(status)
 	}
 }
 
-// listeners makes a listener of all sockets with the same address.
+// listeners combines the sockets of each address into one listener.
 func listeners(files []supervisor.Listener) (all []listen.Socket, err error) {
 	byAddress := map[string][]*os.File{}
 	for _, f := range files {
@@ -270,8 +287,9 @@ func listeners(files []supervisor.Listener) (all []listen.Socket, err error) {
 	return all, err
 }
 
-// connect finds the supervisor or starts one, and lets it take our version. If the last one was not started by a balancer, neither is the
-// next one: it belongs to a unit of its own, and in ours its programs would have our limits.
+// connect finds or starts the supervisor, and upgrades it to our version. It does not start one if
+// the previous supervisor was not started by a balancer. Such a supervisor belongs in its own
+// systemd unit; in ours, its programs would be subject to our limits.
 func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 	if s.socket == "" {
 		dir, err := os.MkdirTemp("", "roost-")
@@ -317,16 +335,18 @@ func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 	return c, nil
 }
 
-// isOther reports whether a supervisor is of another binary than this process and the one at path, which may have been replaced since.
+// isOther reports whether the supervisor's binary differs both from this process's and from the
+// file at path, which may have been replaced since this process started.
 func (s *Services) isOther(c *supervisor.Client, path string) bool {
 	ours := supervisor.Build(supervisor.ThisBinary)
-	if ours == "" { // it was built without
+	if ours == "" { // this binary has no build ID
 		return c.Version != s.o.Version
 	}
 	return c.Build != ours && c.Build != supervisor.Build(path)
 }
 
-// Watch begins to follow what services do, if there are any. It may be called again.
+// Watch starts following the services' events, if there is a supervisor. It may be called
+// repeatedly.
 func (s *Services) Watch() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -337,7 +357,7 @@ func (s *Services) Watch() {
 	s.unwatch = s.o.Go("services", s.watch)
 }
 
-// restartPause is between two tries to start a supervisor.
+// restartPause is the interval between attempts to start a supervisor.
 const restartPause = time.Second
 
 func (s *Services) watch(ctx context.Context) error {
@@ -359,7 +379,8 @@ func (s *Services) watch(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
-		// It was killed. Its programs go on with what they have, until the next one ends them.
+		// The supervisor was killed. Its programs keep running until the next supervisor stops
+		// them.
 		next := "another one starts"
 		if !s.Client().WithBalancer {
 			next = "it has to be started as before"
@@ -369,7 +390,7 @@ func (s *Services) watch(ctx context.Context) error {
 		s.mu.Lock()
 		for _, w := range s.wanted {
 			status, known := s.states[w.ID]
-			if !known { // it ended in order
+			if !known { // the service had stopped cleanly
 				status = supervisor.Status{ID: w.ID, State: "stopped", Since: time.Now()}
 			}
 			status.Problem = errNoSupervisor.Error()
@@ -384,7 +405,7 @@ func (s *Services) watch(ctx context.Context) error {
 			if err == nil {
 				break
 			}
-			if err.Error() != said && ctx.Err() == nil { // it may take hours
+			if err.Error() != said && ctx.Err() == nil { // log each error once; retries may go on for hours
 				said = err.Error()
 				s.o.Log.Error("services are not started", "error", err)
 			}
@@ -397,7 +418,7 @@ func (s *Services) watch(ctx context.Context) error {
 	return nil
 }
 
-// tellAgain tells another supervisor what the one before knew.
+// tellAgain connects to a new supervisor and sends it the wanted services.
 func (s *Services) tellAgain(ctx context.Context) error {
 	s.telling.Lock()
 	defer s.telling.Unlock()
@@ -417,7 +438,7 @@ func (s *Services) tellAgain(ctx context.Context) error {
 	return nil
 }
 
-// tell calls instances by the names of their nodes.
+// tell logs a message from the supervisor, replacing an instance's ID with its node name.
 func (s *Services) tell(l *supervisor.Log) {
 	text := l.Text
 	if id, rest, _ := strings.Cut(text, ": "); strings.Contains(id, instanceMark) {
@@ -433,7 +454,7 @@ func (s *Services) tell(l *supervisor.Log) {
 func (s *Services) note(status supervisor.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.blocked[status.ID] { // its program at an earlier address may still end
+	if s.blocked[status.ID] { // ignore a program that is still stopping on an earlier address
 		return
 	}
 	if status.State == "removed" {
@@ -446,7 +467,8 @@ func (s *Services) note(status supervisor.Status) {
 	}
 }
 
-// Leave lets the process that takes this one's place answer for services. Connections that were accepted go on.
+// Leave hands responsibility for the services to this process's successor. Connections that were
+// already accepted continue.
 func (s *Services) Leave() {
 	s.stopWatching()
 	s.unclaim()
@@ -462,7 +484,8 @@ func (s *Services) stopWatching() {
 	}
 }
 
-// End ends all services, in order, and the supervisor, if a balancer started it. At the end of ctx it kills what is left.
+// End gracefully stops all services and the supervisor, if a balancer started the supervisor. When
+// ctx is done, it kills whatever is still running.
 func (s *Services) End(ctx context.Context) {
 	s.stopWatching()
 	s.mu.Lock()
@@ -487,15 +510,16 @@ func (s *Services) End(ctx context.Context) {
 	s.forwards.drain(ctx)
 }
 
-// awaitUnlocked waits until no supervisor has this directory. The last one keeps it for another second: clients may have begun to connect
-// before their service ended. Until then nobody else can listen there.
+// awaitUnlocked waits until no supervisor holds the lock on dir. An exiting supervisor keeps
+// running for another second, for clients that began to connect before their service stopped. Until
+// then, no other process can listen on its addresses.
 func awaitUnlocked(ctx context.Context, dir string) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return
 	}
 	unlocked := make(chan struct{})
-	go func() { // ends with the supervisor, or with us
+	go func() { // runs until the supervisor or this process exits
 		defer close(unlocked)
 		defer f.Close()
 		syscall.Flock(int(f.Fd()), syscall.LOCK_SH)
@@ -506,5 +530,5 @@ func awaitUnlocked(ctx context.Context, dir string) {
 	}
 }
 
-// Drain waits for the connections that are forwarded here. At the end of ctx it cuts them off.
+// Drain waits for the connections that this process forwards, and closes them when ctx is done.
 func (s *Services) Drain(ctx context.Context) { s.forwards.drain(ctx) }

@@ -20,10 +20,11 @@ func (s *Services) configured() []roost.Service {
 	return s.wanted
 }
 
-// Known are the services as they were last heard of.
+// Known returns the last reported status of each service, without querying the supervisor.
 func (s *Services) Known() []roost.ServiceStatus { return sumUp(statuses(s.States())) }
 
-// List asks for the services, with what has to be looked up.
+// List queries the supervisor for the status of each service, including the fields that are
+// computed on demand.
 func (s *Services) List(ctx context.Context) ([]roost.ServiceStatus, error) {
 	client := s.Client()
 	if client == nil {
@@ -42,7 +43,7 @@ func (s *Services) List(ctx context.Context) ([]roost.ServiceStatus, error) {
 	return sumUp(statuses(all)), err
 }
 
-// Ask wants a service to wake, sleep, stop or restart.
+// Ask sends a command to a service. what is "wake", "sleep", "stop" or "restart".
 func (s *Services) Ask(ctx context.Context, id roost.ServiceID, what string) error {
 	client := s.Client()
 	if client == nil {
@@ -59,7 +60,8 @@ func (s *Services) Ask(ctx context.Context, id roost.ServiceID, what string) err
 	return nil
 }
 
-// Logs copies the last lines that a service's programs wrote, and then what they write until ctx or the service ends.
+// Logs copies the last lines of a service's output. With follow, it keeps copying new output until
+// ctx is done or the service is removed.
 func (s *Services) Logs(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error {
 	client := s.Client()
 	if client == nil {
@@ -73,7 +75,7 @@ func (s *Services) Logs(ctx context.Context, id roost.ServiceID, lines int, foll
 	return client.Logs(ctx, id, lines, follow, to)
 }
 
-// missing says why a service cannot be asked.
+// missing returns the error for a service that the supervisor cannot be queried about.
 func (s *Services) missing(id roost.ServiceID) error {
 	s.mu.Lock()
 	blocked, problem := s.blocked[id], s.states[id].Problem
