@@ -35,7 +35,7 @@ type client struct {
 	endpoints      []string // URLs
 	user, password string
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	current int        // index of the endpoint in use
 	token   string     // auth token from etcd; "" before the first login
 }

@@ -39,8 +39,8 @@ const (
 	ioTimeout = 30 * time.Second
 )
 
-// newServerPool returns a pool for the server at the URL text, without connecting yet. what
-// describes the stored data, for errors.
+// newServerPool returns a pool for the server at the URL text, without connecting yet. The first
+// argument names the stored data in errors.
 func newServerPool(what, text string) (*pool, error) {
 	p := &pool{wait: lockWait, slots: make(chan struct{}, maxConns)}
 	u, err := dburl.Parse(text)
