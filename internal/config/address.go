@@ -12,35 +12,36 @@ import (
 	"roost"
 )
 
-// maxUnixPath is how long the path of a unix socket can be: sun_path less its final NUL.
+// maxUnixPath is the maximum length of a Unix socket path: sun_path minus its final NUL.
 const maxUnixPath = len(syscall.RawSockaddrUnix{}.Path) - 1
 
-// address is a place to listen on or to dial, in canonical form.
+// address is an address to listen on or dial, in canonical form.
 type address struct {
-	text string // host:port, [v6]:port or unix:/path: lower case, addresses in their shortest form
+	text string // host:port, [v6]:port or unix:/path; lowercase, shortest IP form
 	host string
-	ip   netip.Addr // not valid for names and unix sockets
+	ip   netip.Addr // invalid for host names and Unix sockets
 	port int
 	unix bool
 
-	scheme string // of a node that was written as a URL; "" else
+	scheme string // set only for a node written as a URL
 }
 
-// purpose is what an address is for.
+// purpose specifies how an address is used.
 type purpose uint8
 
 const (
-	forListening purpose = iota // the host may be left out, and port 0 means any that is free
+	forListening purpose = iota // the host is optional, and port 0 means any free port
 	forDialling
 )
 
-// isLocal reports whether only this machine can reach a listener there.
+// isLocal reports whether a listener on a is reachable only from this machine.
 func (a address) isLocal() bool { return a.unix || a.ip.IsLoopback() || a.host == "localhost" }
 
-// isWildcard reports whether a listener there takes every address of the machine. Go listens on both families then.
+// isWildcard reports whether a listener on a binds all local addresses. Go then listens on both
+// IPv4 and IPv6.
 func (a address) isWildcard() bool { return !a.unix && (a.host == "" || a.ip.IsUnspecified()) }
 
-// overlaps reports whether two listeners want the same address.
+// overlaps reports whether listeners on a and b would conflict.
 func (a address) overlaps(b address) bool {
 	if a.unix || b.unix {
 		return a.text == b.text
@@ -49,7 +50,8 @@ func (a address) overlaps(b address) bool {
 	return a.port == b.port && a.port != 0 && sameHost
 }
 
-// nodeAddress reads where a node is. Many know it as a URL, which says the same when it is of HTTP and has no path.
+// nodeAddress parses a node's address. It also accepts an http, https or tcp URL without a path,
+// since many users write nodes that way.
 func (d *decoder) nodeAddress(v value, text string) (a address, ok bool) {
 	scheme, rest, hasScheme := strings.Cut(strings.Trim(text, spaces), "://")
 	scheme = lowerASCII(scheme)
@@ -71,7 +73,7 @@ func (d *decoder) nodeAddress(v value, text string) (a address, ok bool) {
 	return a, ok
 }
 
-// address reads an address that stands v.off bytes into v.
+// address parses an address that starts v.off bytes into v.
 func (d *decoder) address(v value, text string, use purpose) (a address, ok bool) {
 	if !d.checkLookalikes(v, text) {
 		return address{}, false
@@ -85,7 +87,7 @@ func (d *decoder) address(v value, text string, use purpose) (a address, ok bool
 		d.fail(v.atOffset(v.off+off), CodeValue, fix, format, args...)
 		return address{}, false
 	}
-	if i := strings.LastIndexByte(text, '@'); i >= 0 { // nothing of it is repeated
+	if i := strings.LastIndexByte(text, '@'); i >= 0 { // do not quote the text, which may hold a password
 		return bad(i, "leave out what stands before the @, and have clients send it", "an address has no user and no password")
 	}
 	if i := strings.Index(text, "://"); i > 0 {
@@ -141,7 +143,7 @@ func (d *decoder) address(v value, text string, use purpose) (a address, ok bool
 	return a, true
 }
 
-// host reads what stands before the port.
+// host parses the host part of an address.
 func (d *decoder) host(v value, host string, use purpose) (name string, ip netip.Addr, ok bool) {
 	bad := func(off int, fix, format string, args ...any) (string, netip.Addr, bool) {
 		d.fail(v.atOffset(v.off+off), CodeValue, fix, format, args...)
@@ -179,8 +181,8 @@ func (d *decoder) host(v value, host string, use purpose) (name string, ip netip
 	return lowerASCII(host), netip.Addr{}, true
 }
 
-// notAHostname says where and why host is not a name that can be looked up (RFC 1123, 2.1; with underscores, which
-// container networks use).
+// notAHostname returns the offset and the reason if host is not a valid host name (RFC 1123, 2.1).
+// Underscores are allowed, because container networks use them.
 func notAHostname(host string) (off int, why string) {
 	if len(host) > 253 {
 		return 0, "it has more than 253 characters"
@@ -205,7 +207,7 @@ func notAHostname(host string) (off int, why string) {
 		}
 		start = i + 1
 	}
-	// Some resolvers take 127.1, 0x7f.1 and 2130706433 for addresses, others for names.
+	// Some resolvers treat 127.1, 0x7f.1 and 2130706433 as addresses, others as names.
 	if c := last[0]; '0' <= c && c <= '9' {
 		if _, err := strconv.ParseUint(last, 0, 64); err == nil || strings.Trim(last, "0123456789") == "" {
 			return 0, "a name does not end with a number, and it is not a whole IP address"
@@ -235,7 +237,7 @@ func (d *decoder) unixAddress(v value, name string) (address, bool) {
 	return address{}, false
 }
 
-// shortNode reads a node's short form, [NAME=]ADDRESS[*WEIGHT].
+// shortNode parses a node's short form, [NAME=]ADDRESS[*WEIGHT].
 func (d *decoder) shortNode(v value, text string, readAddress func(value, string) (address, bool)) (n roost.Node, a address, ok bool) {
 	n.Weight = roost.WeightOne
 	if name, rest, ok := strings.Cut(text, "="); ok && !strings.ContainsAny(name, ":/[") {
@@ -256,7 +258,7 @@ func (d *decoder) shortNode(v value, text string, readAddress func(value, string
 	return n, a, ok
 }
 
-// shortForm writes a node as shortNode reads it.
+// shortForm formats a node in the form that shortNode parses.
 func shortForm(n roost.Node) string {
 	text := n.Addr
 	if n.ID != "" {
@@ -268,15 +270,16 @@ func shortForm(n roost.Node) string {
 	return text
 }
 
-// Node reads a node's short form, [NAME=]ADDRESS[*WEIGHT], as --nodes and files have it: its address is canonical, and its
-// id the name or else the address. Whether its pool takes link-local addresses is checked where the pool is known.
+// Node parses a node's short form, [NAME=]ADDRESS[*WEIGHT], as used by --nodes and in files. The
+// address is canonicalized, and the ID defaults to the address. Node does not check for link-local
+// addresses, because whether they are allowed depends on the pool.
 func Node(text string) (roost.Node, error) {
 	d := &decoder{bytesLeft: maxText}
 	return d.node(text, d.nodeAddress)
 }
 
-// NodeWithPorts is Node for a node that has named ports. If the address has no port, Addr is the host alone, for the caller to
-// complete, and the default id is the host.
+// NodeWithPorts is like Node, but for a node with named ports. If the address has no port, Addr is
+// just the host, which the caller must complete, and the ID defaults to the host.
 func NodeWithPorts(text string) (roost.Node, error) {
 	d := &decoder{bytesLeft: maxText}
 	return d.node(text, d.hostOrAddress)
@@ -297,7 +300,7 @@ func (d *decoder) node(text string, readAddress func(value, string) (address, bo
 	return n, nil
 }
 
-// refusal is the first thing found wrong with a text that stands alone.
+// refusal returns the first diagnostic as an error, for a value parsed outside of a file.
 func (d *decoder) refusal(what, text string) error {
 	g := &d.found[0]
 	if g.Fix != "" {
@@ -306,7 +309,7 @@ func (d *decoder) refusal(what, text string) error {
 	return fmt.Errorf("read %s %s: %s", what, quoted(hidePasswords(text)), g.Message)
 }
 
-// weight reads a node's weight into thousandths.
+// weight parses a node's weight and returns it in thousandths.
 func (d *decoder) weight(v value, text string) (uint32, bool) {
 	w, err := strconv.ParseFloat(strings.Trim(text, spaces), 64)
 	if err != nil || w != w {
@@ -326,15 +329,16 @@ func (d *decoder) weight(v value, text string) (uint32, bool) {
 	return uint32(w*roost.WeightOne + 0.5), true
 }
 
-// minWeight is the least that the table can hold; beyond maxWeight one node is so much of a pool that the others do not
-// count.
+// minWeight is the smallest weight that a table can represent. Above maxWeight, one node would
+// dominate its pool so much that the others would not matter.
 const minWeight, maxWeight = 0.001, 1000.0
 
 func isWordByte(c byte) bool {
 	return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
-// isToken reports whether s is a token of RFC 9110, 5.6.2, or protocol/version of two.
+// isToken reports whether s is a token (RFC 9110, 5.6.2), or two tokens in the form
+// protocol/version.
 func isToken(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; !isWordByte(c) && strings.IndexByte("!#$%&'*+-.^`|~/", c) < 0 {

@@ -11,7 +11,7 @@ import (
 	"roost"
 )
 
-// adminDraft is how operators reach the balancer, as read.
+// adminDraft holds the admin section before validation.
 type adminDraft struct {
 	at     value
 	listen value
@@ -23,7 +23,8 @@ type adminDraft struct {
 	metricsParsed address
 }
 
-// read declares the settings of the admin listener and socket. State is read before.
+// read declares the settings of the admin listener and socket. The state setting must be read
+// first.
 func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 	if a.at = v; v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
 		if text, ok := d.text(v); ok && text != off {
@@ -102,7 +103,8 @@ func readAdminName(d *decoder, v value, conf *roost.Admin) {
 	}
 }
 
-// readSocket reads the path of the socket for the command line. By default it is in the state directory.
+// readSocket reads the path of the admin socket, which the command line uses. It defaults to a file
+// in the runtime directory, or else in the state directory.
 func (a *adminDraft) readSocket(d *decoder, v value, cfg *roost.Config) {
 	if d.collect != nil {
 		return
@@ -149,7 +151,8 @@ func (a *adminDraft) readToken(d *decoder, v value, cfg *roost.Config) {
 	}
 }
 
-// check compares the parts of a TCP listener: when other machines reach it, it needs the token and TLS.
+// check validates the admin TCP listener. It always needs a token, and needs TLS if other machines
+// can reach it.
 func (a *adminDraft) check(d *decoder, cfg *roost.Config) {
 	if !a.parsed.isLocal() && cfg.Admin.TLS == nil && !d.failedIn(value{path: join(a.at.path, "tls")}) {
 		fix := "give admin.tls a certificate, or write for example 127.0.0.1:7070"

@@ -17,24 +17,27 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// AgentService is a service as an agent has it. With a Command the agent starts it, and with Domains it announces it.
+// AgentService is a service in an agent's configuration. The agent starts it if it has a Command,
+// and announces it if it has Domains.
 type AgentService struct {
 	roost.Service
 	Domains  []string // sorted
 	Protocol string
 	Key      string
-	Address  netip.AddrPort // where balancers reach it; without an IP address it has the agent's
+	Address  netip.AddrPort // address for balancers; the IP defaults to the agent's
 	Weight   uint32
 	Token    roost.Secret
 	Health   roost.HealthSettings
 }
 
-// Sleeps reports whether the program may be frozen or stopped, so that a probe would wake it.
+// Sleeps reports whether the program may be frozen or stopped when idle, in which case a health
+// check would wake it.
 func (s *AgentService) Sleeps() bool { return s.Command != nil && s.Min == 0 }
 
 func serviceProtocols() []string { return []string{"http", "h2c", "tcp"} }
 
-// LoadServices reads a file of an agent. There are no services if it has an error. tokens are the files that it names.
+// LoadServices reads an agent's services file. It returns no services if the file has an error.
+// tokens lists the files that the services refer to.
 func LoadServices(path string) (_ []AgentService, tokens []string, _ Diagnostics) {
 	text, err := readSmall(path)
 	if err != nil {
@@ -48,7 +51,8 @@ func parseServices(name string, text []byte, w system) ([]AgentService, []string
 	var documents []value
 	for _, root := range d.loadAll(cleanSaved(text)) {
 		v := value{n: root}
-		if root.Kind == yaml.MappingNode && len(root.Content) == 2 && sameName("services", root.Content[0].Value) { // copied from a balancer's file
+		// Accept a services section copied from a balancer's file.
+		if root.Kind == yaml.MappingNode && len(root.Content) == 2 && sameName("services", root.Content[0].Value) {
 			v = d.value(root.Content[1], "services")
 		}
 		documents = append(documents, v)
@@ -58,16 +62,16 @@ func parseServices(name string, text []byte, w system) ([]AgentService, []string
 	return all, *named, found
 }
 
-// ServiceFlags stand for a file with one service that is announced.
+// ServiceFlags is the command-line equivalent of a file with one announced service.
 type ServiceFlags struct {
 	Name, Port, Health, Protocol, Key, Token string
 	Domains                                  []string
 }
 
-// ServiceFromFlags builds the file that says the same, and reads that.
+// ServiceFromFlags builds the YAML document equivalent to f, and decodes it.
 func ServiceFromFlags(f ServiceFlags) ([]AgentService, Diagnostics) {
 	d := &decoder{system: realSystem(""), valuesLeft: maxValues, bytesLeft: maxText, digest: sha256.New(), flags: map[*yaml.Node]flagOrigin{}}
-	d.env = nil // the shell has replaced variables
+	d.env = nil // the shell has already expanded variables
 	flag := func(name, text string) *yaml.Node {
 		if text == "" {
 			return nil
@@ -89,7 +93,8 @@ func ServiceFromFlags(f ServiceFlags) ([]AgentService, Diagnostics) {
 	return d.agentServices(value{n: &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{flag("--name", cmp.Or(f.Name, "service")), service}}})
 }
 
-// AgentState is where an agent keeps what its programs write, unless it is told otherwise. "": there is no such place.
+// AgentState returns the default directory for data written by an agent's programs, or "" if there
+// is none.
 func AgentState() string {
 	if dir := realSystem("").state; dir != "" {
 		return dir + "-agent"
@@ -101,7 +106,8 @@ func (d *decoder) agentServices(documents ...value) (all []AgentService, _ Diagn
 	for _, v := range documents {
 		v.kind = "services by name, as in shop: { domains: shop.example.com, port: 3000 }"
 		d.eachEntry(v, "NAME", apps.MaxServices, func(key, v value) {
-			if len(all) > apps.MaxServices || !d.isName(key, key.n.Value) { // the agent reports that there are too many
+			// The agent itself reports that there are too many services.
+			if len(all) > apps.MaxServices || !d.isName(key, key.n.Value) {
 				return
 			}
 			if v.kind = "a block of settings below the name of a service, as in shop: { domains: shop.example.com, port: 3000 }"; v.n.Kind != yaml.MappingNode {
@@ -119,13 +125,13 @@ func (d *decoder) agentServices(documents ...value) (all []AgentService, _ Diagn
 	return all, d.found.sorted()
 }
 
-// agentService declares the settings of a service beside an agent. docs/ANNOUNCE.md describes them.
+// agentService declares the settings of an agent's service. They are described in docs/ANNOUNCE.md.
 func (d *decoder) agentService(v value) (s AgentService) {
 	var program serviceDraft
 	var pool poolDraft
 	var key, probe value
 	settings := program.settings(d)
-	for i := range settings { // the command and the port; see below
+	for i := range settings { // command and port are checked below instead
 		settings[i].required = false
 	}
 	protocol := choice(d, "protocol", "http", serviceProtocols(), serviceProtocols(), &s.Protocol, "")
@@ -174,7 +180,7 @@ func (d *decoder) agentService(v value) (s AgentService) {
 		d.fail(v, CodeMissing, "", `it needs "domains" to be announced, "command" to be started, or both`)
 	}
 	if exact := slices.IndexFunc(s.Domains, func(domain string) bool { return !strings.ContainsAny(domain, "*:") }); exact >= 0 {
-		s.Health.Host = cmp.Or(s.Health.Host, s.Domains[exact]) // many frameworks refuse other hosts
+		s.Health.Host = cmp.Or(s.Health.Host, s.Domains[exact]) // many frameworks reject other Host values
 	}
 	s.Domains = slices.Compact(slices.Sorted(slices.Values(s.Domains)))
 	s.Address = netip.AddrPortFrom(s.Address.Addr(), cmp.Or(s.Address.Port(), s.Port))
@@ -193,7 +199,7 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	return s
 }
 
-// serviceAddress reads where a service is reached. What is not written stays zero.
+// serviceAddress reads a service's address. An omitted IP address or port stays zero.
 func (d *decoder) serviceAddress(v value) netip.AddrPort {
 	text, ok := d.text(v)
 	if !ok {

@@ -10,14 +10,15 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// maxTokens is room for changing a token machine by machine. Each is tried on every announcement.
+// maxTokens limits the tokens of a rule, since each is tried on every announcement. It leaves room
+// to rotate a token one machine at a time.
 const maxTokens = 8
 
-// announceDraft is a rule of "announced" as read.
+// announceDraft holds a rule of the "announced" section before validation.
 type announceDraft struct {
 	at        value
 	conf      roost.AnnounceRule
-	listeners []reference // none: all
+	listeners []reference // empty means all
 }
 
 func (f *configDraft) readAnnounced(d *decoder, v value) {
@@ -30,7 +31,7 @@ func (f *configDraft) readAnnounced(d *decoder, v value) {
 	})
 }
 
-// read declares the settings of a rule. seen has the domains of those before it.
+// read declares the settings of a rule. seen holds the domains of earlier rules.
 func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
 	d.section(v,
 		setting{name: "domains", kind: "host, *.host or *, or a list", required: true, read: func(v value) {
@@ -45,7 +46,8 @@ func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
 			doc: "The listeners that serve these names. The default is all, except plain `tcp` listeners whose routes read no TLS name. A service gets those of them that have its protocol."},
 		setting{name: "token", kind: "file, or a list", read: func(v value) {
 			d.oneOrMore(v, maxTokens, func(v value) { r.conf.Tokens = append(r.conf.Tokens, d.token(v)) })
-			if len(r.conf.Tokens) == 0 && !d.failedIn(v) { // everybody could announce these names
+			// An empty list would let any agent announce these names.
+			if len(r.conf.Tokens) == 0 && !d.failedIn(v) {
 				d.fail(v, CodeMissing, "leave the setting out if none is needed", "no token is named")
 			}
 		}, doc: "A file with a secret, such as one from `roost keygen`. Only services that have the same `token` may announce these names. List two while you change it."},
@@ -56,7 +58,7 @@ func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
 
 func (r *announceDraft) readPool(d *decoder, v value) {
 	if d.collect != nil {
-		return // "pools" documents them
+		return // documented under "pools"
 	}
 	p := &poolDraft{at: v}
 	p.read(d, v)
@@ -71,7 +73,8 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 	}
 }
 
-// eachDomain reads one or more hosts, in the form that routes have. With orAll, * is one too.
+// eachDomain reads one or more host patterns, in the syntax that routes use. If orAll is set, a
+// bare * is accepted too.
 func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, domain string)) {
 	before, n := d.found.count(Error), 0
 	d.oneOrMore(d.separated(v, most), most, func(v value) {
@@ -98,7 +101,8 @@ func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, d
 	}
 }
 
-// token reads the secret that signs announcements. Agents and balancers get the same one, however each file was saved.
+// token reads the secret that signs announcements. It normalizes encoding and whitespace, so that
+// agents and balancers get the same secret however their files were saved.
 func (d *decoder) token(v value) roost.Secret {
 	file, ok := d.watched(v, "the token")
 	if !ok {
@@ -111,7 +115,7 @@ func (d *decoder) token(v value) roost.Secret {
 	return token
 }
 
-// resolveAnnounced gives rules their listeners.
+// resolveAnnounced assigns listeners to the "announced" rules.
 func (d *decoder) resolveAnnounced(f *configDraft) {
 	for _, r := range f.announced {
 		for _, i := range d.findListeners(f, r.listeners) {
@@ -126,13 +130,14 @@ func (d *decoder) resolveAnnounced(f *configDraft) {
 	}
 }
 
-// passesOnUnread reports whether a listener routes raw connections without a TLS name. An announced name would have it wait for one, and
-// clients that expect the server to speak first would hang.
+// passesOnUnread reports whether a listener routes raw TCP connections without reading a TLS server
+// name. An announced name would make it wait for one, which would hang clients that expect the
+// server to send first.
 func (l *listenerDraft) passesOnUnread() bool {
 	return l.conf.Settings.Protocol == roost.ServesTCP && l.conf.TLS == nil && len(l.bound) > 0 && !l.conf.Hello
 }
 
-// servesAnnounced reports whether a rule names a listener.
+// servesAnnounced reports whether any "announced" rule uses the listener.
 func (f *configDraft) servesAnnounced(listener string) bool {
 	return slices.ContainsFunc(f.cfg.Announced, func(r roost.AnnounceRule) bool { return slices.Contains(r.Listeners, listener) })
 }

@@ -13,7 +13,8 @@ func isHTTPURL(text string) bool {
 	return ok && (scheme == "http" || scheme == "https")
 }
 
-// callback reads a URL that Roost calls. It may hold secrets, so no message repeats it.
+// callback reads a URL that Roost calls. Diagnostics never quote the URL, because it may contain
+// secrets.
 func (d *decoder) callback(v value) string {
 	text, ok := d.text(v)
 	if !ok {
@@ -34,7 +35,7 @@ func (d *decoder) callback(v value) string {
 		}
 		shown := hideURLSecrets(text)
 		if v.setEffective(shown); shown != text && v.effective != nil {
-			// Without this variable the effective configuration can't be used, and reading it says so.
+			// Loading the effective configuration without this variable fails with a clear error.
 			v.effective.Value = strings.ReplaceAll(v.effective.Value, secretGap, "${URL_SECRET}")
 			v.addComment("credentials and query are not shown")
 		}
@@ -43,10 +44,11 @@ func (d *decoder) callback(v value) string {
 	return ""
 }
 
-// secretGap stands for a secret. No valid URL has it.
+// secretGap is the placeholder for a secret. No valid URL contains it.
 const secretGap = "\x00"
 
-// hideURLSecrets replaces the credentials of a valid URL, and the values in its query other than {key}.
+// hideURLSecrets replaces a valid URL's credentials, and its query values other than {key}, with
+// secretGap.
 func hideURLSecrets(text string) string {
 	text, query, hasQuery := strings.Cut(text, "?")
 	if at := strings.LastIndexByte(text, '@'); at >= 0 {

@@ -9,7 +9,7 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// checkCertificate reports what a handshake would stumble over.
+// checkCertificate reports problems with the certificate files that would affect a TLS handshake.
 func (d *decoder) checkCertificate(cert, key, ocsp value, f roost.CertFile) {
 	certFile, err := d.read(f.Cert)
 	if err != nil {
@@ -35,12 +35,14 @@ func (d *decoder) checkCertificate(cert, key, ocsp value, f roost.CertFile) {
 	if err == nil {
 		err = staple.Stale(d.now())
 	}
-	if err != nil { // it may be on its way; handshakes do without
+	// Only warn: a new response may be on its way, and handshakes work without one.
+	if err != nil {
 		d.warn(ocsp, CodeCertificate, "", "the response to staple is left out: %v", err)
 	}
 }
 
-// keyPair checks that two files belong together, and gives the certificate; nil: they don't.
+// keyPair checks that the certificate and key match. It returns the leaf certificate, or nil if
+// they do not.
 func (d *decoder) keyPair(cert, key value, certFile, keyFile []byte) *x509.Certificate {
 	pair, certErr, keyErr := pki.KeyPair(certFile, keyFile)
 	if certErr != nil {
@@ -55,7 +57,7 @@ func (d *decoder) keyPair(cert, key value, certFile, keyFile []byte) *x509.Certi
 	return pair.Leaf
 }
 
-// checkDates warns of a certificate that is of no use now.
+// checkDates warns if the certificate has expired or is not yet valid.
 func (d *decoder) checkDates(v value, leaf *x509.Certificate) {
 	switch now := d.now(); {
 	case now.After(leaf.NotAfter):
@@ -100,7 +102,9 @@ func (d *decoder) publicKeys(v value) (keys []route.VerifyKey) {
 	for i, k := range found {
 		key := route.VerifyKey{ID: k.ID, Alg: k.Alg, Material: k.Key}
 		_, err := route.NewKeys([]route.VerifyKey{key})
-		if last := i == len(found)-1; err != nil && k.Alg != "" && (len(keys) > 0 || !last) { // of the only one the route says why it is refused
+		// Skip an unusable key, unless no other key would remain. In that case the route reports
+		// the error.
+		if last := i == len(found)-1; err != nil && k.Alg != "" && (len(keys) > 0 || !last) {
 			d.warn(v, CodeFile, "", "tokens of this key are not taken: key %s: %v", quoted(k.ID), err)
 			continue
 		}

@@ -11,8 +11,8 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// config reads the whole configuration and checks what its parts say of each other. The configuration is nil when
-// anything is wrong.
+// config reads the whole configuration and cross-checks its parts. It returns a nil configuration
+// if there is any error.
 func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	f := d.root(value{n: root, kind: "a block of settings", effective: &yaml.Node{}})
 	d.checkPorts(f)
@@ -28,7 +28,8 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	if d.found.Failed() {
 		return nil, d.found.sorted()
 	}
-	// What is only worth a look is not worth it beside errors: a misspelt pool would be unused, too.
+	// These warnings would be noise next to errors: a misspelled pool would also be reported as
+	// unused.
 	d.checkPools(f)
 	d.checkServices(f)
 	d.checkReach(f)
@@ -44,7 +45,8 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	return cfg, d.found.sorted()
 }
 
-// checkPorts reports listeners, those of operators included, that want one address.
+// checkPorts reports listeners with conflicting addresses, including the admin, metrics and gossip
+// listeners.
 func (d *decoder) checkPorts(f *configDraft) {
 	type taken struct {
 		at value
@@ -74,7 +76,7 @@ func (d *decoder) checkPorts(f *configDraft) {
 				continue
 			}
 			at, other := b, a
-			if at.at.preset { // the second is a default
+			if at.at.preset { // point at the explicit setting, not the default
 				at, other = a, b
 			}
 			how := ""
@@ -87,7 +89,7 @@ func (d *decoder) checkPorts(f *configDraft) {
 	}
 }
 
-// settingName names a setting, or the flag that stands for it.
+// settingName returns the path of a setting, or the name of the flag that set it.
 func (d *decoder) settingName(v value) string {
 	if flag, ok := d.flags[v.n]; ok {
 		return flag.name
@@ -95,7 +97,8 @@ func (d *decoder) settingName(v value) string {
 	return v.path
 }
 
-// first says where the other one of two equal things stands; of flags the reader sees it.
+// first returns a hint that locates the first of two duplicates. It returns "" for flags, where the
+// location is obvious.
 func (d *decoder) first(v value) string {
 	if d.flags != nil {
 		return ""
@@ -103,7 +106,7 @@ func (d *decoder) first(v value) string {
 	return "the first is " + v.path
 }
 
-// checkNodes reports nodes that are twice in a pool.
+// checkNodes reports duplicate nodes in a pool.
 func (d *decoder) checkNodes(p *poolDraft) {
 	ids, addresses := map[roost.NodeID]int{}, map[string]int{}
 	for i := range p.nodes {
@@ -117,7 +120,7 @@ func (d *decoder) checkNodes(p *poolDraft) {
 	}
 }
 
-// resolve gives routes their pools and names, and listeners their certificates.
+// resolve assigns pools and default names to routes, and certificates to listeners.
 func (d *decoder) resolve(f *configDraft) {
 	if len(f.routes) == 0 && len(f.pools) == 1 {
 		f.routesAt.setEffectiveList()
@@ -172,7 +175,7 @@ func (d *decoder) resolve(f *configDraft) {
 	}
 }
 
-// failedIn reports whether something below v is wrong already.
+// failedIn reports whether there is already an error in v or below it.
 func (d *decoder) failedIn(v value) bool {
 	for i := range d.found {
 		if d.found[i].Severity != Error {
@@ -203,7 +206,8 @@ func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs m
 	d.fail(r.pool, CodePool, d.suggest(string(r.rt.PoolID), pools), "there is no pool %s", quoted(string(r.rt.PoolID)))
 }
 
-// bind gives each listener its routes, and the routes their slots there.
+// bind assigns routes to their listeners, and binds each route to the listener's slots for header
+// fields.
 func (d *decoder) bind(f *configDraft) {
 	for _, r := range f.routes {
 		var takers []*listenerDraft
@@ -224,7 +228,8 @@ func (d *decoder) bind(f *configDraft) {
 	}
 }
 
-// findListeners returns the indexes of the listeners that are named. Without names it is all that take routes.
+// findListeners returns the indexes of the named listeners. If names is empty, it returns all
+// listeners that can have routes.
 func (d *decoder) findListeners(f *configDraft, names []reference) (found []int) {
 	var known []string
 	for i, l := range f.listeners {
@@ -243,7 +248,7 @@ func (d *decoder) findListeners(f *configDraft, names []reference) (found []int)
 	return found
 }
 
-// checkPools warns of pools that nothing can come from, or to.
+// checkPools warns about pools that have no nodes or no route.
 func (d *decoder) checkPools(f *configDraft) {
 	used := map[roost.PoolID]bool{}
 	for _, r := range f.routes {
@@ -262,7 +267,7 @@ func (d *decoder) checkPools(f *configDraft) {
 	}
 }
 
-// checkServices warns of programs that nobody can reach.
+// checkServices warns about local services that no listener or pool leads to.
 func (d *decoder) checkServices(f *configDraft) {
 	for _, s := range f.services {
 		if s.listener == nil && !s.pooled {
@@ -271,7 +276,7 @@ func (d *decoder) checkServices(f *configDraft) {
 	}
 }
 
-// checkReach warns of listeners and routes that no request gets through to.
+// checkReach warns about listeners without routes, and about unreachable routes.
 func (d *decoder) checkReach(f *configDraft) {
 	for _, l := range f.listeners {
 		if len(l.bound) == 0 && l.conf.Service == "" && l.conf.Settings.RedirectPort == 0 && !f.servesAnnounced(l.conf.Name) {
@@ -281,14 +286,16 @@ func (d *decoder) checkReach(f *configDraft) {
 	f.checkOrder(d)
 }
 
-// checkOrder warns of routes, and of hosts of routes, whose requests all go to routes before.
+// checkOrder warns about routes, and individual hosts of routes, that are shadowed by earlier
+// routes.
 func (f *configDraft) checkOrder(d *decoder) {
 	routes := make([]*roost.Route, len(f.routes))
 	for i, r := range f.routes {
 		routes[i] = &r.rt
 	}
 	order := route.NewOrder(routes)
-	// taker returns the route after which none of the listeners in left has requests for host that get to the i-th. Nil: some has.
+	// taker returns the earlier route that, together with those before it, shadows route i for host
+	// on all listeners in left. It returns nil if route i is still reachable on some listener.
 	taker := func(i int, host string, left listenerSet) (by *routeDraft, after listenerSet) {
 		for j := range order.Before(i, host) {
 			if left = left.without(f.routes[j].onListeners); left == (listenerSet{}) {
@@ -299,7 +306,7 @@ func (f *configDraft) checkOrder(d *decoder) {
 	}
 	for i, r := range f.routes {
 		by, left := taker(i, "", r.onListeners)
-		var taken []int // hosts
+		var taken []int // indexes of shadowed hosts
 		var last *routeDraft
 		for k := 0; by == nil && k < r.rt.Match.HostCount(); k++ {
 			if t, _ := taker(i, r.rt.Match.HostAt(k), left); t != nil {
@@ -333,9 +340,9 @@ func (s listenerSet) without(t listenerSet) listenerSet {
 	return s
 }
 
-// config puts the parts together.
+// config assembles the final configuration from the drafts.
 func (f *configDraft) config(digest roost.Digest) *roost.Config {
-	cfg := f.cfg // a copy: who keeps it does not keep all that was read
+	cfg := f.cfg // a copy, so that the result does not keep the drafts alive
 	cfg.Digest, cfg.Effective = digest, effective(f.at.effective)
 	for _, p := range f.pools {
 		cfg.Pools = append(cfg.Pools, p.conf)
@@ -345,7 +352,7 @@ func (f *configDraft) config(digest roost.Digest) *roost.Config {
 	}
 	slices.SortFunc(cfg.Services, func(a, b roost.Service) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	first := map[*routeDraft]*roost.Route{}
-	var whole *roost.HostIndex // of listeners that take all routes
+	var whole *roost.HostIndex // shared by listeners that have all routes
 	for _, l := range f.listeners {
 		l.conf.Routes = l.bound
 		if l.conf.Settings.KeepAlive == 0 && l.servesDevices(cfg.Pools) {

@@ -1,15 +1,17 @@
-// Package config reads what an operator wrote, a file or flags, and makes the effective configuration of it: defaults
-// filled in, routes compiled, everything checked that can be checked before traffic.
+// Package config turns a configuration file or command-line flags into the effective configuration.
+// It fills in defaults, compiles routes, and checks everything that can be checked before serving
+// traffic.
 //
-// Guarantee: a configuration that is returned can be served as it stands, as far as this machine can tell: no unknown
-// name, no unreadable certificate, no port used twice. All that is wrong is said at once, each with its place, and what is
-// not understood is never skipped.
+// A returned configuration is ready to serve, as far as can be checked on this machine: it has no
+// unknown names, unreadable certificates or duplicate ports. All errors are reported at once, each
+// with its position. Unrecognized input is never ignored.
 //
-// Trap: reading is not pure. Certificates, keys of tokens and the environment are looked at, so a file that was right may
-// be wrong on the next machine.
+// The result depends on certificates, token keys and the environment, so a file that is valid on
+// one machine may be invalid on another.
 //
-// The settings, their defaults and the reasons for them are declared where they are decoded (root.go, listener.go,
-// rule.go, pool.go, state.go, store.go, gossip.go, admin.go); docs/CONFIGURATION.md is made from these declarations.
+// Settings, their defaults and the reasons for them are declared where they are decoded (root.go,
+// listener.go, rule.go, pool.go, state.go, store.go, gossip.go, admin.go). docs/CONFIGURATION.md is
+// generated from these declarations.
 package config
 
 import (
@@ -25,22 +27,24 @@ import (
 	"roost"
 )
 
-// MaxFile bounds a configuration file: a hundred thousand hosts, a thousand routes and ten thousand nodes take a third of it.
+// MaxFile is the maximum size of a configuration file. 100,000 hosts, 1,000 routes and 10,000 nodes
+// use a third of it.
 const MaxFile = 16 << 20
 
-// readTimeout bounds the wait for a configuration that another process writes into a pipe.
+// readTimeout is the timeout for reading a configuration from a pipe.
 const readTimeout = 10 * time.Second
 
-// Load reads a configuration file. The error says that the file cannot be read; what is wrong inside it is in the
-// diagnostics, and then the configuration is nil.
+// Load reads a configuration file. It returns an error only if the file cannot be read. Errors in
+// the contents are returned as diagnostics, with a nil configuration.
 func Load(path string) (*roost.Config, Diagnostics, error) {
-	// It may be a pipe, as of a shell's <(...). One without a writer must not hold up a running balancer.
+	// The path may be a pipe, as with a shell's <(...). A pipe without a writer must not block a
+	// running balancer.
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read configuration: %w", err)
 	}
 	defer f.Close()
-	f.SetReadDeadline(time.Now().Add(readTimeout)) // fails for a file, which does not need it
+	f.SetReadDeadline(time.Now().Add(readTimeout)) // fails for regular files, which need no deadline
 	text, err := io.ReadAll(io.LimitReader(f, MaxFile+1))
 	if err != nil {
 		return nil, nil, fmt.Errorf("read configuration: %w", err)
@@ -49,42 +53,44 @@ func Load(path string) (*roost.Config, Diagnostics, error) {
 	return cfg, diags, nil
 }
 
-// Parse reads a configuration's text. name stands in the diagnostics; files that the text names are relative to its
-// directory.
+// Parse parses a configuration. name is the file name used in diagnostics, and relative paths in
+// text are resolved against its directory.
 func Parse(name string, text []byte) (*roost.Config, Diagnostics) {
 	return parse(name, text, realSystem(filepath.Dir(name)))
 }
 
-// ParseEffective reads a Config.Effective to look at it, not to serve it: the secrets that it lacks get a stand-in.
+// ParseEffective parses a Config.Effective for inspection. The result must not be served, because
+// redacted secrets are replaced with a placeholder.
 func ParseEffective(name string, text []byte) (*roost.Config, Diagnostics) {
 	w := realSystem(".")
 	w.env = func(string) (string, bool) { return "redacted", true }
 	return parse(name, text, w)
 }
 
-// system is the machine that a configuration is read on, as functions, so that tests can replace it.
+// system provides access to the local machine, in a form that tests can replace.
 type system struct {
-	dir  string                           // files are relative to it
-	env  func(name string) (string, bool) // variables that the text may use; nil: it uses none
+	dir  string                           // base directory for relative paths
+	env  func(name string) (string, bool) // environment lookup; nil disables variables
 	read func(path string) ([]byte, error)
 	stat func(path string) (fs.FileInfo, error)
 	now  func() time.Time
 
-	readLarge func(path string) ([]byte, error) // for files of groups
+	readLarge func(path string) ([]byte, error) // for files of device groups
 
-	home    string // of the user that runs it, for ~; "": not known
-	state   string // where state is kept by default; "": nowhere
-	runtime string // where sockets are; "": beside the state
+	home    string // home directory for ~; "" if unknown
+	state   string // default state directory; "" if there is none
+	runtime string // directory for sockets; "" means the state directory
 
-	machine   string // its name
-	gossipKey string // what the variable for it holds; "": nothing
+	machine   string // host name
+	gossipKey string // value of $ROOST_GOSSIP_KEY, if any
 }
 
 func realSystem(dir string) system {
-	if abs, err := filepath.Abs(dir); err == nil { // else the working directory is gone, and reading files will say so
+	// Abs fails only if the working directory is gone, which reading a file will then report.
+	if abs, err := filepath.Abs(dir); err == nil {
 		dir = abs
 	}
-	machine, _ := os.Hostname() // settings that need one report it
+	machine, _ := os.Hostname() // settings that need the name report its absence
 	return system{dir: dir, env: os.LookupEnv, read: readSmall, readLarge: readLarge, stat: os.Stat, now: time.Now,
 		home:  firstDir(os.LookupEnv, "HOME"),
 		state: stateDir(os.LookupEnv, os.Geteuid() == 0), runtime: firstDir(os.LookupEnv, "RUNTIME_DIRECTORY"),
@@ -94,7 +100,8 @@ func realSystem(dir string) system {
 func readSmall(path string) ([]byte, error) { return readAtMost(path, MaxFile) }
 func readLarge(path string) ([]byte, error) { return readAtMost(path, maxGroupsFile) }
 
-// readAtMost reads only regular files: a device or pipe must not hold up a start.
+// readAtMost reads a regular file that does not exceed the given size. It rejects devices and
+// pipes, which could block startup.
 func readAtMost(path string, most int64) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {

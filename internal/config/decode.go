@@ -12,45 +12,46 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// maxValues bounds how many values are read: five times as many as the largest files have, but aliases of aliases can stand for any
-// number.
+// maxValues limits the number of values read, because nested aliases can expand to any number. It
+// is five times the number in the largest files.
 const maxValues = 1 << 19
 
-// maxText bounds the bytes of all values, aliases expanded, for the same reason: the effective configuration has them all.
+// maxText limits the total size of all values after alias expansion, because the effective
+// configuration holds them all.
 const maxText = 2 * MaxFile
 
-// decoder reads the nodes of one configuration. What is wrong is added to found, and reading goes on.
+// decoder decodes the YAML nodes of one configuration. It appends problems to found and continues.
 type decoder struct {
 	system
 	file       string
 	source     roost.Source
 	lines      []string
-	flags      map[*yaml.Node]flagOrigin // where a node comes from; nil for files
-	digest     hash.Hash                 // of the text, and of the environment that it uses
-	valuesLeft int                       // values that may still be read
-	bytesLeft  int                       // bytes that the rest of them may have
-	files      []string                  // that were read beside the text, and are read at a reload only
-	lookups    map[string]*roost.Lookup  // by file
+	flags      map[*yaml.Node]flagOrigin // the flag behind each YAML node; nil for files
+	digest     hash.Hash                 // hash of the text and the variables that it uses
+	valuesLeft int                       // remaining budget of values
+	bytesLeft  int                       // remaining budget of bytes
+	files      []string                  // other files that are reread only on a reload
+	lookups    map[string]*roost.Lookup  // keyed by file name
 	renders    bool                      // other programs may serve the listeners
 	found      Diagnostics
-	wrong      map[*yaml.Node]bool // texts that have an error: what follows from it is not said
-	collect    *[]setting          // not nil: read nothing, only collect the settings here
+	wrong      map[*yaml.Node]bool // scalars with an error, to suppress follow-up errors
+	collect    *[]setting          // if non-nil, collect settings instead of decoding
 }
 
-// value is one setting as written.
+// value is the YAML value of one setting, with the context needed for diagnostics.
 type value struct {
-	n         *yaml.Node // never an alias; nil: not written
-	parent    *yaml.Node // where to point when it is not written: what it would be part of
-	path      string     // as diagnostics name it: pools.fn.health
-	kind      string     // what may be written, in words
-	off       int        // a place inside the text: bytes before it
-	effective *yaml.Node // where to write down what it was taken for; nil: nowhere
+	n         *yaml.Node // never an alias; nil if omitted
+	parent    *yaml.Node // enclosing node, where diagnostics point if n is omitted
+	path      string     // path for diagnostics, such as pools.fn.health
+	kind      string     // description of the accepted values
+	off       int        // byte offset into the text, for diagnostics
+	effective *yaml.Node // this value's node in the effective configuration, or nil
 
-	words  []string // that have a meaning of their own, however they are spelled
-	preset bool     // it is a default
+	words  []string // keywords, accepted in any spelling (see findWord)
+	preset bool     // the value is a default
 }
 
-// atOffset returns v for a diagnostic that points off bytes into its text.
+// atOffset returns a copy of v whose diagnostics point off bytes into its text.
 func (v value) atOffset(off int) value {
 	v.off = off
 	return v
@@ -58,7 +59,7 @@ func (v value) atOffset(off int) value {
 
 func (v value) written() bool { return v.n != nil }
 
-// byUser reports whether the value was written, and is no default.
+// byUser reports whether the user set the value explicitly.
 func (v value) byUser() bool { return v.n != nil && !v.preset }
 
 // fail adds an error. fix may be "".
@@ -70,7 +71,7 @@ func (d *decoder) warn(v value, code Code, fix, format string, args ...any) {
 	d.report(v, Diagnostic{Severity: Warning, Code: code, Message: fmt.Sprintf(format, args...), Fix: fix})
 }
 
-// failSyntax adds an error of package route, at its place in the text.
+// failSyntax adds an error from package route, at its offset in the text.
 func (d *decoder) failSyntax(v value, code Code, err error) {
 	se, ok := err.(*route.SyntaxError)
 	if !ok {
@@ -82,7 +83,7 @@ func (d *decoder) failSyntax(v value, code Code, err error) {
 
 func (d *decoder) report(v value, g Diagnostic) {
 	if d.found.count(g.Severity) > maxDiagnostics {
-		return // finding its place takes time, and a file may have tens of thousands
+		return // computing positions is slow, and a file may have tens of thousands of errors
 	}
 	n := v.n
 	if n == nil || v.preset {
@@ -112,8 +113,9 @@ func (d *decoder) report(v value, g Diagnostic) {
 	d.add(g)
 }
 
-// inside is how many characters after its beginning a scalar's byte off stands in the file, when it stands there as it
-// is: on the same line, without escapes or environment variables before it. Else 0: the beginning is near enough.
+// inside returns the number of characters in the file between the start of scalar n and its byte
+// off. It returns 0, which is close enough, unless the text up to off appears verbatim: on one
+// line, without escapes or environment variables.
 func (d *decoder) inside(n *yaml.Node, off int) int {
 	if off == 0 || n.Kind != yaml.ScalarNode || n.Line < 1 || n.Line > len(d.lines) || off > len(n.Value) {
 		return 0
@@ -130,7 +132,7 @@ func (d *decoder) inside(n *yaml.Node, off int) int {
 	return quote + utf8.RuneCountInString(n.Value[:off])
 }
 
-// add keeps a diagnostic, within the limit of their number.
+// add records a diagnostic, up to maxDiagnostics per severity.
 func (d *decoder) add(g Diagnostic) {
 	if g.Severity == "" {
 		g.Severity = Error
@@ -146,20 +148,20 @@ func (d *decoder) add(g Diagnostic) {
 	d.found = append(d.found, g)
 }
 
-// setting is one name of a section.
+// setting declares one setting of a section.
 type setting struct {
 	name     string
-	oldName  string // an earlier name that still works; "": none
-	kind     string // what may be written, in words
-	def      string // the default as it would be written; "": none
-	doc      string // what it means, and why the default is what it is
+	oldName  string // former name that still works, if any
+	kind     string // description of the accepted values
+	def      string // default in YAML syntax, if any
+	doc      string // meaning of the setting, and the reason for its default
 	required bool
-	nested   bool     // a section or collection: read even when it is not written, for the defaults inside
-	words    []string // that have a meaning of their own, however they are spelled; off is one where kind has it
+	nested   bool     // section or collection; read even if omitted, for its defaults
+	words    []string // keywords, in any spelling; defaults to off if kind lists it
 	read     func(value)
 }
 
-// storeIn also stores the value of the setting in at, for later checks.
+// storeIn returns a setting that also stores its value in at, for later checks.
 func (s setting) storeIn(at *value) setting {
 	read := s.read
 	s.read = func(v value) {
@@ -169,14 +171,14 @@ func (s setting) storeIn(at *value) setting {
 	return s
 }
 
-// formerly makes an earlier name of the setting work, too.
+// formerly returns a setting that also accepts the given former name.
 func (s setting) formerly(name string) setting {
 	s.oldName = name
 	return s
 }
 
-// section reads settings under their names. What is not written gets its default. Settings are read in the order of
-// their declaration, not of the file.
+// section decodes a mapping with the given settings, using defaults for omitted ones. Settings are
+// read in declaration order, not file order.
 func (d *decoder) section(v value, settings ...setting) {
 	if d.collect != nil {
 		d.collectSettings(v, settings)
@@ -232,8 +234,9 @@ func (d *decoder) section(v value, settings ...setting) {
 	}
 }
 
-// findSetting finds a setting under its name or its old one. It returns the name that was written: the effective configuration
-// keeps it, so that a release which knows only the old name can still read that.
+// findSetting finds a setting by its current or former name. It returns the name that the file
+// uses. The effective configuration keeps that name, so that a release that supports only the
+// former name can still read it.
 func (d *decoder) findSetting(written []member, s *setting) (name string, m member, ok bool) {
 	m, ok = find(written, s.name)
 	if s.oldName == "" {
@@ -249,7 +252,7 @@ func (d *decoder) findSetting(written []member, s *setting) (name string, m memb
 	return s.name, m, ok
 }
 
-// collectSettings collects the settings of a section, and of those inside it, instead of reading them.
+// collectSettings recursively collects a section's setting declarations instead of decoding them.
 func (d *decoder) collectSettings(v value, settings []setting) {
 	for _, s := range settings {
 		read, name := s.read, s.name
@@ -261,14 +264,14 @@ func (d *decoder) collectSettings(v value, settings []setting) {
 	}
 }
 
-// settings returns all settings that there are, by their paths.
+// settings returns all setting declarations, each named by its full path.
 func settings() []setting {
 	var all []setting
 	(&decoder{collect: &all}).root(value{})
 	return all
 }
 
-// rightPlace says where a setting belongs that was written in the wrong place.
+// rightPlace returns a hint that lists the sections in which a misplaced setting is valid.
 func rightPlace(name string) string {
 	var places []string
 	for _, s := range settings() {
@@ -284,7 +287,8 @@ func rightPlace(name string) string {
 	return "it is a setting of " + strings.Join(places, ", and of ")
 }
 
-// position is where a diagnostic points for what is missing in v. Of the whole file it is nil.
+// position returns the node that diagnostics about omissions in v point to. It returns nil for the
+// root.
 func (v value) position() *yaml.Node {
 	if v.path == "" {
 		return nil
@@ -314,7 +318,8 @@ func find(ms []member, name string) (member, bool) {
 	return member{}, false
 }
 
-// sameName reports whether written means the setting name: OnMissingKey and on-missing-key are on_missing_key.
+// sameName reports whether written is a spelling of the setting name. For example, OnMissingKey and
+// on-missing-key both match on_missing_key.
 func sameName(name, written string) bool {
 	i := 0
 	for j := range len(written) {
@@ -336,8 +341,8 @@ func sameName(name, written string) bool {
 	return i == len(name)
 }
 
-// members returns the entries of a mapping whose keys are texts, not twice there, and taken by known; what is not is
-// reported. Nothing and null are an empty mapping.
+// members returns the entries of a mapping whose keys are scalar, unique and accepted by known.
+// Other entries are reported as errors. An omitted or null value counts as an empty mapping.
 func (d *decoder) members(v value, known func(key value) bool) []member {
 	if !v.written() || isNull(v.n) || !d.countValue(v) {
 		return nil
@@ -369,7 +374,8 @@ func (d *decoder) members(v value, known func(key value) bool) []member {
 	return ms
 }
 
-// eachEntry reads a mapping whose names are free, such as that of pools, with at most most entries.
+// eachEntry reads a mapping with user-chosen keys, such as pools. most is the maximum number of
+// entries.
 func (d *decoder) eachEntry(v value, what string, most int, read func(key, val value)) {
 	if d.collect != nil {
 		read(value{}, value{path: join(v.path, what)})
@@ -387,7 +393,7 @@ func (d *decoder) eachEntry(v value, what string, most int, read func(key, val v
 	}
 }
 
-// eachItem reads a list of at most most entries.
+// eachItem reads a list. most is the maximum number of items.
 func (d *decoder) eachItem(v value, most int, read func(value)) {
 	if d.collect != nil {
 		read(value{path: v.path + "[]"})
@@ -413,7 +419,7 @@ func (d *decoder) eachItem(v value, most int, read func(value)) {
 	}
 }
 
-// oneOrMore reads a list, or a single value that stands for a list of one.
+// oneOrMore reads a list, or a single value as a list of one.
 func (d *decoder) oneOrMore(v value, most int, read func(value)) {
 	if v.written() && v.n.Kind != yaml.SequenceNode && !isNull(v.n) {
 		read(v)
@@ -429,7 +435,8 @@ func (d *decoder) atMost(v value, n, most int) bool {
 	return n <= most
 }
 
-// value follows an alias. Chains of aliases cannot be: an anchor stands on a node that is none.
+// value returns the value for n, following an alias. One step is enough, because an alias cannot
+// have an anchor.
 func (d *decoder) value(n *yaml.Node, path string) value {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -437,7 +444,7 @@ func (d *decoder) value(n *yaml.Node, path string) value {
 	return value{n: n, path: path}
 }
 
-// countValue counts a value against the limit, and refuses what has an explicit tag.
+// countValue counts a value against maxValues, and checks it with checkPlain.
 func (d *decoder) countValue(v value) bool {
 	if d.valuesLeft--; d.valuesLeft == 0 {
 		d.fail(v, CodeTooLarge, "", "the aliases expand to more than %d values", maxValues)
@@ -445,7 +452,7 @@ func (d *decoder) countValue(v value) bool {
 	return d.valuesLeft > 0 && d.checkPlain(v)
 }
 
-// countBytes counts the bytes of a text against the limit.
+// countBytes counts text against maxText.
 func (d *decoder) countBytes(v value, text string) bool {
 	if d.bytesLeft >= 0 && d.bytesLeft < len(text) {
 		d.fail(v, CodeTooLarge, "", "the aliases expand to more than %d MiB", maxText>>20)
@@ -454,8 +461,8 @@ func (d *decoder) countBytes(v value, text string) bool {
 	return d.bytesLeft >= 0
 }
 
-// checkPlain refuses tags: types follow from the settings, and a tag that is ignored is a trap. It also refuses what looks like
-// another text than it is.
+// checkPlain rejects YAML tags: each setting determines its own type, and silently ignoring a tag
+// would mislead. It also rejects lookalike characters.
 func (d *decoder) checkPlain(v value) bool {
 	if v.n.Style&yaml.TaggedStyle == 0 {
 		return d.plainText(v)
@@ -481,10 +488,10 @@ func (d *decoder) wrongKind(v value) {
 	d.fail(v, CodeKind, fix, "this is %s; wanted: %s", is, v.kind)
 }
 
-// quoted shows a text of the operator's in a message.
+// quoted quotes user input for a message, truncating it if it is long.
 func quoted(s string) string { return fmt.Sprintf("%q", clip(s)) }
 
-// clip shortens what would drown the message.
+// clip truncates s, so that it does not overwhelm a message.
 func clip(s string) string {
 	const most = 60
 	if utf8.RuneCountInString(s) <= most {

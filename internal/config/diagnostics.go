@@ -14,7 +14,8 @@ import (
 	"roost/internal/format/human"
 )
 
-// Severity is Error for what keeps a configuration from being used, and Warning for what is only worth a look.
+// Severity is the severity of a Diagnostic. An Error makes the configuration unusable; a Warning
+// does not.
 type Severity string
 
 const (
@@ -22,32 +23,32 @@ const (
 	Warning Severity = "warning"
 )
 
-// Diagnostic is one thing that is wrong, and where.
+// Diagnostic describes one error or warning and its position.
 type Diagnostic struct {
 	Severity Severity `json:"severity"`
 	Code     Code     `json:"code"`
 	File     string   `json:"file,omitempty"`
-	Line     int      `json:"line,omitempty"` // from 1; 0: the whole file, or a flag
-	Col      int      `json:"col,omitempty"`  // from 1, in characters; of a flag: in its value
-	Path     string   `json:"path,omitempty"` // the setting, as in pools.fn.nodes[0], or the flag
+	Line     int      `json:"line,omitempty"` // 1-based; 0 for the whole file or a flag
+	Col      int      `json:"col,omitempty"`  // 1-based, in characters; for a flag, within its value
+	Path     string   `json:"path,omitempty"` // setting, such as pools.fn.nodes[0], or flag
 	Message  string   `json:"message"`
-	Fix      string   `json:"fix,omitempty"` // what to do about it
+	Fix      string   `json:"fix,omitempty"` // suggested remedy
 
 	excerpt string   // the line, or the flag's value
-	files   []string // of the first one: see Diagnostics.Files
+	files   []string // set on the first diagnostic only; see Diagnostics.Files
 }
 
-// Diagnostics are all that was found, in the order of the text.
+// Diagnostics is a list of errors and warnings in file order.
 type Diagnostics []Diagnostic
 
-// maxDiagnostics bounds the errors in the list, and the warnings: a hundred are enough to start with.
+// maxDiagnostics limits the number of errors, and separately the number of warnings.
 const maxDiagnostics = 100
 
-// Failed reports whether there is an error among them.
+// Failed reports whether ds contains an error.
 func (ds Diagnostics) Failed() bool { return ds.count(Error) > 0 }
 
-// Files are those that a configuration with errors names beside itself, there or not: once one of them changes, it is worth reading
-// again.
+// Files returns the files that an invalid configuration refers to, whether or not they exist.
+// Loading is worth retrying when one of them changes.
 func (ds Diagnostics) Files() []string {
 	if len(ds) == 0 {
 		return nil
@@ -55,7 +56,7 @@ func (ds Diagnostics) Files() []string {
 	return ds[0].files
 }
 
-// Mistakes converts them for packages that do not know this one.
+// Mistakes converts the diagnostics to [roost.Mistake], for packages that do not import config.
 func (ds Diagnostics) Mistakes() (errors, warnings []roost.Mistake) {
 	for i := range ds {
 		g := &ds[i]
@@ -79,7 +80,7 @@ func (ds Diagnostics) count(s Severity) int {
 	return n
 }
 
-// JSON writes them for programs.
+// JSON writes the diagnostics to w as JSON.
 func (ds Diagnostics) JSON(w io.Writer) error {
 	if ds == nil {
 		ds = Diagnostics{}
@@ -94,8 +95,8 @@ func (ds Diagnostics) JSON(w io.Writer) error {
 	}{ds.count(Error), ds.count(Warning), ds})
 }
 
-// Text writes them for people, each with its line and a caret, and a last line that sums up. It writes nothing when
-// there are none.
+// Text writes the diagnostics to w in human-readable form, each with its source line and a caret,
+// followed by a summary line. It writes nothing if ds is empty.
 func (ds Diagnostics) Text(w io.Writer) error {
 	if len(ds) == 0 {
 		return nil
@@ -120,7 +121,7 @@ func (ds Diagnostics) Text(w io.Writer) error {
 	return err
 }
 
-// String returns the diagnostic in one line, without the text that it points into.
+// String formats the diagnostic as one line, without the source excerpt.
 func (g *Diagnostic) String() string {
 	b := &strings.Builder{}
 	if g.File != "" {
@@ -160,13 +161,16 @@ func (g *Diagnostic) text(b *bytes.Buffer) {
 	b.WriteString(gutter + strings.Repeat(" ", caret) + "^\n")
 }
 
-// shownBefore and shownAfter are how many characters of a long line are shown around its caret.
+// shownBefore and shownAfter are the numbers of characters of a long line shown before and after
+// the caret.
 const shownBefore, shownAfter = 60, 60
 
-// maxURL is how far around a caret passwords are looked for: they stand in URLs, and lines may be as long as files.
+// maxURL limits how far around the caret excerptAround searches for passwords. Passwords occur in
+// URLs, and a line can be as long as the file.
 const maxURL = 4096
 
-// printable replaces what a terminal would obey: names and values are the author's of the file, not the reader's.
+// printable replaces unprintable characters, so that the author of a file cannot send control
+// sequences to the reader's terminal.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -179,7 +183,8 @@ func printable(s string) string {
 	}, s)
 }
 
-// excerptAround prepares a line for a diagnostic: one column for each character, and of a long line the part around col.
+// excerptAround prepares a source line for display, with one column per character. A long line is
+// cut to the part around col.
 func excerptAround(line string, col int) (shown string, caret int) {
 	runes := []rune(printable(line))
 	col = min(max(col, 0), len(runes))
@@ -202,7 +207,8 @@ func excerptAround(line string, col int) (shown string, caret int) {
 	return shown, caret
 }
 
-// sorted orders by place, keeping the order in which things of one place, and those of flags, were found.
+// sorted sorts ds by position. Diagnostics at the same position, and those for flags, keep their
+// order.
 func (ds Diagnostics) sorted() Diagnostics {
 	slices.SortStableFunc(ds, func(a, b Diagnostic) int {
 		if a.Line == 0 && b.Line == 0 {
@@ -213,7 +219,8 @@ func (ds Diagnostics) sorted() Diagnostics {
 	return ds
 }
 
-// FormatMistake formats an error or warning of a reload in one line: position, setting, message and fix.
+// FormatMistake formats an error or warning from a reload as one line: position, setting, message
+// and fix.
 func FormatMistake(m *roost.Mistake) string {
 	var b strings.Builder
 	if m.File != "" {

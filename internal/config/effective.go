@@ -8,51 +8,56 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// The effective configuration is written while the file is read: each value has a node in it, value.effective, and what reads
-// the value writes there what it was taken for. So it has every setting, and reading it again gives the same configuration:
-// paths are absolute, variables replaced, defaults filled in. Of a secret it names the file.
+// The effective configuration is built during decoding. Each value has a node in it,
+// value.effective, where the code that decodes the value records its interpretation. The result
+// contains every setting, with absolute paths, expanded variables and defaults filled in, and
+// parses to the same configuration. Secrets appear only as file names.
 
-// setEffective writes down what a value was taken for, so that it is read as just that: a ${ in it is no variable.
+// setEffective records the effective value of v. It escapes ${, so that the text is not expanded
+// again when it is parsed.
 func (v value) setEffective(text string) {
 	if v.effective == nil {
 		return
 	}
 	n := yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.ReplaceAll(text, "${", "$${")}
 	if _, err := strconv.ParseUint(text, 10, 64); err == nil || text == "true" || text == "false" {
-		n.Tag = "" // what is a number or truth for every reader needs no quotes; what is one for some gets them
+		// Unambiguous numbers and booleans need no quotes. Text that only some YAML parsers treat
+		// as such stays quoted.
+		n.Tag = ""
 	}
 	*v.effective = n
 }
 
-// setEffectiveNull writes down a value that was left empty on purpose.
+// setEffectiveNull records that v was deliberately left empty.
 func (v value) setEffectiveNull() {
 	if v.effective != nil {
 		*v.effective = yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}
 	}
 }
 
-// addComment writes a comment after a value.
+// addComment adds a line comment to v in the effective configuration.
 func (v value) addComment(text string) {
 	if v.effective != nil {
 		v.effective.LineComment = "# " + text
 	}
 }
 
-// clearEffective takes back what was written down of a value, and of all inside it.
+// clearEffective removes v and its children from the effective configuration.
 func (v value) clearEffective() {
 	if v.effective != nil {
 		*v.effective = yaml.Node{}
 	}
 }
 
-// setEffectiveList writes down a list, which may stay empty.
+// setEffectiveList records that v is a list, which may stay empty.
 func (v value) setEffectiveList() {
 	if v.effective != nil && v.effective.Kind == 0 {
 		v.effective.Kind = yaml.SequenceNode
 	}
 }
 
-// effectiveMember is where the value of a setting inside v is written down. Until then it stays out of the file.
+// effectiveMember returns a new node for the effective value of the setting name inside v. The
+// setting is omitted unless the node is filled in.
 func (v value) effectiveMember(name string) *yaml.Node {
 	if v.effective == nil {
 		return nil
@@ -63,7 +68,7 @@ func (v value) effectiveMember(name string) *yaml.Node {
 	return n
 }
 
-// effectiveItem is where an item of a list is written down.
+// effectiveItem returns a new node for the effective value of the next item of list v.
 func (v value) effectiveItem() *yaml.Node {
 	if v.effective == nil {
 		return nil
@@ -73,7 +78,7 @@ func (v value) effectiveItem() *yaml.Node {
 	return n
 }
 
-// pruneEmpty drops nodes in which nothing was written down. It reports whether something is left.
+// pruneEmpty removes nodes that were never filled in. It reports whether n itself should be kept.
 func pruneEmpty(n *yaml.Node) bool {
 	switch n.Kind {
 	case yaml.SequenceNode:
@@ -103,10 +108,11 @@ func effective(root *yaml.Node) []byte {
 	return appendNode(nil, root, "")
 }
 
-// maxDumped is how many nodes the YAML library gets at once: it keeps some hundred bytes of each until it is done.
+// maxDumped limits the nodes passed to the YAML library at once, because it holds a few hundred
+// bytes per node until it returns.
 const maxDumped = 4096
 
-// appendNode appends the text of a node, with indent before each line. Large ones are written in parts.
+// appendNode appends n as YAML, with indent before each line. Large nodes are encoded in pieces.
 func appendNode(dst []byte, n *yaml.Node, indent string) []byte {
 	if countNodes(n, maxDumped) < maxDumped {
 		return appendSmall(dst, n, indent)
@@ -151,7 +157,7 @@ func appendNode(dst []byte, n *yaml.Node, indent string) []byte {
 func appendSmall(dst []byte, n *yaml.Node, indent string) []byte {
 	text, err := yaml.Dump(n, yaml.WithV4Defaults())
 	if err != nil {
-		panic("config: dump the effective configuration: " + err.Error()) // of plain nodes it never fails
+		panic("config: dump the effective configuration: " + err.Error()) // cannot happen for plain nodes
 	}
 	if indent == "" {
 		return append(dst, text...)
@@ -162,7 +168,7 @@ func appendSmall(dst []byte, n *yaml.Node, indent string) []byte {
 	return dst
 }
 
-// countNodes counts a node and those in it, up to most.
+// countNodes counts n and its descendants. It stops when the count reaches the given limit.
 func countNodes(n *yaml.Node, most int) int {
 	count := 1
 	for i := 0; i < len(n.Content) && count < most; i++ {

@@ -15,27 +15,28 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// maxKeyText bounds the key that a service announces. Real ones are a word or two.
+// maxKeyText is the maximum length of an announced key expression. Real ones are a word or two.
 const maxKeyText = 256
 
-// Base is a configuration that announced services are added to. It reads no file again, so one that is broken at the moment holds up
-// no announcement.
+// Base is a configuration to which announced services are added. It never rereads files, so a
+// temporarily broken file cannot block announcements.
 type Base struct {
 	cfg   *roost.Config
 	rules *apps.Rules
 	pools map[roost.PoolID]bool
-	// fallbacks are the routes at the end that have no condition. Announced routes come before these, and after all others.
+	// fallbacks holds the names of the trailing catch-all routes. Announced routes go before these
+	// and after all others.
 	fallbacks map[string]bool
-	listeners map[string]baseListener // that rules name
+	listeners map[string]baseListener // keyed by name, as rules refer to them
 }
 
 type baseListener struct {
 	*roost.Listener
-	first int          // how many of its routes come before announced ones
-	order *route.Order // of these, and one after them that takes everything
+	first int          // number of routes that precede the announced ones
+	order *route.Order // order of those routes, followed by a catch-all route
 }
 
-// NewBase indexes a configuration, which must not change afterwards.
+// NewBase indexes a configuration, which must not be modified afterwards.
 func NewBase(cfg *roost.Config) *Base {
 	b := &Base{cfg: cfg, rules: apps.NewRules(cfg), pools: map[roost.PoolID]bool{}, fallbacks: map[string]bool{}, listeners: map[string]baseListener{}}
 	if len(cfg.Announced) == 0 {
@@ -66,7 +67,7 @@ func takesAll(m *roost.Match) bool {
 type Extended struct {
 	apps.Outcome
 	base   *Base
-	want   map[string][]string // by listener
+	want   map[string][]string // header fields that routes need, by listener name
 	routes []announcedRoute
 	pools  []announcedPool
 }
@@ -74,7 +75,7 @@ type Extended struct {
 type announcedRoute struct {
 	roost.Route
 	listeners []string
-	rank      int // higher ones are narrower, and come first
+	rank      int // higher ranks are more specific, and come first
 	text      *yaml.Node
 }
 
@@ -83,7 +84,8 @@ type announcedPool struct {
 	rule int
 }
 
-// Extend decides what is served of announcements. As with flags, it builds the routes that a file would have, and reads those.
+// Extend decides which announced services to serve. As with flags, it builds the equivalent YAML
+// for their routes and decodes that.
 func (b *Base) Extend(all []roost.Announcer) *Extended {
 	x := &Extended{base: b, want: map[string][]string{}}
 	for name, l := range b.listeners {
@@ -111,7 +113,7 @@ func (b *Base) Extend(all []roost.Announcer) *Extended {
 	return x
 }
 
-// checker answers package apps.
+// checker implements the checks that apps.Decide needs.
 type checker struct{ *Extended }
 
 func (c checker) Check(a *roost.Announcement) string {
@@ -131,7 +133,8 @@ func (c checker) Check(a *roost.Announcement) string {
 			return fmt.Sprintf("%s is not a domain in lower case", quoted(domain))
 		}
 	}
-	// Add would find a wrong key, too. But by then it may have won over agents with a right one.
+	// Add would detect an invalid key too, but by then the announcement may have won over agents
+	// with a valid key.
 	for i := 0; a.Key != "" && i < len(a.Domains); i++ {
 		if rule, ok := c.base.rules.Find(a.Domains[i]); ok && len(c.base.takers(rule, a.Protocol)) > 0 {
 			_, why := c.base.routesOf(apps.Application{Name: a.Service, Domains: a.Domains[i : i+1], Protocol: a.Protocol, Key: a.Key})
@@ -175,7 +178,8 @@ func (c checker) Add(app apps.Application) string {
 	}
 	want := map[string][]string{}
 	for i := range routes {
-		for _, name := range routes[i].listeners { // all its routes have the same key, and want the same
+		// All routes of the application have the same key, so they need the same header fields.
+		for _, name := range routes[i].listeners {
 			var err error
 			if _, want[name], err = route.Bind(&routes[i].Route, slices.Clip(c.want[name])); err != nil {
 				return err.Error()
@@ -194,7 +198,8 @@ func (b *Base) takers(rule int, protocol string) []string {
 	})
 }
 
-// routesOf returns one route for the domains of an application that have the same rule and are equally narrow.
+// routesOf returns an application's routes: one for each set of domains that have the same rule and
+// are equally specific.
 func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why string) {
 	type kind struct{ rule, rank int }
 	var kinds []kind
@@ -219,7 +224,7 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 		for _, name := range listeners {
 			takers = append(takers, &listenerDraft{conf: *b.listeners[name].Listener})
 		}
-		// It has no files and no environment to read from.
+		// This decoder has no access to files or the environment.
 		d, r := &decoder{valuesLeft: maxValues, bytesLeft: maxText}, &routeDraft{at: value{n: text, effective: &yaml.Node{}}}
 		r.read(d, r.at)
 		if d.checkListeners(r, takers); d.found.Failed() {
@@ -232,7 +237,7 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 	return routes, ""
 }
 
-// Config returns the configuration to serve. Its digests and its Effective are those of the base.
+// Config returns the configuration to serve. Its digests and Effective field are those of the base.
 func (x *Extended) Config() *roost.Config {
 	if len(x.pools) == 0 {
 		return x.base.cfg
@@ -251,7 +256,7 @@ func (x *Extended) Config() *roost.Config {
 		for j := range x.routes {
 			if r := &x.routes[j]; slices.Contains(r.listeners, l.Name) {
 				var bound *roost.Route
-				bound, l.Want, _ = route.Bind(&r.Route, slices.Clip(l.Want)) // Add has made sure that there is room
+				bound, l.Want, _ = route.Bind(&r.Route, slices.Clip(l.Want)) // Add checked that there is room
 				bound.Pool = refs[r.PoolID]
 				routes, all[j] = append(routes, bound), cmp.Or(all[j], bound)
 			}
@@ -265,7 +270,8 @@ func (x *Extended) Config() *roost.Config {
 	return &cfg
 }
 
-// Effective returns the file that says what Config does. It takes long, so it is made only for those who ask.
+// Effective returns the YAML equivalent of the result of Config. It is slow, so it is computed only
+// on request.
 func (x *Extended) Effective() []byte {
 	var doc yaml.Node
 	if len(x.pools) == 0 || yaml.Load(x.base.cfg.Effective, &doc) != nil {
@@ -287,7 +293,7 @@ func (x *Extended) Effective() []byte {
 	routes.Style, routes.Content = 0, slices.Insert(routes.Content, len(routes.Content)-len(x.base.fallbacks), added...)
 	for i := range x.pools {
 		p := &x.pools[i]
-		rule := *rules[p.rule] // a copy: it may have no pool, and is to get none
+		rule := *rules[p.rule] // a copy, because memberNode adds a missing pool
 		text := blockNode()
 		for _, n := range memberNode(&rule, "pool", yaml.MappingNode).Content {
 			text.Content = append(text.Content, new(*n))

@@ -22,7 +22,7 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 	}, doc: "What happens while no node is healthy. `try` uses the unhealthy ones, because the health check may be wrong. `refuse` answers 503 or closes the connection: choose it if a failed check means the wrong node, such as a read-only replica. A pool's name sends new requests and connections there; they stay until they end."}
 }
 
-// checkFallbacks makes sure that each fallback can take the routes of its pool.
+// checkFallbacks checks that each fallback pool can serve the routes of the pool that names it.
 func (d *decoder) checkFallbacks(f *configDraft) {
 	for _, p := range f.pools {
 		name := p.conf.Settings.Fallback

@@ -16,25 +16,26 @@ import (
 	"roost"
 )
 
-// Flags stand for a configuration with one route and one pool. The zero value of each means that the flag was not given.
+// Flags is the command-line equivalent of a configuration with one route and one pool. A zero field
+// means that the flag was not given.
 type Flags struct {
-	Listen    []string // --listen: addresses, as given each time; each may be several with commas between
-	TCP       bool     // --tcp: listeners pass raw connections
-	Nodes     []string // --nodes: likewise, of [NAME=]ADDRESS[*WEIGHT]
+	Listen    []string // --listen: one entry per use, each a comma-separated list of addresses
+	TCP       bool     // --tcp: listeners forward raw TCP
+	Nodes     []string // --nodes: like Listen, but of [NAME=]ADDRESS[*WEIGHT]
 	Homes     int      // --homes
-	HomesSet  bool     // --homes was given; then 0 is an error, not the default
+	HomesSet  bool     // --homes was given, so 0 is an error, not the default
 	Key       string   // --key: as in a file
 	OnMissing string   // --on-missing-key: balance, reject or client_ip
 	Health    string   // --health: a path, tcp, mqtt or none
 	Protocol  string   // --protocol: auto, http1 or h2c
-	TLSCert   string   // --tls-cert and --tls-key: for all of Listen
+	TLSCert   string   // --tls-cert and --tls-key: apply to all listeners
 	TLSKey    string
 	State     string   // --state: a directory or off
 	Store     string   // --store: sqlite, memory, a file or a URL
 	Gossip    string   // --gossip: an address or off
 	Member    string   // --member: a name
 	Advertise string   // --advertise: an IP address, with or without port
-	Join      []string // --join: likewise
+	Join      []string // --join: a list, like Listen
 	GossipKey string   // --gossip-key: a file
 	Engine    string   // --engine: auto, reactor or std
 	Loops     int      // --loops
@@ -44,14 +45,16 @@ type Flags struct {
 	LogLevel  string   // --log-level
 	LogFormat string   // --log-format
 
-	Command []string // behind --: a program that takes the place of the pool. Then these count, and not Nodes and what is said of them
-	Name    string   // --name: of the service; "": the program's
+	// Command holds the arguments after --: a program that replaces the pool. If it is set, the
+	// fields below apply, and Nodes and the other pool flags do not.
+	Command []string
+	Name    string   // --name: name of the service; defaults to the program's
 	Port    string   // --port
 	Dir     string   // --dir
 	User    string   // --user
-	Env     []string // --env: NAME=value each, beside our own environment
+	Env     []string // --env: NAME=value entries added to our own environment
 	Freeze  string   // --freeze: a duration or off
-	Stop    string   // --stop: likewise
+	Stop    string   // --stop: a duration or off
 
 	Instances    string // --instances: a number or a range
 	StopTimeout  string // --stop-timeout
@@ -60,23 +63,26 @@ type Flags struct {
 	ReadyDelay   string // --ready-delay
 }
 
-// flagOrigin is where a node comes from when there is no file.
+// flagOrigin identifies the flag from which a YAML node was built.
 type flagOrigin struct {
 	name  string
-	typed bool // the node is the flag's own argument, not what the file would have around it
+	typed bool // the node is the flag's argument, not enclosing structure
 }
 
-// FromFlags makes a configuration of flags. It builds the file that says the same and reads that, so flags and files
-// cannot differ in what they mean or refuse; diagnostics name the flag and point into its value.
+// FromFlags builds a configuration from flags. It builds the equivalent YAML document and decodes
+// that, so flags and files have the same meaning and validation. Diagnostics name the flag and
+// point into its value.
 func FromFlags(f Flags) (*roost.Config, Diagnostics) {
 	w := realSystem("")
-	w.env = nil // the shell has replaced variables
+	w.env = nil // the shell has already expanded variables
 	cfg, found := fromFlags(f, w)
-	if cfg != nil && len(cfg.Services) > 0 { // a program on the command line has the shell's variables, as without us
+	// A program given on the command line inherits the shell's environment, as it would without
+	// Roost.
+	if cfg != nil && len(cfg.Services) > 0 {
 		s := &cfg.Services[0]
 		has := slices.Clone(s.Environment)
 		if s.User != "" {
-			has = append(has, "HOME=", "USER=", "LOGNAME=") // its own, which the supervisor looks up
+			has = append(has, "HOME=", "USER=", "LOGNAME=") // the supervisor sets these for that user
 		}
 		s.Environment = append(ownEnvironment(os.Environ(), has), s.Environment...)
 		slices.Sort(s.Environment)
@@ -84,7 +90,8 @@ func FromFlags(f Flags) (*roost.Config, Diagnostics) {
 	return cfg, found
 }
 
-// ownEnvironment returns the variables that a program gets from us: not those that are meant for this process, nor those that it has.
+// ownEnvironment returns the variables in all that a program inherits. It omits those meant for
+// Roost itself and those already set in has.
 func ownEnvironment(all, has []string) []string {
 	return slices.DeleteFunc(all, func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
@@ -93,7 +100,7 @@ func ownEnvironment(all, has []string) []string {
 	})
 }
 
-// serviceName makes the name of a service from its program.
+// serviceName returns the name of the local service, which defaults to the name of its program.
 func serviceName(f Flags) string {
 	if f.Name != "" || len(f.Command) == 0 {
 		return cmp.Or(f.Name, "service")
@@ -122,7 +129,7 @@ func fromFlags(f Flags, w system) (*roost.Config, Diagnostics) {
 	return d.config(d.document(f))
 }
 
-// document builds the nodes of the file that says what f says.
+// document builds the YAML document equivalent to f.
 func (d *decoder) document(f Flags) *yaml.Node {
 	text := func(name, s string) *yaml.Node {
 		n := textNode(s)
@@ -205,7 +212,7 @@ func (d *decoder) document(f Flags) *yaml.Node {
 	gossip := block("--gossip", "listen", optional("--gossip", f.Gossip), "member", optional("--member", f.Member), "advertise", optional("--advertise", f.Advertise),
 		"join", seeds, "key", optional("--gossip-key", f.GossipKey))
 	if len(gossip.Content) == 0 {
-		gossip = nil // an empty block would be a cluster, too
+		gossip = nil // even an empty block would enable gossip
 	}
 	routes, pools, services := (*yaml.Node)(nil), (*yaml.Node)(nil), (*yaml.Node)(nil)
 	if f.Command != nil {

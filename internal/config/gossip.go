@@ -16,26 +16,28 @@ import (
 )
 
 const (
-	// gossipPort is memberlist's own, which firewalls of such clusters have open already.
+	// gossipPort is memberlist's default port, which firewalls for such clusters already allow.
 	gossipPort = 7946
-	// keySize is that of a key for AES-256.
+	// keySize is the size of an AES-256 key in bytes.
 	keySize = 32
-	// maxGossipKeys is how many a member holds: each packet that none of them fits is tried with all.
+	// maxGossipKeys limits a member's keys, because a packet that matches none is tried with all of
+	// them.
 	maxGossipKeys = 8
-	// gossipKeyName is the variable that keys are taken from when no file is named.
+	// gossipKeyName is the environment variable that holds the keys if no key file is configured.
 	gossipKeyName = "ROOST_GOSSIP_KEY"
 )
 
-// gossipDraft is how a balancer finds the others, as read.
+// gossipDraft holds the gossip section before validation.
 type gossipDraft struct {
 	at     value
 	listen value
-	parsed address // empty: it is alone
+	parsed address // zero if gossip is off
 	join   value
-	keyed  bool // there are keys, or an error says why not
+	keyed  bool // keys were configured, even if they are invalid
 }
 
-// read declares the settings of the cluster. The store is read before: balancers that share one find each other by it.
+// read declares the gossip settings. The store setting must be read first, because balancers that
+// share a store find each other through it.
 func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
 	g.at = v
 	if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
@@ -90,7 +92,7 @@ func (g *gossipDraft) readListen(d *decoder, v value) {
 	}
 }
 
-// member reads the address of a member. Its port may be left out.
+// member parses the address of a cluster member. The port is optional.
 func (d *decoder) member(v value, text string, use purpose) (address, bool) {
 	text = strings.Trim(text, spaces)
 	if strings.HasPrefix(text, "unix:") {
@@ -127,7 +129,7 @@ func (g *gossipDraft) readMember(d *decoder, v value, conf *roost.Gossip) {
 	v.setEffective(name)
 }
 
-// nameOf makes a name as isName wants it of a machine's, or "" when nothing is left of it.
+// nameOf converts a host name to a name that isName accepts. It returns "" if nothing is left.
 func nameOf(host string) string {
 	name := strings.Map(func(r rune) rune {
 		if r == '.' || r == '-' || r < 0x80 && isWordByte(byte(r)) {
@@ -175,7 +177,8 @@ func readSeed(d *decoder, v value, conf *roost.Gossip) {
 	}
 }
 
-// Member reads where a member is, as --join and files have it, into host:port.
+// Member parses the address of a cluster member, as used by --join and in files, and returns it as
+// host:port.
 func Member(text string) (string, error) {
 	d := &decoder{bytesLeft: maxText}
 	if a, ok := d.member(value{}, text, forDialling); ok {
@@ -184,7 +187,7 @@ func Member(text string) (string, error) {
 	return "", d.refusal("member", text)
 }
 
-// readKeys reads the keys of all files, or of the environment.
+// readKeys reads the gossip keys from the configured files, or else from the environment.
 func (g *gossipDraft) readKeys(d *decoder, v value, conf *roost.Gossip) {
 	if d.collect != nil {
 		return
@@ -221,8 +224,8 @@ func (g *gossipDraft) addKeys(d *decoder, v value, conf *roost.Gossip, where str
 	}
 }
 
-// GossipKeys reads keys as 'roost keygen' prints them, a line each; what follows a # is a comment. Errors say what the text has or
-// has not, and repeat nothing of it.
+// GossipKeys parses keys as printed by 'roost keygen', one per line. A # starts a comment. Error
+// messages omit their subject, as in "has no key", and never quote the text.
 func GossipKeys(text []byte) (keys []roost.Secret, err error) {
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(pki.ASCII(text)))
 	for i, line := range strings.Split(lines, "\n") {
@@ -244,7 +247,7 @@ func GossipKeys(text []byte) (keys []roost.Secret, err error) {
 	return keys, nil
 }
 
-// check demands a key, unless a store or a bucket keeps one.
+// check requires a gossip key, unless a shared store or a bucket provides one.
 func (g *gossipDraft) check(d *decoder, cfg *roost.Config) {
 	if g.keyed || shared(cfg.Store) || hasBucket(&cfg.Gossip) || cfg.Store == "" {
 		return

@@ -11,18 +11,20 @@ import (
 )
 
 const (
-	// maxGroupLines and maxGroupsFile bound a file of groups: it is held in memory, and twice during a reload.
+	// maxGroupLines and maxGroupsFile limit a file of device groups. The file is held in memory,
+	// twice during a reload.
 	maxGroupLines = 5_000_000
 	maxGroupsFile = 512 << 20
-	// maxGroupsMistakes is how many are reported of one file. More are usually the same one again.
+	// maxGroupsMistakes limits the errors reported per file. Further ones are usually repeats.
 	maxGroupsMistakes = 5
 )
 
 var (
-	// The columns of a header line. One in other words is read as an entry, which no client asks for.
+	// These match the column titles of a header line. An unrecognized header is read as an entry,
+	// which is harmless because no client matches it.
 	clientHeader = regexp.MustCompile(`(?i)^(device|serial|meter|sensor|client|user|name|id|key)s?([ _-]?(id|name|number|no))?$`)
 	groupHeader  = regexp.MustCompile(`(?i)^(group|org|organi[sz]ation|tenant|customer|room)s?([ _-]?(id|name))?$`)
-	// roundedNumber is what spreadsheets make of a long serial number.
+	// roundedNumber matches a long serial number that a spreadsheet has rounded.
 	roundedNumber = regexp.MustCompile(`^\d([.,]\d+)?E\+\d\d$`)
 )
 
@@ -31,7 +33,8 @@ type groupsMistake struct {
 	what, fix string
 }
 
-// parseGroups reads two columns: what a client says, and its group. The map's strings share one copy of the file.
+// parseGroups parses two columns: a value that identifies a client, and the client's group. The
+// map's strings share one copy of the file.
 func parseGroups(file []byte) (groups map[string]string, mistakes []groupsMistake) {
 	text := string(fromUTF16(file, maxGroupsFile))
 	if !strings.Contains(text, "\n") {
@@ -39,7 +42,7 @@ func parseGroups(file []byte) (groups map[string]string, mistakes []groupsMistak
 	}
 	lines := strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1
 	switch {
-	case text == "": // as it is for a moment while a program writes it anew
+	case text == "": // happens briefly while a program rewrites the file
 		return nil, []groupsMistake{{1, "the file is empty", "write a comment, such as # none yet, if that is meant"}}
 	case lines > maxGroupLines:
 		return nil, []groupsMistake{{maxGroupLines + 1, fmt.Sprintf("the file has more than %d lines", maxGroupLines), "look up at a URL"}}
@@ -58,7 +61,8 @@ func parseGroups(file []byte) (groups map[string]string, mistakes []groupsMistak
 	return groups, mistakes
 }
 
-// firstLineOf reads the file again, so that no line numbers are kept for files without mistakes.
+// firstLineOf returns the line of the first entry for name. It rescans the file, so that valid
+// files need not store line numbers.
 func firstLineOf(name, text string) int {
 	r := groupsReader{rest: text}
 	for r.next() && (r.name != name || r.what != "") {
@@ -66,15 +70,15 @@ func firstLineOf(name, text string) int {
 	return r.line
 }
 
-// groupsReader yields the entries of a file of groups.
+// groupsReader iterates over the entries of a file of device groups.
 type groupsReader struct {
 	rest      string
-	separator byte // as in the first line with two columns
-	swapped   bool // the header has the group first
-	begun     bool // the place of a header line has passed
+	separator byte // detected from the first line with two columns
+	swapped   bool // the header puts the group column first
+	begun     bool // past the point where a header line can occur
 
 	name, group   string
-	groupsMistake // of this entry, if what is set
+	groupsMistake // error in the current entry, if its what field is set
 }
 
 func (r *groupsReader) next() bool {
@@ -86,7 +90,7 @@ func (r *groupsReader) next() bool {
 		if bare == "" || bare[0] == '#' {
 			continue
 		}
-		if !r.begun && len(bare) == len("sep=;") && strings.HasPrefix(bare, "sep=") { // for Excel
+		if !r.begun && len(bare) == len("sep=;") && strings.HasPrefix(bare, "sep=") { // Excel's separator hint
 			continue
 		}
 		if !r.begun {
@@ -109,7 +113,8 @@ func (r *groupsReader) next() bool {
 	return false
 }
 
-// split reads the columns of a line, or says what is wrong with it. An empty row leaves name empty.
+// split parses the columns of a line, or returns an error message and a fix. An empty row leaves
+// r.name empty.
 func (r *groupsReader) split(line string) (what, fix string) {
 	if !utf8.ValidString(line) || strings.IndexByte(line, 0) >= 0 {
 		return "the line is not UTF-8", "save the file as CSV in UTF-8"
@@ -143,7 +148,8 @@ func (r *groupsReader) split(line string) (what, fix string) {
 	return "", ""
 }
 
-// findSeparator prefers the characters that are least likely to be part of a value.
+// findSeparator guesses the column separator, preferring the characters least likely to be part of
+// a value.
 func findSeparator(line string) byte {
 	for _, separator := range []byte("\t;,") {
 		if first, rest, what := cutColumn(line, separator); what == "" && trimBlank(rest) != "" && !strings.HasSuffix(first, ",") && strings.Count(rest, `"`)%2 == 0 {
@@ -156,7 +162,7 @@ func findSeparator(line string) byte {
 	return ' '
 }
 
-// cutColumn cuts off the first value of a line. Quotes are those of RFC 4180, within one line.
+// cutColumn cuts the first value from a line. Quoting follows RFC 4180, but cannot span lines.
 func cutColumn(line string, separator byte) (column, rest, mistake string) {
 	line = trimBlank(line)
 	if !strings.HasPrefix(line, `"`) {
@@ -183,7 +189,7 @@ func cutColumn(line string, separator byte) (column, rest, mistake string) {
 	return "", "", "a quote is not closed in its line"
 }
 
-// trimBlank removes what cannot be seen: spaces, byte order marks, and the end-of-file mark of DOS.
+// trimBlank trims invisible characters: spaces, byte order marks and the DOS end-of-file mark.
 func trimBlank(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' || r == 0x1a })
 }

@@ -11,7 +11,7 @@ import (
 	"roost/internal/format/human"
 )
 
-// readHealth declares the settings of health.
+// readHealth declares the health check settings.
 func (p *poolDraft) readHealth(d *decoder, v value) {
 	h := &p.conf.Health
 	var at probeValues
@@ -49,10 +49,10 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 	}
 }
 
-// probeValues are where the settings of a probe were written.
+// probeValues records where the probe settings were written, for diagnostics.
 type probeValues struct{ probe, host, expect, version value }
 
-// probeSettings declares what a probe asks and expects.
+// probeSettings declares the settings for a health check's request and expected response.
 func (p *poolDraft) probeSettings(d *decoder, at *probeValues) []setting {
 	h := &p.conf.Health
 	return []setting{
@@ -135,7 +135,8 @@ func (p *poolDraft) readExpect(d *decoder, v value) {
 	v.setEffective(strings.Join(taken, ", "))
 }
 
-// isVersion reports whether s is a version of semver.org 2.0.0, by the expression given there.
+// isVersion reports whether s is a semantic version, using the regular expression from semver.org
+// 2.0.0.
 func isVersion(s string) bool {
 	const id = `(?:0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)`
 	return regexp.MustCompile(`^v?(?:0|[1-9]\d*)(?:\.(?:0|[1-9]\d*)){2}(?:-` + id + `(?:\.` + id + `)*)?(?:\+[0-9a-zA-Z-]+(?:\.[0-9a-zA-Z-]+)*)?$`).MatchString(s)

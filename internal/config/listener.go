@@ -11,16 +11,16 @@ import (
 	"roost"
 )
 
-// listenerDraft is a listener as read.
+// listenerDraft holds a listener before validation.
 type listenerDraft struct {
-	at      value // its name
+	at      value // the listener's name
 	conf    roost.Listener
 	address value
 	parsed  address
-	shared  value // tls: true; not written when it has its own
+	shared  value // set by tls: true, which selects the top-level certificates
 	service value
 	bound   []*roost.Route
-	rules   []*routeDraft // of bound, by index
+	rules   []*routeDraft // drafts of the routes in bound, at the same indexes
 }
 
 func (f *configDraft) readListeners(d *decoder, v value) {
@@ -102,7 +102,8 @@ func (l *listenerDraft) read(d *decoder, v value) {
 
 const auto = "auto"
 
-// orWords lets a setting take words beside its values. take may be nil.
+// orWords makes a setting accept the given keywords as well. take, if not nil, is called with the
+// matched keyword.
 func orWords(s setting, take func(word string), words ...string) setting {
 	read := s.read
 	s.kind, s.words = s.kind+", or "+strings.Join(words, " or "), words
@@ -119,17 +120,19 @@ func orWords(s setting, take func(word string), words ...string) setting {
 	return s
 }
 
-// deviceKeepAlive is the least that RFC 1122 allows as a default, and longer than devices sleep with an open connection.
+// deviceKeepAlive is the minimum default that RFC 1122 allows for TCP keep-alive. It is longer than
+// devices sleep with a connection open.
 const deviceKeepAlive = 2 * time.Hour
 
-// servesDevices reports whether the listener passes raw connections to a pool with an owner.
+// servesDevices reports whether the listener forwards raw TCP to a pool whose keys have an owner.
 func (l *listenerDraft) servesDevices(pools []roost.Pool) bool {
 	return l.conf.Settings.Protocol == roost.ServesTCP && slices.ContainsFunc(l.bound, func(r *roost.Route) bool {
 		return int(r.Pool) < len(pools) && pools[r.Pool].Intent.Policy.Owner != roost.Shared
 	})
 }
 
-// aboutHTTP is a setting that means nothing to a listener of raw connections: it cannot be given there, and is not shown.
+// aboutHTTP marks a setting as HTTP-only. On a TCP listener, setting it is an error, and the
+// effective configuration omits it.
 func (l *listenerDraft) aboutHTTP(d *decoder, s setting) setting {
 	read := s.read
 	s.read = func(v value) {
@@ -145,7 +148,7 @@ func (l *listenerDraft) aboutHTTP(d *decoder, s setting) setting {
 	return s
 }
 
-// readLimits declares what one listener grants its clients.
+// readLimits declares a listener's limits on clients.
 func (d *decoder) readLimits(v value, s *roost.ListenerSettings, maxBody *int64, http func(setting) setting) {
 	const day = 24 * time.Hour
 	head, record := int64(s.MaxHead), int64(0)
@@ -183,7 +186,7 @@ func (l *listenerDraft) readTLS(d *decoder, v value) {
 	}
 }
 
-// fileName reads the name of a file; "" when it has none.
+// fileName reads a file name and returns its absolute path, or "" if it is missing or invalid.
 func (d *decoder) fileName(v value) string {
 	text, ok := d.text(v)
 	if !ok {

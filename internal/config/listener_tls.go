@@ -11,7 +11,7 @@ import (
 	"roost/internal/format/pki"
 )
 
-// readTLS declares the settings of TLS, the same at the top and in a listener.
+// readTLS declares the TLS settings, which are the same at the top level and in a listener.
 func (d *decoder) readTLS(v value, t *roost.TLS) {
 	var auth, ca, crl value
 	d.section(v,
@@ -51,7 +51,7 @@ func (d *decoder) readTLS(v value, t *roost.TLS) {
 	}
 }
 
-// readAuthorities reads the name of a file of authorities, and checks what is in it.
+// readAuthorities reads the name of a CA file and validates its contents.
 func (d *decoder) readAuthorities(v value, t *roost.TLS) {
 	name := d.fileName(v)
 	if name == "" {
@@ -105,7 +105,8 @@ func (d *decoder) readCertificate(v value, t *roost.TLS) {
 	}
 }
 
-// readRevocations adds a file to the revocation lists if it has any, and reports whether it has or is broken.
+// readRevocations adds the file to t.ClientCRL if it contains revocation lists. It returns false if
+// the file is readable and valid but contains none.
 func (d *decoder) readRevocations(v value, name string, t *roost.TLS) bool {
 	text, err := d.read(name)
 	lists, parseErr := pki.RevocationLists(text)
@@ -125,7 +126,8 @@ func (d *decoder) readRevocations(v value, name string, t *roost.TLS) bool {
 	return len(lists) > 0
 }
 
-// cipherSuites returns the suites of TLS 1.2 that can be set. RC4 and 3DES are broken, and not among them.
+// cipherSuites returns the configurable TLS 1.2 cipher suites. RC4 and 3DES are excluded because
+// they are broken.
 func cipherSuites() []*tls.CipherSuite {
 	return slices.DeleteFunc(append(tls.CipherSuites(), tls.InsecureCipherSuites()...), func(s *tls.CipherSuite) bool {
 		return !slices.Contains(s.SupportedVersions, tls.VersionTLS12) || strings.Contains(s.Name, "RC4") || strings.Contains(s.Name, "3DES")
@@ -149,7 +151,7 @@ func (d *decoder) readCiphers(v value, t *roost.TLS) {
 		if !ok {
 			return
 		}
-		for name := range strings.SplitSeq(strings.ToUpper(text), ":") { // as in the files of nginx and HAProxy
+		for name := range strings.SplitSeq(strings.ToUpper(text), ":") { // colon-separated, as in nginx and HAProxy
 			i := slices.IndexFunc(all, func(s *tls.CipherSuite) bool { return s.Name == name || opensslName(s) == name })
 			switch {
 			case i >= 0:

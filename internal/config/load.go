@@ -16,13 +16,15 @@ import (
 )
 
 const (
-	// maxDepth bounds nesting: the format itself is six deep.
+	// maxDepth limits YAML nesting. The format itself needs six levels.
 	maxDepth = 64
-	// maxMarks bounds what separates values: the YAML library needs some hundred bytes for each.
+	// maxMarks limits the number of value separators, because the YAML library needs a few hundred
+	// bytes per value.
 	maxMarks = 1_000_000
 )
 
-// load turns the text into the node of its one document. It returns nil when it cannot, and says why.
+// load parses text as a single YAML document and returns its root. On failure it adds a diagnostic
+// and returns nil.
 func (d *decoder) load(text []byte) *yaml.Node {
 	l := d.newLoader(text)
 	if l == nil {
@@ -47,7 +49,7 @@ func (d *decoder) load(text []byte) *yaml.Node {
 	return doc.Content[0]
 }
 
-// loadAll returns the documents of a file that are not empty, or none after an error.
+// loadAll returns the non-empty YAML documents in text, or nil on error.
 func (d *decoder) loadAll(text []byte) (roots []*yaml.Node) {
 	for l := d.newLoader(text); l != nil; {
 		var doc yaml.Node
@@ -64,9 +66,9 @@ func (d *decoder) loadAll(text []byte) (roots []*yaml.Node) {
 	return nil
 }
 
-// newLoader returns nil after an error.
+// newLoader returns a YAML loader for text, or nil on error.
 func (d *decoder) newLoader(text []byte) *yaml.Loader {
-	text = bytes.TrimPrefix(text, []byte("\ufeff")) // some editors write it; it means nothing in UTF-8
+	text = bytes.TrimPrefix(text, []byte("\ufeff")) // some editors write a BOM, which is meaningless in UTF-8
 	if !d.checkText(text) {
 		return nil
 	}
@@ -78,9 +80,10 @@ func (d *decoder) newLoader(text []byte) *yaml.Loader {
 	return l
 }
 
-// noteFiles notes from now on which files and directories the configuration names and reads, whether they are there or not. They may
-// come after it, and it is to be read again when they do. A file that is only looked at, and is there, is a log, which grows with
-// each request.
+// noteFiles starts recording the files and directories that the configuration refers to, whether or
+// not they exist. They may be created after the configuration, which should then be loaded again.
+// An existing file that is only passed to stat is not recorded: it is a log, which changes with
+// every request.
 func (d *decoder) noteFiles() *[]string {
 	var named []string
 	read, readLarge, stat := d.read, d.readLarge, d.stat
@@ -96,7 +99,8 @@ func (d *decoder) noteFiles() *[]string {
 	return &named
 }
 
-// checkText refuses texts whose lines are not the same for every reader, and returns false for them.
+// checkText reports whether text is acceptable. It rejects text that is too large, is not UTF-8, or
+// has characters that programs split into lines differently.
 func (d *decoder) checkText(text []byte) bool {
 	if len(text) > MaxFile {
 		d.add(Diagnostic{Code: CodeTooLarge, File: d.file, Message: fmt.Sprintf("the file is larger than %d MiB", MaxFile>>20)})
@@ -133,7 +137,7 @@ func (d *decoder) checkText(text []byte) bool {
 	return true
 }
 
-// illegible says why a character cannot stand in a configuration, or "".
+// illegible returns the reason why r is not allowed in a configuration, or "" if it is allowed.
 func illegible(r rune, size int, text []byte) string {
 	switch {
 	case r == utf8.RuneError && size == 1:
@@ -150,7 +154,7 @@ func illegible(r rune, size int, text []byte) string {
 	return ""
 }
 
-// syntax reports what the YAML parser stopped at. It stops at the first fault.
+// syntax reports a YAML syntax error. The parser stops at the first one.
 func (d *decoder) syntax(err error) {
 	g := Diagnostic{Code: CodeSyntax, File: d.file, Message: "this is not YAML: " + err.Error()}
 	if le, ok := errors.AsType[*yaml.LoadError](err); ok {
@@ -161,7 +165,7 @@ func (d *decoder) syntax(err error) {
 		}
 		if le.ContextMsg != "" && mark != le.ContextMark && le.ContextMark.Line > 0 {
 			g.Message += fmt.Sprintf(" (%s that began in line %d)", le.ContextMsg, le.ContextMark.Line)
-			if mark.Line >= len(d.lines) { // at the end of the text: where it began says more
+			if mark.Line >= len(d.lines) { // at the end of the text, the construct's start is more useful
 				mark = le.ContextMark
 			}
 		}
@@ -177,7 +181,7 @@ func (d *decoder) syntax(err error) {
 	d.add(g)
 }
 
-// syntaxFix guesses from the line, and from what the parser said, what its author has to do.
+// syntaxFix guesses a fix from the source line and the parser's message.
 func syntaxFix(line string, col int, message string) string {
 	indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 	rest := []rune(line)[min(max(col-1, 0), utf8.RuneCountInString(line)):]

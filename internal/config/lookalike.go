@@ -9,8 +9,9 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// lookalike finds the first character that looks like a space, a quote or nothing at all, and is another one: such come along
-// with what is copied from a page, a chat or a text processor. what is "" when there is none.
+// lookalike finds the first character that is invisible or only resembles an ASCII space or quote.
+// Such characters come from pasting from web pages, chats or word processors. It returns the
+// character's offset and a description, which is empty if there is none.
 func lookalike(text string) (off int, what string) {
 	for i, r := range text {
 		switch {
@@ -28,8 +29,9 @@ func lookalike(text string) (off int, what string) {
 
 const typographic = "“”„‟‘’‚‛"
 
-// isIntended reports whether a character is what its author meant: an apostrophe after a letter, or a space or joiner inside a text
-// that is not ASCII. Persian words have U+200C in them, Japanese spaces are U+3000, and French quotes have U+00A0 inside.
+// isIntended reports whether r is probably intentional: an apostrophe after a letter, or a space or
+// joiner within non-ASCII text. Persian words contain U+200C, Japanese spaces are U+3000, and
+// French quotes contain U+00A0.
 func isIntended(before string, r rune, after string) bool {
 	last, _ := utf8.DecodeLastRuneInString(before)
 	next, _ := utf8.DecodeRuneInString(after)
@@ -42,7 +44,8 @@ func isIntended(before string, r rune, after string) bool {
 	return before != "" && after != "" && (written(last) || written(next))
 }
 
-// plainText refuses such characters where a text has no quotes: there they were meant as what they look like.
+// plainText rejects lookalike characters in unquoted scalars, where they were probably meant as
+// their ASCII counterparts.
 func (d *decoder) plainText(v value) bool {
 	const quotes = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	if v.n.Kind != yaml.ScalarNode || v.n.Style&quotes != 0 {
@@ -60,7 +63,8 @@ func (d *decoder) plainText(v value) bool {
 	return false
 }
 
-// checkLookalikes refuses such characters, in quotes or not, in what can never have them: hosts, numbers, paths.
+// checkLookalikes rejects lookalike characters, even in quotes, in values that can never contain
+// them, such as hosts, numbers and paths.
 func (d *decoder) checkLookalikes(v value, text string) bool {
 	off, what := lookalike(text)
 	if what != "" {
@@ -69,8 +73,9 @@ func (d *decoder) checkLookalikes(v value, text string) bool {
 	return what == ""
 }
 
-// lookalikeBefore reports the first such character up to a line, outside of quotes and comments: when a text is not YAML, that
-// is why.
+// lookalikeBefore adds a diagnostic for the first lookalike character up to line last, outside
+// quotes and comments, and reports whether it found one. Such a character is the likely cause of a
+// YAML syntax error.
 func (d *decoder) lookalikeBefore(last int) bool {
 	for i, line := range d.lines[:min(last, len(d.lines))] {
 		off, what := lookalike(bare(line))
@@ -82,7 +87,7 @@ func (d *decoder) lookalikeBefore(last int) bool {
 	return false
 }
 
-// bare is a line of YAML up to its comment, with x for each byte in quotes.
+// bare returns a YAML line without its comment, and with each quoted byte replaced by x.
 func bare(line string) string {
 	b := []byte(line)
 	quote, before := byte(0), byte(' ')

@@ -20,7 +20,8 @@ func (d *decoder) readLookup(v value) *roost.Lookup {
 		if !ok {
 			return nil
 		}
-		if !strings.Contains(text, "://") && hidePasswords(text) == text { // the name of a file is shown in messages
+		// File names appear in diagnostics, so never treat text with a password as one.
+		if !strings.Contains(text, "://") && hidePasswords(text) == text {
 			return d.lookupFile(v)
 		}
 		if d.lookupURL(v) == "" {
@@ -47,7 +48,7 @@ func (d *decoder) lookupURL(v value) string {
 	return url
 }
 
-// lookupFile reads a file of groups, once for all keys that name it.
+// lookupFile reads a file of device groups. All keys that name the same file share one copy.
 func (d *decoder) lookupFile(v value) *roost.Lookup {
 	name := d.fileName(v)
 	if l, known := d.lookups[name]; known || name == "" {
@@ -69,7 +70,7 @@ func (d *decoder) lookupFile(v value) *roost.Lookup {
 	var mistakes []groupsMistake
 	l.Groups, mistakes = parseGroups(text)
 	for _, m := range mistakes {
-		delete(d.wrong, v.n) // each is a mistake of its own
+		delete(d.wrong, v.n) // report every error, not just the first
 		d.fail(v, CodeFile, m.fix, "%s:%d: %s", name, m.line, m.what)
 	}
 	return l

@@ -14,7 +14,8 @@ import (
 
 const whenIdle = "when_idle"
 
-// readMoves declares the settings of moves. The pool's owner and service are read before.
+// readMoves declares the settings of the moves section. The pool's owner and service must be read
+// first.
 func (p *poolDraft) readMoves(d *decoder, v value) {
 	when := "needed"
 	switch {
@@ -35,7 +36,7 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 			}
 			return
 		}
-		v.clearEffective() // it is written as a block
+		v.clearEffective() // the effective configuration uses the block form
 		when, v.n = "idle", &yaml.Node{Kind: yaml.MappingNode, Line: v.n.Line, Column: v.n.Column}
 	}
 	m := &p.conf.Settings.Moves
@@ -52,7 +53,7 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 		d.duration("remember", "", time.Second, 365*24*time.Hour, &m.Remember,
 			"How long a group counts as present after its last connection, so that it does not move while its devices sleep. The default is `24h`. With `when: idle` it is how long a key stays in use after its last request or connection, by default `1m`."),
 	)
-	if m.Remember == 0 && d.collect == nil { // its default depends on when
+	if m.Remember == 0 && d.collect == nil { // the default depends on the "when" setting
 		m.Remember = 24 * time.Hour
 		if m.WhenIdle {
 			m.Remember = time.Minute
@@ -61,12 +62,12 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 	}
 	m.LimitsNew = rate.byUser()
 	if !m.LimitsNew {
-		rate.clearEffective() // written down, it would limit new connections
+		rate.clearEffective() // an explicit rate would also limit new connections
 		perMinute.addComment(fmt.Sprintf("at %d/s; without rate, new connections have no limit", m.Rate))
 	}
 }
 
-// orOff lets a setting be off, which leaves its value zero.
+// orOff makes a setting accept off, which leaves its value zero.
 func (d *decoder) orOff(s setting) setting {
 	read := s.read
 	s.kind += ", or " + off
@@ -99,7 +100,7 @@ func (d *decoder) percent(v value) int {
 		return 0
 	}
 	count, ok := strings.CutSuffix(strings.Trim(text, spaces), "%")
-	if !ok { // 25 might be meant as a number of connections
+	if !ok { // a bare 25 might mean a number of connections
 		d.fail(v, CodeValue, "write for example 25%", "%s is not a percentage", quoted(text))
 		return 0
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// didYouMean proposes the word among known that word was probably meant to be; "" when none is near.
+// didYouMean returns a hint that suggests the known word closest to word, or "" if none is close.
 func didYouMean(word string, known []string) string {
 	if n := nearest(word, known); n != "" {
 		return fmt.Sprintf("did you mean %q?", n)
@@ -14,7 +14,8 @@ func didYouMean(word string, known []string) string {
 	return ""
 }
 
-// suggest is didYouMean for as many errors as are shown: thousands of routes may each name one of thousands of pools.
+// suggest is like didYouMean, but skips the search once no more errors will be shown. Thousands of
+// routes may each name one of thousands of pools.
 func (d *decoder) suggest(word string, known []string) string {
 	if d.found.count(Error) > maxDiagnostics {
 		return ""
@@ -22,11 +23,13 @@ func (d *decoder) suggest(word string, known []string) string {
 	return didYouMean(word, known)
 }
 
-// nearest returns the known word at the smallest edit distance, if that is at most a third of the word's length. Of
-// equals the first counts. What other proxies call a thing is near too.
+// nearest returns the known word with the smallest edit distance, if that is at most a third of the
+// word's length. The first wins a tie. If none is that close, nearest tries other proxies' terms
+// for the same thing.
 func nearest(word string, known []string) string {
 	word = strings.ToLower(word)
-	const longest = 40 // the distance costs the product of the lengths, and misspellings of longer words are rare
+	// Computing the distance is quadratic, and misspellings of longer words are rare.
+	const longest = 40
 	if word == "" || len(word) > longest {
 		return ""
 	}
@@ -44,7 +47,7 @@ func nearest(word string, known []string) string {
 	return best
 }
 
-// elsewhere translates from the words of other proxies.
+// elsewhere translates a term of other proxies to Roost's equivalents.
 func elsewhere(word string) []string {
 	switch word {
 	case "upstreams", "clusters", "backends":
@@ -103,7 +106,8 @@ func elsewhere(word string) []string {
 	return nil
 }
 
-// distance counts insertions, deletions, changes and swaps of neighbours (optimal string alignment).
+// distance returns the edit distance, counting insertions, deletions, substitutions and adjacent
+// transpositions (optimal string alignment).
 func distance(a, b string) int {
 	two, one, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {

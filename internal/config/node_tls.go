@@ -13,7 +13,7 @@ import (
 	"roost/internal/format/pki"
 )
 
-// readNodeTLS reads the TLS settings of a pool's nodes; nil is clear text.
+// readNodeTLS reads the TLS settings for a pool's nodes. It returns nil for plaintext.
 func (d *decoder) readNodeTLS(v value) *roost.NodeTLS {
 	t := &roost.NodeTLS{MinVersion: tls.VersionTLS12}
 	switch {
@@ -33,7 +33,7 @@ func (d *decoder) readNodeTLS(v value) *roost.NodeTLS {
 	return t
 }
 
-// readNodeTLSSettings declares the settings of TLS to nodes.
+// readNodeTLSSettings declares the TLS settings for connections to nodes.
 func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 	verify := true
 	var verifyAt, caAt, cert, key value
@@ -90,7 +90,8 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 	}
 }
 
-// watched reads a file that belongs to the configuration: a change of it is a reload.
+// watched reads a file that counts as part of the configuration, so that changing it triggers a
+// reload.
 func (d *decoder) watched(v value, what string) ([]byte, bool) {
 	name := d.fileName(v)
 	if name == "" {

@@ -12,14 +12,14 @@ import (
 	"roost/internal/format/human"
 )
 
-// poolDraft is a pool as read.
+// poolDraft holds a pool before validation.
 type poolDraft struct {
 	fallback  value
-	at        value // its name
+	at        value // the pool's name
 	conf      roost.Pool
 	service   value
-	services  []*serviceDraft // all, to find that one
-	nodes     []nodePlace     // of conf.Intent.Nodes, by index
+	services  []*serviceDraft // all local services, for looking up the pool's
+	nodes     []nodePlace     // positions of conf.Intent.Nodes, at the same indexes
 	ports     value
 	owner     value
 	nodesAt   value
@@ -27,7 +27,7 @@ type poolDraft struct {
 	linkLocal bool
 }
 
-// nodePlace is where a node was written, and its address.
+// nodePlace holds a node's position in the file and its parsed address.
 type nodePlace struct {
 	at value
 	address
@@ -87,7 +87,9 @@ func (p *poolDraft) read(d *decoder, v value) {
 			p.nodesAt = v
 			read := d.eachItem
 			if v.written() && v.n.Kind == yaml.ScalarNode {
-				read = d.oneOrMore // of blocks there is always a list, or names and addresses would be taken for settings
+				// Only a scalar may stand for a list. In a mapping, names and addresses would be
+				// mistaken for settings.
+				read = d.oneOrMore
 			}
 			read(d.separated(v, roost.MaxNodes), roost.MaxNodes, func(v value) { p.readNode(d, v) })
 			p.broken = d.found.count(Error) > before || p.ports.written() && d.failedIn(p.ports)
@@ -153,7 +155,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 	s.AllowLinkLocal, p.conf.Health.AllowLinkLocal = p.linkLocal, p.linkLocal
 }
 
-// checkSchemes compares nodes that were written as URLs with what is spoken to them.
+// checkSchemes checks that the schemes of nodes written as URLs match the pool's TLS setting.
 func (d *decoder) checkSchemes(p *poolDraft) {
 	for _, n := range p.nodes {
 		switch secret := p.conf.Settings.TLS != nil; {
@@ -169,14 +171,15 @@ func (d *decoder) checkSchemes(p *poolDraft) {
 	}
 }
 
-// ownerSetting declares whether keys have an owner.
+// ownerSetting declares the owner setting, which controls whether each key lives on a single node.
 func ownerSetting(d *decoder, into *roost.Ownership) setting {
 	return choice(d, "owner", "none", []string{"none", "available", "strict"}, []roost.Ownership{roost.Shared, roost.Available, roost.Strict}, into,
 		"Whether each key lives on a single node. With `none`, a key's requests go to its next home when the first is busy or unreachable, which suits functions and caches. With `available`, they stay on the first home, which suits rooms, games and documents in memory. The key gets another home only when the balancers agree that the first is unhealthy. While the network is split, each side may give the key an owner. With `strict`, the side without a majority of the balancers, or without the lease of a shared store, takes no new clients.")
 }
 
-// awakeIdle is how long idle connections to services are kept: they have to be closed before a program can freeze, which takes a second of
-// silence at least. A new connection on one host costs next to nothing.
+// awakeIdle is the timeout for idle connections to local services. They must be closed before a
+// program can be frozen, which takes at least one idle second. Reconnecting on the same host costs
+// almost nothing.
 const awakeIdle = 500 * time.Millisecond
 
 func (p *poolDraft) readLimits(d *decoder, v value) {
@@ -208,7 +211,7 @@ func (p *poolDraft) readLimits(d *decoder, v value) {
 	}
 }
 
-// readRetry declares the settings of retries.
+// readRetry declares the retry settings.
 func readRetry(d *decoder, v value, s *roost.PoolSettings) {
 	body := int64(s.ReplayBody)
 	d.section(v,
@@ -221,7 +224,7 @@ func readRetry(d *decoder, v value, s *roost.PoolSettings) {
 	s.ReplayBody = int(body)
 }
 
-// readNode declares the settings of a node. The short form is a text.
+// readNode declares the settings of a node. It also accepts the short form, a single string.
 func (p *poolDraft) readNode(d *decoder, v value) {
 	n, at := roost.Node{Sources: []roost.Source{d.source}}, nodePlace{at: v}
 	v.kind = "an address or a block of settings"
@@ -339,13 +342,14 @@ func (p *poolDraft) readPins(d *decoder, v value) {
 }
 
 const (
-	// maxPinHomes bounds the homes of one key: a key that keeps 64 nodes busy is a pool of its own.
+	// maxPinHomes limits the homes of a pinned key. A key that keeps 64 nodes busy should have its
+	// own pool.
 	maxPinHomes = 64
-	// maxPins bounds what is placed by hand: more is a job for another pool.
+	// maxPins limits the pins of a pool. Placing more keys by hand calls for another pool.
 	maxPins = 10_000
 )
 
-// nodeID finds the node that a pin names. Nodes are read before pins.
+// nodeID returns the ID of the node that a pin names. Nodes must be read before pins.
 func (p *poolDraft) nodeID(d *decoder, v value, id string) roost.NodeID {
 	var known []string
 	if at := slices.IndexFunc(p.services, func(s *serviceDraft) bool { return s.conf.ID == p.conf.Service }); at >= 0 {
@@ -356,7 +360,7 @@ func (p *poolDraft) nodeID(d *decoder, v value, id string) roost.NodeID {
 			return roost.NodeID(id)
 		}
 	} else if p.conf.Service != "" {
-		return "" // which is reported
+		return "" // the unknown service is reported elsewhere
 	}
 	for i := range p.conf.Intent.Nodes {
 		n := &p.conf.Intent.Nodes[i]
@@ -369,7 +373,7 @@ func (p *poolDraft) nodeID(d *decoder, v value, id string) roost.NodeID {
 		return ""
 	}
 	if len(p.conf.Sources) > 0 {
-		return roost.NodeID(id) // a source may list it
+		return roost.NodeID(id) // a node source may list it later
 	}
 	d.fail(v, CodeNode, didYouMean(id, known), "the pool has no node %s", quoted(id))
 	return ""

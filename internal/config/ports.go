@@ -13,7 +13,8 @@ import (
 	"roost"
 )
 
-// namedPorts declares the ports of a node or a pool. One with a wrong number is kept, so that it is not reported as missing too.
+// namedPorts declares the ports setting of a node or pool. A port with an invalid number is kept,
+// so that it is not also reported as missing.
 func (d *decoder) namedPorts(into *map[string]uint16, doc string) setting {
 	return setting{name: "ports", kind: "ports by name, as in { mqtt: 1883, web: 8080 }", doc: doc, read: func(v value) {
 		ports := map[string]uint16{}
@@ -45,7 +46,8 @@ func (d *decoder) portName(into *string, doc string) setting {
 	}}
 }
 
-// hostOrAddress reads where a node with named ports is. Without a port, text is the host alone and port is 0.
+// hostOrAddress parses the address of a node with named ports. If the address has no port, a.text
+// is just the host and a.port is 0.
 func (d *decoder) hostOrAddress(v value, text string) (a address, ok bool) {
 	host := strings.Trim(text, spaces)
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Is6() {
@@ -72,7 +74,8 @@ func (a address) defaultID() roost.NodeID {
 	return roost.NodeID(a.text)
 }
 
-// publicHost reads the host that redirected clients are told. An IPv6 address is returned without brackets.
+// publicHost reads the host that is sent to redirected clients. An IPv6 address is returned without
+// brackets.
 func (d *decoder) publicHost(v value) string {
 	text, ok := d.text(v)
 	if !ok {
@@ -89,7 +92,7 @@ func (d *decoder) publicHost(v value) string {
 	return a.host
 }
 
-// portsOf returns the named ports of the i-th node, those of the pool included.
+// portsOf returns the named ports of node i, including the pool's.
 func (p *poolDraft) portsOf(i int) map[string]uint16 {
 	ports := map[string]uint16{}
 	if !p.nodes[i].unix {
@@ -101,10 +104,11 @@ func (p *poolDraft) portsOf(i int) map[string]uint16 {
 
 func (p *poolDraft) portNames(i int) []string { return slices.Sorted(maps.Keys(p.portsOf(i))) }
 
-// completeAddresses gives addresses without a port the one that is probed, or else the first by name.
+// completeAddresses adds a port to addresses that lack one: the health check's port, or else the
+// first by name.
 func (p *poolDraft) completeAddresses() {
 	for i, n := range p.nodes {
-		if ports := p.portsOf(i); n.lacksPort() && len(ports) > 0 { // none: they could not be read
+		if ports := p.portsOf(i); n.lacksPort() && len(ports) > 0 { // ports is empty if they were invalid
 			port := roost.MainPort(ports, p.conf.Health.Port)
 			p.conf.Intent.Nodes[i].Addr = n.text + ":" + strconv.Itoa(int(port))
 		}
@@ -121,7 +125,8 @@ func (p *poolDraft) ambiguousNode() int {
 	return -1
 }
 
-// checkProbedPort runs when the nodes and the health settings are read.
+// checkProbedPort validates the port that health checks use. The nodes and health settings must be
+// read first.
 func (p *poolDraft) checkProbedPort(d *decoder, probe, port value) {
 	switch h, i := &p.conf.Health, p.ambiguousNode(); {
 	case h.Port != "" && h.Kind == roost.HealthNone:
@@ -133,7 +138,7 @@ func (p *poolDraft) checkProbedPort(d *decoder, probe, port value) {
 	}
 }
 
-// checkRoutePort makes sure that a route leads to one port of each listed node.
+// checkRoutePort checks that a route selects exactly one port on each listed node.
 func (p *poolDraft) checkRoutePort(d *decoder, r *routeDraft) {
 	if r.rt.Port != "" {
 		p.usePort(d, r.port, r.rt.Port)
@@ -143,7 +148,8 @@ func (p *poolDraft) checkRoutePort(d *decoder, r *routeDraft) {
 	}
 }
 
-// usePort notes that the setting at v names a port, and reports listed nodes that lack it or share it.
+// usePort records that the setting v uses the named port. It reports listed nodes that lack the
+// port, or that have the same address for it.
 func (p *poolDraft) usePort(d *decoder, v value, name string) {
 	place, checked := slices.BinarySearch(p.conf.UsedPorts, name)
 	if checked || p.broken {
@@ -159,7 +165,8 @@ func (p *poolDraft) usePort(d *decoder, v value, name string) {
 		maps.Copy(known, p.conf.Intent.Nodes[i].Ports)
 	}
 	define := fmt.Sprintf("write ports: { %s: NUMBER } in the pool", name)
-	if _, ok := known[name]; !ok && len(p.nodes)+len(p.conf.Sources) > 0 { // an empty pool gets nodes that bring their ports
+	// Nodes added to an empty pool later bring their own ports.
+	if _, ok := known[name]; !ok && len(p.nodes)+len(p.conf.Sources) > 0 {
 		d.fail(v, CodeNodePort, cmp.Or(d.suggest(name, slices.Sorted(maps.Keys(known))), define), "pool %s has no port %s", p.conf.ID, quoted(name))
 		return
 	}
@@ -180,10 +187,11 @@ func (p *poolDraft) usePort(d *decoder, v value, name string) {
 	}
 }
 
-// maxLocalAddresses bounds a pool's source: 256 addresses are seven million connections to one port of one node.
+// maxLocalAddresses limits a pool's source addresses. 256 addresses allow seven million connections
+// to one port of one node.
 const maxLocalAddresses = 256
 
-// readLocalAddresses reads the addresses that nodes are dialled from.
+// readLocalAddresses reads the source addresses for connections to nodes.
 func (p *poolDraft) readLocalAddresses(d *decoder, v value) {
 	var all []netip.Addr
 	d.oneOrMore(d.separated(v, maxLocalAddresses), maxLocalAddresses, func(v value) {

@@ -5,8 +5,9 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// checkListeners reports what a route asks for and its listeners can't give: paths on raw connections, first bytes in HTTP. A route of raw
-// connections alone that names no key has another default.
+// checkListeners reports route settings that the route's listeners cannot support, such as paths on
+// TCP listeners or leading bytes on HTTP listeners. If the route has only TCP listeners, it also
+// changes the default key to client_ip.
 func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 	var raw, http *listenerDraft
 	for _, l := range takers {
@@ -55,7 +56,7 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 	}
 }
 
-// keyValue is where the route's key stands, or the route when it names none.
+// keyValue returns the position of the route's key, or of the route if it uses the default key.
 func (r *routeDraft) keyValue() value {
 	if r.key.byUser() {
 		return r.key
@@ -63,7 +64,7 @@ func (r *routeDraft) keyValue() value {
 	return r.at
 }
 
-// listenerHint says how to give a route listeners of one protocol only.
+// listenerHint returns a hint on how to restrict a route to listeners of one protocol.
 func (r *routeDraft) listenerHint() string {
 	if len(r.listeners) == 0 {
 		return "say which listeners the route is for: match: { listener: NAME }"
@@ -71,7 +72,7 @@ func (r *routeDraft) listenerHint() string {
 	return "make two routes of it"
 }
 
-// instead says what raw connections have in a key's place.
+// instead returns a hint on which keys can replace op on TCP listeners.
 func (r *routeDraft) instead(op *roost.KeyOp) string {
 	if op.From == roost.FromHost {
 		return "write sni"

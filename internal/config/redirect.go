@@ -12,7 +12,7 @@ import (
 	"roost"
 )
 
-// maxRedirectText bounds what is written to each client that moves.
+// maxRedirectText is the maximum size of the text sent to each redirected client.
 const maxRedirectText = 4096
 
 // readRedirect declares the settings of redirect_to_node.
@@ -80,7 +80,8 @@ func (d *decoder) balancerAddress(v value) string {
 
 var wordInBraces = regexp.MustCompile(`\{ *([\w.-]+) *\}`)
 
-// redirectText reads a text for clients, and refuses what was probably meant as a placeholder and is none.
+// redirectText reads the text sent to redirected clients. It rejects words in braces that look like
+// misspelled placeholders.
 func (d *decoder) redirectText(v value) string {
 	text, ok := d.text(v)
 	if !ok {
@@ -109,12 +110,12 @@ func (d *decoder) redirectText(v value) string {
 		d.warn(v, CodeValue, "write it in double quotes", "the text ends with a backslash and an n, not with a line end")
 	}
 	if v.effective != nil {
-		v.effective.Style = yaml.DoubleQuotedStyle // shows its line ends
+		v.effective.Style = yaml.DoubleQuotedStyle // makes line endings visible
 	}
 	return text
 }
 
-// checkRedirect compares a route's redirect_to_node with its pool.
+// checkRedirect checks that a route's redirect_to_node is compatible with its pool.
 func (p *poolDraft) checkRedirect(d *decoder, r *routeDraft) {
 	switch {
 	case r.rt.Redirect == nil || r.broken || d.failedIn(p.at):

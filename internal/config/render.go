@@ -13,12 +13,13 @@ import (
 	"roost/internal/render"
 )
 
-// maxRenders bounds the files for other programs: each is written anew for every change.
+// maxRenders limits the files rendered for other programs, because each is regenerated on every
+// change.
 const maxRenders = 16
 
-// renderDraft is an entry of render as read.
+// renderDraft holds an entry of the render section before validation.
 type renderDraft struct {
-	at          value // its name
+	at          value // the entry's name
 	conf        roost.Render
 	file        value
 	listenersAt value
@@ -45,7 +46,7 @@ func (f *configDraft) readRenders(d *decoder, v value) {
 	})
 }
 
-// read declares the settings of a file for another program.
+// read declares the settings of a file rendered for another program.
 func (r *renderDraft) read(d *decoder, v value) {
 	c := &r.conf
 	var socket value
@@ -81,7 +82,7 @@ func (r *renderDraft) read(d *decoder, v value) {
 	}
 }
 
-// command declares a command, which is written as that of a service.
+// command declares a setting that is a command, in the same syntax as a local service's command.
 func (d *decoder) command(name string, into *[]string, doc string) setting {
 	return setting{name: name, kind: "list of a program and its arguments, or both as one text", doc: doc, read: func(v value) { *into = d.commandWords(v) }}
 }
@@ -118,7 +119,7 @@ func (r *renderDraft) readTemplate(d *decoder, v value) {
 	}
 }
 
-// assignListeners gives the other programs their listeners.
+// assignListeners assigns listeners to the programs in the render section.
 func (d *decoder) assignListeners(f *configDraft) {
 	for i, r := range f.renders {
 		for _, other := range f.renders[:i] {
@@ -144,7 +145,7 @@ func (d *decoder) assignListeners(f *configDraft) {
 	}
 }
 
-// checkRendered refuses what only Roost can do on a listener that another program serves.
+// checkRendered rejects features that need Roost itself on a listener that another program serves.
 func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 	fix := fmt.Sprintf("name only other listeners in render.%s.listeners", l.conf.ServedBy)
 	refuse := func(v value, what string) {
@@ -192,8 +193,9 @@ func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*
 	return found
 }
 
-// leftToOthers reports whether a certificate is closed to Roost and may be meant for a program with more rights. A listener that Roost
-// serves itself fails when it is opened.
+// leftToOthers reports whether Roost lacks permission to read a certificate that may be meant for a
+// more privileged program in the render section. If Roost serves the listener itself, opening the
+// listener fails later.
 func (d *decoder) leftToOthers(f roost.CertFile) bool {
 	return d.renders && slices.ContainsFunc([]string{f.Cert, f.Key}, func(name string) bool {
 		_, err := d.read(name)

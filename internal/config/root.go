@@ -7,9 +7,10 @@ import (
 	"roost"
 )
 
-// configDraft is a configuration as read: names are not resolved, and what belongs together is not yet compared.
+// configDraft holds a decoded configuration before names are resolved and its parts are
+// cross-checked.
 type configDraft struct {
-	at        value // the whole of it
+	at        value // the root of the document
 	routesAt  value
 	cfg       roost.Config
 	listeners []*listenerDraft
@@ -27,22 +28,23 @@ type configDraft struct {
 }
 
 const (
-	// maxListeners bounds listening sockets: beside each other they only share the same connections.
+	// maxListeners limits the listening sockets. More would only share the same connections.
 	maxListeners = 256
-	// maxRoutes bounds what a request may pay, as it looks at the routes for its host one after another, and metrics, which each has.
+	// maxRoutes limits the cost of a request, which scans the routes for its host in order, and the
+	// number of per-route metrics.
 	maxRoutes = 10_000
-	// maxHosts bounds the hosts of a route. It is more than a file has room for.
+	// maxHosts limits the hosts of a route. It is more than fit in a file.
 	maxHosts = 1_000_000
-	// maxPools bounds tables, of which each takes memory: 64 KiB and more.
+	// maxPools limits the number of tables, each of which takes at least 64 KiB.
 	maxPools = 4096
-	// maxLoops bounds threads, and the sockets of each listener, of which every loop has one: a typing error must not make
-	// thousands.
+	// maxLoops keeps a typo from creating thousands of event loops. Each has a thread, and a socket
+	// per listener.
 	maxLoops = 256
-	// maxList bounds lists that are short in practice: methods, networks, files.
+	// maxList limits lists that are short in practice, such as methods, networks and files.
 	maxList = 1000
 )
 
-// root declares the settings of the whole file.
+// root declares the top-level settings.
 func (d *decoder) root(v value) *configDraft {
 	f := &configDraft{at: v}
 	var version string

@@ -10,23 +10,23 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// routeDraft is a route as read.
+// routeDraft holds a route before validation.
 type routeDraft struct {
 	at          value // the route
 	rt          roost.Route
 	name        value
-	listeners   []reference // none: all
-	onListeners listenerSet // once they are known
-	hosts       value       // as many as the match has
+	listeners   []reference // empty means all
+	onListeners listenerSet // set once the listeners are resolved
+	hosts       value       // one item per host of the match
 	pool        value
 	key         value
 	port        value
 	redirect    value
-	http        []reference // what of it only HTTP has
-	broken      bool        // something of it could not be read
+	http        []reference // conditions that require HTTP
+	broken      bool        // the route has errors
 }
 
-// reference is a name of something else.
+// reference is a name that refers to something else, with its position in the file.
 type reference struct {
 	at   value
 	name string
@@ -72,8 +72,8 @@ func (r *routeDraft) read(d *decoder, v value) {
 	)
 }
 
-// readMatch declares the settings of a match. ok is false when its path is wrong, so that nothing can be said of the
-// captures in it.
+// readMatch declares the settings of a match. ok is false if the path is invalid, in which case its
+// captures are unknown.
 func (r *routeDraft) readMatch(d *decoder, v value) (ok bool) {
 	ok = true
 	m := &r.rt.Match
@@ -138,7 +138,8 @@ func (r *routeDraft) readHosts(d *decoder, v value) {
 			m.Hosts = append(m.Hosts, host)
 		}
 	})
-	if v.written() && m.Host == "" && d.found.count(Error) == before { // it would take every request
+	// An empty list would match every request.
+	if v.written() && m.Host == "" && d.found.count(Error) == before {
 		d.fail(v, CodeMissing, "leave the setting out for any host", "no host is named")
 	}
 }
@@ -153,7 +154,8 @@ func (r *routeDraft) readMethod(d *decoder, v value) {
 		d.fail(v, CodeValue, "", "%s is not a method", quoted(text))
 	case strings.EqualFold(text, "CONNECT"):
 		d.fail(v, CodeForbidden, "", "CONNECT is never forwarded")
-	case text != strings.ToUpper(text) && isStandard(strings.ToUpper(text)): // methods are case-sensitive, and this is none
+	// Methods are case-sensitive, so correct the case of a standard method.
+	case text != strings.ToUpper(text) && isStandard(strings.ToUpper(text)):
 		r.rt.Match.Methods = append(r.rt.Match.Methods, strings.ToUpper(text))
 		v.setEffective(strings.ToUpper(text))
 	default:
@@ -190,10 +192,11 @@ func (r *routeDraft) readField(d *decoder, key, v value) {
 	r.rt.Match.Fields = append(r.rt.Match.Fields, m)
 }
 
-// maxKeys bounds the keys of a route: each is tried on every request that lacks those before it.
+// maxKeys limits the keys of a route, because each is tried on every request that lacks the earlier
+// ones.
 const maxKeys = 8
 
-// noKey is written where a route has no key: what on_missing_key says goes for all its requests.
+// noKey is the keyword for a route without a key. on_missing_key then applies to all its requests.
 const noKey = "none"
 
 func (r *routeDraft) readKeys(d *decoder, v value, pathOK bool) {
@@ -214,7 +217,7 @@ func (r *routeDraft) readKeys(d *decoder, v value, pathOK bool) {
 	}
 }
 
-// readKey reads a key: a text, or a block that says more of it.
+// readKey reads a key, written either as a string or as a block with options.
 func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	sc := route.Scope{Captures: route.Captures(r.rt.Match.Path)}
 	if d.collect == nil && v.n.Kind == yaml.ScalarNode {
@@ -290,7 +293,8 @@ func usesToken(k *roost.KeyProgram) bool {
 	return false
 }
 
-// addKey compiles the text of a key. Nil: it is wrong, or names captures of a path that is wrong.
+// addKey compiles a key and adds it to the route. It returns nil if the key is invalid or uses
+// captures of an invalid path.
 func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex roost.Matcher, pathOK bool) *roost.KeyProgram {
 	text, ok := d.text(v)
 	if !ok {

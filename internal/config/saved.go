@@ -6,19 +6,20 @@ import (
 	"roost/internal/format/textfile"
 )
 
-// cleanSaved undoes what programs do to a text that they save or copy, and what has no meaning in it. Lines stay where they are.
+// cleanSaved removes artifacts of saving or copying a text: UTF-16 encoding, CR line endings and
+// Markdown code fences. It preserves line numbers.
 func cleanSaved(text []byte) []byte {
 	text = fromUTF16(text, MaxFile)
-	if len(text) <= MaxFile && bytes.IndexByte(text, '\n') < 0 { // as old programs for the Mac end lines
+	if len(text) <= MaxFile && bytes.IndexByte(text, '\n') < 0 { // classic Mac OS line endings
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	}
 	return dropCodeFence(text)
 }
 
-// codeFence begins and ends a block of code in Markdown.
+// codeFence delimits a code block in Markdown.
 const codeFence = "```"
 
-// dropCodeFence empties the lines around a text that was copied from a page or a chat together with them.
+// dropCodeFence blanks the code fence lines around a text that was pasted from a web page or chat.
 func dropCodeFence(text []byte) []byte {
 	first, rest, ok := bytes.Cut(text, []byte("\n"))
 	if !ok || !bytes.HasPrefix(first, []byte(codeFence)) {
@@ -31,7 +32,8 @@ func dropCodeFence(text []byte) []byte {
 	return append(append([]byte("\n"), rest...), '\n')
 }
 
-// fromUTF16 converts text to UTF-8 if it is UTF-16. Text longer than limit is returned unchanged, so that it is still too long.
+// fromUTF16 converts text to UTF-8 if it is UTF-16. Text longer than limit is returned unchanged,
+// so that it is still too long.
 func fromUTF16(text []byte, limit int) []byte {
 	if len(text) > limit {
 		return text

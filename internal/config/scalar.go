@@ -13,7 +13,7 @@ import (
 	"roost/internal/format/human"
 )
 
-// text reads a plain value, its environment variables replaced.
+// text reads a scalar and expands its environment variables.
 func (d *decoder) text(v value) (string, bool) {
 	if !v.written() || !d.countValue(v) {
 		return "", false
@@ -29,7 +29,7 @@ func (d *decoder) text(v value) (string, bool) {
 	if !ok || !d.countBytes(v, text) {
 		return "", false
 	}
-	if !utf8.ValidString(text) { // a flag or a variable: files are
+	if !utf8.ValidString(text) { // from a flag or variable; files are already checked
 		d.fail(v, CodeEncoding, "", "%s is not UTF-8", quoted(text))
 		return "", false
 	}
@@ -40,7 +40,7 @@ func (d *decoder) text(v value) (string, bool) {
 	return text, true
 }
 
-// expand replaces ${NAME} and ${NAME:-default}; $${ stands for ${ itself.
+// expand replaces ${NAME} and ${NAME:-default}. $${ is a literal ${.
 func (d *decoder) expand(v value) (string, bool) {
 	text := v.n.Value
 	var b strings.Builder
@@ -90,7 +90,7 @@ func isVariable(name string) bool {
 	return name != ""
 }
 
-// duration declares a setting that is a span of time from lo to hi.
+// duration declares a setting that is a duration from lo to hi.
 func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Duration, doc string) setting {
 	return setting{name: name, kind: fmt.Sprintf("duration, %s to %s", human.DurationExact(lo), human.DurationExact(hi)), def: def, doc: doc, read: func(v value) {
 		text, ok := d.text(v)
@@ -107,7 +107,7 @@ func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Du
 		case t < lo || t > hi:
 			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), human.DurationExact(lo), human.DurationExact(hi))
 		default:
-			if *into = t; fix != "" { // not as Go writes it
+			if *into = t; fix != "" { // the text is not in Go's duration syntax
 				v.setEffective(human.DurationExact(t))
 			}
 		}
@@ -139,10 +139,12 @@ func (d *decoder) number(v value, text string, lo, hi int) (n int, ok bool) {
 	return int(whole), true
 }
 
-// unlimited is written where a limit may be lifted. Zero is not: it would read as nothing.
+// unlimited is the keyword that lifts a limit. Zero is not used, because it would read as "allow
+// nothing".
 const unlimited = "unlimited"
 
-// size declares a setting that is a number of bytes from lo to hi; with open it may be unlimited, which is 0.
+// size declares a setting that is a number of bytes from lo to hi. If open is set, it also accepts
+// unlimited, which is stored as 0.
 func (d *decoder) size(name, def string, lo, hi int64, open bool, into *int64, doc string) setting {
 	kind := fmt.Sprintf("size, %s to %s", human.BytesExact(lo), human.BytesExact(hi))
 	var words []string
@@ -205,7 +207,8 @@ func (d *decoder) boolean(v value) (b, ok bool) {
 	return false, false
 }
 
-// choice declares a setting that is one of some words, in the order of the values they stand for.
+// choice declares a setting that is one of words. It stores the element of values at the same
+// index.
 func choice[T any](d *decoder, name, def string, words []string, values []T, into *T, doc string) setting {
 	return setting{name: name, kind: strings.Join(words, ", "), words: words, def: def, doc: doc, read: func(v value) {
 		text, ok := d.text(v)
@@ -224,7 +227,7 @@ func choice[T any](d *decoder, name, def string, words []string, values []T, int
 	}}
 }
 
-// named declares a setting that is a name; into gets it.
+// named declares a setting that is a name, as defined by isName.
 func (d *decoder) named(name, def string, into *string, doc string) setting {
 	return setting{name: name, kind: "name", def: def, doc: doc, read: func(v value) {
 		if text, ok := d.text(v); ok && d.isName(v, text) {
@@ -233,10 +236,12 @@ func (d *decoder) named(name, def string, into *string, doc string) setting {
 	}}
 }
 
-// maxName bounds names: they stand in every log line and metric. It is also the limit of a DNS label.
+// maxName is the maximum length of a name, since names appear in every log line and metric. It is
+// also the limit for a DNS label.
 const maxName = 63
 
-// isName reports whether text can name a thing: it stands in logs, metrics, URLs and commands without quotes.
+// isName reports whether text is a valid name, and adds an error if not. Names appear unquoted in
+// logs, metrics, URLs and commands.
 func (d *decoder) isName(v value, text string) bool {
 	if text == "" || len(text) > maxName {
 		d.fail(v, CodeValue, "", "a name has 1 to %d characters, this has %d", maxName, len(text))
@@ -256,7 +261,8 @@ func (d *decoder) isName(v value, text string) bool {
 	if v.effective != nil && (text == "true" || text == "false") {
 		v.effective.Tag = "!!str"
 	}
-	if v.written() && v.n.ShortTag() == "!!bool" { // plain true and false; no and off are texts in YAML 1.2
+	// This matches only unquoted true and false; no and off are strings in YAML 1.2.
+	if v.written() && v.n.ShortTag() == "!!bool" {
 		d.warn(v, CodeValue, "put the name in quotes", "this is called %s; Helm and Ansible write that for no, yes, on and off", quoted(text))
 	}
 	return true

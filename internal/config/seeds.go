@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// maxSeedSources is how many files, SRV names, commands and buckets gossip.join may have.
+	// maxSeedSources limits the files, SRV names, commands and buckets in gossip.join.
 	maxSeedSources = 8
-	// maxObjectName is the limit of S3, in bytes.
+	// maxObjectName is S3's limit on object names, in bytes.
 	maxObjectName = 1024
 )
 
-// cutSeedSource returns no scheme for an address. A host may be called like a source, as in file:7946.
+// cutSeedSource splits a seed source into its scheme and the rest. The scheme is "" for a plain
+// address, even if the host is named like a scheme, as in file:7946.
 func cutSeedSource(text string) (scheme, rest string) {
 	text = strings.TrimLeft(text, spaces)
 	for _, scheme := range []string{"file:", "srv:", "exec:", "s3:"} {
@@ -33,7 +34,8 @@ func cutSeedSource(text string) (scheme, rest string) {
 	return "", text
 }
 
-// unsplitSeed is how many bytes at the start of a list are one entry, whatever they are: a command takes all, and a path may have spaces.
+// unsplitSeed returns the number of bytes at the start of list that must not be split. An exec:
+// command takes the rest of the list, and a file: path may contain spaces.
 func unsplitSeed(list string) int {
 	scheme, rest := cutSeedSource(list)
 	if scheme != "file:" && scheme != "exec:" {
@@ -56,7 +58,8 @@ func hasBucket(conf *roost.Gossip) bool {
 	return slices.ContainsFunc(conf.Seeds, func(s roost.SeedSource) bool { return s.Bucket != nil })
 }
 
-// readSeedSource reads an entry of join that names a source. It reports whether the text is one, right or wrong.
+// readSeedSource reads an entry of join that names a seed source. It reports whether text is a seed
+// source, valid or not.
 func readSeedSource(d *decoder, v value, text string, conf *roost.Gossip) bool {
 	scheme, rest := cutSeedSource(text)
 	rest = strings.TrimLeft(rest, spaces)
@@ -113,7 +116,7 @@ func readSeedCommand(d *decoder, v value, text string) []string {
 	return words
 }
 
-// readBucket reads //BUCKET/OBJECT?region=R&endpoint=URL.
+// readBucket parses //BUCKET/OBJECT?region=R&endpoint=URL.
 func readBucket(d *decoder, v value, text string) *roost.BucketObject {
 	const example = `write for example "s3://my-bucket/roost?region=eu-west-1&endpoint=https://s3.example.com"`
 	o := &roost.BucketObject{}
@@ -136,7 +139,7 @@ func readBucket(d *decoder, v value, text string) *roost.BucketObject {
 	}
 	for option := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
 		name, given, _ := strings.Cut(option, "=")
-		given, _ = url.PathUnescape(given) // "" is refused below
+		given, _ = url.PathUnescape(given) // an error yields "", which is rejected below
 		switch lowerASCII(name) {
 		case "region":
 			if o.Region = given; given == "" || nameOf(given) != given {

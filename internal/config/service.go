@@ -12,22 +12,22 @@ import (
 )
 
 const (
-	// maxServices bounds programs: each may take a process and more.
+	// maxServices limits the local services, each of which may run one or more processes.
 	maxServices = 1000
 	// maxInstances is above the number of CPUs of nearly all hosts.
 	maxInstances = 256
-	// maxArguments and maxEnvironment are far below what the kernel gives a program (2 MiB in all).
+	// maxArguments and maxEnvironment stay far below the kernel's limit of 2 MiB in total.
 	maxArguments   = 1000
 	maxEnvironment = 1000
 )
 
-// serviceDraft is a service as read.
+// serviceDraft holds a local service before validation.
 type serviceDraft struct {
-	at        value // its name
+	at        value // the service's name
 	conf      roost.Service
-	listener  *listenerDraft // nil: none leads to it
-	pooled    bool           // its instances are nodes
-	dependsOn []value        // the items of conf.DependsOn
+	listener  *listenerDraft // nil if no listener leads to the service
+	pooled    bool           // its instances are the nodes of a pool
+	dependsOn []value        // positions of the items of conf.DependsOn
 }
 
 func (f *configDraft) readServices(d *decoder, v value) {
@@ -45,7 +45,8 @@ func (f *configDraft) readServices(d *decoder, v value) {
 	})
 }
 
-// settings declares those of a service. Where Compose has the same setting, its forms are read too.
+// settings declares the settings of a local service. Those that Docker Compose also has accept
+// Compose's syntax too.
 func (s *serviceDraft) settings(d *decoder) []setting {
 	return []setting{
 		setting{name: "command", kind: "list of a program and its arguments, or both as one text", required: true, read: func(v value) { s.conf.Command = d.commandWords(v) },
@@ -80,7 +81,7 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 	}
 }
 
-// commandWords reads a program and its arguments, from a list or from one text.
+// commandWords reads a program and its arguments from a list or a single string.
 func (d *decoder) commandWords(v value) (command []string) {
 	if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
 		text, ok := d.text(v)
@@ -124,8 +125,8 @@ func (d *decoder) commandWords(v value) (command []string) {
 	return command
 }
 
-// splitWords splits a command as Compose does: at spaces, with the quotes and backslashes of a shell. What only a shell could do is
-// refused, with its place.
+// splitWords splits a command as Docker Compose does: at spaces, honoring shell quotes and
+// backslashes. It rejects operators that need a shell, and returns their offset and the reason.
 func splitWords(text string) (words []string, off int, why string) {
 	var word []byte
 	begun, plain, start, quote, opened := false, true, 0, byte(0), 0
@@ -201,7 +202,8 @@ func (s *serviceDraft) readEnvironment(d *decoder, v value) {
 			}
 			name, val, given := strings.Cut(text, "=")
 			written, raw, _ := strings.Cut(item.n.Value, "=")
-			if d.env != nil && written != name && strings.Contains(written, "$") { // the whole would be shown, and it may be a secret
+			// The effective configuration would show the expanded entry, which may hold a secret.
+			if d.env != nil && written != name && strings.Contains(written, "$") {
 				d.fail(item, CodeValue, "write for example NAME=${VALUE}", "the name of a variable cannot come from another one")
 				continue
 			}
@@ -234,14 +236,16 @@ func (s *serviceDraft) readEnvironment(d *decoder, v value) {
 	slices.Sort(s.conf.Environment)
 }
 
-// keepVariables writes down a value as it was written, so that nobody reads a secret that a variable holds.
+// keepVariables records text in the effective configuration unexpanded, so that secrets in
+// variables are not revealed.
 func (v value) keepVariables(text string) {
 	if v.effective != nil {
 		*v.effective = yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
 	}
 }
 
-// addVariable adds a variable of a program. One that is not given has the text that it has here, if any.
+// addVariable adds an environment variable for a program. If given is false, the value is copied
+// from Roost's own environment, if it is set there.
 func (d *decoder) addVariable(v value, texts map[string]string, name, text string, given bool) {
 	if _, twice := texts[name]; twice {
 		d.fail(v, CodeDuplicate, "", "the variable %s is there twice", quoted(name))
@@ -305,7 +309,7 @@ func (s *serviceDraft) readIdle(d *decoder, v value) {
 	)
 }
 
-// durationOrOff declares a span of time that may be off, which is 0.
+// durationOrOff declares a duration setting that also accepts off, which is stored as 0.
 func (d *decoder) durationOrOff(name, def string, lo, hi time.Duration, into *time.Duration, doc string) setting {
 	s := d.duration(name, def, lo, hi, into, doc)
 	s.kind += ", or " + off
@@ -323,7 +327,8 @@ func (d *decoder) durationOrOff(name, def string, lo, hi time.Duration, into *ti
 	return s
 }
 
-// aboutService is a setting of listeners that a service has no use for: its program accepts connections itself.
+// aboutService marks a listener setting as invalid on the listener of a local service, whose
+// program accepts connections itself.
 func (l *listenerDraft) aboutService(d *decoder, s setting) setting {
 	read := s.read
 	s.read = func(v value) {
@@ -340,14 +345,15 @@ func (l *listenerDraft) aboutService(d *decoder, s setting) setting {
 			return
 		}
 		if !v.byUser() {
-			read(v) // the engine answers with these defaults while the program cannot start
+			read(v) // the engine responds with these defaults while the program cannot start
 		}
 		v.clearEffective()
 	}
 	return s
 }
 
-// findServices joins services with their listeners, and with pools. A program has one listener, so a service has one address.
+// findServices links local services to their listeners and pools. A program has only one listener,
+// so a service has only one address.
 func (d *decoder) findServices(f *configDraft) {
 	var known []string
 	for _, s := range f.services {

@@ -46,13 +46,14 @@ func (s *serviceDraft) readDependsOn(d *decoder, v value) {
 	})
 }
 
-// checkDependencies refuses unknown names and cycles in depends_on. names has the name of each service.
+// checkDependencies rejects unknown names and cycles in depends_on. names lists the names of all
+// local services.
 func (d *decoder) checkDependencies(all []*serviceDraft, names []string) {
 	byName := map[roost.ServiceID]*serviceDraft{}
 	for _, s := range all {
 		byName[s.conf.ID] = s
 	}
-	done := map[*serviceDraft]bool{} // false: it is being visited
+	done := map[*serviceDraft]bool{} // false while a service is being visited
 	var visit func(s *serviceDraft)
 	visit = func(s *serviceDraft) {
 		done[s] = false

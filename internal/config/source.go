@@ -13,10 +13,11 @@ import (
 	"roost/internal/format/sourcekind"
 )
 
-// maxSources bounds the sources of a pool: each is asked by itself.
+// maxSources limits the node sources of a pool, because each is queried separately.
 const maxSources = 64
 
-// readSource reads an entry of nodes that names a source. It reports whether the text is one, right or wrong.
+// readSource reads an entry of nodes that names a node source. It reports whether text is a node
+// source, valid or not.
 func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 	v = v.atOffset(len(text) - len(strings.TrimLeft(text, spaces)))
 	text = strings.Trim(text, spaces)
@@ -109,7 +110,8 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 	return true
 }
 
-// suggestSource reports an error and returns true if an unknown scheme is a misspelling or a synonym of a known one.
+// suggestSource reports an error and returns true if an unknown scheme is a misspelling or a
+// synonym of a known one.
 func (d *decoder) suggestSource(v value, scheme, rest string) bool {
 	var schemes []string
 	var meant string
@@ -129,17 +131,19 @@ func (d *decoder) suggestSource(v value, scheme, rest string) bool {
 	return true
 }
 
-// cutSource cuts what may be a source. What was an address before there were sources still is one, such as consul:8500.
+// cutSource splits a possible node source into its scheme and the rest. For backward compatibility,
+// text that is a valid address, such as consul:8500, is not a source.
 func cutSource(text string) (scheme, rest string, ok bool) {
 	scheme, rest, ok = strings.Cut(text, ":")
 	_, err := netip.ParseAddr(text)
-	port, _, _ := strings.Cut(rest, "*") // before a weight
+	port, _, _ := strings.Cut(rest, "*") // strip a weight
 	port = strings.TrimRight(port, spaces)
 	isPort := port != "" && strings.Trim(port, "0123456789") == ""
 	return scheme, rest, ok && err != nil && !isPort && !strings.HasPrefix(rest, "//")
 }
 
-// refuseSource reports whether the address of a node is a source, which has no other settings.
+// refuseSource reports whether the address in a node's block is a node source, and adds an error if
+// so. Sources cannot have other settings.
 func (d *decoder) refuseSource(v value, text string) bool {
 	scheme, _, ok := cutSource(text)
 	if ok {
@@ -151,7 +155,7 @@ func (d *decoder) refuseSource(v value, text string) bool {
 	return ok
 }
 
-// sourceQuery reads what stands behind the question mark of a source.
+// sourceQuery parses the query string of a node source.
 func sourceQuery(known []string, query string) (canonical, fix, why string) {
 	asked, err := url.ParseQuery(query)
 	if err != nil {

@@ -6,18 +6,19 @@ import (
 	"strings"
 )
 
-// off is written where something is left out altogether.
+// off is the keyword that disables a feature.
 const off = "off"
 
-// Names of what a balancer keeps in its state directory, unless a setting says otherwise.
+// Default names of the files in the state directory.
 const (
 	databaseName = "roost.db"
 	tokenName    = "admin.token"
 	socketName   = "roost.sock"
 )
 
-// stateDir is where a balancer keeps its state by default: where systemd made a directory for it, where
-// the system's services keep theirs, or where a user's programs do (XDG Base Directory Specification 0.8). "": nowhere.
+// stateDir returns the default state directory: the one that systemd created, or /var/lib/roost for
+// root, or the user's state directory (XDG Base Directory Specification 0.8). It returns "" if
+// there is none.
 func stateDir(env func(string) (string, bool), root bool) string {
 	if dir := firstDir(env, "STATE_DIRECTORY"); dir != "" {
 		return dir
@@ -34,11 +35,11 @@ func stateDir(env func(string) (string, bool), root bool) string {
 	return ""
 }
 
-// DefaultState is the state directory of a configuration that names none, or "".
+// DefaultState returns the default state directory, or "" if there is none.
 func DefaultState() string { return realSystem("").state }
 
-// firstDir reads a variable that names directories, of which the first counts: systemd names all that a unit has, with
-// colons between (systemd.exec(5)). What is not absolute means nothing to the one who reads it.
+// firstDir returns the first directory in an environment variable. systemd lists all of a unit's
+// directories, separated by colons (systemd.exec(5)). A relative path is ignored.
 func firstDir(env func(string) (string, bool), name string) string {
 	val, _ := env(name)
 	dir, _, _ := strings.Cut(val, ":")
@@ -48,8 +49,8 @@ func firstDir(env func(string) (string, bool), name string) string {
 	return filepath.Clean(dir)
 }
 
-// filePath makes a whole path of one that an operator wrote. ~ is the home directory there too: shells do not replace it in
-// --state=~/roost, and no file has it replaced.
+// filePath converts a path written by an operator to an absolute path. It expands ~ itself, because
+// shells do not expand it in --state=~/roost, and nothing expands it in files.
 func (d *decoder) filePath(v value, text string) (path string, ok bool) {
 	text = strings.Trim(text, spaces)
 	first, rest, _ := strings.Cut(text, "/")
@@ -78,7 +79,8 @@ func (d *decoder) filePath(v value, text string) (path string, ok bool) {
 	return "", false
 }
 
-// isThere reports whether there is a file of just this name: then it is no misspelling.
+// isThere reports whether name contains lookalike characters and yet names an existing file, in
+// which case it is not a typo.
 func (d *decoder) isThere(name string) bool {
 	if _, what := lookalike(name); what == "" || d.stat == nil {
 		return false
@@ -87,7 +89,7 @@ func (d *decoder) isThere(name string) bool {
 	return err == nil
 }
 
-// ExpandHome is a path of the command line, with the home directory in place of ~ as settings have it.
+// ExpandHome expands a leading ~ in a command-line path, in the same way as in settings.
 func ExpandHome(path string) (string, error) {
 	if !strings.HasPrefix(path, "~") {
 		return path, nil
@@ -99,7 +101,7 @@ func ExpandHome(path string) (string, error) {
 	return "", d.refusal("path", path)
 }
 
-// readState reads where the balancer keeps what lasts.
+// readState reads the state directory setting.
 func (f *configDraft) readState(d *decoder, v value) {
 	if d.collect != nil {
 		return

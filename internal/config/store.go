@@ -13,18 +13,18 @@ import (
 	"roost/internal/format/dburl"
 )
 
-// databases are the schemes of databases that balancers share. Nothing writes to it.
+// databases lists the URL schemes of shared stores. It is read-only.
 var databases = []string{"postgres", "postgresql", "mysql", "etcd", "etcds"}
 
 // shared reports whether a store is a database that balancers share.
 func shared(store string) bool { return strings.Contains(store, "://") }
 
-// KeepsDefault reports whether a balancer keeps its changes in the default database, in its state directory.
+// KeepsDefault reports whether cfg uses the default store, the SQLite file in the state directory.
 func KeepsDefault(cfg *roost.Config) bool {
 	return cfg.State != "" && cfg.Store == filepath.Join(cfg.State, databaseName)
 }
 
-// readStore reads what keeps the operators' changes.
+// readStore reads the store setting.
 func (f *configDraft) readStore(d *decoder, v value) {
 	if d.collect != nil {
 		return
@@ -70,13 +70,14 @@ func (f *configDraft) readStore(d *decoder, v value) {
 	v.setEffective(text)
 }
 
-// readDatabase reads the URL of a database that balancers share. What else is wrong with it, its package says when it is
-// opened. Messages do not repeat it: there may be a password in it.
+// readDatabase reads the URL of a shared store. It checks only the basics; the store's package
+// reports other errors when it opens the URL. Diagnostics do not quote the URL, which may contain a
+// password.
 func (f *configDraft) readDatabase(d *decoder, v value, scheme, text string) {
 	v.clearEffective()
 	u, err := dburl.Parse(text)
 	problem, unclear := errors.AsType[*dburl.Problem](err)
-	rest := u // package url knows one host only
+	rest := u // net/url supports only one host
 	rest.Hosts = "host"
 	switch {
 	case !slices.Contains(databases, scheme):
@@ -107,7 +108,7 @@ func (f *configDraft) readDatabase(d *decoder, v value, scheme, text string) {
 			v.setEffective(text)
 			return
 		}
-		// Without this variable the effective configuration can't be used, and reading it says so.
+		// Loading the effective configuration without this variable fails with a clear error.
 		v.setEffective(text[:u.Begin] + "\x00" + text[u.End:])
 		if v.effective != nil {
 			v.effective.Value = strings.Replace(v.effective.Value, "\x00", "${STORE_PASSWORD}", 1)
@@ -116,13 +117,13 @@ func (f *configDraft) readDatabase(d *decoder, v value, scheme, text string) {
 	}
 }
 
-// WithoutPassword is Config.Store as it may be shown.
+// WithoutPassword returns a Config.Store value without its password, for display.
 func WithoutPassword(store string) string {
 	if !shared(store) {
 		return store
 	}
 	u, err := dburl.Parse(store)
-	if err != nil { // no configuration has such a one
+	if err != nil { // cannot happen for a validated configuration
 		return u.Scheme + "://"
 	}
 	if u.Begin < u.End {
@@ -136,9 +137,12 @@ func isURL(text string) bool {
 	return err == nil
 }
 
-// passwords find what may be one in a line of a configuration: what follows the name of a parameter for it; what stands between a user
-// and the last @ in a URL, or in what looks like one; what follows the user in the URL of a database without an @; what a node has
-// before an @; and tokens in a URL of HTTP, as its user or in its query. Nothing writes to them.
+// passwords match possible secrets in a configuration line. The slice is read-only. It covers:
+//   - the value of a password parameter;
+//   - the text between the user and the last @ of a URL, or of something that resembles one;
+//   - the text after the user in a database URL without an @;
+//   - the text before an @ in a node's address;
+//   - tokens in the user or query of an HTTP URL.
 var passwords = []*regexp.Regexp{
 	regexp.MustCompile(`(?i:password|passwd|pwd)\s*=(.*)`),
 	regexp.MustCompile(`(?:(?i:postgres|postgresql|pgx|mysql|mariadb|etcds?|https?):/*|//)[^:@]*:(.*)@`),
@@ -149,14 +153,14 @@ var passwords = []*regexp.Regexp{
 	regexp.MustCompile(`(?i:https?:/[^\s"'?]*\?|[?&]\w*(?:token|secret)=)([^\s"']*)`),
 }
 
-// parameter finds a password in a parameter. Nothing writes to it.
+// parameter matches a password passed as a URL parameter.
 var parameter = regexp.MustCompile(`(?i)[?&][a-z]*password=`)
 
-// port matches what may follow a host, which a password does not.
+// port matches a port number, to distinguish host:port from user:password.
 var port = regexp.MustCompile(`^\d{0,5}(?:[/?,"'}\]]|$)`)
 
-// hidePasswords hides passwords in a line that is shown with a diagnostic, but not their length, so that a caret points where it
-// did.
+// hidePasswords masks passwords in a line shown with a diagnostic. It preserves their length, so
+// that the caret stays aligned.
 func hidePasswords(line string) string {
 	for i, re := range passwords {
 		var b strings.Builder

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// tracesPath is where collectors take OTLP over HTTP, and grpcPort where they take it over gRPC.
+	// tracesPath is the collectors' path for OTLP over HTTP, and grpcPort is their port for OTLP
+	// over gRPC.
 	tracesPath = "/v1/traces"
 	grpcPort   = "4317"
 	maxHeaders = 32
 )
 
-// readTracing declares the settings of tracing. A URL alone stands for the endpoint.
+// readTracing declares the tracing settings. A bare URL is short for the endpoint setting.
 func (d *decoder) readTracing(v value, t *roost.Tracing) {
 	if d.collect == nil {
 		if !v.written() || isNull(v.n) {
@@ -70,7 +71,7 @@ func (d *decoder) share(v value) float64 {
 	number, isPercent := strings.CutSuffix(strings.Trim(text, spaces), "%")
 	n, err := strconv.ParseFloat(strings.Replace(strings.Trim(number, spaces), ",", ".", 1), 64)
 	switch {
-	case err != nil || !isPercent && n != 0: // 1 could be one in a hundred, or all
+	case err != nil || !isPercent && n != 0: // a bare 1 could mean 1% or 100%
 		d.fail(v, CodeValue, "write for example 1%, or 100% for all", "%s is not a percentage", quoted(text))
 	case !(n >= 0 && n <= 100):
 		d.fail(v, CodeRange, "", "%s is not between 0%% and 100%%", quoted(text))
@@ -105,7 +106,8 @@ func (d *decoder) secretHeaders(v value) map[string]roost.Secret {
 	return headers
 }
 
-// headerVariable stands for a header's value in the effective configuration: HEADER_X_API_KEY.
+// headerVariable returns the variable that replaces a header's value in the effective
+// configuration, such as HEADER_X_API_KEY.
 func headerVariable(name string) string {
 	return "HEADER_" + strings.Map(func(c rune) rune {
 		if c = unicode.ToUpper(c); c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' {

@@ -18,12 +18,13 @@ import (
 	"roost"
 )
 
-// People, variables and other programs spell a value in more ways than the documentation: Helm and Ansible write `off` as
-// `false`, a number above a million as 1e+06, and a variable may end with a line end. What has one reading is read here.
+// Users and tools spell values in more ways than are documented. Helm and Ansible write `off` as
+// `false` and large numbers as 1e+06, and a variable may end with a newline. This file accepts any
+// spelling that is unambiguous.
 
 const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-// spaces are what may stand around a value without a meaning.
+// spaces are the characters ignored around a value.
 const spaces = " \t\r\n"
 
 func isOff(text string) bool {
@@ -34,7 +35,8 @@ func isOn(text string) bool {
 	return slices.Contains([]string{"on", "true", "yes", "y"}, lowerASCII(text))
 }
 
-// findWord finds the word that text means: in other letter case, with - for _, or as another word for yes or no.
+// findWord returns the keyword in words that text spells. It ignores case, treats - as _, and
+// accepts synonyms of yes and no.
 func findWord(words []string, text string) (word string, ok bool) {
 	plain := func(s string) string { return strings.ReplaceAll(lowerASCII(s), "-", "_") }
 	for _, w := range words {
@@ -57,7 +59,8 @@ func findWord(words []string, text string) (word string, ok bool) {
 	return "", false
 }
 
-// canonicalWord replaces a text by the word of the setting that it spells. Where something can be off, "on" does not say what it is.
+// canonicalWord returns the keyword that text spells, or else text itself. It rejects "on" for a
+// setting that can be off, because "on" does not specify a value.
 func (d *decoder) canonicalWord(v value, text string) (string, bool) {
 	bare := strings.Trim(text, spaces)
 	word, ok := findWord(v.words, bare)
@@ -75,26 +78,26 @@ func (d *decoder) canonicalWord(v value, text string) (string, bool) {
 	return text, true
 }
 
-// bracketed reports whether text is a list as YAML and JSON have it, and not an IPv6 address.
+// bracketed reports whether text is a YAML or JSON list, as opposed to an IPv6 address.
 func bracketed(text string) bool {
 	text = strings.Trim(text, spaces)
 	return strings.HasPrefix(text, "[") && strings.IndexByte(text, ']') == len(text)-1 && strings.ContainsAny(text, `,"'`)
 }
 
-// part is one thing of a text that holds several.
+// part is one item of a delimited string.
 type part struct {
 	text string
-	off  int // bytes before it
+	off  int // byte offset in the whole string
 }
 
-// marks separate things in one text, beside spaces.
+// marks are the characters, other than spaces, that separate items in a string.
 const marks = ",;\r\n"
 
-// nextAddress matches where an address begins after the path of a unix socket. Nothing writes to it.
+// nextAddress matches the start of another address after a Unix socket path.
 var nextAddress = regexp.MustCompile(`^(?:[\w.-]+=)?(?:unix:/|https?://|tcp://|[\w.:\[\]-]+:\d+(?:\*[\d.]+)?(?:[,;\s]|$))`)
 
-// parts takes a text apart at any of separators, into most and one more. The path of a unix socket may have all of them: it ends where
-// another address begins.
+// parts splits text at any of the separators, and stops after most+1 parts. A Unix socket path may
+// contain separators, so it ends only where another address begins.
 func parts(text, separators string, most int) []part {
 	sockets := strings.Contains(text, "unix:")
 	if bracketed(text) {
@@ -121,8 +124,9 @@ func parts(text, separators string, most int) []part {
 	return all
 }
 
-// separated is a list of things that hold no commas, and may be written as one text with commas between them, as
-// variables do. Each becomes an item at its place.
+// separated expands comma-separated strings in v into list items, so that a list can come from an
+// environment variable. The items themselves must not contain commas. Each item keeps its position
+// for diagnostics.
 func (d *decoder) separated(v value, most int) value {
 	if d.collect != nil || !v.written() || isNull(v.n) || v.n.Kind == yaml.MappingNode {
 		return v
@@ -151,7 +155,7 @@ func (d *decoder) separated(v value, most int) value {
 		for i, p := range all {
 			c := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: p.text, Line: item.n.Line, Column: columns[i]}
 			if d.env != nil {
-				c.Value = strings.ReplaceAll(p.text, "${", "$${") // variables are replaced already
+				c.Value = strings.ReplaceAll(p.text, "${", "$${") // variables are already expanded
 			}
 			if from, ok := d.flags[item.n]; ok {
 				d.flags[c] = from
@@ -168,16 +172,17 @@ func (d *decoder) separated(v value, most int) value {
 	return v
 }
 
-// columns are where the parts of a text begin in the line of n. When the text does not stand there as it is, that is where n begins.
+// columns returns the column at which each part of text begins in n's line. If text does not appear
+// there verbatim, all parts get n's own column.
 func (d *decoder) columns(n *yaml.Node, text string, all []part) []int {
 	at, columns := n.Column, make([]int, len(all))
 	last := all[len(all)-1].off
-	asItIs := d.inside(n, last) // found once: lines may be as long as files
+	asItIs := d.inside(n, last) // computed once, since a line can be as long as the file
 	if text != n.Value {
 		asItIs = 0
 	}
 	if asItIs > 0 {
-		at += asItIs - utf8.RuneCountInString(text[:last]) // after the quote
+		at += asItIs - utf8.RuneCountInString(text[:last]) // skip the opening quote
 	}
 	before := 0
 	for i, p := range all {
@@ -189,7 +194,8 @@ func (d *decoder) columns(n *yaml.Node, text string, all []part) []int {
 	return columns
 }
 
-// listed takes apart what was given by a flag that is a list: it may be repeated, and have commas. Quotes keep a comma.
+// listed splits the values of a list flag, which may be repeated and comma-separated. Quotes
+// protect a comma.
 func listed(given []string) []string {
 	var all []string
 	for _, text := range given {
@@ -199,7 +205,7 @@ func listed(given []string) []string {
 		lines, err := r.ReadAll()
 		if bracketed(text) || hasSeedCommand(text) {
 			lines = [][]string{{text}}
-		} else if err != nil { // a quote inside
+		} else if err != nil { // a quote within an item
 			lines = [][]string{strings.Split(text, ",")}
 		}
 		for _, item := range slices.Concat(lines...) {
@@ -207,18 +213,19 @@ func listed(given []string) []string {
 				all = append(all, p.text)
 			}
 		}
-		if text != "" && len(all) == before { // as "$A,$B" without those variables
+		if text != "" && len(all) == before { // such as "$A,$B" with both variables unset
 			all = append(all, "")
 		}
 	}
 	return all
 }
 
-// FlagText is the text of a flag as Go reads its type, which is duration, bool, int or another: flags are spelled as settings
-// are. The error says what to write.
+// FlagText normalizes a flag's value to the syntax that Go parses, so that flags accept the same
+// spellings as settings. kind is "duration", "bool" or "int"; other kinds are returned unchanged.
+// The error suggests a valid spelling.
 func FlagText(kind, text string) (string, error) {
 	bare := strings.Trim(text, spaces)
-	b, notBool := strconv.ParseBool(bare) // t and F, too
+	b, notBool := strconv.ParseBool(bare) // also accepts t and F
 	switch kind {
 	case "duration":
 		t, fix, ok := parseDuration(text)
@@ -244,7 +251,7 @@ func FlagText(kind, text string) (string, error) {
 	return text, nil
 }
 
-// units are what a unit of time may be called, in lower case. Nothing writes to it.
+// units lists the lowercase names of the units of time. It is read-only.
 var units = []struct {
 	names []string
 	span  time.Duration
@@ -258,8 +265,8 @@ var units = []struct {
 	{[]string{"d", "day", "days"}, 24 * time.Hour},
 }
 
-// parseDuration reads a span of time as time.ParseDuration does, and as people write it: `30 s`, `1m 30s`, `5 min`, `30S`,
-// `1d`. fix is how it is to be written, unless it is.
+// parseDuration is like time.ParseDuration, but also accepts informal spellings: `30 s`, `1m 30s`,
+// `5 min`, `30S`, `1d`. fix suggests a spelling, and is empty if text is already in Go's syntax.
 func parseDuration(text string) (t time.Duration, fix string, ok bool) {
 	text = strings.Trim(text, spaces)
 	if t, err := time.ParseDuration(text); err == nil {
@@ -293,8 +300,9 @@ func parseDuration(text string) (t time.Duration, fix string, ok bool) {
 	return t, example, text != ""
 }
 
-// wholeNumber reads a whole number, also as programs write it that know no others than floating ones: 1e+06 or 3.0. Whether
-// 1.000 or 1,000 is one or a thousand is not known; then fix is what it may be.
+// wholeNumber parses an integer. It also accepts 1e+06 and 3.0, as written by programs that have
+// only floating-point numbers. It rejects 1.000 and 1,000, which could mean one or a thousand, and
+// suggests a spelling in fix.
 func wholeNumber(text string) (n int64, fix string, ok bool) {
 	text = strings.Trim(text, spaces)
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
@@ -317,16 +325,16 @@ func wholeNumber(text string) (n int64, fix string, ok bool) {
 	return int64(f), "", true
 }
 
-// thousands is a number with separators. Nothing writes to it.
+// thousands matches a number with thousands separators.
 var thousands = regexp.MustCompile(`^\d{1,3}([.,_' ]\d{3})+$`)
 
-// parseSize reads a number of bytes, KiB, MiB, GiB or TiB. K, KB, M and MB are refused: half of the world means 1,000 by
-// them.
+// parseSize parses a number of bytes, KiB, MiB, GiB or TiB. It rejects K, KB, M and MB, which could
+// be decimal or binary.
 func parseSize(text string) (n int64, fix string, ok bool) {
 	text = strings.Trim(text, spaces)
 	digits := strings.TrimRight(text, letters)
 	unit := lowerASCII(text[len(digits):])
-	if digits == "" || strings.HasSuffix(digits, "+") { // the e of 1e+06 is no unit
+	if digits == "" || strings.HasSuffix(digits, "+") { // the e in 1e+06 is not a unit
 		digits, unit = text, ""
 	}
 	digits = strings.Trim(digits, spaces)

@@ -2,7 +2,8 @@ package config
 
 import "go.yaml.in/yaml/v4"
 
-// YAML for what no file has: flags and announcements. A text stays one value, whatever characters it has.
+// These helpers build YAML nodes for input that does not come from a file: flags and announcements.
+// A string stays a single value, whatever characters it contains.
 
 func textNode(text string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
@@ -16,7 +17,7 @@ func listNode(texts []string) *yaml.Node {
 	return n
 }
 
-// blockNode takes names and their nodes in turn, and skips those that are nil.
+// blockNode builds a mapping from alternating names and nodes, skipping nil nodes.
 func blockNode(pairs ...any) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode}
 	for i := 0; i < len(pairs); i += 2 {
@@ -27,7 +28,8 @@ func blockNode(pairs ...any) *yaml.Node {
 	return n
 }
 
-// memberNode returns what a block has under a name. If that is nothing, it adds an empty node of this kind.
+// memberNode returns the value of name in block. If there is none, it adds an empty node of the
+// given kind.
 func memberNode(block *yaml.Node, name string, kind yaml.Kind) *yaml.Node {
 	for i := 0; i < len(block.Content); i += 2 {
 		if block.Content[i].Value == name {

@@ -1,4 +1,5 @@
-// Package changes says what differs between two configurations, in the words of the file.
+// Package changes describes the differences between two configurations, using the setting names of
+// the configuration file.
 package changes
 
 import (
@@ -14,10 +15,10 @@ import (
 	"roost"
 )
 
-// maxChanges bounds the lines of one answer: nobody reads a thousand of them.
+// maxChanges limits the number of lines in a report, to keep it readable.
 const maxChanges = 200
 
-// part is a part of a configuration that has a name, and what is set in it.
+// part is a named part of a configuration, with its settings.
 type part struct {
 	name     string
 	settings []setting
@@ -25,7 +26,8 @@ type part struct {
 
 type setting struct{ name, value string }
 
-// settings makes them of names and values in turn. Names are those of the configuration file.
+// settings builds settings from alternating names and values. The names are those of the
+// configuration file.
 func settings(pairs ...any) []setting {
 	s := make([]setting, 0, len(pairs)/2)
 	for i := 0; i < len(pairs); i += 2 {
@@ -38,8 +40,8 @@ func settings(pairs ...any) []setting {
 	return s
 }
 
-// Between says in a line each what differs between two configurations: what is gone, what is new, and what is set
-// otherwise.
+// Between returns one line for each difference between two configurations: an added part, a removed
+// part, or a changed setting.
 func Between(was, now *roost.Config) []string {
 	before, after := map[string]part{}, map[string]bool{}
 	wasParts := parts(was)
@@ -74,10 +76,10 @@ func Between(was, now *roost.Config) []string {
 	return lines
 }
 
-// longList is how many bytes of a list are shown as a whole.
+// longList is the maximum combined length in bytes at which the old and new list are shown in full.
 const longList = 200
 
-// change says how a value changed: of long lists, what is gone and what is new.
+// change describes how a value changed. For long lists it shows only removed and added items.
 func change(was, now string) string {
 	if len(was)+len(now) <= longList || !strings.HasPrefix(was, "[") && !strings.HasPrefix(now, "[") {
 		return was + " → " + now
@@ -105,7 +107,7 @@ func change(was, now string) string {
 	return text
 }
 
-// without returns what of a list is not in another.
+// without returns the items of list that are not in other.
 func without(list, other []string) []string {
 	in := make(map[string]bool, len(other))
 	for _, s := range other {
@@ -121,12 +123,12 @@ func routeNames(c *roost.Config) (names []string) {
 	return names
 }
 
-// sameOrder reports whether what is in both lists has the same order there.
+// sameOrder reports whether the items common to both lists are in the same order.
 func sameOrder(a, b []string) bool {
 	return slices.Equal(without(a, without(a, b)), without(b, without(b, a)))
 }
 
-// parts lists a configuration's parts. A listener is its address, as for sockets.
+// parts lists a configuration's parts. Listeners are identified by address, as their sockets are.
 func parts(c *roost.Config) []part {
 	g := &c.Gossip
 	var keys []string
@@ -139,11 +141,11 @@ func parts(c *roost.Config) []part {
 	}
 	ps := []part{{"cluster", settings("name", c.Cluster)}, {"process", settings("engine", c.Engine, "loops", c.Loops)},
 		{"gossip", settings("member", g.Member, "listen", g.Listen, "advertise", g.Advertise, "join", join, "key", keys)}}
-	on := map[string][]string{} // listeners by the route that they take
+	on := map[string][]string{} // listener names by route name
 	for i := range c.Listeners {
 		conf := &c.Listeners[i]
 		name := "listener " + conf.Address
-		if strings.HasSuffix(conf.Address, ":0") { // it may be there more than once
+		if strings.HasSuffix(conf.Address, ":0") { // several listeners may use port 0
 			name += " " + conf.Name
 		}
 		ps = append(ps, part{name, append(settings("name", conf.Name, "service", conf.Service, "served by", conf.ServedBy), append(secured(conf.TLS), granted(&conf.Settings)...)...)})
@@ -191,7 +193,7 @@ func parts(c *roost.Config) []part {
 		part{"tracing", tracing(&c.Tracing)})
 }
 
-// tracing tells what may be secret by a digest.
+// tracing lists the tracing settings, showing only fingerprints of values that may be secret.
 func tracing(t *roost.Tracing) []setting {
 	endpoint, headers := "off", ""
 	if u, err := url.Parse(t.Endpoint); err == nil && t.Endpoint != "" {
@@ -231,7 +233,8 @@ func fallback(s *roost.PoolSettings) string {
 	return cmp.Or(string(s.Fallback), "try")
 }
 
-// nodeSecrecy tells one TLS to nodes from another; what its files hold is told by a digest.
+// nodeSecrecy describes a pool's TLS settings for nodes. The contents of the files are represented
+// by a digest.
 func nodeSecrecy(t *roost.NodeTLS) string {
 	if t == nil {
 		return "off"
@@ -243,7 +246,7 @@ func version(v uint16) string {
 	if v == 0 {
 		return ""
 	}
-	return fmt.Sprintf("1.%d", v-0x0301) // crypto/tls counts TLS 1.0 as 0x0301 and up
+	return fmt.Sprintf("1.%d", v-0x0301) // crypto/tls numbers versions from 0x0301 for TLS 1.0
 }
 
 func granted(s *roost.ListenerSettings) []setting {
@@ -340,11 +343,14 @@ func pooled(p *roost.Pool) []part {
 	return ps
 }
 
-// newer returns the value of a setting for the digest; "" leaves it out. Settings that the released version does not have, or calls
-// otherwise, are changed so that both versions make the same digest of the same file.
+// newer returns the value of a setting for the digest, or "" to omit it. It adjusts settings that
+// the released version lacks or spells differently, so that both versions compute the same digest
+// for the same file.
 func newer(s setting) string {
 	switch s {
-	case setting{"retry.on_503", "idempotent"}: // the default, which was called true. So files that differ only in this have one digest
+	// This default used to be called true. Files that differ only in these two values therefore
+	// have the same digest.
+	case setting{"retry.on_503", "idempotent"}:
 		return "true"
 	case setting{"owner", "none"}:
 		return "0"
@@ -358,21 +364,21 @@ func newer(s setting) string {
 	return s.value
 }
 
-// isMissingInReleases reports whether released versions accept a setting but leave it out of their digest. Adding it would make a
-// cluster of mixed versions report different configurations.
+// isMissingInReleases reports whether released versions accept a setting but leave it out of their
+// digest. Adding it would make a cluster of mixed versions report different configurations.
 func isMissingInReleases(s setting) bool { return s.name == "key.verify" || s.name == "pool.pins" }
 
-// isLocal reports whether a setting is each balancer's own.
+// isLocal reports whether a setting may differ between the balancers of a cluster.
 func isLocal(s setting) bool {
 	return slices.Contains([]string{"listeners", "source", "key.look_up.file", "redirect_to_node.balancer", "secrets in URLs"}, s.name)
 }
 
-// Service is the digest of what balancers of one cluster should have in common.
+// Service returns a digest of the settings that all balancers of a cluster should have in common.
 func Service(c *roost.Config) roost.Digest {
 	h := sha256.New()
 	for _, p := range parts(c) {
 		if strings.Contains(p.name, ": node ") {
-			continue // balancers bring their nodes together
+			continue // balancers merge their node lists
 		}
 		if strings.HasPrefix(p.name, "cluster") || strings.HasPrefix(p.name, "route ") || strings.HasPrefix(p.name, "pool ") || strings.HasPrefix(p.name, "announced ") {
 			for _, s := range p.settings {

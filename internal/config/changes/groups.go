@@ -14,16 +14,18 @@ import (
 	"roost"
 )
 
-// lookupTexts remembers how lookups are shown: many routes may name one file of millions of lines.
+// lookupTexts caches the descriptions of lookups, because many routes may share one file with
+// millions of lines.
 type lookupTexts map[*roost.Lookup]string
 
-// text leaves out the file's name and the URL's secrets, which may differ between balancers.
+// text describes a lookup. It omits the file name and the URL's secrets, which may differ between
+// balancers.
 func (known lookupTexts) text(l *roost.Lookup) string {
 	if l.URL != "" {
 		return fmt.Sprintf("%s (timeout %s, cache %s)", publicPart(l.URL), l.Timeout, l.Cache)
 	}
 	if known[l] == "" {
-		var sum uint64 // the same for any order of the lines
+		var sum uint64 // independent of the order of the lines
 		var entry []byte
 		table := crc64.MakeTable(crc64.ECMA)
 		for name, group := range l.Groups {
@@ -35,7 +37,7 @@ func (known lookupTexts) text(l *roost.Lookup) string {
 	return known[l]
 }
 
-// publicPart is a URL without its credentials and query.
+// publicPart returns a URL without its credentials and query.
 func publicPart(text string) string {
 	u, err := url.Parse(text)
 	if err != nil {
@@ -44,7 +46,7 @@ func publicPart(text string) string {
 	return u.Scheme + "://" + u.Host + u.Path
 }
 
-// routeGroups lists what a route says about groups.
+// routeGroups lists a route's settings for device groups.
 func routeGroups(r *roost.Route, known lookupTexts) []setting {
 	var lookups, files, urls []string
 	for i := range r.Keys {
@@ -83,7 +85,7 @@ func redirectText(c *roost.Redirect) string {
 	return text
 }
 
-// poolGroups lists what a pool says about groups.
+// poolGroups lists a pool's settings for device groups.
 func poolGroups(p *roost.Pool) []setting {
 	var source []netip.Addr
 	if p.Settings.Source != nil {
