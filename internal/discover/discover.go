@@ -1,9 +1,12 @@
-// Package discover follows the sources that pools name for their nodes, such as DNS or Docker, and has the balancer list what they say.
+// Package discover follows the node sources configured for pools, such as DNS or Docker, and passes
+// their nodes to the balancer.
 //
-// Guarantee: a source that fails, or that a restart can't reach, keeps its last answer, and is asked again for ever. One that suddenly
-// lists less than half gets a second look first.
+// If a source fails, or is unreachable after a restart, its last node list stays in use and it is
+// retried indefinitely. If a source suddenly lists fewer than half of its nodes, the removal waits
+// for confirmation.
 //
-// Trap: Follow is called while nothing else may change the balancer, and Options.List waits for the end of that.
+// [Sources.Follow] is called while other changes to the balancer are locked out, and Options.List
+// blocks until they are allowed again.
 package discover
 
 import (
@@ -27,46 +30,47 @@ import (
 	"roost/internal/machine/atomicfile"
 )
 
-// Source knows nodes, and when they change.
+// Source is a node source: it lists nodes and detects changes.
 type Source interface {
-	// Follow calls heard with all nodes, at first and after changes, until ctx ends or the source fails. Its error says what to do. Calls
-	// come one after another.
+	// Follow calls heard with all nodes, initially and after each change, until ctx is done or the
+	// source fails. The calls are sequential. The returned error should suggest a remedy.
 	Follow(ctx context.Context, heard func(nodelist.Answer)) error
 }
 
-// Options are what a balancer tells of itself.
+// Options connects Sources to a balancer.
 type Options struct {
-	State string // directory for what sources said last; "": it isn't kept
+	State string // directory for caching the last node lists; "" disables the cache
 	Log   *slog.Logger
-	// Go runs f until the balancer ends, or stop is called.
+	// Go runs f until the balancer shuts down or stop is called.
 	Go func(name string, f func(context.Context) error) (stop func())
-	// List takes what a source lists now.
+	// List passes a source's current nodes to the balancer.
 	List func(context.Context, roost.Listing) error
-	// Reach returns the host at which other balancers reach this machine, "" if there are none, and whether that is known yet.
+	// Reach returns the host at which other balancers reach this machine, or "" if there are no
+	// other balancers. known is false until that has been determined.
 	Reach func() (host string, known bool)
 	// Pools returns the pools with the health of their nodes, for FollowHealth.
 	Pools func() []roost.PoolStatus
-	// Open makes a source. nil: those of this package.
+	// Open creates a source. If nil, the built-in sources are used.
 	Open func(roost.NodeSource) (Source, error)
 }
 
-// Sources are those that the pools of one balancer name.
+// Sources manages the node sources of one balancer's pools.
 type Sources struct {
 	o             Options
 	consul        *consul.Limits
 	healthChanged chan struct{}
 
-	saving    sync.Mutex  // one file at a time
-	unsaved   atomic.Bool // something changed since the last one was begun
-	mu        sync.Mutex  // guards what follows
+	saving    sync.Mutex  // serializes writes of the cache file
+	unsaved   atomic.Bool // something changed since the last write began
+	mu        sync.Mutex  // guards the fields below
 	followers []*follower
-	saved     []roost.Listing // by the process before
+	saved     []roost.Listing // node lists cached by the previous process
 }
 
-// answersName is the file with what sources said last.
+// answersName is the name of the file that caches the last node lists.
 const answersName = "sources"
 
-// New returns Sources that follow nothing yet.
+// New returns a Sources that does not follow any source yet.
 func New(o Options) *Sources {
 	s := &Sources{o: o, consul: consul.NewLimits(), healthChanged: make(chan struct{}, 1)}
 	if s.o.Open == nil {
@@ -77,7 +81,7 @@ func New(o Options) *Sources {
 	}
 	text, err := os.ReadFile(filepath.Join(o.State, answersName))
 	if err != nil {
-		return s // there is none before the first answer
+		return s // the file does not exist before the first response
 	}
 	if err := json.Unmarshal(text, &s.saved); err != nil {
 		o.Log.Warn("what sources of nodes said before can't be read; they are asked again", "error", err)
@@ -100,12 +104,15 @@ func (s *Sources) open(conf roost.NodeSource) (Source, error) {
 	return nil, fmt.Errorf("open node source: unknown scheme %q", conf.Scheme)
 }
 
-// firstAnswer is how long to wait for new sources.
+// firstAnswer is how long Follow waits for the first response of new sources.
 const firstAnswer = 3 * time.Second
 
-// Follow asks the sources of these pools from now on. Whoever changes what is served calls it, and puts what it returns in force with the
-// pools: what new sources list, unless they take too long, and nothing for those that are in no pool any more. Then settle has to be called,
-// which ends the latter, or, if the pools are not in force, undoes all.
+// Follow switches to the node sources of the given pools. Call it on each configuration change, and
+// apply the returned listings together with the pools. They hold the nodes of new sources that
+// responded in time, and an empty listing for each removed source.
+//
+// The caller must then call settle. If the pools took effect (inForce), settle stops the removed
+// sources. Otherwise it undoes the switch.
 func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roost.Listing, settle func(inForce bool)) {
 	s.mu.Lock()
 	all := s.followers
@@ -125,7 +132,7 @@ func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roos
 			s.followers, added = append(s.followers, f), append(added, f)
 		}
 	}
-	s.saved = nil // it is older than what is known from now on
+	s.saved = nil // stale from now on
 	s.mu.Unlock()
 	for _, f := range before {
 		listed = append(listed, roost.Listing{Source: f.listing().Source, Pool: f.pool})
@@ -145,7 +152,7 @@ func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roos
 		if inForce {
 			end(before)
 			if len(before)+len(added) > 0 {
-				s.save() // the balancer may end before the new ones come to that
+				s.save() // the balancer may exit before the new followers save
 			}
 			return
 		}
@@ -156,7 +163,7 @@ func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roos
 	}
 }
 
-// end returns when these list nothing any more.
+// end stops the followers and waits for them to exit.
 func end(followers []*follower) {
 	for _, f := range followers {
 		f.stop()
@@ -164,7 +171,7 @@ func end(followers []*follower) {
 	}
 }
 
-// Stop asks no source any more: another process does.
+// Stop stops all sources, for when another process takes over.
 func (s *Sources) Stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,7 +193,7 @@ func (s *Sources) Describe(pools []roost.PoolStatus) {
 	}
 }
 
-// before returns what a source said to the process before.
+// before returns the nodes that the previous process cached for a source.
 func (s *Sources) before(pool roost.PoolID, conf roost.NodeSource) (nodes []roost.Node, rev uint64) {
 	i := slices.IndexFunc(s.saved, func(l roost.Listing) bool { return l.Pool == pool && l.Source.Kind == conf.String() })
 	if i < 0 {
@@ -195,7 +202,7 @@ func (s *Sources) before(pool roost.PoolID, conf roost.NodeSource) (nodes []roos
 	return s.saved[i].Nodes, s.saved[i].Source.Rev
 }
 
-// save keeps what sources say for the next process.
+// save caches the current node lists for the next process.
 func (s *Sources) save() {
 	if s.o.State == "" {
 		return
@@ -204,7 +211,7 @@ func (s *Sources) save() {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	if !s.unsaved.Swap(false) {
-		return // one file for all who waited: thousands of sources may answer at once
+		return // coalesced with another write; thousands of sources may respond at once
 	}
 	s.mu.Lock()
 	followers := slices.Clone(s.followers)
@@ -217,7 +224,7 @@ func (s *Sources) save() {
 	}
 	text, err := json.Marshal(all)
 	if err != nil {
-		panic(err) // these types have nothing that JSON does not
+		panic(err) // cannot happen: these types always marshal
 	}
 	if err := atomicfile.Replace(filepath.Join(s.o.State, answersName), text); err != nil {
 		s.o.Log.Warn("what sources of nodes say can't be kept for the next start", "error", err)

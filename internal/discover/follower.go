@@ -13,34 +13,35 @@ import (
 )
 
 const (
-	// firstPause and lastPause are between two tries to ask a source that fails. The pause doubles each time.
+	// firstPause and lastPause are the initial and maximum backoff for a failing source. The
+	// backoff doubles on each retry.
 	firstPause = time.Second
 	lastPause  = 15 * time.Second
-	// listAgain is how soon nodes are offered again that the balancer couldn't take, as during an upgrade.
+	// listAgain is the retry delay when the balancer cannot accept a listing, as during an upgrade.
 	listAgain = time.Second
-	// maxNotes bounds what a source says beside its nodes: nobody reads more.
+	// maxNotes limits the notes kept per source, to keep the status readable.
 	maxNotes = 50
 )
 
-// follower follows one source of one pool.
+// follower follows one node source of one pool.
 type follower struct {
 	all   *Sources
 	pool  roost.PoolID
 	conf  roost.NodeSource
 	stop  func()
 	ended chan struct{} // closed when run has returned
-	asked chan struct{} // closed when the source has answered or failed
+	asked chan struct{} // closed after the source's first response or failure
 
-	guard    nodelist.Guard // this and what follows belong to take
+	guard    nodelist.Guard // this and the next three fields are owned by take
 	accepted []roost.Node
-	doubted  bool // the last answer was
-	inForce  bool // the balancer has taken nodes
+	doubted  bool // the last answer awaits confirmation
+	inForce  bool // the balancer has accepted the current nodes
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	nodes  []roost.Node
-	rev    uint64 // Unix nanoseconds of their last change
+	rev    uint64 // time of the last change to nodes, in Unix nanoseconds
 	status roost.SourceStatus
-	health healthUser // the source, if it is one
+	health healthUser // the source, if it implements healthUser
 }
 
 func newFollower(all *Sources, pool roost.PoolID, conf roost.NodeSource) *follower {
@@ -51,7 +52,7 @@ func newFollower(all *Sources, pool roost.PoolID, conf roost.NodeSource) *follow
 	return f
 }
 
-// run asks the source until ctx ends.
+// run follows the source until ctx is done, retrying after failures.
 func (f *follower) run(ctx context.Context) error {
 	defer close(f.ended)
 	source, err := f.all.o.Open(f.conf)
@@ -76,7 +77,7 @@ func (f *follower) run(ctx context.Context) error {
 			pause = firstPause
 		}
 		select {
-		case <-time.After(pause/2 + rand.N(pause/2)): // many balancers may have lost the same source
+		case <-time.After(pause/2 + rand.N(pause/2)): // jitter: many balancers may have lost the same source
 		case <-ctx.Done():
 			return nil
 		}
@@ -84,7 +85,8 @@ func (f *follower) run(ctx context.Context) error {
 	}
 }
 
-// follow takes answers until the source fails, or should be asked again because its last answer wasn't taken.
+// follow processes answers until the source fails. It returns early with again set if the source
+// must be queried anew because its last answer was not accepted.
 func (f *follower) follow(ctx context.Context, source Source) (err error, again bool) {
 	look, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -92,7 +94,7 @@ func (f *follower) follow(ctx context.Context, source Source) (err error, again 
 	timer.Stop()
 	defer timer.Stop()
 	latest, taken := make(chan nodelist.Answer, 1), make(chan struct{})
-	go func() { // a busy balancer must not hold up the source, which may have news by then
+	go func() { // a busy balancer must not block the source, which may have newer data
 		defer close(taken)
 		for a := range latest {
 			timer.Stop()
@@ -103,7 +105,7 @@ func (f *follower) follow(ctx context.Context, source Source) (err error, again 
 	}()
 	err = source.Follow(look, func(a nodelist.Answer) {
 		select {
-		case <-latest: // nobody needs it any more
+		case <-latest: // discard the stale answer
 		default:
 		}
 		latest <- a
@@ -113,10 +115,11 @@ func (f *follower) follow(ctx context.Context, source Source) (err error, again 
 	return err, look.Err() != nil
 }
 
-// take lists the nodes of an answer. again is when the source must be asked anew; 0: not before it says something else.
+// take passes the nodes of an answer to the balancer. again is the delay after which the source
+// must be queried anew, or 0 to wait for its next change.
 func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Duration) {
 	nodes := nodelist.Nodes(a)
-	if len(a.Ended) > 0 { // their loss needs no second look
+	if len(a.Ended) > 0 { // removing these nodes needs no confirmation
 		ended := map[string]bool{}
 		for _, address := range a.Ended {
 			ended[address] = true
@@ -133,7 +136,7 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 				"before", len(f.accepted), "now", len(nodes))
 		}
 		again = max(nodelist.ConfirmAfter, a.Expires)
-		nodes = nodelist.Union(nodes, f.accepted) // what is new counts at once
+		nodes = nodelist.Union(nodes, f.accepted) // new nodes are added immediately
 	}
 	f.doubted = doubted
 	f.inForce = !f.answered(nodes, a.Notes) && f.inForce
@@ -148,7 +151,7 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 	return again
 }
 
-// answered notes what the source says, and reports whether its nodes changed.
+// answered records a successful response, and reports whether the nodes changed.
 func (f *follower) answered(nodes []roost.Node, notes []string) (changed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -164,7 +167,7 @@ func (f *follower) answered(nodes []roost.Node, notes []string) (changed bool) {
 	return changed
 }
 
-// tried lets go whoever waits for the first answer. f.mu is held.
+// tried wakes goroutines waiting for the first response. f.mu must be held.
 func (f *follower) tried() {
 	select {
 	case <-f.asked:
@@ -173,7 +176,7 @@ func (f *follower) tried() {
 	}
 }
 
-// failed notes that the source does not answer.
+// failed records that the source has failed.
 func (f *follower) failed(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -186,7 +189,7 @@ func (f *follower) failed(err error) {
 	f.tried()
 }
 
-// listing is what the source lists now.
+// listing returns the source's current nodes.
 func (f *follower) listing() roost.Listing {
 	f.mu.Lock()
 	defer f.mu.Unlock()

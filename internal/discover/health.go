@@ -9,14 +9,15 @@ import (
 
 // healthUser is a Source whose answers depend on which nodes are unhealthy.
 type healthUser interface {
-	// SetUnhealthy takes the addresses of the pool's unhealthy nodes. It must not block or change them.
+	// SetUnhealthy receives the addresses of the pool's unhealthy nodes. It must not block or
+	// modify the map.
 	SetUnhealthy(addresses map[string]bool)
 }
 
-// healthGap is the time over which changes of health are put together.
+// healthGap is the window over which health changes are batched.
 const healthGap = 500 * time.Millisecond
 
-// HealthMayHaveChanged makes FollowHealth look at the pools. It does not block.
+// HealthMayHaveChanged makes FollowHealth recheck the pools. It does not block.
 func (s *Sources) HealthMayHaveChanged() {
 	select {
 	case s.healthChanged <- struct{}{}:
@@ -24,7 +25,7 @@ func (s *Sources) HealthMayHaveChanged() {
 	}
 }
 
-// FollowHealth passes the health of nodes to the sources that use it, until ctx ends.
+// FollowHealth passes the health of nodes to the sources that use it, until ctx is done.
 func (s *Sources) FollowHealth(ctx context.Context) error {
 	for {
 		select {

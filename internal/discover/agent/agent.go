@@ -1,10 +1,12 @@
-// Package agent is a member of the cluster that takes no traffic: it announces the services and nodes of its machine. It probes the
-// services, and starts those that have a command.
+// Package agent implements a cluster member that carries no traffic and announces its machine's
+// services and nodes to the balancers. It checks the health of the services, and starts those that
+// have a command.
 //
-// Guarantee: balancers know them for as long as the agent runs, and ten minutes longer when it falls silent without a goodbye. What
-// leaves is drained first. A file with a mistake changes nothing, and hides no other file.
+// Balancers keep the services and nodes while the agent runs, and for ten more minutes if it
+// becomes unreachable without leaving the cluster. Services and nodes are drained before they are
+// removed. An invalid file changes nothing and does not affect other files.
 //
-// Trap: an agent that is heard proves nothing of its nodes, so balancers probe them too.
+// A reachable agent does not imply reachable nodes, so balancers run their own health checks too.
 package agent
 
 import (
@@ -25,23 +27,23 @@ import (
 	"roost/internal/plan/wire"
 )
 
-// Options say what an agent speaks for, and to whom.
+// Options configures an agent: the cluster to join, and the nodes and services to announce.
 type Options struct {
 	Cluster  string
 	Gossip   roost.Gossip
 	Pool     roost.PoolID
 	Nodes    []roost.Node
-	Memory   Gauge // of Nodes; nil: not told
+	Memory   Gauge // memory usage of Nodes; nil if it is not reported
 	Services []config.AgentService
-	Files    []string      // of more services, or directories of such files
-	State    string        // directory; "": nothing is kept
-	Drain    time.Duration // how long nodes get nothing new before they go, so that their requests can end
+	Files    []string      // files with more services, or directories of such files
+	State    string        // state directory; "" to keep no state
+	Drain    time.Duration // how long nodes are drained before removal, so that requests can finish
 	Version  string
 	Log      *slog.Logger
-	Lighten  func() // gives back memory that was needed for a moment; nil: it stays
+	Lighten  func() // returns temporarily used memory to the OS; may be nil
 }
 
-// Run announces until ctx ends, and then has everything drained.
+// Run announces the services and nodes until ctx is done, and then drains them.
 func Run(ctx context.Context, o Options) error {
 	outcomes := newOutcomes(o.Log)
 	cluster, local, err := join(ctx, &o, outcomes.setMembers)
@@ -52,7 +54,7 @@ func Run(ctx context.Context, o Options) error {
 		return nil
 	}
 	programs := newPrograms(&o)
-	defer programs.end() // after the goodbye
+	defer programs.end() // runs after the agent has left the cluster
 
 	running, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -61,7 +63,7 @@ func Run(ctx context.Context, o Options) error {
 	parts.Go(func() { gossipErr = cluster.Run(running); stop() })
 	files := make(chan reading)
 	parts.Go(func() { watchFiles(running, &o, files) })
-	self, _ := netip.ParseAddrPort(cluster.Self().Addr) // gossip tells others only IP addresses
+	self, _ := netip.ParseAddrPort(cluster.Self().Addr) // gossip advertises only IP addresses
 	a := &announcer{o: &o, host: self.Addr(), local: local, programs: programs, check: probe.New(probe.Options{Version: o.Version}).Check}
 	a.tell = func(say control.Announcements) error {
 		var up []roost.ServiceID
@@ -88,7 +90,8 @@ func Run(ctx context.Context, o Options) error {
 	return errors.Join(err, gossipErr)
 }
 
-// speakForNodes lists the nodes. It returns when they are drained after leave, or when ctx ends.
+// speakForNodes announces the nodes. Once leave is closed, it drains them and returns. It also
+// returns when ctx is done.
 func speakForNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, leave <-chan struct{}) error {
 	if err := listNodes(cluster, o, nil); err != nil {
 		return err
@@ -104,7 +107,9 @@ func speakForNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, lea
 	o.Log.Info("the nodes are drained before the agent ends", "deadline", o.Drain)
 	now := uint64(time.Now().UnixNano())
 	err := listNodes(cluster, o, []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: now, By: o.Gossip.Member}}})
-	err = errors.Join(err, cluster.Tell(wire.Encode(control.State{Leaving: true}))) // balancers forget its nodes when it ends. Said only then, it could be lost
+	// Leaving makes balancers drop the nodes when the agent exits. Send it now, because a message
+	// sent at exit could be lost.
+	err = errors.Join(err, cluster.Tell(wire.Encode(control.State{Leaving: true})))
 	select {
 	case <-ctx.Done():
 	case <-time.After(o.Drain):
@@ -112,8 +117,8 @@ func speakForNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, lea
 	return err
 }
 
-// listNodes tells all balancers of the nodes, with the holds that keep them out. It also says that there are none: the process before
-// may have had some.
+// listNodes sends the nodes, with the given holds, to all balancers. It sends an empty list too,
+// because the previous process may have had nodes.
 func listNodes(cluster *gossip.Cluster, o *Options, holds []roost.Hold) error {
 	var lists control.Lists
 	if nodes := slices.Clone(o.Nodes); len(nodes) > 0 {

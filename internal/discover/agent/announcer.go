@@ -15,51 +15,55 @@ import (
 )
 
 const (
-	// probeEvery is one tick for all services: most of what an agent costs is being woken.
+	// probeEvery is the health check interval. All services share one tick, because wakeups are
+	// most of an agent's cost.
 	probeEvery = time.Second
-	// A service goes down after fall failed probes in a row, and comes up after rise good ones. They follow each other after confirmGap,
-	// so that balancers know of a death within 2 s.
+	// A service goes down after fall consecutive failed probes, and up after rise successful ones.
+	// Those probes are confirmGap apart, so that balancers learn of a failure within 2 s.
 	fall, rise = 3, 2
 	confirmGap = 100 * time.Millisecond
-	// News waits for the first probes of new services, so that a file with many is one message. The first word waits longer: it replaces
-	// that of the process before, and what it lacks is no longer served.
+	// An announcement waits up to newsWait for the first probes of new services, so that a file
+	// with many services needs only one message. The first announcement waits up to firstWordWait:
+	// it replaces that of the previous process, and any service that it omits is no longer served.
 	newsWait, firstWordWait = 250 * time.Millisecond, 5 * time.Second
 )
 
-// announcer probes services, and tells balancers of them. All of it belongs to the goroutine of run.
+// announcer probes services and announces them to the balancers. Only the goroutine that calls run
+// may access it.
 type announcer struct {
 	o        *Options
-	host     netip.Addr // at which balancers reach this machine
-	local    netip.Addr // this machine's own address, if host is that of a NAT
+	host     netip.Addr // address at which balancers reach this machine
+	local    netip.Addr // this machine's own address, if host is a NAT address
 	programs *programs
 	check    func(context.Context, *roost.Target) (reason string, ok bool)
 	tell     func(control.Announcements) error
 
 	services []*service
 	mistakes []roost.Announcement
-	changed  bool             // since balancers were told
-	told     bool             // ever
-	overdue  <-chan time.Time // ends the wait for first probes; nil: no news waits
+	changed  bool             // there are changes since the last announcement
+	told     bool             // at least one announcement was sent
+	overdue  <-chan time.Time // ends the wait for first probes; nil if not waiting
 }
 
 // service is one service at one address.
 type service struct {
 	config.AgentService
 	since    time.Time
-	draining time.Time // zero: it stays
+	draining time.Time // start of the drain; zero if not draining
 	probing  bool
-	judged   bool   // it is not announced before
-	down     string // why
+	judged   bool   // has a health result, which it needs to be announced
+	down     string // reason why the service is down; "" if it is up
 }
 
-// verdict is the end of a service's probes.
+// verdict is the result of probing a service.
 type verdict struct {
 	of   *service
 	down string
-	ok   bool // else they say nothing
+	ok   bool // false if the probes were inconclusive
 }
 
-// run announces what files bring until leave is closed, and from then on that all of it drains, until ctx ends.
+// run announces the services received on files. Once leave is closed, it announces them all as
+// draining. It returns when ctx is done.
 func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan struct{}) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
@@ -82,7 +86,7 @@ func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan 
 			files, leave = nil, nil
 			a.take(reading{})
 		case <-tick:
-			if files != nil { // else all go with the agent
+			if files != nil { // while leaving, services stay until the agent exits
 				a.dropDrained()
 				a.runPrograms()
 			}
@@ -92,16 +96,18 @@ func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan 
 		case <-a.overdue:
 			a.announce()
 		}
-		if ctx.Err() == nil { // else probes were cut short
+		if ctx.Err() == nil { // after cancellation, probe results are unreliable
 			a.announceSoon()
 		}
 	}
 }
 
-// takeVerdicts takes v and all that wait behind it, so that services that fail together are told together.
+// takeVerdicts applies v and all other pending verdicts, so that services that fail together are
+// announced together.
 func (a *announcer) takeVerdicts(v verdict, more <-chan verdict) {
 	for {
-		// One that this machine could never probe, such as at an IPv6 address without IPv6, is down with that reason.
+		// A service that this machine could never probe, such as one at an IPv6 address on a
+		// machine without IPv6, is marked down with that reason.
 		if v.of.probing = false; v.ok || !v.of.judged && v.down != "" {
 			a.judge(v.of, v.down)
 		}
@@ -113,7 +119,7 @@ func (a *announcer) takeVerdicts(v verdict, more <-chan verdict) {
 	}
 }
 
-// take puts a reading in the place of the one before. Services that it lacks begin to drain.
+// take replaces the previous reading with r. Services missing from r start to drain.
 func (a *announcer) take(r reading) {
 	now, stay := time.Now(), map[*service]bool{}
 	for _, conf := range r.services {
@@ -123,7 +129,7 @@ func (a *announcer) take(r reading) {
 		}
 		s := a.services[i]
 		if !slices.Equal(s.Domains, conf.Domains) || s.Protocol != conf.Protocol {
-			s.since = now // or an old service could take the name of a younger one
+			s.since = now // otherwise an older service could take over a newer one's domain
 		}
 		s.AgentService, s.draining, stay[s] = conf, time.Time{}, true
 	}
@@ -152,7 +158,8 @@ func (a *announcer) runPrograms() {
 	a.programs.run(wanted)
 }
 
-// probe looks at every service that is announced. One that hangs holds up no other.
+// probe starts a health check of every announced service. The checks run concurrently, so a hung
+// service delays no other.
 func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts chan<- verdict) {
 	problems := a.programs.problems()
 	for _, s := range a.services {
@@ -164,7 +171,7 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 			a.judge(s, "")
 		default:
 			s.probing = true
-			// Not by loopback: a program that listens only there is of no use to balancers.
+			// Do not probe over loopback: balancers cannot reach a program that listens only there.
 			at := netip.AddrPortFrom(cmp.Or(s.Address.Addr(), a.local, a.host), s.Address.Port())
 			target, wasDown := &roost.Target{Addr: at.String(), Settings: s.Health}, s.down != ""
 			probes.Go(func() {
@@ -178,7 +185,8 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 	}
 }
 
-// confirm probes until a service is found as it was, or often enough otherwise.
+// confirm probes until a result matches the service's previous state, or until enough consecutive
+// results confirm a change.
 func (a *announcer) confirm(ctx context.Context, t *roost.Target, wasDown bool) (down string, ok bool) {
 	for n := 1; ; n++ {
 		down, ok = a.check(ctx, t)
@@ -194,11 +202,12 @@ func (a *announcer) confirm(ctx context.Context, t *roost.Target, wasDown bool) 
 }
 
 func (a *announcer) judge(s *service, down string) {
-	if s.judged && (down != "") == (s.down != "") { // the first reason stays: each new one would go to all members
+	// Keep the first reason, because each change would be gossiped to all members.
+	if s.judged && (down != "") == (s.down != "") {
 		return
 	}
 	if !s.judged && down != "" && slices.ContainsFunc(a.services, s.displaces) {
-		return // it may be waiting for the other's port
+		return // it may be waiting for the draining service's port
 	}
 	s.judged, s.down, a.changed = true, down, true
 	if down != "" {
@@ -218,7 +227,8 @@ func (a *announcer) address(s *service) string {
 	return netip.AddrPortFrom(cmp.Or(s.Address.Addr(), a.host), s.Address.Port()).String()
 }
 
-// announceSoon tells balancers of a change, once new services were probed or have taken too long.
+// announceSoon announces pending changes, once new services have been probed or the wait for them
+// has timed out.
 func (a *announcer) announceSoon() {
 	switch {
 	case !a.changed:

@@ -16,22 +16,22 @@ import (
 	"roost/internal/plan/apps"
 )
 
-// reading is what flags and files say at one moment.
+// reading is a snapshot of the services defined by flags and files.
 type reading struct {
 	services []config.AgentService
 	mistakes []roost.Announcement
 }
 
-// files reads the files of services.
+// files reads the agent's service files.
 type files struct {
 	o      *Options
-	listed map[string][]string              // by directory: its files, when it could last be read
-	good   map[string][]config.AgentService // by file: its last version without a mistake
+	listed map[string][]string              // files by directory, as of the last successful listing
+	good   map[string][]config.AgentService // services by file, from its last valid version
 	tokens []string
-	logged map[string]bool // at the last reading, so that nothing is said twice
+	logged map[string]bool // warnings of the last reading, to avoid repeating them
 }
 
-// watchFiles sends a reading at once, and another after each change, until ctx ends.
+// watchFiles sends a reading immediately and after each change, until ctx is done.
 func watchFiles(ctx context.Context, o *Options, to chan<- reading) {
 	f := &files{o: o, listed: map[string][]string{}}
 	send := func() {
@@ -47,21 +47,22 @@ func watchFiles(ctx context.Context, o *Options, to chan<- reading) {
 	watch.New(o.Log).Run(ctx, f.watched, send)
 }
 
-// watched returns the files whose change matters.
+// watched returns the paths to watch for changes.
 func (f *files) watched() []string {
 	names := f.list(func(string) {})
 	for _, path := range f.o.Files {
-		names = append(names, filepath.Join(path, "*")) // no such file, but its directory is watched for it
+		// This file does not exist, but naming it makes the watcher watch its directory.
+		names = append(names, filepath.Join(path, "*"))
 	}
 	return append(names, f.tokens...)
 }
 
-// list returns the files that were named, and those in the directories that were.
+// list returns the configured files, and the service files in the configured directories.
 func (f *files) list(warn func(string)) (names []string) {
 	for _, path := range f.o.Files {
 		entries, err := os.ReadDir(path)
 		if before, isDir := f.listed[path]; err != nil && isDir {
-			names = append(names, before...) // whether they are gone shows when they are read
+			names = append(names, before...) // read detects whether they are gone
 			continue
 		} else if err != nil {
 			names = append(names, path)
@@ -105,7 +106,8 @@ func (f *files) read() reading {
 		for i := range diags {
 			warn(diags[i].String())
 		}
-		if errs, _ := diags.Mistakes(); len(errs) > 0 { // their words stay here: they may quote a command with its secrets
+		// Do not gossip the error messages, which may quote a command with its secrets.
+		if errs, _ := diags.Mistakes(); len(errs) > 0 {
 			text := fmt.Sprintf("the file has a mistake in line %d, which the agent's log names", max(1, errs[0].Line))
 			if services = f.good[name]; len(services) > 0 {
 				text += "; what it said before still counts"
@@ -129,7 +131,8 @@ func (f *files) read() reading {
 	return r
 }
 
-// clash reports whether two services cannot stand beside each other. Else one name on two ports is two nodes of one service.
+// clash reports whether two services conflict. Otherwise, services with the same name on different
+// ports are two nodes of one service.
 func clash(a, b *config.AgentService) bool {
 	return a.ID == b.ID && (a.Address == b.Address || a.Command != nil && b.Command != nil)
 }

@@ -18,18 +18,21 @@ import (
 
 const (
 	memoryEvery = 2 * time.Second
-	// memoryStep is the least change that is told, one point less what rounding takes: each report goes to all members.
+	// memoryStep is the smallest change that is reported, because each report is gossiped to all
+	// members. It is one percentage point, less a margin for rounding.
 	memoryStep = 0.0099
-	// After memoryFailures readings in a row have failed, the last report is taken back. One may meet a file that is being written.
+	// memoryFailures is the number of consecutive failed readings after which the last report is
+	// withdrawn. A single reading may fail because the file is being written.
 	memoryFailures = 3
 	maxMemoryFile  = 64 // bytes
 )
 
-// Gauge returns how much of their memory the nodes use, from 0 to 1.
+// Gauge returns the fraction of their memory that the nodes use, from 0 to 1.
 type Gauge func() (float64, error)
 
-// NewGauge reads from "auto" (this machine or container), the directory of a control group, or a file with a number. It is nil for
-// "off", and for "auto" on other systems than Linux.
+// NewGauge returns a Gauge that reads from "auto" (this machine or container), a cgroup directory,
+// or a file that holds a number. It returns nil for "off", and for "auto" on systems other than
+// Linux.
 func NewGauge(from string) Gauge {
 	switch {
 	case from == "off", from == "auto" && runtime.GOOS != "linux":
@@ -72,7 +75,8 @@ func memoryAt(path string) (float64, error) {
 	return 0, fmt.Errorf("%s is not a file with a number from 0 to 1, such as 0.85", path)
 }
 
-// reportMemory tells the memory of the nodes until ctx ends. It also says that it knows none: the process before may have.
+// reportMemory reports the nodes' memory usage until ctx is done. If the usage is unknown, it sends
+// an empty report, which replaces any from the previous process.
 func reportMemory(ctx context.Context, o *Options, tell func([]roost.MemoryReport) error) {
 	const unknown = -1.0
 	told := unknown
@@ -93,7 +97,7 @@ func reportMemory(ctx context.Context, o *Options, tell func([]roost.MemoryRepor
 	}
 	ticker := time.NewTicker(memoryEvery)
 	defer ticker.Stop()
-	for failures := memoryFailures - 1; ; { // at the start there is no report to keep
+	for failures := memoryFailures - 1; ; { // at startup there is no report to preserve
 		if used, err := o.Memory(); err != nil {
 			if failures++; failures == memoryFailures {
 				o.Log.Warn("the memory in use is unknown", "error", err)

@@ -12,28 +12,31 @@ import (
 )
 
 const (
-	// firstAskWait gives an announcement time to arrive. The agent then asks ever less often, up to lastAskWait, until all is served.
+	// firstAskWait gives an announcement time to arrive before the agent queries its status. The
+	// interval then backs off, up to lastAskWait, until all services are served.
 	firstAskWait = time.Second
 	lastAskWait  = time.Minute
-	// aloneWait is how long the agent looks for a balancer before it warns.
+	// aloneWait is how long the agent may reach no balancer before it logs a warning.
 	aloneWait = 5 * time.Second
 )
 
-// outcomes logs what the balancers make of the announcements, because the agent's owner may have no access to them.
+// outcomes logs how the balancers handle the announcements, because the agent's operator may have
+// no access to the balancers.
 type outcomes struct {
 	log       *slog.Logger
 	ask       func(context.Context, roost.MemberID) ([]byte, error)
 	announced chan []roost.ServiceID // the services that are up, after each announcement
-	balancer  chan roost.MemberID    // one that is heard, after each change of members; "": none
+	balancer  chan roost.MemberID    // a reachable balancer or "", after each membership change
 
-	logged map[string]bool // after the last answer
+	logged map[string]bool // messages from the last response, to avoid repeating them
 }
 
 func newOutcomes(log *slog.Logger) *outcomes {
 	return &outcomes{log: log, announced: make(chan []roost.ServiceID, 1), balancer: make(chan roost.MemberID, 1)}
 }
 
-// replace puts a value into a channel with room for one. Only one goroutine may send there.
+// replace sends value on a channel of capacity one, discarding any unread value. Only one goroutine
+// may send on c.
 func replace[T any](c chan T, value T) {
 	select {
 	case <-c:
@@ -42,7 +45,7 @@ func replace[T any](c chan T, value T) {
 	c <- value
 }
 
-// setMembers is for gossip.Options.Members.
+// setMembers is the callback for gossip.Options.Members.
 func (o *outcomes) setMembers(all []roost.Member) {
 	var id roost.MemberID
 	if i := slices.IndexFunc(all, func(m roost.Member) bool { return m.Roles&roost.Balancer != 0 }); i >= 0 {
@@ -51,7 +54,7 @@ func (o *outcomes) setMembers(all []roost.Member) {
 	replace(o.balancer, id)
 }
 
-// run ends with ctx.
+// run polls a balancer for the status of the announcements until ctx is done.
 func (o *outcomes) run(ctx context.Context) {
 	var balancer roost.MemberID
 	var services []roost.ServiceID
@@ -83,11 +86,12 @@ func (o *outcomes) run(ctx context.Context) {
 	}
 }
 
-// check asks a balancer and logs the news. It reports whether all services are served without a problem.
+// check queries a balancer and logs any changes. It reports whether all services are served without
+// problems.
 func (o *outcomes) check(ctx context.Context, balancer roost.MemberID, services []roost.ServiceID) bool {
 	var all []roost.AnnouncedStatus
 	body, err := o.ask(ctx, balancer)
-	if err != nil || json.Unmarshal(body, &all) != nil { // earlier releases do not know the question
+	if err != nil || json.Unmarshal(body, &all) != nil { // older releases do not support this query
 		return false
 	}
 	before, served, fine := o.logged, map[roost.ServiceID]bool{}, true

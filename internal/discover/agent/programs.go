@@ -13,20 +13,23 @@ import (
 )
 
 const (
-	// retryEvery is how often the supervisor is asked again for services that it refused, such as those whose port was taken.
+	// retryEvery is the retry interval for services that the supervisor rejected, for example
+	// because their port was in use.
 	retryEvery = 5 * time.Second
-	// endMargin is how long a service may take to end beyond its stop timeout: open connections get 10 s first.
+	// endMargin is the time that a service may take to stop in addition to its stop timeout. Open
+	// connections get 10 s first.
 	endMargin = 15 * time.Second
 )
 
-// programs has a supervisor run the services that have a command. Without any there is no supervisor.
+// programs runs the services that have a command under a supervisor. If there are none, no
+// supervisor is started.
 type programs struct {
 	o        *Options
 	services *services.Services
 	watchers sync.WaitGroup
 
 	wanted, running []roost.Service
-	refused         map[roost.ServiceID]string // nil: the supervisor was never asked
+	refused         map[roost.ServiceID]string // errors by service; nil before the first call of run
 	retryAt         time.Time
 }
 
@@ -41,7 +44,7 @@ func newPrograms(o *Options) *programs {
 	return p
 }
 
-// run says which services are wanted. It does nothing if they are those that run.
+// run makes the supervisor run the wanted services. It does nothing if they are already running.
 func (p *programs) run(wanted []roost.Service) {
 	if p.refused != nil && reflect.DeepEqual(wanted, p.wanted) && (len(p.refused) == 0 || time.Now().Before(p.retryAt)) {
 		return
@@ -52,8 +55,9 @@ func (p *programs) run(wanted []roost.Service) {
 	if p.apply(wanted) == nil {
 		return
 	}
-	// The supervisor takes all or none. So it gets them one by one, beside those that it has.
-	if before == nil { // from an agent that was killed
+	// The supervisor accepts all services or none, so add them one at a time to those that it
+	// already runs.
+	if before == nil { // adopt services left by an agent that was killed
 		known := p.services.Known()
 		p.running = slices.DeleteFunc(slices.Clone(wanted), func(s roost.Service) bool {
 			return !slices.ContainsFunc(known, func(k roost.ServiceStatus) bool { return k.ID == s.ID })
@@ -77,7 +81,8 @@ func named(id roost.ServiceID) func(roost.Service) bool {
 }
 
 func (p *programs) apply(all []roost.Service) error {
-	released, err := p.services.Apply(context.Background(), &roost.Config{Services: all}, nil, func() {}) // it has a limit of its own
+	// Apply has its own timeout.
+	released, err := p.services.Apply(context.Background(), &roost.Config{Services: all}, nil, func() {})
 	for _, s := range released {
 		s.Listener.Close()
 	}
@@ -87,7 +92,7 @@ func (p *programs) apply(all []roost.Service) error {
 	return err
 }
 
-// problems says why programs take no connections now.
+// problems returns, for each program that is not accepting connections, the reason.
 func (p *programs) problems() map[roost.ServiceID]string {
 	problems := map[roost.ServiceID]string{}
 	for _, s := range p.services.Known() {
@@ -101,7 +106,7 @@ func (p *programs) problems() map[roost.ServiceID]string {
 
 func (p *programs) end() {
 	limit := endMargin
-	for _, s := range p.running { // they may end one after the other
+	for _, s := range p.running { // they may stop sequentially
 		limit += endMargin + s.StopTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)

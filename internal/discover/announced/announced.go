@@ -1,10 +1,11 @@
-// Package announced adds the routes and pools of the services that agents announce to a configuration. It only computes the result;
-// package serve passes it to control.
+// Package announced extends a configuration with routes and pools for the services that agents
+// announce. It only computes the result, which package serve passes to control.
 //
-// Guarantee: an announcement reads no file and touches no socket. Nodes that come and go are listings: only other names, protocols or
-// keys make a new configuration.
+// Handling an announcement reads no files and touches no sockets. Added and removed nodes only
+// change listings; a new configuration is needed only when names, protocols or keys change.
 //
-// Trap: the digests of a configuration are those of its file, so balancers do not appear to differ while an announcement spreads.
+// An extended configuration keeps the digests of its file, so that balancers do not appear to
+// differ while an announcement propagates.
 package announced
 
 import (
@@ -21,11 +22,12 @@ import (
 
 // Services holds the announced services of one balancer. Create it with New.
 //
-// The caller must serialize each sequence of Extend or Refresh and the Commit that follows. The other methods are safe for concurrent use.
+// The caller must serialize each sequence of Extend or Refresh and the Commit that follows. The
+// other methods are safe for concurrent use.
 type Services struct {
 	log        *slog.Logger
 	announcers atomic.Pointer[announcers]
-	changed    chan struct{} // has an element when announcers is new
+	changed    chan struct{} // signaled when announcers changes
 	served     atomic.Pointer[served]
 }
 
@@ -34,14 +36,15 @@ type served struct {
 	*config.Extended
 	base  *config.Base
 	cfg   *roost.Config
-	until time.Time // when the services of ended agents change; zero: there are none
+	until time.Time // next expiry for services of departed agents; zero if none
 }
 
-// Update is a configuration with the announced services added. It has no effect on Services until it is committed.
+// Update is a configuration with the announced services added. It has no effect on Services until
+// it is committed.
 type Update struct {
 	Config   *roost.Config
 	Listings []roost.Listing // node lists that changed since the last commit
-	Changed  bool            // false if control needs no update; the status may have changed all the same
+	Changed  bool            // false if control needs no update; the status may still have changed
 
 	next *served
 }
@@ -55,7 +58,8 @@ func New(log *slog.Logger) *Services {
 	return s
 }
 
-// Take replaces the current announcements and signals Changed. It does not block, and must not be called concurrently.
+// Take replaces the current announcements and signals Changed. It does not block, and must not be
+// called concurrently.
 func (s *Services) Take(all []roost.Announcer) {
 	s.announcers.Store(s.announcers.Load().next(all, time.Now()))
 	select {
@@ -67,7 +71,7 @@ func (s *Services) Take(all []roost.Announcer) {
 // Changed returns a channel that receives a value after one or more calls of Take.
 func (s *Services) Changed() <-chan struct{} { return s.changed }
 
-// Expired returns a channel that receives a value when the last commit is outdated by time alone.
+// Expired returns a channel that receives a value when a timeout makes the last commit stale.
 func (s *Services) Expired() <-chan time.Time {
 	if until := s.served.Load().until; !until.IsZero() {
 		return time.After(time.Until(until))
@@ -75,10 +79,12 @@ func (s *Services) Expired() <-chan time.Time {
 	return nil
 }
 
-// Extend adds the announced services that cfg allows to cfg. The update is always marked as changed.
+// Extend extends cfg with the announced services that its rules allow. The update is always marked
+// as changed.
 func (s *Services) Extend(cfg *roost.Config) Update { return s.extend(config.NewBase(cfg)) }
 
-// Refresh applies the current announcements to the last committed configuration. It returns false if there is none yet.
+// Refresh applies the current announcements to the last committed configuration. It returns false
+// if there is none yet.
 func (s *Services) Refresh() (Update, bool) {
 	base := s.served.Load().base
 	if base == nil {
@@ -100,7 +106,7 @@ func (s *Services) extend(base *config.Base) Update {
 	return Update{Config: next.cfg, Listings: listings, Changed: base != was.base || next.cfg != was.cfg || len(listings) > 0, next: next}
 }
 
-// Commit records that u is in force, and logs the services and nodes that it changed.
+// Commit records that u is in effect, and logs the services and nodes that it changed.
 func (s *Services) Commit(u Update) {
 	was := s.served.Swap(u.next)
 	s.logChanges(was.Status, u.next.Status)
@@ -143,5 +149,5 @@ func (s *Services) logChanges(was, now []roost.AnnouncedStatus) {
 // Config returns the configuration that is served.
 func (s *Services) Config() *roost.Config { return s.served.Load().cfg }
 
-// Effective returns the configuration that is served, as a file.
+// Effective returns the configuration that is served, as YAML.
 func (s *Services) Effective() []byte { return s.served.Load().Effective() }

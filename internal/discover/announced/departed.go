@@ -8,13 +8,15 @@ import (
 )
 
 const (
-	// keepNodes is how long the last nodes of a service stay after their agents have ended, so that an agent can restart unnoticed.
+	// keepNodes is how long a service's last nodes are kept after their agents have exited, so that
+	// an agent can restart without disruption.
 	keepNodes = 30 * time.Second
-	// keepNames is how long its names stay, so that clients get a 503 while a machine restarts, and not a 404 or another site.
+	// keepNames is how long such a service's domains are kept, so that clients get a 503 while a
+	// machine reboots, rather than a 404 or another site.
 	keepNames = 5 * time.Minute
 )
 
-// announcers are the current announcements, and those of agents that have ended lately.
+// announcers holds the current announcements, and those of agents that exited recently.
 type announcers struct {
 	current  []roost.Announcer
 	departed []departure
@@ -45,7 +47,8 @@ func (a *announcers) next(current []roost.Announcer, now time.Time) *announcers 
 		if members[d.Member.ID] || now.Sub(d.at) >= keepNames {
 			continue
 		}
-		// An agent that ends in order drains its services first. The others were given up after a long silence, or forgotten on request.
+		// Keep only draining services, which indicate a graceful shutdown. The others timed out
+		// after their agent was long unreachable, or were removed on request.
 		d.Services = slices.DeleteFunc(slices.Clone(d.Services), func(s roost.Announcement) bool { return s.Draining == 0 || services[s.Service] })
 		if d.Heard = false; len(d.Services) > 0 {
 			next.departed = append(next.departed, d)
@@ -54,7 +57,8 @@ func (a *announcers) next(current []roost.Announcer, now time.Time) *announcers 
 	return next
 }
 
-// at returns the announcements that count at a time, and when they change next. That time is zero if they do not.
+// at returns the announcements in effect at now, and the time when they next change, or zero if
+// they do not.
 func (a *announcers) at(now time.Time) (all []roost.Announcer, change time.Time) {
 	all = slices.Clip(a.current)
 	for _, d := range a.departed {
@@ -71,7 +75,7 @@ func (a *announcers) at(now time.Time) (all []roost.Announcer, change time.Time)
 		}
 		d.Services = slices.Clone(d.Services)
 		for i := range d.Services {
-			if s := &d.Services[i]; s.Down == "" && (down || s.Sleeps) { // a program that sleeps has ended with its agent
+			if s := &d.Services[i]; s.Down == "" && (down || s.Sleeps) { // a program that may sleep stops with its agent
 				s.Down = "its agent has ended"
 			}
 		}
@@ -80,7 +84,8 @@ func (a *announcers) at(now time.Time) (all []roost.Announcer, change time.Time)
 	return all, change
 }
 
-// withoutOldRejections removes the rejected announcements of agents that have ended, which need no attention any more.
+// withoutOldRejections removes the rejected announcements of agents that have exited, since they no
+// longer need attention.
 func (a *announcers) withoutOldRejections(all []roost.AnnouncedStatus) []roost.AnnouncedStatus {
 	ended := map[roost.MemberID]bool{}
 	for _, d := range a.departed {

@@ -9,7 +9,8 @@ import (
 	"roost"
 )
 
-// Describe sets the announced services in a status, with the results of its health checks and its listeners' certificates.
+// Describe adds the announced services to status, taking into account the health check results and
+// listener certificates in it.
 func (s *Services) Describe(status *roost.Status) {
 	served := s.served.Load()
 	if len(served.Status) == 0 {
@@ -52,10 +53,11 @@ func markUnhealthy(a *roost.AnnouncedStatus, pool *roost.PoolStatus) {
 	}
 }
 
-// maxWarnings bounds those of one service.
+// maxWarnings limits the warnings per service.
 const maxWarnings = 10
 
-// uncertified returns a warning for each announced name that a listener serves with TLS, but without a certificate for it.
+// uncertified returns a warning for each announced name that a TLS listener serves without a
+// matching certificate.
 func uncertified(cfg *roost.Config, listeners []roost.ListenerStatus) map[roost.ServiceID][]string {
 	warnings := map[roost.ServiceID][]string{}
 	for _, l := range listeners {

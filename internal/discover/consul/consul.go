@@ -1,4 +1,4 @@
-// Package consul finds nodes in Consul's catalogue, by blocking queries.
+// Package consul discovers nodes in Consul's catalog, using blocking queries.
 package consul
 
 import (
@@ -20,21 +20,24 @@ import (
 )
 
 const (
-	// wait is how long Consul may hold an answer back while nothing changes. It adds up to a sixteenth.
+	// wait is how long a blocking query may wait for a change. Consul adds up to a sixteenth as
+	// jitter.
 	wait = time.Minute
-	// answerTime is how long it may take beside that.
+	// answerTime is the request timeout, in addition to wait.
 	answerTime = 10 * time.Second
-	// gap is the least time between two answers: the index of a busy cluster moves all the time.
+	// gap is the minimum time between queries, because the index of a busy cluster changes
+	// constantly.
 	gap = 200 * time.Millisecond
 
-	// An agent allows 200 connections from one address, and other programs need some too. So only maxBlocking sources keep one open. The
-	// others ask every pollEvery, maxPolling at a time.
+	// A Consul agent allows 200 connections per client address, and other programs need some too.
+	// So only maxBlocking sources keep a connection open. The others poll at intervals of
+	// pollEvery, at most maxPolling at a time.
 	maxBlocking = 64
 	maxPolling  = 8
 	pollEvery   = 5 * time.Second
 )
 
-// Limits bound the connections of all sources that share them.
+// Limits caps the total connections of the sources that share it.
 type Limits struct{ blocking, polling chan struct{} }
 
 // NewLimits returns the limits for one process.
@@ -42,19 +45,19 @@ func NewLimits() *Limits {
 	return &Limits{make(chan struct{}, maxBlocking), make(chan struct{}, maxPolling)}
 }
 
-// Source is a service.
+// Source discovers the instances of one Consul service.
 type Source struct {
 	conf   roost.NodeSource
 	env    func(name string) string
 	limits *Limits
 }
 
-// New returns a source that asks the agent of CONSUL_HTTP_ADDR, or the one on this machine.
+// New returns a source that queries the Consul agent at CONSUL_HTTP_ADDR, or else the local one.
 func New(conf roost.NodeSource, limits *Limits) *Source {
 	return &Source{conf: conf, env: os.Getenv, limits: limits}
 }
 
-// Follow asks for the instances of the service whenever they change.
+// Follow calls heard with the service's instances, initially and whenever they change.
 func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 	server, err := s.agent()
 	if err != nil {
@@ -109,7 +112,7 @@ func (s *Source) ask(ctx context.Context, server rest.Server, client *rest.Clien
 	return all, index, nil
 }
 
-// block follows the service by blocking queries.
+// block follows the service using blocking queries.
 func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Client, query url.Values, heard func(nodelist.Answer)) error {
 	var index uint64
 	for {
@@ -123,10 +126,10 @@ func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Cli
 		if err != nil {
 			return err
 		}
-		if next < index { // a server was restored, and counts anew
+		if next < index { // the index was reset, as after a server restore
 			next = 0
 		}
-		heard(s.answer(all)) // also with the same index: the token's rights may have changed
+		heard(s.answer(all)) // even if the index is unchanged: the token's permissions may differ
 		index = next
 		select {
 		case <-time.After(gap):
@@ -144,7 +147,7 @@ func explain(server rest.Server, err error) error {
 	return fmt.Errorf("ask Consul at %s: %w; CONSUL_HTTP_ADDR says where it is", at, err)
 }
 
-// agent finds the API by the variables of Consul's own client.
+// agent locates the Consul API, using the same environment variables as Consul's own client.
 func (s *Source) agent() (server rest.Server, err error) {
 	address, scheme := cmp.Or(s.env("CONSUL_HTTP_ADDR"), "127.0.0.1:8500"), "http"
 	if secure, _ := strconv.ParseBool(s.env("CONSUL_HTTP_SSL")); secure {
@@ -186,7 +189,7 @@ func (s *Source) agent() (server rest.Server, err error) {
 	return server, nil
 }
 
-// instance is an instance of a service, as far as it matters here.
+// instance holds the relevant fields of a Consul service instance.
 type instance struct {
 	Node    struct{ Node, Address string }
 	Service struct {
@@ -214,11 +217,11 @@ func (s *Source) answer(all []instance) (a nodelist.Answer) {
 				e.Weight = in.Service.Weights.Warning
 			}
 		}
-		if !maintained { // somebody wants no traffic there, whatever the others do
+		if !maintained { // maintenance excludes an instance even if no other is ready
 			a.Entries = append(a.Entries, e)
 		}
 	}
-	if len(all) == 0 { // Consul leaves out what a token may not read
+	if len(all) == 0 { // Consul omits instances that the token may not read
 		a.Notes = []string{fmt.Sprintf("Consul has no service %s, or CONSUL_HTTP_TOKEN may not read it or its nodes", s.conf.Name)}
 	}
 	slices.Sort(a.Notes)

@@ -1,4 +1,4 @@
-// Package discovertest follows a source in a test, and compares what it says.
+// Package discovertest helps tests follow a node source and check its results.
 package discovertest
 
 import (
@@ -12,25 +12,25 @@ import (
 	"roost/internal/discover/nodelist"
 )
 
-// patience is how long an answer may take on a busy machine.
+// patience is the timeout for a result, allowing for a busy machine.
 const patience = 20 * time.Second
 
-// Source is what discover.Source is.
+// Source is the same interface as discover.Source.
 type Source interface {
 	Follow(ctx context.Context, heard func(nodelist.Answer)) error
 }
 
-// Followed is a source that is followed until the test ends, and again whenever it fails.
+// Followed is a source that is followed until the test ends, and restarted whenever it fails.
 type Followed struct {
 	t *testing.T
 
 	mu     sync.Mutex
 	answer string
 	err    error
-	fresh  chan struct{} // closed when one of them changes
+	fresh  chan struct{} // closed when answer or err changes
 }
 
-// Follow begins to follow a source.
+// Follow starts following a source.
 func Follow(t *testing.T, s Source) *Followed {
 	f := &Followed{t: t, fresh: make(chan struct{})}
 	ctx, stop := context.WithCancel(t.Context())
@@ -58,13 +58,13 @@ func (f *Followed) set(answer string, err error) {
 	f.fresh = make(chan struct{})
 }
 
-// Await waits for an answer, as Text writes it.
+// Await waits for the given answer, in the format of Text.
 func (f *Followed) Await(when, answer string) {
 	f.t.Helper()
 	f.await(when, answer, func() bool { return f.err == nil && f.answer == answer })
 }
 
-// AwaitError waits for an error that has this text.
+// AwaitError waits for an error that contains text.
 func (f *Followed) AwaitError(when, text string) {
 	f.t.Helper()
 	f.await(when, text, func() bool { return f.err != nil && strings.Contains(f.err.Error(), text) })
@@ -87,7 +87,7 @@ func (f *Followed) await(when, want string, ok func() bool) {
 	}
 }
 
-// Text writes the nodes of an answer, and behind them its notes.
+// Text formats an answer as its nodes followed by its notes.
 func Text(a nodelist.Answer) string {
 	var all []string
 	for _, n := range nodelist.Nodes(a) {

@@ -1,8 +1,10 @@
-// Package dns looks up nodes in DNS, and again when its answers expire.
+// Package dns discovers nodes in DNS, and repeats the lookup when the records expire.
 //
-// Guarantee: an answer is whole or an error. What is cut short by UDP is asked for by TCP.
+// A lookup returns either a complete answer or an error. Truncated UDP responses are retried over
+// TCP.
 //
-// Trap: it asks the resolvers of /etc/resolv.conf itself, because the system's own calls tell no TTL. So /etc/hosts does not count.
+// The package queries the servers in /etc/resolv.conf directly, because the system resolver does
+// not expose TTLs. It therefore ignores /etc/hosts.
 package dns
 
 import (
@@ -27,32 +29,34 @@ import (
 )
 
 const (
-	// soonest and latest bound how soon a name is looked up again, whatever its TTL: Consul's are 0 by default, and Docker's are always
-	// ten minutes.
+	// soonest and latest clamp the TTL that determines the next lookup. Consul's TTLs are 0 by
+	// default, and Docker's are always ten minutes.
 	soonest = time.Second
 	latest  = 30 * time.Second
-	// For latest after a node has become unhealthy, the name is looked up every afterFailure: its replacement may be about to start.
+	// afterFailure is the lookup interval after a node becomes unhealthy, because its replacement
+	// may be about to start. It applies for the duration latest.
 	afterFailure = 2 * time.Second
-	// firstTry is how long the first server has before the next one is asked. In the next round they have the time of resolv.conf.
+	// firstTry is the timeout per server in the first round. Later rounds use the timeout in
+	// resolv.conf.
 	firstTry = 2 * time.Second
-	// maxUDP is the size of answers that pass networks unbroken (dnsflagday.net/2020).
+	// maxUDP is the largest UDP response that avoids fragmentation (dnsflagday.net/2020).
 	maxUDP = 1232
 )
 
-// Source is a name whose addresses (dns:) or targets (srv:) are nodes.
+// Source discovers nodes from a name's address records (dns:) or SRV targets (srv:).
 type Source struct {
 	conf      roost.NodeSource
 	resolvers func() (*dns.ClientConfig, error)
-	known     map[uint16][]string     // addresses by type, as they were last answered
-	targets   map[string][]netip.Addr // of SRV records, likewise
+	known     map[uint16][]string     // last known addresses, by record type
+	targets   map[string][]netip.Addr // last known addresses, by SRV target
 	sample    sample
 
-	unhealthy atomic.Pointer[map[string]bool] // addresses
-	changed   chan struct{}                   // has an element when unhealthy has changed
-	failedAt  atomic.Pointer[time.Time]       // when it last grew
+	unhealthy atomic.Pointer[map[string]bool] // addresses of unhealthy nodes
+	changed   chan struct{}                   // signaled when unhealthy changes
+	failedAt  atomic.Pointer[time.Time]       // when a node last became unhealthy
 }
 
-// SetUnhealthy takes the addresses of unhealthy nodes. A change makes the source look its name up again.
+// SetUnhealthy sets the addresses of unhealthy nodes. A change triggers a new lookup.
 func (s *Source) SetUnhealthy(addresses map[string]bool) {
 	before := *s.unhealthy.Swap(&addresses)
 	if maps.Equal(before, addresses) {
@@ -69,7 +73,7 @@ func (s *Source) SetUnhealthy(addresses map[string]bool) {
 	}
 }
 
-// New returns a source that asks the server in its query, or else the system's resolvers.
+// New returns a source that queries the server given in conf.Query, or else the system's resolvers.
 func New(conf roost.NodeSource) *Source {
 	s := &Source{conf: conf, resolvers: systemResolvers, known: map[uint16][]string{}, changed: make(chan struct{}, 1)}
 	s.unhealthy.Store(new(map[string]bool))
@@ -85,7 +89,7 @@ func New(conf roost.NodeSource) *Source {
 
 func systemResolvers() (*dns.ClientConfig, error) {
 	const file = "/etc/resolv.conf"
-	c, err := dns.ClientConfigFromFile(file) // each time: it changes with the network
+	c, err := dns.ClientConfigFromFile(file) // reread each time: it changes with the network
 	if errors.Is(err, fs.ErrNotExist) {
 		c, err = dns.ClientConfigFromReader(strings.NewReader(""))
 	}
@@ -98,7 +102,7 @@ func systemResolvers() (*dns.ClientConfig, error) {
 	return c, nil
 }
 
-// Follow looks the name up whenever its answer expires.
+// Follow calls heard with the result of a lookup, initially and whenever the records expire.
 func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 	for {
 		look := s.lookUpAddresses
@@ -151,16 +155,17 @@ func (s *Source) lookUpAddresses(ctx context.Context) (a nodelist.Answer, err er
 	return a, nil
 }
 
-// lookUpServices takes the targets with the best priority, and the next ones too while all before them are unhealthy (RFC 2782).
+// lookUpServices returns the SRV targets with the best priority. It adds those of the next priority
+// as long as all better ones are unhealthy (RFC 2782).
 func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err error) {
 	found, err := s.lookUp(ctx, s.conf.Name, dns.TypeSRV)
 	if err != nil {
 		return a, err
 	}
 	var all []*dns.SRV
-	ports := map[string]int{} // of a target
+	ports := map[string]int{} // number of records per target
 	for _, rr := range found.records[dns.TypeSRV].all {
-		if srv := rr.(*dns.SRV); srv.Target != "." { // which means that there is no such service
+		if srv := rr.(*dns.SRV); srv.Target != "." { // "." means that the service is unavailable
 			all = append(all, srv)
 			ports[srv.Target]++
 		}
@@ -177,7 +182,7 @@ func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err err
 		addresses, expires, err := s.lookUpTarget(ctx, srv.Target, found.extra)
 		switch _, refused := errors.AsType[*refusal](err); {
 		case err != nil && !refused && failed != nil:
-			return a, err // the server is probably away, and each further target would wait for it
+			return a, err // the server is probably down, so each further target would time out
 		case err != nil:
 			failed, addresses, expires = err, s.targets[srv.Target], latest
 			a.Notes = append(a.Notes, fmt.Sprintf("%s keeps its last addresses, if any: %v", name, err))
@@ -203,7 +208,8 @@ func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err err
 	return a, nil
 }
 
-// lookUpTarget returns the addresses of a target, if possible from what came with the SRV records. IPv6 counts if there is nothing else.
+// lookUpTarget returns the addresses of an SRV target, from the additional records if possible. It
+// uses IPv6 only if there is no IPv4 address.
 func (s *Source) lookUpTarget(ctx context.Context, target string, extra []dns.RR) (all []netip.Addr, expires time.Duration, err error) {
 	for _, kind := range []uint16{dns.TypeA, dns.TypeAAAA} {
 		if all, expires = addresses(extra, target, kind); len(all) > 0 {
@@ -222,7 +228,8 @@ func (s *Source) lookUpTarget(ctx context.Context, target string, extra []dns.RR
 	return nil, 0, nil
 }
 
-// addresses returns those in records of a type, and of a name if there is one.
+// addresses returns the addresses in records of the given type. If name is not empty, only records
+// for that name count.
 func addresses(records []dns.RR, name string, kind uint16) (all []netip.Addr, expires time.Duration) {
 	expires = latest
 	for _, rr := range records {

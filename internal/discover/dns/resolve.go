@@ -13,20 +13,20 @@ import (
 	"github.com/miekg/dns"
 )
 
-// answers are the records of a name.
+// answers holds the result of looking up a name.
 type answers struct {
 	records map[uint16]records // by type
-	extra   []dns.RR           // that came with them
-	unknown bool               // there is no such name
+	extra   []dns.RR           // additional section
+	unknown bool               // the name does not exist
 	expires time.Duration
 }
 
 type records struct {
 	all    []dns.RR
-	failed bool // nobody answered for this type
+	failed bool // the query for this type failed
 }
 
-// missing says what is not there.
+// missing returns a note that the name, or its records of the given kind, do not exist.
 func (a *answers) missing(name, what string) string {
 	if a.unknown {
 		return fmt.Sprintf("DNS has no name %s", name)
@@ -34,14 +34,16 @@ func (a *answers) missing(name, what string) string {
 	return fmt.Sprintf("%s has no %s in DNS", name, what)
 }
 
-// lookUp finds the records of a name, or of the first name that the search list of the system makes of it. A failure is an error only if
-// no type was answered: some resolvers never answer for IPv6.
+// lookUp returns the records of name, using the first match from the system's search list. A failed
+// query is an error only if no other type has records, because some resolvers never respond to AAAA
+// queries.
 func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*answers, error) {
 	conf, err := s.resolvers()
 	if err != nil {
 		return nil, err
 	}
-	conf.Search = slices.DeleteFunc(conf.Search, func(domain string) bool { return domain == "." }) // systemd writes it for an empty list
+	// systemd writes "." for an empty search list.
+	conf.Search = slices.DeleteFunc(conf.Search, func(domain string) bool { return domain == "." })
 	var refused error
 	expires, unknown := latest, true
 	for _, name := range conf.NameList(name) {
@@ -50,7 +52,7 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 		any := false
 		for _, kind := range types {
 			limit := latest
-			if any { // some resolvers never answer for IPv6
+			if any { // some resolvers never respond to AAAA queries
 				limit = firstTry
 			}
 			question, cancel := context.WithTimeout(ctx, limit)
@@ -73,7 +75,7 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 				expires = min(expires, missingTTL(r))
 				continue
 			}
-			for _, rr := range r.Answer { // aliases on the way, too
+			for _, rr := range r.Answer { // including CNAME records
 				found.expires = min(found.expires, time.Duration(rr.Header().Ttl)*time.Second)
 			}
 		}
@@ -82,7 +84,7 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 			if _, answered := errors.AsType[*refusal](err); !answered {
 				return nil, err
 			}
-			refused = cmp.Or(refused, err) // the system's resolver goes on with the next domain, too
+			refused = cmp.Or(refused, err) // like the system resolver, try the next search domain
 			continue
 		}
 		if any {
@@ -96,7 +98,7 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 	return &answers{unknown: unknown, expires: max(expires, soonest)}, nil
 }
 
-// refusal is an answer such as SERVFAIL or REFUSED.
+// refusal is an error response, such as SERVFAIL or REFUSED.
 type refusal struct {
 	server string
 	code   int
@@ -106,7 +108,7 @@ func (r *refusal) Error() string {
 	return fmt.Sprintf("%s answered %s", r.server, dns.RcodeToString[r.code])
 }
 
-// missingTTL is how long resolvers remember that something is not there (RFC 2308).
+// missingTTL returns the negative caching TTL of a response (RFC 2308).
 func missingTTL(r *dns.Msg) time.Duration {
 	for _, rr := range r.Ns {
 		if soa, ok := rr.(*dns.SOA); ok {
@@ -116,7 +118,7 @@ func missingTTL(r *dns.Msg) time.Duration {
 	return latest
 }
 
-// ask asks one server after the other, in two rounds at least, until one knows.
+// ask queries the servers in turn, for at least two rounds, until one succeeds.
 func ask(ctx context.Context, conf *dns.ClientConfig, name string, kind uint16) (r *dns.Msg, err error) {
 	for round := range max(conf.Attempts, 2) {
 		timeout := time.Duration(conf.Timeout) * time.Second
@@ -139,23 +141,24 @@ func ask(ctx context.Context, conf *dns.ClientConfig, name string, kind uint16) 
 	return nil, err
 }
 
-// exchange asks one server.
+// exchange queries one server.
 func exchange(ctx context.Context, server, name string, kind uint16, timeout time.Duration) (*dns.Msg, error) {
 	question := new(dns.Msg).SetQuestion(name, kind).SetEdns0(maxUDP, false)
 	c := dns.Client{Timeout: timeout}
 	r, err := send(ctx, &c, question, server)
-	if err == nil && r.Rcode == dns.RcodeFormatError { // it may not know EDNS
+	if err == nil && r.Rcode == dns.RcodeFormatError { // the server may not support EDNS
 		question.Extra = nil
 		r, err = send(ctx, &c, question, server)
 	}
-	// Consul cuts answers short without saying so, and puts others of its records first each time.
+	// Consul truncates responses without setting the TC bit, and shuffles its records each time. So
+	// retry any large response over TCP.
 	if err == nil && (r.Truncated || r.Len() > maxUDP/2) {
 		c.Net = "tcp"
 		if whole, failed := send(ctx, &c, question, server); failed == nil || r.Truncated {
 			r, err = whole, failed
 		}
 	}
-	if e, ok := errors.AsType[*net.OpError](err); ok { // its addresses say nothing to people
+	if e, ok := errors.AsType[*net.OpError](err); ok { // its socket addresses only clutter the message
 		if err = e.Err; e.Timeout() {
 			err = fmt.Errorf("no answer within %v", timeout)
 		}
@@ -173,8 +176,9 @@ func exchange(ctx context.Context, server, name string, kind uint16, timeout tim
 	return r, nil
 }
 
-// send is ExchangeContext, which does not notice when ctx is cancelled while it waits, nor that an answer has fewer records than its header
-// says. An answer that is not whole is returned as truncated.
+// send is like dns.Client.ExchangeContext, but also stops waiting when ctx is canceled, and detects
+// responses with fewer records than their header declares. It marks an incomplete response as
+// truncated.
 func send(ctx context.Context, c *dns.Client, question *dns.Msg, server string) (*dns.Msg, error) {
 	conn, err := c.DialContext(ctx, server)
 	if err != nil {
@@ -200,7 +204,8 @@ func send(ctx context.Context, c *dns.Client, question *dns.Msg, server string) 
 		if r.Unpack(packed) != nil || len(r.Answer) < int(header.Ancount) {
 			r.Truncated = true
 		}
-		if len(r.Extra) < int(header.Arcount) { // some addresses of a target may be missing, so all are asked for
+		// A target's addresses may be incomplete, so drop the section and query them explicitly.
+		if len(r.Extra) < int(header.Arcount) {
 			r.Extra = nil
 		}
 		return r, nil

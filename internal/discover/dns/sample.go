@@ -8,17 +8,20 @@ import (
 )
 
 const (
-	// sampleSize is how many records Route 53 returns of a larger set, chosen anew for each answer.
+	// sampleSize is the number of records that Route 53 returns from a larger set. It picks them
+	// anew for each response.
 	sampleSize = 8
-	// sampleMemory is how long an address of such a set stays after the last answer that had it.
+	// sampleMemory is how long an address in such a set is kept after the last response that
+	// included it.
 	sampleMemory = 15 * time.Minute
 )
 
-// sample recognizes answers that hold a changing part of a larger set, and puts the set together. The sign is an address that goes
-// and returns while all answers have sampleSize entries. Nodes that are replaced do not return.
+// sample detects responses that are a changing subset of a larger set, and reassembles the set. The
+// sign is an address that disappears and returns while every response has sampleSize entries.
+// Replaced nodes do not return.
 type sample struct {
 	seen    map[string]seenEntry // by address
-	last    time.Time            // of the answer before
+	last    time.Time            // time of the previous response
 	changes bool
 }
 
@@ -27,7 +30,7 @@ type seenEntry struct {
 	at time.Time
 }
 
-// complete returns the entries of an answer, and those that it probably has left out.
+// complete returns the entries of a response, plus those that it probably omitted.
 func (s *sample) complete(entries []nodelist.Entry, now time.Time) []nodelist.Entry {
 	if len(entries) != sampleSize {
 		*s = sample{}

@@ -1,6 +1,7 @@
-// Package docker finds nodes by the labels of containers, with Docker or Podman.
+// Package docker discovers nodes by container label, using Docker or Podman.
 //
-// Guarantee: it asks for lists and events, and nothing else. Whoever may write to Docker's socket can become root.
+// It requests only container lists and events, because write access to Docker's socket is
+// equivalent to root.
 package docker
 
 import (
@@ -26,35 +27,41 @@ import (
 
 const (
 	listTimeout = 10 * time.Second
-	// listAgain is how soon containers are listed again without an event: some changes of networks have none, and a stream may be dead.
+	// listAgain is the interval for listing containers without an event. Some network changes
+	// produce no event, and the stream may be dead.
 	listAgain = time.Minute
-	// gap is the least time between two lists: a thousand containers that start make a thousand events.
+	// gap is the minimum time between listings, because starting 1,000 containers produces 1,000
+	// events.
 	gap = 200 * time.Millisecond
-	// healthDelay is how long Podman may take to store the result of a health check. Its events come before that.
+	// healthDelay is how long Podman may take to store a health check result after it has sent the
+	// event.
 	healthDelay = time.Second
 )
 
-// Source are the containers with a label.
+// Source discovers the containers that have a label.
 type Source struct {
 	conf  roost.NodeSource
 	env   func(name string) string
 	reach func() (host string, known bool)
 	nets  func() []netip.Prefix
-	again time.Duration // listAgain
+	again time.Duration // listAgain, except in tests
 
-	sibling bool // the daemon is reached through a container in one of our networks, so it runs on this machine
+	// sibling is true if the daemon is reached through a container on one of our networks, and so
+	// runs on this machine.
+	sibling bool
 	exits   exits
 }
 
-// New returns a source that asks the daemon of DOCKER_HOST, or the one of this machine. reach returns the host at which other balancers
-// reach this machine, "" if there are none, and whether that is known yet.
+// New returns a source that queries the daemon at DOCKER_HOST, or else the local one. reach returns
+// the host at which other balancers reach this machine, or "" if there are none, and whether that
+// has been determined yet.
 func New(conf roost.NodeSource, reach func() (host string, known bool)) *Source {
 	return &Source{conf: conf, env: os.Getenv, reach: reach, nets: ownNetworks, again: listAgain}
 }
 
-// ownNetworks are those that this machine, or the container that we run in, is part of.
+// ownNetworks returns the networks of this machine, or of the container that Roost runs in.
 func ownNetworks() (all []netip.Prefix) {
-	addresses, _ := net.InterfaceAddrs() // without any, published ports are used
+	addresses, _ := net.InterfaceAddrs() // on error, published ports are used
 	for _, a := range addresses {
 		if p, err := netip.ParsePrefix(a.String()); err == nil {
 			all = append(all, p.Masked())
@@ -63,7 +70,7 @@ func ownNetworks() (all []netip.Prefix) {
 	return all
 }
 
-// Follow lists the containers when one of them starts or ends.
+// Follow calls heard with the containers, initially and whenever one starts or stops.
 func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 	server, host, err := s.daemon()
 	if err != nil {
@@ -111,7 +118,8 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 	}
 }
 
-// isSibling reports whether the daemon's host is one of its own containers, such as a proxy for its socket, in one of our networks.
+// isSibling reports whether host is one of the daemon's own containers, such as a socket proxy, on
+// one of our networks.
 func (s *Source) isSibling(ctx context.Context, client *rest.Client, host string) bool {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -122,7 +130,7 @@ func (s *Source) isSibling(ctx context.Context, client *rest.Client, host string
 	})
 	var all []container
 	if len(ips) > 0 {
-		client.Get(ctx, "/containers/json", listTimeout, &all) // if this fails, so does the next list
+		client.Get(ctx, "/containers/json", listTimeout, &all) // on error, the next listing fails too
 	}
 	for _, c := range all {
 		for _, n := range c.NetworkSettings.Networks {
@@ -136,16 +144,17 @@ func (s *Source) isSibling(ctx context.Context, client *rest.Client, host string
 	return false
 }
 
-// watch signals changes until ctx ends or the daemon fails.
+// watch calls changed for each relevant event, until ctx is done or the daemon fails.
 func (s *Source) watch(ctx context.Context, client *rest.Client, changed func()) error {
 	path := "/events?" + filters(map[string][]string{"type": {"container"}, "label": {s.conf.Name}})
 	var healthStored time.Time
 	for {
 		began, open := time.Now(), false
 		opened := func() { open = true; changed() }
-		err := client.Stream(ctx, path, s.again, opened, func(event json.RawMessage) error { // what happened before it opened is in the next list
+		// The listing that opened triggers covers any events before the stream began.
+		err := client.Stream(ctx, path, s.again, opened, func(event json.RawMessage) error {
 			var e struct {
-				Action, Status string // old versions have the second
+				Action, Status string // old versions send only Status
 				Actor          struct{ ID string }
 			}
 			if err := json.Unmarshal(event, &e); err != nil {
@@ -154,11 +163,11 @@ func (s *Source) watch(ctx context.Context, client *rest.Client, changed func())
 			if action := cmp.Or(e.Action, e.Status); action == "die" || action == "died" {
 				s.exits.died(e.Actor.ID)
 			}
-			if e.Action == "exec_died" && time.Until(healthStored) < healthDelay { // Docker says exec_die
-				healthStored = time.Now().Add(2 * healthDelay) // one list for all checks of a second
+			if e.Action == "exec_died" && time.Until(healthStored) < healthDelay { // Podman only; Docker sends exec_die
+				healthStored = time.Now().Add(2 * healthDelay) // batch a second's checks into one listing
 				time.AfterFunc(2*healthDelay, changed)
 			}
-			if !strings.HasPrefix(e.Action+e.Status, "exec_") { // health checks make many of them
+			if !strings.HasPrefix(e.Action+e.Status, "exec_") { // health checks produce many exec events
 				changed()
 			}
 			return nil
@@ -169,13 +178,13 @@ func (s *Source) watch(ctx context.Context, client *rest.Client, changed func())
 		if err != nil {
 			return err
 		}
-		if !open { // the daemon may hang, which the next list finds out
+		if !open { // the daemon may be hung; the next listing will detect that
 			changed()
 		}
 	}
 }
 
-// explain says what people can do about an error.
+// explain adds a suggested remedy to err.
 func (s *Source) explain(err error) error {
 	switch {
 	case errors.Is(err, os.ErrPermission):
@@ -189,16 +198,17 @@ func (s *Source) explain(err error) error {
 func filters(f map[string][]string) string {
 	text, err := json.Marshal(f)
 	if err != nil {
-		panic(err) // it has nothing that JSON does not
+		panic(err) // cannot happen: the map always marshals
 	}
 	return url.Values{"filters": {string(text)}}.Encode()
 }
 
-// daemon finds the API as Docker's own client does, and Podman's beside it. host is where its machine is, "" for this one.
+// daemon locates the API as Docker's own client does, and also looks for Podman's. host is the
+// daemon's machine, or "" if it is local.
 func (s *Source) daemon() (server rest.Server, host string, err error) {
 	text := s.env("DOCKER_HOST")
 	if text == "" {
-		text = s.env("CONTAINER_HOST") // Podman's
+		text = s.env("CONTAINER_HOST") // Podman's variable
 	}
 	if text == "" {
 		runtime := s.env("XDG_RUNTIME_DIR")
@@ -237,7 +247,7 @@ func (s *Source) daemon() (server rest.Server, host string, err error) {
 	return server, u.Hostname(), nil
 }
 
-// container is one of a list, as far as it matters here.
+// container holds the relevant fields of an entry in a container list.
 type container struct {
 	ID              string `json:"Id"`
 	Names           []string
@@ -249,7 +259,7 @@ type container struct {
 }
 
 type port struct {
-	IP                      string // of the host; "" for all
+	IP                      string // host IP address; "" for all
 	PrivatePort, PublicPort int
 	Type                    string
 }
@@ -271,7 +281,8 @@ func (s *Source) list(ctx context.Context, client *rest.Client, host string) (a 
 	return s.answer(all, host, reach), nil
 }
 
-// addHealth marks the containers that are not healthy. Podman 4.3 does not say so in their status, but it filters by that.
+// addHealth marks containers that are not healthy. Podman 4.3 omits health from the status text,
+// but can filter by it.
 func (s *Source) addHealth(ctx context.Context, client *rest.Client, all []container) error {
 	var unready []container
 	path := "/containers/json?" + filters(map[string][]string{"label": {s.conf.Name}, "status": {"running"}, "health": {"starting", "unhealthy"}})
@@ -286,7 +297,8 @@ func (s *Source) addHealth(ctx context.Context, client *rest.Client, all []conta
 	return nil
 }
 
-// answer makes nodes of containers. host is where the daemon's machine is, "" for this one, and reach is where others reach this one.
+// answer converts containers to node entries. host is the daemon's machine, or "" if it is local.
+// reach is the host at which other balancers reach this machine.
 func (s *Source) answer(all []container, host, reach string) (a nodelist.Answer) {
 	if len(all) == 0 {
 		a.Notes = []string{fmt.Sprintf("no container with the label %s runs", s.conf.Name)}
@@ -299,7 +311,7 @@ func (s *Source) answer(all []container, host, reach string) (a nodelist.Answer)
 			continue
 		}
 		e := nodelist.Entry{Address: address, Unready: strings.Contains(c.Status, "(unhealthy)") || strings.Contains(c.Status, "(health: starting)")}
-		if reach == "" { // else another machine may have a container with that name
+		if reach == "" { // in a cluster, container names may repeat across machines
 			e.Name = nodelist.Name(c.name())
 		}
 		a.Entries, addresses[c.ID] = append(a.Entries, e), address
@@ -315,8 +327,9 @@ func (c *container) name() string {
 	return strings.TrimPrefix(c.Names[0], "/")
 }
 
-// address says where a container is reached, or why it isn't. Its own address is used if only this balancer needs to reach it and is in one
-// of its networks, else a published port.
+// address returns the address at which a container is reachable, or the reason why it is not. It
+// uses the container's own address if this balancer is alone and shares a network with the
+// container, and otherwise a published port.
 func (s *Source) address(c *container, host, reach string, nets []netip.Prefix) (address, why string) {
 	number, why := s.port(c)
 	if why != "" {
@@ -336,7 +349,7 @@ func (s *Source) address(c *container, host, reach string, nets []netip.Prefix) 
 			}
 		}
 		if len(own) > 0 {
-			return slices.Min(own), "" // always the same one
+			return slices.Min(own), "" // a stable choice
 		}
 		if s.sibling { // our loopback is not the host's
 			return "", "Roost's container is in none of its networks; add both to one, as with 'docker network connect'"
@@ -369,7 +382,7 @@ func (s *Source) address(c *container, host, reach string, nets []netip.Prefix) 
 	return "", fmt.Sprintf("this machine is in none of its networks; publish port %d, as in 'docker run -p %d'", number, number)
 }
 
-// port is the one that is configured, or the only one that the container has.
+// port returns the configured port, or else the container's only TCP port.
 func (s *Source) port(c *container) (number int, why string) {
 	if s.conf.Port != "" {
 		number, err := strconv.Atoi(s.conf.Port)

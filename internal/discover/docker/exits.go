@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// exitMemory is how long a container is remembered after the last list that had it.
+// exitMemory is how long a container is remembered after the last listing that included it.
 const exitMemory = 2 * listAgain
 
-// exits finds the addresses of containers whose end an event has confirmed. The event may come before or after the list that lacks them.
+// exits tracks the addresses of containers whose exit was confirmed by an event. The event may
+// arrive before or after the first listing without the container.
 type exits struct {
 	mu         sync.Mutex
 	containers map[string]listedContainer // by ID
@@ -30,7 +31,8 @@ func (e *exits) died(id string) {
 	}
 }
 
-// listed takes the addresses of the running containers by ID, and returns those of the containers that have ended.
+// listed records the addresses of the running containers, keyed by ID, and returns the addresses of
+// containers that have exited.
 func (e *exits) listed(running map[string]string, now time.Time) (ended []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -39,7 +41,8 @@ func (e *exits) listed(running map[string]string, now time.Time) (ended []string
 	}
 	inUse := map[string]bool{}
 	for id, address := range running {
-		e.containers[id], inUse[address] = listedContainer{address, now, e.containers[id].died}, true // the list may be older than the event
+		// Keep died, because the listing may predate the event.
+		e.containers[id], inUse[address] = listedContainer{address, now, e.containers[id].died}, true
 	}
 	maps.DeleteFunc(e.containers, func(_ string, c listedContainer) bool { return now.Sub(c.at) > exitMemory })
 	for _, c := range e.containers {

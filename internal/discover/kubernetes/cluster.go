@@ -21,7 +21,8 @@ import (
 	"roost/internal/format/pki"
 )
 
-// cluster finds the API of the cluster that this pod runs in, or else of the one in KUBECONFIG, and the namespace for services without one.
+// cluster returns the API server and the default namespace. It uses the pod's service account,
+// unless Roost runs outside a pod or KUBECONFIG is set.
 func (s *Source) cluster() (server rest.Server, namespace string, err error) {
 	host := s.env("KUBERNETES_SERVICE_HOST")
 	if host == "" || s.env("KUBECONFIG") != "" {
@@ -44,7 +45,7 @@ func bearer(token string) http.Header {
 	return http.Header{"Authorization": {"Bearer " + strings.TrimSpace(token)}}
 }
 
-// kubeconfig is the file of kubectl, as far as it matters here.
+// kubeconfig holds the relevant fields of kubectl's configuration file.
 type kubeconfig struct {
 	Current  string         `yaml:"current-context"`
 	Contexts []named[place] `yaml:"contexts"`
@@ -52,7 +53,7 @@ type kubeconfig struct {
 	Users    []named[user]  `yaml:"users"`
 }
 
-// named is an entry of a list. Each list has another word for what stands beside the name.
+// named is an entry of a kubeconfig list. Each list stores its payload under a different key.
 type named[T any] struct {
 	Name    string `yaml:"name"`
 	Context T      `yaml:"context"`
@@ -84,7 +85,7 @@ type user struct {
 	Exec      any    `yaml:"exec"`
 }
 
-// find returns the entry with a name, or an empty one.
+// find returns the entry with the given name, or a zero entry.
 func find[T any](all []named[T], name string) (entry named[T]) {
 	if i := slices.IndexFunc(all, func(e named[T]) bool { return e.Name == name }); i >= 0 {
 		return all[i]
@@ -92,8 +93,8 @@ func find[T any](all []named[T], name string) (entry named[T]) {
 	return entry
 }
 
-// readKubeconfig merges files as kubectl does: the first one that has an entry wins, and missing files are skipped. Paths in them
-// become absolute.
+// readKubeconfig merges files as kubectl does: the first file with an entry wins, and missing files
+// are skipped. Relative paths in the files are made absolute.
 func readKubeconfig(files []string) (merged kubeconfig, err error) {
 	var missing error
 	found := false
@@ -133,7 +134,7 @@ func readKubeconfig(files []string) (merged kubeconfig, err error) {
 	return merged, nil
 }
 
-// kubeconfig finds the API of the current context.
+// kubeconfig returns the API server and namespace of the current context.
 func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) {
 	file := cmp.Or(s.env("KUBECONFIG"), filepath.Join(s.env("HOME"), ".kube/config"))
 	c, err := readKubeconfig(filepath.SplitList(file))
@@ -150,7 +151,7 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 	}
 	server.URL = strings.TrimSuffix(at.Server, "/")
 	server.TLS = &tls.Config{ServerName: at.ServerName, InsecureSkipVerify: at.Insecure}
-	read := func(name, data string) []byte { // the first error is told
+	read := func(name, data string) []byte { // keeps the first error in err
 		var found []byte
 		var failed error
 		switch {

@@ -1,6 +1,7 @@
-// Package kubernetes finds nodes in the EndpointSlices of a service.
+// Package kubernetes discovers nodes in the EndpointSlices of a Kubernetes Service.
 //
-// Guarantee: no change is missed. A watch that is cut goes on from its last event, and after 410 Gone all is listed anew.
+// No change is missed: an interrupted watch resumes from its last event, and after 410 Gone the
+// slices are listed again.
 package kubernetes
 
 import (
@@ -26,30 +27,33 @@ import (
 
 const (
 	listTimeout = 10 * time.Second
-	// watchTime is how long the server keeps a watch open, and watchLimit when we give up on one: its connection may be dead.
+	// watchTime is the server-side timeout of a watch. watchLimit is the client-side timeout, in
+	// case the connection is dead.
 	watchTime  = 4 * time.Minute
 	watchLimit = watchTime + 10*time.Second
-	// listAgain is how long a list is kept up to date by watches. Then the token is read again too: it is good for 12 minutes at least, as
-	// it is replaced when a fifth of its hour is left.
+	// listAgain is how long watches keep a list up to date before it is fetched again, with a
+	// freshly read token. A token remains valid for at least 12 minutes, because it is rotated when
+	// a fifth of its hour is left.
 	listAgain = 10 * time.Minute
-	// gap is the least time between two watches, for servers that end them at once.
+	// gap is the minimum time between watches, in case the server closes them immediately.
 	gap = time.Second
 )
 
-// Source is a service.
+// Source discovers the endpoints of one Kubernetes Service.
 type Source struct {
 	conf  roost.NodeSource
 	env   func(name string) string
 	pod   string        // directory of the service account
-	limit time.Duration // watchLimit
+	limit time.Duration // watchLimit, except in tests
 }
 
-// New returns a source that asks the cluster that this pod runs in, or else that of KUBECONFIG.
+// New returns a source that queries the cluster that this pod runs in, or else the one in
+// KUBECONFIG.
 func New(conf roost.NodeSource) *Source {
 	return &Source{conf: conf, env: os.Getenv, pod: "/var/run/secrets/kubernetes.io/serviceaccount", limit: watchLimit}
 }
 
-// slice is an EndpointSlice (discovery.k8s.io/v1), as far as it matters here.
+// slice holds the relevant fields of an EndpointSlice (discovery.k8s.io/v1).
 type slice struct {
 	Metadata struct {
 		Name            string `json:"name"`
@@ -64,7 +68,7 @@ type slice struct {
 			Name string `json:"name"`
 		} `json:"targetRef"`
 		Conditions struct {
-			Ready       *bool `json:"ready"` // nil: yes
+			Ready       *bool `json:"ready"` // nil means true
 			Serving     *bool `json:"serving"`
 			Terminating *bool `json:"terminating"`
 		} `json:"conditions"`
@@ -78,16 +82,18 @@ type port struct {
 	Protocol string `json:"protocol"`
 }
 
-// statefulPod matches the names that pods keep when they are replaced. Those of Deployments end in five random characters.
+// statefulPod matches pod names that survive replacement, as in a StatefulSet. A Deployment's pod
+// names end in five random characters.
 var statefulPod = regexp.MustCompile(`-[0-9]{1,4}$`)
 
-// errGone says that the server has forgotten what happened since the last list.
+// errGone means that the slices must be listed again, for example because the server no longer has
+// the events since the last list.
 var errGone = errors.New("the list is too old")
 
 // Follow lists the slices and watches them.
 func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 	for {
-		// The token of a pod is replaced every hour, so the server is found anew for each list.
+		// A pod's token is rotated every hour, so reload the credentials for each list.
 		server, namespace, err := s.cluster()
 		if err != nil {
 			return err
@@ -103,7 +109,8 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 	}
 }
 
-// follow lists the slices once, and watches them until it fails.
+// follow lists the slices once, and then watches them until an error occurs or listAgain has
+// passed.
 func (s *Source) follow(ctx context.Context, client *rest.Client, namespace string, heard func(nodelist.Answer)) error {
 	defer client.Close()
 	service := s.conf.Name
@@ -159,7 +166,8 @@ func (s *Source) follow(ctx context.Context, client *rest.Client, namespace stri
 			heard(s.answer(slices))
 			return nil
 		})
-		if rest.HasStatus(err, http.StatusGone) || err == nil && !open { // the server may hang, which the next list finds out
+		// If the watch never opened, the server may be hung. The next list will detect that.
+		if rest.HasStatus(err, http.StatusGone) || err == nil && !open {
 			err = errGone
 		}
 		if err != nil {
@@ -175,7 +183,7 @@ func (s *Source) follow(ctx context.Context, client *rest.Client, namespace stri
 	return errGone
 }
 
-// watchError makes an error of the Status that ends a watch.
+// watchError converts the Status object that ends a watch to an error.
 func watchError(object json.RawMessage) error {
 	var status struct {
 		Code    int    `json:"code"`
@@ -198,13 +206,13 @@ func (s *Source) explain(server rest.Server, err error) error {
 	return err
 }
 
-// answer makes nodes of all slices of the service.
+// answer converts all slices of the Service to node entries.
 func (s *Source) answer(all map[string]slice) (a nodelist.Answer) {
 	v4 := slices.ContainsFunc(slices.Collect(maps.Values(all)), func(sl slice) bool { return sl.AddressType == "IPv4" && len(sl.Endpoints) > 0 })
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		sl := all[name]
 		if v4 && sl.AddressType == "IPv6" || len(sl.Endpoints) == 0 {
-			continue // the same pods once more
+			continue // IPv6 slices repeat the same pods
 		}
 		number, why := s.port(sl.Ports)
 		if why != "" {
@@ -221,12 +229,12 @@ func (s *Source) answer(all map[string]slice) (a nodelist.Answer) {
 			if len(e.Addresses) == 0 {
 				continue
 			}
-			address := nodelist.Address(e.Addresses[0], number) // the first one stands for all
+			address := nodelist.Address(e.Addresses[0], number) // an endpoint's addresses are interchangeable
 			if says(e.Conditions.Terminating, false) && !says(e.Conditions.Serving, ready) {
 				a.Ended = append(a.Ended, address)
 				continue
 			}
-			name := e.Hostname // a StatefulSet's pods have it only in the Service that governs the set
+			name := e.Hostname // for a StatefulSet's pods, set only in the governing Service
 			if name == "" && statefulPod.MatchString(e.TargetRef.Name) {
 				name = e.TargetRef.Name
 			}
@@ -239,7 +247,7 @@ func (s *Source) answer(all map[string]slice) (a nodelist.Answer) {
 	return a
 }
 
-// port finds the port of a slice by its name or number, or takes the only one.
+// port returns the slice's port with the configured name or number, or else its only port.
 func (s *Source) port(all []port) (number int, why string) {
 	wanted, _ := strconv.Atoi(s.conf.Port)
 	var names []string
@@ -253,7 +261,7 @@ func (s *Source) port(all []port) (number int, why string) {
 		names, number = append(names, cmp.Or(p.Name, strconv.Itoa(p.Port))), p.Port
 	}
 	switch {
-	case len(names) == 0 && wanted > 0: // a headless service need not name its ports
+	case len(names) == 0 && wanted > 0: // a headless Service need not list ports
 		return wanted, ""
 	case len(names) == 0:
 		return 0, fmt.Sprintf("the service has no port; write for example \"kubernetes:%s:8080\"", s.conf.Name)

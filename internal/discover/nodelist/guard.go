@@ -5,18 +5,20 @@ import (
 	"time"
 )
 
-// Guard keeps a list that suddenly has less than half of its nodes from emptying a pool at once. A registry that lost its data, a
-// restored backup, or a script that deletes and inserts gets a second look some seconds later.
+// Guard keeps a node list that suddenly loses more than half of its entries from emptying a pool.
+// Such a list is accepted only if it is unchanged a few seconds later. This protects against a
+// registry that lost its data, a restored backup, or a script that deletes and reinserts entries.
 type Guard struct {
-	Accepted []string // the list that passed last
-	doubted  []string // one that did not pass
+	Accepted []string // last accepted list
+	doubted  []string // list awaiting confirmation
 	since    time.Time
 }
 
-// ConfirmAfter is how long a list that shrank must stay as it is.
+// ConfirmAfter is how long a shrunken list must stay unchanged before it is accepted.
 const ConfirmAfter = 5 * time.Second
 
-// Accept reports whether a list is to be used. asked: one of its entries was added or deleted by our own user, so that is no accident.
+// Accept reports whether list should be used. asked is true if our own user added or deleted an
+// entry, so that losing one entry is no accident.
 func (g *Guard) Accept(now time.Time, list []string, asked bool) bool {
 	ours := asked && len(list)+1 >= len(g.Accepted)
 	if 2*len(list) < len(g.Accepted) && !ours {

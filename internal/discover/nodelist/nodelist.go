@@ -1,9 +1,10 @@
-// Package nodelist makes nodes of what the outside lists, and decides when a list is believed.
+// Package nodelist converts the entries of external node sources to nodes, and decides when to
+// accept a list that shrank.
 //
-// Guarantee: the same answer gives the same nodes in the same order, however the source sorts it.
+// The same answer always yields the same nodes in the same order, however the source sorts it.
 //
-// Trap: addresses come from others. Whether a pool takes them is checked where they are merged (package intent), and again when
-// they are dialled.
+// The addresses are untrusted. Whether a pool allows them is checked when they are merged (package
+// intent), and again when they are dialed.
 package nodelist
 
 import (
@@ -20,25 +21,26 @@ import (
 	"roost"
 )
 
-// Answer is all that a source knows of now.
+// Answer is the complete current state of a node source.
 type Answer struct {
 	Entries []Entry
-	Expires time.Duration // until then, asking again brings the same answer from a cache
-	Notes   []string      // what people should know, such as entries that can't be used and why
-	// Ended are addresses that the source knows to be given up, unlike one that is only missing. Another program may get them at once.
+	Expires time.Duration // how long a repeated query would return the same cached answer
+	Notes   []string      // messages for operators, such as why entries are unusable
+	// Ended lists addresses that the source reports as released, not merely missing. Another
+	// program may reuse them immediately.
 	Ended []string
 }
 
-// Entry is one node as a source has it.
+// Entry is one node as listed by a source.
 type Entry struct {
-	Address string // as Address makes it
-	Name    string // that lasts when the address changes; "": there is none. One that several addresses have is not used
+	Address string // in the format returned by Address
+	Name    string // stable name, or ""; ignored if several addresses share it
 	Zone    string
-	Weight  int  // compared with those of the others; if all are equal, all nodes are ordinary
-	Unready bool // the source says that it should get no traffic
+	Weight  int  // relative weight; if all are equal, all nodes get weight 1
+	Unready bool // the source reports that the node should get no traffic
 }
 
-// Address returns the address of a node in the form that nodes have.
+// Address returns host and port in the canonical form of a node's address.
 func Address(host string, port int) string {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return netip.AddrPortFrom(ip.Unmap(), uint16(port)).String()
@@ -46,11 +48,11 @@ func Address(host string, port int) string {
 	return strings.ToLower(strings.TrimSuffix(host, ".")) + ":" + strconv.Itoa(port)
 }
 
-// maxName is how long a node's name can be (package intent).
+// maxName is the maximum length of a node's name (see package intent).
 const maxName = 63
 
-// Name returns a host name as the name of a node, or "" if it can't be one. Then the address is. The end of a long name is replaced by
-// a checksum.
+// Name converts a host name to a node name. It returns "" if that is not possible, in which case
+// the address serves as the name. The end of an overlong name is replaced with a checksum.
 func Name(host string) string {
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
 	isWord := func(r rune) bool { return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' }
@@ -64,8 +66,9 @@ func Name(host string) string {
 	return name
 }
 
-// Nodes returns the nodes of an answer, by name. Those that are not ready are left out. If none is ready, all are there and probes
-// decide: a source that calls every node bad is more often wrong than right.
+// Nodes returns the nodes of an answer, sorted by name. Unready entries are omitted, unless all are
+// unready. Then all are kept and health checks decide, because a source that marks every node as
+// bad is more often wrong than right.
 func Nodes(a Answer) []roost.Node {
 	entries := slices.Clone(a.Entries)
 	if slices.ContainsFunc(entries, func(e Entry) bool { return !e.Unready }) {
@@ -75,7 +78,8 @@ func Nodes(a Answer) []roost.Node {
 	for _, e := range entries {
 		heaviest, lightest = max(heaviest, e.Weight), min(lightest, e.Weight)
 	}
-	named, shared := map[string]string{}, map[string]bool{} // addresses by name, and names that several have
+	// named maps names to addresses; shared holds the names that several addresses use.
+	named, shared := map[string]string{}, map[string]bool{}
 	for _, e := range entries {
 		if other, known := named[e.Name]; known && other != e.Address {
 			shared[e.Name] = true
@@ -88,7 +92,9 @@ func Nodes(a Answer) []roost.Node {
 			e.Name = ""
 		}
 		n := roost.Node{ID: roost.NodeID(cmp.Or(e.Name, e.Address)), Addr: e.Address, Zone: e.Zone, Weight: roost.WeightOne}
-		if lightest != heaviest { // limits count for nodes of weight 1, so the heaviest gets all of them
+		// Limits are defined for weight 1, so scale the heaviest node to 1 and give it the full
+		// limits.
+		if lightest != heaviest {
 			n.Weight = uint32(max(1, float64(max(e.Weight, 0))/float64(heaviest)*roost.WeightOne+0.5))
 		}
 		nodes = append(nodes, n)
@@ -99,14 +105,14 @@ func Nodes(a Answer) []roost.Node {
 	return slices.CompactFunc(nodes, func(a, b roost.Node) bool { return a.ID == b.ID })
 }
 
-// Union adds to nodes those of more that are not there.
+// Union returns nodes plus those in more that have other IDs, sorted by ID.
 func Union(nodes, more []roost.Node) []roost.Node {
 	all := slices.Concat(nodes, more)
 	slices.SortStableFunc(all, func(a, b roost.Node) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.CompactFunc(all, func(a, b roost.Node) bool { return a.ID == b.ID })
 }
 
-// IDs returns the names of nodes.
+// IDs returns the IDs of nodes.
 func IDs(nodes []roost.Node) []string {
 	ids := make([]string, len(nodes))
 	for i := range nodes {

@@ -1,4 +1,5 @@
-// Package rest asks APIs for JSON over HTTP: for an answer, or a stream of events. It only reads.
+// Package rest is a read-only client for JSON APIs over HTTP. It fetches single responses and event
+// streams.
 package rest
 
 import (
@@ -19,27 +20,29 @@ import (
 	"roost/internal/format/pki"
 )
 
-// maxAnswer bounds an answer. Ten thousand containers take 20 MB.
+// maxAnswer is the maximum response size. A list of 10,000 containers takes 20 MB.
 const maxAnswer = 64 << 20
 
-// maxEvent bounds one value of a stream. etcd stores objects of up to 1.5 MiB for Kubernetes.
+// maxEvent is the maximum size of one value in a stream. Kubernetes objects in etcd can be up to
+// 1.5 MiB.
 const maxEvent = 4 << 20
 
-// Server is where an API is.
+// Server describes how to reach an API.
 type Server struct {
-	URL    string // without a slash at the end
-	Socket string // path of a unix socket; "": URL says where it is
+	URL    string // base URL, without a trailing slash
+	Socket string // path of a Unix socket; "" to dial the host in URL
 	TLS    *tls.Config
-	Header http.Header // of each request
+	Header http.Header // sent with every request
 }
 
-// Client asks one server. Close it at the end.
+// Client sends requests to one server. Close it when done.
 type Client struct {
 	server Server
 	http   http.Client
 }
 
-// New returns a client. It follows no redirects, because a token is for one server.
+// New returns a client. It does not follow redirects, so that a token is never sent to another
+// server.
 func New(s Server) *Client {
 	d := net.Dialer{Timeout: 5 * time.Second}
 	t := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: s.TLS, TLSHandshakeTimeout: 5 * time.Second, DialContext: d.DialContext}
@@ -53,23 +56,24 @@ func New(s Server) *Client {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// StatusError is an answer that is none.
+// StatusError is an error response from the server.
 type StatusError struct {
 	Code int
-	Text string // what the server said, shortened
+	Text string // the server's message, truncated
 }
 
 func (e *StatusError) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("status %d: %s", e.Code, e.Text), ": ")
 }
 
-// HasStatus reports whether a server answered with that status.
+// HasStatus reports whether err is a StatusError with the given code.
 func HasStatus(err error, code int) bool {
 	e, ok := errors.AsType[*StatusError](err)
 	return ok && e.Code == code
 }
 
-// Get reads an answer into a value, and returns its header.
+// Get decodes a JSON response into the value into, and returns the response header. limit is the
+// timeout.
 func (c *Client) Get(ctx context.Context, path string, limit time.Duration, into any) (http.Header, error) {
 	ask, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -94,8 +98,9 @@ func (c *Client) Get(ctx context.Context, path string, limit time.Duration, into
 	return nil, err
 }
 
-// Stream calls opened, and then each with every value that the server sends. It returns nil when an open stream ends or breaks, or limit has
-// passed: a connection may be dead without anybody noticing. Whoever calls it again learns whether the server is well.
+// Stream calls opened once the stream is open, and then calls each for every value that the server
+// sends. It returns nil if the open stream ends or breaks, or once limit has passed, because a
+// connection can die silently. The caller's next request shows whether the server is healthy.
 func (c *Client) Stream(ctx context.Context, path string, limit time.Duration, opened func(), each func(json.RawMessage) error) error {
 	stream, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -137,7 +142,7 @@ func (c *Client) open(ctx context.Context, path string) (*http.Response, error) 
 	}
 	r, err := c.http.Do(q)
 	if err != nil {
-		if u, ok := errors.AsType[*url.Error](err); ok { // its URL has a long query, which says nothing to people
+		if u, ok := errors.AsType[*url.Error](err); ok { // drop the URL, whose long query clutters the message
 			err = u.Err
 		}
 		return nil, err
@@ -146,9 +151,9 @@ func (c *Client) open(ctx context.Context, path string) (*http.Response, error) 
 		return r, nil
 	}
 	defer r.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(r.Body, 4<<10)) // what there is of it helps
+	text, _ := io.ReadAll(io.LimitReader(r.Body, 4<<10)) // a partial body is still useful
 	var said struct {
-		Message string `json:"message"` // Docker and Kubernetes
+		Message string `json:"message"` // used by Docker and Kubernetes
 	}
 	if json.Unmarshal(text, &said) != nil || said.Message == "" {
 		said.Message = string(text)
@@ -157,7 +162,7 @@ func (c *Client) open(ctx context.Context, path string) (*http.Response, error) 
 	return nil, &StatusError{r.StatusCode, line[:min(len(line), 300)]}
 }
 
-// TLSFiles makes a TLS configuration of files. Each may be "".
+// TLSFiles builds a TLS configuration from files. Each name may be "".
 func TLSFiles(ca, cert, key string) (*tls.Config, error) {
 	conf := &tls.Config{}
 	if ca != "" {
