@@ -1,8 +1,8 @@
-// Package dburl takes the URLs of databases apart, with passwords as people type them.
+// Package dburl parses database URLs, including those with unescaped special characters in the
+// password. Its errors never quote the URL, so they cannot leak a password.
 //
-// Guarantee: no error has a part of the URL, so that no password can be in it.
-//
-// Trap: a URL may be valid and still not be what was meant. Read by the letter, postgres://fn:p@ss/word@db/fn has the host ss.
+// Strict parsing is not enough, because a URL can be valid and still not mean what the user
+// intended. Parsed strictly, postgres://fn:p@ss/word@db/fn has the host ss.
 package dburl
 
 import (
@@ -13,30 +13,34 @@ import (
 	"unicode/utf8"
 )
 
-// URL is the URL of a database, or what fnlb calls one: mysql://user:password@tcp(host:port)/database.
+// URL is a parsed database URL. It also covers fnlb's form,
+// mysql://user:password@tcp(host:port)/database.
 type URL struct {
 	Scheme         string
 	User, Password string // decoded
-	Hosts          string // as written; there may be several, with commas between them
-	Path           string // as written, with its slash
-	Query          string // as written, without its question mark
-	// Begin and End are where the password stands in the text. They are the same, and where the host begins, when there is none.
+	Hosts          string // as written; may list several hosts, separated by commas
+	Path           string // as written, with the leading slash
+	Query          string // as written, without the question mark
+	// Begin and End are the byte offsets of the password in the text. If there is no password, both
+	// are the offset of the host.
 	Begin, End int
 }
 
-// maxText bounds a URL in bytes, because each @ in it may end the password. Tokens that clouds give as passwords have some 2,000.
+// maxText is the maximum length of a URL in bytes. It bounds the parsing work, since each @ may end
+// the password. Cloud providers' password tokens have about 2,000 bytes.
 const maxText = 16 << 10
 
-// Problem is why a URL can't be read, and where in it.
+// Problem describes why a URL cannot be parsed, and where.
 type Problem struct {
-	At        int // in bytes
+	At        int // byte offset in the URL
 	Text, Fix string
 }
 
 func (p *Problem) Error() string { return p.Text + ": " + p.Fix }
 
-// Parse reads text. A password may hold any sign. It ends at the @ that a host, a database and parameters follow, and
-// signs like %40 are decoded, as in any URL. A % that begins no such sign stands for itself.
+// Parse parses a database URL. The password may contain any character; it ends at the @ that is
+// followed by a valid host, database and parameters. Escapes such as %40 are decoded as in any URL.
+// A % that does not start an escape is taken literally.
 func Parse(text string) (URL, error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	u := URL{Scheme: scheme}
@@ -58,7 +62,7 @@ func Parse(text string) (URL, error) {
 	if has {
 		u.Begin, u.End = start+len(user)+1, start+at
 	}
-	if inBrackets(u.Hosts) { // as fnlb has it: no URL, so that nothing is decoded
+	if inBrackets(u.Hosts) { // fnlb's form is not a URL, so nothing is decoded
 		u.User, u.Password = user, password
 		return u, nil
 	}
@@ -73,7 +77,7 @@ func Parse(text string) (URL, error) {
 	return u, nil
 }
 
-// String is the URL with all signs of user and password encoded, as drivers want it.
+// String returns the URL with the user and password escaped, as drivers require.
 func (u URL) String() string {
 	text := u.Scheme + "://"
 	switch {
@@ -89,7 +93,8 @@ func (u URL) String() string {
 	return text
 }
 
-// passwordEnd finds the @ that ends user and password, -1 when there are none. The first one that leaves a sound URL is it.
+// passwordEnd returns the index of the @ that ends the user and password, or -1 if there are none.
+// It picks the first @ that leaves a well-formed URL.
 func passwordEnd(scheme, rest string) (int, *Problem) {
 	var ends []int
 	for at := -1; ; {
@@ -111,18 +116,20 @@ func passwordEnd(scheme, rest string) (int, *Problem) {
 	return ends[0], nil
 }
 
-// isUser reports whether text is a user, with or without a password: of both, only a password holds any sign.
+// isUser reports whether text is a valid user with an optional password. Only the password may
+// contain arbitrary characters.
 func isUser(text string) bool {
 	user, _, _ := strings.Cut(text, ":")
 	return !strings.ContainsAny(user, "/?#")
 }
 
-// strictPasswordEnd finds the @ by the letter of RFC 3986, for URLs whose other parts are unusual.
+// strictPasswordEnd finds the @ strictly according to RFC 3986. It is the fallback for URLs whose
+// other parts are unusual.
 func strictPasswordEnd(scheme, rest string) (int, *Problem) {
 	end := strings.IndexAny(rest, "/?#")
-	if scheme == "mysql" { // as its driver does it
+	if scheme == "mysql" { // follow the MySQL driver's rules
 		if at := strings.LastIndexByte(rest, '@'); areHosts(rest[at+1:]) {
-			return at, nil // there is no database, which others say
+			return at, nil // the database is missing; callers report that
 		}
 		end = strings.LastIndexByte(rest, '/')
 	}
@@ -131,13 +138,15 @@ func strictPasswordEnd(scheme, rest string) (int, *Problem) {
 	}
 	at := strings.LastIndexByte(rest[:end], '@')
 	_, path, _ := splitHosts(rest[at+1:])
-	if hosts := rest[at+1 : end]; areHosts(hosts) && (!strings.Contains(path, "@") || !strings.Contains(hosts, ":")) { // else a password may begin there
+	// If the path has an @ and the hosts have a colon, the colon may start a password.
+	if hosts := rest[at+1 : end]; areHosts(hosts) && (!strings.Contains(path, "@") || !strings.Contains(hosts, ":")) {
 		return at, nil
 	}
 	return 0, &Problem{0, "this is no URL of a database", "write " + scheme + "://user:password@host:port/database, and signs like @ / # ? % in the password as %40 %2F %23 %3F %25"}
 }
 
-// isSound reports whether text is what can follow a password: hosts, a database, parameters.
+// isSound reports whether text is a well-formed remainder after a password: hosts, database and
+// parameters.
 func isSound(scheme, text string) bool {
 	hosts, path, query := splitHosts(text)
 	path = strings.TrimPrefix(path, "/")
@@ -158,7 +167,8 @@ func isSound(scheme, text string) bool {
 
 const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
-// splitHosts cuts hosts, path and query. What stands in brackets, as in unix(/run/mysqld.sock), is a host.
+// splitHosts splits text into hosts, path and query. Text in parentheses, as in
+// unix(/run/mysqld.sock), belongs to the host.
 func splitHosts(text string) (hosts, path, query string) {
 	end := 0
 	if closed := strings.IndexByte(text, ')'); closed >= 0 && inBrackets(text[:closed+1]) {
@@ -173,7 +183,7 @@ func splitHosts(text string) (hosts, path, query string) {
 	return text[:end], path, query
 }
 
-// inBrackets reports whether text is an address as MySQL's driver has it: tcp(host:port).
+// inBrackets reports whether text is an address in the MySQL driver's form, such as tcp(host:port).
 func inBrackets(text string) bool {
 	network, address, _ := strings.Cut(text, "(")
 	address, ok := strings.CutSuffix(address, ")")
@@ -209,10 +219,11 @@ func areHosts(text string) bool {
 
 func isAddress(text string) bool {
 	a, err := netip.ParseAddr(text)
-	return err == nil && strings.Trim(a.Zone(), letters+"%-_.") == "" // a zone may have any sign there
+	return err == nil && strings.Trim(a.Zone(), letters+"%-_.") == "" // netip allows any character in a zone
 }
 
-// onlyInParameters reports whether each @ of what follows a password stands in a parameter that may have one.
+// onlyInParameters reports whether every @ in the query of text is in a parameter that may contain
+// one.
 func onlyInParameters(text string) bool {
 	_, _, query := splitHosts(text)
 	for p := range strings.SplitSeq(query, "&") {
@@ -223,12 +234,14 @@ func onlyInParameters(text string) bool {
 	return true
 }
 
-// parameters are those whose values may have an @: names and files. Nothing writes to it.
+// parameters lists the parameters whose values may contain an @: names and file paths. It is
+// read-only.
 var parameters = []string{"user", "password", "host", "dbname", "database", "service", "servicefile", "passfile", "sslcert", "sslkey", "sslrootcert",
 	"sslpassword", "application_name", "fallback_application_name", "options", "search_path", "krbsrvname", "krbspn", "ca", "cert", "key"}
 
-// decode reads a name or a password. When some of its signs are encoded and others, which should be, are not, it could mean
-// two things in PostgreSQL. In MySQL and etcd such a one was always decoded.
+// decode unescapes a user name or password. For PostgreSQL, a mix of escaped and unescaped special
+// characters is rejected as ambiguous. For MySQL and etcd such text has always been decoded, and
+// still is.
 func decode(scheme, text string) (string, *Problem) {
 	encoded, typed, raw := false, -1, strings.IndexAny(text, "@/?#")
 	for i := 0; i < len(text); i++ {
@@ -252,7 +265,7 @@ func decode(scheme, text string) (string, *Problem) {
 		return "", errMixed(text, typed)
 	}
 	plain, err := url.PathUnescape(text)
-	if err != nil { // checked above
+	if err != nil { // cannot happen: the escapes were checked above
 		return text, nil
 	}
 	return plain, nil

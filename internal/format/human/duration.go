@@ -19,7 +19,8 @@ func DurationExact(d time.Duration) string {
 	return d.String()
 }
 
-// DurationTwoUnits formats d in its two largest units, down to seconds: "3d4h", "12m5s", "59s". A negative duration is "0s".
+// DurationTwoUnits formats d in its two largest units, down to seconds: "3d4h", "12m5s", "59s". A
+// negative duration is "0s".
 func DurationTwoUnits(d time.Duration) string {
 	d = max(0, d.Round(time.Second))
 	switch {
@@ -33,7 +34,8 @@ func DurationTwoUnits(d time.Duration) string {
 	return fmt.Sprintf("%ds", d/time.Second)
 }
 
-// DurationRounded rounds d to one unit, from milliseconds to hours: "12 ms", "0.3 s", "45 s", "10 min", "72 h".
+// DurationRounded rounds d to one unit, from milliseconds to hours: "12 ms", "0.3 s", "45 s", "10
+// min", "72 h".
 func DurationRounded(d time.Duration) string {
 	switch {
 	case d < 100*time.Millisecond:
@@ -89,8 +91,8 @@ func LatencyFromSeconds(seconds float64) string {
 	return fmt.Sprintf("%.1f s", seconds)
 }
 
-// LatencyFromMillis formats a latency given in milliseconds. Unlike LatencyFromSeconds, it prints at least "0.1 ms" and chooses the
-// unit after rounding, so 999.7 is "1.0 s" and not "1000 ms".
+// LatencyFromMillis formats a latency given in milliseconds. Unlike LatencyFromSeconds, it prints
+// at least "0.1 ms" and chooses the unit after rounding, so 999.7 is "1.0 s" and not "1000 ms".
 func LatencyFromMillis(ms float64) string {
 	switch {
 	case ms < 9.95:
@@ -101,7 +103,8 @@ func LatencyFromMillis(ms float64) string {
 	return fmt.Sprintf("%.1f s", ms/1000)
 }
 
-// LatencyFromMicros formats a latency given in microseconds, with about three significant digits: "87 us", "1.25 ms", "2.50 s".
+// LatencyFromMicros formats a latency given in microseconds, with about three significant digits:
+// "87 us", "1.25 ms", "2.50 s".
 func LatencyFromMicros(us float64) string {
 	switch {
 	case us >= 1e6:

@@ -1,7 +1,7 @@
 // Package human formats numbers, sizes and durations for people to read.
 //
-// Several functions format the same kind of value with different rounding or units. Their results appear in command output, logs and
-// the API, so replacing one with another is a visible change.
+// Several functions format the same kind of value with different rounding or units. Their results
+// appear in command output, logs and the API, so replacing one with another is a visible change.
 package human
 
 import (
@@ -33,7 +33,8 @@ func Plural[N Integer](n N, one, many string) string {
 	return Thousands(n) + " " + many
 }
 
-// Rate formats a number of events per second, without a unit: "0.1", "1,204", "1.50 M". A positive rate is never shown as zero.
+// Rate formats a number of events per second, without a unit: "0.1", "1,204", "1.50 M". A positive
+// rate is never shown as zero.
 func Rate(r float64) string {
 	switch {
 	case r > 0 && r < 9.95:
@@ -44,7 +45,8 @@ func Rate(r float64) string {
 	return Thousands(int(math.Round(r)))
 }
 
-// PercentFloor formats a share between 0 and 1, rounded down to at most one decimal: "99.9 %", "50 %".
+// PercentFloor formats a share between 0 and 1, rounded down to at most one decimal: "99.9 %", "50
+// %".
 func PercentFloor(share float64) string {
 	return strconv.FormatFloat(floorPercent(share), 'f', -1, 64) + " %"
 }
@@ -52,10 +54,12 @@ func PercentFloor(share float64) string {
 // PercentFloorFixed is like PercentFloor, but always prints the decimal: "50.0 %".
 func PercentFloorFixed(share float64) string { return fmt.Sprintf("%.1f %%", floorPercent(share)) }
 
-// floorPercent converts a share to a percentage rounded down to one decimal. The epsilon absorbs floating-point error in the share.
+// floorPercent converts a share to a percentage rounded down to one decimal. The epsilon absorbs
+// floating-point error in the share.
 func floorPercent(share float64) float64 { return math.Floor(share*1000+1e-6) / 10 }
 
-// PercentClamped formats a share with the given number of decimals. It prints 0 and 100 only for shares of exactly 0 and 1.
+// PercentClamped formats a share with the given number of decimals. It prints 0 and 100 only for
+// shares of exactly 0 and 1.
 func PercentClamped(share float64, decimals int) string {
 	p, step := share*100, math.Pow10(-decimals)
 	if share > 0 && share < 1 {
@@ -64,7 +68,8 @@ func PercentClamped(share float64, decimals int) string {
 	return fmt.Sprintf("%.*f %%", decimals, p)
 }
 
-// PercentNonzero formats a share with one decimal, or with as many as a positive share needs to differ from zero: "12.5 %", "0.002 %".
+// PercentNonzero formats a share with one decimal, or with as many as a positive share needs to
+// differ from zero: "12.5 %", "0.002 %".
 func PercentNonzero(share float64) string {
 	decimals := 1
 	for x := share; x > 0 && x < 0.0005; x *= 10 {
@@ -84,7 +89,8 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
 }
 
-// BytesExact formats a size as in a configuration file, in the largest unit that divides it: "64KiB", "1025B".
+// BytesExact formats a size as in a configuration file, in the largest unit that divides it:
+// "64KiB", "1025B".
 func BytesExact(n int64) string {
 	for shift, unit := range []string{"B", "KiB", "MiB", "GiB"} {
 		if n < 1<<(10*(shift+1)) || n&(1<<(10*(shift+1))-1) != 0 {

@@ -1,13 +1,14 @@
-// Package keyload measures the load of each key of a pool, in the counters of [roost.PoolLive]. The data path counts requests in flight.
-// Control samples the counts with a [Meter], and writes back how many homes each key needs for its recent load.
+// Package keyload measures the load of each key of a pool, using the counters in [roost.PoolLive].
+// The data path counts requests in flight. The control loop samples the counts with a [Meter], and
+// writes back how many homes each key needs for its recent load.
 //
-// The counters form a cache. A key takes one of the four counters that its hash selects and marks it with a tag, so keys are not
-// counted together. If all four are taken, the key with the least load is evicted.
+// The counters form a four-way set-associative cache. A key takes one of the four counters that its
+// hash selects and marks it with a tag, so that keys are not counted together. If all four are
+// taken, the key with the least load is evicted. An evicted key starts again from zero, so a count
+// can be too low.
 //
-// Guarantee: Get, Add and Remove take no lock and allocate nothing. A key whose requests never overlap has no load between two of
-// them, whatever other keys do, unless one of those has the same tag.
-//
-// Trap: an evicted key starts again from zero, so a count can be too low.
+// Get, Add and Remove are lock-free and do not allocate. A key whose requests never overlap has
+// zero load between requests, regardless of other keys, unless one of them has the same tag.
 package keyload
 
 import (
@@ -17,22 +18,23 @@ import (
 	"roost"
 )
 
-// ways is the number of counters that a key can take in each array.
+// ways is the number of counters available to a key in each array.
 const ways = 4
 
 // Load is the load of one key at this balancer.
 type Load struct {
 	InFlight int
-	Homes    int // that its recent load calls for; 0 if its requests did not overlap recently
+	Homes    int // homes needed for the recent load; 0 if no requests overlapped recently
 }
 
-// Concurrent reports whether a new request of the key would overlap another one, or its requests overlapped recently.
+// Concurrent reports whether the key has a request in flight, or its requests overlapped recently.
 func (l Load) Concurrent() bool { return l != Load{} }
 
 // Tag identifies a key. It is the lower half of the hash; the upper half selects the key's slot.
 type Tag uint32
 
-// word is the value of a counter: the Tag in the upper 32 bits, then 12 bits of Homes and 20 bits of InFlight.
+// word is the value of a counter: the Tag in the upper 32 bits, then 12 bits of Homes and 20 bits
+// of InFlight.
 type word uint64
 
 const (
@@ -50,10 +52,11 @@ func (w word) homes() int    { return int(w >> inFlightBits & maxHomes) }
 func (w word) inFlight() int { return int(w & maxInFlight) }
 func (w word) free() bool    { return uint32(w) == 0 }
 
-// size orders keys for eviction.
+// size returns the weight used for eviction; the smallest is evicted first.
 func (w word) size() int { return w.inFlight() + w.homes() }
 
-// load returns the load of a key, which is zero if the counter belongs to another one.
+// load returns the load of the key with the given tag, or zero if the counter belongs to another
+// key.
 func (w word) load(tag Tag) Load {
 	if w.tag() != tag {
 		return Load{}
@@ -67,7 +70,8 @@ func Get(p *roost.PoolLive, k roost.KeyHash) Load {
 	return w.load(Tag(k))
 }
 
-// Add counts a request of a key. It returns the counter for [Remove], and the key's load without the request.
+// Add counts a request for a key. It returns the counter to pass to [Remove], and the key's load
+// before this request.
 func Add(p *roost.PoolLive, k roost.KeyHash) (*atomic.Uint64, Load) {
 	for {
 		counter, w := find(p, Tag(k))
@@ -81,7 +85,7 @@ func Add(p *roost.PoolLive, k roost.KeyHash) (*atomic.Uint64, Load) {
 	}
 }
 
-// find returns the counter that a key has, or else the one that it should take.
+// find returns the key's counter, or else the counter that it should take over.
 func find(p *roost.PoolLive, tag Tag) (*atomic.Uint64, word) {
 	counter, w := search(p.Keys[:], tag)
 	if more := p.MoreKeys.Load(); more != nil && (w.tag() != tag || w.free()) {
@@ -92,13 +96,15 @@ func find(p *roost.PoolLive, tag Tag) (*atomic.Uint64, word) {
 	return counter, w
 }
 
-// setOf returns the index of the first counter that a key can take. The number of counters is a power of two.
+// setOf returns the index of the first counter in a key's set. counters must be a power of two.
 func setOf(tag Tag, counters int) int { return int(tag) * ways & (counters - 1) }
 
 // search returns the counter that has the tag, or else the one with the least load.
 func search(counters []atomic.Uint64, tag Tag) (*atomic.Uint64, word) {
 	set := (*[ways]atomic.Uint64)(counters[setOf(tag, len(counters)):])
-	least := math.MaxInt // size and index in one number, since a branch on the size is often mispredicted
+	// least packs size and index into one number, because a branch on the size would often be
+	// mispredicted.
+	least := math.MaxInt
 	var words [ways]word
 	for i := range set {
 		w := word(set[i].Load())
@@ -110,7 +116,7 @@ func search(counters []atomic.Uint64, tag Tag) (*atomic.Uint64, word) {
 	return &set[least&(ways-1)], words[least&(ways-1)]
 }
 
-// Remove ends a request that [Add] counted, unless its key was evicted since.
+// Remove undoes an [Add] when the request ends, unless the key has been evicted since.
 func Remove(counter *atomic.Uint64, k roost.KeyHash) {
 	for {
 		old := word(counter.Load())

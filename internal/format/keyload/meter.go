@@ -13,60 +13,66 @@ import (
 // SampleEvery is how often [Meter.Sample] must be called.
 const SampleEvery = 100 * time.Millisecond
 
-// HomesPerNode is the number of further homes for a key that has as much load as a mean node. Then no key puts more than an eighth of
-// the mean on one node.
+// HomesPerNode is the number of extra homes for a key whose load equals that of an average node. No
+// key then puts more than an eighth of the average load on one node.
 const HomesPerNode = 8
 
-// Times are in samples. docs/LOAD.md has the reasons for the values.
+// Times are measured in samples. docs/LOAD.md explains the values.
 const (
 	perSecond = int(time.Second / SampleEvery)
 
 	meanTime = 30 * perSecond // time constant of a key's mean
-	// The mean of a key rises within burstTime instead, while the key alone has burstShare of a mean node's load. That is not done in a
-	// quiet pool, where nothing queues and a further home only costs a cold start.
+	// While a single key has at least burstShare of an average node's load, its mean rises with the
+	// time constant burstTime instead. This does not apply below quietLoad, where nothing queues
+	// and an extra home only costs a cold start.
 	burstTime  = perSecond
 	burstShare = 0.75
-	quietLoad  = 0.5 // requests in flight at a mean node, over meanTime
+	quietLoad  = 0.5 // requests in flight at an average node, over meanTime
 
-	// A key counts as concurrent for holdFactor times as long as its requests overlapped, and for maxHold at most.
+	// A key counts as concurrent for holdFactor times as long as its requests overlapped, up to
+	// maxHold.
 	holdFactor = 60
 	maxHold    = 240 * perSecond
 )
 
 const (
-	// A pool with many active keys gets countersPerNode for each node, up to maxCounters. With their histories those take 64 KiB.
+	// A pool with many active keys gets countersPerNode extra counters per node, up to maxCounters.
+	// At that size, the counters and their histories take 64 KiB.
 	countersPerNode = 128
 	maxCounters     = 4096
-	// keepMore is how long these outlast their use, for jobs that come every few minutes.
+	// keepMore is how long the extra counters are kept after their last use, to cover jobs that run
+	// every few minutes.
 	keepMore = 600 * perSecond
 
-	// MaxOverlaps is how many keys [Meter.TakeOverlaps] returns at most. A pool with more has so much traffic that each balancer sees
-	// them by itself.
+	// MaxOverlaps is the maximum number of keys that [Meter.TakeOverlaps] returns. A pool with more
+	// has so much traffic that each balancer detects the overlaps itself.
 	MaxOverlaps = 16
 )
 
-// Meter keeps the recent loads of one pool's keys. It is for one goroutine. The zero value is ready for use.
+// Meter tracks the recent load of one pool's keys. It is not safe for concurrent use. The zero
+// value is ready to use.
 type Meter struct {
-	histories, moreHistories []history // of Keys and MoreKeys
-	used                     int       // counters, in the last sample
-	unusedFor                int       // samples
-	overlaps                 []Tag     // since TakeOverlaps
-	nodeMean                 float64   // Pool.All, over meanTime
+	histories, moreHistories []history // parallel to Keys and MoreKeys
+	used                     int       // counters in use at the last sample
+	unusedFor                int       // samples since a counter was last in use
+	overlaps                 []Tag     // keys that overlapped since TakeOverlaps
+	nodeMean                 float64   // mean of Pool.All over meanTime
 }
 
-// Pool is the recent load of a pool, in requests in flight at a node of weight one.
+// Pool is the recent load of a pool, in requests in flight per node of weight one.
 type Pool struct {
-	Own, All  float64 // from this balancer, and from all
-	Balancers int     // that have requests for the pool, this one included
+	Own, All  float64 // load from this balancer, and from all balancers
+	Balancers int     // balancers with requests for the pool, including this one
 }
 
-// history belongs to the key in a counter while the counter's Homes is not zero.
+// history is the recent load of the key in a counter. It is valid only while the counter's Homes is
+// nonzero.
 type history struct {
-	mean float32 // requests in flight
+	mean float32 // mean requests in flight
 	hold int32   // samples for which the key still counts as concurrent
 }
 
-// Sample updates the recent loads of the keys, and their homes.
+// Sample updates the recent load and the number of homes of each key.
 func (m *Meter) Sample(p *roost.PoolView, load Pool) {
 	live := p.Live
 	m.nodeMean += (load.All - m.nodeMean) / float64(meanTime)
@@ -93,7 +99,7 @@ func (m *Meter) start(p *roost.PoolLive) {
 	}
 }
 
-// grow adds MoreKeys, or replaces them if the pool has outgrown them.
+// grow allocates MoreKeys, or replaces it if the pool has outgrown it.
 func (m *Meter) grow(p *roost.PoolView) {
 	if want := min(countersPerNode<<bits.Len(uint(max(p.Takers, 1)-1)), maxCounters); want > len(m.moreHistories) {
 		counters := make([]atomic.Uint64, want)
@@ -142,17 +148,18 @@ func (h *history) homes(load Pool) int {
 		return 1
 	}
 	byShare := 1 + HomesPerNode*float64(h.mean)/load.Own
-	// In a pool with little load that share is a fraction of a request. So a key gets no more homes than it needs to have one for each
-	// of its requests at a peak.
+	// In a lightly loaded pool, that share is a fraction of a request. So limit a key to one home
+	// for each of its requests at peak.
 	all := float64(h.mean) * float64(load.Balancers)
 	peak := all + 4*math.Sqrt(all)
 	return int(max(1, min(byShare, peak, maxHomes)))
 }
 
-// extend prolongs the time for which a key counts as concurrent, after its requests overlapped for so many samples.
+// extend prolongs the time for which a key counts as concurrent, after its requests overlapped for
+// the given number of samples.
 func (h *history) extend(samples int) { h.hold = int32(min(int(h.hold)+samples*holdFactor, maxHold)) }
 
-// setHomes writes the homes of a key, unless it was evicted since.
+// setHomes stores the number of homes of a key, unless the key has been evicted.
 func setHomes(counter *atomic.Uint64, tag Tag, homes int) {
 	for {
 		old := word(counter.Load())
@@ -169,18 +176,19 @@ func (m *Meter) noteOverlap(tag Tag) {
 	}
 }
 
-// TakeOverlaps returns keys whose requests overlapped at this balancer since the last call. Call it once a second.
+// TakeOverlaps returns keys whose requests overlapped at this balancer since the last call. Call it
+// once a second.
 func (m *Meter) TakeOverlaps() []Tag {
 	tags := m.overlaps
 	m.overlaps = nil
 	return tags
 }
 
-// AddOverlap records that the requests of a key overlapped at another balancer. Among many balancers, each sees few of a key's
-// overlaps by itself.
+// AddOverlap records that a key's requests overlapped at another balancer. With many balancers,
+// each one sees only a few of a key's overlaps itself.
 func (m *Meter) AddOverlap(p *roost.PoolLive, tag Tag) {
 	m.start(p)
-	counter, load := Add(p, roost.KeyHash(tag)) // takes a counter
+	counter, load := Add(p, roost.KeyHash(tag)) // claims a counter for the key
 	if counter == nil {
 		return
 	}
@@ -208,7 +216,7 @@ func (m *Meter) historyOf(p *roost.PoolLive, counter *atomic.Uint64, tag Tag) *h
 	return &m.moreHistories[i]
 }
 
-// Reset forgets all recent loads, and frees their memory.
+// Reset discards all recent loads and frees their memory.
 func (m *Meter) Reset(p *roost.PoolLive) {
 	*m = Meter{}
 	p.MoreKeys.Store(nil)

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Certificates reads a file of authorities. What is not a certificate is refused, not skipped: a private key among authorities is
-// a mistake, and should be seen.
+// Certificates parses a file of CA certificates. Any other content is an error rather than skipped,
+// because a private key in a CA file is a mistake that should be noticed.
 func Certificates(file []byte) ([]*x509.Certificate, error) {
 	blocks, err := Blocks(file)
 	if err != nil {
@@ -18,7 +18,8 @@ func Certificates(file []byte) ([]*x509.Certificate, error) {
 	return certificatesIn(blocks)
 }
 
-// ClientAuthorities is Certificates for a file that may also have lists for RevocationLists.
+// ClientAuthorities is like Certificates, but skips revocation lists, which [RevocationLists]
+// reads.
 func ClientAuthorities(file []byte) ([]*x509.Certificate, error) {
 	blocks, err := Blocks(file)
 	if err != nil {
@@ -46,7 +47,8 @@ func certificatesIn(blocks []Block) ([]*x509.Certificate, error) {
 	return all, nil
 }
 
-// CertPool reads a file of authorities that may hold keys, and certificates of a kind that is not known here: these are passed over.
+// CertPool parses a file of CA certificates. Unlike Certificates, it skips keys and unsupported
+// certificates.
 func CertPool(file []byte) (*x509.CertPool, error) {
 	chain, err := readChain(file)
 	if err != nil {
@@ -61,7 +63,7 @@ func CertPool(file []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// PEM writes certificates as a file that every program reads.
+// PEM encodes certificates as standard PEM.
 func PEM(certs []*x509.Certificate) []byte {
 	var file []byte
 	for _, c := range certs {
@@ -70,7 +72,8 @@ func PEM(certs []*x509.Certificate) []byte {
 	return file
 }
 
-// certificate parses the block's certificate. settings are what OpenSSL appends to a TRUSTED CERTIFICATE.
+// certificate parses the block's certificate. settings holds the trust settings that OpenSSL
+// appends to a TRUSTED CERTIFICATE.
 func (b *Block) certificate() (c *x509.Certificate, settings []byte, err error) {
 	var whole asn1.RawValue
 	if settings, err = asn1.Unmarshal(b.DER, &whole); err != nil || len(settings) > 0 && !strings.Contains(b.Label, "TRUSTED") {
@@ -82,8 +85,9 @@ func (b *Block) certificate() (c *x509.Certificate, settings []byte, err error) 
 	return c, settings, nil
 }
 
-// trustedForTLS reads OpenSSL's X509_CERT_AUX: the uses that a certificate is trusted for, if it is not all, and those that it is
-// not. Distributions keep authorities there that are not trusted any more.
+// trustedForTLS reports whether OpenSSL's X509_CERT_AUX settings allow TLS. They list a
+// certificate's trusted uses, if restricted, and its rejected uses. Distributions use them to ship
+// CAs that are no longer trusted.
 func trustedForTLS(settings []byte) bool {
 	var uses struct {
 		Trusted  []asn1.ObjectIdentifier `asn1:"optional"`
@@ -96,7 +100,7 @@ func trustedForTLS(settings []byte) bool {
 		return false
 	}
 	forTLS := func(use asn1.ObjectIdentifier) bool {
-		return use.Equal(asn1.ObjectIdentifier{2, 5, 29, 37, 0}) || // any
+		return use.Equal(asn1.ObjectIdentifier{2, 5, 29, 37, 0}) || // anyExtendedKeyUsage
 			use.Equal(asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 1}) || use.Equal(asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 2})
 	}
 	return !slices.ContainsFunc(uses.Rejected, forTLS) && (len(uses.Trusted) == 0 || slices.ContainsFunc(uses.Trusted, forTLS))

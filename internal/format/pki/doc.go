@@ -1,12 +1,14 @@
-// Package pki reads what TLS and tokens are made of: files of certificates and keys, responses to staple, ticket keys, secrets,
-// the names in a client's certificate, and how a pool's nodes are verified. It is pure: files come as bytes, time as an argument.
+// Package pki parses the material used for TLS and tokens: certificate and key files, OCSP staples,
+// session ticket keys, secrets, and the names in client certificates. It also builds the TLS
+// configuration that verifies a pool's nodes. It does no I/O: files are passed as bytes, and the
+// time as an argument.
 //
-// Blocks reads every file of certificates and keys, however it was saved. encoding/pem does not do for that, because it passes over
-// what it cannot read.
+// All certificate and key files are parsed by [Blocks], which tolerates any way of saving them.
+// encoding/pem is not suitable, because it silently skips what it cannot parse.
 //
-// Guarantee: what several packages need to know of a certificate or of a file of keys is decided here once, so that `roost check` refuses
-// what a listener would refuse, and a probe trusts a node exactly when requests do.
+// Decisions about certificates and keys are made only here. Thus `roost check` rejects the same
+// files as a listener, and a health check trusts a node exactly when requests do.
 //
-// Trap: a response to staple is matched and dated, but its signature is not checked. That is for clients, which have to do
-// it in any case. A forged one would only be refused by them.
+// An OCSP staple is matched to its certificate and checked for expiry, but its signature is not
+// verified. Clients must verify it anyway, and would simply reject a forged one.
 package pki

@@ -10,30 +10,35 @@ import (
 	"strings"
 )
 
-// MaxFile bounds a file of certificates or keys, in bytes. All authorities of a system take a tenth of it.
+// MaxFile is the maximum size of a certificate or key file in bytes. A system's full CA bundle is
+// about a tenth of that.
 const MaxFile = 4 << 20
 
-// Block is one thing in a file of certificates and keys.
+// Block is one object in a certificate or key file.
 type Block struct {
-	Line      int    // where it begins; 0: the file has no lines
-	Label     string // what PEM calls it, as in BEGIN CERTIFICATE; "" in a binary file
+	Line      int    // first line; 0 if the file has no lines
+	Label     string // PEM label, such as CERTIFICATE; "" in a binary file
 	DER       []byte
-	encrypted bool // by a password, as a header says (RFC 1421, 4.6.1.1)
+	encrypted bool // a header marks it as password-protected (RFC 1421, 4.6.1.1)
 }
 
-// marker begins and ends a block (RFC 7468, 2). Of known labels it is also one when it was typed, or lost a hyphen.
+// marker matches the BEGIN or END line of a block (RFC 7468, 2). For known labels it also tolerates
+// typing errors, such as a missing hyphen.
 var marker = regexp.MustCompile(`-----(BEGIN|END) ([^-]+)-----|` +
 	`(?i:-{2,} *(BEGIN|END) +((?:[A-Z0-9]+ +)*(?:CERTIFICATE|KEY|PARAMETERS|REQUEST|CRL|PKCS7|CMS)) *-{2,5})`)
 
-// Blocks reads a file of certificates and keys: PEM in any encoding, indented, on one line, or joined without a line end; DER;
-// and both one after the other. Every BEGIN gives a block, or an error with its line. Lines that begin with # are comments,
-// and so is all that stands between blocks. No error repeats anything of the file but names of blocks.
+// Blocks parses a certificate or key file. It accepts PEM, DER, or a concatenation of both. PEM may
+// be in any text encoding, indented, on one line, or concatenated without a newline.
+//
+// Every BEGIN line yields either a block or an error with its line number. Lines that start with #
+// and text between blocks are ignored. Errors quote nothing from the file except block labels.
 func Blocks(file []byte) ([]Block, error) {
 	blocks, err := splitBlocks(file)
 	if len(blocks) > 0 || err != nil {
 		return blocks, err
 	}
-	// Kubernetes shows secrets in base64, and some issuers their keys without BEGIN and END.
+	// Kubernetes shows secrets in base64, and some issuers publish keys without BEGIN and END
+	// lines.
 	if inner, ok := FromBase64(ASCII(file)); ok {
 		if blocks, err = splitBlocks(inner); len(blocks) > 0 && err == nil {
 			for i := range blocks {
@@ -45,7 +50,8 @@ func Blocks(file []byte) ([]Block, error) {
 	return nil, errNoBlocks(file)
 }
 
-// errNoBlocks is the error for a file without any block. It says what the file is, if that is known.
+// errNoBlocks returns the error for a file without any block. It names the file's format if it
+// recognizes it.
 func errNoBlocks(file []byte) error {
 	text := bytes.TrimSpace(ASCII(file))
 	switch {
@@ -67,7 +73,7 @@ func errNoBlocks(file []byte) error {
 
 var errForeign = errors.New("it holds neither PEM (-----BEGIN ...) nor DER")
 
-// splitBlocks finds the binary blocks of a file, and the text between them.
+// splitBlocks parses the DER blocks of a file and the PEM text between them.
 func splitBlocks(file []byte) (blocks []Block, err error) {
 	line := 1
 	for len(file) > 0 {
@@ -77,7 +83,7 @@ func splitBlocks(file []byte) (blocks []Block, err error) {
 			if next < 0 {
 				break
 			}
-			if i += next; i == 0 || i+1 < len(file) && file[i+1] > 0x80 { // no text has that after a 0
+			if i += next; i == 0 || i+1 < len(file) && file[i+1] > 0x80 { // in text, no such byte follows a '0'
 				if der = derSequence(file[i:]); der != nil {
 					text = file[:i]
 					break
@@ -101,13 +107,15 @@ func splitBlocks(file []byte) (blocks []Block, err error) {
 	return blocks, nil
 }
 
-// dashes are what word processors make of hyphens: in UTF-8, in UTF-16 of either order, and in Windows-1252.
+// dashes restores hyphens that word processors turned into dashes, in UTF-8, UTF-16 of either byte
+// order, and Windows-1252.
 var dashes = strings.NewReplacer("\u2013", "--", "\u2014", "--", "\x13\x20", "--", "\x14\x20", "--", "\x20\x13", "--", "\x20\x14", "--", "\x96", "--", "\x97", "--")
 
-// sequence is the first byte of whatever is kept in DER here.
+// sequence is the DER SEQUENCE tag, the first byte of every DER object that this package reads.
 const sequence = 0x30
 
-// derSequence is the DER sequence that b begins with, which begins with something binary itself; nil: there is none.
+// derSequence returns the DER sequence at the start of b, or nil if there is none. The sequence
+// must itself start with binary data, so that text is not mistaken for DER.
 func derSequence(b []byte) []byte {
 	var outer, inner asn1.RawValue
 	rest, err := asn1.Unmarshal(b, &outer)
@@ -120,10 +128,11 @@ func derSequence(b []byte) []byte {
 	return b[:len(b)-len(rest)]
 }
 
-// pemBlocks reads a text whose first line has the number line, and counts its line ends.
+// pemBlocks parses the PEM blocks in text, whose first line has the number line. It also returns
+// the number of lines.
 func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 	var open *Block
-	var body []byte // of open, in base64
+	var body []byte // base64 contents of the open block
 	for first := line; len(text) > 0; line++ {
 		var l []byte
 		l, text = nextLine(text)
@@ -149,12 +158,12 @@ func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 			if at == nil {
 				break
 			}
-			if at[2] < 0 { // the second form
+			if at[2] < 0 { // marker's second, lenient form matched
 				at = append(at[:2], at[6:]...)
 			}
 			begins, label := l[at[2]]|0x20 == 'b', strings.ToUpper(string(l[at[4]:at[5]]))
 			if l = l[at[1]:]; len(bytes.Trim(l, "- \t")) == 0 {
-				l = nil // a hyphen too many
+				l = nil // ignore extra hyphens
 			}
 			switch {
 			case begins && open != nil:
@@ -178,7 +187,8 @@ func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 	return blocks, lines, nil
 }
 
-// appendBase64 appends what a line inside a block has of base64. ok is false for what cannot stand there.
+// appendBase64 appends the base64 characters of a line inside a block to body. ok is false if the
+// line has an invalid character.
 func (b *Block) appendBase64(body, line []byte) (_ []byte, ok bool) {
 	if bytes.IndexByte(line, ':') >= 0 {
 		b.encrypted = b.encrypted || bytes.Contains(line, []byte("ENCRYPTED"))
@@ -187,7 +197,8 @@ func (b *Block) appendBase64(body, line []byte) (_ []byte, ok bool) {
 	for i := 0; i < len(line); i++ {
 		switch c := line[i]; {
 		case c <= ' ':
-		case c == '\\' && i+1 < len(line) && (line[i+1] == 'n' || line[i+1] == 'r'): // a line end as JSON and variables write it
+		// An escaped newline, as in JSON and environment variables.
+		case c == '\\' && i+1 < len(line) && (line[i+1] == 'n' || line[i+1] == 'r'):
 			i++
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '+', c == '/', c == '=':
 			body = append(body, c)
@@ -198,7 +209,7 @@ func (b *Block) appendBase64(body, line []byte) (_ []byte, ok bool) {
 	return body, true
 }
 
-// kind is what a block holds, in words.
+// kind describes the contents of a block, in words for error messages.
 type kind string
 
 const (
@@ -217,7 +228,7 @@ const (
 	unknown      kind = "something else"
 )
 
-// kind goes by the label, and where that says nothing, by the contents.
+// kind classifies the block by its label, or by its contents if the label is not recognized.
 func (b *Block) kind() kind {
 	has := func(word string) bool { return strings.Contains(b.Label, word) }
 	switch {
@@ -293,7 +304,7 @@ func kindOf(der []byte) kind {
 	return unknown
 }
 
-// errorf makes an error that says where the block begins.
+// errorf returns an error prefixed with the block's line number.
 func (b *Block) errorf(format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if b.Line == 0 {
@@ -302,7 +313,7 @@ func (b *Block) errorf(format string, args ...any) error {
 	return fmt.Errorf("line %d of the file: %w", b.Line, err)
 }
 
-// errNone is the error for a file that holds none of what is wanted.
+// errNone returns the error for a file that has no block of the wanted kind.
 func errNone(wanted string, blocks []Block) error {
 	for _, b := range blocks {
 		if k := b.kind(); k != parameters {

@@ -16,22 +16,24 @@ import (
 )
 
 const (
-	// minRSA is the shortest RSA key that signatures are checked with (RFC 7518, 3.3).
+	// minRSA is the minimum RSA key size in bits for verifying signatures (RFC 7518, 3.3).
 	minRSA = 2048
-	// minSecret is the shortest HMAC secret, in bytes (RFC 7518, 3.2, for HS256).
+	// minSecret is the minimum length of an HMAC secret in bytes (RFC 7518, 3.2, for HS256).
 	minSecret = 32
 )
 
-// VerifyKey is a key that the signatures of JWTs are checked with.
+// VerifyKey is a key for verifying JWT signatures.
 type VerifyKey struct {
-	ID, Alg string // as a JWKS says; "" when nothing does
+	ID, Alg string // from the JWKS; "" if unspecified
 	Key     any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, or []byte for HMAC
 }
 
-// VerifyKeys reads a file of public keys: a JWKS (RFC 7517), public keys and certificates as Blocks reads them, or a JSON object of
-// these by key ID, as Google publishes it.
+// VerifyKeys parses a file of public keys. The file may be a JWKS (RFC 7517), public keys and
+// certificates as accepted by [Blocks], or a JSON object that maps key IDs to those, as Google
+// publishes.
 //
-// skipped says which keys of a JWKS are not understood: issuers may publish new kinds beside the old ones (RFC 7517, 5).
+// skipped describes the unsupported keys of a JWKS. They are not errors, because issuers may
+// publish new key types alongside old ones (RFC 7517, 5).
 func VerifyKeys(file []byte) (keys []VerifyKey, skipped []string, err error) {
 	text := bytes.TrimSpace(Text(file))
 	if isJSON(text) {
@@ -43,7 +45,8 @@ func VerifyKeys(file []byte) (keys []VerifyKey, skipped []string, err error) {
 	return keys, nil, err
 }
 
-// isJSON reports whether a text was meant as JSON, sound or not. What stands before PEM may have any form.
+// isJSON reports whether text looks like JSON, valid or not. It allows for arbitrary text before a
+// PEM block.
 func isJSON(text []byte) bool {
 	return bytes.HasPrefix(text, []byte("{")) ||
 		!bytes.Contains(text, []byte("-----BEGIN ")) && (bytes.HasPrefix(text, []byte("[")) || bytes.Contains(text, []byte(`"kty"`)))
@@ -96,13 +99,14 @@ func strongEnough(k any) error {
 	return nil
 }
 
-// jwk is a key of RFC 7517, with the members of RFC 7518, 6 and RFC 8037, 2.
+// jwk is a JSON Web Key (RFC 7517), with the members of RFC 7518, 6 and RFC 8037, 2.
 type jwk struct {
 	Kty, Kid, Alg, Use, Crv, N, E, X, Y, K string
-	D                                      string // of a private key
+	D                                      string // set only in a private key
 }
 
-// normalize spells the values of a key as the RFCs do, because some were typed by hand.
+// normalize corrects the case and spacing of a key's values to match the RFCs, because some keys
+// are typed by hand.
 func (k *jwk) normalize() {
 	for _, word := range []*string{&k.Kty, &k.Use, &k.Crv, &k.Alg} {
 		*word = strings.TrimSpace(*word)
@@ -117,12 +121,12 @@ func (k *jwk) normalize() {
 	}
 }
 
-// isForEncryption reports whether the key is for encryption, and rightly left out.
+// isForEncryption reports whether the key is for encryption, and so can be skipped silently.
 func (k *jwk) isForEncryption() bool {
 	return k.Use == "enc" || strings.HasPrefix(k.Alg, "RSA-OAEP") || strings.HasPrefix(k.Alg, "ECDH-ES") || k.Alg == "RSA1_5"
 }
 
-// jwksKeys reads a key set, its list alone, or one key.
+// jwksKeys parses a key set, a bare array of keys, or a single key.
 func jwksKeys(text []byte) (keys []VerifyKey, skipped []string, err error) {
 	var set struct {
 		Keys []jwk
@@ -169,7 +173,8 @@ func jwksKeys(text []byte) (keys []VerifyKey, skipped []string, err error) {
 	return keys, skipped, nil
 }
 
-// keysByID reads {"KID": "-----BEGIN CERTIFICATE-----..."}; there are none in any other object.
+// keysByID parses {"KID": "-----BEGIN CERTIFICATE-----..."}. It returns no keys for any other
+// object.
 func keysByID(text []byte) (keys []VerifyKey, err error) {
 	files := map[string]string{}
 	if json.Unmarshal(text, &files) != nil {
@@ -190,7 +195,7 @@ func keysByID(text []byte) (keys []VerifyKey, err error) {
 	return keys, nil
 }
 
-// withLine adds the line number to an error of package json.
+// withLine adds the line number to an error from encoding/json.
 func withLine(text []byte, err error) error {
 	at := int64(len(text))
 	if e, ok := errors.AsType[*json.SyntaxError](err); ok {
@@ -205,10 +210,10 @@ func withLine(text []byte, err error) error {
 	return fmt.Errorf("line %d of the file: %w", max(line, 1), err)
 }
 
-// material makes the key; nil is one of a type that is not known.
+// material returns the key, or nil if its type is unsupported.
 func (k *jwk) material() (any, error) {
 	curves := map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}
-	number := func(text string, size int) ([]byte, bool) { // some issuers leave out zeros at its beginning
+	number := func(text string, size int) ([]byte, bool) { // some issuers omit leading zeros
 		b, ok := FromBase64([]byte(text))
 		if !ok || len(b) > size {
 			return nil, false
@@ -250,9 +255,10 @@ func (k *jwk) material() (any, error) {
 	return nil, nil
 }
 
-// HMACSecret reads the secret of a file in each form that a signer may have read from the same one: without blanks, line ends and
-// byte order marks around it, without its last line end alone, and as it is. It can't be known which one signers took, and who knows
-// one knows all.
+// HMACSecret returns each form in which a signer may have read the secret from file: trimmed of
+// whitespace and byte order marks, without only the final newline, and unchanged. There is no way
+// to tell which form signers use. Accepting all is safe, because knowing one form reveals the
+// others.
 func HMACSecret(file []byte) ([][]byte, error) {
 	if what := publicFile(file); what != "" {
 		return nil, fmt.Errorf("this is %s, not a secret; a public key as a secret would let everybody sign", what)
@@ -261,11 +267,12 @@ func HMACSecret(file []byte) ([][]byte, error) {
 	forms := [][]byte{less, file}
 	size := len(less)
 	if text := Text(file); isText(text) {
-		if forms = append(forms, bytes.TrimSpace(text)); len(text) != len(file) { // what is around the characters is no secret
+		// Encoding overhead, such as a byte order mark, does not count toward the secret's length.
+		if forms = append(forms, bytes.TrimSpace(text)); len(text) != len(file) {
 			size = len(forms[2])
 		}
 	} else {
-		size = len(file) // random bytes, of which the last may look like a line end
+		size = len(file) // binary data, whose last byte may happen to be a newline
 	}
 	if size < minSecret {
 		return nil, fmt.Errorf("the secret has %d bytes; below %d it can be guessed", size, minSecret)
@@ -279,7 +286,8 @@ func HMACSecret(file []byte) ([][]byte, error) {
 	return different, nil
 }
 
-// publicFile says which kind of file a secret is not read from; "": it can be one.
+// publicFile describes file if its format rules it out as a secret, such as a public key. Otherwise
+// it returns "".
 func publicFile(file []byte) string {
 	text := bytes.TrimSpace(Text(file))
 	if bytes.HasPrefix(text, []byte("-----BEGIN ")) {

@@ -7,8 +7,9 @@ import (
 	"roost"
 )
 
-// Names are those in a client's certificate, of the chains that a handshake verified (tls.ConnectionState.VerifiedChains);
-// nil when it verified none: a certificate without a known authority yields no key.
+// Names returns the names in a client's certificate, given the chains that the handshake verified
+// (tls.ConnectionState.VerifiedChains). It returns nil if there are none, so a certificate from an
+// unknown CA yields no routing key.
 func Names(verified [][]*x509.Certificate) *roost.CertNames {
 	if len(verified) == 0 || len(verified[0]) == 0 {
 		return nil
@@ -19,19 +20,20 @@ func Names(verified [][]*x509.Certificate) *roost.CertNames {
 	for _, u := range c.URIs {
 		n.URIs = append(n.URIs, u.String())
 	}
-	if len(n.URIs) == 1 { // with several it is no SVID (X509-SVID, 2)
+	if len(n.URIs) == 1 { // an SVID has exactly one URI (X509-SVID, 2)
 		n.SPIFFE, _ = SPIFFE(n.URIs[0])
 	}
 	return n
 }
 
 const (
-	maxSPIFFE = 2048 // bytes of an ID (SPIFFE-ID, 2.3)
-	maxDomain = 255  // bytes of its trust domain (SPIFFE-ID, 2.1)
+	maxSPIFFE = 2048 // maximum bytes in an ID (SPIFFE-ID, 2.3)
+	maxDomain = 255  // maximum bytes in a trust domain (SPIFFE-ID, 2.1)
 )
 
-// SPIFFE takes a SPIFFE ID of a workload apart: trust domain and path, as in example.org/ns/a/sa/b. ok is false for what is
-// none by the letter of SPIFFE-ID, 2, and for the ID of a trust domain itself, which no workload may have (X509-SVID, 2).
+// SPIFFE returns the trust domain and path of a workload's SPIFFE ID, as in example.org/ns/a/sa/b.
+// ok is false if uri is not strictly valid (SPIFFE-ID, 2), or is the ID of a trust domain itself,
+// which no workload may have (X509-SVID, 2).
 func SPIFFE(uri string) (id string, ok bool) {
 	const scheme = "spiffe://"
 	if len(uri) > maxSPIFFE || len(uri) < len(scheme) || !strings.EqualFold(uri[:len(scheme)], scheme) {
@@ -50,7 +52,8 @@ func SPIFFE(uri string) (id string, ok bool) {
 	return id, true
 }
 
-// invalidRune finds what cannot stand in a trust domain, or with upper in a segment of a path.
+// invalidRune returns a predicate for characters that are not allowed in a trust domain or, if
+// upper is set, in a path segment.
 func invalidRune(upper bool) func(rune) bool {
 	return func(c rune) bool {
 		plain := 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '.' || c == '-' || c == '_'

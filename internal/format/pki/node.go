@@ -12,8 +12,8 @@ import (
 	"roost"
 )
 
-// NodeConfig is what connections to the nodes of a pool have in common. ForNode makes of it that of one node. The error
-// says which of its files cannot be used.
+// NodeConfig returns the TLS configuration shared by all connections to a pool's nodes. [ForNode]
+// derives the configuration for one node from it. An error identifies the unusable file.
 func NodeConfig(t *roost.NodeTLS) (*tls.Config, error) {
 	conf := &tls.Config{ServerName: t.ServerName, MinVersion: t.MinVersion, InsecureSkipVerify: t.Insecure}
 	if t.CA != nil {
@@ -36,15 +36,17 @@ func NodeConfig(t *roost.NodeTLS) (*tls.Config, error) {
 	return conf, nil
 }
 
-// SetClientCertificate makes a client send cert whenever a server requests one. With conf.Certificates, crypto/tls would withhold it
-// from a server that names only the root authority, although that server accepts it.
+// SetClientCertificate makes a client send cert whenever a server requests one. With
+// conf.Certificates, crypto/tls would withhold it from a server that names only the root authority,
+// although that server accepts it.
 func SetClientCertificate(conf *tls.Config, cert tls.Certificate) {
 	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 }
 
-// ForNode is conf for the node at addr (host:port or unix:/path), with which protocol is spoken (ALPN, RFC 7301); "" offers
-// none. Where the pool gives no name, the certificate must be for the host of the address: a name, or an IP address, which
-// is not sent (RFC 6066, 3); localhost for a unix socket.
+// ForNode returns a copy of conf for the node at addr (host:port or unix:/path). It offers protocol
+// via ALPN (RFC 7301), unless that is "". If the pool sets no server name, the certificate must
+// match the host in addr, or localhost for a Unix socket. An IP address is verified but not sent as
+// SNI (RFC 6066, 3).
 func ForNode(conf *tls.Config, addr, protocol string) *tls.Config {
 	conf = conf.Clone()
 	if conf.ServerName == "" {
@@ -61,14 +63,14 @@ func hostOf(addr string) string {
 		return "localhost"
 	}
 	host := addr[:max(strings.LastIndexByte(addr, ':'), 0)]
-	host, _, _ = strings.Cut(strings.Trim(host, "[]"), "%") // a zone has a meaning on this machine only
+	host, _, _ = strings.Cut(strings.Trim(host, "[]"), "%") // an IPv6 zone is meaningful only on this machine
 	return host
 }
 
-// maxNames is how many of a certificate's names an error lists.
+// maxNames is the maximum number of certificate names listed in an error.
 const maxNames = 3
 
-// Explain words why a handshake with a node failed, for operators.
+// Explain rewrites the error from a failed handshake with a node into a message for operators.
 func Explain(err error) error {
 	var (
 		name    x509.HostnameError

@@ -11,9 +11,10 @@ import (
 	"fmt"
 )
 
-// KeyPair joins the certificates of one file with the private key of another, or of the same. The certificate that the key is for
-// comes first, and after it the one that signed each, whatever their order in the file. There are two errors, so that the
-// message can name the file that is wrong.
+// KeyPair combines the certificates in certFile with the private key in keyFile, which may be the
+// same file. The chain starts with the key's certificate and continues with each one's issuer,
+// regardless of their order in the file. The errors are separate so that the caller can name the
+// faulty file.
 func KeyPair(certFile, keyFile []byte) (pair tls.Certificate, certErr, keyErr error) {
 	chain, certErr := readChain(certFile)
 	blocks, keyErr := Blocks(keyFile)
@@ -55,8 +56,10 @@ func KeyPair(certFile, keyFile []byte) (pair tls.Certificate, certErr, keyErr er
 	return pair, nil, keyErr
 }
 
-// serverCerts finds the certificates that can be a server's, by their public keys, and names one. Of several for one key the first
-// counts. One that signed another in the file is an authority's, whose key does not belong here, unless it is the first in the file.
+// serverCerts indexes the possible leaf certificates by public key, and returns the name of one for
+// error messages. If several have the same key, the first wins. A certificate that signed another
+// in the file is treated as a CA, whose key does not belong here, unless it is the first in the
+// file.
 func serverCerts(chain []chainCert) (byKey map[string]int, name string) {
 	signers := map[string]bool{}
 	for _, l := range chain {
@@ -84,13 +87,15 @@ func serverCerts(chain []chainCert) (byKey map[string]int, name string) {
 
 // chainCert is a certificate of a chain.
 type chainCert struct {
-	raw  []byte
-	cert *x509.Certificate // nil: it cannot be parsed here. Clients may know better, but for the first
+	raw []byte
+	// cert is nil if crypto/x509 cannot parse the certificate. Clients may still support it, so it
+	// is kept, but it cannot be the leaf.
+	cert *x509.Certificate
 
-	settings []byte // of OpenSSL
+	settings []byte // OpenSSL's trust settings
 }
 
-// readChain reads the certificates of a file that may hold keys, too, as HAProxy's do.
+// readChain parses the certificates in a file that may also contain keys, as HAProxy's files do.
 func readChain(file []byte) ([]chainCert, error) {
 	blocks, err := Blocks(file)
 	if err != nil {
@@ -133,7 +138,8 @@ func firstParsed(chain []chainCert) *x509.Certificate {
 	return nil
 }
 
-// looksLikeCertificate reports whether this is a whole certificate by its outer form (RFC 5280, 4.1).
+// looksLikeCertificate reports whether der has the outer structure of a complete certificate (RFC
+// 5280, 4.1).
 func looksLikeCertificate(der []byte) bool {
 	var c struct {
 		Certificate, Algorithm asn1.RawValue
@@ -143,8 +149,8 @@ func looksLikeCertificate(der []byte) bool {
 	return err == nil && len(rest) == 0
 }
 
-// orderChain lists the certificate at first, then the one that signed it, and so on, and then what is left, in the order of the file.
-// What is there twice is sent once.
+// orderChain returns chain[first], followed by its issuer and so on, and then the remaining
+// certificates in file order. Duplicates are removed.
 func orderChain(chain []chainCert, first int) [][]byte {
 	name := func(subject, key []byte) string { return string(subject) + "\x00" + string(key) }
 	signers := map[string]int{}
@@ -174,7 +180,7 @@ func orderChain(chain []chainCert, first int) [][]byte {
 	return all
 }
 
-// parsePrivateKey reads PKCS #1, SEC 1 and PKCS #8, whatever the label says.
+// parsePrivateKey parses a PKCS #1, SEC 1 or PKCS #8 key, regardless of its PEM label.
 func parsePrivateKey(der []byte) (crypto.Signer, error) {
 	if key, err := x509.ParsePKCS1PrivateKey(der); err == nil {
 		return key, nil
@@ -189,7 +195,7 @@ func parsePrivateKey(der []byte) (crypto.Signer, error) {
 	return nil, errors.New("it is damaged, too short, or of a kind that is not for TLS")
 }
 
-// parsePublicKey reads PKCS #1 and what certificates have (RFC 5280, 4.1.2.7).
+// parsePublicKey parses a PKCS #1 key or a SubjectPublicKeyInfo (RFC 5280, 4.1.2.7).
 func parsePublicKey(der []byte) (any, error) {
 	if key, err := x509.ParsePKCS1PublicKey(der); err == nil {
 		return key, nil

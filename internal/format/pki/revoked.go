@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// RevocationLists reads the lists of revoked certificates in a file, and skips its certificates.
+// RevocationLists parses the certificate revocation lists in a file, skipping any certificates.
 //
-// Signatures are not checked: the file is the operator's, and a list can only lock clients out.
+// Signatures are not verified: the operator supplies the file, and a list can only lock clients
+// out.
 func RevocationLists(file []byte) (lists []*x509.RevocationList, err error) {
 	blocks, err := Blocks(file)
 	if err != nil {
@@ -34,7 +35,8 @@ func RevocationLists(file []byte) (lists []*x509.RevocationList, err error) {
 	return lists, nil
 }
 
-// parseRevocationList also takes version 1, which openssl ca writes unless it has a crlnumber file, and crypto/x509 refuses.
+// parseRevocationList parses a CRL. Unlike crypto/x509 it accepts version 1, which openssl ca
+// writes unless it has a crlnumber file.
 func parseRevocationList(der []byte) (*x509.RevocationList, error) {
 	list, err := x509.ParseRevocationList(der)
 	if err == nil {
@@ -61,12 +63,12 @@ func parseRevocationList(der []byte) (*x509.RevocationList, error) {
 	return list, nil
 }
 
-// Revoked is a set of certificates. The zero value is empty.
+// Revoked is a set of revoked certificates. The zero value is empty.
 type Revoked struct{ set map[revokedID]bool }
 
 type revokedID struct{ issuer, serial string }
 
-// Add puts the certificates of a list into the set.
+// Add adds the certificates in list to the set.
 func (r *Revoked) Add(list *x509.RevocationList) {
 	if r.set == nil {
 		r.set = map[revokedID]bool{}
@@ -80,7 +82,7 @@ func (r *Revoked) Add(list *x509.RevocationList) {
 // Len returns the number of certificates.
 func (r *Revoked) Len() int { return len(r.set) }
 
-// Check returns an error if each of a client's verified chains has a revoked certificate.
+// Check returns an error if every one of a client's verified chains contains a revoked certificate.
 func (r *Revoked) Check(chains [][]*x509.Certificate) (err error) {
 	for _, chain := range chains {
 		i := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return r.set[revokedID{string(c.RawIssuer), c.SerialNumber.Text(16)}] })

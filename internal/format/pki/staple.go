@@ -3,7 +3,7 @@ package pki
 import (
 	"bytes"
 	"crypto"
-	_ "crypto/sha1" // names of issuers are compared by it (RFC 5019, 2.1.1)
+	_ "crypto/sha1" // issuer names are hashed with SHA-1 (RFC 5019, 2.1.1)
 	_ "crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -14,16 +14,19 @@ import (
 	"time"
 )
 
-// MaxStaple bounds a response: one with a whole chain of its signer has some 5 KiB, and every handshake carries it.
+// MaxStaple is the maximum size of an OCSP response, which is sent in every handshake. One that
+// includes its signer's whole chain is about 5 KiB.
 const MaxStaple = 16 << 10
 
-// Staple is what an authority says of one certificate (OCSP, RFC 6960): it is good.
+// Staple is an OCSP response (RFC 6960) that reports a certificate's status as good.
 type Staple struct {
-	DER         []byte    // as handshakes carry it
-	From, Until time.Time // when that holds; a zero Until: a newer response is always available
+	DER []byte // as sent in handshakes
+	// From and Until bound the validity period. A zero Until means that a newer response is always
+	// available.
+	From, Until time.Time
 }
 
-// The parts of a response (RFC 6960, 4.2.1) that are looked at.
+// The parts of an OCSP response (RFC 6960, 4.2.1) that this package reads.
 type (
 	ocspResponse struct {
 		Status asn1.Enumerated
@@ -66,8 +69,9 @@ type (
 	}
 )
 
-// ParseStaple reads a file with a response, DER or in base64, and finds in it what it says of leaf. The error says why it cannot be
-// stapled, whatever the time.
+// ParseStaple parses an OCSP response, in DER or base64, and finds the status of leaf in it. It
+// returns an error if the response cannot be stapled. It does not check the validity period; see
+// [Staple.Stale].
 func ParseStaple(file []byte, leaf *x509.Certificate) (Staple, error) {
 	der := file
 	if len(file) <= 2*MaxStaple && isText(Text(file)) {
@@ -112,8 +116,9 @@ func ParseStaple(file []byte, leaf *x509.Certificate) (Staple, error) {
 	return Staple{}, errors.New("it is for another certificate")
 }
 
-// matches reports whether the ID is that of leaf: of its issuer's name and its serial number. The issuer's key, which tells two
-// issuers of one name apart, is not at hand.
+// matches reports whether id matches leaf's issuer name and serial number. It cannot compare the
+// issuer's key, which would distinguish two issuers with the same name, because the key is not
+// available here.
 func (id *ocspID) matches(leaf *x509.Certificate) bool {
 	var hash crypto.Hash
 	switch oid := id.Hash.Algorithm; {
@@ -129,7 +134,7 @@ func (id *ocspID) matches(leaf *x509.Certificate) bool {
 	return id.Serial != nil && id.Serial.Cmp(leaf.SerialNumber) == 0 && bytes.Equal(h.Sum(nil), id.IssuerName)
 }
 
-// Stale says why the staple cannot be shown at now; nil: it can.
+// Stale returns an error if now is outside the staple's validity period.
 func (s Staple) Stale(now time.Time) error {
 	switch {
 	case !s.Until.IsZero() && now.After(s.Until):

@@ -14,14 +14,14 @@ import (
 // bomUTF8 is the byte order mark of UTF-8.
 var bomUTF8 = []byte("\ufeff")
 
-// Text gives what a file of plain text says as UTF-8, however it was saved: with byte order marks, or as UTF-16, which is what
-// PowerShell's > writes.
+// Text returns the contents of a text file as UTF-8. It removes byte order marks and converts
+// UTF-16, which PowerShell's > writes.
 func Text(file []byte) []byte {
 	return bytes.ReplaceAll(textfile.FromUTF16Lossy(file), bomUTF8, nil)
 }
 
-// ASCII gives the ASCII in a file, for formats that mean nothing else. It reads what Text cannot: files that were joined of
-// several encodings, as PowerShell's >> does.
+// ASCII returns only the non-NUL ASCII bytes of a file, for ASCII-only formats. Unlike Text, it
+// handles files that mix several encodings, which PowerShell's >> produces.
 func ASCII(file []byte) []byte {
 	text := make([]byte, 0, len(file))
 	for _, c := range file {
@@ -32,12 +32,12 @@ func ASCII(file []byte) []byte {
 	return text
 }
 
-// isText reports whether b has only characters that can be typed.
+// isText reports whether b is UTF-8 without control characters other than tabs and line endings.
 func isText(b []byte) bool {
 	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\r' && r != '\n' })
 }
 
-// nextLine cuts the first line off a text. Lines end by a line feed, a carriage return, or both.
+// nextLine cuts the first line from text. A line ends with LF, CR or CRLF.
 func nextLine(text []byte) (line, rest []byte) {
 	i := bytes.IndexAny(text, "\r\n")
 	switch {
@@ -49,7 +49,8 @@ func nextLine(text []byte) (line, rest []byte) {
 	return text[:i], text[i+1:]
 }
 
-// Token reads a file that holds one word, such as a bearer token. The error repeats nothing of it.
+// Token parses a file that holds a single word, such as a bearer token. Errors never quote the
+// file.
 func Token(file []byte) (string, error) {
 	text := strings.TrimSpace(string(Text(file)))
 	switch {
@@ -61,10 +62,11 @@ func Token(file []byte) (string, error) {
 	return text, nil
 }
 
-// ErrEmpty is returned for a file that holds nothing but blanks, line ends and byte order marks.
+// ErrEmpty is returned for a file that holds only whitespace and byte order marks.
 var ErrEmpty = errors.New("it is empty")
 
-// FromBase64 decodes a text that is base64 of any kind and nothing else: with or without padding, with line ends or on one line.
+// FromBase64 decodes standard or URL-safe base64, with or without padding and line breaks. It
+// reports false if text contains anything else.
 func FromBase64(text []byte) ([]byte, bool) {
 	plain := make([]byte, 0, len(text))
 	for _, c := range text {

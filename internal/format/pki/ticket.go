@@ -9,12 +9,13 @@ import (
 	"roost/internal/format/textfile"
 )
 
-// MaxTicketKeys bounds the keys of one listener: each is tried on a ticket that none has made. Keys are changed every few
-// hours, and a ticket lives for at most a week.
+// MaxTicketKeys limits a listener's ticket keys, because a ticket that matches none is tried with
+// all of them. Keys are rotated every few hours, and a ticket lives for at most a week.
 const MaxTicketKeys = 32
 
-// TicketKey makes a key for session tickets of a file of random bytes, 48 or 80 as nginx's ssl_session_ticket_key takes
-// them. Balancers with the same files resume each other's sessions; those of nginx are not understood.
+// TicketKey derives a session ticket key from a file of 48 or 80 random bytes, the format of
+// nginx's ssl_session_ticket_key. Balancers with the same files can resume each other's sessions,
+// but not nginx's.
 func TicketKey(file []byte) (key [32]byte, err error) {
 	switch {
 	case len(file) != 48 && len(file) != 80:
@@ -25,7 +26,7 @@ func TicketKey(file []byte) (key [32]byte, err error) {
 	return sha256.Sum256(file), nil
 }
 
-// lengthHint says how random bytes became a file of another length.
+// lengthHint guesses why a key file has the wrong length, and returns a hint for the error message.
 func lengthHint(file []byte) string {
 	text := bytes.TrimSpace(ASCII(file))
 	_, isHex := hex.DecodeString(string(text))

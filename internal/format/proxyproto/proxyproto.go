@@ -1,25 +1,25 @@
-// Package proxyproto reads and writes the PROXY protocol, versions 1 and 2, by which a proxy passes on the address of its
-// client (HAProxy's doc/proxy-protocol.txt).
+// Package proxyproto reads and writes versions 1 and 2 of the PROXY protocol, which a proxy uses to
+// pass on its client's address (see HAProxy's doc/proxy-protocol.txt).
 //
-// Guarantee: a header is taken whole or refused; the same bytes have the same answer however they came; reading allocates
-// nothing, and no more than MaxHeader bytes need be held.
+// A header is either accepted whole or rejected, and the result does not depend on how the bytes
+// were split across reads. Parsing does not allocate, and never needs more than MaxHeader bytes.
 //
-// Trap: a header is a claim that any sender can make. Read it only from proxies that are trusted.
+// Any sender can forge a header, so accept headers only from trusted proxies.
 package proxyproto
 
 import "net/netip"
 
-// Header says which client a connection is from.
+// Header identifies the client of a proxied connection.
 type Header struct {
 	Version uint8
-	Local   bool           // the connection is the proxy's own, as for a health check: there is no client behind it
-	Src     netip.AddrPort // the client; not valid when the sender does not say, or it came by a unix socket
-	Dst     netip.AddrPort // where the client connected to, likewise
-	TLVs    TLVs           // only in version 2; a view of the text
-	Size    int            // bytes of the text that it takes
+	Local   bool           // the proxy's own connection, such as a health check; no client
+	Src     netip.AddrPort // client's address; invalid if unknown or a Unix socket
+	Dst     netip.AddrPort // address that the client connected to; invalid like Src
+	TLVs    TLVs           // version 2 only; aliases the input
+	Size    int            // length of the header in bytes
 }
 
-// Reason says why a header is refused.
+// Reason is an error that explains why a header was rejected.
 type Reason string
 
 func (r Reason) Error() string { return string(r) }
@@ -34,17 +34,18 @@ const (
 )
 
 const (
-	// maxV1 is the longest line of version 1, with its end: the protocol's own limit.
+	// maxV1 is the protocol's limit on the length of a version 1 header, including CRLF.
 	maxV1 = 107
-	// MaxHeader bounds a header of version 2. The longest part that anyone sends is a certificate (HAProxy's 0x28), and
-	// one of 4096 bits in RSA has half of this.
+	// MaxHeader is the maximum size of a version 2 header. The largest TLV in use is a certificate
+	// (HAProxy's 0x28), and one with a 4096-bit RSA key takes half of this.
 	MaxHeader = 4096
 
 	signature = "\r\n\r\n\x00\r\nQUIT\n"
-	fixedSize = len(signature) + 4 // of version 2: what stands in front of the addresses
+	fixedSize = len(signature) + 4 // bytes before the addresses in version 2
 )
 
-// Parse reads the header that b begins with; false asks for more bytes, all of them again. Errors are Reasons.
+// Parse parses the header at the start of b into h. If the header is incomplete, it returns false,
+// and the caller should call it again with the same bytes plus more. Errors are of type [Reason].
 func Parse(b string, h *Header) (whole bool, err error) {
 	*h = Header{}
 	const word = "PROXY "
@@ -57,7 +58,7 @@ func Parse(b string, h *Header) (whole bool, err error) {
 	return false, ErrNone
 }
 
-// mayBeginWith reports whether b, as far as it goes, begins with prefix.
+// mayBeginWith reports whether b matches prefix up to the length of the shorter of the two.
 func mayBeginWith(b, prefix string) bool {
 	n := min(len(b), len(prefix))
 	return b[:n] == prefix[:n]

@@ -2,41 +2,42 @@ package proxyproto
 
 import "encoding/binary"
 
-// Types of TLVs (proxy-protocol.txt, 2.2). 0xE0 to 0xEF are everybody's own: AWS has its endpoint's name in 0xEA, Azure in
-// 0xEE.
+// TLV types (proxy-protocol.txt, 2.2). 0xE0 to 0xEF are for custom use: AWS sends its endpoint's
+// name in 0xEA, and Azure in 0xEE.
 const (
 	TypeALPN      = 0x01
-	TypeAuthority = 0x02 // the host asked for: SNI
+	TypeAuthority = 0x02 // requested host (SNI)
 	TypeCRC32C    = 0x03
 	TypeNoop      = 0x04
 	TypeUniqueID  = 0x05
-	TypeSSL       = 0x20 // holds others, after five bytes
+	TypeSSL       = 0x20 // five bytes followed by nested TLVs
 	TypeSSLVer    = 0x21 // inside TypeSSL
-	TypeSSLCN     = 0x22 // likewise
+	TypeSSLCN     = 0x22 // inside TypeSSL
 	TypeNetNS     = 0x30
-	TypeAWS       = 0xEA // begins with a byte that says what it holds
+	TypeAWS       = 0xEA // starts with a subtype byte
 )
 
-// What [TLVs.Find] takes beside types.
+// Two-byte types for [TLVs.Find].
 const (
 	SSLCommonName = TypeSSL<<8 | TypeSSLCN // the common name of the client's certificate
-	AWSEndpoint   = TypeAWS<<8 | 0x01      // the ID of the VPC endpoint by which the client came
+	AWSEndpoint   = TypeAWS<<8 | 0x01      // the ID of the VPC endpoint that the client used
 )
 
-// sslHead is what stands in front of the TLVs inside of TypeSSL: a byte of flags, and four that are 0 when the certificate
-// was verified.
+// sslHead is the number of bytes before the nested TLVs in TypeSSL: one of flags, and four that are
+// 0 if the certificate was verified.
 const sslHead = 5
 
-// TLV is one type, length and value; the length is that of Value.
+// TLV is one type-length-value entry. Its length is len(Value).
 type TLV struct {
 	Type  uint8
 	Value string
 }
 
-// TLVs are type-length-value vectors as on the wire. Parse checked their lengths.
+// TLVs is a list of TLVs in wire format. Parse validates their lengths.
 type TLVs string
 
-// Next takes the first off a list that is not empty. Where the list is cut short, nothing is left.
+// Next splits the first TLV off a non-empty list. If the list is truncated, it returns a no-op TLV
+// and an empty rest.
 func (l TLVs) Next() (t TLV, rest TLVs) {
 	if len(l) < 3 || len(l) < 3+be16(string(l[1:])) {
 		return TLV{Type: TypeNoop}, ""
@@ -45,9 +46,11 @@ func (l TLVs) Next() (t TLV, rest TLVs) {
 	return TLV{l[0], string(l[3:n])}, l[n:]
 }
 
-// Find returns the value of the first TLV of a type; ok is false without one. A type above 255 is of two bytes. With TypeSSL
-// the second is inside the first; the common name is found only when the sender verified the certificate. Else the value
-// begins with the second, which is left out.
+// Find returns the value of the first TLV of the given type, and whether there is one.
+//
+// A kind above 255 has the type in its high byte and a subtype in its low byte. For TypeSSL the
+// subtype is that of a nested TLV, which is found only if the sender verified the certificate. For
+// other types the subtype is the first byte of the value, and is stripped from the result.
 func (l TLVs) Find(kind int) (value string, ok bool) {
 	switch kind >> 8 {
 	case 0:
@@ -75,7 +78,7 @@ func (l TLVs) Find(kind int) (value string, ok bool) {
 	return "", false
 }
 
-// valid reports whether the lengths add up, those inside of TypeSSL included.
+// valid reports whether all lengths are consistent, including those nested in TypeSSL.
 func (l TLVs) valid() bool {
 	for l != "" {
 		if len(l) < 3 || len(l) < 3+be16(string(l[1:])) {
@@ -97,14 +100,14 @@ func (l TLVs) valid() bool {
 	return true
 }
 
-// checksumOK reports whether the checksum is right, if there is one: it is that of the whole header with zeros in its place
-// (CRC-32C, RFC 9260, appendix B).
+// checksumOK reports whether the checksum is absent or correct. It is the CRC-32C (RFC 9260,
+// appendix B) of the whole header with the checksum field zeroed.
 func (l TLVs) checksumOK(header string) bool {
 	sum, ok := l.Find(TypeCRC32C)
 	if !ok {
 		return true
 	}
-	var at int // of the four bytes
+	var at int // offset of the checksum
 	for rest := l; ; {
 		at = len(header) - len(rest) + 3
 		var t TLV
@@ -119,22 +122,22 @@ func (l TLVs) checksumOK(header string) bool {
 			c = 0
 		}
 		crc ^= uint32(c)
-		for range 8 { // by bits: few senders add one, and a table would have to be made or kept
+		for range 8 { // bitwise: few senders add a checksum, so a table is not worth it
 			crc = crc>>1 ^ 0x82f63b78&-(crc&1)
 		}
 	}
 	return sum == string([]byte{byte(^crc >> 24), byte(^crc >> 16), byte(^crc >> 8), byte(^crc)})
 }
 
-// TLS is what is known of a client's TLS that ended here.
+// TLS describes a client's TLS connection that was terminated here.
 type TLS struct {
-	Version    uint16 // as on the wire: 0x0304 is 1.3
-	Cert       bool   // the client showed a certificate, which was verified
-	Resumed    bool   // and did so in an earlier connection of the session
-	CommonName string // in the certificate; "": it has none
+	Version    uint16 // wire format: 0x0304 is TLS 1.3
+	Cert       bool   // the client presented a certificate, which was verified
+	Resumed    bool   // it did so in an earlier connection of the session
+	CommonName string // common name of the certificate, if any
 }
 
-// versionName is what OpenSSL calls a version of TLS, and with it HAProxy.
+// versionName returns the name that OpenSSL, and therefore HAProxy, uses for a TLS version.
 func versionName(v uint16) string {
 	switch v {
 	case 0x0301:
@@ -149,7 +152,7 @@ func versionName(v uint16) string {
 	return ""
 }
 
-// SSL says it to the next one.
+// SSL returns the TypeSSL TLV that describes t to the next hop.
 func SSL(t TLS) TLV {
 	const tls, certInConn, certInSession = 0x01, 0x02, 0x04
 	head := [sslHead]byte{tls, 0, 0, 0, 1} // not verified
@@ -169,13 +172,13 @@ func SSL(t TLS) TLV {
 	return TLV{TypeSSL, string(v)}
 }
 
-// isForwarded reports whether a TLV that came in goes on to the next: all but those that are about that one header or that one
-// host.
+// isForwarded reports whether a received TLV is passed on to the next hop. TLVs specific to one
+// header or one host are not.
 func (t TLV) isForwarded() bool {
 	return t.Type != TypeCRC32C && t.Type != TypeNoop && t.Type != TypeNetNS
 }
 
-// appendTLV appends one to the header that begins at at, if there is room.
+// appendTLV appends t to the header that starts at dst[at], if it fits in MaxHeader.
 func appendTLV(dst []byte, at int, t TLV) []byte {
 	if len(dst)-at+3+len(t.Value) > MaxHeader {
 		return dst

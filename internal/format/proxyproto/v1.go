@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// parseV1 reads "PROXY TCP4 255.255.255.255 255.255.255.255 65535 65535\r\n", or TCP6, or "PROXY UNKNOWN" with anything
-// after it.
+// parseV1 parses "PROXY TCP4 255.255.255.255 255.255.255.255 65535 65535\r\n", its TCP6 equivalent,
+// or "PROXY UNKNOWN" followed by anything.
 func parseV1(b string, h *Header) (whole bool, err error) {
 	end := strings.IndexByte(b, '\n')
 	switch {
@@ -43,7 +43,7 @@ func addrPort(family, addr, port string) (netip.AddrPort, bool) {
 	return netip.AddrPortFrom(a.Unmap(), p), ok
 }
 
-// parsePort reads a decimal number without leading zeros, up to 65535.
+// parsePort parses a decimal number up to 65535 without leading zeros.
 func parsePort(s string) (uint16, bool) {
 	n := 0
 	for i := range len(s) {
@@ -56,8 +56,8 @@ func parsePort(s string) (uint16, bool) {
 	return uint16(n), s != "" && n <= 65535
 }
 
-// AppendV1 appends a header of version 1. Where it has no addresses, or of two families that cannot be made one, it is
-// UNKNOWN. TLVs have no place in it.
+// AppendV1 appends a version 1 header. It writes UNKNOWN if h is local or lacks an address. Version
+// 1 cannot carry TLVs.
 func AppendV1(dst []byte, h *Header) []byte {
 	src, to, ok := sameFamily(h)
 	if !ok {
@@ -84,7 +84,8 @@ func appendPort(dst []byte, p uint16) []byte {
 	return append(dst, digits[i:]...)
 }
 
-// sameFamily makes both ends IPv6 when one of them is, as IPv4-mapped addresses, as HAProxy does.
+// sameFamily returns h's addresses in the same family. If only one is IPv6, the other becomes an
+// IPv4-mapped address, as in HAProxy.
 func sameFamily(h *Header) (src, dst netip.AddrPort, ok bool) {
 	src, dst = h.Src, h.Dst
 	if h.Local || !src.IsValid() || !dst.IsValid() {

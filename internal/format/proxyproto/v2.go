@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	versionCommand = len(signature) // the byte that holds both
+	versionCommand = len(signature) // offset of the version and command byte
 	familyByte     = versionCommand + 1
 	lengthAt       = versionCommand + 2
 )
@@ -20,7 +20,7 @@ func parseV2(b string, h *Header) (whole bool, err error) {
 			return false, ErrMode
 		}
 	}
-	if len(b) > familyByte && b[versionCommand]&15 != 0 { // what LOCAL says of it is to be ignored
+	if len(b) > familyByte && b[versionCommand]&15 != 0 { // the family must be ignored for LOCAL
 		if f := b[familyByte]; f>>4 > 3 || f&15 > 2 { // UNSPEC, INET, INET6, UNIX; UNSPEC, STREAM, DGRAM
 			return false, ErrMode
 		}
@@ -45,7 +45,8 @@ func parseV2(b string, h *Header) (whole bool, err error) {
 	switch {
 	case n <= len(body) && h.TLVs.valid():
 	case h.Local, family == 0:
-		h.TLVs = "" // the block is to be skipped, whatever stands in it: some leave room there for addresses
+		// Skip the block whatever it contains. Some senders reserve space in it for addresses.
+		h.TLVs = ""
 	default:
 		*h = Header{}
 		return false, ErrFormat
@@ -69,9 +70,11 @@ func parseV2(b string, h *Header) (whole bool, err error) {
 
 func be16(s string) int { return int(s[0])<<8 | int(s[1]) }
 
-// AppendV2 appends a header of version 2 and the TLVs that fit into MaxHeader. Where it has no addresses its family is
-// UNSPEC; Local makes it LOCAL. h.TLVs are those of a header that came in: of them go on all but those about that one header or host, unless
-// own has one of that type. own stands first.
+// AppendV2 appends a version 2 header, with as many TLVs as fit in MaxHeader. The family is UNSPEC
+// if h has no addresses, and the command is LOCAL if h.Local is set.
+//
+// The TLVs in own come first. They are followed by h.TLVs, which come from a received header,
+// except for those specific to that header or host and those whose type is in own.
 func AppendV2(dst []byte, h *Header, own ...TLV) []byte {
 	at := len(dst)
 	dst = append(dst, signature...)

@@ -1,7 +1,7 @@
 // Package sourcekind lists the kinds of node source that a pool can name, such as dns: and consul:.
 //
-// To add a kind, add a row to the table, its syntax to package config and its client to package discover. Tests in both packages fail
-// for a row that they do not handle.
+// To add a kind, add a row to the table, its syntax to package config and its client to package
+// discover. Tests in both packages fail for a row that they do not handle.
 package sourcekind
 
 import (
@@ -14,11 +14,14 @@ type Kind struct {
 	Scheme  string // the text before the first colon, as in roost.NodeSource
 	Example string // a valid source, shown in error messages
 
-	// Synonyms are other names for the same system. They are rejected with a suggestion to use Scheme.
+	// Synonyms are other names for the same system. They are rejected with a suggestion to use
+	// Scheme.
 	Synonyms []string
-	// QueryKeys are the parameters allowed after a question mark. If there are none, a question mark is part of the name.
+	// QueryKeys are the parameters allowed after a question mark. If there are none, a question
+	// mark is part of the name.
 	QueryKeys []string
-	// Registry is true for service registries and false for DNS. If both list a node, the registry takes precedence.
+	// Registry is true for service registries and false for DNS. If both list a node, the registry
+	// takes precedence.
 	Registry bool
 }
 

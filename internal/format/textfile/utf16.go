@@ -1,4 +1,5 @@
-// Package textfile converts files that were saved as UTF-16, as Windows editors and PowerShell do, to UTF-8.
+// Package textfile converts files that were saved as UTF-16, as Windows editors and PowerShell do,
+// to UTF-8.
 //
 // A byte order mark is converted like any other character; callers strip it.
 package textfile
@@ -13,8 +14,9 @@ import (
 // HasUTF16BOM reports whether file starts with a UTF-16 byte order mark.
 func HasUTF16BOM(file []byte) bool { return orderFromBOM(file) != nil }
 
-// FromUTF16 converts file to UTF-8 if it starts with a UTF-16 byte order mark or with an ASCII character in UTF-16 (YAML 1.2.2,
-// section 5.2). It returns any other file unchanged, and also one that has an unpaired surrogate or U+FFFD.
+// FromUTF16 converts file to UTF-8 if it starts with a UTF-16 byte order mark or with an ASCII
+// character in UTF-16 (YAML 1.2.2, section 5.2). It returns any other file unchanged, and also one
+// that has an unpaired surrogate or U+FFFD.
 func FromUTF16(file []byte) []byte {
 	order := detect(file, orderFromFirstCharacter)
 	if order == nil {
@@ -27,10 +29,11 @@ func FromUTF16(file []byte) []byte {
 	return text
 }
 
-// FromUTF16Lossy converts file to UTF-8 if it starts with a UTF-16 byte order mark or is almost all ASCII in UTF-16. It returns any
-// other file unchanged. Unpaired surrogates become U+FFFD.
+// FromUTF16Lossy converts file to UTF-8 if it starts with a UTF-16 byte order mark or is almost all
+// ASCII in UTF-16. It returns any other file unchanged. Unpaired surrogates become U+FFFD.
 //
-// Use it for files that may be binary, such as keys, where the first two bytes are not enough to identify UTF-16.
+// Use it for files that may be binary, such as keys, where the first two bytes are not enough to
+// identify UTF-16.
 func FromUTF16Lossy(file []byte) []byte {
 	order := detect(file, orderFromZeros)
 	if order == nil {
@@ -39,7 +42,8 @@ func FromUTF16Lossy(file []byte) []byte {
 	return decode(file, order)
 }
 
-// detect returns the byte order of file, or nil if it is not UTF-16. It calls guess if there is no byte order mark.
+// detect returns the byte order of file, or nil if it is not UTF-16. It calls guess if there is no
+// byte order mark.
 func detect(file []byte, guess func([]byte) binary.ByteOrder) binary.ByteOrder {
 	if len(file) == 0 || len(file)%2 != 0 {
 		return nil
@@ -88,7 +92,8 @@ func orderFromZeros(file []byte) binary.ByteOrder {
 	return nil
 }
 
-// decode converts UTF-16 to UTF-8, and replaces unpaired surrogates with U+FFFD. The length of file must be even.
+// decode converts UTF-16 to UTF-8, and replaces unpaired surrogates with U+FFFD. The length of file
+// must be even.
 func decode(file []byte, order binary.ByteOrder) []byte {
 	text := make([]byte, 0, len(file)/2)
 	for i := 0; i < len(file); i += 2 {

@@ -1,5 +1,5 @@
-// Package pkitest makes authorities, certificates and OCSP responses for tests, of the real kind: no two are alike, and
-// every client takes them whose test trusts their authority.
+// Package pkitest creates real CAs, certificates and OCSP responses for tests. Each is unique, and
+// is accepted by any client that trusts its CA.
 package pkitest
 
 import (
@@ -34,7 +34,7 @@ type Leaf struct {
 	authorityKey *ecdsa.PrivateKey
 }
 
-// New makes an authority of its own root.
+// New creates a self-signed root CA.
 func New(t testing.TB, name string) *Authority {
 	t.Helper()
 	key := newKey(t)
@@ -44,14 +44,14 @@ func New(t testing.TB, name string) *Authority {
 	return &Authority{cert, encode("CERTIFICATE", cert.Raw), key}
 }
 
-// Pool trusts the authority alone.
+// Pool returns a pool that contains only this CA.
 func (a *Authority) Pool() *x509.CertPool {
 	p := x509.NewCertPool()
 	p.AddCert(a.Cert)
 	return p
 }
 
-// Revoke returns a revocation list, as PEM.
+// Revoke returns a PEM revocation list that contains certs.
 func (a *Authority) Revoke(t testing.TB, certs ...*x509.Certificate) []byte {
 	t.Helper()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(24 * time.Hour)}
@@ -61,8 +61,9 @@ func (a *Authority) Revoke(t testing.TB, certs ...*x509.Certificate) []byte {
 	return encode("X509 CRL", must(t)(x509.CreateRevocationList(rand.Reader, list, a.Cert, a.key)))
 }
 
-// Issue makes a certificate, for servers and clients, valid from an hour ago for a day. names are DNS names and IP
-// addresses; the first is the common name, too. change, if not nil, changes the template.
+// Issue creates a certificate for both server and client use, valid from an hour ago until a day
+// from now. names are DNS names and IP addresses; the first is also the common name. change, if not
+// nil, may modify the template.
 func (a *Authority) Issue(t testing.TB, change func(*x509.Certificate), names ...string) Leaf {
 	t.Helper()
 	key := newKey(t)
@@ -90,14 +91,15 @@ func (a *Authority) Issue(t testing.TB, change func(*x509.Certificate), names ..
 	return l
 }
 
-// What a response says of a certificate.
+// Certificate statuses in an OCSP response.
 const (
 	Good = iota
 	Revoked
 	Unknown
 )
 
-// Staple makes the authority's response (RFC 6960, 4.2.1) about a certificate of its own.
+// Staple returns the issuing CA's OCSP response (RFC 6960, 4.2.1) for the certificate. The says
+// argument is Good, Revoked or Unknown.
 func (l Leaf) Staple(t testing.TB, says int, from, until time.Time) []byte {
 	t.Helper()
 	from, until = from.UTC().Truncate(time.Second), until.UTC().Truncate(time.Second)
