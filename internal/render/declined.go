@@ -7,7 +7,8 @@ import (
 	"roost"
 )
 
-// declineListenerSettings notes the settings of a listener that are not at their default, and that neither program's file has.
+// declineListenerSettings adds a note for each non-default listener setting that is rendered for
+// neither nginx nor HAProxy.
 func declineListenerSettings(w *writer, l *roost.Listener, indent string) {
 	s := &l.Settings
 	for _, setting := range []struct {
@@ -30,7 +31,7 @@ func declineListenerSettings(w *writer, l *roost.Listener, indent string) {
 	}
 }
 
-// declinePoolSettings does the same for a pool.
+// declinePoolSettings is like declineListenerSettings, but for a pool.
 func declinePoolSettings(w *writer, p *roost.Pool, indent string) {
 	if t := p.Settings.TLS; t != nil && t.MinVersion > tls.VersionTLS12 {
 		w.note(indent, "pool %s: tls.min_version is not applied", p.ID)

@@ -11,14 +11,16 @@ import (
 	"roost"
 )
 
-// MarkHost is the host for which nginx and HAProxy answer with the mark of the file in force. A reload is only a signal to them: nothing
-// else tells whether they took the file.
+// MarkHost is the host for which nginx and HAProxy respond with the mark (a checksum) of their
+// loaded configuration. A reload is just a signal, so there is no other way to tell whether they
+// loaded a file.
 const MarkHost = "roost.invalid"
 
-// markGap stands in a text until its mark is known. No value has these characters.
+// markGap is the placeholder for the mark until it is computed. No rendered value can contain its
+// angle brackets.
 const markGap = "<mark>"
 
-// File writes the file that Roost keeps up to date for a program.
+// File renders the file that Roost keeps up to date for the program r.
 func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
 	own := *cfg
 	own.Listeners = slices.DeleteFunc(slices.Clone(cfg.Listeners), func(l roost.Listener) bool { return !slices.Contains(r.Listeners, l.Name) })
@@ -38,7 +40,7 @@ func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
 	return out, nil
 }
 
-// setMark makes the mark of all in text but its comments.
+// setMark computes the mark from the non-comment lines of text, and substitutes it into o.Text.
 func (o *Output) setMark(text []byte) {
 	sum := sha256.New()
 	for line := range bytes.Lines(text) {
@@ -50,7 +52,7 @@ func (o *Output) setMark(text []byte) {
 	o.Text = bytes.ReplaceAll(o.Text, []byte(markGap), []byte(o.Mark))
 }
 
-// addListener notes a listener that is in the text, and reports whether it is the one to tell the mark.
+// addListener records a rendered listener, and reports whether it is the one that serves the mark.
 func (o *Output) addListener(l *roost.Listener) bool {
 	o.Addresses = append(o.Addresses, l.Address)
 	if o.MarkAt != nil || l.Settings.ProxyProtocol || l.TLS != nil && l.TLS.ClientAuth == roost.ClientAuthRequired {
@@ -62,7 +64,8 @@ func (o *Output) addListener(l *roost.Listener) bool {
 
 var serverLine = regexp.MustCompile(`(?m)^([^#\n]*[;{])?\s*(server\s+[^\s{]|proxy_pass\s)`)
 
-// HasServers reports whether a file, whoever wrote it, sends requests anywhere. In an unknown format any text may.
+// HasServers reports whether a configuration file, not necessarily written by Roost, proxies to any
+// server. For an unknown format, any non-empty text counts.
 func HasServers(r *roost.Render, text []byte) bool {
 	if r.Name == roost.Nginx || r.Name == roost.HAProxy {
 		return serverLine.Match(text)
@@ -70,7 +73,7 @@ func HasServers(r *roost.Render, text []byte) bool {
 	return len(bytes.TrimSpace(text)) > 0
 }
 
-// WithNodes returns a copy of cfg with the nodes that a running balancer has, whoever listed them.
+// WithNodes returns a copy of cfg with a running balancer's current nodes, from all sources.
 func WithNodes(cfg *roost.Config, pools []roost.PoolStatus) *roost.Config {
 	nodes := map[roost.PoolID][]roost.Node{}
 	for i := range pools {
@@ -95,8 +98,10 @@ func WithNodes(cfg *roost.Config, pools []roost.PoolStatus) *roost.Config {
 	return &with
 }
 
-// TakeDownDead changes the duty of dead nodes: nginx does not probe, and HAProxy forgets its results at each reload. Where all are dead they are tried anyway, as
-// in Roost, except those with names: one name without an address makes nginx refuse the whole file.
+// TakeDownDead sets the admin state of unhealthy nodes to down, because nginx has no health checks
+// and HAProxy loses its results on each reload. If all nodes of a pool are unhealthy, they are kept
+// and tried anyway, as in Roost. The exception is nodes with host names: one unresolvable name
+// makes nginx reject the whole file.
 func TakeDownDead(pools []roost.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {

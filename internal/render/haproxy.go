@@ -11,16 +11,19 @@ import (
 	"roost"
 )
 
-// HAProxy writes a file for HAProxy 2.6 and later, which may stand beside others (-f).
+// HAProxy renders a configuration file for HAProxy 2.6 and later. It can be loaded alongside other
+// files (-f).
 //
-// A listener is a frontend. Its rules find the first route that matches, as Roost does, remember its number and its key, and then choose
-// the backend, which is a pool.
+// Each listener becomes a frontend, and each pool a backend. A frontend's rules find the first
+// matching route, as Roost does, store its number and key in variables, and then select the
+// backend.
 func HAProxy(cfg *roost.Config, m Machine) *Output {
 	out, _ := writeHAProxy(cfg, m, false)
 	return out
 }
 
-// writeHAProxy also returns the frame: all of the text that the runtime API cannot change.
+// writeHAProxy renders the file. It also returns the frame: the part of the configuration that the
+// runtime API cannot change.
 func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame []byte) {
 	out = &Output{Backends: map[string][]Server{}}
 	cfg = splitPorts(cfg)
@@ -29,7 +32,7 @@ func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame
 	h.line("defaults roost\n\tmode http\n\toption redispatch\n\ttimeout connect 2s\n\ttimeout client 30s\n\ttimeout server 60s\n\ttimeout tunnel 24d\n\toption tcpka")
 	frontends := safeNames("roost_", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
 	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
-		if slices.Contains(h.names, frontends[i]) { // HAProxy 3.3 refuses a frontend with the name of a backend
+		if slices.Contains(h.names, frontends[i]) { // HAProxy 3.3 rejects a frontend named like a backend
 			frontends[i] += ":in"
 		}
 		h.frontend(frontends[i], &cfg.Listeners[i])
@@ -53,7 +56,7 @@ type haproxy struct {
 	out     *Output
 	marked  bool
 	machine Machine
-	fixed   writer // what of the servers belongs to the frame
+	fixed   writer // server properties that belong to the frame
 }
 
 func (h *haproxy) frontend(name string, l *roost.Listener) {
@@ -105,7 +108,7 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 	}
 }
 
-// forwarding writes the rules for the fields that describe the client. Those of a trusted proxy stay.
+// forwarding writes the rules for the forwarding headers. Headers from a trusted proxy are kept.
 func (h *haproxy) forwarding(l *roost.Listener) {
 	trusts, unless := len(l.Settings.Trust) > 0, ""
 	if trusts {
@@ -129,7 +132,7 @@ func (h *haproxy) forwarding(l *roost.Listener) {
 	h.line("\thttp-request set-src var(txn.roost_client) if { var(txn.roost_client) -m found }")
 }
 
-// redirect sends a listener's clients to HTTPS.
+// redirect writes the rules that redirect a listener's clients to HTTPS.
 func (h *haproxy) redirect(l *roost.Listener) {
 	unless := ""
 	if len(l.Settings.Trust) > 0 {
@@ -142,7 +145,8 @@ func (h *haproxy) redirect(l *roost.Listener) {
 	h.line("\thttp-request set-header X-Forwarded-Proto https")
 }
 
-// bind returns the addresses of a listener and the options that each has, or why it is left out.
+// bind returns a listener's bind addresses and their common options, or the reason why the listener
+// is omitted.
 func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string) {
 	e, ok := parseEndpoint(l.Address)
 	switch {
@@ -158,7 +162,8 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 		addresses = []string{"unix@" + e.path}
 	case e.host == "" && h.machine.NoIPv6:
 		addresses = []string{fmt.Sprintf("0.0.0.0:%d", e.port)}
-	case e.host == "": // with one socket for both, IPv4 clients would have addresses such as ::ffff:192.0.2.1
+	// Use two sockets. With one, IPv4 clients would have addresses such as ::ffff:192.0.2.1.
+	case e.host == "":
 		addresses = []string{fmt.Sprintf("0.0.0.0:%d", e.port), fmt.Sprintf("[::]:%d v6only", e.port)}
 	default:
 		addresses = []string{e.String()}
@@ -202,7 +207,7 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 	return addresses, text, ""
 }
 
-// route writes the rules that find a route and its key.
+// route writes the rules that match a route and extract its key.
 func (h *haproxy) route(number int, r *roost.Route) {
 	expr, ok := pathRegexp(&r.Match, func(_ int, what string) string { return what })
 	for _, m := range r.Match.Methods {
@@ -276,7 +281,7 @@ func (h *haproxy) route(number int, r *roost.Route) {
 	}
 }
 
-// haproxyKeyPart writes a part of a key as HAProxy's formats have it.
+// haproxyKeyPart returns one part of a key in HAProxy's format string syntax.
 func haproxyKeyPart(op *roost.KeyOp, r *roost.Route) (text string, ok bool) {
 	switch op.From {
 	case roost.FromLiteral:
@@ -373,7 +378,8 @@ func (h *haproxy) backend(i int) {
 	h.fixed.line("%s%s", backend, server)
 	taken := map[uint32]bool{}
 	for i, n := range nodes {
-		// The ring is made of these numbers. By its place in the list, a node that comes would move the keys of all behind it.
+		// HAProxy builds its hash ring from server IDs. With the default positional IDs, adding a
+		// node would move the keys of all nodes after it.
 		sum := fnv.New32a()
 		sum.Write([]byte(n.id))
 		id := sum.Sum32()>>1 | 1
@@ -399,7 +405,7 @@ func (h *haproxy) backend(i int) {
 	}
 }
 
-// health writes how nodes are probed, and returns what each server says of it.
+// health writes a backend's health check directives, and returns the options to add to each server.
 func (h *haproxy) health(p *roost.Pool) string {
 	s := &p.Health
 	if s.Kind == roost.HealthNone {

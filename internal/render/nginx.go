@@ -11,12 +11,13 @@ import (
 	"roost"
 )
 
-// Nginx writes a file for the http context of nginx, such as one in conf.d.
+// Nginx renders a file for nginx's http context, such as one in conf.d.
 //
-// nginx looks for the server by host first, and then for the location by path. In Roost the first route that matches wins. So each host
-// has a server with all routes that take it, in order, as regular expressions: nginx tries those in order too.
+// nginx selects a server by host and then a location by path, whereas in Roost the first matching
+// route wins. So each host gets a server that lists all its routes in order, as regular expression
+// locations, which nginx also tries in order.
 //
-// It also finds certificates by server, and not by the names in them.
+// nginx also selects certificates by server block, not by the names in them.
 func Nginx(cfg *roost.Config, m Machine) *Output {
 	return writeNginx(cfg, m, false)
 }
@@ -49,12 +50,12 @@ type nginx struct {
 	head, upstreams, servers writer
 	machine                  Machine
 	names                    []string
-	unable                   []string // by pool: why it has no upstream
+	unable                   []string // per pool, the reason why it has no upstream
 	segments                 map[int]bool
 	out                      *Output
 	marked                   bool
-	trusting                 int  // listeners with trusted proxies so far; each has variables with its number
-	redirects                bool // the variables that all their redirects share are written
+	trusting                 int  // listeners with trusted proxies so far; numbers their variables
+	redirects                bool // the variables shared by their redirects have been written
 }
 
 func (n *nginx) upstream(i int) {
@@ -162,7 +163,7 @@ func (n *nginx) listener(l *roost.Listener) {
 			w.line("}")
 			continue
 		}
-		open := true // until a route takes all paths
+		open := true // false once a route matches all paths
 		for _, i := range s.routes {
 			if open {
 				w.WriteString(locations[i])
@@ -180,7 +181,8 @@ func (n *nginx) listener(l *roost.Listener) {
 	}
 }
 
-// redirect returns the directive that sends a listener's clients to HTTPS, if it has one, and writes the variables for it.
+// redirect returns the directive that redirects a listener's clients to HTTPS, or "" if it has no
+// redirect. It also writes the variables that the directive needs.
 func (n *nginx) redirect(l *roost.Listener) string {
 	if l.Settings.RedirectPort == 0 {
 		return ""
@@ -199,7 +201,8 @@ func (n *nginx) redirect(l *roost.Listener) string {
 	return fmt.Sprintf("if ($roost_redirect_%d) { %s }", n.trusting, directive)
 }
 
-// listen writes what all servers of a listener begin with.
+// listen returns the directives that start each of a listener's server blocks, or the reason why
+// the listener is omitted.
 func (n *nginx) listen(l *roost.Listener) (text, why string) {
 	e, ok := parseEndpoint(l.Address)
 	switch {
@@ -270,7 +273,8 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 	return b.String(), ""
 }
 
-// location writes a route; "": nginx cannot tell its requests from those of the routes after it.
+// location returns the location block for a route. It returns "" if nginx cannot distinguish the
+// route's requests from those of later routes.
 func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	after := l.Routes[index+1:]
 	if len(r.Match.Methods) > 0 || len(r.Match.Fields) > 0 {
@@ -307,7 +311,9 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 		b.line("\t\tif ($roost_key = \"\") { return 400; }")
 	}
 	settings := &n.cfg.Pools[r.Pool].Settings
-	if len(l.Settings.Upgrades) > 0 { // nginx has one timeout for responses and for WebSockets, so those need a location of their own
+	// nginx uses one timeout for both responses and WebSockets, so WebSockets need their own
+	// location.
+	if len(l.Settings.Upgrades) > 0 {
 		b.line("\t\tif ($http_upgrade) { error_page 418 = @roost_upgrade_%d; return 418; }", index)
 	}
 	n.proxyPass(b, r.Pool, max(settings.HeadTimeout, settings.BodyTimeout))
@@ -318,7 +324,7 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	return b.String()
 }
 
-// proxyPass ends a location. A timeout of 0 is none.
+// proxyPass writes the proxy directives and closes the location. A timeout of 0 means no timeout.
 func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, timeout time.Duration) {
 	p, scheme := &n.cfg.Pools[pool], "http"
 	if t := p.Settings.TLS; t != nil {
@@ -335,8 +341,8 @@ func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, timeout time.Duration) 
 	b.line("\t}")
 }
 
-// samePool reports whether all requests that r refuses for their method or fields go to its pool anyway. Then it may take them: they
-// get another key, and no other nodes.
+// samePool reports whether all requests that fail r's method or header conditions go to the same
+// pool anyway. If so, r may take them: they get a different key, but the same set of nodes.
 func samePool(r *roost.Route, after []*roost.Route) bool {
 	for _, next := range after {
 		if next.Pool != r.Pool {
@@ -349,7 +355,7 @@ func samePool(r *roost.Route, after []*roost.Route) bool {
 	return false
 }
 
-// keyPart writes a part of a key as nginx has it in a variable.
+// keyPart returns one part of a key in terms of nginx variables.
 func (n *nginx) keyPart(op *roost.KeyOp) (text string, ok bool) {
 	lower := strings.ToLower(op.Name)
 	switch op.From {

@@ -9,9 +9,9 @@ import (
 	"roost"
 )
 
-// server is a set of hosts that the same routes take.
+// server is an nginx server block: a set of hosts that match the same routes.
 type server struct {
-	hosts  []string // none: all others
+	hosts  []string // empty for the default server
 	routes []int
 	cert   int
 }
@@ -21,7 +21,8 @@ func isCertified(names []string, host string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, host) || strings.EqualFold(name, "*."+parent) })
 }
 
-// serversOf sorts routes by host. The first server is for all hosts that no other one has. Those in certified have a server in any case.
+// serversOf groups routes by host. The first server is the default for all other hosts. Hosts in
+// certified always get a server, even without routes of their own.
 func serversOf(w *writer, routes []*roost.Route, certified []string, certOf func(host string) int) []server {
 	at := map[string][]int{}
 	for _, host := range certified {
@@ -71,12 +72,13 @@ func serversOf(w *writer, routes []*roost.Route, certified []string, certOf func
 	return servers
 }
 
-// maxHashedHost is what fits into nginx's table of names by default. The file cannot raise server_names_hash_bucket_size: that is an
-// error if another file sets it too.
+// maxHashedHost is the longest host that fits in nginx's server name hash by default. The file
+// cannot raise server_names_hash_bucket_size, because that is an error if another file sets it too.
 const maxHashedHost = 40
 
-// orderHosts finds the hosts that must be regular expressions: long ones, and wildcards that would win over those. nginx tries them
-// last, and in order, so the narrower ones come first.
+// orderHosts determines which hosts must be written as regular expressions: long ones, and the
+// wildcards that would otherwise take precedence over those. nginx tries regular expressions last
+// and in order, so the more specific ones are sorted first.
 func orderHosts(hosts []string) (ordered []string, byRegexp map[string]bool) {
 	byRegexp = map[string]bool{}
 	for _, host := range hosts {

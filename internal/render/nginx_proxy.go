@@ -7,13 +7,14 @@ import (
 	"roost"
 )
 
-// proxySettings returns the directives for requests to nodes that all servers of a listener have, and writes the variables for them.
+// proxySettings returns the proxy directives common to all of a listener's servers, and writes the
+// variables that they need.
 func (n *nginx) proxySettings(l *roost.Listener) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, "\t"+format+";\n", args...) }
 	line("proxy_http_version 1.1")
 	line("proxy_buffering off")
-	line("proxy_buffer_size 64k") // for the head of a response; nginx checks the next three against it
+	line("proxy_buffer_size 64k") // for response headers; nginx checks the next three against it
 	line("proxy_buffers 4 64k")
 	line("proxy_busy_buffers_size 128k")
 	line("proxy_temp_file_write_size 128k")
@@ -21,7 +22,9 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	line("proxy_set_header Host $http_host")
 
 	w, trusts := &n.servers, len(l.Settings.Trust) > 0
-	peer := "$remote_addr" // also behind a PROXY header, whose sender passes on whatever fields its client wrote
+	// Use $remote_addr behind a PROXY header too, because its sender passes on whatever headers the
+	// client wrote.
+	peer := "$remote_addr"
 	if trusts {
 		if n.trusting++; !l.Settings.ProxyProtocol {
 			peer = "$realip_remote_addr"
@@ -32,7 +35,8 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 		}
 		w.line("}")
 	}
-	// set gives a field our own value, or that of a trusted proxy followed by suffix.
+	// set sets a header to the value own or, if a trusted proxy sent the header, to that value plus
+	// suffix.
 	set := func(field, own, suffix string) {
 		if trusts {
 			name := strings.ToLower(strings.ReplaceAll(field, "-", "_"))
@@ -44,7 +48,7 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	}
 	set("X-Forwarded-For", peer, ","+peer)
 	if l.Settings.RedirectPort != 0 {
-		line("proxy_set_header X-Forwarded-Proto https") // nothing else gets through
+		line("proxy_set_header X-Forwarded-Proto https") // all other requests are redirected
 	} else {
 		set("X-Forwarded-Proto", "$scheme", "")
 	}

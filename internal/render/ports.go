@@ -7,10 +7,12 @@ import (
 	"roost"
 )
 
-// ownPort names, in a pool that atPort made, the port that a node had in its address. It is also the default of health.port.
+// ownPort is the name under which atPort keeps the port from a node's original address. It is also
+// the default of health.port.
 const ownPort = ""
 
-// splitPorts returns a copy of cfg with a pool POOL.PORT for each port that routes name: a server of another program has one port.
+// splitPorts returns a copy of cfg with an extra pool POOL.PORT for each named port that routes
+// use, because a server in nginx or HAProxy has only one port.
 func splitPorts(cfg *roost.Config) *roost.Config {
 	split := *cfg
 	split.Pools, split.Listeners = slices.Clone(cfg.Pools), slices.Clone(cfg.Listeners)
@@ -42,7 +44,8 @@ func splitPorts(cfg *roost.Config) *roost.Config {
 	return &split
 }
 
-// atPort returns a pool whose nodes have a named port in their address. Those that lack it have no address.
+// atPort returns a copy of p whose node addresses use the named port. Nodes without that port get
+// an empty address.
 func atPort(p roost.Pool, port string) roost.Pool {
 	p.ID += roost.PoolID("." + port)
 	p.Intent.Nodes = slices.Clone(p.Intent.Nodes)
@@ -57,7 +60,7 @@ func atPort(p roost.Pool, port string) roost.Pool {
 	return p
 }
 
-// portNumbers takes the ports of addresses.
+// portNumbers extracts the port number from each address.
 func portNumbers(addrs map[string]string) (ports map[string]uint16) {
 	for name, addr := range addrs {
 		if e, ok := parseEndpoint(addr); ok {

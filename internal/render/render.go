@@ -1,8 +1,9 @@
-// Package render writes configuration for nginx and HAProxy that does what a configuration of Roost says, as far as they can,
-// and fills in users' templates.
+// Package render translates a Roost configuration for nginx and HAProxy, as far as they support it,
+// and executes users' templates.
 //
-// One value that they do not take stops all of their sites. So nothing gets into the text that is not made of a few harmless
-// characters; what has others is left out, and a comment says so.
+// A single invalid value would take down all sites of those programs. Values are therefore
+// restricted to a small set of safe characters. Anything else is omitted, with a comment in the
+// output.
 package render
 
 import (
@@ -22,28 +23,29 @@ import (
 // Output is a configuration for another program.
 type Output struct {
 	Text  []byte
-	Notes []string // what the program cannot do or does otherwise; Text has them too, as comments
+	Notes []string // unsupported or differing behavior; also in Text, as comments
 
-	// Only File fills in the rest.
+	// The remaining fields are set only by File.
 
-	Mark      string              // differs between two texts if the program needs a reload to get from one to the other
-	MarkAt    *roost.Listener     // answers requests for MarkHost with Mark; nil: none can be asked
-	Addresses []string            // where the text has the program listen, as far as that is known
-	Backends  map[string][]Server // of HAProxy
+	Mark      string              // checksum that changes whenever the program needs a reload
+	MarkAt    *roost.Listener     // listener that serves Mark for MarkHost; nil if there is none
+	Addresses []string            // addresses that the program listens on, where known
+	Backends  map[string][]Server // HAProxy's servers, by backend
 }
 
-// Machine describes the machine on which the program runs. The zero value suits most.
+// Machine describes the machine on which the program runs. The zero value suits most machines.
 type Machine struct {
-	Certified map[string][]string // the names in each certificate, by its file
-	NoIPv6    bool                // its kernel has none
-	Nginx     int                 // the version of nginx, such as 1025001 for 1.25.1; 0: unknown
+	Certified map[string][]string // names in each certificate, by file
+	NoIPv6    bool                // the kernel lacks IPv6
+	Nginx     int                 // nginx version, such as 1025001 for 1.25.1; 0 if unknown
 }
 
-// nginxHTTP2 is the version from which on nginx wants "http2 on" instead of "listen ... http2".
+// nginxHTTP2 is the first version of nginx that expects "http2 on" instead of "listen ... http2".
 const nginxHTTP2 = 1025001
 
-// forwardingFields are believed by applications, beside X-Forwarded-For, -Proto and -Host. Only trusted proxies may send them. Roost and
-// HAProxy remove all of X-Forwarded-*, but nginx needs each name.
+// forwardingFields returns the headers that applications trust, other than X-Forwarded-For, -Proto
+// and -Host. Only trusted proxies may send them. Roost and HAProxy remove all X-Forwarded-*
+// headers, but nginx needs each one listed.
 func forwardingFields() []string {
 	return []string{"Forwarded", "X-Real-IP", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Scheme", "X-Forwarded-Server", "X-Forwarded-Ssl"}
 }
@@ -56,14 +58,14 @@ type writer struct {
 
 func (w *writer) line(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 
-// note writes a comment that users should know of.
+// note writes a comment, and also records it as a note for the user.
 func (w *writer) note(indent, format string, args ...any) {
 	if text := w.comment(indent, format, args...); !slices.Contains(*w.notes, text) {
 		*w.notes = append(*w.notes, text)
 	}
 }
 
-// comment writes a comment. Whatever is in args, it stays one line of harmless characters.
+// comment writes a comment. It is always a single line of safe characters, whatever args contain.
 func (w *writer) comment(indent, format string, args ...any) string {
 	for i, arg := range args {
 		if text := fmt.Sprint(arg); len(text) > 200 {
@@ -84,14 +86,15 @@ func isAlnum(c rune) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
-// isPlain reports whether text has letters, digits and characters of more alone, and is neither empty nor long.
+// isPlain reports whether text is 1 to 255 bytes long and contains only letters, digits and the
+// characters in more.
 func isPlain(text, more string) bool {
 	return text != "" && len(text) <= 255 && !strings.ContainsFunc(text, func(c rune) bool { return !isAlnum(c) && !strings.ContainsRune(more, c) })
 }
 
 func isPath(text string) bool { return strings.HasPrefix(text, "/") && isPlain(text, "/._-") }
 
-// isHost takes names, and *.name.
+// isHost reports whether host is a valid host name, optionally prefixed with "*.".
 func isHost(host string) bool {
 	host = strings.TrimPrefix(host, "*.")
 	return isPlain(host, "._-") && len(host) <= 253 && isAlnum(rune(host[0])) && !strings.Contains(host, "..") && !strings.HasSuffix(host, ".")
@@ -99,20 +102,21 @@ func isHost(host string) bool {
 
 // endpoint is an address that is safe to write: a host and a port, or the path of a unix socket.
 type endpoint struct {
-	host string // IPv6 in brackets; "": all addresses of the machine
+	host string // IPv6 in brackets; "" for all local addresses
 	port int
 	path string
 }
 
 func (e endpoint) String() string { return e.host + ":" + strconv.Itoa(e.port) }
 
-// addrPort is zero unless the host is an IP address.
+// addrPort returns the endpoint as a netip.AddrPort, which is zero unless the host is an IP
+// address.
 func (e endpoint) addrPort() netip.AddrPort {
 	a, _ := netip.ParseAddrPort(e.String())
 	return a
 }
 
-// redirectPort is what follows the host in the URL that a listener redirects to.
+// redirectPort returns the port suffix for a listener's redirect URL, or "" for port 443.
 func redirectPort(l *roost.Listener) string {
 	if l.Settings.RedirectPort == 443 {
 		return ""
@@ -120,8 +124,9 @@ func redirectPort(l *roost.Listener) string {
 	return fmt.Sprintf(":%d", l.Settings.RedirectPort)
 }
 
-// Regular expressions for values of X-Forwarded-Proto and Forwarded whose first element says HTTPS. Classes stand for spaces, quotes and
-// semicolons, which both programs would read as their own.
+// Regular expressions that match X-Forwarded-Proto and Forwarded values whose first element
+// specifies HTTPS. They use character classes for spaces, quotes and semicolons, which both
+// programs would parse as syntax.
 const (
 	protoIsHTTPS     = "^https[[:space:]]*(,|$)"
 	forwardedIsHTTPS = "^([^,]*[^,[:alnum:]])?proto=[[:punct:]]?https([^[:alnum:]]|$)"
@@ -154,10 +159,10 @@ type node struct {
 	endpoint
 	id     roost.NodeID
 	weight int
-	probed int // port; 0: that of the endpoint
+	probed int // health check port; 0 means the endpoint's port
 }
 
-// nodesOf returns the nodes that get traffic, by name.
+// nodesOf returns the nodes that get traffic, sorted by name.
 func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node {
 	for _, s := range p.Sources {
 		w.note(indent, "the nodes of %s come and go, and are not in here", s)
@@ -199,15 +204,18 @@ func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node 
 	return nodes
 }
 
-// weightScale turns weights into whole numbers. Both programs put points on their hash ring for each unit, so a node's number must not
-// depend on the weights of the others, or one change would move most keys.
+// weightScale converts weights to integers. Both programs put points on their hash ring for each
+// unit of weight, so a node's value must not depend on the other nodes' weights. Otherwise one
+// change would move most keys.
 type weightScale struct{ one, most float64 }
 
-// These give a node of weight 1 enough points for an even spread: 1,600 in nginx and 512 in HAProxy.
+// These scales give a node of weight 1 enough points for an even spread: 1,600 in nginx and 512 in
+// HAProxy.
 func nginxScale() weightScale   { return weightScale{one: 10, most: 100} }
 func haproxyScale() weightScale { return weightScale{one: 32, most: 256} }
 
-// apply doubles or halves the scale only if the heaviest node would have too few or too many units.
+// apply scales the weights. It doubles or halves the scale only if the heaviest node would have too
+// few or too many units.
 func (s weightScale) apply(weights []uint64) []int {
 	if len(weights) == 0 {
 		return nil
@@ -235,15 +243,16 @@ func nodeNames(nodes []node) []string {
 	return safeNames("", len(nodes), func(i int) string { return plain.Replace(string(nodes[i].id)) })
 }
 
-// hasKeys reports whether any request comes to a pool with a key. The default key of announced services does not count: unlike Roost, the
-// programs do not spread a hot key, and many services have a single path.
+// hasKeys reports whether any route sends keyed requests to a pool. The default key of announced
+// services does not count: unlike Roost, nginx and HAProxy do not spread a hot key, and many
+// services have a single path.
 func hasKeys(cfg *roost.Config, pool int) bool {
 	return slices.ContainsFunc(cfg.Routes, func(r *roost.Route) bool {
 		return int(r.Pool) == pool && !(r.DefaultKey && cfg.Pools[pool].Announced) && (len(r.Keys) > 0 || r.OnMissing == roost.MissingClientIP)
 	})
 }
 
-// safeNames gives each of n things a name that no other has, also for programs that ignore case.
+// safeNames returns n safe names that are unique even for programs that ignore case.
 func safeNames(prefix string, n int, name func(int) string) []string {
 	taken, all := map[string]bool{}, make([]string, n)
 	for i := range all {
@@ -260,7 +269,7 @@ func safeNames(prefix string, n int, name func(int) string) []string {
 	return all
 }
 
-// isServed reports whether requests of HTTP come to a pool.
+// isServed reports whether any HTTP listener routes to a pool.
 func isServed(cfg *roost.Config, pool int) bool {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
@@ -271,7 +280,7 @@ func isServed(cfg *roost.Config, pool int) bool {
 	return false
 }
 
-// byName returns indexes in the order of names.
+// byName returns the indexes of list, sorted by name.
 func byName[T any](list []T, name func(*T) string) []int {
 	order := make([]int, len(list))
 	for i := range order {
@@ -281,7 +290,8 @@ func byName[T any](list []T, name func(*T) string) []int {
 	return order
 }
 
-// duration writes what both programs read. They count milliseconds in 32 bits, and have no word for "never".
+// duration formats d for both programs. They store milliseconds in 32 bits and cannot express
+// "never", so zero and larger values become the maximum.
 func duration(d time.Duration) string {
 	const most = math.MaxInt32 / 1000 * time.Second
 	if d <= 0 || d > most {
@@ -293,7 +303,8 @@ func duration(d time.Duration) string {
 	return fmt.Sprintf("%dms", max(1, d/time.Millisecond))
 }
 
-// pathRegexp returns a regular expression for a route's path; "": any path. With capture it names what the pattern names.
+// pathRegexp returns a regular expression for a route's path, or "" if any path matches. It calls
+// capture to wrap each capture of the pattern.
 func pathRegexp(m *roost.Match, capture func(slot int, what string) string) (expr string, ok bool) {
 	if m.Text == "" {
 		return "", true
@@ -323,8 +334,8 @@ func canBeMissing(op *roost.KeyOp) bool {
 	return !slices.Contains([]roost.KeySource{roost.FromLiteral, roost.FromPath, roost.FromCapture, roost.FromHost, roost.FromMethod, roost.FromClientIP}, op.From)
 }
 
-// keysOf returns the keys of a route that the program can make, each as the texts of its parts, and whether requests without any are
-// to be refused.
+// keysOf returns those keys of a route that the program can compute, each as a list of rendered
+// parts. reject reports whether requests without any key must be rejected.
 func keysOf(w *writer, r *roost.Route, indent string, part func(*roost.KeyOp) (string, bool)) (keys [][]string, reject bool) {
 	reject = r.OnMissing == roost.MissingReject
 	if r.Redirect != nil {

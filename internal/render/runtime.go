@@ -9,28 +9,30 @@ import (
 	"strings"
 )
 
-// Server is a server in HAProxy's file.
+// Server is a server line in HAProxy's configuration.
 type Server struct {
 	Name    string
-	Addr    netip.AddrPort // zero: it has a host name or a unix socket, and changes by reloads alone
+	Addr    netip.AddrPort // zero for a host name or Unix socket, which needs a reload to change
 	ID      uint32
 	Weight  int
 	Options string
 }
 
-// ShowServers is the command of HAProxy's runtime API whose answer ServerCommands reads.
+// ShowServers is the HAProxy runtime API command whose output ServerCommands parses.
 const ShowServers = "show servers state"
 
-// runningServer is a server as HAProxy has it now.
+// runningServer is the current state of a server in HAProxy.
 type runningServer struct {
 	addr    netip.AddrPort
 	weight  int
-	stopped bool // in maintenance: it keeps its connections, and gets no new ones
+	stopped bool // in maintenance: keeps its connections, but gets no new ones
 	checked bool
 }
 
-// ServerCommands returns the commands that give a running HAProxy the servers of the text, and those that delete servers which were
-// stopped earlier. HAProxy refuses the latter while a server has connections. Backends of other files are left alone.
+// ServerCommands compares o with state, the output of [ShowServers]. It returns the commands that
+// update a running HAProxy to o's servers, and those that delete previously stopped servers.
+// HAProxy rejects a deletion while the server has connections. Backends from other files are left
+// alone.
 func (o *Output) ServerCommands(state string) (changes, deletions []string, err error) {
 	running, err := parseServers(state)
 	if err != nil {
@@ -38,7 +40,7 @@ func (o *Output) ServerCommands(state string) (changes, deletions []string, err 
 	}
 	for _, backend := range slices.Sorted(maps.Keys(o.Backends)) {
 		left := running[backend]
-		for _, s := range o.Backends[backend] { // these first, so that the backend is never empty in between
+		for _, s := range o.Backends[backend] { // add before removing, so that the backend is never empty
 			if s.Addr.IsValid() {
 				changes = append(changes, s.commands(backend+"/"+s.Name, left[s.Name])...)
 			}
@@ -55,7 +57,8 @@ func (o *Output) ServerCommands(state string) (changes, deletions []string, err 
 	return changes, deletions, nil
 }
 
-// commands make s of a running server; is may be nil.
+// commands returns the commands that update a running server to match s. If the running server is
+// nil, the commands add it.
 func (s *Server) commands(name string, is *runningServer) (all []string) {
 	if is == nil {
 		all = append(all, fmt.Sprintf("add server %s %s id %d weight %d%s", name, s.Addr, s.ID, s.Weight, s.Options))
@@ -76,7 +79,8 @@ func (s *Server) commands(name string, is *runningServer) (all []string) {
 	return all
 }
 
-// parseServers reads version 1 of the format (HAProxy's management guide, 9.3), and returns servers by backend and name.
+// parseServers parses version 1 of the server state format (HAProxy's management guide, 9.3). It
+// returns the servers by backend and name.
 func parseServers(state string) (map[string]map[string]*runningServer, error) {
 	const (
 		backend, name, addr, adminState, weight, checkState, port = 1, 3, 4, 6, 7, 13, 18 // columns
@@ -96,7 +100,7 @@ func parseServers(state string) (map[string]map[string]*runningServer, error) {
 			n, _ := strconv.Atoi(f[column])
 			return n
 		}
-		ip, _ := netip.ParseAddr(f[addr]) // a dash if it has none
+		ip, _ := netip.ParseAddr(f[addr]) // "-" if the server has no address
 		if all[f[backend]] == nil {
 			all[f[backend]] = map[string]*runningServer{}
 		}

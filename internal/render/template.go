@@ -11,10 +11,11 @@ import (
 	"roost"
 )
 
-// maxTemplateOutput bounds what a template may write: loops within loops grow fast.
+// maxTemplateOutput limits a template's output, because nested loops grow quickly.
 const maxTemplateOutput = 64 << 20
 
-// What a template is given. Users' templates depend on the names of the fields; docs/RENDER.md lists them.
+// The data passed to templates. Users' templates depend on the field names, which are listed in
+// docs/RENDER.md.
 type (
 	templateData struct {
 		Listeners []templateListener
@@ -54,9 +55,9 @@ type (
 	}
 )
 
-// ParseTemplate reads a user's template. Errors have its file and line.
+// ParseTemplate parses a user's template. Errors include the file name and line.
 func ParseTemplate(r *roost.Render) (*template.Template, error) {
-	if strings.TrimSpace(r.Template) == "" { // as while an editor saves it
+	if strings.TrimSpace(r.Template) == "" { // can happen while an editor saves the file
 		return nil, fmt.Errorf("template: %s is empty", r.TemplateFile)
 	}
 	return template.New(r.TemplateFile).Funcs(template.FuncMap{"join": strings.Join}).Parse(r.Template)
@@ -142,7 +143,8 @@ func newTemplateListener(name string, l *roost.Listener, routes map[string]*temp
 	return listener, ok
 }
 
-// newTemplateRoute returns nil for a route that would take more requests than it does in Roost.
+// newTemplateRoute converts a route for templates. It returns nil if the result would match more
+// requests than the route does in Roost.
 func newTemplateRoute(w *writer, r *roost.Route) *templateRoute {
 	expr, ok := pathRegexp(&r.Match, func(_ int, what string) string { return what })
 	if !ok || len(r.Match.Methods) > 0 || len(r.Match.Fields) > 0 {

@@ -17,7 +17,7 @@ import (
 
 var errOtherFile = errors.New("the answer is not by this file")
 
-// awaitAnswer waits until the program serves by out.
+// awaitAnswer waits until the program is serving with the configuration out.
 func (p *program) awaitAnswer(ctx context.Context, out *render.Output) error {
 	end := time.Now().Add(p.Timeout)
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, lookEvery) {
@@ -32,10 +32,11 @@ func (p *program) awaitAnswer(ctx context.Context, out *render.Output) error {
 	}
 }
 
-// tellsMark reports whether answers can tell out from other texts.
+// tellsMark reports whether the answers method can distinguish out from other configurations.
 func (p *program) tellsMark(out *render.Output) bool { return p.Check == nil && out.MarkAt != nil }
 
-// answers looks once whether the program serves, in the best way that there is.
+// answers checks once whether the program is serving. It uses the best available method: the check
+// command, a request for the mark, or a connection to each listener.
 func (p *program) answers(ctx context.Context, out *render.Output) error {
 	if p.Check != nil {
 		return p.run(ctx, p.Check)
@@ -63,7 +64,8 @@ func (p *program) askMark(ctx context.Context, out *render.Output) error {
 	}
 	defer conn.Close()
 	if out.MarkAt.TLS != nil {
-		conn = tls.Client(conn, &tls.Config{ServerName: render.MarkHost, InsecureSkipVerify: true}) // no certificate has this name
+		// No certificate is valid for this name.
+		conn = tls.Client(conn, &tls.Config{ServerName: render.MarkHost, InsecureSkipVerify: true})
 	}
 	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: "+render.MarkHost+"\r\nConnection: close\r\n\r\n"); err != nil {
 		return err
@@ -78,7 +80,8 @@ func (p *program) askMark(ctx context.Context, out *render.Output) error {
 	return nil
 }
 
-// isDown reports whether the texts have listeners, and nobody accepts at any of them. A text may be nil.
+// isDown reports whether the given configurations have listeners and none of them accepts
+// connections. Nil configurations are skipped.
 func (p *program) isDown(ctx context.Context, texts ...*render.Output) (down bool) {
 	for _, out := range texts {
 		if out == nil {
@@ -95,7 +98,7 @@ func (p *program) isDown(ctx context.Context, texts ...*render.Output) (down boo
 	return down
 }
 
-// dial connects to where the program listens. The connection has a deadline.
+// dial connects to one of the program's addresses, and sets a deadline on the connection.
 func (p *program) dial(ctx context.Context, address string) (net.Conn, error) {
 	network := "tcp"
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {

@@ -10,7 +10,7 @@ import (
 	"roost"
 )
 
-// apply brings the wanted text into force, or leaves the program with the one before.
+// apply puts the wanted configuration into effect. On failure, the program keeps the previous one.
 func (t *target) apply(ctx context.Context) {
 	mayReload := t.pace.allows(t.wanted.Mark, t.conf.Interval, time.Now())
 	if !mayReload && (t.applied == nil || t.applied.Mark != t.wanted.Mark || t.status.Problem != "") {
@@ -44,7 +44,7 @@ func (t *target) apply(ctx context.Context) {
 	t.succeed(errors.Join(socketErr, t.file.commit(t.wanted.Text)))
 }
 
-// isLoaded reports whether the program can serve the wanted text without a reload.
+// isLoaded reports whether the program can serve the wanted configuration without a reload.
 func (t *target) isLoaded(ctx context.Context, p *program) bool {
 	switch {
 	case t.applied != nil:
@@ -52,10 +52,11 @@ func (t *target) isLoaded(ctx context.Context, p *program) bool {
 	case p.tellsMark(t.wanted):
 		return p.answers(ctx, t.wanted) == nil
 	}
-	return t.file.isGood(t.wanted.Text) // as the process before left it
+	return t.file.isGood(t.wanted.Text) // trust the state left by the previous process
 }
 
-// reload has the program read the file on trial, and reports whether it serves by it.
+// reload makes the program load the file that is on trial, and reports whether it is now serving
+// with it.
 func (t *target) reload(ctx context.Context, p *program) bool {
 	defer func() { t.pace.last = time.Now() }()
 	if err := t.file.beginReload(); err != nil {
@@ -91,7 +92,7 @@ func (t *target) takeBack(why error) {
 	t.fail(roost.RenderFailed, errors.Join(fmt.Errorf("the file from before stays: %w", why), t.file.restore()))
 }
 
-// audit looks whether the file and the program are still as they were left.
+// audit checks that the file and the running program still match the wanted configuration.
 func (t *target) audit(ctx context.Context) {
 	t.auditedAt = time.Now()
 	if !holds(t.file.path, t.wanted.Text) {

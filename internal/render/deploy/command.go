@@ -17,16 +17,17 @@ import (
 	"roost"
 )
 
-// maxOutput is how much of the end of a command's output is kept. Warnings come first, and the error last.
+// maxOutput is the number of bytes kept from the end of a command's output. The end matters most,
+// because the error follows any warnings.
 const maxOutput = 4 << 10
 
 var errNoRights = errors.New("it is not allowed")
 
-// What sudo, systemctl and kill say to a user without the right.
+// refusal matches the permission errors of sudo, systemctl and kill.
 var refusal = regexp.MustCompile(`(?i)(password|terminal|authentication)( is)? required|not allowed to|not in the sudoers|may not run sudo|` +
 	`no new privileges|afraid I can't do that|reload.*access denied|kill.*operation not permitted`)
 
-// program is the other program, with all its commands filled in.
+// program is the external program, such as nginx, with its default commands filled in.
 type program struct{ roost.Render }
 
 func newProgram(r roost.Render, root bool) *program {
@@ -53,7 +54,8 @@ func newProgram(r roost.Render, root bool) *program {
 	return &program{r}
 }
 
-// find returns the path of a program, also where only root's PATH leads, or else name.
+// find returns the path of a program, or name if it is not found. It also searches the sbin
+// directories, which are usually only in root's PATH.
 func find(name string) string {
 	if strings.Contains(name, "/") {
 		return name
@@ -66,7 +68,7 @@ func find(name string) string {
 	return name
 }
 
-// test has the program test the file. Where sudo refuses, it does so with the rights of Roost's user.
+// test runs the program's configuration test. If sudo is denied, it retries as Roost's own user.
 func (p *program) test(ctx context.Context) error {
 	if p.Test == nil {
 		return nil
@@ -80,12 +82,14 @@ func (p *program) test(ctx context.Context) error {
 		err = errors.Join(again, err)
 	}
 	if err != nil && p.Name == roost.Nginx && strings.Contains(err.Error(), "syntax is ok") && strings.Contains(err.Error(), "(13: ") {
-		return nil // it has read all its files, and may not open its pid file, logs or ports (EACCES)
+		// nginx parsed all its files, and only lacks permission (EACCES) for its PID file, logs or
+		// ports.
+		return nil
 	}
 	return err
 }
 
-// run runs a command to its end. The error has its output.
+// run runs a command and waits for it. An error includes the command's output.
 func (p *program) run(ctx context.Context, command []string) error {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
@@ -93,9 +97,9 @@ func (p *program) run(ctx context.Context, command []string) error {
 	cmd := exec.CommandContext(ctx, find(command[0]), command[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.Dir, &output, &output
 	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), isOurVariable), "LC_ALL=C", "ROOST_FILE="+p.File)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // without a terminal nobody asks for a password
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // no terminal, so no password prompt
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second // a daemon that it started may keep the output open
+	cmd.WaitDelay = time.Second // a daemon started by the command may keep the output open
 	err := cmd.Run()
 	switch {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay):
@@ -108,12 +112,14 @@ func (p *program) run(ctx context.Context, command []string) error {
 	return fmt.Errorf("%s: %w%s", strings.Join(command, " "), err, output.lines())
 }
 
-// isOurVariable is true of Roost's keys, and of what systemd says to this process alone.
+// isOurVariable reports whether an environment variable is meant only for this process: Roost's
+// keys, and systemd's variables.
 func isOurVariable(v string) bool {
 	return strings.HasPrefix(v, "ROOST_") || strings.HasPrefix(v, "LISTEN_") || strings.HasPrefix(v, "NOTIFY_SOCKET=")
 }
 
-// sudoAdvice says how to allow a refused command, and the others that use sudo.
+// sudoAdvice returns instructions for allowing the refused command, and any others that use sudo,
+// in sudoers.
 func (p *program) sudoAdvice(refused []string) string {
 	var allowed []string
 	for _, command := range [][]string{p.Test, p.Reload, p.Check} {
@@ -155,7 +161,7 @@ func userName() string {
 	return fmt.Sprintf("#%d", os.Getuid())
 }
 
-// tail keeps the last maxOutput bytes that are written to it.
+// tail is a writer that keeps the last maxOutput bytes.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {
@@ -164,5 +170,5 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// lines returns the output, each line after a line end.
+// lines returns the output with a newline before each line.
 func (t *tail) lines() string { return strings.TrimRight("\n"+string(*t), " \r\n") }

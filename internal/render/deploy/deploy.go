@@ -1,9 +1,12 @@
-// Package deploy keeps the files of nginx, HAProxy and other programs up to date. Package render makes the text.
+// Package deploy keeps the configuration files of nginx, HAProxy and other programs up to date.
+// Package render generates their contents.
 //
-// Guarantee: a file that fails its test, or that the program does not answer by, is taken back, at the latest when Roost starts again.
-// No program is started or stopped. One process at a time writes a file.
+// A file is rolled back if it fails its test or the program does not serve with it, at the latest
+// when Roost next starts. The package never starts or stops a program. Only one process at a time
+// writes a file.
 //
-// Trap: nginx tests a file only where its main file includes it, so a new file is in place before it is known to be good.
+// nginx can test a file only at the path that its main configuration includes, so a new file is put
+// in place before it is known to be valid.
 package deploy
 
 import (
@@ -16,21 +19,22 @@ import (
 	"roost"
 )
 
-// Options are what Files is given. The functions are called from several goroutines.
+// Options configures Files. The callbacks are called from multiple goroutines.
 type Options struct {
-	State  string // Roost's own directory; "": none
+	State  string // Roost's state directory; "" if there is none
 	Log    *slog.Logger
-	Config func() *roost.Config // the one in use
-	Status func() roost.Status  // for nodes, their sources, and members
+	Config func() *roost.Config // returns the current configuration
+	Status func() roost.Status  // provides nodes, node sources and cluster members
 
-	// Heard reports whether those who bring nodes were heard. Before that, a file that has servers is not replaced by one without.
-	// nil: another member is heard, if there is a cluster, and all sources have answered.
+	// Heard reports whether everything that supplies nodes has responded. Until then, a file with
+	// servers is not replaced by one without. If Heard is nil, the condition is that all node
+	// sources have responded and, in a cluster, that a peer is reachable.
 	Heard func() bool
-	// Rendered gets each new text before it is tested. It may be nil.
+	// Rendered, if not nil, is called with each new text before it is tested.
 	Rendered func(name string, text []byte)
 }
 
-// Files are the files that the configuration in use asks for.
+// Files maintains the files in the render section of the current configuration.
 type Files struct {
 	o          Options
 	configured chan struct{}
@@ -39,14 +43,15 @@ type Files struct {
 	targets    atomic.Pointer[[]*target]
 }
 
-// New returns Files that write nothing before Run.
+// New returns a Files, which writes nothing until Run is called.
 func New(o Options) *Files {
 	f := &Files{o: o, configured: make(chan struct{}, 1), stop: make(chan struct{})}
 	f.targets.Store(new([]*target))
 	return f
 }
 
-// Run keeps the files up to date until Stop, and leaves them as they are then. A change under way is finished, unless ctx ends.
+// Run keeps the files up to date until Stop is called, and then leaves them in place. A change in
+// progress is completed, unless ctx is done.
 func (f *Files) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -61,7 +66,7 @@ func (f *Files) Run(ctx context.Context) {
 	}
 }
 
-// follow starts and stops targets, so that there is one for each of wanted.
+// follow starts and stops targets, so that there is one for each entry in wanted.
 func (f *Files) follow(ctx context.Context, running *sync.WaitGroup, wanted []roost.Render) {
 	before := *f.targets.Load()
 	var now []*target
@@ -82,7 +87,8 @@ func (f *Files) follow(ctx context.Context, running *sync.WaitGroup, wanted []ro
 	f.targets.Store(&now)
 }
 
-// Configure says that a new configuration is in use, also the first. It does not wait.
+// Configure signals that a new configuration is in use. Call it for the first configuration too. It
+// does not block.
 func (f *Files) Configure() {
 	select {
 	case f.configured <- struct{}{}:
@@ -90,10 +96,10 @@ func (f *Files) Configure() {
 	}
 }
 
-// Stop has Run return. It does not wait.
+// Stop makes Run return. It does not block.
 func (f *Files) Stop() { f.stopOnce.Do(func() { close(f.stop) }) }
 
-// Status says how each file is, in the order of the configuration.
+// Status returns the status of each file, in configuration order.
 func (f *Files) Status() (all []roost.RenderStatus) {
 	for _, t := range *f.targets.Load() {
 		all = append(all, *t.shown.Load())

@@ -15,18 +15,19 @@ import (
 
 var errLocked = errors.New("another Roost writes this file")
 
-// file is a program's file, and Roost's own beside it. Their names begin with a dot, so that no "include *" finds them.
+// file manages a program's configuration file, and Roost's bookkeeping files next to it. Their
+// names start with a dot, so that "include *" does not match them.
 type file struct {
 	path     string
-	good     string // the last good text; not there if there was no file
-	trial    string // is there while path may be bad
-	unread   string // is there while the program may serve by another text than that in path
-	inPlace  bool   // the directory is closed to us, so that our own files are in the state directory
-	restored bool   // openFile found it on trial
+	good     string // copy of the last good text; absent if there was no file
+	trial    string // marker that exists while path is unverified
+	unread   string // marker that exists while the program may not have loaded path
+	inPlace  bool   // directory is unwritable; bookkeeping is in the state directory
+	restored bool   // openFile rolled back an unfinished trial
 	lock     *os.File
 }
 
-// openFile locks a file, and restores it if it was left on trial.
+// openFile locks a file, and rolls it back if it was left on trial.
 func openFile(path, state string) (*file, error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -60,14 +61,15 @@ func (f *file) close() { f.lock.Close() }
 
 func (f *file) read() ([]byte, error) { return os.ReadFile(f.path) }
 
-// isGood reports whether text is in place, and was committed.
+// isGood reports whether text is in place and committed.
 func (f *file) isGood(text []byte) bool {
 	return holds(f.path, text) && holds(f.good, text) && !exists(f.unread)
 }
 
-// try puts text in place, on trial until commit, endTrial or restore.
+// try writes text to the file. The file is on trial until commit, endTrial or restore is called.
 func (f *file) try(text []byte) error {
-	if err := f.restore(); err != nil { // if that failed last time, what is in place must not become the good one
+	// If the last rollback failed, the current contents must not be saved as the good text.
+	if err := f.restore(); err != nil {
 		return err
 	}
 	was, err := f.read()
@@ -78,7 +80,7 @@ func (f *file) try(text []byte) error {
 	case !bytes.Equal(was, text):
 		err = f.write(f.good, was)
 	case !exists(f.good):
-		return nil // there is nothing to go back to
+		return nil // there is nothing to roll back to
 	}
 	if err != nil {
 		return err
@@ -89,17 +91,17 @@ func (f *file) try(text []byte) error {
 	return f.write(f.path, text)
 }
 
-// beginReload notes, until commit, that nobody knows which text the program has.
+// beginReload records that, until commit, it is unknown which text the program has loaded.
 func (f *file) beginReload() error { return f.write(f.unread, nil) }
 
-// commit makes the text on trial the last good one.
+// commit makes the text on trial the last good text.
 func (f *file) commit(text []byte) error {
 	return errors.Join(f.write(f.good, text), f.endTrial(), remove(f.unread))
 }
 
 func (f *file) endTrial() error { return remove(f.trial) }
 
-// restore takes back the text on trial, if there is one.
+// restore rolls back the text on trial, if there is one.
 func (f *file) restore() error {
 	if !exists(f.trial) {
 		return nil
@@ -116,7 +118,8 @@ func (f *file) restore() error {
 	return f.endTrial()
 }
 
-// write returns when text is on the disk, with the mode and, as far as we may, the owner of the program's file.
+// write writes text to path and syncs it to disk. The file gets the mode and, if permitted, the
+// owner of the program's file.
 func (f *file) write(path string, text []byte) error {
 	if holds(path, text) {
 		return nil
@@ -125,7 +128,7 @@ func (f *file) write(path string, text []byte) error {
 		return writeSynced(path, os.O_TRUNC, text)
 	}
 	next, mode := hidden(path)+".new", fs.FileMode(0o644)
-	os.Remove(next) // of a process that died
+	os.Remove(next) // left over from a crashed process
 	defer os.Remove(next)
 	if err := writeSynced(next, os.O_CREATE|os.O_EXCL, text); err != nil {
 		return err
@@ -139,7 +142,7 @@ func (f *file) write(path string, text []byte) error {
 	if err := os.Chmod(next, mode); err != nil {
 		return err
 	}
-	if err := os.Rename(next, path); errors.Is(err, syscall.EBUSY) { // mounted into a container
+	if err := os.Rename(next, path); errors.Is(err, syscall.EBUSY) { // the file is mounted into a container
 		return writeSynced(path, os.O_TRUNC, text)
 	} else if err != nil {
 		return err

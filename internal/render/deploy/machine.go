@@ -16,7 +16,7 @@ import (
 	"roost/internal/render"
 )
 
-// Inspect describes this machine for the file of one program.
+// Inspect gathers the facts about this machine that are needed to render the file r.
 func Inspect(cfg *roost.Config, r *roost.Render) render.Machine {
 	m := render.Machine{Certified: certified(cfg)}
 	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_STREAM, 0)
@@ -29,7 +29,8 @@ func Inspect(cfg *roost.Config, r *roost.Render) render.Machine {
 	return m
 }
 
-// nginxVersion asks the nginx that tests the file. It returns 0 if that is not a program on this machine.
+// nginxVersion returns the version of the nginx that tests the file, or 0 if the test does not run
+// a local nginx.
 func nginxVersion(r *roost.Render) int {
 	program := "nginx"
 	if test := withoutSudo(r.Test); len(test) > 0 {
@@ -50,7 +51,7 @@ func nginxVersion(r *roost.Render) int {
 	return major*1_000_000 + minor*1000 + patch
 }
 
-// certified reads the names in all certificates, by file. A file that cannot be read has none.
+// certified returns the DNS names of all certificates, keyed by file. Unreadable files are skipped.
 func certified(cfg *roost.Config) map[string][]string {
 	names := map[string][]string{}
 	for i := range cfg.Listeners {

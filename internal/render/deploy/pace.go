@@ -6,21 +6,23 @@ import (
 )
 
 const (
-	// loopMemory is how long a file counts as recent after the program has loaded it.
+	// loopMemory is how long a configuration counts as recent after the program has loaded it.
 	loopMemory = 5 * time.Minute
-	// maxDoublings bounds the wait for a file that keeps returning: 64 s with the default interval.
+	// maxDoublings caps the backoff for a configuration that keeps recurring, at 64 s with the
+	// default interval.
 	maxDoublings = 5
 )
 
-// pace spaces reloads. A crash loop brings the same few files again and again, and after each reload old workers stay for as long as
-// their connections do. So the wait doubles with each return to a recent file. A new file waits only for the interval.
+// pace rate-limits reloads. A crash loop cycles through the same few configurations, and each
+// reload leaves old workers running until their connections close. The wait therefore doubles with
+// each return to a recent configuration. A new configuration waits only for the interval.
 type pace struct {
 	last    time.Time
-	recent  map[string]time.Time // by mark
+	recent  map[string]time.Time // time of the last load, by mark
 	returns int
 }
 
-// allows reports whether the file with a mark may be loaded now.
+// allows reports whether the configuration with the given mark may be loaded now.
 func (p *pace) allows(mark string, interval time.Duration, now time.Time) bool {
 	if at, ok := p.recent[mark]; ok && now.Sub(at) < loopMemory {
 		interval <<= min(p.returns, maxDoublings)

@@ -13,15 +13,16 @@ import (
 	"roost/internal/render"
 )
 
-// maxAnswers bounds what is read from HAProxy's socket on one connection. A server takes some 100 bytes.
+// maxAnswers limits the bytes read from one connection to HAProxy's socket. Each server takes about
+// 100 bytes.
 const maxAnswers = 64 << 20
 
-// setServers gives a running HAProxy the servers of out, if it has a socket.
+// setServers updates a running HAProxy to the servers in out, if a socket is configured.
 func (p *program) setServers(ctx context.Context, out *render.Output) error {
 	if p.Socket == "" || p.sendServers(ctx, out) == nil {
 		return nil
 	}
-	<-time.After(lookEvery) // just after a reload, the process before may have answered
+	<-time.After(lookEvery) // right after a reload, the old process may have responded
 	if err := p.sendServers(ctx, out); err != nil {
 		return fmt.Errorf("nodes change by reloads, since the socket fails: %w\nHAProxy needs 'stats socket %s level admin', open to user %s", err, p.Socket, userName())
 	}
@@ -50,7 +51,7 @@ func (p *program) sendServers(ctx context.Context, out *render.Output) error {
 	if len(changes) == 0 {
 		return s.err
 	}
-	// Answers are prose, also where all went well. So the outcome counts.
+	// HAProxy responds in free text, even on success, so check the resulting state instead.
 	left, _, err := s.compare(out)
 	if len(left) > 0 {
 		return fmt.Errorf("%s: %.500s", left[0], answers[left[0]])
@@ -58,7 +59,8 @@ func (p *program) sendServers(ctx context.Context, out *render.Output) error {
 	return err
 }
 
-// session is a connection to HAProxy's runtime API in interactive mode. After an error it does nothing.
+// session is a connection to HAProxy's runtime API in interactive mode. After an error, further
+// commands do nothing.
 type session struct {
 	w   io.Writer
 	r   *bufio.Reader

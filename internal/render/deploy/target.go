@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	lookEvery   = 250 * time.Millisecond // for changes of routes and nodes
-	auditEvery  = 5 * time.Second        // for changes of the file and the program
-	firstRetry  = 2 * time.Second        // after a failure, and twice as long after each further one
+	lookEvery   = 250 * time.Millisecond // poll interval for changes to routes and nodes
+	auditEvery  = 5 * time.Second        // poll interval for changes to the file and the program
+	firstRetry  = 2 * time.Second        // initial backoff; doubles with each failure
 	lastRetry   = 2 * time.Minute
-	hearingTime = 5 * time.Second // from the first member that is heard until what all announce has arrived
-	maxNotes    = 100             // in a status
+	hearingTime = 5 * time.Second // time for all announcements to arrive once a peer is reachable
+	maxNotes    = 100             // limit on the notes in a status
 )
 
-// target decides when one file changes. Others than its goroutine use only name, path, stop and shown.
+// target decides when to update one file. Other goroutines may use only name, path, stop and shown.
 type target struct {
 	o          *Options
 	log        *slog.Logger
@@ -32,15 +32,15 @@ type target struct {
 	stop       chan struct{}
 	shown      atomic.Pointer[roost.RenderStatus]
 	status     roost.RenderStatus
-	file       *file // nil until it is locked
+	file       *file // nil until the file is locked
 
 	cfg     *roost.Config
 	conf    roost.Render
-	pools   []roost.Pool   // of cfg, with the nodes in force
-	wanted  *render.Output // made of these; nil: the template fails
-	applied *render.Output // what the program serves by; nil: not known
+	pools   []roost.Pool   // pools of cfg, with their current nodes
+	wanted  *render.Output // rendered from the above; nil if the template fails
+	applied *render.Output // configuration that the program is serving; nil if unknown
 
-	mayEmptyAt time.Time // zero: nobody was heard
+	mayEmptyAt time.Time // when an empty node list may be written; zero if not yet known
 	pace       pace
 	auditedAt  time.Time
 	retryAt    time.Time
@@ -64,7 +64,8 @@ func (t *target) run(ctx context.Context) {
 	}
 	defer t.file.close()
 	for t.pause() {
-		if t.look() { // changes come in groups, such as a pool and then its nodes
+		// Changes come in bursts, such as a pool and then its nodes, so wait and look again.
+		if t.look() {
 			if !t.pause() {
 				return
 			}
@@ -74,7 +75,7 @@ func (t *target) run(ctx context.Context) {
 	}
 }
 
-// pause reports whether the target is to go on.
+// pause sleeps for one poll interval, and reports whether the target should continue.
 func (t *target) pause() bool {
 	select {
 	case <-time.After(min(lookEvery, t.conf.Interval)):
@@ -84,11 +85,11 @@ func (t *target) pause() bool {
 	}
 }
 
-// lock takes the file, and mends what a process before left.
+// lock locks the file, and rolls back any change that a previous process left unfinished.
 func (t *target) lock(began time.Time) bool {
 	f, err := openFile(t.path, t.o.State)
 	if errors.Is(err, errLocked) && time.Since(began) < t.conf.Timeout {
-		return false // the process before an upgrade finishes its change
+		return false // during an upgrade, the old process is finishing its change
 	}
 	if err != nil {
 		t.show(roost.RenderFailed, err)
@@ -100,12 +101,13 @@ func (t *target) lock(began time.Time) bool {
 	return true
 }
 
-// look makes the text anew if routes or nodes changed, and reports whether they did.
+// look renders the text again if routes or nodes have changed, and reports whether there is a new
+// text.
 func (t *target) look() bool {
 	cfg, status := t.o.Config(), t.o.Status()
 	i := slices.IndexFunc(cfg.Render, t.isFor)
 	if i < 0 || !slices.EqualFunc(cfg.Pools, status.Pools, func(a roost.Pool, b roost.PoolStatus) bool { return a.ID == b.ID }) {
-		return false // in the middle of a reload
+		return false // a configuration reload is in progress
 	}
 	t.conf = cfg.Render[i]
 	t.hear(cfg, &status)
@@ -140,7 +142,8 @@ func sameNodes(a, b roost.Pool) bool {
 	})
 }
 
-// hear notes from when on a lack of nodes is believed.
+// hear sets mayEmptyAt, the time from which an empty node list may be written, once the node
+// sources and a peer have responded.
 func (t *target) hear(cfg *roost.Config, s *roost.Status) {
 	isOther := func(m roost.MemberStatus) bool { return m.Heard && m.ID != s.Members.Self }
 	var sources []roost.SourceStatus
@@ -162,7 +165,7 @@ func (t *target) hear(cfg *roost.Config, s *roost.Status) {
 	}
 }
 
-// step does what is due.
+// step applies or audits the wanted configuration, if either is due.
 func (t *target) step(ctx context.Context) {
 	switch {
 	case t.wanted == nil || time.Now().Before(t.retryAt):
@@ -186,7 +189,7 @@ func (t *target) mustHold() bool {
 	return err == nil && render.HasServers(&t.conf, text) && !bytes.Equal(text, t.wanted.Text)
 }
 
-// succeed notes that the wanted text is in force, perhaps with a problem that did not prevent it.
+// succeed records that the wanted configuration is in effect. problem is a non-fatal error, or nil.
 func (t *target) succeed(problem error) {
 	t.applied, t.retryPause, t.auditedAt = t.wanted, 0, time.Now()
 	t.show(roost.RenderInForce, problem)
@@ -199,7 +202,7 @@ func (t *target) fail(state string, err error) {
 	t.show(state, err)
 }
 
-// show publishes the status, and logs a problem that is new.
+// show publishes the status, and logs the problem if it is new.
 func (t *target) show(state string, problem error) {
 	s := t.status
 	if s.State != state {
