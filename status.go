@@ -211,10 +211,12 @@ type Held struct {
 
 // NodeStatus is one node of a PoolStatus.
 type NodeStatus struct {
-	ID          NodeID    `json:"id"`
-	Address     string    `json:"address"`
-	Zone        string    `json:"zone,omitempty"`
-	Sources     []string  `json:"sources"`          // file, flag, api, lb_nodes, agent, or a node source such as dns:api.internal:80
+	ID      NodeID `json:"id"`
+	Address string `json:"address"`
+	Zone    string `json:"zone,omitempty"`
+	// Sources lists the node's sources: file, flag, api, lb_nodes, agent, or a node source such as
+	// dns:api.internal:80.
+	Sources     []string  `json:"sources"`
 	AdminState  string    `json:"admin_state"`      // up, joining, draining, down
 	Duty        string    `json:"duty"`             // the older name of AdminState
 	Held        *Held     `json:"held,omitempty"`   // why the node is draining or down

@@ -8,7 +8,8 @@ import "strings"
 // (RFC 9110, 6.5.1). A node might merge trailers into the head and act on them.
 func TrailerAllowed(name string, id FieldID) bool {
 	if id != Other {
-		return id == EndpointLoadMetrics || id == LoadMetricsBin || id == LoadMetricsJSON // ORCA load reports come at the end of a stream
+		// ORCA load reports come at the end of a stream.
+		return id == EndpointLoadMetrics || id == LoadMetricsBin || id == LoadMetricsJSON
 	}
 	// Conditions (If-Match and so on) modify the request.
 	if len(name) >= 3 && strings.EqualFold(name[:3], "if-") {

@@ -195,7 +195,8 @@ func (s *Sender) sendTrailers(o *Output, text []byte) []byte {
 		name, value := cutField(buf[:0], line)
 		o.Frames = appendField(o.Frames, name, value)
 	}
-	s.trailers, o.Frames = append(s.trailers[:0], o.Frames[fields:]...), o.Frames[:at] // a field block must be sent in one piece
+	// Hold the fields back, because a field block must be sent in one piece.
+	s.trailers, o.Frames = append(s.trailers[:0], o.Frames[fields:]...), o.Frames[:at]
 	return nil
 }
 
