@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// The cache has a million places, and a value may be in one of eight.
+// The cache is 8-way set-associative, with about a million entries in total.
 const (
 	cacheSets = 1 << 17
 	setSize   = 8
 )
 
-// cache has any number of readers, and one writer at a time.
+// cache allows any number of concurrent readers, and one writer at a time.
 type cache struct {
 	seeds [2]maphash.Seed
 	sets  [][setSize]atomic.Pointer[entry]
 }
 
-// id stands for a URL and a value, so that long values take no more room than short ones.
+// id is a hash of a URL and a value, so that long values take no more memory than short ones.
 type id [2]uint64
 
 type entry struct {
 	id       id
 	group    string
-	due      time.Duration // when the service is asked again
-	failed   bool          // and there was no answer before
+	due      time.Duration // when the entry must be refreshed
+	failed   bool          // the lookup failed, and there is no earlier result
 	renewing atomic.Bool
 }
 
@@ -74,7 +74,8 @@ func (c *cache) put(e *entry) {
 	set[at].Store(e)
 }
 
-// leavesBefore lets values without a group go first: clients can make up any number of them.
+// leavesBefore reports whether e should be evicted before other. Entries without a group go first,
+// because clients can invent any number of unlisted values.
 func (e *entry) leavesBefore(other *entry) bool {
 	if (e.group == "") != (other.group == "") {
 		return e.group == ""

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	maxConns     = 64 // to one host
+	maxConns     = 64 // per host
 	maxGroup     = 256
-	maxBody      = 4 << 10 // that is read, so that the connection can be used again
+	maxBody      = 4 << 10 // bytes read from a response, so that the connection can be reused
 	maxHead      = 16 << 10
 	maxRedirects = 3
-	// dialTimeout is for dials that outlive their call.
+	// dialTimeout limits dials that outlive their request.
 	dialTimeout = 10 * time.Second
 
 	placeholder = "{key}"
@@ -49,7 +49,8 @@ func stayOnHost(next *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// urlFor reports false for a value that would name something else than itself. Many servers resolve dots after they have decoded a path.
+// urlFor returns the lookup URL for value. It reports false if the value is empty or would refer to
+// a different resource, because many servers resolve dot segments after decoding the path.
 func urlFor(template, value string) (_ string, ok bool) {
 	template, _, _ = strings.Cut(template, "#")
 	path, _, hasQuery := strings.Cut(template, "?")
@@ -71,7 +72,8 @@ func urlFor(template, value string) (_ string, ok bool) {
 	return strings.ReplaceAll(template, placeholder, strings.ReplaceAll(url.QueryEscape(value), "+", "%20")), true
 }
 
-// get returns "" for a value that is not listed. Errors name only the host: the rest of a URL may be secret.
+// get fetches the group of a value, and returns "" if the value is not listed. Errors include only
+// the host, because the rest of the URL may be secret.
 func (c *Client) get(at *roost.Lookup, value string) (group string, err error) {
 	address, ok := urlFor(at.URL, value)
 	if !ok {

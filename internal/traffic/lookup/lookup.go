@@ -1,4 +1,5 @@
-// Package lookup asks HTTP services for the groups of values, and keeps their answers. Reading those takes no lock.
+// Package lookup queries HTTP services for the group that a value belongs to, and caches the
+// results. Reading the cache takes no lock.
 package lookup
 
 import (
@@ -14,13 +15,15 @@ import (
 )
 
 const (
-	// grace is how long an answer that is due is still used without waiting for the next. So busy keys never wait.
+	// grace is how long an expired result is still used while it is refreshed in the background, so
+	// that busy keys never wait.
 	grace = 10 * time.Second
-	// retryAfter is the pause after a failed call for a value.
+	// retryAfter is the delay before a value is looked up again after a failure.
 	retryAfter = time.Second
-	// maxCalls bounds the calls under way to one URL, with those that wait for one of maxConns.
+	// maxCalls limits the requests in flight to one URL, including those waiting for one of the
+	// maxConns connections.
 	maxCalls = 4096
-	// maxWaiting bounds the clients that wait for all calls.
+	// maxWaiting limits the total number of clients that are waiting for lookups.
 	maxWaiting = 1 << 16
 	warnEvery  = 10 * time.Second
 )
@@ -30,13 +33,13 @@ var (
 	errFailed = errors.New("the lookup of this value has just failed")
 )
 
-// Answer is what is known of a value.
+// Answer is the result of looking up a value.
 type Answer struct {
-	Group string // "": the value is not listed
-	Err   error  // nothing is known
+	Group string // "" if the value is not listed
+	Err   error  // set if no result is available
 }
 
-// Client may be used by several goroutines at a time.
+// Client performs and caches lookups. It is safe for concurrent use.
 type Client struct {
 	ctx     context.Context
 	log     *slog.Logger
@@ -45,29 +48,29 @@ type Client struct {
 	cache   cache
 	running sync.WaitGroup
 
-	mu       sync.Mutex // guards all below, and changes of the cache
+	mu       sync.Mutex // guards the fields below, and writes to the cache
 	calls    map[id][]func(Answer)
 	callsTo  map[string]int
 	waiting  int
 	nextWarn time.Duration
 }
 
-// New makes a client that works until ctx ends. now is a clock that never goes back, and is not negative.
+// New returns a Client that runs until ctx is done. now must be a monotonic, non-negative clock.
 func New(ctx context.Context, log *slog.Logger, now func() time.Duration) *Client {
 	return &Client{ctx: ctx, log: log, now: now, http: newHTTPClient(), cache: newCache(cacheSets), calls: map[id][]func(Answer){}, callsTo: map[string]int{}}
 }
 
-// Wait returns when the context and all calls have ended.
+// Wait blocks until the context is done and all requests have finished.
 func (c *Client) Wait() {
 	<-c.ctx.Done()
 	c.mu.Lock()
-	c.callsTo = nil // no call begins any more
+	c.callsTo = nil // prevents new requests
 	c.mu.Unlock()
 	c.running.Wait()
 	c.http.CloseIdleConnections()
 }
 
-// Cached returns an answer that may be used now. It does not keep value.
+// Cached returns a cached result, if there is a usable one. It does not retain value.
 func (c *Client) Cached(at *roost.Lookup, value string) (_ Answer, ok bool) {
 	e, now := c.cache.find(c.cache.idOf(at.URL, value)), c.now()
 	switch {
@@ -82,7 +85,8 @@ func (c *Client) Cached(at *roost.Lookup, value string) (_ Answer, ok bool) {
 	return e.answer(), true
 }
 
-// Ask calls done once, within the lookup's timeout: at once, or on another goroutine. It does not keep value.
+// Ask looks up value and calls done exactly once, either synchronously or on another goroutine
+// within the lookup's timeout. It does not retain value.
 func (c *Client) Ask(at *roost.Lookup, value string, done func(Answer)) {
 	if a, waits := c.join(at, value, done); !waits {
 		done(a)
