@@ -5,17 +5,17 @@ import (
 	"unicode/utf8"
 )
 
-// ellipsis marks a string that was longer than its limit.
+// ellipsis marks a truncated string.
 const ellipsis = "…"
 
-// appendString appends s as a JSON string (RFC 8259, 7) of at most limit bytes between its quotes, before the ellipsis.
-// It never cuts through a character or an escape. A byte that is not UTF-8 becomes \ufffd, as in encoding/json. More
-// control characters are escaped than JSON asks for (DEL, and U+0080 to U+009F): people read logs in terminals, which
-// obey them.
+// appendString appends s as a JSON string (RFC 8259, 7) with at most limit bytes between the
+// quotes, not counting the ellipsis. It never splits a character or an escape. Invalid UTF-8
+// becomes \ufffd, as in encoding/json. It also escapes DEL and U+0080 to U+009F, which JSON does
+// not require, because terminals interpret these control characters.
 func appendString[T string | []byte](dst []byte, s T, limit int) []byte {
 	dst = append(dst, '"')
 	end := len(dst) + limit
-	s = s[:min(len(s), limit+1)] // JSON is never shorter than what it stands for: one byte more suffices to see the cut
+	s = s[:min(len(s), limit+1)] // escaping never shortens s, so one extra byte is enough to detect truncation
 	for len(s) > 0 {
 		n := 0
 		for n < len(s) && plain(s[n]) {
@@ -44,7 +44,7 @@ func appendString[T string | []byte](dst []byte, s T, limit int) []byte {
 // plain reports whether c needs no escape.
 func plain(c byte) bool { return ' ' <= c && c < 0x7f && c != '"' && c != '\\' }
 
-// appendRune appends one character of a JSON string, which took size bytes.
+// appendRune appends one character of a JSON string. size is its length in the input.
 func appendRune(dst []byte, r rune, size int) []byte {
 	switch {
 	case r == '"' || r == '\\':
@@ -56,15 +56,16 @@ func appendRune(dst []byte, r rune, size int) []byte {
 	case r == '\t':
 		return append(dst, `\t`...)
 	case r == utf8.RuneError && size == 1, r < ' ', 0x7f <= r && r < 0xa0,
-		r == '\u2028', r == '\u2029': // line ends to JavaScript, so encoding/json escapes them also
+		r == '\u2028', r == '\u2029': // line terminators in JavaScript; encoding/json escapes them too
 		const hex = "0123456789abcdef"
 		return append(dst, '\\', 'u', hex[r>>12&15], hex[r>>8&15], hex[r>>4&15], hex[r&15])
 	}
 	return utf8.AppendRune(dst, r)
 }
 
-// appendTime appends Unix nanoseconds as an RFC 3339 time in UTC with milliseconds. AppendFormat is fast only for the
-// layouts of package time: seconds with three digits put in take 35 ns, where a layout of our own takes 135.
+// appendTime appends Unix nanoseconds as an RFC 3339 time in UTC, with milliseconds. AppendFormat
+// is fast only for the predefined layouts, so the milliseconds are added separately. This takes 35
+// ns, compared with 135 ns for a custom layout.
 func appendTime(dst []byte, nanos int64) []byte {
 	t := time.Unix(0, nanos).UTC()
 	dst = t.AppendFormat(dst, time.RFC3339)
@@ -72,7 +73,7 @@ func appendTime(dst []byte, nanos int64) []byte {
 	return append(appendDigits(dst, t.Nanosecond()/1e6, 3), 'Z')
 }
 
-// appendDigits appends n, which is not negative, with leading zeros.
+// appendDigits appends the non-negative n, padded with zeros to width.
 func appendDigits(dst []byte, n, width int) []byte {
 	for range width {
 		dst = append(dst, '0')

@@ -8,23 +8,24 @@ import (
 	"roost"
 )
 
-// The longest strings in a line, in bytes of JSON. Longer ones are cut, and end in "…". So a line is never longer than
-// maxLine, whatever a client sends.
+// Maximum lengths of the strings in a line, in bytes of JSON. Longer strings are truncated and end
+// in "…", so that no client can make a line exceed maxLine.
 const (
-	maxName   = 128  // listener, route, pool, codes: the operator's or our own words
-	maxNode   = 256  // a host name has at most 253, and a port
-	maxKey    = 256  // keys are identifiers; the routing used all of a longer one
-	maxCause  = 512  // a sentence of ours
-	maxMethod = 32   // the longest registered one (RFC 9110, 16.1) has 16
-	maxHost   = 256  // as a node
-	maxTarget = 2048 // more than any browser's bookmark; longer targets are read in traces, not in logs
+	maxName   = 128  // listener, route, pool and codes, chosen by the operator or by Roost
+	maxNode   = 256  // a host name of at most 253 bytes, plus a port
+	maxKey    = 256  // keys are identifiers; routing still uses the untruncated key
+	maxCause  = 512  // one of Roost's error messages
+	maxMethod = 32   // the longest registered method (RFC 9110, 16.1) has 17 bytes
+	maxHost   = 256  // same as maxNode
+	maxTarget = 2048 // more than any browser bookmark needs; longer targets belong in traces
 	maxProto  = 16   // HTTP/1.1
 )
 
-// maxLine bounds one line. A test builds the longest.
+// maxLine is the maximum length of a line. A test builds the longest possible one.
 const maxLine = 5 << 10
 
-// appendLine appends r as one line of JSON. A field that has nothing to say is left out; the order is fixed.
+// appendLine appends r as one line of JSON. The fields have a fixed order, and empty ones are
+// omitted.
 func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 	dst = append(dst, `{"ts":"`...)
 	dst = appendTime(dst, r.Start)
@@ -55,7 +56,8 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 	dst = appendText(dst, `,"proto":`, r.Proto, maxProto)
 	if r.Client.IsValid() {
 		dst = append(dst, `,"client":"`...)
-		// The zone is this machine's name of an interface, or whatever a forwarding header had there.
+		// Drop the zone, which is a local interface name or arbitrary text from a forwarding
+		// header.
 		dst = r.Client.Unmap().WithZone("").AppendTo(dst)
 		dst = append(dst, '"')
 	}
@@ -68,7 +70,7 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 	if r.NodeNanos > 0 {
 		dst = appendMillis(dst, `,"node_ms":`, r.NodeNanos)
 	}
-	if r.Wait > 0 { // inside the node, as it said
+	if r.Wait > 0 { // queueing time reported by the node
 		dst = appendMillis(dst, `,"node_wait_ms":`, r.Wait)
 	}
 	if r.Queued > 0 {
@@ -104,7 +106,8 @@ func appendInt(dst []byte, name string, n int64) []byte {
 	return strconv.AppendInt(append(dst, name...), n, 10)
 }
 
-// appendMillis appends a duration in milliseconds, to the microsecond. One below zero (the clock is not ours) is zero.
+// appendMillis appends a duration in milliseconds, with microsecond precision. A negative duration,
+// which a clock change can cause, is written as zero.
 func appendMillis(dst []byte, name string, nanos int64) []byte {
 	micros := max(nanos, 0) / int64(time.Microsecond)
 	dst = appendInt(dst, name, micros/1000)
@@ -118,7 +121,7 @@ func appendTrue(dst []byte, field string, is bool) []byte {
 	return dst
 }
 
-// appendDropped appends the line that stands for n others.
+// appendDropped appends a line that reports n dropped lines.
 func appendDropped(dst []byte, now time.Time, n uint64) []byte {
 	dst = appendTime(append(dst, `{"ts":"`...), now.UnixNano())
 	dst = strconv.AppendUint(append(dst, `","dropped":`...), n, 10)

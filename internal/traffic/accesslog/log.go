@@ -1,10 +1,12 @@
-// Package accesslog writes the access log: one line of JSON for each finished exchange, to a file or to standard output.
+// Package accesslog writes the access log: one line of JSON for each finished exchange, to a file
+// or to standard output.
 //
-// Write never waits, never allocates and never touches the disk. Lines that the disk does not take in time are dropped
-// and counted, and the log says {"dropped":N}. A full disk loses lines, not requests.
+// Write never blocks, allocates or touches the disk. If the disk cannot keep up, lines are dropped
+// and counted, and the log gets a {"dropped":N} line. A full disk therefore loses lines, not
+// requests.
 //
-// Trap: lines of the same moment may be in another order than they were written in. Each has the time when its request
-// began.
+// Lines written at about the same time may appear out of order. Each line has the start time of its
+// request.
 package accesslog
 
 import (
@@ -24,39 +26,43 @@ import (
 )
 
 const (
-	// bufferBytes is how much may wait for the disk, in all buffers: some 20,000 lines. At 50,000 requests/s the disk
-	// may stall for 0.4 s before lines are dropped. Memory that was never needed is never touched.
+	// bufferBytes is the total size of all buffers, enough for about 20,000 lines. At 50,000
+	// requests/s, the disk may stall for 0.4 s before lines are dropped. Memory is not touched
+	// until it is needed.
 	bufferBytes = 8 << 20
-	// maxBuffers bounds how many buffers share them; each holds at least 25 of the longest lines.
+	// maxBuffers limits the number of buffers that share bufferBytes, so that each holds at least
+	// 25 lines of maximum length.
 	maxBuffers = 64
-	// flushEvery is how long a line may wait for others. A buffer that is half full ends the wait.
+	// flushEvery is the longest that a line is buffered for batching. A half-full buffer is flushed
+	// sooner.
 	flushEvery = 100 * time.Millisecond
-	// endTimeout is how long Run may take for the last lines. A slow disk can write all buffers in it, and a pipe that
-	// nobody reads does not keep the balancer from ending.
+	// endTimeout limits the final flush in Run. It is long enough for a slow disk to write all
+	// buffers, and keeps an unread pipe from blocking shutdown.
 	endTimeout = 2 * time.Second
-	// fileMode keeps the log, which holds clients' addresses and keys, from other users.
+	// fileMode hides the log from other users, because it contains client addresses and keys.
 	fileMode = 0o640
 )
 
-// Log is an access log. The zero Log discards all lines, as one that is off.
+// Log is an access log. The zero Log is disabled and discards all lines.
 //
-// There are at least two buffers for each processor. A writer takes any free one with a compare-and-swap, appends its
-// line, and gives the buffer back. If one is taken or full, it tries the next, and drops the line when there is none.
-// So nobody waits: a thread that the system stops in the middle of a line costs the others one buffer, where a mutex
-// would stop them all.
+// There are at least two buffers per processor, up to maxBuffers. A writer claims a free buffer
+// with a compare-and-swap, appends its line and releases the buffer. If a buffer is claimed or
+// full, the writer tries the next, and drops the line if none is available. Writers therefore never
+// block. A thread that is preempted in the middle of a line takes only one buffer away from the
+// others, whereas a mutex would stall them all.
 type Log struct {
-	buffers []buffer // a power of two
+	buffers []buffer // the length is a power of two
 	dropped atomic.Uint64
 	dirty   atomic.Bool   // a line was written since the last flush began
-	wake    chan struct{} // sent to when dirty becomes true, and when a buffer is half full
+	wake    chan struct{} // signalled when dirty becomes true, and when a buffer is half full
 	reopen  chan struct{}
 	log     *slog.Logger
 
 	// Only writeLines uses these.
-	path     string // "": standard output
+	path     string // "" for standard output
 	out      io.Writer
 	spare    []byte
-	reported uint64 // how many of dropped the log has reported
+	reported uint64 // how many of the dropped lines have been reported in the log
 	failing  bool   // the last write failed
 	torn     bool   // the last write ended within a line
 }
@@ -64,11 +70,11 @@ type Log struct {
 type buffer struct {
 	locked atomic.Bool // guards data
 	data   []byte
-	_      [128 - 32]byte // two buffers never share a cache line
+	_      [128 - 32]byte // avoids false sharing between buffers
 }
 
-// Open opens the log: "off" (or ""), "stdout", or the path of a file, to which it appends. Run writes the lines.
-// Problems with the file go to log.
+// Open opens the log. where is "off" (or ""), "stdout", or the path of a file to append to. The
+// caller must call Run, which writes the lines. Problems with the file are reported to log.
 func Open(where string, log *slog.Logger) (*Log, error) {
 	l := &Log{reopen: make(chan struct{}, 1), log: log}
 	switch where {
@@ -101,7 +107,8 @@ func openFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-// Write adds a line for r, or drops and counts it. listener is the name of the listener that it came through.
+// Write adds a line for r, or drops and counts it. listener is the name of the listener that
+// received the request.
 func (l *Log) Write(r *roost.Record, listener string) {
 	if l.buffers == nil {
 		return
@@ -123,7 +130,7 @@ func (l *Log) Write(r *roost.Record, listener string) {
 		if wakeNow || !l.dirty.Load() && l.dirty.CompareAndSwap(false, true) {
 			select {
 			case l.wake <- struct{}{}:
-			default: // Run was woken already
+			default: // a wakeup is already pending
 			}
 		}
 		return
@@ -134,19 +141,20 @@ func (l *Log) Write(r *roost.Record, listener string) {
 // Dropped returns how many lines were lost since the start.
 func (l *Log) Dropped() uint64 { return l.dropped.Load() }
 
-// Reopen makes Run open the file again, after logrotate has renamed it. It does not wait.
+// Reopen makes Run reopen the file, for use after logrotate has renamed it. It does not block.
 func (l *Log) Reopen() {
 	select {
 	case l.reopen <- struct{}{}:
-	default: // it will happen already
+	default: // a reopen is already pending
 	}
 }
 
-// Run writes lines until ctx ends, then those that are left, and closes the file. Later lines are dropped and counted.
-// Two Logs may run at a time, as when a reload changes the file.
+// Run writes lines until ctx is done, then flushes the remaining lines and closes the file. Later
+// lines are dropped and counted. Two Logs may run at the same time, as when a reload changes the
+// file.
 //
-// Nothing can stop a write that the system has begun. If standard output is a pipe that nobody reads, Run returns an
-// error soon after ctx ended, and the goroutine that writes stays until the process ends.
+// A blocked write cannot be interrupted. If standard output is an unread pipe, Run returns an error
+// soon after ctx is done, and the writing goroutine remains until the process exits.
 func (l *Log) Run(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- l.writeLines(ctx) }()
@@ -186,11 +194,12 @@ func (l *Log) writeLines(ctx context.Context) error {
 	}
 }
 
-// flush writes what the buffers hold.
+// flush writes the contents of the buffers.
 //
-// No line is forgotten: (1) a writer gives its buffer back; (2) it finds dirty set, and wakes nobody. flush clears
-// dirty after (2), and looks into the buffer even later. A buffer that is taken at that moment is left to the next
-// flush: its writer finds dirty cleared, and wakes Run.
+// No line is missed. A writer first releases its buffer and then checks dirty. If it finds dirty
+// set, it sends no wakeup, but flush clears dirty after that check and reads the buffer later
+// still. If flush finds a buffer claimed, it leaves it for the next flush: that buffer's writer
+// will find dirty cleared and wake Run.
 func (l *Log) flush() {
 	l.dirty.Store(false)
 	for i := range l.buffers {
@@ -207,19 +216,19 @@ func (l *Log) flush() {
 	l.writeDropped()
 }
 
-// end is the last flush. It keeps the buffers, so that later lines find none and are dropped.
+// end performs the final flush. It leaves all buffers claimed, so that later lines are dropped.
 func (l *Log) end() {
 	for i := range l.buffers {
 		b := &l.buffers[i]
 		for !b.locked.CompareAndSwap(false, true) {
-			runtime.Gosched() // somebody appends a line
+			runtime.Gosched() // a writer is appending a line
 		}
 		l.dropped.Add(l.write(b.data))
 	}
 	l.writeDropped()
 }
 
-// writeDropped writes how many lines are missing.
+// writeDropped logs the number of lines dropped since the last report.
 func (l *Log) writeDropped() {
 	if n := l.dropped.Load(); n > l.reported {
 		if l.write(appendDropped(nil, time.Now(), n-l.reported)) == 0 {
@@ -228,7 +237,7 @@ func (l *Log) writeDropped() {
 	}
 }
 
-// write writes whole lines, and returns how many it could not.
+// write writes whole lines, and returns the number that it failed to write.
 func (l *Log) write(lines []byte) (lost uint64) {
 	if len(lines) == 0 {
 		return 0
@@ -236,7 +245,7 @@ func (l *Log) write(lines []byte) (lost uint64) {
 	var n int
 	var err error
 	if l.torn {
-		_, err = l.out.Write([]byte{'\n'}) // so that the torn line does not spoil the next one
+		_, err = l.out.Write([]byte{'\n'}) // terminate the partial line so that it does not corrupt the next
 		l.torn = err != nil
 	}
 	if err == nil {
@@ -254,7 +263,7 @@ func (l *Log) write(lines []byte) (lost uint64) {
 	return uint64(bytes.Count(lines[n:], []byte{'\n'}))
 }
 
-// rotate opens the file that now has the log's name. If that fails, it keeps the old one.
+// rotate reopens the log's path. If that fails, it keeps the old file.
 func (l *Log) rotate() {
 	if l.path == "" {
 		return
