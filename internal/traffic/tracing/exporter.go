@@ -1,8 +1,11 @@
-// Package tracing makes spans of sampled exchanges, and posts them to a collector by OTLP over HTTP.
+// Package tracing builds spans for sampled exchanges and sends them to a collector using OTLP over
+// HTTP.
 //
-// Guarantee: Add neither waits nor allocates, whatever the collector does. Each span is either sent or counted as dropped.
+// Add never blocks or allocates, regardless of the collector's state. Every span is either sent or
+// counted as dropped.
 //
-// Trap: a key can be a path, a host or the client's address. So spans have none of them, but only the key's hash.
+// A key can be a path, a host or the client's address. Spans therefore contain none of these, only
+// the key's hash.
 package tracing
 
 import (
@@ -17,25 +20,27 @@ import (
 )
 
 const (
-	// queueSize exchanges take under 2 MiB, and make a request of a few MiB at most.
+	// queueSize is the capacity of the queue, in exchanges. A full queue takes under 2 MiB and
+	// produces a request of at most a few MiB.
 	queueSize = 4096
-	// fullBatch exchanges are sent at the next check, and fewer after sendEvery.
+	// fullBatch is the number of queued exchanges that triggers a send at the next check. Smaller
+	// batches are sent after sendEvery.
 	fullBatch  = 256
 	checkEvery = 50 * time.Millisecond
 	sendEvery  = time.Second
-	// flushLimit is how long the end of the process waits for the collector.
+	// flushLimit is how long shutdown waits for the collector.
 	flushLimit = 2 * time.Second
 )
 
-// Options are what an Exporter is given. All are needed.
+// Options configures an Exporter. All fields are required.
 type Options struct {
-	Settings func() roost.Tracing // asked for each batch
+	Settings func() roost.Tracing // called for each batch
 	Version  string
-	Instance string // tells this balancer from others
+	Instance string // identifies this balancer
 	Log      *slog.Logger
 }
 
-// Exporter queues exchanges, and sends their spans while Run lasts.
+// Exporter queues exchanges, and sends their spans while Run is running.
 type Exporter struct {
 	o       Options
 	client  *http.Client
@@ -45,24 +50,25 @@ type Exporter struct {
 	sent, queueFull, failed atomic.Uint64
 }
 
-// Counts are spans since the start.
+// Counts holds the numbers of spans since startup.
 type Counts struct {
 	Sent      uint64
-	QueueFull uint64 // dropped
-	Failed    uint64 // dropped, because the collector did not take them
+	QueueFull uint64 // dropped because the queue was full
+	Failed    uint64 // dropped because the collector did not accept them
 }
 
-// New makes an Exporter.
+// New returns a new Exporter.
 func New(o Options) *Exporter {
 	e := &Exporter{o: o, client: &http.Client{
-		Transport:     &http.Transport{ForceAttemptHTTP2: true, IdleConnTimeout: time.Minute},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // headers are for this address alone
+		Transport: &http.Transport{ForceAttemptHTTP2: true, IdleConnTimeout: time.Minute},
+		// Do not follow redirects, because the headers are meant only for this address.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 	e.queue.Init(queueSize)
 	return e
 }
 
-// Add takes a finished exchange, on the request path. It keeps neither r nor t.
+// Add queues a finished exchange. It is called on the request path, and retains neither r nor t.
 func (e *Exporter) Add(r *roost.Record, t *roost.Trace, listener string) {
 	c := e.queue.Claim()
 	if c == nil {
@@ -73,12 +79,12 @@ func (e *Exporter) Add(r *roost.Record, t *roost.Trace, listener string) {
 	c.Publish()
 }
 
-// Counts may be called at any time.
+// Counts returns the span counters. It is safe for concurrent use.
 func (e *Exporter) Counts() Counts {
 	return Counts{Sent: e.sent.Load(), QueueFull: e.queueFull.Load(), Failed: e.failed.Load()}
 }
 
-// Run sends spans until ctx ends, and then those that are left.
+// Run sends spans until ctx is done, and then flushes the remaining ones.
 func (e *Exporter) Run(ctx context.Context) error {
 	defer e.client.CloseIdleConnections()
 	sending, giveUp := context.WithCancel(context.WithoutCancel(ctx))
@@ -100,7 +106,8 @@ func (e *Exporter) Run(ctx context.Context) error {
 	}
 }
 
-// flush sends what is in the queue. Meanwhile the queue fills, so a collector that is away costs no more than that.
+// flush sends the contents of the queue. New exchanges accumulate in the queue meanwhile, so an
+// unavailable collector costs no more memory than a full queue.
 func (e *Exporter) flush(ctx context.Context) {
 	var b batch
 	e.queue.Drain(b.add)
@@ -109,7 +116,7 @@ func (e *Exporter) flush(ctx context.Context) {
 		return
 	}
 	settings := e.o.Settings()
-	if settings.Endpoint == "" { // a reload has switched tracing off
+	if settings.Endpoint == "" { // a reload has disabled tracing
 		e.failed.Add(spans)
 		return
 	}

@@ -19,9 +19,9 @@ import (
 
 const (
 	postTimeout = 10 * time.Second // the default of OpenTelemetry's exporters
-	maxPosts    = 3                // of one batch: enough for a collector that restarts
-	firstPause  = time.Second      // between them; it doubles
-	maxPause    = 30 * time.Second // whatever Retry-After says
+	maxPosts    = 3                // attempts per batch; enough to outlast a collector restart
+	firstPause  = time.Second      // initial backoff, doubled after each attempt
+	maxPause    = 30 * time.Second // cap on Retry-After
 	maxResponse = 64 << 10
 	protobuf    = "application/x-protobuf"
 )
@@ -36,12 +36,14 @@ func (e *statusError) Error() string {
 	return fmt.Sprintf("it responds with %d %s", e.status, http.StatusText(e.status))
 }
 
-// retryable is by OTLP's specification, "Retryable Response Codes".
+// retryable reports whether the status is among the "Retryable Response Codes" of the OTLP
+// specification.
 func (e *statusError) retryable() bool {
 	return e.status == http.StatusTooManyRequests || e.status >= http.StatusBadGateway && e.status <= http.StatusGatewayTimeout
 }
 
-// send posts a batch, again if that may help, and returns how many of its spans the collector rejected.
+// send posts a batch, retrying errors that may be temporary. It returns the number of spans that
+// the collector rejected.
 func (e *Exporter) send(ctx context.Context, to *roost.Tracing, body []byte) (rejected uint64, err error) {
 	for try, pause := 1, firstPause; ; try, pause = try+1, 2*pause {
 		if rejected, err = e.post(ctx, to, body); err == nil || try == maxPosts {
@@ -79,7 +81,7 @@ func (e *Exporter) post(ctx context.Context, to *roost.Tracing, body []byte) (re
 		return 0, withoutURL(err)
 	}
 	defer res.Body.Close()
-	answer, _ := io.ReadAll(io.LimitReader(res.Body, maxResponse)) // the status says whether the spans arrived
+	answer, _ := io.ReadAll(io.LimitReader(res.Body, maxResponse)) // the status alone shows whether the spans arrived
 	if res.StatusCode/100 != 2 {
 		seconds, _ := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 16)
 		return 0, &statusError{res.StatusCode, min(time.Duration(seconds)*time.Second, maxPause)}
@@ -87,7 +89,7 @@ func (e *Exporter) post(ctx context.Context, to *roost.Tracing, body []byte) (re
 	return rejectedSpans(answer), nil
 }
 
-// withoutURL takes the URL out of an error: its query may hold a secret.
+// withoutURL strips the URL from an error, because its query may contain a secret.
 func withoutURL(err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		return e.Err
@@ -95,14 +97,16 @@ func withoutURL(err error) error {
 	return err
 }
 
-// rejectedSpans reads partial_success.rejected_spans of an ExportTraceServiceResponse, whose generated type would bring gRPC along.
+// rejectedSpans reads partial_success.rejected_spans from an ExportTraceServiceResponse. It avoids
+// the generated type, which would add a dependency on gRPC.
 func rejectedSpans(response []byte) uint64 {
 	partial, _ := protowire.ConsumeBytes(firstField(response, protowire.BytesType))
 	n, _ := protowire.ConsumeVarint(firstField(partial, protowire.VarintType))
 	return n
 }
 
-// firstField returns a message from the value of its field number 1 on, or nil.
+// firstField returns the rest of message, starting at the value of field number 1, or nil if there
+// is no such field of the wanted type.
 func firstField(message []byte, want protowire.Type) []byte {
 	for {
 		number, kind, length := protowire.ConsumeField(message)

@@ -15,7 +15,8 @@ import (
 	"roost"
 )
 
-// exchange is what waits in the queue. Its strings are constants, or belong to a configuration or a table.
+// exchange is an entry of the queue. Its strings are constants or belong to a configuration or a
+// table, so they are safe to retain.
 type exchange struct {
 	roost.Trace
 	id                    roost.TraceID
@@ -35,7 +36,8 @@ func (x *exchange) fill(r *roost.Record, t *roost.Trace, listener string) {
 	}
 }
 
-// knownMethod returns a copy of the method, or "" if OpenTelemetry's conventions don't list it.
+// knownMethod returns a constant equal to method, or "" if OpenTelemetry's conventions do not list
+// the method.
 func knownMethod(method string) string {
 	for _, known := range [...]string{"GET", "POST", "PUT", "DELETE", "HEAD", "OPTIONS", "PATCH", "CONNECT", "TRACE"} {
 		if method == known {
@@ -45,11 +47,12 @@ func knownMethod(method string) string {
 	return ""
 }
 
-// batch is the spans of one request to the collector. Names and status follow OpenTelemetry's conventions for HTTP spans.
+// batch holds the spans of one request to the collector. Span names and status follow
+// OpenTelemetry's conventions for HTTP spans.
 type batch struct{ spans []*tracepb.Span }
 
 func (b *batch) add(queued *exchange) {
-	x := *queued // spans point to its IDs, and the queue's cell is used again
+	x := *queued // copy, because spans point to its IDs and the queue cell is reused
 	b.spans = append(b.spans, x.serverSpan())
 	for try := range x.Attempts[:x.tries] {
 		b.spans = append(b.spans, x.clientSpan(try))
@@ -92,7 +95,7 @@ func (x *exchange) clientSpan(try int) *tracepb.Span {
 	if path, ok := strings.CutPrefix(at.Addr, "unix:"); ok {
 		a.text("server.address", path)
 	} else if host, port, err := net.SplitHostPort(at.Addr); err == nil {
-		n, _ := strconv.ParseInt(port, 10, 32) // 0 is left out
+		n, _ := strconv.ParseInt(port, 10, 32) // a port of 0 is omitted
 		a.text("server.address", host)
 		a.number("server.port", n)
 	}
@@ -114,7 +117,8 @@ func setError(span *tracepb.Span, kind string) {
 	(*attributes)(&span.Attributes).text("error.type", kind)
 }
 
-// encode returns the body of the request. TracesData has the same bytes as the collector's ExportTraceServiceRequest.
+// encode returns the request body. TracesData has the same encoding as the collector's
+// ExportTraceServiceRequest.
 func (b *batch) encode(service, version, instance string) ([]byte, error) {
 	var a attributes
 	a.text("service.name", service)
@@ -126,12 +130,12 @@ func (b *batch) encode(service, version, instance string) ([]byte, error) {
 	}}})
 }
 
-// attributes leave out what is empty or zero.
+// attributes is a list of span attributes that omits empty and zero values.
 type attributes []*commonpb.KeyValue
 
 func (a *attributes) text(key, value string) {
 	if value != "" {
-		value = strings.ToValidUTF8(value, "\ufffd") // else the whole batch can't be encoded
+		value = strings.ToValidUTF8(value, "\ufffd") // invalid UTF-8 would make the whole batch fail to encode
 		*a = append(*a, &commonpb.KeyValue{Key: key, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: value}}})
 	}
 }
