@@ -10,23 +10,27 @@ import (
 )
 
 const (
-	timingsPerSecond = 1000 // of all pools together
-	maxBusy          = 1024 // keys of all pools
+	timingsPerSecond = 1000 // sampling rate, summed over all pools
+	maxBusy          = 1024 // busy keys, summed over all pools
 	maxBusyOfPool    = 256
-	fadeSeconds      = 5 // counts fade to 1/e in this time: they are then as old, on average, as those of the last ten seconds
-	// minTimings is how often a key must be in a sample of the requests until that is more than chance.
+	// fadeSeconds is the time in which counts decay to 1/e. This gives them the same average age as
+	// a ten-second window.
+	fadeSeconds = 5
+	// minTimings is the number of times that a key must appear in the request sample to be
+	// considered significant.
 	minTimings = 4
 )
 
-// busiest finds the keys that keep a pool's nodes busy, from a sample of its requests. Counts fade, and each second the least are
-// dropped, as in lossy counting (Manku and Motwani, 2002).
+// busiest finds the keys that put the most load on a pool's nodes, from a sample of its requests.
+// Counts decay over time, and the smallest are dropped every second, as in lossy counting (Manku
+// and Motwani, 2002).
 type busiest struct {
 	keys    map[roost.KeyHash]*busyKey
 	all     load
-	fresh   float64 // requests since age was called
-	seconds float64 // in which the others were counted, faded like them
+	fresh   float64 // requests since the last call of age
+	seconds float64 // time covered by the earlier counts, decayed like them
 
-	route  *roost.Route // the last one, and whether it reads secrets
+	route  *roost.Route // the last route seen; secret caches ReadsSecrets for it
 	secret bool
 }
 
@@ -62,7 +66,8 @@ func (b *busiest) add(m *timing) {
 	b.fresh += float64(m.oneIn)
 }
 
-// age lets time pass, and keeps the keys with the largest shares of time or of requests.
+// age decays the counts by the given time, and keeps the keys with the largest shares of time or of
+// requests.
 func (b *busiest) age(seconds float64, keep int) {
 	by := math.Exp(-seconds / fadeSeconds)
 	b.seconds, b.fresh = (b.seconds+seconds)*by, 0
@@ -86,7 +91,7 @@ func (b *busiest) age(seconds float64, keep int) {
 	b.all.fade(by)
 	b.keys = make(map[roost.KeyHash]*busyKey, len(keys))
 	for _, k := range keys {
-		if k.fade(by); k.timings > 0.1 { // a single request stays for 11 s
+		if k.fade(by); k.timings > 0.1 { // a single request is kept for 11 s
 			b.keys[k.hash] = k.busyKey
 		}
 	}
@@ -95,7 +100,7 @@ func (b *busiest) age(seconds float64, keep int) {
 	}
 }
 
-// frequent returns the keys that must not be left to the chance of a sample.
+// frequent returns the keys that are busy enough to be tracked regardless of the key sample.
 func (b *busiest) frequent() (keys []roost.KeyHash) {
 	for _, k := range b.keys {
 		if k.timings >= minTimings {
@@ -105,7 +110,7 @@ func (b *busiest) frequent() (keys []roost.KeyHash) {
 	return keys
 }
 
-// report is given the seconds since age was called.
+// report returns the busiest keys. seconds is the time since the last call of age.
 func (b *busiest) report(seconds float64) (keys []BusyKey) {
 	for _, k := range b.keys {
 		if !k.sampled() || k.timings >= minTimings {
@@ -117,8 +122,8 @@ func (b *busiest) report(seconds float64) (keys []BusyKey) {
 	return keys
 }
 
-// ReadsSecrets reports whether a key of the route may let its reader act as the client: it is from a cookie or a token, or from something
-// that is named like one.
+// ReadsSecrets reports whether a key of the route could be used to impersonate a client. That is
+// the case if the key comes from a cookie, a token, or a value whose name suggests a credential.
 func ReadsSecrets(r *roost.Route) bool {
 	for i := range r.Keys {
 		for _, op := range r.Keys[i].Ops {

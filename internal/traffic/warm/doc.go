@@ -1,15 +1,17 @@
-// Package warm remembers which nodes have served which keys. From that follow the share of requests that came home, the keys of each
-// node, who took whose keys, and the busiest keys.
+// Package warm tracks which nodes have served which keys. From this it derives the share of
+// requests that reached a node where their key was warm, the keys on each node, the movement of
+// keys between nodes, and the busiest keys.
 //
-// All keys are followed while they fit. Beyond that a pool follows a sample, chosen by hash, and its busiest keys. The request path
-// decides only the usual case, that this key was at this node seconds ago. It queues the rest for [Tracker.Collect], which alone has
-// the maps.
+// All keys are tracked while they fit in a fixed budget. Beyond that, a pool tracks a sample chosen
+// by hash, plus its busiest keys. The request path handles only the common case, in which the same
+// node served the key seconds ago. It queues all other cases for [Tracker.Collect], which owns the
+// maps.
 //
-//	Observe   on the request path: sample.go, recent.go, package queue
-//	Collect   several times a second: pool.go, moves.go, busiest.go
-//	Report    for those who watch
+//	Observe  runs on the request path     sample.go, recent.go, package queue
+//	Collect  runs several times a second  pool.go, moves.go, busiest.go
+//	Report   runs on demand               report.go
 //
-// Guarantee: Observe and Keep take no lock, allocate nothing and never wait. Memory does not grow with keys or requests.
-//
-// Trap: all other methods are for one goroutine at a time. A request that finds the queue full is not counted.
+// Observe and Keep do not lock, allocate or block. If the queue is full, the request is not
+// counted. All other methods must be called from one goroutine at a time. Memory use does not grow
+// with the number of keys or requests.
 package warm

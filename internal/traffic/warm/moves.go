@@ -7,22 +7,22 @@ import (
 	"roost"
 )
 
-// keyMove is one key on its way to a new home.
+// keyMove records that one key moved to a new home.
 type keyMove struct {
 	key      roost.KeyHash
 	cause    Cause
-	node     roost.NodeRef // of the cause, or NoNode
+	node     roost.NodeRef // node that caused the move, or NoNode
 	from, to roost.NodeRef
-	seen     second // when it was last at the old one
+	seen     second // when the key was last seen at its old home
 }
 
-// move is a [Move] that may still grow.
+// move is a [Move] to which keys may still be added.
 type move struct {
 	pool        *pool
 	cause       Cause
 	node        roost.NodeRef
 	first, last int64
-	from, to    []tally // by node
+	from, to    []tally // sorted by node
 }
 
 type tally struct {
@@ -30,7 +30,7 @@ type tally struct {
 	keys float32
 }
 
-// move makes the node of a visit the key's home.
+// move makes the visited node the key's home, and determines the cause of the move.
 func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
 	m := keyMove{key: v.key, cause: p.whyOut(h.home, since), node: h.home, from: h.home, to: v.node, seen: h.seenHome}
 	back, wasOut := p.returns[v.node]
@@ -47,7 +47,7 @@ func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
 		m.cause, m.node = Placed, roost.NoNode
 	}
 	if m.cause == Returned || h.moved.within(time.Hour, now) && h.from == v.node && m.cause == Placed {
-		h.moved = 0 // it is where it was
+		h.moved = 0 // the key is back at its previous home
 	} else {
 		h.moved, h.from = now, h.home
 	}
@@ -67,7 +67,8 @@ func (t *Tracker) addMove(p *pool, k keyMove, now int64) {
 	m.last, m.from, m.to = now, addKeys(m.from, k.from, weight), addKeys(m.to, k.to, weight)
 }
 
-// moveOf returns the move that a key belongs to: one that is under way, or that began after the key's last request.
+// moveOf returns the move that a key belongs to, or nil. That move is either still in progress or
+// began after the key's last request at its old home.
 func (t *Tracker) moveOf(p *pool, k keyMove, now int64) *move {
 	for _, m := range slices.Backward(t.moves) {
 		if m.pool != p || m.node != k.node {
@@ -77,7 +78,7 @@ func (t *Tracker) moveOf(p *pool, k keyMove, now int64) *move {
 			return m
 		}
 		if k.node != roost.NoNode {
-			break // something else has happened to the node since
+			break // a later move has a different cause for this node
 		}
 	}
 	return nil

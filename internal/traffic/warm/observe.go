@@ -2,29 +2,30 @@ package warm
 
 import "roost"
 
-// visit says that a node has served a key.
+// visit records that a node served a key.
 type visit struct {
 	pool *roost.PoolLive
 	key  roost.KeyHash
 	node roost.NodeRef
-	why  roost.Why // WhyNone: it was no request, but a connection that is still open
+	why  roost.Why // WhyNone for a connection that is still open, rather than a request
 }
 
-// maxName is how much of a busy key is kept: more than a line has room for.
+// maxName is the number of bytes kept of a busy key. It is more than fits on a line of output.
 const maxName = 128
 
-// timing is one of the requests from which the busiest keys are found.
+// timing is a sampled request, used to find the busiest keys.
 type timing struct {
 	pool   *roost.PoolLive
 	route  *roost.Route
 	key    roost.KeyHash
 	nanos  int64
 	oneIn  uint32
-	length int32 // of the whole key
+	length int32 // length of the untruncated key
 	name   [maxName]byte
 }
 
-// Observe counts an exchange that has ended, or a long connection that begins, by its last attempt. A nil Tracker does nothing.
+// Observe counts a finished exchange or a new long connection, given its last attempt. It does
+// nothing if t is nil.
 func (t *Tracker) Observe(a *roost.Attempt, r *roost.Record, rnd uint64, now int64) {
 	if t == nil || a.Key == 0 || r.Moved {
 		return
@@ -50,7 +51,8 @@ func (t *Tracker) Observe(a *roost.Attempt, r *roost.Record, rnd uint64, now int
 	}
 }
 
-// Keep says that a connection of the key is still open at the node. It returns false if that has to be said again later.
+// Keep records that a connection for the key is still open at the node. It returns false if the
+// queue is full, in which case the caller must try again later.
 func (t *Tracker) Keep(pool roost.PoolRef, live *roost.PoolLive, key roost.KeyHash, node roost.NodeRef, now int64) bool {
 	if t.find(pool, live).sample.Load().weightOf(key) == 0 {
 		return true

@@ -8,7 +8,7 @@ import (
 	"roost"
 )
 
-// second is a Unix time; 0: never.
+// second is a Unix time in seconds, plus one. Zero means never.
 type second uint32
 
 func secondOf(nanos int64) second { return second(nanos/1e9) + 1 }
@@ -19,7 +19,7 @@ func (s second) within(d time.Duration, now second) bool {
 
 func (s second) warm(now second) bool { return s.within(roost.WarmFor, now) }
 
-// pool is what is known of one pool's keys.
+// pool holds the tracking state for one pool's keys.
 type pool struct {
 	// Read by the request path.
 	live      *roost.PoolLive
@@ -29,17 +29,17 @@ type pool struct {
 	view      *roost.PoolView
 	keys      map[roost.KeyHash]history
 	others    map[pair]stay
-	returns   map[roost.NodeRef]second // nodes that keys had to leave, and when the first came back
+	returns   map[roost.NodeRef]second // nodes that keys had to leave, and when the first key returned
 	counts    Counts
 	busiest   busiest
 	widenedAt second
 
-	// Written by it, and so far from the above.
-	cameHome atomic.Uint64 // in addition to counts, times weightOne
-	untimed  atomic.Uint64 // requests that found no room in the queue of timings
+	// Written on the request path; kept apart from the first fields to avoid false sharing.
+	cameHome atomic.Uint64 // not yet added to counts.Home; scaled by weightOne
+	untimed  atomic.Uint64 // requests that were not timed because the queue was full
 }
 
-// history is what is known of one key.
+// history holds the tracking state for one key.
 type history struct {
 	seen, seenHome second
 	moved          second
@@ -51,10 +51,10 @@ type pair struct {
 	node roost.NodeRef
 }
 
-// stay is a key at a node that is not its home.
+// stay records a key's presence on a node other than its home.
 type stay struct {
 	seen second
-	left bool // it was, and has had no request since the key moved
+	left bool // the node is a former home, and has had no request since the key moved
 }
 
 func newPool(view *roost.PoolView) *pool {
@@ -68,7 +68,8 @@ func (p *pool) setLimit(limit uint64) {
 	p.sample.Store(newSample(min(max(limit, 1), everything), p.busiest.frequent()))
 }
 
-// count takes in a visit that was made after since, and returns the move that it shows.
+// count records a visit that occurred after since. If the visit shows that the key has a new home,
+// count returns the move.
 func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) {
 	weight := p.sample.Load().standsFor(v.key)
 	if weight == 0 {
@@ -112,7 +113,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 	return m, moved
 }
 
-// firstTaker is where the key of a visit goes while no node is busy.
+// firstTaker returns the node that the visit's key goes to when no node is busy.
 func (p *pool) firstTaker(v *visit, since int64) roost.NodeRef {
 	for w := p.view.Table.Walk(v.key); ; {
 		switch ref, _ := w.Next(); {
@@ -120,7 +121,7 @@ func (p *pool) firstTaker(v *visit, since int64) roost.NodeRef {
 			return v.node
 		case p.whyOut(ref, since) == "":
 			return ref
-		case p.view.Table.Policy.Owner != roost.Shared: // an owner keeps its keys until the table says otherwise
+		case p.view.Table.Policy.Owner != roost.Shared: // an owner keeps its keys until the table changes
 			if owner := p.view.Table.Owner(p.view.Liveness, v.key); owner != roost.NoNode {
 				return owner
 			}
@@ -129,7 +130,7 @@ func (p *pool) firstTaker(v *visit, since int64) roost.NodeRef {
 	}
 }
 
-// whyOut is "" for a node that takes requests.
+// whyOut returns the reason why a node takes no requests, or "" if it does take them.
 func (p *pool) whyOut(ref roost.NodeRef, since int64) Cause {
 	n, listed := &p.view.Nodes[ref], &p.view.Table.Roster[ref]
 	switch {
@@ -143,14 +144,16 @@ func (p *pool) whyOut(ref roost.NodeRef, since int64) Cause {
 	return ""
 }
 
-// expire drops what is cold, or not in the sample any more.
+// expire drops entries that are cold or no longer in the sample.
 func (p *pool) expire(now second) {
 	s := p.sample.Load()
 	drop(&p.keys, func(key roost.KeyHash, h history) bool { return !h.seen.warm(now) || s.weightOf(key) == 0 })
 	drop(&p.others, func(at pair, st stay) bool { return !st.seen.warm(now) || s.weightOf(at.key) == 0 })
 }
 
-// dropOthersOfBusiest makes room where a smaller sample would not: when the busiest keys, which are always in, overflow to very many nodes.
+// dropOthersOfBusiest frees space in p.others when shrinking the sample would not, and reports
+// whether it did. This happens when the busiest keys, which are always tracked, overflow to very
+// many nodes.
 func (p *pool) dropOthersOfBusiest() bool {
 	s, n := newSample(1, p.busiest.frequent()), 0
 	for at := range p.others {
@@ -172,7 +175,8 @@ func set[K comparable, V any](m *map[K]V, key K, value V) {
 	(*m)[key] = value
 }
 
-// drop deletes from a map, and then makes it anew, because a map never gives memory back.
+// drop deletes matching entries from a map and then rebuilds it, because a map never releases
+// memory.
 func drop[K comparable, V any](m *map[K]V, gone func(K, V) bool) {
 	old, before := *m, len(*m)
 	if maps.DeleteFunc(old, gone); len(old) < before {

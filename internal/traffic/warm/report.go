@@ -9,44 +9,45 @@ import (
 	"roost"
 )
 
-// Counts are a pool's requests with a key since the start, by what they met. They only grow. Long connections count when they begin.
+// Counts holds cumulative counts of a pool's requests that have a key, by whether the key was warm.
+// Long connections are counted when they begin.
 type Counts struct {
-	Home  float64 // their node had served the key
-	Busy  float64 // it had not, for the reasons of [roost.CameHome]
+	Home  float64 // the node had recently served the key
+	Busy  float64 // Busy, Gone and Moved count cold requests by cause; see [roost.CameHome]
 	Gone  float64
 	Moved float64
-	First float64 // no node had
+	First float64 // no node had recently served the key
 
-	Sampled bool // only some keys are followed now, so all numbers are estimates
+	Sampled bool // only some keys are tracked now, so all numbers are estimates
 }
 
-// Report says where the keys of a pool are.
+// Report describes where the keys of a pool are served.
 type Report struct {
 	Keys    float64
-	Nodes   []NodeKeys // by NodeRef
-	Busiest []BusyKey  // the busiest first
-	Moves   []Move     // of the last hour, the latest first
+	Nodes   []NodeKeys // indexed by NodeRef
+	Busiest []BusyKey  // busiest first
+	Moves   []Move     // moves of the last hour, latest first
 }
 
-// NodeKeys are the keys of one node.
+// NodeKeys counts the keys of one node.
 type NodeKeys struct {
 	Warm      float64
-	MovedHere float64 // of those, in the last hour
-	Left      float64 // moved away in the last hour, or lost because the node is unhealthy
+	MovedHere float64 // warm keys that moved here in the last hour
+	Left      float64 // keys that moved away in the last hour, or are lost because the node is unhealthy
 }
 
 // BusyKey is one of the busiest keys of about the last ten seconds.
 type BusyKey struct {
 	Hash    roost.KeyHash
-	Name    string // any bytes
-	Cut     bool   // Name is only its beginning
-	Secret  bool   // it is from a cookie or from credentials
+	Name    string // may contain arbitrary bytes
+	Cut     bool   // Name is truncated
+	Secret  bool   // the key comes from a cookie or from credentials
 	Rate    float64
-	Busy    float64 // its share of the time that the pool's nodes worked
+	Busy    float64 // the key's share of the total working time of the pool's nodes
 	Sampled bool
 }
 
-// Cause is why keys moved.
+// Cause is the reason why keys moved.
 type Cause string
 
 const (
@@ -55,16 +56,17 @@ const (
 	Removed  Cause = "removed"
 	Returned Cause = "returned"
 	Pinned   Cause = "pinned"
-	Placed   Cause = "placed" // by a new table: a node joined, a weight changed, a pin was lifted
+	Placed   Cause = "placed" // by a new table: a node joined, a weight changed, or a pin was removed
 )
 
-// Move is keys that changed their node for one cause. A key is added with its first request at the new node.
+// Move describes keys that changed nodes for the same cause. A key is added on its first request at
+// the new node.
 type Move struct {
 	First, Last int64 // Unix nanoseconds
 	Cause       Cause
-	Node        roost.NodeID // that failed, was drained or removed, or returned
+	Node        roost.NodeID // the node that failed, was drained or removed, or returned
 	Keys        float64
-	From, To    []Share // the largest first
+	From, To    []Share // largest first
 }
 
 // Share is a node's part of a Move.
@@ -73,7 +75,7 @@ type Share struct {
 	Keys float64
 }
 
-// Counts are zero for a pool that had no key yet.
+// Counts returns a pool's counts. They are zero if the pool has not seen a key yet.
 func (t *Tracker) Counts(id roost.PoolID) Counts {
 	p := t.byID[id]
 	if p == nil {
@@ -84,7 +86,7 @@ func (t *Tracker) Counts(id roost.PoolID) Counts {
 	return p.counts
 }
 
-// Keys yields the keys of a pool that are followed, and for how many each stands.
+// Keys yields the tracked keys of a pool, each with the number of keys that it represents.
 func (t *Tracker) Keys(id roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
 	return func(yield func(roost.KeyHash, float64) bool) {
 		p := cmp.Or(t.byID[id], t.unknown)
@@ -96,7 +98,7 @@ func (t *Tracker) Keys(id roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
 	}
 }
 
-// Report goes through all followed keys of a pool.
+// Report builds a pool's report by scanning all of its tracked keys.
 func (t *Tracker) Report(view *roost.PoolView, now int64) Report {
 	r, p := Report{Nodes: make([]NodeKeys, len(view.Nodes))}, t.byID[view.ID]
 	if p == nil || !continues(p.view.Table, view.Table) {

@@ -7,15 +7,17 @@ import (
 )
 
 const (
-	everything = 1 << 32 // as a limit for 32 bits of a hash or of a random number
+	everything = 1 << 32 // a limit that admits all 32-bit hashes or random numbers
 	weightOne  = 1 << 10
 )
 
-// sample says which keys of a pool are followed. It never changes.
+// sample selects the keys of a pool that are tracked. It is immutable.
 type sample struct {
-	limit   uint64          // keys are in whose hash's lower half is below it. The upper half says where they are at home
-	weight  uint64          // for how many each of these stands, times weightOne
-	busiest []roost.KeyHash // a hash table, mostly empty, of keys that are in anyway and stand for themselves
+	// A key is in the sample if the lower half of its hash is below limit. The upper half is not
+	// used, because it selects the key's home.
+	limit   uint64
+	weight  uint64          // number of keys that each sampled key represents, scaled by weightOne
+	busiest []roost.KeyHash // sparse hash table of keys that are always tracked and represent only themselves
 }
 
 func newSample(limit uint64, busiest []roost.KeyHash) *sample {
@@ -30,7 +32,8 @@ func newSample(limit uint64, busiest []roost.KeyHash) *sample {
 	return s
 }
 
-// weightOf is 0 for a key that is not followed.
+// weightOf returns the number of keys that key represents, scaled by weightOne, or 0 if the key is
+// not tracked.
 func (s *sample) weightOf(key roost.KeyHash) uint64 {
 	switch {
 	case s.busiest != nil && *s.find(key) != 0:
@@ -43,7 +46,7 @@ func (s *sample) weightOf(key roost.KeyHash) uint64 {
 
 func (s *sample) standsFor(key roost.KeyHash) float64 { return float64(s.weightOf(key)) / weightOne }
 
-// find returns the key's place among the busiest, which may be empty.
+// find returns the key's slot in s.busiest, which is empty if the key is absent.
 func (s *sample) find(key roost.KeyHash) *roost.KeyHash {
 	for i := uint(key >> 32); ; i++ {
 		if at := &s.busiest[i&uint(len(s.busiest)-1)]; *at == 0 || *at == key {

@@ -9,23 +9,23 @@ import (
 	"roost/internal/traffic/queue"
 )
 
-// Limits of all pools together.
+// Limits, summed over all pools.
 const (
-	maxKeys   = 20 << 10 // the standard error of a share is then 0.4 points at most
+	maxKeys   = 20 << 10 // keeps the standard error of a share within 0.4 percentage points
 	maxOthers = 7 << 10  // pairs of a key and a node that is not its home
 	maxMoves  = 32
 )
 
 const (
 	collectEvery = 100 * time.Millisecond
-	collectSoon  = 10 * time.Millisecond // after a queue was filling up
+	collectSoon  = 10 * time.Millisecond // used when a queue was filling up
 	expireEvery  = 10 * time.Second
 )
 
-// Tracker follows the keys of all pools of a balancer.
+// Tracker tracks the keys of all pools of a balancer.
 type Tracker struct {
-	byRef   atomic.Pointer[[]*pool] // nil for a pool that had no key yet
-	unknown *pool                   // stands in for those, so that all their requests are queued
+	byRef   atomic.Pointer[[]*pool] // an entry is nil if its pool has not seen a key yet
+	unknown *pool                   // placeholder for such pools, which queues all their requests
 	recent  *recent
 	visits  queue.Queue[visit]
 	timings queue.Queue[timing]
@@ -33,14 +33,14 @@ type Tracker struct {
 	snapshot     *roost.Snapshot
 	byID         map[roost.PoolID]*pool
 	byLive       map[*roost.PoolLive]*pool
-	keys, others int     // of all pools
-	moves        []*move // the oldest first
+	keys, others int     // totals over all pools
+	moves        []*move // oldest first
 	collectedAt  int64
 	rankedAt     int64
 	expiredAt    int64
 }
 
-// New returns a Tracker that knows no key.
+// New returns an empty Tracker.
 func New() *Tracker {
 	t := &Tracker{unknown: newPool(&roost.PoolView{}), recent: new(recent), byID: map[roost.PoolID]*pool{}, byLive: map[*roost.PoolLive]*pool{}}
 	t.visits.Init(8 << 10)
@@ -49,12 +49,13 @@ func New() *Tracker {
 	return t
 }
 
-// Collect works off what the request path has queued, and says when to call it again. now is in Unix nanoseconds.
+// Collect processes the items that the request path has queued, and returns how long to wait before
+// calling it again. now is in Unix nanoseconds.
 func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 	if s == nil {
 		return collectEvery
 	}
-	if t.collectedAt == 0 || now < t.collectedAt { // the clock was set back
+	if t.collectedAt == 0 || now < t.collectedAt { // first call, or the clock was set back
 		t.collectedAt = now - int64(collectEvery)
 		t.rankedAt, t.expiredAt = t.collectedAt, t.collectedAt
 	}
@@ -83,7 +84,7 @@ func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 	return collectEvery
 }
 
-// follow gives each pool its part of a snapshot, and drops those that are gone.
+// follow points each pool at its view in a new snapshot, and drops pools that no longer exist.
 func (t *Tracker) follow(s *roost.Snapshot) {
 	byRef := make([]*pool, len(s.Pools))
 	clear(t.byID)
@@ -108,13 +109,15 @@ func (t *Tracker) follow(s *roost.Snapshot) {
 	t.byRef.Store(&byRef)
 }
 
-// continues reports whether hashes and NodeRefs keep their meanings. They do not in a table of another cluster that was joined.
+// continues reports whether key hashes and NodeRefs have the same meaning in both tables. They do
+// not after this balancer joins another cluster and adopts its table.
 func continues(was, is *roost.Table) bool {
 	return was == is || was.Hash == is.Hash && len(was.Roster) <= len(is.Roster) &&
 		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b roost.RosterNode) bool { return a.ID == b.ID })
 }
 
-// poolOf returns nil for a pool that is not in the snapshot.
+// poolOf returns the state for a pool, creating it if needed. It returns nil if the pool is not in
+// the snapshot.
 func (t *Tracker) poolOf(live *roost.PoolLive) *pool {
 	if p := t.byLive[live]; p != nil {
 		return p
@@ -147,14 +150,15 @@ func (t *Tracker) count(v *visit, now int64) {
 	}
 }
 
-// change keeps the totals right while a pool's maps change.
+// change runs a function that modifies a pool's maps, and updates the totals.
 func (t *Tracker) change(p *pool, change func()) {
 	keys, others := len(p.keys), len(p.others)
 	change()
 	t.keys, t.others = t.keys+len(p.keys)-keys, t.others+len(p.others)-others
 }
 
-// narrow takes an eighth of the keys out of the sample of the largest pool. So small pools stay exact beside large ones.
+// narrow shrinks the sample of the largest pool by an eighth, so that small pools stay exact even
+// next to large ones.
 func (t *Tracker) narrow(size func(*pool) int, now int64) {
 	var largest *pool
 	for _, p := range t.byID {
@@ -171,16 +175,16 @@ func (t *Tracker) narrow(size func(*pool) int, now int64) {
 	})
 }
 
-// expire forgets what is old, and widens samples for which there is room again.
+// expire drops old data, and widens samples if there is room again.
 func (t *Tracker) expire(now int64) {
 	t.expiredAt = now
 	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool { return now-m.last > int64(time.Hour) })
 	for _, p := range t.byID {
 		t.change(p, func() { p.expire(secondOf(now)) })
 	}
-	room := min(maxKeys/(t.keys+1), maxOthers/(t.others+1)) * 3 / 4 // as a factor
+	room := min(maxKeys/(t.keys+1), maxOthers/(t.others+1)) * 3 / 4 // factor by which samples can grow
 	for _, p := range t.byID {
-		// It takes WarmFor until the keys that come into a sample are all known.
+		// After a sample is widened, it takes WarmFor until all of its new keys have been seen.
 		if limit := p.sample.Load().limit; limit < everything && room > 1 && (room > 8 || !p.widenedAt.warm(secondOf(now))) {
 			p.setLimit(limit * uint64(room))
 			p.widenedAt = secondOf(now)
@@ -188,7 +192,7 @@ func (t *Tracker) expire(now int64) {
 	}
 }
 
-// rank finds each pool's busiest keys, and how many of its requests are timed from now on.
+// rank updates each pool's busiest keys and adjusts the fraction of its requests that are timed.
 func (t *Tracker) rank(now int64) {
 	seconds, active := max(time.Duration(now-t.rankedAt), collectSoon).Seconds(), 0
 	t.rankedAt = now
