@@ -6,25 +6,25 @@ import (
 	"strings"
 )
 
-// Case is one connection of a client: what it sends and what the node answers.
+// Case describes one client connection: the bytes that the client sends and the node's responses.
 type Case struct {
 	Name    string
-	Line    int // in the corpus
+	Line    int // line number in the corpus
 	Steps   []Step
 	Answers []Answer
-	Alone   bool   // no other request is behind what is sent
-	Patient bool   // the client waits for as many answers as a lenient proxy may give: to one that ends idle connections soon
-	Hurry   bool   // the client ends its side without waiting for answers
-	Splits  bool   // it is worth to be cut everywhere
-	Differs string // why Roost gives it another meaning than HAProxy and nginx together
-	Want    string // the meaning that it has for Roost, in brief
+	Alone   bool   // no follow-up request is appended
+	Patient bool   // wait for as many responses as a lenient proxy may send; for proxies that close idle connections quickly
+	Hurry   bool   // the client closes its side without waiting for responses
+	Splits  bool   // the case is worth splitting at every byte
+	Differs string // why Roost's result differs from one that HAProxy and nginx agree on
+	Want    string // Roost's expected result, in the format of Meaning.Brief
 }
 
-// Step is one thing that the client does. When all are done it ends its side.
+// Step is one action of the client. After the last step, the client closes its side.
 type Step struct {
 	Do   Do
-	Text string // to send
-	N    int    // whole answers to await
+	Text string // bytes to send
+	N    int    // number of complete responses to wait for
 }
 
 // Do is the kind of a step.
@@ -32,15 +32,15 @@ type Do uint8
 
 const (
 	Send  Do = iota
-	Fence    // wait until the proxy has read what was sent
-	Await    // wait for answers
+	Fence    // wait until the proxy has read the bytes sent so far
+	Await    // wait for responses
 )
 
-// After is what each case sends behind all else, unless it says alone: who takes the boundaries of messages for others than
-// they are takes this for something else too.
+// after is the follow-up request that ends every case not marked "alone". A parser that gets the
+// message boundaries wrong misreads this request too.
 const after = "GET /after HTTP/1.1\r\nHost: after\r\n\r\n"
 
-// Sent is all that the client sends.
+// Sent returns all bytes that the client sends.
 func (c *Case) Sent() string {
 	var s strings.Builder
 	for _, step := range c.Steps {
@@ -49,7 +49,8 @@ func (c *Case) Sent() string {
 	return s.String()
 }
 
-// Cut is the case with its bytes in two pieces; false where it has no more than i bytes.
+// Cut returns a copy of the case whose bytes are sent in two pieces, split at offset i. It returns
+// false if the case has at most i bytes.
 func (c *Case) Cut(i int) (*Case, bool) {
 	all := c.Sent()
 	if i >= len(all) {
@@ -60,7 +61,8 @@ func (c *Case) Cut(i int) (*Case, bool) {
 	return &cut, true
 }
 
-// Short is the case with no more than i bytes from its client; false where it has no more.
+// Short returns a copy of the case in which the client sends only the first i bytes. It returns
+// false if the case has at most i bytes.
 func (c *Case) Short(i int) (*Case, bool) {
 	all := c.Sent()
 	if i >= len(all) {
@@ -71,7 +73,8 @@ func (c *Case) Short(i int) (*Case, bool) {
 	return &short, true
 }
 
-// Broken is the case with a node that ends after i bytes of its first answer; false where it has no more.
+// Broken returns a copy of the case in which the node closes after i bytes of its first response.
+// It returns false if that response has at most i bytes.
 func (c *Case) Broken(i int) (*Case, bool) {
 	if len(c.Answers) == 0 || i >= len(c.Answers[0].Text) {
 		return nil, false
@@ -81,19 +84,22 @@ func (c *Case) Broken(i int) (*Case, bool) {
 	return &broken, true
 }
 
-// Corpus reads cases. A case begins with its name behind "## ", and has lines that begin with
+// Corpus parses test cases. A case starts with "## " and its name. Each further line starts with a
+// marker:
 //
-//	>  a line that the client sends, CRLF behind it
-//	>| the same without CRLF
-//	<  a line of the node's answer; "<<" alone begins the answer to the next request
-//	<| the same without CRLF
-//	~  what else happens: fence, await N, alone, hurry, splits; of the answer at hand: early (what
-//	   stands above is said before the body has come), ends, resets
-//	!  why Roost differs from others
-//	=  the meaning, in brief
+//	>   a line that the client sends, followed by CRLF
+//	>|  the same without CRLF
+//	<   a line of the node's response, followed by CRLF
+//	<|  the same without CRLF
+//	<<  starts the response to the next request
+//	~   a directive for the case: fence, await N, alone, hurry or splits;
+//	    or for the current response: ends, resets, or early (the lines above
+//	    are sent before the request body has arrived)
+//	!   why Roost differs from other proxies
+//	=   the expected result, in brief
 //
-// and comments, which begin with "# ". In what is sent, backslashes stand for what they do in Go, and \{N*text} for N
-// times the text.
+// Comments start with "# ". The bytes to send may use Go's backslash escapes, and \{N*text} for N
+// repetitions of text.
 func Corpus(text string) (all []*Case, err error) {
 	var c *Case
 	finish := func() {
@@ -180,7 +186,7 @@ func Corpus(text string) (all []*Case, err error) {
 	return all, nil
 }
 
-// send adds to what is sent at once.
+// send appends s to the current Send step, starting one if needed.
 func (c *Case) send(s string) {
 	if k := len(c.Steps); k == 0 || c.Steps[k-1].Do != Send {
 		c.Steps = append(c.Steps, Step{})
@@ -188,7 +194,7 @@ func (c *Case) send(s string) {
 	c.Steps[len(c.Steps)-1].Text += s
 }
 
-// answer is the answer at hand.
+// answer returns the response that is being built.
 func (c *Case) answer() *Answer {
 	if len(c.Answers) == 0 {
 		c.Answers = append(c.Answers, Answer{})
@@ -196,7 +202,8 @@ func (c *Case) answer() *Answer {
 	return &c.Answers[len(c.Answers)-1]
 }
 
-// Rewrite is the corpus with other meanings.
+// Rewrite returns the corpus with its expected results replaced by want, which is keyed by case
+// name.
 func Rewrite(text string, want map[string]string) string {
 	var out strings.Builder
 	name := ""
@@ -211,7 +218,7 @@ func Rewrite(text string, want map[string]string) string {
 		case strings.HasPrefix(line, "= "):
 			continue
 		case strings.TrimSpace(line) == "" || strings.HasPrefix(line, "# "):
-			between += line // it may belong to the next case
+			between += line // may belong to the next case
 			continue
 		case strings.HasPrefix(line, "## "):
 			finish()
@@ -224,7 +231,7 @@ func Rewrite(text string, want map[string]string) string {
 	return out.String() + between
 }
 
-// unquote resolves backslashes.
+// unquote expands backslash escapes.
 func unquote(s string) (string, error) {
 	var out strings.Builder
 	for s != "" {

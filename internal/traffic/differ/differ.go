@@ -1,11 +1,13 @@
-// Package differ finds out what bytes mean to both sides of a proxy: a raw client sends them, a raw node answers as a
-// script says, and each takes down what it understood. Two proxies that give the same [Meaning] are alike; one whose node
-// understood what its client did not say can be used to smuggle.
+// Package differ supports differential testing of HTTP proxies. A raw client sends bytes, a raw
+// node responds from a script, and both record the messages that they parse. Two proxies with the
+// same [Meaning] behave alike. If a node receives a request that the client did not send, the proxy
+// allows request smuggling.
 //
-// Guarantee: it reads messages by RFC 9112 to the letter, apart from any code of ours, so it is a twin of it.
+// The package parses messages strictly by RFC 9112 and shares no code with Roost's parser, so it
+// serves as an independent reference.
 //
-// Trap: what never became whole (a request whose body broke off, an answer that was cut) came as far as chance would have
-// it. It is no part of a Meaning but that it was there.
+// How much of an incomplete message gets through, such as a truncated request body or response,
+// depends on timing. Comparisons of Meanings therefore use no more than the fact that it was there.
 package differ
 
 import (
@@ -21,20 +23,20 @@ import (
 	"time"
 )
 
-// patience bounds each wait for what takes milliseconds.
+// patience is the timeout for operations that normally take milliseconds.
 const patience = 5 * time.Second
 
-// Meaning is what both sides of a proxy understood of one client's connection.
+// Meaning holds the messages that the two sides of a proxy parsed for one client connection.
 type Meaning struct {
-	Sent    []Message // what the client asked for, as a strict reader understands its bytes; the last may be wrong
-	Got     []Message // what the node understood, in the order in which the heads came
-	Said    []Message // what the node answered to each
-	Answers []Message // what the client understood; the last may be wrong or not whole
-	Reset   bool      // the client's connection was reset, and not ended in order
-	Stuck   bool      // nothing ended it
+	Sent    []Message // the client's requests, parsed strictly; the last may be invalid
+	Got     []Message // requests that the node received, in the order in which their heads arrived
+	Said    []Message // the node's response to each of Got
+	Answers []Message // responses that the client received; the last may be invalid or incomplete
+	Reset   bool      // the client's connection was reset rather than closed
+	Stuck   bool      // the connection was still open at the timeout
 }
 
-// Run sends what the case says through the proxy at addr, whose node must be n.
+// Run plays a case through the proxy at addr, which must forward to n.
 func Run(addr string, n *Node, c *Case) (Meaning, error) {
 	n.begin(c.Answers)
 	conn, err := net.DialTimeout("tcp", addr, patience)
@@ -46,16 +48,16 @@ func Run(addr string, n *Node, c *Case) (Meaning, error) {
 	r := &receiver{methods: methodsOf(c.Sent())}
 	r.more = sync.NewCond(&r.mu)
 	over := make(chan struct{})
-	go func() { // ends with the connection
+	go func() { // exits when the connection ends
 		defer close(over)
 		r.receive(conn)
 	}()
 	for _, s := range c.Steps {
 		switch s.Do {
 		case Send:
-			_, err := io.WriteString(conn, s.Text) // who closes early is seen by what is read
+			_, err := io.WriteString(conn, s.Text) // the reader detects an early close
 			if errors.Is(err, syscall.ECONNRESET) {
-				r.wasReset() // whom the kernel has told so the reader will not be told
+				r.wasReset() // the kernel reports a reset only once, so the reader will miss it
 			}
 		case Fence:
 			if err := fence(addr); err != nil {
@@ -81,8 +83,8 @@ func Run(addr string, n *Node, c *Case) (Meaning, error) {
 	return m, nil
 }
 
-// fence returns when a proxy that is one loop has read what was sent to it before: what came earlier is read earlier, and
-// here it has answered what came later.
+// fence waits until a single-threaded proxy has read all bytes sent to it so far. Such a proxy
+// reads input in order of arrival, so it is enough to wait for its response on a new connection.
 func fence(addr string) error {
 	conn, err := net.DialTimeout("tcp", addr, patience)
 	if err != nil {
@@ -90,16 +92,16 @@ func fence(addr string) error {
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(patience))
-	io.WriteString(conn, "?\r\n\r\n") // no proxy passes it on
+	io.WriteString(conn, "?\r\n\r\n") // invalid, so no proxy forwards it
 	conn.Read(make([]byte, 1))
 	return nil
 }
 
-// receiver takes down what the client gets.
+// receiver records the bytes that the client receives.
 type receiver struct {
-	methods []string // what was asked
+	methods []string // methods of the requests
 
-	mu    sync.Mutex // guards the rest
+	mu    sync.Mutex // guards the fields below
 	more  *sync.Cond
 	b     []byte
 	over  bool
@@ -131,7 +133,7 @@ func (r *receiver) wasReset() {
 	r.mu.Unlock()
 }
 
-// await waits for n whole answers, interim ones included, or the end.
+// await waits for n complete responses, including interim ones, or for the connection to end.
 func (r *receiver) await(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -140,7 +142,8 @@ func (r *receiver) await(n int) {
 	}
 }
 
-// expected is how many answers to wait for before the client ends its side. sent is how a strict reader understands it.
+// expected returns the number of responses to wait for before the client closes its side. sent
+// holds the client's requests, parsed strictly.
 func (c *Case) expected(sent []Message) (n int) {
 	if c.Patient && !c.Alone {
 		return strings.Count(c.Sent(), " HTTP/1.")
@@ -153,7 +156,7 @@ func (c *Case) expected(sent []Message) (n int) {
 	return n
 }
 
-// awaitAll waits for n answers that are no interim ones, or the end.
+// awaitAll waits for n final responses, or for the connection to end.
 func (r *receiver) awaitAll(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -188,7 +191,7 @@ func (r *receiver) answers(over bool) []Message {
 	return messages(string(r.b), over && !r.reset && !r.stuck, r.methods)
 }
 
-// methodsOf are the methods that a client knows that it asked with, whether or not they make sense.
+// methodsOf returns the methods of the requests in sent, whether or not the requests are valid.
 func methodsOf(sent string) []string {
 	methods := []string{}
 	for _, m := range messages(sent, true, nil) {
@@ -197,7 +200,7 @@ func methodsOf(sent string) []string {
 	return methods
 }
 
-// Exact is all that can be told about the meaning but for dates.
+// Exact returns a full description of m, except for dates.
 func (m Meaning) Exact() string {
 	var s strings.Builder
 	for _, g := range m.Got {
@@ -219,8 +222,9 @@ func (m Meaning) Exact() string {
 	return s.String()
 }
 
-// drowned tells whether answer i, which the end of the connection frames, may end in a reset although it is whole: its
-// client said that it would send no more, and did; what comes when a socket is closed makes the kernel reset it.
+// drowned reports whether the close-delimited response i may end in a reset although it is
+// complete. This happens if the client sent more data after a request that closes the connection,
+// because the kernel resets a closed socket that receives data.
 func (m Meaning) drowned(i int) bool {
 	final := 0
 	for _, a := range m.Answers[:i] {
@@ -237,7 +241,7 @@ func (m Meaning) end(s *strings.Builder) {
 	}
 }
 
-// Brief is what a reader wants to know of the meaning.
+// Brief returns a short, human-readable summary of m.
 func (m Meaning) Brief() string {
 	var s strings.Builder
 	for _, g := range m.Got {
@@ -252,8 +256,9 @@ func (m Meaning) Brief() string {
 	return s.String()
 }
 
-// Common is the meaning as far as proxies of good faith must agree: the requests that the node understood, and its answers
-// as the client understood them. How a proxy refuses what is wrong, with which status or none, is its own business.
+// Common returns the part of m on which all correct proxies must agree: the requests that the node
+// received, and the node's responses as the client received them. It omits how invalid input is
+// rejected, because the status, if any, varies between proxies.
 func (m Meaning) Common() string {
 	var s strings.Builder
 	for _, g := range m.Got {
@@ -273,9 +278,9 @@ func (m Meaning) Common() string {
 	return s.String()
 }
 
-// Amiss is what no proxy may do, whatever the case: pass on what can be read in two ways, let the node see what the client
-// did not ask for, or give the client what it
-// cannot read or did not ask for, or as whole what is not; "" if nothing.
+// Amiss describes a violation that no proxy may commit in any case, or returns "". A proxy must not
+// forward an ambiguous message or give the node a request that the client did not send. It must not
+// give the client an unparsable or unrequested response, or a truncated one that looks complete.
 func (m Meaning) Amiss() string {
 	var asked []Message
 	for _, s := range m.Sent {
@@ -291,7 +296,7 @@ func (m Meaning) Amiss() string {
 		if !g.Whole {
 			continue
 		}
-		// A request may be tried twice, or be refused and never come; the order stays.
+		// A request may be retried, or be rejected and never arrive, but the order is preserved.
 		at := max(0, next-1)
 		for at < len(asked) && !same(asked[at], g) {
 			at++
@@ -322,19 +327,20 @@ func (m Meaning) Amiss() string {
 	return ""
 }
 
-// said tells whether an answer that names the node is one of its.
+// said reports whether the node really sent a response that has its Node field.
 func (m Meaning) said(a Message) bool {
 	return slices.ContainsFunc(m.Said, func(s Message) bool {
 		return s.Whole && s.Field("Node") == a.Field("Node") && s.Body == a.Body
 	})
 }
 
-// same tells whether a request is the one that was asked for. What came through a tunnel was no request.
+// same reports whether got is the request that the client sent. Tunnel data is not compared,
+// because it is not part of the request.
 func same(asked, got Message) bool {
 	return asked.asked() == got.asked() && (asked.Body == got.Body || got.Framing == "tunnel")
 }
 
-// quote shows a body: as it is, or what is needed to tell it from others.
+// quote formats a body for display. A long body is reduced to its start, length and checksum.
 func quote(b string) string {
 	if len(b) <= 80 {
 		return strconv.Quote(b)

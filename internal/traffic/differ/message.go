@@ -6,18 +6,19 @@ import (
 	"strings"
 )
 
-// Message is a request or a response as a strict reader of RFC 9112 understands it.
+// Message is a request or a response, parsed strictly by RFC 9112.
 type Message struct {
 	Start    string // the first line
 	Fields   []string
 	Body     string
 	Trailers []string
 	Framing  string // none, length, chunks, close or tunnel
-	Whole    bool   // its end was seen
-	Wrong    string // why it has no meaning, and nothing behind it has
+	Whole    bool   // the message is complete
+	Wrong    string // why the message is invalid; nothing after it is parsed
 }
 
-// messages reads all of b. over: no more will come. methods, if not nil, are those of the requests that the messages answer.
+// messages parses all messages in b. over reports that no more input will follow. If methods is not
+// nil, the messages are responses to requests with those methods.
 func messages(b string, over bool, methods []string) (all []Message) {
 	answers := methods != nil
 	for b != "" {
@@ -28,7 +29,7 @@ func messages(b string, over bool, methods []string) (all []Message) {
 		}
 		n, _ := m.read(b, over, answers, method)
 		if !answers && strings.HasPrefix("\r\n", b) {
-			return all // the empty line that may stand before a request
+			return all // an empty line is allowed before a request
 		}
 		if answers && !m.interim() && len(methods) > 0 {
 			methods = methods[1:]
@@ -42,7 +43,8 @@ func messages(b string, over bool, methods []string) (all []Message) {
 	return all
 }
 
-// read reads the message at the beginning of b: how long it is, and whether its head is there.
+// read parses the message at the start of b. It returns the message's length, and whether its head
+// is complete.
 func (m *Message) read(b string, over, answer bool, method string) (n int, head bool) {
 	from := 0
 	if !answer && strings.HasPrefix(b, "\r\n") {
@@ -77,7 +79,7 @@ func (m *Message) read(b string, over, answer bool, method string) (n int, head 
 	return n, true
 }
 
-// judge is what is wrong with a head; "" if nothing.
+// judge validates the head, and returns the problem or "".
 func (m *Message) judge(answer bool) string {
 	for _, l := range append([]string{m.Start}, m.Fields...) {
 		if i := strings.IndexFunc(l, func(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f }); i >= 0 {
@@ -111,7 +113,7 @@ func (m *Message) judge(answer bool) string {
 	return ""
 }
 
-// framing is how the body's end is found (RFC 9112, 6.3).
+// framing returns how the end of the body is determined (RFC 9112, 6.3).
 func (m *Message) framing(answer bool, method string) string {
 	status := m.Status()
 	switch {
@@ -129,7 +131,7 @@ func (m *Message) framing(answer bool, method string) string {
 	return "none"
 }
 
-// chunks reads a chunked body (RFC 9112, 7.1): how much of b was read.
+// chunks parses a chunked body (RFC 9112, 7.1), and returns the number of bytes consumed.
 func (m *Message) chunks(b string) int {
 	for at := 0; ; {
 		line, _, ok := strings.Cut(b[at:], "\r\n")
@@ -185,7 +187,7 @@ func (m *Message) trailers(b string, at int) int {
 	}
 }
 
-// Field is the value of the first field of that name.
+// Field returns the value of the first field with the given name, or "".
 func (m *Message) Field(name string) string {
 	if v := m.values(name); len(v) > 0 {
 		return v[0]
@@ -202,7 +204,7 @@ func (m *Message) values(name string) (all []string) {
 	return all
 }
 
-// Status is a response's.
+// Status returns the status code of a response.
 func (m *Message) Status() int {
 	if len(m.Start) < len("HTTP/1.1 200") {
 		return 0
@@ -216,7 +218,7 @@ func (m *Message) interim() bool {
 	return s >= 100 && s < 200 && s != 101
 }
 
-// method is a request's, and "" where it does not even come to its end.
+// method returns the method of a request, or "" if the method is incomplete.
 func (m *Message) method() string {
 	if method, _, ok := strings.Cut(m.Start, " "); ok {
 		return method
@@ -224,13 +226,13 @@ func (m *Message) method() string {
 	return ""
 }
 
-// persistent tells whether a request leaves its connection open.
+// persistent reports whether a request leaves its connection open.
 func (m *Message) persistent() bool {
 	options := strings.ToLower(strings.Join(m.values("Connection"), ","))
 	return !strings.Contains(options, "close") && (!strings.HasSuffix(m.Start, "/1.0") || strings.Contains(options, "keep-alive"))
 }
 
-// asked is what a request asks for: the method, and the target in origin form.
+// asked returns a request's method and its target in origin form.
 func (m *Message) asked() string {
 	method, rest, _ := strings.Cut(m.Start, " ")
 	target, _, _ := strings.Cut(rest, " ")
@@ -248,7 +250,8 @@ func (m *Message) asked() string {
 	return method + " " + target
 }
 
-// extensions are the fields of a message that a case has put there to be looked at: those whose names begin with "X-".
+// extensions formats the fields that a case added for inspection: those whose names begin with
+// "X-", except for X-Forwarded-*.
 func (m *Message) extensions() (s string) {
 	for _, f := range m.Fields {
 		if n, v, _ := strings.Cut(f, ":"); len(n) > 2 && strings.EqualFold(n[:2], "X-") && !strings.HasPrefix(strings.ToLower(n), "x-forwarded-") {
@@ -289,7 +292,7 @@ func (m *Message) brief() string {
 	return s.String()
 }
 
-// exact is the message in full, but for its date.
+// exact formats the whole message, except for its Date field.
 func (m *Message) exact() string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "%q", m.Start)

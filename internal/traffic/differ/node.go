@@ -9,20 +9,22 @@ import (
 	"sync"
 )
 
-// Answer is what the node says to one request.
+// Answer is the node's scripted response to one request.
 type Answer struct {
-	Early string // said when the request's head has come, byte for byte; "\N" stands for the request's number
-	Text  string // said when all of it has
+	Early string // sent verbatim once the request head has arrived; "\N" is replaced by the request's number
+	Text  string // sent once the whole request has arrived
 	After After
 }
 
-// Complete tells whether who sends that, and gets the answer first, can see the answer's end by itself.
+// Complete reports whether a client that sends sent can find the end of this answer from its
+// framing alone, taking it as the response to its first request.
 func (a Answer) Complete(sent string) bool {
 	all := messages(strictly(a.Early+a.Text), false, methodsOf(sent))
 	return len(all) > 0 && all[len(all)-1].Whole && all[len(all)-1].Wrong == "" && !all[len(all)-1].interim()
 }
 
-// final is the answer as who asked with that method should understand it.
+// final returns the answer's final response, as a client that used the given method should parse
+// it.
 func (a Answer) final(method string) Message {
 	for _, m := range messages(strictly(a.Early+a.Text), a.After == Ends, []string{method}) {
 		if !m.interim() {
@@ -32,9 +34,9 @@ func (a Answer) final(method string) Message {
 	return Message{}
 }
 
-// strictly is an answer as it should have been written. Nodes may write a head in ways that leave no doubt what it means, and
-// that a proxy passes on as if it had been written well: with LF alone behind each line, with white space before a colon, with
-// the same framing field twice, or with one where there is nothing to frame.
+// strictly rewrites a response in strictly valid form. Nodes may make unambiguous mistakes in a
+// head, which a proxy corrects when forwarding: bare LF line endings, white space before a colon, a
+// repeated framing field, or a framing field on a response that has no body.
 func strictly(b string) string {
 	if first, _, ok := strings.Cut(b, "\n"); ok && !strings.HasSuffix(first, "\r") {
 		head, rest, ended := strings.Cut(b, "\n\n")
@@ -79,7 +81,7 @@ func strictly(b string) string {
 	return strings.Join(out, "\r\n") + "\r\n\r\n" + rest
 }
 
-// After is what the node does when it has answered.
+// After is the node's action after it has responded.
 type After uint8
 
 const (
@@ -88,21 +90,21 @@ const (
 	Resets
 )
 
-// Node is a server that does as it is told, and takes down what it understood.
+// Node is a scripted server that records the requests that it parses.
 type Node struct {
 	Addr string
 	ln   net.Listener
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	answers []Answer
 	got     []*Message
-	said    []Answer            // to each of them
-	conns   map[string]net.Conn // by the other end
-	met     *sync.Cond          // conns has one more
-	all     sync.WaitGroup      // of the connections
+	said    []Answer            // the response to each request in got
+	conns   map[string]net.Conn // keyed by remote address
+	met     *sync.Cond          // signalled when a connection is added
+	all     sync.WaitGroup      // counts the connection goroutines
 }
 
-// Listen starts a node on loopback. Who calls it closes it.
+// Listen starts a node on a loopback address. The caller must close it.
 func Listen() (*Node, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -110,11 +112,11 @@ func Listen() (*Node, error) {
 	}
 	n := &Node{Addr: ln.Addr().String(), ln: ln, conns: map[string]net.Conn{}}
 	n.met = sync.NewCond(&n.mu)
-	go n.accept() // ends with the listener
+	go n.accept() // exits when the listener is closed
 	return n, nil
 }
 
-// Close ends the node.
+// Close stops the node.
 func (n *Node) Close() {
 	n.end()
 	n.ln.Close()
@@ -135,16 +137,18 @@ func (n *Node) accept() {
 	}
 }
 
-// begin has the next requests answered so; when there are no more answers, with a short one.
+// begin sets the responses for the next requests. Once they run out, the node sends a short default
+// response.
 func (n *Node) begin(answers []Answer) {
 	n.mu.Lock()
 	n.answers, n.got, n.said = answers, nil, nil
 	n.mu.Unlock()
 }
 
-// end closes all connections, and returns what was understood and what was said to it.
+// end closes all connections, and returns the requests received and the responses to them.
 func (n *Node) end() (got, said []Message) {
-	// What was dialled before this, and is not accepted yet, must not be taken for the next case's.
+	// Dial once more to flush the accept queue, so that a pending connection is not attributed to
+	// the next case.
 	last, err := net.DialTimeout("tcp", n.Addr, patience)
 	n.mu.Lock()
 	if err == nil {
@@ -167,7 +171,8 @@ func (n *Node) end() (got, said []Message) {
 	return got, said
 }
 
-// heard takes down a request whose head has come, and says which it is and what to answer.
+// heard records a request whose head has arrived, and returns its response with the request's
+// number filled in.
 func (n *Node) heard(m *Message) Answer {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -191,7 +196,7 @@ func (n *Node) serve(c net.Conn) {
 		n.mu.Unlock()
 	}()
 	var b []byte
-	var m *Message // whose head has come
+	var m *Message // the current request, once its head has arrived
 	var a Answer
 	tunnel := false
 	in := make([]byte, 64<<10)
