@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Get asks and takes the whole answer.
+// Get sends a GET request, and returns the response and its whole body.
 func Get(t testing.TB, c *http.Client, url string) (*http.Response, string) {
 	t.Helper()
 	res, err := c.Get(url)
@@ -26,14 +26,15 @@ func Get(t testing.TB, c *http.Client, url string) (*http.Response, string) {
 	return res, string(b)
 }
 
-// Client keeps connections until the test ends.
+// Client returns an HTTP client that keeps its connections until the test ends.
 func Client(t testing.TB) *http.Client {
 	tr := &http.Transport{}
 	t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr}
 }
 
-// Dial connects to the proxy; the connection ends with the test, and no test waits on it for longer than 20 s.
+// Dial connects to the proxy. The connection has a deadline of 20 s, and is closed when the test
+// ends.
 func (p *Proxy) Dial() *net.TCPConn {
 	p.T.Helper()
 	c, err := net.Dial("tcp", p.Addr)
@@ -45,7 +46,8 @@ func (p *Proxy) Dial() *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// Send writes raw bytes on a fresh connection and gives it with a reader of its answers.
+// Send writes raw bytes to a new connection, and returns the connection and a reader for its
+// responses.
 func (p *Proxy) Send(raw string) (*net.TCPConn, *bufio.Reader) {
 	p.T.Helper()
 	c := p.Dial()
@@ -55,7 +57,7 @@ func (p *Proxy) Send(raw string) (*net.TCPConn, *bufio.Reader) {
 	return c, bufio.NewReader(c)
 }
 
-// ReadAnswer reads one answer; method is that of the request.
+// ReadAnswer reads one response and its body. method is the request's method.
 func ReadAnswer(t testing.TB, br *bufio.Reader, method string) (*http.Response, string) {
 	t.Helper()
 	res, err := http.ReadResponse(br, &http.Request{Method: method})
@@ -69,10 +71,11 @@ func ReadAnswer(t testing.TB, br *bufio.Reader, method string) (*http.Response, 
 	return res, string(b)
 }
 
-// CRLF is a head of lines.
+// CRLF joins lines into a message head, including the final empty line.
 func CRLF(lines ...string) string { return strings.Join(lines, "\r\n") + "\r\n\r\n" }
 
-// Ask makes one more request on a connection and says in short what it got.
+// Ask sends another request on a connection and summarizes the result: the status code, followed by
+// " close" if the response closes the connection, or "ended" if there was no response.
 func Ask(t testing.TB, c net.Conn, br *bufio.Reader) string {
 	io.WriteString(c, CRLF("GET /ok HTTP/1.1", "Host: h"))
 	res, err := http.ReadResponse(br, nil)
@@ -94,7 +97,7 @@ func Ask(t testing.TB, c net.Conn, br *bufio.Reader) string {
 	return got
 }
 
-// Ended checks that the connection ends, without more bytes.
+// Ended checks that the connection closes cleanly without further bytes.
 func Ended(t testing.TB, br *bufio.Reader) {
 	t.Helper()
 	if b, err := io.ReadAll(br); err != nil || len(b) > 0 {

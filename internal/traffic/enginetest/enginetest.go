@@ -1,5 +1,6 @@
-// Package enginetest is the harness for tests that drive the engine through real sockets: a proxy on a loopback listener, clients,
-// nodes, and checks for leaks and allocations. Its clients and nodes do not use the engine's parsers.
+// Package enginetest is the harness for tests that drive the engine through real sockets: a proxy
+// on a loopback listener, clients, nodes, and checks for leaks and allocations. Its clients and
+// nodes do not use the engine's parsers.
 //
 // The test cases are in package reactor, in contract_*_test.go.
 package enginetest
@@ -16,7 +17,7 @@ import (
 	"roost"
 )
 
-// Engine is what the contract is about.
+// Engine is the interface that the contract tests exercise.
 type Engine interface {
 	Serve(ctx context.Context, ln net.Listener, id roost.ListenerID, conf func() *tls.Config) error
 	Retire(id roost.ListenerID)
@@ -25,16 +26,17 @@ type Engine interface {
 	Connections(id roost.ListenerID) int64
 	Census() []roost.Census
 
-	// Housekeeping does at once what the engine does from time to time, as of now.
+	// Housekeeping runs the engine's periodic work immediately, with now as the current time.
 	Housekeeping(now time.Time)
-	// OnDial has f called before each attempt to connect to a node, which waits for it.
+	// OnDial registers f to be called before each attempt to connect to a node. The attempt waits
+	// for f to return.
 	OnDial(f func())
-	// Stop ends what is left when each Serve has returned, and tells t what then should not be: bugs that the engine met,
-	// and what it still holds.
+	// Stop shuts the engine down after every Serve has returned. It fails t if the engine detected
+	// a bug or still holds resources.
 	Stop(t testing.TB)
 }
 
-// Options are what an engine is given.
+// Options holds the dependencies of an engine.
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
 	Record   func(*roost.Record)
@@ -42,5 +44,5 @@ type Options struct {
 	Relay    func(context.Context, *roost.Way) (net.Conn, error)
 }
 
-// Open makes an engine.
+// Open creates an engine.
 type Open func(testing.TB, Options) Engine

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Pair returns both ends of a connection that ends with the test.
+// Pair returns both ends of a TCP connection, which is closed when the test ends.
 func Pair(t testing.TB) (dialled, accepted *net.TCPConn) {
 	t.Helper()
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -33,7 +33,7 @@ func Pair(t testing.TB) (dialled, accepted *net.TCPConn) {
 	return dialled, accepted
 }
 
-// Cert is for 127.0.0.1, signed by itself.
+// Cert returns a self-signed certificate for 127.0.0.1 and localhost.
 func Cert(t testing.TB) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -49,7 +49,7 @@ func Cert(t testing.TB) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// Deadline is a context that ends with the test, or before.
+// Deadline returns a context that is cancelled after d, or when the test ends.
 func Deadline(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)

@@ -10,12 +10,14 @@ import (
 	"roost"
 )
 
-// IsOurs reports whether the stack of a goroutine has a function of this module, whatever that is called.
+// IsOurs reports whether a goroutine's stack contains a function from this module's internal
+// packages. It does not depend on the module's name.
 func IsOurs(stack string) bool {
 	return strings.Contains(stack, reflect.TypeFor[roost.Table]().PkgPath()+"/internal/")
 }
 
-// Leaks tells whether goroutines of ours are left when all tests have ended, and prints them. It is for a TestMain.
+// Leaks reports whether any of this module's goroutines are still running, and prints them. Call it
+// from TestMain after all tests have finished.
 func Leaks() bool {
 	buf := make([]byte, 4<<20)
 	var ours []string

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Lean is a node and a client that allocate nothing themselves, with an engine between them whose records nobody asks for.
-// Each call of ask is a request on the same connection, over TLS if it is to be secure, and its answer.
+// Lean sets up a client and a node that do not allocate, with an engine between them that has no
+// record callback. Each call of ask sends a request on the same connection and reads the response.
+// If secure is set, the client uses TLS.
 func Lean(t testing.TB, open Open, secure bool) (ask func()) {
 	c := leanClient(t, leanProxy(t, open, secure, "http/1.1"), secure, "http/1.1")
 	req := []byte("GET /r/shop/cart HTTP/1.1\r\nHost: shop.example\r\nUser-Agent: lean\r\nAccept: */*\r\n\r\n")
@@ -26,8 +27,9 @@ func Lean(t testing.TB, open Open, secure bool) (ask func()) {
 	}
 }
 
-// Allocations is how many ask needs, once it was called often. What else allocates in the process now and then is not counted, nor
-// that a collection emptied a pool: the least of several rounds.
+// Allocations returns the number of allocations per call of ask, after a warm-up. It takes the
+// minimum of several rounds, to exclude unrelated allocations in the process and those caused by
+// the garbage collector emptying a pool.
 func Allocations(runs int, ask func()) float64 {
 	for range 100 {
 		ask()
@@ -41,7 +43,8 @@ func Allocations(runs int, ask func()) float64 {
 	return least
 }
 
-// leanProxy is an engine in front of a node that allocates nothing. It gives the engine's address.
+// leanProxy starts an engine in front of a node that does not allocate, and returns the engine's
+// address.
 func leanProxy(t testing.TB, open Open, secure bool, protocol string) string {
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Tue, 14 Nov 2023 22:13:20 GMT\r\nContent-Length: 5\r\n\r\nhello")
 	n := RawNode(t, func(c net.Conn, _ int) {
@@ -65,7 +68,7 @@ func leanProxy(t testing.TB, open Open, secure bool, protocol string) string {
 	return p.Addr
 }
 
-// asked tells whether b is a request with all of its body, which has no empty line in it.
+// asked reports whether b is a complete request. The body must not contain an empty line.
 func asked(b []byte) bool {
 	end := []byte("\r\n\r\n")
 	if bytes.Contains(b, []byte("\r\nTransfer-Encoding: chunked\r\n")) {

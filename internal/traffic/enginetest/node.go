@@ -26,7 +26,8 @@ func Node(t testing.TB, h http.HandlerFunc) string {
 	return ln.Addr().String()
 }
 
-// RawNode is a node that speaks bytes: serve gets each connection, in its own goroutine, counted from 1.
+// RawNode starts a TCP node and returns its address. It calls serve in a new goroutine for each
+// connection. n numbers the connections from 1.
 func RawNode(t testing.TB, serve func(c net.Conn, n int)) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -63,7 +64,8 @@ func RawNode(t testing.TB, serve func(c net.Conn, n int)) string {
 	return ln.Addr().String()
 }
 
-// Halting is a node that stops in the midst of what it does: it says so, and goes on when it is told to.
+// Halting is a node handler that pauses in the middle of a request. Depending on the path, it
+// signals the pause on At and resumes when it receives from On.
 type Halting struct{ At, On chan bool }
 
 func (h *Halting) ServeHTTP(w http.ResponseWriter, r *http.Request) {

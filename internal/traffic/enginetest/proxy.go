@@ -23,19 +23,19 @@ type Proxy struct {
 	Engine Engine
 	Addr   string
 	Snap   *atomic.Pointer[roost.Snapshot]
-	First  *roost.Snapshot // later ones have its counters
-	Ctx    context.Context // ends with the test
-	Served chan error      // of the first listener's Serve; who takes it puts it back
+	First  *roost.Snapshot // the initial snapshot; later ones share its counters
+	Ctx    context.Context // cancelled when the test ends
+	Served chan error      // result of the first listener's Serve; a receiver must put it back
 	cancel context.CancelFunc
-	all    sync.WaitGroup // what runs beside the test
+	all    sync.WaitGroup // background goroutines
 	ended  sync.Once
 
-	mu      sync.Mutex // guards the one below
+	mu      sync.Mutex // guards records
 	records []roost.Record
 	seen    *sync.Cond
 }
 
-// Settings are generous, so that no test meets a limit that it is not about.
+// Settings returns generous limits, so that tests do not hit a limit by accident.
 func Settings() (roost.ListenerSettings, roost.PoolSettings) {
 	return roost.ListenerSettings{
 			MaxConns: 1000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: time.Minute,
@@ -47,7 +47,7 @@ func Settings() (roost.ListenerSettings, roost.PoolSettings) {
 		}
 }
 
-// Setup is what a test may change.
+// Setup holds the settings that a test may change.
 type Setup struct {
 	Listener roost.ListenerSettings
 	Pool     roost.PoolSettings
@@ -56,13 +56,14 @@ type Setup struct {
 	Wrap     func(net.Listener) net.Listener
 	Edit     func(*roost.Snapshot)
 
-	Routes []*roost.Route // all to the one pool; nil: one whose key is the path
-	Policy roost.Policy   // zero: one home, which is shared
+	Routes []*roost.Route // all lead to the single pool; nil for one route keyed by path
+	Policy roost.Policy   // zero for a shared pool with one home
 	Pace   roost.Pace
-	Ports  []*roost.NodePorts // of the first nodes
+	Ports  []*roost.NodePorts // ports of the first nodes, in order
 }
 
-// Snapshot has one listener, one route, and one pool of the nodes; the path is the key, and each key's home is the first node.
+// Snapshot returns a snapshot with one listener and one pool of the given nodes. By default it has
+// one route, keyed by path. Every key's first home is the first node.
 func Snapshot(set *Setup, nodes ...string) *roost.Snapshot {
 	table := &roost.Table{Pool: "pool", Hash: roost.Hash{Algo: roost.SipHash13},
 		Policy: cmp.Or(set.Policy, roost.Policy{Homes: 1, WalkFloor: 1 << 20}), SlotBits: roost.MinSlotBits, Stride: []uint32{1}}
@@ -107,7 +108,8 @@ func (set *Setup) listenerView() roost.ListenerView {
 	return view
 }
 
-// Start serves the nodes until the test ends; then it drains, and nothing may be left.
+// Start runs a proxy in front of the nodes. When the test ends, it stops the proxy and checks that
+// nothing has leaked.
 func Start(t testing.TB, open Open, change func(*Setup), nodes ...string) *Proxy {
 	t.Helper()
 	set := &Setup{}
@@ -137,17 +139,18 @@ func Start(t testing.TB, open Open, change func(*Setup), nodes ...string) *Proxy
 	return p
 }
 
-// Serve serves one more listener until the test ends. What it returns has Serve's error when that is over.
+// Serve serves an additional listener until the test ends. The returned channel receives the result
+// of Engine.Serve.
 func (p *Proxy) Serve(ln net.Listener, id roost.ListenerID, conf func() *tls.Config) (served chan error) {
 	served = make(chan error, 1)
 	p.all.Go(func() { served <- p.Engine.Serve(p.Ctx, ln, id, conf) })
 	return served
 }
 
-// Go runs f, which is to end with Ctx, beside the engine.
+// Go runs f in a background goroutine. f must return when Ctx is done.
 func (p *Proxy) Go(f func()) { p.all.Go(f) }
 
-// Close ends the proxy before the end of its test.
+// Close stops the proxy before its test ends.
 func (p *Proxy) Close() { p.ended.Do(p.close) }
 
 func (p *Proxy) close() {
@@ -172,7 +175,7 @@ func (p *Proxy) close() {
 
 func (p *Proxy) record(r *roost.Record) {
 	c := *r
-	// What a record points to dies with this call.
+	// The record's strings and bytes are valid only during this call.
 	c.Method, c.Host, c.Target = clone(r.Method), clone(r.Host), clone(r.Target)
 	c.Key = slices.Clone(r.Key)
 	p.mu.Lock()
@@ -183,7 +186,7 @@ func (p *Proxy) record(r *roost.Record) {
 
 func clone(s string) string { return string([]byte(s)) }
 
-// Wait returns the nth record (from 1), when it has come.
+// Wait waits for the nth record, counting from 1, and returns it.
 func (p *Proxy) Wait(n int) roost.Record {
 	p.T.Helper()
 	p.mu.Lock()
@@ -194,7 +197,7 @@ func (p *Proxy) Wait(n int) roost.Record {
 	return p.records[n-1]
 }
 
-// Records returns the records that have come so far.
+// Records returns the records received so far.
 func (p *Proxy) Records() []roost.Record {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -2,5 +2,5 @@
 
 package enginetest
 
-// Raced tells that the race detector is on, under which sync.Pool drops at random what it is given.
+// Raced reports whether the race detector is enabled. With it, sync.Pool drops items at random.
 const Raced = true
