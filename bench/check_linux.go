@@ -155,10 +155,12 @@ func checkAffinity(ctx context.Context, shared *client, t target) error {
 	for i := range keys {
 		key := fmt.Sprintf("key-%d", i)
 		var err error
-		if first[i], err = t.node(ctx, 0, key); err != nil {
+		first[i], err = t.node(ctx, 0, key)
+		if err != nil {
 			return err
 		}
-		if second[i], _, err = shared.do(Case{Path: pathSmall}, key); err != nil {
+		second[i], _, err = shared.do(Case{Path: pathSmall}, key)
+		if err != nil {
 			return err
 		}
 	}
@@ -183,10 +185,12 @@ func checkSources(ctx context.Context, t target) error {
 	var first, second [sources]string
 	for i := range sources {
 		var err error
-		if first[i], err = t.node(ctx, i, "any"); err != nil {
+		first[i], err = t.node(ctx, i, "any")
+		if err != nil {
 			return err
 		}
-		if second[i], err = t.node(ctx, i, "another"); err != nil {
+		second[i], err = t.node(ctx, i, "another")
+		if err != nil {
 			return err
 		}
 	}

@@ -63,7 +63,8 @@ func (l *Load) open(ctx context.Context, n int) ([]member, error) {
 		m := &ms[i]
 		dial, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		if m.conn, err = l.target().connect(dial, i); err != nil {
+		m.conn, err = l.target().connect(dial, i)
+		if err != nil {
 			return err
 		}
 		within(m.conn, patience)
@@ -142,7 +143,8 @@ func (l *Load) flood(ctx context.Context) (s Sample, err error) {
 		m := &ms[i]
 		dial, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		if m.conn, fate[i] = l.target().connect(dial, i); fate[i] != nil {
+		m.conn, fate[i] = l.target().connect(dial, i)
+		if fate[i] != nil {
 			return nil
 		}
 		within(m.conn, prompt)

@@ -136,7 +136,8 @@ func (l *limited) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if l.left--; l.left >= 0 {
+		l.left--
+		if l.left >= 0 {
 			return c, nil
 		}
 		l.refuse(c)

@@ -161,10 +161,12 @@ func (s sight) all() int64 { return s.proxy.Run + s.ours.Run }
 
 func (l *Load) look(start time.Time) (s sight, err error) {
 	s.at = time.Since(start)
-	if s.proxy, err = usage(l.PIDs); err != nil {
+	s.proxy, err = usage(l.PIDs)
+	if err != nil {
 		return s, err
 	}
-	if s.ours, err = usage(append(l.Ours, os.Getpid())); err != nil {
+	s.ours, err = usage(append(l.Ours, os.Getpid()))
+	if err != nil {
 		return s, err
 	}
 	s.machine, err = machine()

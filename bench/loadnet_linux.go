@@ -108,7 +108,8 @@ func (l *netLoader) client(ctx context.Context, c *netClient) {
 // once sends one request, dialing first if there is no open connection.
 func (l *netLoader) once(ctx context.Context, c *netClient) (err error) {
 	if c.conn == nil {
-		if c.conn, err = l.to.connect(ctx, c.i); err != nil {
+		c.conn, err = l.to.connect(ctx, c.i)
+		if err != nil {
 			c.conn = nil
 			return err
 		}
@@ -156,7 +157,8 @@ func (l *netLoader) streams(c *netClient) error {
 		}
 		call := calls[st]
 		l.count(c, call.since, st.answered(cs.GRPC))
-		if call.since = time.Since(l.start); call.since < l.end {
+		call.since = time.Since(l.start)
+		if call.since < l.end {
 			s.ask(st, call.request, want)
 		}
 	}

@@ -202,7 +202,8 @@ func (h *harness) start(ctx context.Context, f found, c Case, ports []int, cpu i
 		p.stop()
 		return nil, err
 	}
-	if r.pids, err = tree(p.cmd.Process.Pid); err != nil {
+	r.pids, err = tree(p.cmd.Process.Pid)
+	if err != nil {
 		p.stop()
 		return nil, err
 	}

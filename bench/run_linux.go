@@ -89,10 +89,12 @@ var (
 
 func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 	h := &harness{o: o, note: func(format string, args ...any) { fmt.Fprintf(errs, format+"\n", args...) }}
-	if h.self, err = os.Executable(); err != nil {
+	h.self, err = os.Executable()
+	if err != nil {
 		return fmt.Errorf("find our own program: %w", err)
 	}
-	if h.cpus, err = allowed(); err != nil {
+	h.cpus, err = allowed()
+	if err != nil {
 		return err
 	}
 	var files unix.Rlimit
@@ -100,23 +102,27 @@ func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 		return fmt.Errorf("look up how many files may be open: %w", err)
 	}
 	h.files = int(min(files.Max, maxFiles))
-	if h.dir, err = os.MkdirTemp("", "roost-bench-"); err != nil {
+	h.dir, err = os.MkdirTemp("", "roost-bench-")
+	if err != nil {
 		return fmt.Errorf("make a directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(h.dir)) }()
-	if h.tls, err = makeCertificate(h.dir); err != nil {
+	h.tls, err = makeCertificate(h.dir)
+	if err != nil {
 		return err
 	}
 	if err := h.find(ctx); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Program != "" }) {
-		if h.services, err = h.findOurs(ctx, serviceContestants); err != nil {
+		h.services, err = h.findOurs(ctx, serviceContestants)
+		if err != nil {
 			return err
 		}
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Apps > 0 }) {
-		if h.apps, err = h.findOurs(ctx, appContestants); err != nil {
+		h.apps, err = h.findOurs(ctx, appContestants)
+		if err != nil {
 			return err
 		}
 	}
@@ -177,7 +183,8 @@ func (h *harness) find(ctx context.Context) error {
 		f := found{contestant: c}
 		var err error
 		if c.peer {
-			if f.path, err = exec.LookPath(c.bin); err != nil {
+			f.path, err = exec.LookPath(c.bin)
+			if err != nil {
 				if !c.tuned {
 					h.note("%s: skipped: %v", c.name, err)
 				}
@@ -188,7 +195,8 @@ func (h *harness) find(ctx context.Context) error {
 		} else if f.path, err = h.build(ctx); err != nil {
 			return err
 		}
-		if f.said, err = say(ctx, f.path, c.ask...); err != nil {
+		f.said, err = say(ctx, f.path, c.ask...)
+		if err != nil {
 			return fmt.Errorf("ask %s what it is: %w: %s", f.path, err, firstLine(f.said))
 		}
 		h.found = append(h.found, f)
@@ -209,7 +217,8 @@ func (h *harness) findOurs(ctx context.Context, contestants []contestant) (all [
 		f := found{contestant: c}
 		if c.bin != "" {
 			f.path = path
-			if f.said, err = say(ctx, path, "version"); err != nil {
+			f.said, err = say(ctx, path, "version")
+			if err != nil {
 				return nil, fmt.Errorf("ask %s what it is: %w: %s", path, err, firstLine(f.said))
 			}
 		}

@@ -184,7 +184,8 @@ func (s *session) stream(id uint32) *stream {
 func (s *session) take(f http2.Frame, st *stream) error {
 	switch f := f.(type) {
 	case *http2.HeadersFrame:
-		if s.into = &st.in.head; len(st.in.head) > 0 {
+		s.into = &st.in.head
+		if len(st.in.head) > 0 {
 			s.into = &st.in.trailers
 		}
 		st.ended = f.StreamEnded()
@@ -195,7 +196,8 @@ func (s *session) take(f http2.Frame, st *stream) error {
 	case *http2.DataFrame:
 		st.ended = f.StreamEnded()
 		st.take(f.Data())
-		if s.taken += f.Length; s.taken > sessionWindow/2 {
+		s.taken += f.Length
+		if s.taken > sessionWindow/2 {
 			s.framer.WriteWindowUpdate(0, s.taken)
 			s.taken = 0
 		}

@@ -36,7 +36,8 @@ func serveHTTP2(t *testing.T, front Front, handler http.HandlerFunc) (port int) 
 func TestHTTP2GRPCAndTLSToNodesAgreeWithNetHTTP(t *testing.T) {
 	h := testHarness(t, 0.1)
 	var err error
-	if h.tls, err = makeCertificate(h.dir); err != nil {
+	h.tls, err = makeCertificate(h.dir)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []Case{

@@ -57,7 +57,8 @@ func runUpstream(out io.Writer) error {
 	u.poll = p
 	var ports [nodes]int
 	for i := range nodes {
-		if ports[i], err = u.listen(i); err != nil {
+		ports[i], err = u.listen(i)
+		if err != nil {
 			return err
 		}
 	}

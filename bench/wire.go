@@ -28,7 +28,8 @@ func parseHead(b []byte) (h head, err error) {
 		switch line[0] | 0x20 {
 		case 'c':
 			if v, ok := field(line, "content-length"); ok {
-				if h.length, err = strconv.ParseInt(string(v), 10, 64); err != nil || h.length < 0 {
+				h.length, err = strconv.ParseInt(string(v), 10, 64)
+				if err != nil || h.length < 0 {
 					return h, fmt.Errorf("content-length %q", v)
 				}
 			} else if v, ok := field(line, "connection"); ok {

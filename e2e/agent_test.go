@@ -73,7 +73,8 @@ func TestNodesOfAgentsComeAndGoUnderLoad(t *testing.T) {
 	defer errs.close()
 	by := map[string]int{}
 	for _, c := range l.finish(t) {
-		if by[c.node]++; c.failed() {
+		by[c.node]++
+		if c.failed() {
 			errs.Errorf("%v", c)
 		}
 	}

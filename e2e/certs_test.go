@@ -36,7 +36,8 @@ func newCA(t testing.TB) *ca {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
+	a.cert, err = x509.ParseCertificate(der)
+	if err != nil {
 		t.Fatal(err)
 	}
 	writePEM(t, a.file, "CERTIFICATE", der)

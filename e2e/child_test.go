@@ -237,7 +237,8 @@ type few struct {
 
 func (f *few) Errorf(format string, args ...any) {
 	f.t.Helper()
-	if f.n++; f.n <= 5 {
+	f.n++
+	if f.n <= 5 {
 		f.t.Errorf(format, args...)
 	}
 }

@@ -150,7 +150,8 @@ func (k *talker) talk(stop <-chan struct{}) {
 			last = true // whoever is quiet would not notice that it was dropped
 		case <-tick.C:
 		}
-		if k.err = k.say(fmt.Sprintf("message %d", k.n)); k.err != nil {
+		k.err = k.say(fmt.Sprintf("message %d", k.n))
+		if k.err != nil {
 			return
 		}
 		k.n++

@@ -197,7 +197,8 @@ func TestAHundredRenderedChangesLoseNoRequest(t *testing.T) {
 				if err != nil && c.connections == 1 {
 					resp, err = client.Do(r)
 				}
-				if c.err = err; err == nil {
+				c.err = err
+				if err == nil {
 					_, c.err = io.Copy(io.Discard, resp.Body)
 					c.status = resp.StatusCode
 					resp.Body.Close()

@@ -313,7 +313,8 @@ func TestALeaderThatWasStoppedWritesNothingLate(t *testing.T) {
 				// Never the same twice. A balancer that is stopped does not answer, and nobody knows whether it did it.
 				status, _, body, err := b.call(4*time.Second, http.MethodPatch, fmt.Sprintf("/api/v1/pools/default/nodes/n%d", i+1),
 					fmt.Sprintf(`{"weight": %.3f}`, 1+float64(n%9000)/1000))
-				if c.end = time.Now(); err == nil && status == http.StatusOK && json.Unmarshal([]byte(body), &c) == nil {
+				c.end = time.Now()
+				if err == nil && status == http.StatusOK && json.Unmarshal([]byte(body), &c) == nil {
 					made[i] = append(made[i], c)
 				}
 			}

@@ -207,7 +207,8 @@ func (s *deviceSite) evenGroups(t testing.TB, each int) (groups []string) {
 		if err := json.Unmarshal([]byte(s.members[0].keyAt(t, group)), &at); err != nil || len(at.Homes) == 0 {
 			t.Fatalf("no home of %s: %v", group, err)
 		}
-		if counts[string(at.Homes[0])]++; counts[string(at.Homes[0])] <= each {
+		counts[string(at.Homes[0])]++
+		if counts[string(at.Homes[0])] <= each {
 			groups = append(groups, group)
 		}
 		if len(groups) == wanted {

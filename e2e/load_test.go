@@ -159,7 +159,8 @@ func exchange(ctx context.Context, client *http.Client, url string, body []byte,
 	defer cancel()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { c.connections++ }})
 	method, content := http.MethodGet, io.Reader(nil)
-	if c.post = body != nil; c.post {
+	c.post = body != nil
+	if c.post {
 		// A plain reader: the transport could not send it twice if it wanted to.
 		method, content = http.MethodPost, struct{ io.Reader }{bytes.NewReader(body)}
 	}

@@ -159,7 +159,8 @@ type slowEnd struct {
 func slowly(c net.Conn, limit time.Duration) (e slowEnd) {
 	begun := time.Now()
 	c.SetDeadline(begun.Add(limit))
-	if _, e.err = io.WriteString(c, "GET /slow"); e.err != nil {
+	_, e.err = io.WriteString(c, "GET /slow")
+	if e.err != nil {
 		return e
 	}
 	var text []byte

@@ -179,7 +179,8 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 	of := "" // a key of n1
 	for i := range 30 {
 		path := fmt.Sprintf("/room/%d", i)
-		if homes[path] = ask(path, ""); homes[path] == "n1" {
+		homes[path] = ask(path, "")
+		if homes[path] == "n1" {
 			of = path
 		}
 	}

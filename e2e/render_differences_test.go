@@ -170,7 +170,8 @@ func TestRenderedFilesDifferFromRoostOnlyAsDocumented(t *testing.T) {
 	serveConfig(t, 1, `admin: { listen: "ADMIN" }`+fmt.Sprintf(comparedConfig, portIn(own), a, b))
 	requests, results := comparedRequests(), map[string]string{}
 	for _, q := range requests {
-		if results[q.name] = q.send(t.Context(), own); !strings.Contains(results[q.name], q.want) {
+		results[q.name] = q.send(t.Context(), own)
+		if !strings.Contains(results[q.name], q.want) {
 			t.Errorf("%s: Roost gives %q, want %q", q.name, results[q.name], q.want)
 		}
 	}

@@ -34,7 +34,8 @@ type scrimpSite struct {
 func newScrimpSite(t *testing.T, hosts ...string) *scrimpSite {
 	s := &scrimpSite{site: newSite(t, hosts...), old: os.Getenv("SCRIMPLB_BIN"), running: map[string]*child{}}
 	var err error
-	if s.dir, err = os.MkdirTemp(binDir, ""); err != nil { // short, for a socket
+	s.dir, err = os.MkdirTemp(binDir, "")
+	if err != nil { // short, for a socket
 		t.Fatal(err)
 	}
 	s.new, s.target = s.dir+"/scrimplb", s.dir+"/sites.conf"

@@ -51,7 +51,8 @@ func newCollector(t *testing.T) *collector {
 			for _, s := range resource.ScopeSpans[0].Spans {
 				attrs := map[string]string{}
 				for _, a := range slices.Concat(resource.Resource.Attributes, s.Attributes) {
-					if attrs[a.Key] = a.Value.GetStringValue(); attrs[a.Key] == "" {
+					attrs[a.Key] = a.Value.GetStringValue()
+					if attrs[a.Key] == "" {
 						attrs[a.Key] = fmt.Sprint(a.Value.GetIntValue())
 					}
 				}

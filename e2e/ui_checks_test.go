@@ -81,7 +81,8 @@ func (p *tab) checkSpokenStates(want map[string]string) {
 	p.call("Accessibility.getFullAXTree", nil, &tree)
 	names, states := map[string]string{}, map[string]string{}
 	for _, n := range tree.Nodes {
-		if names[n.NodeID] = n.Name.Value; n.Role.Value == "button" && n.Name.Value == "" {
+		names[n.NodeID] = n.Name.Value
+		if n.Role.Value == "button" && n.Name.Value == "" {
 			p.t.Error("a button has no name")
 		}
 	}

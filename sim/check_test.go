@@ -54,7 +54,8 @@ func (c *checker) addBalancer(id roost.MemberID) {
 func (c *checker) resetBalancer(b *balancer) {
 	r := c.records[b.id]
 	r.epoch, r.wronglyDead, r.wronglyAlive = roost.Epoch{}, wrongSince{}, wrongSince{}
-	if r.alone = b.disk.manifest == nil; !r.alone {
+	r.alone = b.disk.manifest == nil
+	if !r.alone {
 		r.epoch = b.disk.manifest.Epoch
 	}
 }

@@ -106,7 +106,8 @@ func (f *fleet) dial(b *balancer, d *batch) bool {
 	}
 	pick.Release(&a)
 	n, last := f.node(a.ID), b
-	if d.via = nil; a.Via != nil {
+	d.via = nil
+	if a.Via != nil {
 		d.via = f.balancer(a.Via.Member)
 		last = d.via
 	}

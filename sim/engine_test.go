@@ -85,7 +85,8 @@ func (e *engine) search() {
 
 // broken reports whether the node's machine has reset the connections, or control has given them up.
 func (e *engine) broken(d *batch) bool {
-	if d.orphaned = d.orphaned || !d.node.up; d.orphaned {
+	d.orphaned = d.orphaned || !d.node.up
+	if d.orphaned {
 		if ok, refused := e.sim.probe(cmp.Or(d.via, d.at), d.node); ok || refused {
 			return true
 		}

@@ -71,7 +71,8 @@ func play(run history, from, n uint64) []Result {
 	for range runtime.GOMAXPROCS(0) {
 		all.Go(func() {
 			for i := next.Add(1) - 1; i < n; i = next.Add(1) - 1 {
-				if results[i] = run(from+i, false); results[i].Wrong != "" && *first {
+				results[i] = run(from+i, false)
+				if results[i].Wrong != "" && *first {
 					next.Store(n)
 				}
 			}

@@ -32,7 +32,8 @@ func TestATableIsEverywhereSoon(t *testing.T) {
 			sim.runUntil(time.Duration(sim.now) + time.Millisecond/4)
 			for _, b := range sim.balancers {
 				if table := b.snap.Pools[0].Table; served[b] == 0 && table.Roster[0].Closed == (i%2 == 0) {
-					if served[b] = time.Duration(sim.now); decided == 0 {
+					served[b] = time.Duration(sim.now)
+					if decided == 0 {
 						decided = served[b]
 					}
 				}

@@ -104,7 +104,8 @@ func (b *balancer) maxTerm() (term uint64) {
 // leaseChanged tells the world of a lease, when it is another or the store went back.
 func (b *balancer) leaseChanged(l store.Lease, epoch roost.Epoch) {
 	back := epoch.Compare(b.storeEpoch) < 0
-	if b.storeEpoch = epoch; l == b.lease && !(back && l.Term > 0) {
+	b.storeEpoch = epoch
+	if l == b.lease && !(back && l.Term > 0) {
 		return
 	}
 	b.lease = l

@@ -61,10 +61,12 @@ func (r *runner) run(names []string) (err error) {
 			return fmt.Errorf("unknown suite %q; the suites are:%s", name, suites)
 		}
 	}
-	if r.self, err = os.Executable(); err != nil {
+	r.self, err = os.Executable()
+	if err != nil {
 		return err
 	}
-	if r.dir, err = os.MkdirTemp("", "roost-tests-"); err != nil {
+	r.dir, err = os.MkdirTemp("", "roost-tests-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.dir)

@@ -141,7 +141,8 @@ func (c *cluster) startBrokers(ctx context.Context) (err error) {
 		if err := c.writeFile(name+".conf", fmt.Sprintf(brokerConfig, port, host)); err != nil {
 			return err
 		}
-		if c.brokers[i], err = c.start(name, c.command(context.Background(), "mosquitto", "-c", name+".conf")); err != nil {
+		c.brokers[i], err = c.start(name, c.command(context.Background(), "mosquitto", "-c", name+".conf"))
+		if err != nil {
 			return err
 		}
 		if err := c.poll(ctx, func() error { return publishNumber(i) }); err != nil {

@@ -44,7 +44,8 @@ func measure(ctx context.Context, spec runSpec) (r result, err error) {
 	if _, err := c.step(ctx, "connect", c.startClients, func(placement) error { return nil }); err != nil {
 		return r, err
 	}
-	if r.RestGossip, err = c.gossipAtRest(ctx); err != nil {
+	r.RestGossip, err = c.gossipAtRest(ctx)
+	if err != nil {
 		return r, err
 	}
 	rest, err := c.sampleMemory()
@@ -62,17 +63,20 @@ func measure(ctx context.Context, spec runSpec) (r result, err error) {
 	}
 	// The rebalance starts some seconds after the join. Until then the fleet looks settled, so the
 	// step also waits for groups to arrive.
-	if r.Join, err = c.step(ctx, "join", nodes("add", brokerName(joined)+"="+brokerAddress(joined)), hasGroups(joined)); err != nil {
+	r.Join, err = c.step(ctx, "join", nodes("add", brokerName(joined)+"="+brokerAddress(joined)), hasGroups(joined))
+	if err != nil {
 		return r, err
 	}
-	if r.Drain, err = c.step(ctx, "drain", nodes("drain", brokerName(drained)), isEmpty(drained)); err != nil {
+	r.Drain, err = c.step(ctx, "drain", nodes("drain", brokerName(drained)), isEmpty(drained))
+	if err != nil {
 		return r, err
 	}
 	kill := func() error {
 		c.brokers[killed].kill()
 		return nil
 	}
-	if r.Kill, err = c.step(ctx, "kill", kill, isEmpty(killed)); err != nil {
+	r.Kill, err = c.step(ctx, "kill", kill, isEmpty(killed))
+	if err != nil {
 		return r, err
 	}
 	end, err := c.sampleMemory()

@@ -37,7 +37,8 @@ func compareSizes(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	if o.Roost, err = filepath.Abs(path); err != nil {
+	o.Roost, err = filepath.Abs(path)
+	if err != nil {
 		return err
 	}
 	fileLimit, err := useHardFileLimit()
@@ -79,7 +80,8 @@ func useHardFileLimit() (int, error) {
 }
 
 func measureInNamespace(ctx context.Context, spec runSpec) (r result, err error) {
-	if spec.Dir, err = os.MkdirTemp("", "roost-fleet-"); err != nil {
+	spec.Dir, err = os.MkdirTemp("", "roost-fleet-")
+	if err != nil {
 		return r, err
 	}
 	defer func() {

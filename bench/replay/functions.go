@@ -27,7 +27,8 @@ func readFunctions(r io.Reader, o *options) (*scene, error) {
 		var columns [3][]int
 		for i, want := range []int{1, 7, minutesPerDay} {
 			var err error
-			if columns[i], err = parseNumbers(strings.Split(fields[i], ","), math.MaxInt32); err != nil {
+			columns[i], err = parseNumbers(strings.Split(fields[i], ","), math.MaxInt32)
+			if err != nil {
 				return err
 			}
 			if len(columns[i]) != want {
@@ -191,7 +192,8 @@ func (c *processor) advance() {
 }
 
 func (c *processor) schedule() {
-	if c.version++; len(c.jobs) == 0 {
+	c.version++
+	if len(c.jobs) == 0 {
 		return
 	}
 	version := c.version

@@ -91,7 +91,8 @@ func (n *inferenceNode) prefill() (tokens int) {
 		}
 		part := min(prefillPerStep-tokens, p.uncached)
 		tokens += part
-		if p.uncached -= part; p.uncached == 0 {
+		p.uncached -= part
+		if p.uncached == 0 {
 			n.prefilled, n.waiting = append(n.prefilled, p), n.waiting[1:]
 		}
 	}

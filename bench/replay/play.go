@@ -67,7 +67,8 @@ func play(sc *scene, r rule, balancers int, seed uint64) (result, error) {
 		nodesOfKeys: map[[2]int]bool{}, keysSeen: map[int]bool{}}
 	p.model = sc.newModel(p)
 	var err error
-	if p.cluster, err = r.newCluster(p, seed); err != nil {
+	p.cluster, err = r.newCluster(p, seed)
+	if err != nil {
 		return result{}, err
 	}
 	p.every(1, 1, func() { p.meter.endSecond(p.now, p.now > sc.warmUp, p.serving()) })

@@ -71,7 +71,8 @@ func (r *router) changeRoutes() {
 				c := roost.SetHold{Pool: in.Pool, Node: in.Node, Hold: roost.Hold{Kind: kind, Cause: causeOperator}}
 				if in.Body != nil {
 					var err error
-					if c.Hold.Deadline, err = deadline(in.Body.Deadline); err != nil {
+					c.Hold.Deadline, err = deadline(in.Body.Deadline)
+					if err != nil {
 						return nil, err
 					}
 					c.Force = in.Body.Force

@@ -70,7 +70,8 @@ func New(o Options) *Server {
 	})
 	completeDocument(a.OpenAPI())
 	var err error
-	if s.document, err = json.MarshalIndent(a.OpenAPI(), "", "  "); err != nil {
+	s.document, err = json.MarshalIndent(a.OpenAPI(), "", "  ")
+	if err != nil {
 		panic(err) // the document depends only on this package
 	}
 	return s
@@ -135,7 +136,8 @@ func add[I, O any](r *router, method, path, id, summary string, offered bool, er
 		MaxBodyBytes: maxBody + 1, BodyReadTimeout: -1, // readBody has already read and limited the body
 		Errors: slices.Concat(commonStatuses, []int{http.StatusUnprocessableEntity, http.StatusNotImplemented}, errors)}
 	var needs operation
-	if _, needs.body = reflect.TypeFor[I]().FieldByName("Body"); needs.body {
+	_, needs.body = reflect.TypeFor[I]().FieldByName("Body")
+	if needs.body {
 		op.Errors = append(op.Errors, http.StatusUnsupportedMediaType)
 	}
 	for _, f := range with {

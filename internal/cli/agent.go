@@ -91,14 +91,16 @@ func agentCommand() *cobra.Command {
 		if public = strings.ToLower(strings.Trim(public, "[]")); public != "" && !roost.IsPublicHost(public) {
 			return usage("--public is a host name or an IP address, without a port")
 		}
-		if o.Memory = agent.NewGauge(memory); o.Memory != nil && memory != "auto" {
+		o.Memory = agent.NewGauge(memory)
+		if o.Memory != nil && memory != "auto" {
 			if _, err := o.Memory(); err != nil && !(errors.Is(err, os.ErrNotExist) && strings.Contains(memory, "/")) { // a path may appear later
 				return usage("--memory is auto, off or a path: %v", err)
 			}
 		}
 		if portFlags != nil {
 			var err error
-			if o.Nodes, err = nodesWithPorts(strings.Join(f.Nodes, ","), strings.Join(portFlags, ",")); err != nil {
+			o.Nodes, err = nodesWithPorts(strings.Join(f.Nodes, ","), strings.Join(portFlags, ","))
+			if err != nil {
 				return usage("%v", err)
 			}
 			f.Nodes = nil
@@ -125,7 +127,8 @@ func agentCommand() *cobra.Command {
 		for i := range o.Nodes {
 			o.Nodes[i].Public = public
 		}
-		if o.State = cmp.Or(o.State, config.AgentState()); o.State == "off" {
+		o.State = cmp.Or(o.State, config.AgentState())
+		if o.State == "off" {
 			o.State = ""
 		} else if abs, err := filepath.Abs(o.State); err == nil && o.State != "" { // the supervisor has another working directory
 			o.State = abs

@@ -175,7 +175,8 @@ func addNode(o *online) *cobra.Command {
 			return usage("%w", err)
 		}
 		if len(ports) > 0 {
-			if n.Ports, err = roost.ParsePorts(ports.String()); err != nil {
+			n.Ports, err = roost.ParsePorts(ports.String())
+			if err != nil {
 				return usage("--ports: %w", err)
 			}
 		}

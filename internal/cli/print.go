@@ -37,7 +37,8 @@ func table(w io.Writer, head []string, rows [][]string) error {
 	for _, row := range append([][]string{head}, rows...) {
 		cells := make([]string, len(row))
 		for i, c := range row {
-			if cells[i] = clean(c); c == "" {
+			cells[i] = clean(c)
+			if c == "" {
 				cells[i] = "-"
 			}
 			if i < len(row)-1 {

@@ -133,7 +133,8 @@ func (d *decoder) address(v value, text string, use purpose) (a address, ok bool
 		return bad(i+1, "", "%s is not a port, which is a number from 1 to 65535", quoted(port))
 	}
 	a.port = int(n)
-	if a.host, a.ip, ok = d.host(v, host, use); !ok {
+	a.host, a.ip, ok = d.host(v, host, use)
+	if !ok {
 		return address{}, false
 	}
 	a.text = fmt.Sprintf("%s:%d", a.host, n)
@@ -248,7 +249,8 @@ func (d *decoder) shortNode(v value, text string, readAddress func(value, string
 		v, text = v.atOffset(len(name)+1), rest
 	}
 	if i := strings.LastIndexByte(text, '*'); i >= 0 && !strings.HasPrefix(strings.Trim(text, spaces), "unix:") && !strings.Contains(text[i:], "@") {
-		if n.Weight, ok = d.weight(v.atOffset(v.off+i+1), text[i+1:]); !ok {
+		n.Weight, ok = d.weight(v.atOffset(v.off+i+1), text[i+1:])
+		if !ok {
 			return n, a, false
 		}
 		text = text[:i]

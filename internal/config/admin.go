@@ -26,7 +26,8 @@ type adminDraft struct {
 // read declares the settings of the admin listener and socket. The state setting must be read
 // first.
 func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
-	if a.at = v; v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
+	a.at = v
+	if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) {
 		if text, ok := d.text(v); ok && text != off {
 			d.wrongKind(v)
 		}
@@ -143,7 +144,8 @@ func (a *adminDraft) readToken(d *decoder, v value, cfg *roost.Config) {
 	if d.collect != nil {
 		return
 	}
-	if a.token = v; v.written() {
+	a.token = v
+	if v.written() {
 		cfg.Admin.Token = d.fileName(v)
 	} else if cfg.State != "" {
 		cfg.Admin.Token = filepath.Join(cfg.State, tokenName)

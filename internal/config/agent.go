@@ -110,7 +110,8 @@ func (d *decoder) agentServices(documents ...value) (all []AgentService, _ Diagn
 			if len(all) > apps.MaxServices || !d.isName(key, key.n.Value) {
 				return
 			}
-			if v.kind = "a block of settings below the name of a service, as in shop: { domains: shop.example.com, port: 3000 }"; v.n.Kind != yaml.MappingNode {
+			v.kind = "a block of settings below the name of a service, as in shop: { domains: shop.example.com, port: 3000 }"
+			if v.n.Kind != yaml.MappingNode {
 				d.wrongKind(v)
 				return
 			}
@@ -173,7 +174,8 @@ func (d *decoder) agentService(v value) (s AgentService) {
 		(&routeDraft{}).readKeys(d, key, true)
 	}
 	s.Service, s.Health = program.conf, pool.conf.Health
-	if s.Port = cmp.Or(s.Port, s.Address.Port()); s.Port == 0 && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
+	s.Port = cmp.Or(s.Port, s.Address.Port())
+	if s.Port == 0 && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
 		d.fail(v, CodeMissing, "", `"port" is missing; wanted: the port that the program binds`)
 	}
 	if s.Command == nil && s.Domains == nil && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
@@ -184,7 +186,8 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	}
 	s.Domains = slices.Compact(slices.Sorted(slices.Values(s.Domains)))
 	s.Address = netip.AddrPortFrom(s.Address.Addr(), cmp.Or(s.Address.Port(), s.Port))
-	if s.Listeners = []string{fmt.Sprintf(":%d", s.Address.Port())}; s.Address.Addr().IsValid() {
+	s.Listeners = []string{fmt.Sprintf(":%d", s.Address.Port())}
+	if s.Address.Addr().IsValid() {
 		s.Listeners[0] = s.Address.String()
 	}
 	if s.Protocol == "h2c" {

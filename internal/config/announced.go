@@ -68,7 +68,8 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 	if p.conf.Ports != nil || p.conf.Health.Port != "" {
 		d.fail(v, CodeConflict, "leave ports and health.port out", "an announced service has the one port that its agent names")
 	}
-	if r.conf.Pool = p.conf; !v.written() {
+	r.conf.Pool = p.conf
+	if !v.written() {
 		v.clearEffective()
 	}
 }

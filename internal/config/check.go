@@ -169,7 +169,8 @@ func (d *decoder) resolve(f *configDraft) {
 		if !l.shared.written() {
 			continue
 		}
-		if l.conf.TLS = &shared; len(f.tls.Certificates) == 0 && !d.failedIn(f.tlsAt) {
+		l.conf.TLS = &shared
+		if len(f.tls.Certificates) == 0 && !d.failedIn(f.tlsAt) {
 			d.fail(l.shared, CodeMissing, "write tls: { certificates: [ { cert: FILE, key: FILE } ] } at the top", "there is no certificate for it")
 		}
 	}
@@ -200,7 +201,8 @@ func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs m
 		return
 	}
 	ref, ok := refs[r.rt.PoolID]
-	if r.rt.Pool = ref; ok {
+	r.rt.Pool = ref
+	if ok {
 		return
 	}
 	d.fail(r.pool, CodePool, d.suggest(string(r.rt.PoolID), pools), "there is no pool %s", quoted(string(r.rt.PoolID)))

@@ -446,7 +446,8 @@ func (d *decoder) value(n *yaml.Node, path string) value {
 
 // countValue counts a value against maxValues, and checks it with checkPlain.
 func (d *decoder) countValue(v value) bool {
-	if d.valuesLeft--; d.valuesLeft == 0 {
+	d.valuesLeft--
+	if d.valuesLeft == 0 {
 		d.fail(v, CodeTooLarge, "", "the aliases expand to more than %d values", maxValues)
 	}
 	return d.valuesLeft > 0 && d.checkPlain(v)

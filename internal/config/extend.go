@@ -181,7 +181,8 @@ func (c checker) Add(app apps.Application) string {
 		// All routes of the application have the same key, so they need the same header fields.
 		for _, name := range routes[i].listeners {
 			var err error
-			if _, want[name], err = route.Bind(&routes[i].Route, slices.Clip(c.want[name])); err != nil {
+			_, want[name], err = route.Bind(&routes[i].Route, slices.Clip(c.want[name]))
+			if err != nil {
 				return err.Error()
 			}
 		}
@@ -206,7 +207,8 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 	domains := map[kind][]string{}
 	for _, domain := range app.Domains {
 		k := kind{rank: math.MaxInt}
-		if k.rule, _ = b.rules.Find(domain); domain[0] == '*' {
+		k.rule, _ = b.rules.Find(domain)
+		if domain[0] == '*' {
 			k.rank = strings.Count(domain, ".")
 		}
 		if domains[k] == nil {

@@ -68,7 +68,8 @@ func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
 	if d.collect != nil {
 		return
 	}
-	if conf.Listen = g.parsed.text; conf.Listen != "" {
+	conf.Listen = g.parsed.text
+	if conf.Listen != "" {
 		g.check(d, cfg)
 		return
 	}
@@ -193,7 +194,8 @@ func (g *gossipDraft) readKeys(d *decoder, v value, conf *roost.Gossip) {
 		return
 	}
 	if !v.written() {
-		if g.keyed = d.gossipKey != ""; g.keyed {
+		g.keyed = d.gossipKey != ""
+		if g.keyed {
 			fmt.Fprintf(d.digest, "\x00%s=%s", gossipKeyName, d.gossipKey)
 			g.addKeys(d, v, conf, "$"+gossipKeyName, []byte(d.gossipKey))
 		}

@@ -96,7 +96,8 @@ func (r *groupsReader) next() bool {
 		if !r.begun {
 			r.separator = findSeparator(bare)
 		}
-		if r.what, r.fix = r.split(line); r.what != "" {
+		r.what, r.fix = r.split(line)
+		if r.what != "" {
 			return true
 		}
 		if r.name == "" {
@@ -106,7 +107,8 @@ func (r *groupsReader) next() bool {
 			r.swapped, r.name, r.group = true, r.group, r.name
 		}
 		header := !r.begun && clientHeader.MatchString(r.name) && groupHeader.MatchString(r.group)
-		if r.begun = true; !header {
+		r.begun = true
+		if !header {
 			return true
 		}
 	}
@@ -126,7 +128,8 @@ func (r *groupsReader) split(line string) (what, fix string) {
 		line = strings.ReplaceAll(line, "\t", " ")
 	}
 	for _, into := range []*string{&r.name, &r.group} {
-		if *into, line, what = cutColumn(line, r.separator); what != "" {
+		*into, line, what = cutColumn(line, r.separator)
+		if what != "" {
 			return what, "put the whole value in double quotes, and comments on lines of their own"
 		}
 	}

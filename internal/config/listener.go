@@ -249,7 +249,8 @@ func (l *listenerDraft) readUpgrades(d *decoder, v value) {
 
 func (d *decoder) http2Setting(s *roost.ListenerSettings) setting {
 	return setting{name: "http2", kind: "true, false or only", def: "true", read: func(v value) {
-		if _, s.HTTP2Only = findWord([]string{"only"}, v.n.Value); s.HTTP2Only {
+		_, s.HTTP2Only = findWord([]string{"only"}, v.n.Value)
+		if s.HTTP2Only {
 			s.HTTP2 = true
 			v.setEffective("only")
 		} else {

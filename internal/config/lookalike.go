@@ -94,7 +94,8 @@ func bare(line string) string {
 	for i, c := range b {
 		switch {
 		case quote != 0:
-			if b[i] = 'x'; c == quote {
+			b[i] = 'x'
+			if c == quote {
 				quote = 0
 			}
 		case c == '#' && before == ' ':

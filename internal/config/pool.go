@@ -289,7 +289,8 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 		d.fail(at.at, CodeForbidden, fix, "%s is a link-local or metadata address, where machines keep credentials", at.ip)
 		return
 	}
-	if n.Addr = at.text; n.ID == "" {
+	n.Addr = at.text
+	if n.ID == "" {
 		n.ID = at.defaultID()
 	}
 	p.conf.Intent.Nodes = append(p.conf.Intent.Nodes, n)

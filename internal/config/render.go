@@ -88,7 +88,8 @@ func (d *decoder) command(name string, into *[]string, doc string) setting {
 }
 
 func (r *renderDraft) readFile(d *decoder, v value) {
-	if r.file, r.conf.File = v, d.fileName(v); r.conf.File == "" {
+	r.file, r.conf.File = v, d.fileName(v)
+	if r.conf.File == "" {
 		return
 	}
 	if _, err := d.stat(filepath.Dir(r.conf.File)); err != nil {

@@ -185,7 +185,8 @@ func (r *routeDraft) readField(d *decoder, key, v value) {
 	if !isNull(v.n) {
 		v.kind = "the header's value, or empty for any"
 		var ok bool
-		if m.Exact, ok = d.text(v); !ok {
+		m.Exact, ok = d.text(v)
+		if !ok {
 			return
 		}
 	}
@@ -311,7 +312,8 @@ func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex roost.Mat
 		d.failSyntax(v, CodeKey, err)
 		return nil
 	}
-	if k.Regexp = regex; regex != nil {
+	k.Regexp = regex
+	if regex != nil {
 		k.Text += " by regex"
 	}
 	r.rt.Keys = append(r.rt.Keys, k)

@@ -107,7 +107,8 @@ func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Du
 		case t < lo || t > hi:
 			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), human.DurationExact(lo), human.DurationExact(hi))
 		default:
-			if *into = t; fix != "" { // the text is not in Go's duration syntax
+			*into = t
+			if fix != "" { // the text is not in Go's duration syntax
 				v.setEffective(human.DurationExact(t))
 			}
 		}

@@ -142,7 +142,8 @@ func readBucket(d *decoder, v value, text string) *roost.BucketObject {
 		given, _ = url.PathUnescape(given) // an error yields "", which is rejected below
 		switch lowerASCII(name) {
 		case "region":
-			if o.Region = given; given == "" || nameOf(given) != given {
+			o.Region = given
+			if given == "" || nameOf(given) != given {
 				return bad(example, "a region has letters, digits and hyphens")
 			}
 		case "endpoint":

@@ -52,7 +52,8 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 		setting{name: "command", kind: "list of a program and its arguments, or both as one text", required: true, read: func(v value) { s.conf.Command = d.commandWords(v) },
 			doc: "What to start, without a shell. A text is split at spaces, and quotes work as in a shell. For `&&`, `|` and the like write `[ sh, -c, \"...\" ]`."},
 		setting{name: "working_dir", kind: "directory", nested: true, read: func(v value) {
-			if s.conf.Dir = d.dir; v.written() {
+			s.conf.Dir = d.dir
+			if v.written() {
 				s.conf.Dir = d.fileName(v)
 			} else if d.collect == nil {
 				v.setEffective(d.dir)

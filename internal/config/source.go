@@ -80,7 +80,8 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 			why = "a label is missing, by which containers are found"
 		}
 	case "consul":
-		if s.Name = rest; s.Name == "" || strings.ContainsAny(s.Name, "/: ") {
+		s.Name = rest
+		if s.Name == "" || strings.ContainsAny(s.Name, "/: ") {
 			why = fmt.Sprintf("%s is not the name of a service", quoted(s.Name))
 		}
 	case "kubernetes":

@@ -108,7 +108,8 @@ func (f *configDraft) readState(d *decoder, v value) {
 	}
 	f.stateAt = v
 	if !v.written() {
-		if f.cfg.State = d.state; f.cfg.State == "" {
+		f.cfg.State = d.state
+		if f.cfg.State == "" {
 			d.fail(v, CodeMissing, "set HOME, or write state: DIRECTORY or state: off", "there is no directory for what must last")
 		}
 		v.setEffective(f.cfg.State)

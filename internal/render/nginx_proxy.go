@@ -26,7 +26,8 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	// client wrote.
 	peer := "$remote_addr"
 	if trusts {
-		if n.trusting++; !l.Settings.ProxyProtocol {
+		n.trusting++
+		if !l.Settings.ProxyProtocol {
 			peer = "$realip_remote_addr"
 		}
 		w.line("geo %s $roost_trusted_%d {\n\tdefault 0;", peer, n.trusting)

@@ -146,7 +146,8 @@ func parseEndpoint(text string) (e endpoint, ok bool) {
 	}
 	e = endpoint{host: text[:i], port: int(port)}
 	if ip, err := netip.ParseAddr(strings.Trim(e.host, "[]")); err == nil {
-		if e.host = ip.String(); ip.Is6() {
+		e.host = ip.String()
+		if ip.Is6() {
 			e.host = "[" + e.host + "]"
 		}
 		return e, ip.Zone() == ""

@@ -65,7 +65,8 @@ func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.List
 		}
 		next.admin, next.adminTLS = append(next.admin, l), append(next.adminTLS, conf)
 	}
-	if next.token = new(admin.Token); next.cfg.Admin.Address == "" { // the zero token matches nothing
+	next.token = new(admin.Token)
+	if next.cfg.Admin.Address == "" { // the zero token matches nothing
 		return
 	}
 	t, created, err := admin.OpenToken(next.cfg.Admin.Token)

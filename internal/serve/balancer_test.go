@@ -109,7 +109,8 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 		open = func(*roost.Config, *slog.Logger) (store.Store, *sqlstore.Claim, error) { return o.store, nil, nil }
 	}
 	var err error
-	if lb.Balancer, err = openWith(cfg, o.Options, open); err != nil {
+	lb.Balancer, err = openWith(cfg, o.Options, open)
+	if err != nil {
 		t.Fatal(err)
 	}
 	lb.watchesFiles = o.watches

@@ -128,12 +128,14 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 		Handle:  func(e control.Event) { b.control.Handle(b.support.ctx, e) }})
 	pending.undo = append(pending.undo, b.storage.Release, func() { b.storage.Close() })
 	context.AfterFunc(b.ending, b.storage.Release) // so that the next balancer need not wait for our drain
-	if b.edits.stored, err = b.storage.Load(); err != nil {
+	b.edits.stored, err = b.storage.Load()
+	if err != nil {
 		return err
 	}
 	b.history.dir, b.history.log = cfg.State, b.log
 	origin := control.Origin{Self: self, Histories: b.history.read(), HasSeeds: len(cfg.Gossip.Join)+len(cfg.Gossip.Seeds) > 0}
-	if origin.Manifest, origin.Tables, err = b.storage.Published(); err != nil {
+	origin.Manifest, origin.Tables, err = b.storage.Published()
+	if err != nil {
 		return err
 	}
 	if origin.Manifest != nil {
@@ -262,7 +264,8 @@ func (b *Balancer) prepare(cfg *roost.Config, open func(address string, n int, l
 		return next, []problem{{"listeners", err}}
 	}
 	for _, j := range p.Retire {
-		if next.retire = append(next.retire, listeners[j]); listeners[j].socket != nil {
+		next.retire = append(next.retire, listeners[j])
+		if listeners[j].socket != nil {
 			leaving = append(leaving, listeners[j].socket.Listener)
 		}
 	}
@@ -306,7 +309,8 @@ func (b *Balancer) prepare(cfg *roost.Config, open func(address string, n int, l
 	}
 	b.prepareAdmin(next, func(address string) (net.Listener, error) { return opening(address, 1) }, fail)
 	if b.access.current.Load() == nil || cfg.Log.Access != b.config().Log.Access {
-		if next.access, err = accesslog.Open(cfg.Log.Access, b.log); err != nil {
+		next.access, err = accesslog.Open(cfg.Log.Access, b.log)
+		if err != nil {
 			fail("log.access", err)
 		} else {
 			l := next.access

@@ -30,7 +30,8 @@ func newPreviewRig(t *testing.T) *previewRig {
 	r := &previewRig{store: newFaultyStore(), conf: fmt.Sprintf(onePool+"state: %s\nadmin: { listen: off, socket: %[2]s/a.sock }\n", strings.Join(nodes, ", "), dir)}
 	r.testBalancer, r.raw = start(t, r.conf, testOptions{store: r.store}), overSocket(t, dir+"/a.sock")
 	var err error
-	if r.api, err = apiclient.New(apiclient.Options{Sockets: []string{dir + "/a.sock"}}); err != nil {
+	r.api, err = apiclient.New(apiclient.Options{Sockets: []string{dir + "/a.sock"}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	return r

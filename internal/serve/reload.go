@@ -65,7 +65,8 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	}
 	b.tellSystemd(systemd.Reloading())
 	if cfg != nil && len(r.Errors) == 0 {
-		if r.Errors = b.apply(cfg); slices.ContainsFunc(r.Errors, concernsFiles) {
+		r.Errors = b.apply(cfg)
+		if slices.ContainsFunc(r.Errors, concernsFiles) {
 			b.retry.set(filesOf(cfg))
 		}
 	}
@@ -100,11 +101,13 @@ func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string)
 		return nil, r, diags.Files()
 	}
 	was := b.config()
-	if r.Errors = restartMistakes(was, cfg); len(r.Errors) > 0 {
+	r.Errors = restartMistakes(was, cfg)
+	if len(r.Errors) > 0 {
 		return nil, r, nil
 	}
 	r.Warnings = append(r.Warnings, b.laterChanges(cfg)...)
-	if r.Changes = changes.Between(was, cfg); len(r.Changes) == 0 && cfg.Digest != was.Digest {
+	r.Changes = changes.Between(was, cfg)
+	if len(r.Changes) == 0 && cfg.Digest != was.Digest {
 		r.Changes = []string{"the text, or a file that it names, but no setting"}
 	}
 	return cfg, r, nil

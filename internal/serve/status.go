@@ -41,7 +41,8 @@ func (b *Balancer) Status() roost.Status {
 	}
 	b.inUse.mu.Lock()
 	defer b.inUse.mu.Unlock()
-	if s.Reload = b.inUse.reloaded; b.o.Describe != nil {
+	s.Reload = b.inUse.reloaded
+	if b.o.Describe != nil {
 		b.o.Describe(&s)
 	}
 	return s
@@ -174,7 +175,8 @@ func explainPins(pins []api.Pin, intents []roost.PinIntent, by string) {
 		i, found := slices.BinarySearchFunc(pins, in.Key, func(p api.Pin, key string) int { return strings.Compare(p.Key, key) })
 		if found {
 			was := pins[i]
-			if pins[i] = (api.Pin{Key: in.Key, Nodes: in.Nodes, Homes: in.Homes, By: by}); was.By != "" && (was.Homes != in.Homes || !slices.Equal(was.Nodes, in.Nodes)) {
+			pins[i] = (api.Pin{Key: in.Key, Nodes: in.Nodes, Homes: in.Homes, By: by})
+			if was.By != "" && (was.Homes != in.Homes || !slices.Equal(was.Nodes, in.Nodes)) {
 				pins[i].ListedNodes, pins[i].ListedHomes = was.Nodes, was.Homes
 			}
 		}

@@ -105,7 +105,8 @@ func mergeLogs(ctx context.Context, all []roost.ServiceID, to io.Writer, logs fu
 		running.Go(func() {
 			name, instance := serviceOf(id)
 			w := &namedLines{to: to, mu: &mu, name: fmt.Sprintf("%s-%s | ", name, instance)}
-			if errs[i] = errors.Join(logs(ctx, id, w), w.flush()); errs[i] != nil {
+			errs[i] = errors.Join(logs(ctx, id, w), w.flush())
+			if errs[i] != nil {
 				cancel() // the reader has gone
 			}
 		})

@@ -87,7 +87,8 @@ func New(cfg *roost.Config, o Options) *Services {
 	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
 	os.Unsetenv(dirVariable) // keep it out of programs' environments
 	os.Unsetenv(temporaryVariable)
-	if s.inherited = dir != ""; !s.inherited {
+	s.inherited = dir != ""
+	if !s.inherited {
 		if dir = cfg.State; dir == "" && cfg.Admin.Socket != "" {
 			dir = cfg.Admin.Socket + ".services" // unique to this balancer
 			temporary = dir

@@ -53,7 +53,8 @@ func (r *release) make(out, only string) (err error) {
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
 		return err
 	}
-	if r.work, err = os.MkdirTemp(filepath.Dir(out), ".release-"); err != nil {
+	r.work, err = os.MkdirTemp(filepath.Dir(out), ".release-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.work)

@@ -26,7 +26,8 @@ type origin struct {
 
 // identify fills in the fields that flags did not set, using git if the source is a checkout.
 func (o *origin) identify() (err error) {
-	if o.source, err = filepath.Abs(o.source); err != nil {
+	o.source, err = filepath.Abs(o.source)
+	if err != nil {
 		return err
 	}
 	goMod, err := os.ReadFile(filepath.Join(o.source, "go.mod"))
@@ -66,12 +67,14 @@ func (o *origin) askGit(epoch *string) error {
 	}
 	if o.version == "" {
 		tags, err := o.run(nil, "git", "-c", "versionsort.suffix=-", "tag", "--points-at=HEAD", "--sort=-version:refname", "--list", "v*")
-		if o.version, _, _ = strings.Cut(tags, "\n"); o.version == "" {
+		o.version, _, _ = strings.Cut(tags, "\n")
+		if o.version == "" {
 			return errors.Join(errors.New("this commit has no tag like v1.2.3: tag it, or set VERSION"), err)
 		}
 	}
 	if *epoch == "" {
-		if *epoch, err = o.run(nil, "git", "log", "-1", "--no-show-signature", "--format=%ct"); err != nil {
+		*epoch, err = o.run(nil, "git", "log", "-1", "--no-show-signature", "--format=%ct")
+		if err != nil {
 			return err
 		}
 	}

@@ -31,7 +31,8 @@ func (v *View) ChangeTo(next *View) (c ViewChange, ok bool) {
 		if old == n {
 			continue
 		}
-		if old.Figures = n.Figures; old == n {
+		old.Figures = n.Figures
+		if old == n {
 			c.Figures = append(c.Figures, n.row(i))
 		} else {
 			c.Nodes[i] = n

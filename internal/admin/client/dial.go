@@ -36,7 +36,8 @@ func New(o Options) (*Client, error) {
 	c.base, c.addresses = u.Scheme+"://"+u.Host, []string{u.Host}
 	tr.DialContext = c.dialAddress
 	if o.Token != "" {
-		if c.token, err = token(o.Token); err != nil {
+		c.token, err = token(o.Token)
+		if err != nil {
 			return nil, err
 		}
 		if u.Scheme == "http" && !loopback(u.Hostname()) {
@@ -44,7 +45,8 @@ func New(o Options) (*Client, error) {
 		}
 	}
 	if u.Scheme == "https" {
-		if tr.TLSClientConfig, err = authority(o.CA); err != nil {
+		tr.TLSClientConfig, err = authority(o.CA)
+		if err != nil {
 			return nil, err
 		}
 	}

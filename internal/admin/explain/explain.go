@@ -146,7 +146,8 @@ func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error)
 	if q.Client == "" {
 		q.Client = DefaultClient
 	}
-	if r.Client, err = netip.ParseAddr(q.Client); err != nil {
+	r.Client, err = netip.ParseAddr(q.Client)
+	if err != nil {
 		return nil, badRequest("read client: %q is not an address", q.Client)
 	}
 	if r.Method == "" {

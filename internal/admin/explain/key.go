@@ -25,7 +25,8 @@ func Key(snap *roost.Snapshot, pool roost.PoolID, key string) (api.Key, error) {
 	}
 	refs := t.Homes(p.Liveness, hash, nil)
 	var hot []roost.NodeRef
-	if a.Spread, hot = Spread(p, hash); len(hot) > len(refs) {
+	a.Spread, hot = Spread(p, hash)
+	if len(hot) > len(refs) {
 		refs = hot
 	}
 	a.Homes, a.Next = nodeIDs(t, refs), []roost.NodeID{}

@@ -103,7 +103,8 @@ func (m *Monitor) latest(fd *feed) *frame {
 func (m *Monitor) leave(id roost.PoolID, fd *feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if fd.viewers--; fd.viewers == 0 && m.feeds[id] == fd {
+	fd.viewers--
+	if fd.viewers == 0 && m.feeds[id] == fd {
 		delete(m.feeds, id)
 	}
 }

@@ -45,7 +45,8 @@ func (s *scene) busyKeys() []api.BusyKey {
 		spread, _ := explain.Spread(s.pool, k.Hash)
 		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == roost.Pin,
 			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
-		if keys[i].Key, keys[i].Masked = keyName(k, s.showKeys); k.Sampled {
+		keys[i].Key, keys[i].Masked = keyName(k, s.showKeys)
+		if k.Sampled {
 			keys[i].Rate = significant(k.Rate, 2)
 		}
 	}

@@ -28,7 +28,8 @@ func (s *scene) view() *api.View {
 	own := &roost.PoolStatus{}
 	for i := range s.status.Pools {
 		p := &s.status.Pools[i]
-		if v.Pools[i] = (api.ViewPool{ID: p.ID, Level: s.levelOf(p)}); p.ID == s.pool.ID {
+		v.Pools[i] = (api.ViewPool{ID: p.ID, Level: s.levelOf(p)})
+		if p.ID == s.pool.ID {
 			own = p
 		}
 	}

@@ -66,7 +66,8 @@ func (s *state) press(key rune) call {
 	case 'o':
 		s.dialog = s.poolPicker()
 	case keyTab:
-		if s.inKeys = !s.inKeys; s.inKeys {
+		s.inKeys = !s.inKeys
+		if s.inKeys {
 			s.key = cursor{}
 			s.arrange()
 		}

@@ -30,7 +30,8 @@ func newBalancer(t *testing.T) *balancer {
 	b.server = httptest.NewServer(b)
 	t.Cleanup(b.server.Close)
 	var err error
-	if b.client, err = client.New(client.Options{Address: b.server.URL}); err != nil {
+	b.client, err = client.New(client.Options{Address: b.server.URL})
+	if err != nil {
 		t.Fatal(err)
 	}
 	return b

@@ -88,7 +88,8 @@ func (s *state) explain(name string) call {
 	return func(ctx context.Context, c *client.Client) update {
 		k, err := c.Where(ctx, pool, name)
 		return func(*state) call {
-			if p.content = func(s *state) []line { return s.keyDetails(k) }; err != nil {
+			p.content = func(s *state) []line { return s.keyDetails(k) }
+			if err != nil {
 				p.content = fixed(warn.of(err.Error()))
 			}
 			return nil

@@ -117,7 +117,8 @@ func (q *question) press(s *state, key rune) call {
 	switch {
 	case q.sent:
 	case key == 'y' || key == 'Y' || key == keyEnter && q.onYes:
-		if q.sent = q.shown != nil; q.sent {
+		q.sent = q.shown != nil
+		if q.sent {
 			return q.apply
 		}
 	case key == keyLeft || key == keyRight:

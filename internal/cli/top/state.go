@@ -45,7 +45,8 @@ type cursor struct {
 
 func (c *cursor) follow(ids []string) {
 	i := slices.Index(ids, c.id)
-	if c.listed = i >= 0; c.listed {
+	c.listed = i >= 0
+	if c.listed {
 		c.row = i
 	} else if c.id == "" {
 		c.move(ids, 0)

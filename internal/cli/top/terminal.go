@@ -35,7 +35,8 @@ func openTerminal(colour bool) (*terminal, error) {
 		tcell.RegisterEncoding(name, unicode.UTF8) // tcell's own decoder hangs at an invalid byte
 	}
 	tty := &gatedTty{turn: make(chan struct{}, 1)}
-	if tty.Tty, err = tcell.NewDevTty(); err != nil {
+	tty.Tty, err = tcell.NewDevTty()
+	if err != nil {
 		return nil, err
 	}
 	screen, err := tcell.NewTerminfoScreenFromTtyTerminfo(tty, &plainer)
@@ -103,7 +104,8 @@ func (t *terminal) handle(s *state, event tcell.Event) (call, error) {
 	case *tcell.EventError:
 		return nil, fmt.Errorf("read the terminal: %w", e)
 	case *tcell.EventPaste:
-		if t.pasting = e.Start(); e.End() {
+		t.pasting = e.Start()
+		if e.End() {
 			s.paste(string(t.pasted))
 			t.pasted = nil
 		}

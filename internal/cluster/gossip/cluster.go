@@ -155,7 +155,8 @@ func New(o Options) (*Cluster, error) {
 		return nil, errors.New("a cluster needs a key")
 	}
 	var err error
-	if c.keys, err = memberlist.NewKeyring(o.Keys, o.Keys[0]); err != nil {
+	c.keys, err = memberlist.NewKeyring(o.Keys, o.Keys[0])
+	if err != nil {
 		return nil, fmt.Errorf("read the cluster's keys: %w", err)
 	}
 	network := o.Network.orReal()

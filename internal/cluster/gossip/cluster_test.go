@@ -58,7 +58,8 @@ func start(t testing.TB, n *gossiptest.Network, id, ip string, change func(*goss
 			m.tells++
 			name := string(from.ID) + " " + topic
 			m.at[name] = time.Now()
-			if m.told[name] = string(body); body == nil {
+			m.told[name] = string(body)
+			if body == nil {
 				delete(m.told, name)
 			}
 		},
@@ -71,7 +72,8 @@ func start(t testing.TB, n *gossiptest.Network, id, ip string, change func(*goss
 		change(&o)
 	}
 	var err error
-	if m.Cluster, err = gossip.New(o); err != nil {
+	m.Cluster, err = gossip.New(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())

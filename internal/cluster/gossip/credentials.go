@@ -50,7 +50,8 @@ func (c *Cluster) credentials() (*credentials, error) {
 		}
 		p.public = append(p.public, sign.Public().(ed25519.PublicKey))
 		if i == 0 {
-			if p.own, err = selfSigned(c.self.member.ID, sign); err != nil {
+			p.own, err = selfSigned(c.self.member.ID, sign)
+			if err != nil {
 				return nil, err
 			}
 		}

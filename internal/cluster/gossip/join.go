@@ -74,7 +74,8 @@ func (c *Cluster) joinLoop(ctx context.Context) {
 		duplicates := c.cleanUp(now)
 		if !c.compareAt.IsZero() && !now.Before(c.compareAt) {
 			c.compareAt = time.Time{}
-			if c.comparesLeft--; c.comparesLeft > 0 {
+			c.comparesLeft--
+			if c.comparesLeft > 0 {
 				c.compareAt = now.Add(compareSoon + rand.N(compareSoon))
 			}
 			for _, p := range c.peers { // pick any peer; map order is random enough

@@ -86,7 +86,8 @@ func readQuestion(b []byte) (q question, err error) {
 	if p := r.bytes(1); len(p) == 1 {
 		q.purpose = purpose(p[0])
 	}
-	if q.body = r.rest; r.short {
+	q.body = r.rest
+	if r.short {
 		return question{}, errShort
 	}
 	return q, nil
@@ -118,7 +119,8 @@ func readAnswer(b []byte) (a answer, err error) {
 	if f := r.bytes(1); len(f) == 1 {
 		a.refused = f[0] != 0
 	}
-	if a.body = r.rest; r.short {
+	a.body = r.rest
+	if r.short {
 		return answer{}, errShort
 	}
 	return a, nil

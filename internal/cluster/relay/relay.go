@@ -134,7 +134,8 @@ func (r *Relay) serve(from roost.MemberID, stream net.Conn, crowded bool) {
 func (r *Relay) released() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.open--; r.open == 0 && r.draining {
+	r.open--
+	if r.open == 0 && r.draining {
 		close(r.empty)
 	}
 }
@@ -283,7 +284,8 @@ func (r *Relay) Counts() (open int, carried, refused uint64) {
 func (r *Relay) Drain(ctx context.Context) error {
 	r.mu.Lock()
 	if !r.draining {
-		if r.draining = true; r.open == 0 {
+		r.draining = true
+		if r.open == 0 {
 			close(r.empty)
 		}
 	}

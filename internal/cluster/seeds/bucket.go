@@ -105,7 +105,8 @@ func (b *bucketSource) checkKeys(ctx context.Context, own [][]byte, found seedli
 		notes = append(notes, "this member was given another key than the object has, so it does not hear members that take theirs from there; if there are none, delete the object")
 	}
 	if b.writes && !b.private {
-		if b.private = !b.object.Public(ctx); !b.private {
+		b.private = !b.object.Public(ctx)
+		if !b.private {
 			notes = append(notes, "the object has the key of the cluster, and can be read without credentials: make it private, then change the key with 'roost keyring'")
 		}
 	}

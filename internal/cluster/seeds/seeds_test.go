@@ -123,7 +123,8 @@ func TestSourcesAreAskedEveryMinuteAndSoonerWhileTheyFail(t *testing.T) {
 			if i > 20 {
 				want = 10 * time.Second
 			}
-			if pauses[pause] = true; (pause - want).Abs() > want/10 {
+			pauses[pause] = true
+			if (pause - want).Abs() > want/10 {
 				t.Errorf("pause %d is %v, want %v", i, pause, want)
 			}
 		}

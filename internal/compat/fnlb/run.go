@@ -41,7 +41,8 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 	for _, name := range f.Repeated {
 		log.Warn("this flag is given more than once; the last one counts", "flag", name)
 	}
-	if f.State, err = config.ExpandHome(f.State); err != nil {
+	f.State, err = config.ExpandHome(f.State)
+	if err != nil {
 		return fmt.Errorf("-state: %w", err)
 	}
 	if path, ok := strings.CutPrefix(f.DB, "sqlite3://~"); ok {

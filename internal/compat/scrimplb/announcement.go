@@ -104,7 +104,8 @@ func (a *Application) check(fail func(key, format string, args ...any)) checked 
 	if !isWord(c.name, "._-") || len(c.name) > maxName {
 		fail("name", "%.80q is not 1 to %d letters, digits and ._-", a.Name, maxName)
 	}
-	if c.listenPort = checkPort("listen-port", a.ListenPort, fail); c.listenPort == 80 {
+	c.listenPort = checkPort("listen-port", a.ListenPort, fail)
+	if c.listenPort == 80 {
 		fail("listen-port", `port 80 only redirects to https; write "443"`)
 	}
 	c.port = checkPort("application-port", a.Port, fail)

@@ -81,7 +81,8 @@ func parse(r *report, text []byte) (f *File, dir string) {
 	f.Bind = netip.AddrPortFrom(ip, root.port("port"))
 	f.Provider = root.choice("provider", "", "dummy", "manual", "s3")
 	f.readProvider(root.object("provider-config"))
-	if f.Resolver = root.choice("resolver", "", "dummy", "ec2", "ipv6", "ipv4"); f.LB && f.Resolver == "" {
+	f.Resolver = root.choice("resolver", "", "dummy", "ec2", "ipv6", "ipv4")
+	if f.LB && f.Resolver == "" {
 		root.fail("resolver", "a load balancer needs one: dummy, ec2, ipv6 or ipv4")
 	}
 	balancer, backend := root.object("load-balancer-config"), root.object("backend-config")
@@ -112,7 +113,8 @@ func (f *File) readProvider(o *object) {
 	case "manual":
 		var ok bool
 		ip, port := need("ip"), o.port("port")
-		if f.Seed, ok = seedAddress(ip, strconv.Itoa(int(port))); !ok && port != 0 {
+		f.Seed, ok = seedAddress(ip, strconv.Itoa(int(port)))
+		if !ok && port != 0 {
 			o.fail("ip", "%.80q is not an address or a host name; the port has a key of its own", ip)
 		}
 	case "s3":
@@ -131,7 +133,8 @@ func (f *File) readBalancer(o *object) {
 	f.PushPeriod = max(o.duration("push-period", time.Minute), time.Second)
 	f.Jitter = o.duration("jitter", o.duration("push-jitter", 5*time.Second)) // scrimplb's own examples use push-jitter
 	f.Generator = o.choice("generator", "dummy", "dummy", "nginx")
-	if f.Target = o.path("generator-target"); f.Target != "" && f.Generator == "dummy" {
+	f.Target = o.path("generator-target")
+	if f.Target != "" && f.Generator == "dummy" {
 		f.Target = ""
 		o.report.warn(o.prefix+"generator-target", `nothing is written there without "generator": "nginx"`)
 	}

@@ -63,7 +63,8 @@ func TestFilesMeanWhatTheyMeantToScrimplb(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%q: %v", saved, err)
 			}
-			if got.Warnings = nil; !reflect.DeepEqual(got, want) {
+			got.Warnings = nil
+			if !reflect.DeepEqual(got, want) {
 				t.Errorf("%q:\n got %+v\nwant %+v", saved, got, want)
 			}
 		}

@@ -49,7 +49,8 @@ type Member struct {
 func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Member, err error) {
 	m = &Member{file: f, log: log, keyed: len(keys) > 0,
 		roster: roster{self: name, onLoopback: f.Bind.Addr().IsLoopback(), log: log, peers: map[string]peer{}}}
-	if m.seeds, err = newSeeds(f, log); err != nil {
+	m.seeds, err = newSeeds(f, log)
+	if err != nil {
 		return nil, err
 	}
 	if err := m.meta.set(f.announcement()); err != nil {
@@ -65,7 +66,8 @@ func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Mem
 		for _, key := range keys {
 			ring = append(ring, key)
 		}
-		if c.Keyring, err = memberlist.NewKeyring(ring, ring[0]); err != nil {
+		c.Keyring, err = memberlist.NewKeyring(ring, ring[0])
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -81,7 +83,8 @@ func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Mem
 		return nil, fmt.Errorf("bind-address, port: %w", err)
 	}
 	c.Transport, m.hangUp = newTransport(sockets)
-	if m.list, err = memberlist.Create(c); err != nil {
+	m.list, err = memberlist.Create(c)
+	if err != nil {
 		m.hangUp()
 		sockets.Shutdown()
 		return nil, fmt.Errorf("bind-address: %w", err)

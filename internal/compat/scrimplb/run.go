@@ -74,7 +74,8 @@ func Run(ctx context.Context, flags Flags, version string, stdout, stderr io.Wri
 		}
 	}
 	if r.name == "" {
-		if r.name, err = os.Hostname(); err != nil {
+		r.name, err = os.Hostname()
+		if err != nil {
 			return fmt.Errorf("-name is needed: %w", err)
 		}
 	}

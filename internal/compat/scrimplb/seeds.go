@@ -49,7 +49,8 @@ func newSeeds(f *File, log *slog.Logger) (s *seeds, err error) {
 		s.silent[f.Seed] = time.Time{}
 	case "s3":
 		key := strings.TrimLeft(f.Key, "/") // as scrimplb's client did
-		if s.object, err = bucket.New(roost.BucketObject{Bucket: f.Bucket, Key: key, Region: f.Region}); err != nil {
+		s.object, err = bucket.New(roost.BucketObject{Bucket: f.Bucket, Key: key, Region: f.Region})
+		if err != nil {
 			return nil, fmt.Errorf("provider-config: %w", err)
 		}
 	}

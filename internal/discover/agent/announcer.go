@@ -108,7 +108,8 @@ func (a *announcer) takeVerdicts(v verdict, more <-chan verdict) {
 	for {
 		// A service that this machine could never probe, such as one at an IPv6 address on a
 		// machine without IPv6, is marked down with that reason.
-		if v.of.probing = false; v.ok || !v.of.judged && v.down != "" {
+		v.of.probing = false
+		if v.ok || !v.of.judged && v.down != "" {
 			a.judge(v.of, v.down)
 		}
 		select {

@@ -87,7 +87,8 @@ func (f *files) read() reading {
 	r := reading{services: slices.Clone(f.o.Services)}
 	good, logged := map[string][]config.AgentService{}, map[string]bool{}
 	warn := func(text string) {
-		if logged[text] = true; !f.logged[text] {
+		logged[text] = true
+		if !f.logged[text] {
 			f.o.Log.Warn(text)
 		}
 	}

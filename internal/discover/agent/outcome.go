@@ -98,7 +98,8 @@ func (o *outcomes) check(ctx context.Context, balancer roost.MemberID, services 
 	o.logged = map[string]bool{}
 	report := func(level slog.Level, message string, id roost.ServiceID, name, value string) {
 		key := strings.Join([]string{message, string(id), value}, "\x00")
-		if o.logged[key] = true; !before[key] {
+		o.logged[key] = true
+		if !before[key] {
 			o.log.Log(ctx, level, message, "service", string(id), name, value, "balancer", string(balancer))
 		}
 		fine = fine && level == slog.LevelInfo

@@ -69,7 +69,8 @@ func (p *programs) run(wanted []roost.Service) {
 			continue
 		}
 		if err := p.apply(append(slices.DeleteFunc(slices.Clone(p.running), named(s.ID)), s)); err != nil {
-			if p.refused[s.ID] = err.Error(); before[s.ID] != err.Error() {
+			p.refused[s.ID] = err.Error()
+			if before[s.ID] != err.Error() {
 				p.o.Log.Error("service is not started", "service", string(s.ID), "error", err)
 			}
 		}

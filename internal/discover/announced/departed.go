@@ -50,7 +50,8 @@ func (a *announcers) next(current []roost.Announcer, now time.Time) *announcers 
 		// Keep only draining services, which indicate a graceful shutdown. The others timed out
 		// after their agent was long unreachable, or were removed on request.
 		d.Services = slices.DeleteFunc(slices.Clone(d.Services), func(s roost.Announcement) bool { return s.Draining == 0 || services[s.Service] })
-		if d.Heard = false; len(d.Services) > 0 {
+		d.Heard = false
+		if len(d.Services) > 0 {
 			next.departed = append(next.departed, d)
 		}
 	}

@@ -172,14 +172,16 @@ func (s *Source) agent() (server rest.Server, err error) {
 		}
 		token = strings.TrimSpace(string(pki.Text(text)))
 	}
-	if server.Header = (http.Header{}); token != "" {
+	server.Header = (http.Header{})
+	if token != "" {
 		server.Header.Set("X-Consul-Token", token)
 	}
 	if user, password, ok := strings.Cut(s.env("CONSUL_HTTP_AUTH"), ":"); ok {
 		q := http.Request{Header: server.Header}
 		q.SetBasicAuth(user, password)
 	}
-	if server.TLS, err = rest.TLSFiles(s.env("CONSUL_CACERT"), s.env("CONSUL_CLIENT_CERT"), s.env("CONSUL_CLIENT_KEY")); err != nil {
+	server.TLS, err = rest.TLSFiles(s.env("CONSUL_CACERT"), s.env("CONSUL_CLIENT_CERT"), s.env("CONSUL_CLIENT_KEY"))
+	if err != nil {
 		return server, fmt.Errorf("read CONSUL_CACERT, CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY: %w", err)
 	}
 	server.TLS.ServerName = s.env("CONSUL_TLS_SERVER_NAME")

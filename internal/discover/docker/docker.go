@@ -78,7 +78,8 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 	}
 	client := rest.New(server)
 	defer client.Close()
-	if s.sibling = host != "" && s.isSibling(ctx, client, host); s.sibling {
+	s.sibling = host != "" && s.isSibling(ctx, client, host)
+	if s.sibling {
 		host = ""
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -237,7 +238,8 @@ func (s *Source) daemon() (server rest.Server, host string, err error) {
 			dir = filepath.Join(s.env("HOME"), ".docker")
 		}
 		server.URL = "https://" + u.Host
-		if server.TLS, err = rest.TLSFiles(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")); err != nil {
+		server.TLS, err = rest.TLSFiles(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"))
+		if err != nil {
 			return server, "", fmt.Errorf("read the certificates in DOCKER_CERT_PATH: %w", err)
 		}
 	}

@@ -262,7 +262,8 @@ func TestContainersAreReachedDirectlyThroughAProxyInASiblingContainer(t *testing
 	if s.isSibling(t.Context(), client, "127.0.0.3") {
 		t.Error("another machine in our network counts as a container")
 	}
-	if s.sibling = s.isSibling(t.Context(), client, "127.0.0.2"); !s.sibling {
+	s.sibling = s.isSibling(t.Context(), client, "127.0.0.2")
+	if !s.sibling {
 		t.Fatal("the proxy does not count as a container")
 	}
 	var all []container

@@ -168,7 +168,8 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 		return server, "", fmt.Errorf("read what %s names: %w", file, err)
 	}
 	if len(ca) > 0 {
-		if server.TLS.RootCAs = x509.NewCertPool(); !server.TLS.RootCAs.AppendCertsFromPEM(ca) {
+		server.TLS.RootCAs = x509.NewCertPool()
+		if !server.TLS.RootCAs.AppendCertsFromPEM(ca) {
 			return server, "", fmt.Errorf("the certificate-authority in %s is no certificate", file)
 		}
 	}

@@ -48,7 +48,8 @@ func item(name, rest string, version int) string {
 func (c *cluster) set(name, rest string) {
 	c.change(func() {
 		kind, _ := "MODIFIED", c.slices[name]
-		if c.slices[name] = rest; rest == "" {
+		c.slices[name] = rest
+		if rest == "" {
 			kind = "DELETED"
 			delete(c.slices, name)
 		}

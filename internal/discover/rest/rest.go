@@ -170,7 +170,8 @@ func TLSFiles(ca, cert, key string) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		if conf.RootCAs = x509.NewCertPool(); !conf.RootCAs.AppendCertsFromPEM(pki.Text(text)) {
+		conf.RootCAs = x509.NewCertPool()
+		if !conf.RootCAs.AppendCertsFromPEM(pki.Text(text)) {
 			return nil, fmt.Errorf("%s has no certificate", ca)
 		}
 	}

@@ -66,11 +66,13 @@ func Parse(text string) (URL, error) {
 		u.User, u.Password = user, password
 		return u, nil
 	}
-	if u.User, err = decode(scheme, user); err != nil {
+	u.User, err = decode(scheme, user)
+	if err != nil {
 		err.At += start
 		return u, err
 	}
-	if u.Password, err = decode(scheme, password); err != nil {
+	u.Password, err = decode(scheme, password)
+	if err != nil {
 		err.At += u.Begin
 		return u, err
 	}

@@ -174,7 +174,8 @@ func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 				return nil, 0, fmt.Errorf("line %d of the file: END %s has no BEGIN before it: the beginning is missing, or damaged", line, label)
 			default:
 				var ok bool
-				if open.DER, ok = FromBase64(body); !ok && len(body) > 0 {
+				open.DER, ok = FromBase64(body)
+				if !ok && len(body) > 0 {
 					return nil, 0, fmt.Errorf("line %d of the file: characters are missing in this %s", open.Line, open.Label)
 				}
 				blocks, open = append(blocks, *open), nil

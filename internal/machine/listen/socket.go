@@ -49,7 +49,8 @@ func (s *lazyListener) netListener() (net.Listener, error) {
 		}
 		f := os.NewFile(uintptr(fd), "")
 		defer f.Close() // the listener has a duplicate
-		if s.ln, err = net.FileListener(f); err != nil {
+		s.ln, err = net.FileListener(f)
+		if err != nil {
 			return nil, err
 		}
 	}

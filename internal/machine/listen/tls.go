@@ -70,7 +70,8 @@ func (t *TLSState) Prepare(want *roost.TLS, protocols []string, o CertOptions) (
 		next.certs, next.unfollow = now.certs, now.unfollow
 	} else {
 		var err error
-		if next.certs, err = OpenCerts(want, o); err != nil {
+		next.certs, err = OpenCerts(want, o)
+		if err != nil {
 			return nil, err
 		}
 	}

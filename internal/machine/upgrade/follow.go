@@ -21,7 +21,8 @@ func (f *followedPool) place(view *roost.PoolView, p *Placement, tables Tables) 
 	view.Pace, view.Minority = roost.Pace{Rate: p.Rate, Paused: p.Paused}, p.Minority
 	view.Settings.Moves.Rate, view.Settings.Moves.LimitsNew = p.PoolRate, p.LimitsNew
 	table, err := p.table(view.Table, tables)
-	if f.behind = err != nil; f.behind {
+	f.behind = err != nil
+	if f.behind {
 		view.Pace.Paused = true
 		return err
 	}

@@ -77,7 +77,8 @@ func start(ctx context.Context, o Options) (*Child, error) {
 	}
 	if o.Path == "" {
 		var err error
-		if o.Path, err = findBinary(os.Args[0], os.Executable); err != nil {
+		o.Path, err = findBinary(os.Args[0], os.Executable)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -241,7 +241,8 @@ func (d *decision) nodes(g group) (nodes []roost.Node) {
 		// service is gone.
 		n := roost.Node{ID: roost.NodeID(o.Addr), Addr: o.Addr, Weight: o.Weight, Sleeps: o.Sleeps && o.from.Heard}
 		if o.Draining != 0 {
-			if status.State = "draining"; anyStays { // if all nodes are draining, they keep serving
+			status.State = "draining"
+			if anyStays { // if all nodes are draining, they keep serving
 				n.Holds = []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: uint64(o.Draining), By: status.From}}}
 			}
 		}

@@ -33,7 +33,8 @@ func NewRules(cfg *roost.Config) *Rules {
 	r := &Rules{cluster: cfg.Cluster, all: cfg.Announced, byDomain: map[string]int{}}
 	for i := range r.all {
 		for _, domain := range r.all[i].Domains {
-			if r.byDomain[domain] = i; len(r.all[i].Tokens) > 0 {
+			r.byDomain[domain] = i
+			if len(r.all[i].Tokens) > 0 {
 				r.guarded = append(r.guarded, domain)
 			}
 		}

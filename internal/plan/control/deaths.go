@@ -93,7 +93,8 @@ func (w *World) suspect(now int64, key nodeKey, mine Reach) {
 	if c.isSuspect(key) == unreachable {
 		return
 	}
-	if w.reportsPending = true; !unreachable {
+	w.reportsPending = true
+	if !unreachable {
 		delete(c.suspects, key)
 		return
 	}

@@ -59,7 +59,8 @@ func (w *World) installOrPropose(now int64, plans map[roost.PoolID]*plan) {
 	var changed []*roost.Table
 	for id, t := range tables {
 		if current := c.tables[id]; current != nil && current.Digest == t.Digest {
-			if tables[id] = current; c.storeBehind() {
+			tables[id] = current
+			if c.storeBehind() {
 				changed = append(changed, current) // the store may have lost it
 			}
 			continue

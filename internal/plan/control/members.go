@@ -120,7 +120,8 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 				}
 			}
 		}
-		if p.member = m; p.since == 0 {
+		p.member = m
+		if p.since == 0 {
 			p.since = now
 		}
 		if m.ID != c.self.ID && m.Roles&roost.Balancer != 0 && (!p.heard || p.since == now) {

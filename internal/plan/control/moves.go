@@ -112,7 +112,8 @@ func (w *World) followRebalance(now int64, p *pool) {
 	}
 	cause := ""
 	if every := p.conf.Settings.Moves.Every; every > 0 && now-m.checkedAt >= int64(every) {
-		if m.checkedAt = now; w.cluster.leads(now) && m.Uneven() {
+		m.checkedAt = now
+		if w.cluster.leads(now) && m.Uneven() {
 			cause = "nodes are uneven"
 		}
 	}

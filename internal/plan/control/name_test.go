@@ -18,7 +18,8 @@ func newNamesakes(t *testing.T, others ...roost.MemberID) *testCluster {
 	c.knownAs = func(by, of roost.MemberID) roost.Member {
 		m := c.balancers[of].Member
 		if both := c.hears(by, "first") && c.hears(by, "second"); both && m.ID == "lb" {
-			if m.NameTaken = of == "second"; of != by && (of == "second" || by == "second") {
+			m.NameTaken = of == "second"
+			if of != by && (of == "second" || by == "second") {
 				m.ID = m.ID.At(m.Addr)
 			}
 		}

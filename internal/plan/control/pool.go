@@ -243,7 +243,8 @@ func (p *pool) dropUnusedNodes() {
 		if int(n.ref) < len(p.nodes) && p.nodes[n.ref] == n {
 			continue
 		}
-		if n.listed = false; !n.inUse() {
+		n.listed = false
+		if !n.inUse() {
 			delete(p.allNodes, id)
 		}
 	}
@@ -315,7 +316,8 @@ func (p *pool) buildView(now int64) {
 		case !p.table.Roster[i].Closed:
 			open++
 		}
-		if x.Weight = p.weight(now, n); x.Weight > 0 {
+		x.Weight = p.weight(now, n)
+		if x.Weight > 0 {
 			v.Weight += uint64(x.Weight)
 			v.Takers++
 		}

@@ -124,7 +124,8 @@ func (s *player) play(directives string) string {
 			if addr, ok := strings.CutPrefix(words[0], "@"); ok {
 				r.Addr, words = addr, words[1:]
 			}
-			if r.Reason = strings.Join(words, " "); r.Reason == "ok" {
+			r.Reason = strings.Join(words, " ")
+			if r.Reason == "ok" {
 				r.OK, r.Reason = true, ""
 			}
 			r.Refused = strings.HasPrefix(r.Reason, "refused")
@@ -367,7 +368,8 @@ func parseChange(t *testing.T, f []string, now time.Duration) roost.Change {
 	hold := func(kind roost.HoldKind) roost.Change {
 		c := roost.SetHold{Pool: pool, Node: roost.NodeID(f[0]), Hold: roost.Hold{Kind: kind, Since: roost.Stamp{Wall: uint64(now)}}}
 		for _, word := range f[1:] {
-			if c.Force = c.Force || word == "force"; word != "force" {
+			c.Force = c.Force || word == "force"
+			if word != "force" {
 				d, err := time.ParseDuration(word)
 				if err != nil {
 					t.Fatal(err)

@@ -46,7 +46,8 @@ func (w *World) fork(now int64, c roost.Change) *fork {
 	f.base = w.tableBase(id, place.HashFor(w.cfg.Cluster))
 	f.pool.allNodes = map[roost.NodeID]*node{}
 	p := w.poolOf(id)
-	if f.foreign = p == nil; f.foreign {
+	f.foreign = p == nil
+	if f.foreign {
 		return f
 	}
 	for id, n := range p.allNodes {
@@ -85,7 +86,8 @@ func (f *fork) try() (*preview.Trial, error) {
 	}
 	if !f.leads {
 		own, err := f.base.plan(before)
-		if t.Differs = err != nil || !own.explains(f.base.prev); !t.Differs {
+		t.Differs = err != nil || !own.explains(f.base.prev)
+		if !t.Differs {
 			// Mirror the leader, which does not rebuild while the intent is unchanged.
 			f.base.last = plan{own.intent, f.base.prev}
 		}
@@ -129,7 +131,8 @@ func (f *fork) view(conf *roost.Pool, t *roost.Table) roost.PoolView {
 	p.table = t
 	was := make(map[*node]string, len(p.allNodes))
 	for _, n := range p.allNodes {
-		if n.live = unused; n.listed { // node.reset writes to the counters
+		n.live = unused
+		if n.listed { // node.reset writes to the counters
 			was[n] = n.conf.Addr
 		}
 	}

@@ -138,7 +138,8 @@ func event(n *health.Node, cfg *roost.HealthSettings, line string) (string, erro
 			if to == nil {
 				return "", fmt.Errorf("nothing is called %q", name)
 			}
-			if *to, err = strconv.ParseUint(value, 10, 64); err != nil {
+			*to, err = strconv.ParseUint(value, 10, 64)
+			if err != nil {
 				return "", err
 			}
 		}

@@ -57,10 +57,12 @@ func Apply(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, c roost.Ch
 		*next = *e
 	}
 	next.Rev++
-	if next.Pools = maps.Clone(next.Pools); next.Pools == nil {
+	next.Pools = maps.Clone(next.Pools)
+	if next.Pools == nil {
 		next.Pools = map[roost.PoolID]roost.PoolEdits{}
 	}
-	if next.Pools[id] = a.edits; isEmpty(a.edits) {
+	next.Pools[id] = a.edits
+	if isEmpty(a.edits) {
 		delete(next.Pools, id)
 	}
 	return next, nil

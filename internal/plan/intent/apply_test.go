@@ -53,7 +53,8 @@ func (m *model) pool(id roost.PoolID) (*roost.Pool, *edited) {
 
 func (e *edited) value() roost.PoolEdits {
 	p := roost.PoolEdits{Homes: e.homes}
-	if p.Nodes = slices.Collect(maps.Values(e.nodes)); len(e.weights) > 0 {
+	p.Nodes = slices.Collect(maps.Values(e.nodes))
+	if len(e.weights) > 0 {
 		p.Weights = maps.Clone(e.weights)
 	}
 	if len(e.holds) > 0 {

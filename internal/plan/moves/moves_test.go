@@ -75,7 +75,8 @@ func (f *fleet) count() {
 			continue // it is asleep
 		}
 		ranges.Add(k.Range())
-		if f.Census.Slots[f.Table.SlotOf(k)] += uint32(size); size >= largeGroup || f.Table.Exception(k) != nil {
+		f.Census.Slots[f.Table.SlotOf(k)] += uint32(size)
+		if size >= largeGroup || f.Table.Exception(k) != nil {
 			f.Census.Keys[k] = uint32(size)
 		}
 	}

@@ -271,7 +271,8 @@ func patchRow(from *bufio.Reader, was roost.Row, row *roost.Row) error {
 	var places [roost.RowLen]byte
 	for i := range places {
 		var err error
-		if places[i], err = from.ReadByte(); err != nil {
+		places[i], err = from.ReadByte()
+		if err != nil {
 			return fmt.Errorf("it is cut off: %w", err)
 		}
 	}

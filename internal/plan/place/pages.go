@@ -141,7 +141,8 @@ func setExceptions(t *roost.Table, exceptions []roost.Exception, open func(page 
 func checkRows(t *roost.Table) error {
 	live, nodes := make([]bool, len(t.Roster)), 0
 	for ref := range t.Roster {
-		if live[ref] = t.Roster[ref].Share > 0; live[ref] {
+		live[ref] = t.Roster[ref].Share > 0
+		if live[ref] {
 			nodes++
 		}
 	}
@@ -232,7 +233,8 @@ func (e *encoder) row(row *roost.Row) {
 	for i, ref := range row {
 		binary.BigEndian.PutUint16(b[2*i:], uint16(ref))
 	}
-	if e.buf = append(e.buf, b[:]...); len(e.buf) >= 1<<12 {
+	e.buf = append(e.buf, b[:]...)
+	if len(e.buf) >= 1<<12 {
 		e.flush()
 	}
 }

@@ -35,7 +35,8 @@ func pool(t *testing.T, prev *roost.Table, owner roost.Ownership, nodes string, 
 		in.Nodes, p.Nodes = append(in.Nodes, n), append(p.Nodes, v)
 	}
 	var err error
-	if p.Table, err = place.Build(prev, in); err != nil {
+	p.Table, err = place.Build(prev, in)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return p

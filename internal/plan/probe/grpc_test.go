@@ -50,7 +50,8 @@ func TestGRPCServersAreAskedByTheirOwnHealthService(t *testing.T) {
 	} {
 		for _, protocol := range []roost.NodeProtocol{roost.ProtocolAuto, roost.ProtocolH2C} {
 			tg := httpTarget(c.addr)
-			if tg.Settings.Path, tg.Settings.Protocol = c.path, protocol; c.path == "/healthz" {
+			tg.Settings.Path, tg.Settings.Protocol = c.path, protocol
+			if c.path == "/healthz" {
 				tg.Settings.Protocol = roost.ProtocolH2C
 			}
 			want(t, reason(t, tg), c.want)

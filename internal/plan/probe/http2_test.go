@@ -25,7 +25,8 @@ func serveHTTP(t *testing.T, ln net.Listener, conf *tls.Config, h http.HandlerFu
 		s.Listener = ln
 	}
 	s.Config.Protocols, s.Config.ErrorLog = &protocols, log.New(io.Discard, "", 0)
-	if s.TLS = conf; conf != nil {
+	s.TLS = conf
+	if conf != nil {
 		s.EnableHTTP2 = protocols.HTTP2()
 		s.StartTLS()
 	} else {

@@ -189,7 +189,8 @@ func weight(prev *roost.Edits, id roost.NodeID, w uint32) *roost.Edits {
 	if p.Weights == nil {
 		p.Weights = map[roost.NodeID]uint32{}
 	}
-	if p.Weights[id] = w; w == 0 {
+	p.Weights[id] = w
+	if w == 0 {
 		delete(p.Weights, id)
 	}
 	next := *prev

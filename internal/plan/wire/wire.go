@@ -168,7 +168,8 @@ func DecodeAnswer(b []byte) (a Answer, err error) {
 	if err != nil {
 		return a, err
 	}
-	if a.Manifest, err = store.DecodeManifest("the answer", manifest); err != nil {
+	a.Manifest, err = store.DecodeManifest("the answer", manifest)
+	if err != nil {
 		return a, err
 	}
 	for len(b) > 0 {

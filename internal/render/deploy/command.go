@@ -35,7 +35,8 @@ func newProgram(r roost.Render, root bool) *program {
 		if *command != nil {
 			return
 		}
-		if *command = append([]string{find(name)}, args...); !root && filepath.IsAbs(find("sudo")) {
+		*command = append([]string{find(name)}, args...)
+		if !root && filepath.IsAbs(find("sudo")) {
 			*command = append([]string{"sudo", "-n"}, *command...)
 		}
 	}
@@ -127,7 +128,8 @@ func (p *program) sudoAdvice(refused []string) string {
 		if len(words) == len(command) && !slices.Equal(command, refused) {
 			continue
 		}
-		if words[0] = find(words[0]); !filepath.IsAbs(words[0]) {
+		words[0] = find(words[0])
+		if !filepath.IsAbs(words[0]) {
 			words[0] = filepath.Join(p.Dir, words[0])
 		}
 		for i := range words {

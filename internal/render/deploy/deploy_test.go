@@ -55,7 +55,8 @@ func (f *fixture) write(name, text string) string {
 // expect takes a step with one node, or none, and checks the state, the file and what the program has loaded.
 func (f *fixture) expect(node roost.NodeID, state, inFile, loaded string) {
 	f.t.Helper()
-	if f.known.Pools[0].Nodes = nil; node != "" {
+	f.known.Pools[0].Nodes = nil
+	if node != "" {
 		f.known.Pools[0].Nodes = []roost.NodeStatus{{ID: node, Address: "127.0.0.1:1"}}
 	}
 	f.look()

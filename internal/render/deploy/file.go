@@ -41,7 +41,8 @@ func openFile(path, state string) (*file, error) {
 	}
 	f.good, f.trial, f.unread = own+".good", own+".trial", own+".unread"
 	var err error
-	if f.lock, err = os.OpenFile(own+".lock", os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600); err != nil {
+	f.lock, err = os.OpenFile(own+".lock", os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
+	if err != nil {
 		return nil, err
 	}
 	if err = unix.Flock(int(f.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {

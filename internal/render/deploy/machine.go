@@ -20,7 +20,8 @@ import (
 func Inspect(cfg *roost.Config, r *roost.Render) render.Machine {
 	m := render.Machine{Certified: certified(cfg)}
 	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_STREAM, 0)
-	if m.NoIPv6 = errors.Is(err, syscall.EAFNOSUPPORT); err == nil {
+	m.NoIPv6 = errors.Is(err, syscall.EAFNOSUPPORT)
+	if err == nil {
 		syscall.Close(fd)
 	}
 	if r.Name == roost.Nginx {

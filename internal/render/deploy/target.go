@@ -95,7 +95,8 @@ func (t *target) lock(began time.Time) bool {
 		t.show(roost.RenderFailed, err)
 		return false
 	}
-	if t.file = f; f.restored {
+	t.file = f
+	if f.restored {
 		t.log.Warn("the process before ended in the middle of a change; the last good file is back")
 	}
 	return true
@@ -208,7 +209,8 @@ func (t *target) show(state string, problem error) {
 	if s.State != state {
 		s.State, s.Since = state, time.Now()
 	}
-	if s.Problem = ""; problem != nil {
+	s.Problem = ""
+	if problem != nil {
 		s.Problem = problem.Error()
 	}
 	if problem != nil && s.Problem != t.status.Problem {

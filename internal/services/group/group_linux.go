@@ -107,7 +107,8 @@ func Resume(s Saved) (*Group, error) {
 	if g.known == nil {
 		g.known = map[int]uint64{}
 	}
-	if g.container = s.Container; g.container {
+	g.container = s.Container
+	if g.container {
 		return g, nil
 	}
 	// Without a cgroup, being a subreaper is how we find orphans. With one it is still needed,

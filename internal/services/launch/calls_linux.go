@@ -148,7 +148,8 @@ func (c *calls) withSocket(call *notification, f func(tcpSocket) bool) bool {
 	}
 	own := tcpSocket{fd: fd}
 	own.cookie, _ = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
-	if own.family, own.given = c.given[own.cookie]; !own.given {
+	own.family, own.given = c.given[own.cookie]
+	if !own.given {
 		own.family = familyOf(fd)
 	}
 	return own.family != 0 && f(own)

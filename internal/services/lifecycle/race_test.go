@@ -124,7 +124,8 @@ func (w *world) come() {
 	if len(open) > 0 && w.r.IntN(2) == 0 {
 		c := open[w.r.IntN(len(open))]
 		c.unread = true
-		if c.gone = w.r.IntN(3) == 0; !c.gone {
+		c.gone = w.r.IntN(3) == 0
+		if !c.gone {
 			c.heard = w.now
 		}
 		w.note("client: again, gone %v", c.gone)

@@ -107,7 +107,8 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	switch {
 	case s.Want != n:
 	case why != "":
-		if s.Want = min(n+step, of.Max); s.Fewer > 0 && !long(s.Fewer, regretTime) {
+		s.Want = min(n+step, of.Max)
+		if s.Fewer > 0 && !long(s.Fewer, regretTime) {
 			s.Keep = min(2*max(s.Keep, calmTime), maxCalm)
 		} else {
 			s.Keep = calmTime

@@ -59,7 +59,8 @@ func (f *farm) serve() {
 		if f.now < i.ready || i.queue == 0 {
 			continue
 		}
-		if i.left -= time.Millisecond; i.left <= 0 {
+		i.left -= time.Millisecond
+		if i.left <= 0 {
 			i.queue--
 			i.left = f.takes
 			f.asleep++

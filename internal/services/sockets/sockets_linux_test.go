@@ -284,7 +284,8 @@ func TestAFrozenProgramIsNeeded(t *testing.T) {
 			var databases [2]net.Conn
 			for i := range databases {
 				ask(t, client, "dial "+other.Addr().String())
-				if databases[i], err = other.Accept(); err != nil {
+				databases[i], err = other.Accept()
+				if err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -36,7 +36,8 @@ func Watch(listeners []syscall.Conn, pids []int) (*Watcher, error) {
 	}
 	unix.SetNonblock(fd, true) // so that the netpoller waits for it instead of a thread
 	w := &Watcher{epoll: os.NewFile(uintptr(fd), "epoll")}
-	if w.raw, err = w.epoll.SyscallConn(); err != nil {
+	w.raw, err = w.epoll.SyscallConn()
+	if err != nil {
 		w.Close()
 		return nil, err
 	}

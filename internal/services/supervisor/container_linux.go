@@ -217,7 +217,8 @@ func (a *agent) open() (err error) {
 	if err := os.WriteFile(a.path+".json", profile, 0o600); err != nil {
 		return err
 	}
-	if a.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: a.path}); err != nil {
+	a.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: a.path})
+	if err != nil {
 		return err
 	}
 	a.listener.SetUnlinkOnClose(false) // the socket must survive an upgrade

@@ -97,7 +97,8 @@ func runContainer(words []string) error {
 		if text, err = os.ReadFile(profile); err != nil {
 			return err
 		}
-		if spec.Linux.Seccomp, err = seccomp.LoadProfile(string(text), &spec); err != nil {
+		spec.Linux.Seccomp, err = seccomp.LoadProfile(string(text), &spec)
+		if err != nil {
 			return err
 		}
 	}

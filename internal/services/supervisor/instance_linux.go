@@ -142,7 +142,8 @@ func (i *instance) look() lifecycle.Event {
 		// The program is stopped next, so the count must be exact. A running program could accept a
 		// connection between two kernel queries, so freeze it and count again. It stays frozen
 		// until it is sent SIGTERM or step returns.
-		if i.program.still = i.program.group.Freeze() == nil; i.program.still {
+		i.program.still = i.program.group.Freeze() == nil
+		if i.program.still {
 			seen, err = i.see()
 		}
 	}

@@ -70,7 +70,8 @@ func openOutput(dir string, id roost.ServiceID, pipe [2]int, tail []byte) (*outp
 	o := &output{path: logPath(dir, id), read: os.NewFile(uintptr(pipe[0]), "output"),
 		write: os.NewFile(uintptr(pipe[1]), "output"), done: make(chan struct{}), tail: tail, readers: map[chan []byte]struct{}{}}
 	var err error
-	if o.raw, err = o.read.SyscallConn(); err == nil {
+	o.raw, err = o.read.SyscallConn()
+	if err == nil {
 		err = o.open()
 	}
 	if err != nil {
@@ -89,7 +90,8 @@ func openOutput(dir string, id roost.ServiceID, pipe [2]int, tail []byte) (*outp
 }
 
 func (o *output) open() (err error) {
-	if o.file, err = os.OpenFile(o.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
+	o.file, err = os.OpenFile(o.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
 		return err
 	}
 	info, err := o.file.Stat()

@@ -89,7 +89,8 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 	if err := i.contain(p, &what); err != nil {
 		return err
 	}
-	if p.process, err = launch.Start(what); err != nil {
+	p.process, err = launch.Start(what)
+	if err != nil {
 		return err
 	}
 	i.warn("hold its processes together", p.group.Add(p.process.PID))

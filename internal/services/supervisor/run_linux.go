@@ -114,7 +114,8 @@ func (s *supervisor) open() (err error) {
 	if err := os.MkdirAll(s.o.State, 0o700); err != nil {
 		return err
 	}
-	if s.lock, err = os.Open(s.o.State); err != nil {
+	s.lock, err = os.Open(s.o.State)
+	if err != nil {
 		return err
 	}
 	if err := unix.Flock(int(s.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
@@ -131,7 +132,8 @@ func (s *supervisor) open() (err error) {
 		return fmt.Errorf("%w at %s", ErrRunning, s.o.Socket)
 	}
 	os.Remove(s.o.Socket)
-	if s.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: s.o.Socket}); err != nil {
+	s.listener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: s.o.Socket})
+	if err != nil {
 		s.lock.Close()
 		return err
 	}

@@ -109,7 +109,8 @@ func adoptSocket(f *os.File) (*socket, error) {
 		default:
 			return errors.New("it is not of TCP")
 		}
-		if s.cookie, err = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE); err != nil {
+		s.cookie, err = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
+		if err != nil {
 			return err
 		}
 		return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1)

@@ -460,7 +460,8 @@ func (i *instance) resume(from savedService, places []*address, taken map[int]*s
 		i.service.sup.selfCalls.addContainer(p, inherit(fd, "listener"))
 	}
 	relayed := i.machine.Relayed != ""
-	if p.process, err = launch.Resume(f.Process, i.describe(p, relayed)); err != nil {
+	p.process, err = launch.Resume(f.Process, i.describe(p, relayed))
+	if err != nil {
 		return err
 	}
 	i.program = p

@@ -86,14 +86,16 @@ func create(t testing.TB, kind string, options ...string) *Server {
 	need(t, program, kind)
 	var err error
 	// The path must be short, because it holds a Unix socket, and accessible to another user.
-	if s.dir, err = os.MkdirTemp("", "roost-db-"); err != nil {
+	s.dir, err = os.MkdirTemp("", "roost-db-")
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		s.Kill()
 		os.RemoveAll(s.dir)
 	})
-	if s.log, err = os.Create(filepath.Join(s.dir, "log")); err != nil {
+	s.log, err = os.Create(filepath.Join(s.dir, "log"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.log.Close() })

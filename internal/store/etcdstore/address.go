@@ -61,7 +61,8 @@ func parse(text string) (*address, error) {
 		}
 	}
 	if scheme == "etcds" || len(q) > 0 {
-		if a.tls, err = tlsConfig(q.Get("ca"), q.Get("cert"), q.Get("key")); err != nil {
+		a.tls, err = tlsConfig(q.Get("ca"), q.Get("cert"), q.Get("key"))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -99,7 +100,8 @@ func tlsConfig(ca, cert, key string) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		if c.RootCAs, err = pki.CertPool(file); err != nil {
+		c.RootCAs, err = pki.CertPool(file)
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", ca, err)
 		}
 	}

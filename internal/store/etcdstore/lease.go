@@ -50,7 +50,8 @@ func (d *database) Peek(ctx context.Context) (p store.Peek, err error) {
 		if now.keys[keyHeld] != nil {
 			p.Led = last.Holder
 		}
-		if p.Rev, err = d.revision(now); err != nil {
+		p.Rev, err = d.revision(now)
+		if err != nil {
 			return err
 		}
 		p.Epoch, err = store.DecodeEpoch(d.name, now.value(keyEpoch))

@@ -53,7 +53,8 @@ func readCopy(file string) (*storeCopy, error) {
 		return nil, fmt.Errorf("its format is %d, this binary knows %d", c.Version, version)
 	}
 	if c.Encoded != nil {
-		if c.Manifest, err = store.DecodeManifest(file, c.Encoded); err != nil {
+		c.Manifest, err = store.DecodeManifest(file, c.Encoded)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -36,7 +36,8 @@ func Open(ctx context.Context, file string, open func(context.Context) (store.St
 		log.Warn("the copy of the store cannot be used", "file", file, "error", err)
 	}
 	if old == nil {
-		if m.store, err = open(ctx); err != nil {
+		m.store, err = open(ctx)
+		if err != nil {
 			return nil, err
 		}
 		m.copy = newCopy(m.store)
@@ -176,7 +177,8 @@ func (m *Mirror) Remember(manifest *roost.Manifest, tables func(has func(roost.D
 		fresh := tables(func(d roost.Digest) bool { return c.Tables[d] != nil })
 		all := map[roost.Digest][]byte{}
 		for _, d := range manifest.Tables {
-			if all[d] = fresh[d]; all[d] == nil {
+			all[d] = fresh[d]
+			if all[d] == nil {
 				all[d] = c.Tables[d]
 			}
 			if all[d] == nil {

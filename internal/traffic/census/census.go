@@ -60,7 +60,8 @@ func (c *Counter) Add(k roost.KeyHash, stray bool) (large bool) {
 		large = keys[k] == minLarge
 	}
 	if stray {
-		if c.census.Strays++; len(c.split) < roost.MaxSplit {
+		c.census.Strays++
+		if len(c.split) < roost.MaxSplit {
 			c.split[k] = true
 		}
 	}

@@ -58,7 +58,8 @@ func (m *Message) read(b string, over, answer bool, method string) (n int, head 
 	lines := strings.Split(b[from:from+end], "\r\n")
 	n = from + end + 4
 	m.Start, m.Fields = lines[0], lines[1:]
-	if m.Wrong = m.judge(answer); m.Wrong != "" {
+	m.Wrong = m.judge(answer)
+	if m.Wrong != "" {
 		return n, true
 	}
 	rest := b[n:]

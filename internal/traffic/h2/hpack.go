@@ -114,7 +114,8 @@ func (d *decoder) next() bool {
 
 func (d *decoder) lookUp(index int) {
 	var ok bool
-	if d.name, d.value, ok = d.table.at(index); !ok {
+	d.name, d.value, ok = d.table.at(index)
+	if !ok {
 		d.err = errBlock
 	}
 }
@@ -159,11 +160,13 @@ func (d *decoder) text(buf *[]byte) []byte {
 		return nil
 	}
 	text := d.block[:n]
-	if d.block = d.block[n:]; !coded {
+	d.block = d.block[n:]
+	if !coded {
 		return text
 	}
 	var ok bool
-	if *buf, ok = huffman.decode((*buf)[:0], text); !ok {
+	*buf, ok = huffman.decode((*buf)[:0], text)
+	if !ok {
 		d.err = errBlock
 	}
 	return *buf

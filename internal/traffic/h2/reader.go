@@ -193,7 +193,8 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 	switch {
 	case h.Tunnel:
 		text = append(append(text, "Connection: Upgrade\r\nUpgrade: "...), r.pseudo[protocol]...)
-		if h.OurKey = !r.hasKey; h.OurKey {
+		h.OurKey = !r.hasKey
+		if h.OurKey {
 			var key [16]byte
 			binary.BigEndian.PutUint64(key[:], rnd)
 			text = base64.StdEncoding.AppendEncode(append(text, "\r\nSec-WebSocket-Key: "...), key[:])

@@ -203,7 +203,8 @@ func (s *Sender) sendTrailers(o *Output, text []byte) []byte {
 // beginBlock reserves space for a frame header, and returns its offset.
 func (o *Output) beginBlock() int {
 	at := len(o.Frames)
-	if o.Frames = append(o.Frames, make([]byte, HeaderSize)...); o.ShrinkTable {
+	o.Frames = append(o.Frames, make([]byte, HeaderSize)...)
+	if o.ShrinkTable {
 		o.Frames = append(o.Frames, 0x20) // table size update to 0
 	}
 	return at

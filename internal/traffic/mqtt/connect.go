@@ -62,7 +62,8 @@ func ReadConnect(first string) (c Connect, v Verdict) {
 	const longestHeader = 5
 	r := newReader(first, longestHeader)
 	r.require(r.number(1) == TypeConnect)
-	if r.left = r.varint(); !r.ok() {
+	r.left = r.varint()
+	if !r.ok() {
 		return c, r.verdict
 	}
 	c.Size = len(first) - len(r.rest) + r.left

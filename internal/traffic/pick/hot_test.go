@@ -17,7 +17,8 @@ func open(t testing.TB, p *roost.PoolView, k *roost.Key, n int) []roost.Attempt 
 	rnd, attempts := rand.New(rand.NewPCG(1, 1)), make([]roost.Attempt, n)
 	for i := range attempts {
 		var refusal roost.Refusal
-		if attempts[i], refusal = pick.Begin(p, k, &roost.Tried{}, rnd.Uint64(), now); refusal != roost.NotRefused {
+		attempts[i], refusal = pick.Begin(p, k, &roost.Tried{}, rnd.Uint64(), now)
+		if refusal != roost.NotRefused {
 			t.Fatalf("request %d: %v", i, refusal)
 		}
 	}

@@ -135,7 +135,8 @@ func (x *attempts) choose(rnd uint64, now int64) roost.Refusal {
 	if refused != roost.NotRefused {
 		return refused
 	}
-	if a.Port = x.Record.Route.Port; a.Port != "" {
+	a.Port = x.Record.Route.Port
+	if a.Port != "" {
 		a.Addr = x.Pool.Nodes[a.Node].AddrOf(a.Port)
 	}
 	x.Attempt, x.Sent, x.began, x.fault = a, false, now, roost.NoFault

@@ -136,7 +136,8 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 		x.Close = x.Close || x.listener.Name == "" // the listener is no longer served
 		return reply, false
 	}
-	if x.KeyInMessage = x.needsMessage(now); x.KeyInMessage {
+	x.KeyInMessage = x.needsMessage(now)
+	if x.KeyInMessage {
 		return LocalReply{}, true
 	}
 	return x.findKey(now)

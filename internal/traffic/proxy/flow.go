@@ -46,7 +46,8 @@ func (f *Flow) Next(dst, in []byte) (out []byte, used int, err error) {
 			if f.Stream.Kind != redirect.NoStream {
 				payload, stop = f.scan(payload)
 			}
-			if f.Bytes += int64(len(payload)); f.overLimit() {
+			f.Bytes += int64(len(payload))
+			if f.overLimit() {
 				return dst, used, ErrTooLarge
 			}
 			if f.Chunked && len(payload) > 0 {

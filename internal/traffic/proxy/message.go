@@ -33,7 +33,8 @@ const maxSearchCost = 8 << 20
 // Add counts an unsuccessful search of n bytes. If the total exceeds the limit, it returns the
 // reply to send.
 func (c *SearchCost) Add(n int) (reply LocalReply, ok bool) {
-	if *c += SearchCost(n); *c > maxSearchCost {
+	*c += SearchCost(n)
+	if *c > maxSearchCost {
 		return LocalReply{400, "too_many_pieces", "what comes before the key is sent in too many small pieces"}, false
 	}
 	return LocalReply{}, true

@@ -31,7 +31,8 @@ func (x *Exchange) BeginTrace(random func() uint64) {
 		binary.BigEndian.PutUint64(parent.trace[8:], max(random(), 1))
 		x.dropFields("tracestate") // belongs to another trace
 	}
-	if x.Record.TraceID = parent.trace; parent.flags&flagSampled == 0 {
+	x.Record.TraceID = parent.trace
+	if parent.flags&flagSampled == 0 {
 		return
 	}
 	x.dropFields("traceparent")

@@ -211,7 +211,8 @@ func (l *loop) recvSocket(c *conn, b []byte) (int, syscall.Errno) {
 
 func (l *loop) recvKernel(c *conn, b []byte) (int, syscall.Errno) {
 	n, errno := l.kernel.recv(c.fd, b)
-	if l.bytesRead += n; n == 0 && errno == 0 && c.bridged && l.bridges[c.index].broke.Load() {
+	l.bytesRead += n
+	if n == 0 && errno == 0 && c.bridged && l.bridges[c.index].broke.Load() {
 		return 0, syscall.ECONNRESET
 	}
 	return n, errno
@@ -245,7 +246,8 @@ func (l *loop) readInputUpTo(c *conn, limit, size int) ([]byte, syscall.Errno) {
 // readAgain makes the next read check a broken connection for remaining data without waiting for an
 // event.
 func (c *conn) readAgain() {
-	if c.canRead, c.hup = true, true; c.tls != nil {
+	c.canRead, c.hup = true, true
+	if c.tls != nil {
 		c.tls.socket.drained = false
 	}
 }
@@ -362,7 +364,8 @@ func (l *loop) flush(c *conn) syscall.Errno {
 // wrote removes n bytes that the socket has accepted from the unsent output.
 func (l *loop) wrote(c *conn, n int) {
 	c.inOutbox = false
-	if c.output.off += n; c.output.off == len(c.output.b) {
+	c.output.off += n
+	if c.output.off == len(c.output.b) {
 		l.buffers.put(c.output)
 		c.output = nil
 	}

@@ -58,7 +58,8 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 			raw, nowhere, addrs := strings.Contains(kind, "raw"), refusing(t), map[roost.Way]string{}
 			p := engine.start(t, func(s *Setup) {
 				useOwners(s, 500)
-				if s.Routes = []*roost.Route{RouteBy(t, "path")}; raw {
+				s.Routes = []*roost.Route{RouteBy(t, "path")}
+				if raw {
 					s.Listener.Protocol, s.Routes[0] = roost.ServesTCP, RouteBy(t, `bytes_until:\n`)
 				}
 				s.Routes[0].Port, s.Pool.ConnectTimeout, s.Pool.HeadTimeout = "devices", time.Minute, time.Minute

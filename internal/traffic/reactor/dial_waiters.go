@@ -121,7 +121,8 @@ func (l *loop) park(d *dialing, pool *roost.PoolView) bool {
 }
 
 func (l *loop) countParked(d *dialing, n int) {
-	if l.parked += n; d.isLong() {
+	l.parked += n
+	if d.isLong() {
 		l.parkedTunnels += n
 	}
 }

@@ -241,11 +241,13 @@ func (l *loop) onSettings(s *session, f *h2.Frame) error {
 		}
 	}
 	for _, st := range s.streams {
-		if st.sendWindow += s.initialWindow - before; st.sendWindow > h2.MaxWindow {
+		st.sendWindow += s.initialWindow - before
+		if st.sendWindow > h2.MaxWindow {
 			return errWindowTooLarge
 		}
 	}
-	if s.hasSettings = true; s.conn.toNode {
+	s.hasSettings = true
+	if s.conn.toNode {
 		s.conn.idleConns.maxStreams = s.maxStreams
 	}
 	out := l.framesOf(s, controlRoom)

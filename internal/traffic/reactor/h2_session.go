@@ -319,7 +319,8 @@ func (l *loop) failSession(s *session, why h2.Error) {
 // may hold responses, and a GOAWAY that identifies the requests that are safe to resend.
 func (l *loop) sessionBroke(c *conn, why error) {
 	s := c.stream.session
-	if s.err = why; c.toNode {
+	s.err = why
+	if c.toNode {
 		l.freeOutput(c)
 		c.readAgain()
 		l.readSession(c)

@@ -101,7 +101,8 @@ func (l *loop) onRequest(s *session, id uint32) error {
 		}
 	}
 	if len(s.streams) >= s.leave.mostStreams {
-		if s.leave.mostStreams = len(s.streams); s.leave.from != 0 && l.mono >= s.leave.from {
+		s.leave.mostStreams = len(s.streams)
+		if s.leave.from != 0 && l.mono >= s.leave.from {
 			l.warnClient(s)
 		}
 	}

@@ -76,7 +76,8 @@ func (l *loop) startNodeSession(c *conn, settings *roost.PoolSettings) *conn {
 	s.idleTimeout = c.idleConns.idleTimeout(settings)
 	c.idleConns.connectedAt = l.mono
 	first := l.openNodeStream(s)
-	if c.idleConns.sessions = append(c.idleConns.sessions, s); c.idleConns.closed {
+	c.idleConns.sessions = append(c.idleConns.sessions, s)
+	if c.idleConns.closed {
 		l.takeNoMore(s)
 	}
 	return first
@@ -98,7 +99,8 @@ func (conns *idleConns) removeSession(s *session) {
 // onResponse passes the field block that was just decoded to its stream.
 func (l *loop) onResponse(st *stream) error {
 	head, err := l.blocks.Response(&st.sender, st.session.blockEnds, http.StatusText)
-	if st.heads++; st.heads > proxy.MaxInterim+1 { // flow control does not limit unread heads
+	st.heads++
+	if st.heads > proxy.MaxInterim+1 { // flow control does not limit unread heads
 		err = h2.Malformed("there are too many interim responses")
 	}
 	if err != nil {

@@ -29,7 +29,8 @@ func h2Nodes(set *setup) { set.pool.Protocol = roost.ProtocolH2C }
 
 func newSessionLoop(t *testing.T, change func(*setup), nodes ...string) *sessionLoop {
 	return &sessionLoop{testLoop: newTestLoop(t, func(set *setup) {
-		if set.listener.HTTP2 = true; change != nil {
+		set.listener.HTTP2 = true
+		if change != nil {
 			change(set)
 		}
 	}, append(nodes, oneNode)...)}
@@ -309,7 +310,8 @@ func (p *framePeer) handle(f http2.Frame) {
 		p.takeBlock(st, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.DataFrame:
 		for _, w := range []*peerWindows{&p.peerWindows, &st.peerWindows} {
-			if w.mayGet, w.unread = w.mayGet-int(h.Length), w.unread+int(h.Length); w.mayGet < 0 && h.Length > 0 && p.acked || st.heads == nil {
+			w.mayGet, w.unread = w.mayGet-int(h.Length), w.unread+int(h.Length)
+			if w.mayGet < 0 && h.Length > 0 && p.acked || st.heads == nil {
 				p.t.Fatalf("DATA beyond a window, or before the head: %v", st)
 			}
 		}
@@ -323,7 +325,8 @@ func (p *framePeer) handle(f http2.Frame) {
 			st.maySend += int(f.Increment)
 		}
 	case *http2.SettingsFrame:
-		if p.acked = p.acked || f.IsAck(); !f.IsAck() {
+		p.acked = p.acked || f.IsAck()
+		if !f.IsAck() {
 			f.ForeachSetting(func(s http2.Setting) error { p.settings[s.ID] = s.Val; return nil })
 			p.WriteSettingsAck()
 		}
@@ -335,7 +338,8 @@ func (p *framePeer) handle(f http2.Frame) {
 }
 
 func (p *framePeer) takeBlock(st *peerStream, part []byte, complete bool) {
-	if p.blockIn = append(p.blockIn, part...); !complete {
+	p.blockIn = append(p.blockIn, part...)
+	if !complete {
 		return
 	}
 	fields, err := p.decoder.DecodeFull(p.blockIn)

@@ -156,7 +156,8 @@ func (r *randomSessions) act() {
 		if p.stopped || r.oneIn(3) {
 			continue
 		}
-		if p.frameSize, p.padding = min(300+r.size(), h2.MaxFrame), nil; r.oneIn(5) {
+		p.frameSize, p.padding = min(300+r.size(), h2.MaxFrame), nil
+		if r.oneIn(5) {
 			p.padding = make([]byte, r.rnd.IntN(256))
 		}
 		if len(p.streams) == 1 && r.oneIn(10) {
@@ -202,7 +203,8 @@ func (r *randomSessions) serveHTTP1(fd *fakeFD) {
 		}
 		out = append(out, "0\r\nSum: down\r\n\r\n"...)
 	}
-	if r.input[fd] = nil; r.breaks && r.oneIn(5) {
+	r.input[fd] = nil
+	if r.breaks && r.oneIn(5) {
 		out, fd.eof = out[:max(0, len(out)-1-r.size())], true
 	}
 	fd.receive(out)

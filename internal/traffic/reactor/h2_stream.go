@@ -156,7 +156,8 @@ func (l *loop) runStreams() {
 	for i := 0; i < len(l.wokenStreams); i++ {
 		if c := l.slab.find(l.wokenStreams[i]); c != nil {
 			events := uint32(evIn)
-			if c.stream.woken = false; c.stream.err != nil {
+			c.stream.woken = false
+			if c.stream.err != nil {
 				events |= evErr
 			}
 			l.onEvent(c, events)
@@ -172,7 +173,8 @@ func (l *loop) recvStream(c *conn, b []byte) (n int, errno syscall.Errno) {
 	switch {
 	case st.text != nil:
 		n = copy(b, st.text.bytes())
-		if st.text.off += n; len(st.text.bytes()) == 0 {
+		st.text.off += n
+		if len(st.text.bytes()) == 0 {
 			l.freeText(st)
 		}
 		l.openWindow(st)
@@ -253,7 +255,8 @@ func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 	frames.b, s.shrinkTable = out.Frames, out.ShrinkTable
 	st.sendWindow, s.sendWindow, s.dataSent = st.sendWindow-sent, s.sendWindow-sent, s.dataSent+sent
 	s.writes++
-	if st.lastWrite = s.writes; sent > 0 {
+	st.lastWrite = s.writes
+	if sent > 0 {
 		s.lastData = l.mono
 	}
 	if sent >= tinyWrite || len(a)+len(b) == 0 {

@@ -197,7 +197,8 @@ func (l *loop) discardInput(c *conn) {
 		case errno == syscall.EINTR:
 			continue
 		}
-		if c.discarded += int32(n); errno != 0 || n == 0 || c.discarded > lingerBytes {
+		c.discarded += int32(n)
+		if errno != 0 || n == 0 || c.discarded > lingerBytes {
 			if c.writeBlocked() && errno == 0 {
 				c.closeAfterFlush = true // a client may half-close before it has read the response
 				return

@@ -58,7 +58,8 @@ func (c *conn) awaitsMessage() bool {
 func (l *loop) recvPrefetched(c *conn, b []byte) (int, syscall.Errno) {
 	op := &l.prefetched[c.prefetched-1]
 	n := copy(b, op.b[:op.n])
-	if op.b, op.n = op.b[n:], op.n-n; op.n == 0 {
+	op.b, op.n = op.b[n:], op.n-n
+	if op.n == 0 {
 		c.prefetched = 0
 		c.canRead = op.errno == 0 && (len(op.b) == 0 || c.hup) // the socket may have more
 	}

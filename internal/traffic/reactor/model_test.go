@@ -493,7 +493,8 @@ func (c *fakeClient) act() {
 	}
 	if c.tunneled {
 		c.end.act()
-		if c.done = c.conn.reset != 0; c.conn.closed {
+		c.done = c.conn.reset != 0
+		if c.conn.closed {
 			c.end.read()
 			c.done = true
 		}

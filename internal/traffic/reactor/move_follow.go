@@ -35,7 +35,8 @@ func (r *redirector) startFollowing(t *tunnel, pool *roost.PoolSettings) bool {
 		return false
 	}
 	r.prepare()
-	if t.flags |= followed; how != nil {
+	t.flags |= followed
+	if how != nil {
 		t.flags |= keepsFirst
 	}
 	return true
@@ -65,7 +66,8 @@ func (r *redirector) framingOf(t *tunnel) redirect.Framing {
 func (r *redirector) follow(t *tunnel, from *conn, b []byte) (end int) {
 	f := r.framingOf(t)
 	end = f.Scan(from.side(), b)
-	if t.protocol = f.Protocol; f.Partial != (redirect.Partial{}) {
+	t.protocol = f.Protocol
+	if f.Partial != (redirect.Partial{}) {
 		r.partial[t] = f.Partial
 		t.flags |= midMessage
 	} else if t.is(midMessage) {
@@ -75,7 +77,8 @@ func (r *redirector) follow(t *tunnel, from *conn, b []byte) (end int) {
 	if t.is(keepsFirst) && !from.toNode {
 		first := r.first[t]
 		first = append(first, b[:min(len(b), redirect.MaxFirst-len(first))]...)
-		if r.first[t] = first; f.Introduced() || len(first) == redirect.MaxFirst {
+		r.first[t] = first
+		if f.Introduced() || len(first) == redirect.MaxFirst {
 			r.endFirst(t, first)
 		}
 	}

@@ -71,7 +71,8 @@ func (l *loop) introduced(t *tunnel) {
 	l.arm(t.client, 0)
 	notice := l.redirects.startNotice(t.client, &tcp.Record, tcp.Pool, tcp.Attempt.Node)
 	l.redirects.chooseWords(&tcp.dialing, &tcp.Record, notice, redirect.Protocol{}, l.input(t.client), func(words []byte, tell bool) {
-		if tcp.Carried = !tell; tell {
+		tcp.Carried = !tell
+		if tell {
 			l.tellTCP(t, words)
 		} else if !l.throttleTCP(t) {
 			l.startDial(&tcp.dialing)
@@ -98,7 +99,8 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 		return true
 	}
 	l.redirects.chooseWords(ex.ownDial(), &ex.Record, notice, redirect.WebSocket(), l.input(ex.client), func(words []byte, tell bool) {
-		if ex.Carried = !tell; !tell {
+		ex.Carried = !tell
+		if !tell {
 			l.connectNode(ex, l.input(ex.client))
 			return
 		}
@@ -107,7 +109,8 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 			out = ex.AppendSwitch(out, l.now)
 		}
 		ex.Close, ex.Record.Upgraded, ex.Record.BytesOut = true, true, int64(len(words))
-		if ex.Record.Status = 101; ex.peer.HTTP2 {
+		ex.Record.Status = 101
+		if ex.peer.HTTP2 {
 			ex.Record.Status = 200 // the status that an HTTP/2 client receives
 		}
 		l.tellExchange(ex, append(out, words...))

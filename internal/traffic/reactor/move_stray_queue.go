@@ -81,7 +81,8 @@ func (s *straySearch) moveQueued(q *strayQueue, snapshot *roost.Snapshot, now in
 	}
 	for ; q.from < q.to; q.from, q.next = q.from+1, 0 {
 		for ; q.next < len(q.buckets[q.from]); q.next++ {
-			if *share -= hashCost; *share < 0 {
+			*share -= hashCost
+			if *share < 0 {
 				s.host.wakeBy(now)
 				return false
 			}

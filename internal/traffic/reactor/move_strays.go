@@ -183,7 +183,8 @@ func (s *straySearch) lastCount(pool roost.PoolID) roost.Census {
 func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 	list, pool := n.list, n.pool
 	for ; *share > 0; *share-- {
-		if n.left = min(n.left, len(list.keys)) - 1; n.left < 0 {
+		n.left = min(n.left, len(list.keys)) - 1
+		if n.left < 0 {
 			return true
 		}
 		key, index := &list.keys[n.left], list.conns[n.left]
@@ -236,7 +237,8 @@ func (s *straySearch) end(now int64) {
 	} else {
 		counts := make([]roost.Census, len(s.pools))
 		for i, pool := range s.pools {
-			if counts[i] = pool.counter.End(); pool.queue != nil {
+			counts[i] = pool.counter.End()
+			if pool.queue != nil {
 				s.queues = append(s.queues, pool.queue)
 				s.host.wakeBy(now)
 			}

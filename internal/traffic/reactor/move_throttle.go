@@ -65,7 +65,8 @@ func (th *throttle) admit(d *dialing, rate int, now int64) bool {
 	live := d.attempt.Live
 	p := newPacer(&live.NextConn, rate)
 	if b := th.backlogs[live]; b != nil {
-		if b.pacer = p; d.throttledAt == 0 || b.dials[0].throttledAt < d.throttledAt {
+		b.pacer = p
+		if d.throttledAt == 0 || b.dials[0].throttledAt < d.throttledAt {
 			return false
 		}
 	}

@@ -201,7 +201,8 @@ func (l *loop) sweepIdle(snapshot *roost.Snapshot, all idleByNode) {
 				l.closeIdle(conns)
 			}
 		}
-		if all[live] = slices.DeleteFunc(ports, func(conns *idleConns) bool { return conns.closed }); len(all[live]) == 0 {
+		all[live] = slices.DeleteFunc(ports, func(conns *idleConns) bool { return conns.closed })
+		if len(all[live]) == 0 {
 			delete(all, live)
 		}
 	}

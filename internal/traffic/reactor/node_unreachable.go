@@ -90,7 +90,8 @@ func (l *loop) checkClient(ex *exchange) {
 		return
 	}
 	// Use a separate buffer, because the loop's read buffer holds the response.
-	if c.input = l.buffers.get(1); c.tls != nil {
+	c.input = l.buffers.get(1)
+	if c.tls != nil {
 		c.tls.socket.drained = false
 	}
 	next, errno := l.readInput(c, 1)

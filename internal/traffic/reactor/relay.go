@@ -139,7 +139,8 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 		return
 	}
 	member := d.attempt.Via.Member
-	if d.fault, d.err = roost.FaultRelay, fmt.Errorf("through %s: %w", member, err); !full {
+	d.fault, d.err = roost.FaultRelay, fmt.Errorf("through %s: %w", member, err)
+	if !full {
 		l.dialFailed(d, d.fault, d.err)
 		return
 	}
@@ -172,7 +173,8 @@ func (l *loop) makeRoom(member roost.MemberID) bool {
 	if most == nil {
 		return false
 	}
-	if most.yields = len(most.list) == 0; !most.yields {
+	most.yields = len(most.list) == 0
+	if !most.yields {
 		l.close(most.list[0])
 	}
 	return !most.yields

@@ -50,14 +50,16 @@ func (s *tlsSocket) Read(b []byte) (int, error) {
 	}
 	if s.recordLeft == 0 { // at a record header
 		s.recordLeft = copy(s.header[s.headerLen:], s.input)
-		if s.headerLen += int8(s.recordLeft); s.headerLen == recordHeaderSize {
+		s.headerLen += int8(s.recordLeft)
+		if s.headerLen == recordHeaderSize {
 			s.recordLeft += int(s.header[3])<<8 + int(s.header[4])
 			s.headerLen = 0
 		}
 	}
 	n := copy(b, s.input[:min(s.recordLeft, len(s.input))])
 	s.recordLeft -= n
-	if s.input = s.input[n:]; len(s.input) == 0 {
+	s.input = s.input[n:]
+	if len(s.input) == 0 {
 		s.input = nil
 	}
 	return n, nil

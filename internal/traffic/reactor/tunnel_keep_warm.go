@@ -37,7 +37,8 @@ func (l *loop) keepTunnelsWarm() {
 		for share := keepWarmShare; len(k.nodes) > 0 && l.keepNodeWarm(&k.nodes[0], &share); {
 			k.nodes = k.nodes[1:]
 		}
-		if k.dueAt = l.mono + int64(keepWarmPause); len(k.nodes) == 0 {
+		k.dueAt = l.mono + int64(keepWarmPause)
+		if len(k.nodes) == 0 {
 			*k = keepWarm{dueAt: l.mono + int64(keepWarmEvery)}
 		}
 	}

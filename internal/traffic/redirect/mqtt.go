@@ -34,12 +34,14 @@ func (f *Framing) scanPackets(s Side, b []byte, mask uint32) (end int) {
 			f.kinds[s], p.header, ok = maybeMQTT, 1, s == Client && c == connect
 		case p.header > 0:
 			p.left |= uint32(c&0x7f) << (7 * (p.header - 1))
-			if p.header++; c < 0x80 {
+			p.header++
+			if c < 0x80 {
 				p.header = 0
 			}
 			ok = p.header <= 4
 		case p.left == 0:
-			if p.header = 1; s == Node && c == connack {
+			p.header = 1
+			if s == Node && c == connack {
 				f.flags |= accepted
 			}
 		case f.kinds[s] == maybeMQTT:
@@ -63,7 +65,8 @@ func (f *Framing) scanPackets(s Side, b []byte, mask uint32) (end int) {
 // returns false on a mismatch.
 func (f *Framing) matchName(p *packet, c byte) bool {
 	name := "\x00\x04MQTT"
-	if p.oldName = p.oldName || p.matched == 1 && c == 6; p.oldName {
+	p.oldName = p.oldName || p.matched == 1 && c == 6
+	if p.oldName {
 		name = "\x00\x06MQIsdp"
 	}
 	if int(p.matched) < len(name) {

@@ -37,7 +37,8 @@ func (w *frame) next(b []byte) (n int, data []byte, mask uint32) {
 	n = 1
 	switch c := b[0]; {
 	case w.begun == 0:
-		if w.first, w.begun = c, 1; c&isControl == 0 {
+		w.first, w.begun = c, 1
+		if c&isControl == 0 {
 			w.fragmented = c&final == 0
 		}
 	case w.begun == 1:

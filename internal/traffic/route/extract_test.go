@@ -115,7 +115,8 @@ func TestWithoutAVerifiedCertificateItsNamesAreNoKey(t *testing.T) {
 		rt, want := keyed(t, roost.Match{Text: "/"}, "cert:"+name, "", "")
 		for _, names := range []*roost.CertNames{nil, {}} {
 			r := request("GET", "lb", "/", want)
-			if r.Cert = names; Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r) == nil {
+			r.Cert = names
+			if Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r) == nil {
 				t.Fatal("the route does not match")
 			}
 			if key, ok := Extract(rt, r, nil, 0); ok {
@@ -134,7 +135,8 @@ func keyed(t testing.TB, m roost.Match, text, token, regex string) (*roost.Route
 	m.Path = segs
 	sc := Scope{Captures: Captures(segs)}
 	if token != "" {
-		if sc.Token, err = ParseToken(token); err != nil {
+		sc.Token, err = ParseToken(token)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -143,7 +145,8 @@ func keyed(t testing.TB, m roost.Match, text, token, regex string) (*roost.Route
 		t.Fatalf("%q: %v", text, err)
 	}
 	if regex != "" {
-		if p.Regexp, err = ParseRegexp(regex); err != nil {
+		p.Regexp, err = ParseRegexp(regex)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -113,7 +113,8 @@ func FuzzExtract(f *testing.F) {
 			r.Has = 0
 			for i, w := range want {
 				r.Has |= 1 << i
-				if r.Want[i] = field; w == "cookie" {
+				r.Want[i] = field
+				if w == "cookie" {
 					r.Want[i] = cookies
 				}
 			}

@@ -25,9 +25,11 @@ func TestTheIndexFindsTheRouteThatAWalkFinds(t *testing.T) {
 		if all := rapid.SliceOfN(pattern, 0, 4).Draw(t, "hosts"); len(all) > 0 {
 			m.Host, m.Hosts = all[0], all[1:]
 		}
-		if m.Text = paths.Draw(t, "path"); m.Text != "" {
+		m.Text = paths.Draw(t, "path")
+		if m.Text != "" {
 			var err error
-			if m.Path, err = ParsePattern(m.Text); err != nil {
+			m.Path, err = ParsePattern(m.Text)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

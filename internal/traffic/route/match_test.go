@@ -19,7 +19,8 @@ func compile(t testing.TB, m roost.Match, keys ...string) (*roost.Route, []strin
 	rt := &roost.Route{Name: "test", Match: m}
 	var err error
 	if m.Text != "" {
-		if rt.Match.Path, err = ParsePattern(m.Text); err != nil {
+		rt.Match.Path, err = ParsePattern(m.Text)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -367,7 +368,8 @@ func TestARouteBehindOneThatCoversItIsNeverReached(t *testing.T) {
 			m.Text = "/" + strings.Join(parts, "/")
 			m.Text += rapid.SampledFrom([]string{"", "/{rest...}", "/*"}).Draw(t, name+" rest")
 			var err error
-			if m.Path, err = ParsePattern(m.Text); err != nil {
+			m.Path, err = ParsePattern(m.Text)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

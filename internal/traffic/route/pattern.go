@@ -56,7 +56,8 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 		if seg.Rest && more {
 			return nil, errorAt(off, "{%s...} takes the rest of the path, so nothing can follow it", seg.Name)
 		}
-		if seg.Capture = -1; seg.Name != "" {
+		seg.Capture = -1
+		if seg.Name != "" {
 			if captures == roost.MaxCaptures {
 				return nil, errorAt(off, "a path pattern has at most %d captures", roost.MaxCaptures)
 			}

@@ -29,15 +29,18 @@ func newIssuer(t *testing.T) *issuer {
 	t.Helper()
 	is := &issuer{ec: map[string]*ecdsa.PrivateKey{}, hmac: []byte("0123456789abcdef0123456789abcdef")}
 	var err error
-	if is.rsa, err = rsa.GenerateKey(rand.Reader, 2048); err != nil {
+	is.rsa, err = rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for alg, c := range map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()} {
-		if is.ec[alg], err = ecdsa.GenerateKey(c, rand.Reader); err != nil {
+		is.ec[alg], err = ecdsa.GenerateKey(c, rand.Reader)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, is.ed, err = ed25519.GenerateKey(rand.Reader); err != nil {
+	_, is.ed, err = ed25519.GenerateKey(rand.Reader)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return is

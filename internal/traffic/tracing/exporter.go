@@ -131,7 +131,8 @@ func (e *Exporter) flush(ctx context.Context) {
 	case err == nil && e.failing:
 		e.o.Log.Info("the collector takes spans again")
 	}
-	if e.failing = err != nil; e.failing || rejected > spans {
+	e.failing = err != nil
+	if e.failing || rejected > spans {
 		rejected = spans
 	}
 	e.failed.Add(rejected)

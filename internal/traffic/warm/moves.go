@@ -40,7 +40,8 @@ func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
 	case ex != nil && ex.Cause == roost.Pin && !(wasOut && h.moved != 0 && h.from == v.node):
 		m.cause, m.node = Pinned, roost.NoNode
 	case wasOut && (back == 0 || h.seenHome <= back || h.moved != 0 && h.moved <= back && h.from == v.node):
-		if m.cause, m.node = Returned, v.node; back == 0 {
+		m.cause, m.node = Returned, v.node
+		if back == 0 {
 			p.returns[v.node] = now
 		}
 	default:

@@ -104,7 +104,8 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 		set(&p.others, pair{v.key, h.home}, stay{h.seenHome, true})
 		m = p.move(&h, v, since, now)
 	}
-	if h.seen = now; v.node == h.home {
+	h.seen = now
+	if v.node == h.home {
 		h.seenHome = now
 	} else {
 		set(&p.others, here, stay{seen: now})

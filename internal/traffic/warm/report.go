@@ -110,7 +110,8 @@ func (t *Tracker) Report(view *roost.PoolView, now int64) Report {
 	}
 	for key, h := range p.keys {
 		weight, home, moved := s.standsFor(key), &r.Nodes[h.home], h.moved.within(time.Hour, at)
-		if r.Keys += weight; moved {
+		r.Keys += weight
+		if moved {
 			r.Nodes[h.from].Left += weight
 		}
 		switch {

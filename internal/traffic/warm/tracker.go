@@ -78,7 +78,8 @@ func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 	if len(t.byID) != known {
 		t.follow(s)
 	}
-	if t.collectedAt = now; manyVisits || manyTimings {
+	t.collectedAt = now
+	if manyVisits || manyTimings {
 		return collectSoon
 	}
 	return collectEvery

@@ -136,7 +136,8 @@ func TestWhoTookWhoseKeys(t *testing.T) {
 			w.gap = time.Second // keys that come late belong to the same move
 			for key := range was {
 				is := w.request(key)
-				if want[is].Warm++; is != was[key] {
+				want[is].Warm++
+				if is != was[key] {
 					want[is].MovedHere++
 					want[was[key]].Left++
 					moved++
@@ -230,7 +231,8 @@ func TestTheBusiestKeysAreThoseThatTakeTheMostTime(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	for i := range 200_000 { // 20,000 a second
 		key := 10 + i
-		if w.takes = time.Millisecond; i%4 == 0 {
+		w.takes = time.Millisecond
+		if i%4 == 0 {
 			key = 1
 		} else if i%50 == 1 {
 			key, w.takes = 2, 50*time.Millisecond

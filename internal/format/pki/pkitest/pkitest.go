@@ -85,7 +85,8 @@ func (a *Authority) Issue(t testing.TB, change func(*x509.Certificate), names ..
 		t.Fatal(err)
 	}
 	l := Leaf{Cert: cert, PEM: encode("CERTIFICATE", cert.Raw), KeyPEM: encode("PRIVATE KEY", secret), authorityKey: a.key}
-	if l.Pair, err = tls.X509KeyPair(l.PEM, l.KeyPEM); err != nil {
+	l.Pair, err = tls.X509KeyPair(l.PEM, l.KeyPEM)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return l
