@@ -14,8 +14,8 @@ type answer struct {
 }
 
 var (
-	errWrong   = errors.New("wrong bytes in an answer")
-	errAnswer  = errors.New("an answer that is no 200 of known length")
+	errWrong   = errors.New("wrong bytes in a response")
+	errAnswer  = errors.New("response is not a 200 with a known length")
 	errRefused = errors.New("503")
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAnAnswerIsTheSameWhereverItIsSplit(t *testing.T) {
+func TestResponseParsesTheSameAtEverySplit(t *testing.T) {
 	want := body(20)
 	good := string(response(1, want))
 	for name, c := range map[string]struct {

@@ -32,7 +32,7 @@ func serveTLS(t *testing.T, handler http.Handler) (port int) {
 	return serveOn(t, ln, handler)
 }
 
-func TestTheCertificateIsBelievedByWhoeverChecksIt(t *testing.T) {
+func TestGeneratedCertificateVerifies(t *testing.T) {
 	crt, err := makeCertificate(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +95,7 @@ func TestLoadOverTLSCountsGoodAnswersAndHandshakes(t *testing.T) {
 	}
 }
 
-func TestIdleConnectionsHaveTheirExchangeAndLiveOn(t *testing.T) {
+func TestIdleConnectionsStayOpenAfterOneRequest(t *testing.T) {
 	h := testHarness(t, 0.1)
 	ports := startUpstream(t, h)
 	r := &runner{target: target{port: ports[0]}, pids: []int{os.Getpid()}}
@@ -170,7 +170,7 @@ func TestAFloodIsCountedToTheLastConnection(t *testing.T) {
 	}
 }
 
-func TestSlowClientsStandBesideALoad(t *testing.T) {
+func TestSlowClientsRunAlongsideALoad(t *testing.T) {
 	h := testHarness(t, 0.2)
 	ports := startUpstream(t, h)
 	s, err := h.once(t, Case{Kind: Slow, Conns: 4, Rate: 200, Path: pathSmall, Slow: 50}, ports[0])
@@ -216,7 +216,7 @@ func TestASlowClientThatIsCutIsCountedAndComesBack(t *testing.T) {
 	(<-accepted).Close()
 }
 
-func TestACrowdStopsAtItsFirstFailureAndDoesAllOtherwise(t *testing.T) {
+func TestCrowdStopsOnlyAtItsFirstFailure(t *testing.T) {
 	var done atomic.Int64
 	if err := crowd(1000, func(int, []byte) error { done.Add(1); return nil }); err != nil || done.Load() != 1000 {
 		t.Errorf("%d of 1000, %v", done.Load(), err)

@@ -40,7 +40,7 @@ func (l *Load) drip(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	tell := json.NewEncoder(out)
 	if err := tell.Encode(d.count()); err != nil {
-		return fmt.Errorf("say that we drip: %w", err)
+		return fmt.Errorf("report that slow clients have started: %w", err)
 	}
 	ended := make(chan struct{})
 	go func() { // wait until the parent closes our input or exits

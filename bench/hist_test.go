@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestQuantilesAreNeverTooLittleAndLessThanAHundredthTooMuch(t *testing.T) {
+func TestQuantilesErrUpwardByUnderOnePercent(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 50 {
 		var h Hist
@@ -56,7 +56,7 @@ func TestAnEmptyHistogramAndNegativeDurationsAreZero(t *testing.T) {
 	}
 }
 
-func TestMergedHistogramsAreAsIfOneHadSeenAll(t *testing.T) {
+func TestMergedHistogramEqualsOneOfAllValues(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	var one, two, all Hist
 	for range 1000 {

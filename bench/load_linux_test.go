@@ -164,7 +164,7 @@ func byHash(key string) int {
 	return int(h.Sum32() % nodes)
 }
 
-func TestCheckPassesAProxyThatDoesTheWorkAndFindsOutThoseThatDoNot(t *testing.T) {
+func TestCheckAcceptsOnlyCorrectProxies(t *testing.T) {
 	h := testHarness(t, 0.1)
 	ports := startUpstream(t, h)
 	var turn atomic.Int64

@@ -117,7 +117,7 @@ func parse(args []string, errs io.Writer) (options, error) {
 		return o, err
 	}
 	if fs.NArg() > 0 {
-		return o, fmt.Errorf("what is %q? only flags are taken", fs.Arg(0))
+		return o, fmt.Errorf("unexpected argument %q; only flags are accepted", fs.Arg(0))
 	}
 	if o.rounds < 1 || o.rounds > maxRounds {
 		return o, fmt.Errorf("-rounds %d: from 1 to %d", o.rounds, maxRounds)

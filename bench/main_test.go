@@ -41,7 +41,7 @@ func TestFlagsThatMakeNoSenseAreRefusedByName(t *testing.T) {
 	}
 }
 
-func TestContestantsListenWhereTheyAreToldAndKnowAllNodes(t *testing.T) {
+func TestContestantConfigurationsHaveTheAddressAndAllNodes(t *testing.T) {
 	keys := map[Front][]string{HTTP: {"x-key"}, TLS: {"x-key"}, Relay: {"balance source", "remote-addr", "client-ip"}}
 	for _, c := range contestants {
 		for front, key := range keys {

@@ -98,7 +98,7 @@ func (h *harness) fit(ctx context.Context, c Case) (Case, error) {
 		if h.most == 0 {
 			i := slices.IndexFunc(cases, func(c Case) bool { return c.Name == saturation })
 			if _, err := h.measure(ctx, cases[i], 1); err != nil {
-				return c, fmt.Errorf("find out what the slowest peer can do: %w", err)
+				return c, fmt.Errorf("measure the throughput of the slowest peer: %w", err)
 			}
 		}
 		if h.most == 0 {
@@ -274,7 +274,7 @@ func (h *harness) slow(ctx context.Context, c Case, r *runner, cpu int, ours ...
 	crowd.Case.Conns = c.Slow
 	arg, err := json.Marshal(crowd)
 	if err != nil {
-		return s, fmt.Errorf("say what to do: %w", err)
+		return s, fmt.Errorf("send the job to the child process: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, load.limit()+crowdTimeout)
 	defer cancel()
@@ -307,7 +307,7 @@ func (h *harness) slow(ctx context.Context, c Case, r *runner, cpu int, ours ...
 	in.Close()
 	if err := told.Decode(&d); err != nil {
 		p.stop()
-		return s, fmt.Errorf("ask what became of slow clients: %w: %w", err, p.death())
+		return s, fmt.Errorf("read the results of the slow clients: %w: %w", err, p.death())
 	}
 	s.AloneP99, s.Slow, s.Cut = alone.P99, int64(d.Open), int64(d.Cut)
 	s.Errors += alone.Errors
@@ -333,7 +333,7 @@ func (h *harness) load(ctx context.Context, load Load, r *runner, cpu int, ours 
 	load.Port, load.PIDs, load.Ours, load.Case.Apps = r.target.port, r.pids, ours, r.apps
 	arg, err := json.Marshal(load)
 	if err != nil {
-		return Sample{}, fmt.Errorf("say what to do: %w", err)
+		return Sample{}, fmt.Errorf("send the job to the child process: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, load.limit())
 	defer cancel()

@@ -86,7 +86,7 @@ func parseRollup(text string) (int64, error) {
 		}
 		return n << 10, nil
 	}
-	return 0, errors.New("smaps_rollup does not tell the anonymous memory")
+	return 0, errors.New("smaps_rollup has no figure for anonymous memory")
 }
 
 // parseSchedstat returns the first figure of a schedstat file: nanoseconds spent on a CPU.
@@ -112,7 +112,7 @@ type Machine struct {
 func machine() (Machine, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
-		return Machine{}, fmt.Errorf("read what the machine does: %w", err)
+		return Machine{}, fmt.Errorf("read the machine's CPU usage: %w", err)
 	}
 	return parseMachine(string(text))
 }

@@ -28,7 +28,7 @@ func TestStatIsReadBehindAnyName(t *testing.T) {
 	}
 }
 
-func TestOthersAreWhatTheMachineDidAndWeDidNot(t *testing.T) {
+func TestOthersIsMachineCPUMinusOurs(t *testing.T) {
 	const text = "cpu  100 1 50 800 40 2 3 4 99 99\ncpu0 50 1 25 400 20 1 1 2 0 0\ncpu1 50 0 25 400 20 1 2 2 0 0\nintr 12 0\n"
 	m, err := parseMachine(text)
 	if want := (Machine{CPUs: 2, Busy: 160, Total: 1000}); m != want || err != nil {

@@ -71,7 +71,7 @@ func child(what, arg string, out io.Writer) error {
 	}
 	var load Load
 	if err := json.Unmarshal([]byte(arg), &load); err != nil {
-		return fmt.Errorf("read what to do: %w", err)
+		return fmt.Errorf("read the job: %w", err)
 	}
 	if what == childDrip {
 		return load.drip(context.Background(), os.Stdin, out)
@@ -197,7 +197,7 @@ func (h *harness) find(ctx context.Context) error {
 		}
 		f.said, err = say(ctx, f.path, c.ask...)
 		if err != nil {
-			return fmt.Errorf("ask %s what it is: %w: %s", f.path, err, firstLine(f.said))
+			return fmt.Errorf("get the version of %s: %w: %s", f.path, err, firstLine(f.said))
 		}
 		h.found = append(h.found, f)
 	}
@@ -219,7 +219,7 @@ func (h *harness) findOurs(ctx context.Context, contestants []contestant) (all [
 			f.path = path
 			f.said, err = say(ctx, path, "version")
 			if err != nil {
-				return nil, fmt.Errorf("ask %s what it is: %w: %s", path, err, firstLine(f.said))
+				return nil, fmt.Errorf("get the version of %s: %w: %s", path, err, firstLine(f.said))
 			}
 		}
 		all = append(all, f)

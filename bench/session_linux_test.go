@@ -69,7 +69,7 @@ func TestHTTP2GRPCAndTLSToNodesAgreeWithNetHTTP(t *testing.T) {
 	}
 }
 
-func TestBadAnswersOnAStreamAreFoundOut(t *testing.T) {
+func TestBadStreamResponsesAreDetected(t *testing.T) {
 	good := grpcMessage(body(100))
 	for _, c := range []struct {
 		status     int // 0: the stream is reset

@@ -63,7 +63,7 @@ func runUpstream(out io.Writer) error {
 		}
 	}
 	if err := json.NewEncoder(out).Encode(ports); err != nil {
-		return fmt.Errorf("say the ports: %w", err)
+		return fmt.Errorf("report the ports: %w", err)
 	}
 	for {
 		events, err := p.wait(-1)

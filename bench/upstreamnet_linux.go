@@ -51,7 +51,7 @@ func runNetUpstream(arg string, out io.Writer) error {
 		}()
 	}
 	if err := json.NewEncoder(out).Encode(ports); err != nil {
-		return fmt.Errorf("say the ports: %w", err)
+		return fmt.Errorf("report the ports: %w", err)
 	}
 	return <-failed
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRoostIsJudgedByWhatTheCaseIsAbout(t *testing.T) {
+func TestVerdictUsesTheMetricOfTheCase(t *testing.T) {
 	flood := Case{Kind: Flooded, Limit: 8}
 	for _, c := range []struct {
 		about string

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestAdminShowsWhatHappens(t *testing.T) {
+func TestAdminAPIReportsTrafficAndEvents(t *testing.T) {
 	t.Parallel()
 	b := serve(t, "--nodes", nodeList(echoes(t, 3)...))
 	for _, path := range []string{"/healthz", "/readyz"} {
@@ -61,7 +61,7 @@ func TestAdminShowsWhatHappens(t *testing.T) {
 	}
 }
 
-func TestReadyzTellsOfDraining(t *testing.T) {
+func TestReadyzFailsWhileDraining(t *testing.T) {
 	t.Parallel()
 	room := newRoom()
 	b := serve(t, "--nodes", newNode(t, room), "--drain", "2s")
@@ -81,8 +81,8 @@ func TestReadyzTellsOfDraining(t *testing.T) {
 	b.wait(t, patience)
 }
 
-// TestAccessLogSaysWhoWhereAndWhy reads the log after the end, when all of it is written.
-func TestAccessLogSaysWhoWhereAndWhy(t *testing.T) {
+// TestAccessLogHasClientNodeAndReason reads the log after the end, when all of it is written.
+func TestAccessLogHasClientNodeAndReason(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "access.log")
 	b := serve(t, "--nodes", nodeList(echoes(t, 3)...), "--access-log", file, "--key", "{path[1]}", "--on-missing-key", "reject")

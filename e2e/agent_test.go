@@ -90,8 +90,8 @@ func speakFor(t testing.TB, node string, to *member) *child {
 		"--join", to.gossip, "--gossip", freePorts(t, 1)[0], "--gossip-key", to.key, "--drain", "1s"))
 }
 
-// TestANewProcessKnowsNodesOfAgentsAtOnce upgrades the only balancer, which has no other nodes.
-func TestANewProcessKnowsNodesOfAgentsAtOnce(t *testing.T) {
+// TestUpgradeKeepsAgentNodesWithoutAGap upgrades the only balancer, which has no other nodes.
+func TestUpgradeKeepsAgentNodesWithoutAGap(t *testing.T) {
 	t.Parallel()
 	m := newMember(t, "lb1", "", freePorts(t, 3))
 	m.key = gossipKey(t)

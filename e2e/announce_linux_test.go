@@ -13,7 +13,7 @@ import (
 )
 
 // Three agents and two balancers, each on a machine of its own, under 500 requests a second.
-func TestAnAnnouncedServiceFromItsStartToItsDeath(t *testing.T) {
+func TestAnnouncedServiceLifecycleUnderLoad(t *testing.T) {
 	announcedServiceLifetime(t)
 }
 

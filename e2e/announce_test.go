@@ -181,7 +181,7 @@ func TestAnnouncedServicesOutliveTheBalancerAndItsFile(t *testing.T) {
 	}
 }
 
-func TestOperatorsSeeWhatIsLeftOut(t *testing.T) {
+func TestRejectedAnnouncementsAreReported(t *testing.T) {
 	t.Parallel()
 	token := gossipKey(t)
 	m := newAnnouncedTo(t, fmt.Sprintf("  - { domains: pay.example.com, token: %q }", token))

@@ -103,8 +103,8 @@ func TestARestoredBackupMovesNothing(t *testing.T) {
 	stayed(t, was, "", ms...)
 }
 
-// TestABalancerWithYesterdaysDatabaseMovesNothing restores the file of one of three that share none.
-func TestABalancerWithYesterdaysDatabaseMovesNothing(t *testing.T) {
+// TestRestoredLocalDatabaseMovesNoKeys restores the file of one of three that share none.
+func TestRestoredLocalDatabaseMovesNoKeys(t *testing.T) {
 	t.Parallel()
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 5)...))
 	boot(t, ms...)
@@ -144,8 +144,8 @@ func TestABalancerWithYesterdaysDatabaseMovesNothing(t *testing.T) {
 	}
 }
 
-// TestBalancersWithDifferentStoresSaySo gives two that hear each other databases of their own.
-func TestBalancersWithDifferentStoresSaySo(t *testing.T) {
+// TestBalancersWithDifferentStoresReportIt gives two that hear each other databases of their own.
+func TestBalancersWithDifferentStoresReportIt(t *testing.T) {
 	t.Parallel()
 	db := dbtest.Start(t, dbtest.PostgreSQL)
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 3)...))[:2] // which gives them a key, and where the other is

@@ -11,8 +11,8 @@ import (
 	"roost/internal/cluster/bucket/buckettest"
 )
 
-// TestABucketIsAllThatMembersNeedAndItMayBeAway gives balancers and an agent neither a key nor each other's addresses.
-func TestABucketIsAllThatMembersNeedAndItMayBeAway(t *testing.T) {
+// TestMembersJoinByBucketAndSurviveItsOutage gives balancers and an agent neither a key nor each other's addresses.
+func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 	t.Parallel()
 	const join = "s3://my-bucket/roost"
 	s3 := buckettest.Start(t)

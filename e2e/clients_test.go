@@ -21,8 +21,8 @@ const (
 	maxCalls = 40_000
 )
 
-// TestCurlLosesNoMoreOverHTTP2 and the tests after it send POSTs, which Roost may not repeat.
-func TestCurlLosesNoMoreOverHTTP2(t *testing.T) {
+// TestCurlHasNoExtraFailuresOverHTTP2 and the tests after it send POSTs, which Roost may not repeat.
+func TestCurlHasNoExtraFailuresOverHTTP2(t *testing.T) {
 	t.Parallel()
 	path := program(t, "curl")
 	s := newShop(t, startProcess)
@@ -34,7 +34,7 @@ func TestCurlLosesNoMoreOverHTTP2(t *testing.T) {
 	s.operate(t)
 }
 
-func TestChromiumLosesNoMoreOverHTTP2(t *testing.T) {
+func TestChromiumHasNoExtraFailuresOverHTTP2(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, startProcess)
 	for protocol, addr := range map[string]string{"http/1.1": s.addrs["h1"], "h2": s.addrs["h2"]} {
@@ -43,7 +43,7 @@ func TestChromiumLosesNoMoreOverHTTP2(t *testing.T) {
 	s.operate(t)
 }
 
-func TestGRPCClientsLoseNoMoreThanThoseOfHTTP1(t *testing.T) {
+func TestGRPCClientsFailNoMoreOftenThanHTTP1Clients(t *testing.T) {
 	t.Parallel()
 	client := tool(t, "grpc-go")
 	var js []string

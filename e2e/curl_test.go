@@ -165,8 +165,8 @@ func TestCurlSendsBodies(t *testing.T) {
 	}
 }
 
-// TestCurlIsAnsweredBeforeItSends: a node that refuses by the head alone is heard, and the body stays where it is.
-func TestCurlIsAnsweredBeforeItSends(t *testing.T) {
+// TestCurlGetsAnEarlyResponseWithoutSendingItsBody: a node that refuses by the head alone is heard, and the body stays where it is.
+func TestCurlGetsAnEarlyResponseWithoutSendingItsBody(t *testing.T) {
 	t.Parallel()
 	b := serve(t, "--nodes", newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too much", http.StatusRequestEntityTooLarge)

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// TestDemoSaysWhatItShows runs the README's first command for a shorter time and reads its last lines.
+// TestDemoPrintsItsSummary runs the README's first command for a shorter time and reads its last lines.
 // Any pause makes popular functions spread to more nodes, so only the benchmark holds the demo to its figures.
 // The tests of internal/cli/demo check the exact counts, with spreading turned off.
-func TestDemoSaysWhatItShows(t *testing.T) {
+func TestDemoPrintsItsSummary(t *testing.T) {
 	runDemo(t, "8s")
 }
 

@@ -263,7 +263,7 @@ func TestHAProxyDrainsANodeWithoutAReload(t *testing.T) {
 	f.serves(t, "a.test", "503")
 }
 
-func TestNginxServesOnWhenSomethingIsWrong(t *testing.T) {
+func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 	t.Parallel()
 	f, a, b := startFrontProxy(t, "nginx"), nodeThatSays(t, "a"), nodeThatSays(t, "b")
 	f.change(t, func() { f.configure(t, onlyNode, a) })
@@ -340,7 +340,7 @@ func TestNginxIsLeftAloneWhileRoostComesAndGoes(t *testing.T) {
 }
 
 // The third program is another Roost, which is known here by its commands alone.
-func TestAThirdProgramGetsItsFileByTheUsersCommands(t *testing.T) {
+func TestRenderRunsCustomTestAndReloadCommands(t *testing.T) {
 	t.Parallel()
 	f := &frontProxy{name: "third", dir: shortDir(t), addr: porttest.Free(t), balancer: &balancer{state: shortDir(t), admin: porttest.Free(t)}}
 	f.listeners = fmt.Sprintf("web: { address: %q }", f.addr)

@@ -115,9 +115,9 @@ func openNginx(t *testing.T, node string) string {
 	return addr
 }
 
-// TestProxiesAgreeOnWhatBytesMean sends a corpus of hostile and of odd messages through Roost, HAProxy and nginx.
+// TestRoostParsesMessagesLikeHAProxyAndNginx sends a corpus of hostile and of odd messages through Roost, HAProxy and nginx.
 // Where the two others agree and Roost differs, the corpus says why.
-func TestProxiesAgreeOnWhatBytesMean(t *testing.T) {
+func TestRoostParsesMessagesLikeHAProxyAndNginx(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/differential/*.txt")
 	if err != nil || len(files) == 0 {

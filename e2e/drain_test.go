@@ -194,8 +194,8 @@ func ask(t *testing.T, conn net.Conn, target string) *http.Response {
 	return resp
 }
 
-// TestDrainDeadlineCutsTunnelsAndSaysSo holds a WebSocket open, which ends only when somebody ends it.
-func TestDrainDeadlineCutsTunnelsAndSaysSo(t *testing.T) {
+// TestDrainDeadlineClosesTunnelsAndLogsIt holds a WebSocket open, which ends only when somebody ends it.
+func TestDrainDeadlineClosesTunnelsAndLogsIt(t *testing.T) {
 	t.Parallel()
 	room := newRoom()
 	b := serve(t, "--nodes", newNode(t, room), "--drain", "300ms")

@@ -21,8 +21,8 @@ import (
 	"roost/internal/store/etcdtest"
 )
 
-// TestNobodyMissesAKilledBalancer kills the one that leads, under load for the others, and starts it again.
-func TestNobodyMissesAKilledBalancer(t *testing.T) {
+// TestClusterKeepsServingWhenTheLeaderIsKilled kills the one that leads, under load for the others, and starts it again.
+func TestClusterKeepsServingWhenTheLeaderIsKilled(t *testing.T) {
 	killGossipLeader(t)
 }
 
@@ -94,8 +94,8 @@ func killLeaseHolder(t testing.TB) {
 	stayed(t, was, "", others...)
 }
 
-// TestChangesThroughAllBalancersAtOnceWaitForNobody has three operators make changes as fast as they are answered.
-func TestChangesThroughAllBalancersAtOnceWaitForNobody(t *testing.T) {
+// TestConcurrentChangesAtAllBalancersDoNotBlock has three operators make changes as fast as they are answered.
+func TestConcurrentChangesAtAllBalancersDoNotBlock(t *testing.T) {
 	t.Parallel()
 	for _, kind := range append(dbtest.Kinds(), "etcd", "gossip") {
 		t.Run(kind, func(t *testing.T) { changesAtOnce(t, kind) })
@@ -145,8 +145,8 @@ func changesAtOnce(t testing.TB, kind string) {
 	}
 }
 
-// TestAStoreThatIsAwayStopsChangesAndNothingElse ends the database of three balancers, and starts one of them without it.
-func TestAStoreThatIsAwayStopsChangesAndNothingElse(t *testing.T) {
+// TestStoreOutageStopsOnlyChanges ends the database of three balancers, and starts one of them without it.
+func TestStoreOutageStopsOnlyChanges(t *testing.T) {
 	away := 5 // seconds
 	if long() {
 		away = 300
@@ -275,9 +275,9 @@ func agreeOnDeadNodes(t testing.TB) {
 	}
 }
 
-// TestALeaderThatWasStoppedWritesNothingLate stops whoever leads for up to ten seconds, again and again, while operators make
+// TestPausedLeaderMakesNoStaleWrites stops whoever leads for up to ten seconds, again and again, while operators make
 // changes, and reads from a log that the database keeps itself in which order it took what was put in force.
-func TestALeaderThatWasStoppedWritesNothingLate(t *testing.T) {
+func TestPausedLeaderMakesNoStaleWrites(t *testing.T) {
 	rounds := 4
 	if long() {
 		rounds = 200
@@ -457,8 +457,8 @@ var leaderFaults = map[string]func(testing.TB, *member){
 	},
 }
 
-// TestAnotherLeadsWhereTheLeaderTakesNoChanges breaks the disk of whoever leads without a shared store, or has it drain.
-func TestAnotherLeadsWhereTheLeaderTakesNoChanges(t *testing.T) {
+// TestLeadershipLeavesAReadOnlyBalancer breaks the disk of whoever leads without a shared store, or has it drain.
+func TestLeadershipLeavesAReadOnlyBalancer(t *testing.T) {
 	t.Parallel()
 	for how, strike := range leaderFaults {
 		t.Run(how, func(t *testing.T) { changeBesideFaultyLeader(t, strike) })

@@ -19,9 +19,9 @@ import (
 	"roost/internal/machine/porttest"
 )
 
-// TestOperatorsReachConnectionsOfProcessesBeforeUpgrades leaves a WebSocket with each of three processes. The latest one counts them
+// TestCommandsApplyToConnectionsOfOlderProcesses leaves a WebSocket with each of three processes. The latest one counts them
 // all, and what it is told of their node holds in all.
-func TestOperatorsReachConnectionsOfProcessesBeforeUpgrades(t *testing.T) {
+func TestCommandsApplyToConnectionsOfOlderProcesses(t *testing.T) {
 	t.Parallel()
 	b, _ := installed(t, "--nodes", nodeList(lounges(t, 1)...))
 	var rooms []*websocket.Conn
@@ -129,9 +129,9 @@ func talkTo(t *testing.T, addr string) net.Conn {
 	return conn
 }
 
-// TestTheReleasedVersionStandsAnywhereAmongUpgrades has it as the first process, and between two of this version, which goes back and
+// TestUpgradeChainsWorkWithTheReleasedVersion has it as the first process, and between two of this version, which goes back and
 // forth. No connection is dropped. The first release does not count the connections of other processes; later ones do.
-func TestTheReleasedVersionStandsAnywhereAmongUpgrades(t *testing.T) {
+func TestUpgradeChainsWorkWithTheReleasedVersion(t *testing.T) {
 	forReleases(t, []string{releasetest.First}, func(t *testing.T, old string) { testReleaseAmongUpgrades(t, old, []int{1, 2, 1, 1, 2}) })
 	forReleases(t, releasetest.All()[1:], func(t *testing.T, old string) { testReleaseAmongUpgrades(t, old, []int{2, 3, 4, 5, 6}) })
 }

@@ -59,8 +59,8 @@ func TestAStickTableSplitsARoom(t *testing.T) {
 	}
 }
 
-// TestAnyServerMayBeABalancerAndMayDie runs examples/beside, and kills broker and balancer of one server.
-func TestAnyServerMayBeABalancerAndMayDie(t *testing.T) {
+// TestGroupsSurviveLossOfAServerThatAlsoRunsABalancer runs examples/beside, and kills broker and balancer of one server.
+func TestGroupsSurviveLossOfAServerThatAlsoRunsABalancer(t *testing.T) {
 	t.Parallel()
 	sideBySide(t, []string{"the leader", "another"}, killServerWithBalancer)
 }

@@ -18,7 +18,7 @@ import (
 
 // The image is made by its make target, read by skopeo and umoci, which know nothing of us, and run by runc.
 
-func TestTheImageRunsAsItsUsersCallIt(t *testing.T) {
+func TestImageRunsWithDocumentedCommands(t *testing.T) {
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
 		missing(t, "containers are run by root on Linux here")
 	}

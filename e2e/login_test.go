@@ -179,7 +179,7 @@ func (b *balancer) sendKeyUntil(t *testing.T, field, value string, shown func() 
 	})
 }
 
-func TestReloadsTurnThePageOnAndShowKeys(t *testing.T) {
+func TestReloadEnablesTheWebPageAndShowKeys(t *testing.T) {
 	file, node := filepath.Join(t.TempDir(), "roost.yaml"), echoes(t, 1)[0]
 	configure := func(admin string) {
 		text := fmt.Sprintf("listeners: { web: { address: '127.0.0.1:0' } }\nroutes: [ { key: 'cookie:id', pool: p } ]\npools: { p: { nodes: [ '%s' ] } }\nadmin: { %s }\n", node, admin)

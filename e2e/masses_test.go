@@ -77,9 +77,9 @@ admin: { listen: "ADMIN" }
 store: memory
 `
 
-// TestSlowClientsDisturbNobody has 10,000 clients send a byte of a request's head in each second, and others make 2,000
+// TestSlowClientsDoNotDelayOthers has 10,000 clients send a byte of a request's head in each second, and others make 2,000
 // calls per second meanwhile. The slow ones end when their time is over, however lively they seem.
-func TestSlowClientsDisturbNobody(t *testing.T) {
+func TestSlowClientsDoNotDelayOthers(t *testing.T) {
 	serveBesideSlowClients(t)
 }
 

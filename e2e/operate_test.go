@@ -113,8 +113,8 @@ func drainNodeUnderLoad(t testing.TB) {
 	b.must(t, "nodes", "drain", "n3", "--force")
 }
 
-// TestWhatOperatorsSetSurvivesAKill sets nodes, weights, pins and holds by the command line and kills the balancer.
-func TestWhatOperatorsSetSurvivesAKill(t *testing.T) {
+// TestOperatorChangesSurviveAKill sets nodes, weights, pins and holds by the command line and kills the balancer.
+func TestOperatorChangesSurviveAKill(t *testing.T) {
 	nodes := echoes(t, 4)
 	state, admin := shortDir(t), porttest.Free(t)
 	args := []string{"--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(nodes[:3]...)}

@@ -120,9 +120,9 @@ func connect(t testing.TB, client *http.Client, to string, n int) {
 	all.Wait()
 }
 
-// TestNothingIsLostAtABalancerWithoutNodes cuts one of three balancers from all nodes while next to nothing is asked of it: each request
+// TestBalancerCutOffFromAllNodesLosesNoRequest cuts one of three balancers from all nodes while next to nothing is asked of it: each request
 // may be the first to find out.
-func TestNothingIsLostAtABalancerWithoutNodes(t *testing.T) {
+func TestBalancerCutOffFromAllNodesLosesNoRequest(t *testing.T) {
 	for _, count := range []int{1, 10} {
 		t.Run(fmt.Sprintf("%d nodes", count), func(t *testing.T) {
 			balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{}
@@ -162,8 +162,8 @@ func TestNothingIsLostAtABalancerWithoutNodes(t *testing.T) {
 	}
 }
 
-// TestABalancerThatWasApartMovesNothingWhenItReturns cuts one of three off, and has operators change something on both sides.
-func TestABalancerThatWasApartMovesNothingWhenItReturns(t *testing.T) {
+// TestHealedPartitionMovesNoKeys cuts one of three off, and has operators change something on both sides.
+func TestHealedPartitionMovesNoKeys(t *testing.T) {
 	rejoinAfterChanges(t)
 }
 

@@ -19,9 +19,9 @@ import (
 	"roost/internal/machine/porttest"
 )
 
-// TestMalformedRequestsGoNowhere sends what must not reach a node. Each is answered with a status and a code, is
+// TestMalformedRequestsNeverReachANode sends what must not reach a node. Each is answered with a status and a code, is
 // logged, and harms nobody else.
-func TestMalformedRequestsGoNowhere(t *testing.T) {
+func TestMalformedRequestsNeverReachANode(t *testing.T) {
 	t.Parallel()
 	var reached atomic.Int64
 	node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -83,9 +83,9 @@ func TestMalformedRequestsGoNowhere(t *testing.T) {
 	get(t, newClient(t, false), b.url("/good"))
 }
 
-// TestMalformedBodiesBreakOff sends a good head and a bad body: the node may have seen the head, but never takes the
+// TestMalformedBodiesAbortTheRequest sends a good head and a bad body: the node may have seen the head, but never takes the
 // body for a whole one.
-func TestMalformedBodiesBreakOff(t *testing.T) {
+func TestMalformedBodiesAbortTheRequest(t *testing.T) {
 	t.Parallel()
 	var whole atomic.Int64
 	b := serve(t, "--nodes", newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -164,9 +164,9 @@ func code(t *testing.T, text string) string {
 	return answer.Error.Code
 }
 
-// TestNodesThatFailAreToldApart has a node for every way to fail. The client learns which kind it was and the log says
+// TestEachKindOfNodeFailureHasItsOwnCode has a node for every way to fail. The client learns which kind it was and the log says
 // why; neither answer is empty.
-func TestNodesThatFailAreToldApart(t *testing.T) {
+func TestEachKindOfNodeFailureHasItsOwnCode(t *testing.T) {
 	t.Parallel()
 	says := func(text string) string {
 		ln := listenOn(t, "127.0.0.1:0")

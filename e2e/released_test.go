@@ -60,7 +60,7 @@ func (b *balancer) kept(t testing.TB) string {
 	return says
 }
 
-func TestWhatTheReleasedVersionStoredOpensWhole(t *testing.T) {
+func TestStateOfTheReleasedVersionOpensCompletely(t *testing.T) {
 	t.Parallel()
 	forReleases(t, releasetest.All(), testStateOfRelease)
 }

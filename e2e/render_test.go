@@ -14,8 +14,8 @@ import (
 	"roost/internal/machine/porttest"
 )
 
-// TestOtherBalancersKeepKeysTogether starts nginx and HAProxy with the configuration that Roost writes for them.
-func TestOtherBalancersKeepKeysTogether(t *testing.T) {
+// TestRenderedNginxAndHAProxyKeepKeyAffinity starts nginx and HAProxy with the configuration that Roost writes for them.
+func TestRenderedNginxAndHAProxyKeepKeyAffinity(t *testing.T) {
 	t.Parallel()
 	var nodes []string
 	for i := range 3 {
@@ -106,7 +106,7 @@ pools:
 }
 
 // Clients get the certificate of the host that they ask for, also from nginx, which knows it by its server alone.
-func TestOtherBalancersShowTheRightCertificate(t *testing.T) {
+func TestRenderedNginxAndHAProxyChooseCertificatesByHost(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {

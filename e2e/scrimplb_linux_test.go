@@ -241,7 +241,7 @@ func TestScrimplbIsSwappedOneMachineAfterTheOther(t *testing.T) {
 	s.await(s.printed, "lb2", upstreams...)
 }
 
-func TestSitesGetWhatScrimplbGaveThem(t *testing.T) {
+func TestBackendsGetTheSameRequestsAsBehindScrimplb(t *testing.T) {
 	s := newScrimpSite(t, "lb1", "app1", "app2")
 	before := "upstream shop {\n\tserver " + s.hosts["app1"].ip + ":3000;\n}\n"
 	s.startNginx(before)

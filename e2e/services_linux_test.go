@@ -152,7 +152,7 @@ func TestASecondCtrlCKillsAProgramThatHangs(t *testing.T) {
 }
 
 // The next supervisor starts the program again, and people still read what it says.
-func TestRoostRunGoesOnWithAnotherSupervisor(t *testing.T) {
+func TestRoostRunSurvivesASupervisorRestart(t *testing.T) {
 	t.Parallel()
 	program(t, "node")
 	s := runService(t, everybodysRoost(t), os.Geteuid(), 3000, "node", "-e", nodeProgram)

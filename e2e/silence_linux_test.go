@@ -31,10 +31,10 @@ store: memory
 admin: { listen: off }
 `
 
-// TestWhatASilentMachineWasSentIsServedByAnother cuts a balancer from one of two nodes, without a word, while probes are rare. A node
+// TestRequestsToAnUnreachableNodeAreRetriedElsewhere cuts a balancer from one of two nodes, without a word, while probes are rare. A node
 // that is slow keeps its requests. What the silent one was sent is asked of the other, long before the time for an answer is over; and
 // what may not be repeated is served once, when the network is back.
-func TestWhatASilentMachineWasSentIsServedByAnother(t *testing.T) {
+func TestRequestsToAnUnreachableNodeAreRetriedElsewhere(t *testing.T) {
 	retryAfterSilentCut(t)
 }
 

@@ -18,7 +18,7 @@ import (
 var sourceAway = flag.Duration("source-away", time.Second, "how long the servers of node sources stay away")
 
 // Real servers list the nodes, and a proxy spoils their answers.
-func TestNoRequestFailsWhateverASourceDoes(t *testing.T) {
+func TestFailingNodeSourcesFailNoRequest(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup // they mostly wait, so they share one place among the parallel tests
 	for name, open := range map[string]func(*testing.T) *nodeRegistry{
@@ -118,7 +118,7 @@ func TestContainersOfPodmanGetTrafficWhileTheyAreHealthy(t *testing.T) {
 	b.awaitListed(t, "one has ended", late)
 }
 
-func TestConsulsChecksTokensAndDNSCount(t *testing.T) {
+func TestConsulSourceHonoursChecksTokensAndDNS(t *testing.T) {
 	t.Parallel()
 	r := newConsul(t)
 	r.start()
@@ -166,7 +166,7 @@ func TestConsulsChecksTokensAndDNSCount(t *testing.T) {
 	}
 }
 
-func TestTheRoleOfTheManualIsEnoughForKubernetes(t *testing.T) {
+func TestDocumentedKubernetesRoleIsSufficient(t *testing.T) {
 	t.Parallel()
 	r := newKubernetes(t)
 	r.start()

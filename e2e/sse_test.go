@@ -42,8 +42,8 @@ func TestEventsAreNotHeldBack(t *testing.T) {
 	}
 }
 
-// TestBothWaysAtOnce sends and receives on one exchange in lock-step: neither body may wait for the other's end.
-func TestBothWaysAtOnce(t *testing.T) {
+// TestRequestAndResponseBodiesStreamConcurrently sends and receives on one exchange in lock-step: neither body may wait for the other's end.
+func TestRequestAndResponseBodiesStreamConcurrently(t *testing.T) {
 	t.Parallel()
 	addr := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)

@@ -20,8 +20,8 @@ import (
 	"roost/internal/machine/porttest"
 )
 
-// TestStalledStreamsShutNobodyOut has 200 connections open all their streams and take no response, at a balancer with 1,024 descriptors.
-func TestStalledStreamsShutNobodyOut(t *testing.T) {
+// TestStalledStreamsDoNotBlockNewClients has 200 connections open all their streams and take no response, at a balancer with 1,024 descriptors.
+func TestStalledStreamsDoNotBlockNewClients(t *testing.T) {
 	t.Parallel()
 	stallStreams(t)
 }

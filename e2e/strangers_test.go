@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestStrangersAreRefusedCountedAndLoggedOnce has a balancer with another key knock at a cluster, and callers without the token at
+// TestWrongKeysAndTokensAreRefusedCountedAndLoggedOnce has a balancer with another key knock at a cluster, and callers without the token at
 // its API.
-func TestStrangersAreRefusedCountedAndLoggedOnce(t *testing.T) {
+func TestWrongKeysAndTokensAreRefusedCountedAndLoggedOnce(t *testing.T) {
 	t.Parallel()
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 3)...))
 	ms[2].key = gossipKey(t)

@@ -177,9 +177,9 @@ frontend app
 	http-request return status 200 content-type text/plain lf-string "HTTP/%%[req.ver] %%[ssl_fc_sni] %%[ssl_c_s_dn(CN)] %%[req.hdr(x-forwarded-proto)]"
 `
 
-// TestNodesUnderTLSAreThoseOfNginxAndHAProxy speaks TLS to other people's servers that want a certificate of ours, over both
+// TestMutualTLSToNginxAndHAProxyNodes speaks TLS to other people's servers that want a certificate of ours, over both
 // versions of HTTP, and changes the authority while they are in use.
-func TestNodesUnderTLSAreThoseOfNginxAndHAProxy(t *testing.T) {
+func TestMutualTLSToNginxAndHAProxyNodes(t *testing.T) {
 	t.Parallel()
 	haproxy, web := program(t, "haproxy"), program(t, "nginx")
 	dir, ca := files(t.TempDir()), pkitest.New(t, "ca")

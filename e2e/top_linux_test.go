@@ -23,7 +23,7 @@ func (b *balancer) top(t *testing.T, variable string, args ...string) *terminal 
 	return term
 }
 
-func TestTopChangesOnlyAfterYesAndLivesThroughAnUpgrade(t *testing.T) {
+func TestTopConfirmsChangesAndSurvivesAnUpgrade(t *testing.T) {
 	t.Parallel()
 	b, _ := installed(t, "--nodes", nodeList(echoes(t, 3)...))
 	for _, id := range []string{"n1", "n2", "n3"} {

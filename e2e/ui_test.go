@@ -42,7 +42,7 @@ func BenchmarkFirstNumbersOfThePage(b *testing.B) {
 	})
 }
 
-func TestThePageShowsAndChanges(t *testing.T) {
+func TestWebPageShowsStateAndMakesChanges(t *testing.T) {
 	c, nodes, doomed := startChromium(t), echoes(t, 3), startProcess(t, "n3", "127.0.0.1:0")
 	b := serveConfig(t, 1, fmt.Sprintf(`
 admin: { listen: "ADMIN" }

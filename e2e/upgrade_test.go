@@ -173,9 +173,9 @@ func TestAnUpgradedProcessEndsAtItsDeadline(t *testing.T) {
 	b.wait(t, patience)
 }
 
-// TestSocketsOfSystemdAreServedWithWhatWaitsInThem starts a balancer as systemd's socket activation does: by the first
+// TestSocketActivationServesQueuedConnections starts a balancer as systemd's socket activation does: by the first
 // connection.
-func TestSocketsOfSystemdAreServedWithWhatWaitsInThem(t *testing.T) {
+func TestSocketActivationServesQueuedConnections(t *testing.T) {
 	t.Parallel()
 	activate := program(t, "systemd-socket-activate")
 	b := &balancer{addr: porttest.Free(t), admin: porttest.Free(t), state: shortDir(t)}

@@ -131,7 +131,7 @@ func TestEveryTraceOfAFolderIsPlayedHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-func TestMistakesAreNamed(t *testing.T) {
+func TestInvalidInputIsReported(t *testing.T) {
 	dir := writeTraces(t, map[string]string{"bad.keys": "1\n\nx\n", "short.fn": "1 1,2 3\n", "empty.llm": ""})
 	for args, want := range map[string]string{
 		"bad":                 `bad.keys: line 3: "x" is not a whole number`,

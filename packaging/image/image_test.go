@@ -241,7 +241,7 @@ func unzip(t *testing.T, b []byte) []byte {
 	return text
 }
 
-func TestTheRootFileSystemIsTheProgramAndWhatItMayWrite(t *testing.T) {
+func TestImageHasOnlyTheProgramAndWritableDirectories(t *testing.T) {
 	at := time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
 	packed, _, err := layer([]byte("program"), at)
 	if err != nil {
@@ -301,7 +301,7 @@ func TestReleasesAreReadFromTheBinaries(t *testing.T) {
 	}
 }
 
-func TestWhatAnEmptyImageCannotRunIsRefused(t *testing.T) {
+func TestBinaryThatCannotRunInAnEmptyImageIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []struct {
 		name, arch string
