@@ -10,7 +10,7 @@ import (
 )
 
 func (r *router) announcedRoute() {
-	add(r, http.MethodGet, "/announced", "announced", "The services that agents announce, and what is left out", r.options.Status != nil, nil,
+	add(r, http.MethodGet, "/announced", "announced", "List announced services and rejected announcements", r.options.Status != nil, nil,
 		func(context.Context, *noInput) (*answer[[]roost.AnnouncedStatus], error) {
 			return &answer[[]roost.AnnouncedStatus]{append([]roost.AnnouncedStatus{}, r.options.Status().Announced...)}, nil
 		})
@@ -18,7 +18,7 @@ func (r *router) announcedRoute() {
 
 var (
 	announcedNodesDesc   = newDesc("announced_nodes", "Nodes of an announced service, by state: up, draining or down.", "service", "state")
-	announcedLeftOutDesc = newDesc("announced_left_out", "Services, domains and files of agents that are left out; 'roost services' says why.")
+	announcedLeftOutDesc = newDesc("announced_left_out", "Services, domains and files of agents that were rejected; 'roost services' shows the reasons.")
 )
 
 // collectAnnounced sends the metrics of announced services. Names of rejected services are

@@ -26,14 +26,14 @@ const maxBody = 64 << 10
 // nil on success.
 func readBody(w http.ResponseWriter, r *http.Request, wanted bool) *failure {
 	if r.ContentLength > maxBody {
-		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body has %d bytes; at most %d are read", r.ContentLength, maxBody)
+		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body has %d bytes; the limit is %d", r.ContentLength, maxBody)
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 	var long *http.MaxBytesError
 	var slow net.Error
 	switch {
 	case errors.As(err, &long):
-		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body has more than %d bytes, which is all that is read", maxBody)
+		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body exceeds the limit of %d bytes", maxBody)
 	case errors.As(err, &slow) && slow.Timeout():
 		return refuse(http.StatusRequestTimeout, api.CodeBadRequest, "the body did not arrive within %v", readTimeout)
 	case err != nil:
@@ -42,9 +42,9 @@ func readBody(w http.ResponseWriter, r *http.Request, wanted bool) *failure {
 		return refuse(http.StatusBadRequest, api.CodeBadBody, "%s %s takes no body", r.Method, r.URL.Path)
 	case len(body) > 0 && !isJSON(r.Header):
 		return refuse(http.StatusUnsupportedMediaType, api.CodeMediaType,
-			"the body is read as JSON only: send Content-Type: application/json, not %q", strings.Join(r.Header.Values("Content-Type"), ", "))
+			"the body must be JSON: send Content-Type: application/json, not %q", strings.Join(r.Header.Values("Content-Type"), ", "))
 	case !utf8.Valid(body): // encoding/json would substitute U+FFFD, which changes keys
-		return refuse(http.StatusBadRequest, api.CodeBadBody, "the body is not UTF-8, as JSON is (RFC 8259, 8.1)")
+		return refuse(http.StatusBadRequest, api.CodeBadBody, "the body is not valid UTF-8, which JSON requires (RFC 8259, 8.1)")
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return nil
@@ -91,7 +91,7 @@ func readJSON(text []byte, v any) error {
 	err := json.Unmarshal(text, v)
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &kind) { // reword the error to hide Go type names
-		return errors.New(strings.TrimPrefix(kind.Field+": "+kind.Value+" does not fit", ": "))
+		return errors.New(strings.TrimPrefix(kind.Field+": "+kind.Value+" has the wrong type or is out of range", ": "))
 	}
 	return err
 }
@@ -114,7 +114,7 @@ func checkNames(text []byte) error {
 		switch {
 		case in >= 0 && open[in].names != nil && !open[in].value && isString:
 			if open[in].names[name] {
-				return fmt.Errorf("%q stands twice in one object", name)
+				return fmt.Errorf("duplicate property %q in an object", name)
 			}
 			open[in].names[name], open[in].value = true, true
 			continue

@@ -18,7 +18,7 @@ const causeOperator = "operator"
 func (r *router) changeRoutes() {
 	errors := []int{http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusServiceUnavailable}
 	offered := r.options.Change != nil
-	add(r, http.MethodPatch, "/pools/{pool}", "set-homes", "How many homes a key of the pool has", offered, errors,
+	add(r, http.MethodPatch, "/pools/{pool}", "set-homes", "Set the number of homes per key", offered, errors,
 		func(ctx context.Context, in *struct {
 			InPool
 			Changing
@@ -136,7 +136,7 @@ func (s *Server) preview(ctx context.Context, c roost.Change, rev *uint64, etag 
 		return shown, err
 	}
 	if rev != nil && *rev != shown.Revision || etag != "" && etag != shown.Preview.ETag {
-		return shown, &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed, and If-Match fits no longer: look again"}
+		return shown, &roost.ChangeError{Code: roost.CodeRevMoved, Text: "If-Match does not match, because the state has changed; fetch the current state and retry"}
 	}
 	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // keys may be secrets, such as cookies
 		for i := range shown.Preview.Pins {
@@ -161,7 +161,7 @@ func (m Changing) condition() (*uint64, string, error) {
 	inner, digest, shown := strings.Cut(inner, "-")
 	rev, err := strconv.ParseUint(inner, 10, 64)
 	if err != nil || !opened || !closed || shown && (digest == "" || strings.Trim(digest, "0123456789abcdef") != "") {
-		return nil, "", refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match is one ETag in quotes, as in "42", or the etag of a preview, not %s`, text)
+		return nil, "", refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match must be one ETag in quotes, as in "42", or the etag of a preview, not %s`, text)
 	}
 	if shown {
 		return nil, text, nil
@@ -178,14 +178,14 @@ func (s *Server) newNode(n api.Node) (roost.Node, error) {
 	}
 	if strings.ContainsAny(n.Address, "=*") && !strings.HasPrefix(n.Address, "unix:") || strings.Contains(n.Name, "=") {
 		return roost.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid,
-			"%s: name, address and weight are fields of their own here", strconv.Quote(text))
+			"%s: name, address and weight must be given in separate fields", strconv.Quote(text))
 	}
 	made, err := s.options.Node(text)
 	if err != nil {
 		return roost.Node{}, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
 	}
 	if n.Name != "" && made.ID != roost.NodeID(n.Name) {
-		return roost.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "%s is no name of a node", strconv.Quote(n.Name))
+		return roost.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "%s is not a valid node name", strconv.Quote(n.Name))
 	}
 	made.Zone, made.Weight, made.Ports, made.Public = n.Zone, roost.WeightOne, n.Ports, n.Public
 	if n.Weight != 0 {
@@ -205,7 +205,7 @@ func deadline(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d <= 0 {
-		return 0, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body.deadline: %s is not a duration above zero; write for example 10m",
+		return 0, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body.deadline: %s is not a positive duration, such as 10m",
 			strconv.Quote(text))
 	}
 	return d, nil

@@ -15,7 +15,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestEveryChangeReachesTheBalancerAsItIsMeant(t *testing.T) {
+func TestChangeRequestsMapToChanges(t *testing.T) {
 	const pool, node = "/api/v1/pools/fn", "/api/v1/pools/fn/nodes/n2"
 	synctest.Test(t, func(t *testing.T) {
 		hold := func(kind roost.HoldKind, deadline time.Duration) roost.Hold {
@@ -93,7 +93,7 @@ func TestNodesAreFoundByAnyID(t *testing.T) {
 	}
 }
 
-func TestAChangeIsMadeOnlyIfNobodyWasFaster(t *testing.T) {
+func TestChangeRequiresCurrentIfMatch(t *testing.T) {
 	for match, want := range map[string]string{"": "none", "*": "none", `"0"`: "0", ` "42" `: "42"} {
 		f := new(fake)
 		w := call(New(f.options()), "DELETE", "/api/v1/pools/fn/nodes/n2", "", "If-Match", match)
@@ -115,7 +115,7 @@ func TestAChangeIsMadeOnlyIfNobodyWasFaster(t *testing.T) {
 	}
 }
 
-func TestRefusedChangesSayWhy(t *testing.T) {
+func TestRefusedChangesReturnTheReason(t *testing.T) {
 	for code, want := range map[string]int{
 		roost.CodeNoPool: 404, roost.CodeNoNode: 404, roost.CodeNoPin: 404,
 		roost.CodeListedByFile: 409, roost.CodeLastNode: 409, roost.CodeNodeExists: 409,
@@ -133,7 +133,7 @@ func TestRefusedChangesSayWhy(t *testing.T) {
 	}
 }
 
-func TestARefusedReloadIsAnAnswerWithAllMistakes(t *testing.T) {
+func TestRefusedReloadReturnsAllErrors(t *testing.T) {
 	f := &fake{reload: api.Reload{Digest: "0123456789ab", Errors: state().Reload.Errors}}
 	o := f.options()
 	var asked []string

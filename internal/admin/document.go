@@ -17,10 +17,10 @@ func humaConfig() huma.Config {
 	c := huma.Config{OpenAPI: &huma.OpenAPI{
 		OpenAPI: "3.1.0",
 		Info: &huma.Info{Title: "Roost admin API", Version: "1", Description: "Shows and changes a running balancer. " +
-			"Over TCP every request needs the token of the file admin.token in the state directory; over the unix socket none does. " +
-			"Every error is problem details (RFC 9457) with a code for scripts. " +
-			"Responses about what the API can change carry an ETag that counts all changes; a change with If-Match is made only if that ETag is still current."},
-		Servers: []*huma.Server{{URL: "http://127.0.0.1:7070", Description: "where it listens unless configured otherwise; also on the unix socket roost.sock"}},
+			"Over TCP, every request needs the token from the file admin.token in the state directory; the unix socket needs no token. " +
+			"Errors are returned as problem details (RFC 9457) with a code for scripts. " +
+			"Responses about state that the API can change carry an ETag, which increases with every change. A change with If-Match is applied only if that ETag is still current."},
+		Servers: []*huma.Server{{URL: "http://127.0.0.1:7070", Description: "The default address. The API is also served on the unix socket roost.sock."}},
 		Components: &huma.Components{SecuritySchemes: map[string]*huma.SecurityScheme{
 			"token": {Type: "http", Scheme: "bearer", Description: "the content of the file admin.token, or for some routes the token of a login; not needed over the unix socket"},
 		}},

@@ -109,7 +109,7 @@ func (e *Events) attrs(r slog.Record) json.RawMessage {
 		panic(err)
 	}
 	if len(text) > maxAttrs {
-		text = fmt.Appendf(nil, `{"left_out":"%d bytes of attributes; the log has them"}`, len(text))
+		text = fmt.Appendf(nil, `{"left_out":"%d bytes of attributes; see the log"}`, len(text))
 	}
 	return text
 }

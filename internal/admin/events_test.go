@@ -18,7 +18,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestEventsAreAsSlogWantsThem(t *testing.T) {
+func TestEventsConformToSlogHandlerRules(t *testing.T) {
 	e := NewEvents(slog.DiscardHandler)
 	results := func() (all []map[string]any) {
 		events, _, _, _ := e.ring.after(0, maxKept)
@@ -45,7 +45,7 @@ type oops struct{ text string }
 
 func (o *oops) Error() string { return o.text }
 
-func TestEventsTellEveryKindOfValue(t *testing.T) {
+func TestEventsEncodeEveryKindOfValue(t *testing.T) {
 	e := NewEvents(slog.DiscardHandler)
 	log := slog.New(e).With("a", 1).WithGroup("g")
 	var nothing *oops
@@ -70,7 +70,7 @@ func TestEventsTellEveryKindOfValue(t *testing.T) {
 	}
 }
 
-func TestEveryLineIsPassedOnAndThoseOfInfoAndAboveAreKept(t *testing.T) {
+func TestEventsForwardAllLinesAndStoreInfoAndAbove(t *testing.T) {
 	var out strings.Builder
 	e := NewEvents(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	log := slog.New(e)
@@ -92,7 +92,7 @@ func TestEveryLineIsPassedOnAndThoseOfInfoAndAboveAreKept(t *testing.T) {
 	}
 }
 
-func TestTheRingKnowsWhatItLost(t *testing.T) {
+func TestEventRingReportsGaps(t *testing.T) {
 	r := newRing(time.Unix(1000, 0))
 	const first = 1000_000_000
 	add := func(n int) {
@@ -174,7 +174,7 @@ func follow(t *testing.T, e *Events, after uint64) (text func() string) {
 	}
 }
 
-func TestAStreamTellsWhatWasWhatComesAndThatItLives(t *testing.T) {
+func TestStreamSendsHistoryNewEventsAndHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := NewEvents(slog.DiscardHandler)
 		log := slog.New(e)
@@ -200,7 +200,7 @@ func TestAStreamTellsWhatWasWhatComesAndThatItLives(t *testing.T) {
 	})
 }
 
-func TestAStreamThatFellBehindIsToldSo(t *testing.T) {
+func TestLaggingStreamGetsGapEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := NewEvents(slog.DiscardHandler)
 		first := e.ring.first
@@ -239,7 +239,7 @@ func TestAStreamThatIsNotFollowedEnds(t *testing.T) {
 	}
 }
 
-func TestThereIsAnEndToHowManyStreamsAreOpen(t *testing.T) {
+func TestOpenStreamsAreLimited(t *testing.T) {
 	s := New(options())
 	for range maxStreams {
 		s.streams <- struct{}{}

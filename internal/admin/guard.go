@@ -57,15 +57,15 @@ func (s *Server) check(w *response, r *http.Request, in connInfo, who caller) *f
 	switch {
 	case !isOurHost(r.Host, settings):
 		return refuse(http.StatusForbidden, api.CodeHostUnknown,
-			"the admin API does not answer to the name %q; use an address, localhost, or list the name in admin.names", r.Host)
+			"the admin API does not accept the host name %q; use an address or localhost, or add the name to admin.names", r.Host)
 	case !sameOrigin(r, in):
-		return refuse(http.StatusForbidden, api.CodeOriginForeign, "the admin API answers no pages of other origins")
+		return refuse(http.StatusForbidden, api.CodeOriginForeign, "the admin API does not accept cross-origin requests")
 	case !who.known && !op.needsNoToken(r, settings):
 		return s.refuseUnknown(w, r)
 	case !found:
 		return s.refuseUnrouted(w, r)
 	case op.socketOnly && !in.socket:
-		return refuse(http.StatusForbidden, api.CodeSocketOnly, "%s %s is answered over the unix socket only", r.Method, r.URL.Path)
+		return refuse(http.StatusForbidden, api.CodeSocketOnly, "%s %s is available over the unix socket only", r.Method, r.URL.Path)
 	case who.session != nil && !op.needsNoToken(r, settings):
 		if f := who.session.check(r, pattern); f != nil {
 			return f
@@ -99,7 +99,7 @@ func (s *Server) refuseUnrouted(w *response, r *http.Request) *failure {
 		}
 	}
 	if allowed == nil {
-		return refuse(http.StatusNotFound, api.CodeNoRoute, "nothing is here; / lists the pages, and /api/v1/openapi.json the API")
+		return refuse(http.StatusNotFound, api.CodeNoRoute, "not found; / lists the pages, and /api/v1/openapi.json describes the API")
 	}
 	w.Header().Set("Allow", strings.Join(allowed, ", "))
 	return refuse(http.StatusMethodNotAllowed, api.CodeMethod, "%s takes %s, not %s", r.URL.Path, strings.Join(allowed, ", "), r.Method)
@@ -114,7 +114,7 @@ func checkQuery(query string, op operation) *failure {
 	for name, v := range values {
 		switch {
 		case len(v) > 1:
-			return refuse(http.StatusBadRequest, api.CodeBadRequest, "%q stands in the query %d times", name, len(v))
+			return refuse(http.StatusBadRequest, api.CodeBadRequest, "%q appears in the query %d times", name, len(v))
 		case v[0] == "" && !op.page:
 			return refuse(http.StatusBadRequest, api.CodeBadRequest, "%q in the query has no value", name)
 		}
@@ -152,8 +152,8 @@ func hostname(host string) string {
 func sameOrigin(r *http.Request, in connInfo) bool {
 	for _, origin := range r.Header.Values("Origin") {
 		scheme, host, _ := strings.Cut(origin, "://")
-		fits := scheme == "http" && !in.secure || scheme == "https" && (in.secure || in.socket) // a unix socket may be behind a TLS proxy
-		if !fits || !strings.EqualFold(host, r.Host) {
+		matches := scheme == "http" && !in.secure || scheme == "https" && (in.secure || in.socket) // a unix socket may be behind a TLS proxy
+		if !matches || !strings.EqualFold(host, r.Host) {
 			return false
 		}
 	}
@@ -175,7 +175,7 @@ func (s *Server) identify(r *http.Request, in connInfo) caller {
 	if login := token.verify(text, time.Now()); login != nil {
 		return caller{known: true, session: login}
 	}
-	return caller{known: !in.token || token.fits(text)}
+	return caller{known: !in.token || token.matches(text)}
 }
 
 // challenge is the WWW-Authenticate value of every 401 response.
@@ -185,10 +185,10 @@ func (s *Server) refuseUnknown(w *response, r *http.Request) *failure {
 	s.refusals.log(s.log, time.Now(), r.RemoteAddr, bearer(r) != "")
 	w.Header().Set("WWW-Authenticate", challenge)
 	if strings.HasPrefix(bearer(r), sessionPrefix) {
-		return refuse(http.StatusUnauthorized, api.CodeUnauthorized, "this login has expired, or the admin token has changed; 'roost web' makes a new link")
+		return refuse(http.StatusUnauthorized, api.CodeUnauthorized, "this login has expired, or the admin token has changed; 'roost web' prints a new link")
 	}
 	return refuse(http.StatusUnauthorized, api.CodeUnauthorized,
-		"send Authorization: Bearer and the token, which stands in admin.token in the state directory; the unix socket asks for none")
+		"send Authorization: Bearer with the token from admin.token in the state directory; the unix socket needs no token")
 }
 
 // refusals logs unauthenticated requests, with a rate limit so that token guessing cannot flood the
@@ -258,7 +258,7 @@ func (s *Server) finish(w *response, r *http.Request) {
 		if w.status != 0 {
 			panic(http.ErrAbortHandler) // the header is already sent, so abort the response
 		}
-		refuse(http.StatusInternalServerError, api.CodeInternal, "a bug of this balancer; its log says more").write(w)
+		refuse(http.StatusInternalServerError, api.CodeInternal, "internal error; see the balancer's log for details").write(w)
 	}
 	if s.options.Metrics != nil {
 		s.options.Metrics.admin[min(w.status/100, classes-1)].Add(1)

@@ -38,7 +38,7 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 		{"PUT", node, "", nil, 405, api.CodeMethod, "GET, HEAD, PATCH, DELETE"},
 		{"GET", "/api/v1/status", strings.Repeat("x", maxBody+1), nil, 413, api.CodeTooLarge, "65536"},
 		{"GET", "/api/v1/status", "{}", nil, 400, api.CodeBadBody, "takes no body"},
-		{"GET", "/api/v1/pools/web/rebalance", "", nil, 422, api.CodeInvalid, "moves no connections"},
+		{"GET", "/api/v1/pools/web/rebalance", "", nil, 422, api.CodeInvalid, "does not move connections"},
 		{"POST", "/api/v1/pools/fn/nodes", `{"address":"10.0.0.9:80","ports":{"mqtt":65536}}`, nil, 422, api.CodeInvalid, "65536"},
 		{"POST", node + "/undrain", "{}", nil, 400, api.CodeBadBody, "takes no body"},
 		{"GET", "/api/v1/status", "", []string{"Origin", "http://evil.example"}, 403, api.CodeOriginForeign, "origin"},
@@ -56,12 +56,12 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 
 		{"PATCH", node, "", nil, 400, api.CodeBadBody, "body is required"},
 		{"PATCH", node, "{", nil, 400, api.CodeBadBody, "body: "},
-		{"PATCH", node, "{\"weight\":1,\"\xff\":2}", nil, 400, api.CodeBadBody, "not UTF-8"},
-		{"PUT", "/api/v1/pools/fn/pins", "{\"key\":\"a\xff\",\"homes\":1}", nil, 400, api.CodeBadBody, "not UTF-8"},
-		{"PATCH", node, `{"weight":1e400}`, nil, 400, api.CodeBadBody, "body: number 1e400 does not fit"},
+		{"PATCH", node, "{\"weight\":1,\"\xff\":2}", nil, 400, api.CodeBadBody, "not valid UTF-8"},
+		{"PUT", "/api/v1/pools/fn/pins", "{\"key\":\"a\xff\",\"homes\":1}", nil, 400, api.CodeBadBody, "not valid UTF-8"},
+		{"PATCH", node, `{"weight":1e400}`, nil, 400, api.CodeBadBody, "body: number 1e400 has the wrong type or is out of range"},
 		{"PATCH", node, `{"weight":1} x`, nil, 400, api.CodeBadBody, "body: "},
 		{"PATCH", node, `{"weight":1}{"weight":2}`, nil, 400, api.CodeBadBody, "body: "},
-		{"PATCH", node, `{"weight":1,"weight":2}`, nil, 400, api.CodeBadBody, `"weight" stands twice`},
+		{"PATCH", node, `{"weight":1,"weight":2}`, nil, 400, api.CodeBadBody, `duplicate property "weight"`},
 		{"PATCH", node, `{"Weight":1}`, nil, 422, api.CodeInvalid, `"Weight"; case matters`},
 		{"PATCH", node, `{"weight":1,"x":2}`, nil, 422, api.CodeInvalid, "body.x: unexpected property"},
 		{"PATCH", node, `{}`, nil, 422, api.CodeInvalid, "weight"},
@@ -82,13 +82,13 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", ""}, 415, api.CodeMediaType, "application/json"},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", "application/json; charset=latin1"}, 415, api.CodeMediaType, "latin1"},
 		{"PATCH", node, `{"weight":1}`, []string{"Content-Type", "application/x+json"}, 415, api.CodeMediaType, "x+json"},
-		{"POST", node + "/drain", `{"deadline":"soon"}`, nil, 422, api.CodeInvalid, `"soon" is not a duration`},
-		{"POST", node + "/drain", `{"deadline":"-1s"}`, nil, 422, api.CodeInvalid, "above zero"},
+		{"POST", node + "/drain", `{"deadline":"soon"}`, nil, 422, api.CodeInvalid, `"soon" is not a positive duration`},
+		{"POST", node + "/drain", `{"deadline":"-1s"}`, nil, 422, api.CodeInvalid, `"-1s" is not a positive duration`},
 		{"POST", node + "/drain", `{"force":"yes"}`, nil, 422, api.CodeInvalid, "body.force"},
 		{"POST", "/api/v1/pools/fn/nodes", `{"address":""}`, nil, 422, api.CodeInvalid, "body.address"},
 		{"POST", "/api/v1/pools/fn/nodes", `{"address":"10.0.0.9"}`, nil, 422, api.CodeInvalid, "it has no port"},
-		{"POST", "/api/v1/pools/fn/nodes", `{"address":"a=10.0.0.9:80"}`, nil, 422, api.CodeInvalid, "fields of their own"},
-		{"POST", "/api/v1/pools/fn/nodes", `{"address":"10.0.0.9:80*2"}`, nil, 422, api.CodeInvalid, "fields of their own"},
+		{"POST", "/api/v1/pools/fn/nodes", `{"address":"a=10.0.0.9:80"}`, nil, 422, api.CodeInvalid, "separate fields"},
+		{"POST", "/api/v1/pools/fn/nodes", `{"address":"10.0.0.9:80*2"}`, nil, 422, api.CodeInvalid, "separate fields"},
 		{"POST", "/api/v1/pools/fn/nodes", `{"address":"unix:/a","name":"b:c"}`, nil, 422, api.CodeInvalid, ""},
 		{"PUT", "/api/v1/pools/fn/pins", `{"key":"k","nodes":[1]}`, nil, 422, api.CodeInvalid, "body.nodes[0]"},
 	} {
@@ -106,7 +106,7 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 	}
 }
 
-func TestABodyWithManyMistakesIsAnsweredInShort(t *testing.T) {
+func TestBodyErrorListIsTruncated(t *testing.T) {
 	w := call(New(options()), "PATCH", "/api/v1/pools/fn/nodes/n2", `{"weight":1,`+manyFields(4000)+`}`)
 	p := problem(t, w.Code, w.Header(), w.Body.String())
 	if w.Code != 422 || len(p.Errors) != maxMistakes || !strings.HasSuffix(p.Detail, "; and 3980 more") {
@@ -122,7 +122,7 @@ func manyFields(n int) string {
 	return strings.Join(fields, ",")
 }
 
-func TestOnlyNamesThatAWebPageCannotTakeAreAnswered(t *testing.T) {
+func TestHostCheckPreventsDNSRebinding(t *testing.T) {
 	s := New(options())
 	for host, want := range map[string]bool{
 		"":                       true, // HTTP/1.0: no browser
@@ -161,7 +161,7 @@ func TestOnlyNamesThatAWebPageCannotTakeAreAnswered(t *testing.T) {
 	}
 }
 
-func TestPagesOfTheSameOriginAreAnswered(t *testing.T) {
+func TestSameOriginRequestsAreAllowed(t *testing.T) {
 	s := New(options())
 	for _, x := range []struct {
 		in     connInfo
@@ -181,7 +181,7 @@ func TestPagesOfTheSameOriginAreAnswered(t *testing.T) {
 	}
 }
 
-func TestWithoutTheTokenOnlyHealthIsTold(t *testing.T) {
+func TestOnlyHealthIsServedWithoutToken(t *testing.T) {
 	o := options()
 	s := New(o)
 	in := connInfo{token: true}
@@ -228,7 +228,7 @@ func TestWithoutTheTokenOnlyHealthIsTold(t *testing.T) {
 	}
 }
 
-func TestGuessingDoesNotFillTheLog(t *testing.T) {
+func TestWrongTokenLoggingIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(fake)
 		s := New(f.options())

@@ -20,19 +20,19 @@ import (
 // the unix socket, and the page exchanges the link's secret for a token.
 func (r *router) loginRoutes() {
 	offered := r.options.Token != nil
-	add(r, http.MethodPost, "/links", "link", "Make a link that logs in to the web page", offered,
+	add(r, http.MethodPost, "/links", "link", "Create a login link for the web page", offered,
 		[]int{http.StatusConflict, http.StatusServiceUnavailable}, r.makeLink, func(op *huma.Operation, needs *operation) {
 			needs.socketOnly = true
-			op.Description = "Answered over the unix socket only. A link works once, for a minute; 64 can be unused at a time."
+			op.Description = "Available over the unix socket only. A link works once and expires after a minute. At most 64 links can be unused at a time."
 		})
-	add(r, http.MethodPost, "/session", "login", "Trade the secret of a link for a token", offered, nil,
+	add(r, http.MethodPost, "/session", "login", "Exchange a link's secret for a token", offered, nil,
 		r.login, func(op *huma.Operation, needs *operation) {
 			needs.tokenRule = freeWithoutQuery
 			op.Security = []map[string][]string{{}}
-			op.Description = "The token opens the operations session, view and its stream, where, drain, undrain, pin and unpin; " +
-				"a read-only one the last four only with dry_run=true. It works until it expires or the admin token changes."
+			op.Description = "The token allows the operations session, view and its stream, where, drain, undrain, pin and unpin. " +
+				"A read-only token allows the last four only with dry_run=true. A token is valid until it expires or the admin token changes."
 		})
-	add(r, http.MethodGet, "/session", "session", "What the bearer may do, and how long", offered, nil,
+	add(r, http.MethodGet, "/session", "session", "Show the permissions and expiry of the caller's token", offered, nil,
 		func(ctx context.Context, _ *noInput) (*answer[api.Session], error) {
 			s, _ := ctx.Value(sessionKey{}).(*session)
 			return &answer[api.Session]{s.show()}, nil
@@ -47,13 +47,13 @@ func (s *Server) makeLink(_ context.Context, in *struct{ Body api.LinkRequest })
 	}
 	settings := s.settings()
 	if settings.Address == "" {
-		return nil, refuse(http.StatusConflict, api.CodeNoListener, "the web page comes from the admin listener, and this balancer has none")
+		return nil, refuse(http.StatusConflict, api.CodeNoListener, "the web page needs an admin listener, and this balancer has none")
 	}
 	now, secret := time.Now().UTC().Truncate(time.Millisecond), rand.Text()
 	begins := session{expires: now.Add(lifetime), readOnly: in.Body.ReadOnly}
 	l := link{expires: now.Add(min(lifetime, linkLifetime)), token: s.options.Token().sign(begins)}
 	if !s.links.add(secret, l, now) {
-		return nil, refuse(http.StatusServiceUnavailable, api.CodeTooManyLinks, "%d links are unused, which is all there can be; try again in a minute", maxLinks)
+		return nil, refuse(http.StatusServiceUnavailable, api.CodeTooManyLinks, "the limit of %d unused links is reached; try again in a minute", maxLinks)
 	}
 	target, address := s.pageURL(settings)
 	target.Fragment = secret
@@ -99,7 +99,7 @@ func (s *Server) login(_ context.Context, in *loginInput) (*answer[api.Login], e
 	if begins == nil {
 		s.refusals.log(s.log, now, in.client, true)
 		return nil, huma.ErrorWithHeaders(refuse(http.StatusUnauthorized, api.CodeLinkInvalid,
-			"this link was used already, or is too old; 'roost web' makes a new one"), http.Header{"Www-Authenticate": {challenge}})
+			"this link was used already or has expired; 'roost web' prints a new one"), http.Header{"Www-Authenticate": {challenge}})
 	}
 	s.log.Info("web page login", "client", in.client, "read_only", begins.readOnly, "expires", begins.expires)
 	return &answer[api.Login]{api.Login{Token: token, Session: begins.show()}}, nil

@@ -104,7 +104,7 @@ func TestALinkWorksOnce(t *testing.T) {
 	}
 }
 
-func TestLinksAreFewAndLastAMinute(t *testing.T) {
+func TestLinksAreLimitedAndExpireAfterAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(options())
 		var made []api.Link
@@ -122,7 +122,7 @@ func TestLinksAreFewAndLastAMinute(t *testing.T) {
 	})
 }
 
-func TestLinksThatAreNotMade(t *testing.T) {
+func TestLinkCreationErrors(t *testing.T) {
 	s := New(options())
 	wantCode(t, withToken(s, secret, "POST", "/api/v1/links", "{}"), api.CodeSocketOnly)
 	for _, lifetime := range []string{"0s", "-1h", "2161h", "long"} {
@@ -145,7 +145,7 @@ func TestALinkLeadsToTheListener(t *testing.T) {
 	}
 }
 
-func TestASessionLastsItsTimeInAnyProcess(t *testing.T) {
+func TestSessionIsValidAcrossProcessesUntilExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		login, next := logIn(t, New(options()), `{"lifetime":"1h","read_only":true}`), New(options())
 		time.Sleep(time.Hour - time.Second)
@@ -160,7 +160,7 @@ func TestASessionLastsItsTimeInAnyProcess(t *testing.T) {
 	})
 }
 
-func TestSessionsAndLinksEndWithTheAdminToken(t *testing.T) {
+func TestAdminTokenChangeRevokesSessionsAndLinks(t *testing.T) {
 	s := New(options())
 	login, l := logIn(t, s, "{}"), newLink(t, s, "{}")
 	s.options.Token = func() Token { return Token{known: true} }
@@ -172,7 +172,7 @@ func TestSessionsAndLinksEndWithTheAdminToken(t *testing.T) {
 	}
 }
 
-func TestASessionOpensWhatThePageNeedsAndNoMore(t *testing.T) {
+func TestSessionAllowsOnlyWebPageRoutes(t *testing.T) {
 	s, d := New(options()), readDocument(t)
 	for body, want := range map[string]string{
 		`{}`:                 "drain pin session undrain unpin view view-stream where",

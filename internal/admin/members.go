@@ -17,11 +17,11 @@ const keySize = 32
 // memberRoutes registers the cluster routes.
 func (r *router) memberRoutes() {
 	o := r.options
-	add(r, http.MethodGet, "/members", "members", "The cluster as this balancer sees it", o.Status != nil, nil,
+	add(r, http.MethodGet, "/members", "members", "List the cluster members known to this balancer", o.Status != nil, nil,
 		func(context.Context, *noInput) (*answer[roost.MembersStatus], error) {
 			return &answer[roost.MembersStatus]{o.Status().Members}, nil
 		})
-	add(r, http.MethodPost, "/members", "join", "Look for other balancers", o.Join != nil, []int{http.StatusConflict},
+	add(r, http.MethodPost, "/members", "join", "Join other balancers by address", o.Join != nil, []int{http.StatusConflict},
 		func(ctx context.Context, in *struct{ Body api.Join }) (*answer[api.Joined], error) {
 			n, err := o.Join(ctx, in.Body.Addresses)
 			if n == 0 && err != nil {
@@ -36,7 +36,7 @@ func (r *router) memberRoutes() {
 	add(r, http.MethodDelete, "/members/{member}", "forget", "Remove a member that will not return", o.Forget != nil,
 		[]int{http.StatusNotFound, http.StatusConflict, http.StatusServiceUnavailable},
 		func(ctx context.Context, in *struct {
-			Member roost.MemberID `path:"member" doc:"its name" example:"lb2"`
+			Member roost.MemberID `path:"member" doc:"name of the member" example:"lb2"`
 		}) (*answer[roost.MembersStatus], error) {
 			if err := o.Forget(ctx, in.Member); err != nil {
 				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
@@ -59,10 +59,10 @@ func (r *router) memberRoutes() {
 			}
 			return &answer[api.Mended]{m}, nil
 		}, func(op *huma.Operation, _ *operation) {
-			op.Description = "Balancers that merge changes refuse those that are marked more than 5 minutes ahead of their clock. " +
-				"Ask the balancer that they refuse, after its clock was set right."
+			op.Description = "Balancers that merge changes reject those with a timestamp more than 5 minutes ahead of their own clock. " +
+				"Call this on the balancer whose changes are rejected, after correcting its clock."
 		})
-	add(r, http.MethodGet, "/keyring", "keyring", "Which keys members encrypt with, by fingerprint", o.Keyring != nil, nil,
+	add(r, http.MethodGet, "/keyring", "keyring", "List the members' gossip keys by fingerprint", o.Keyring != nil, nil,
 		func(ctx context.Context, _ *noInput) (*answer[api.Keyring], error) {
 			return answerOrRefuse(o.Keyring(ctx))
 		})
@@ -89,10 +89,10 @@ func checkKeyChange(c api.KeyChange) error {
 		}
 	}
 	if given != 1 {
-		return refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body: give one of add, use and remove")
+		return refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body: set exactly one of add, use and remove")
 	}
 	if key, err := base64.StdEncoding.DecodeString(c.Add); c.Add != "" && (err != nil || len(key) != keySize) {
-		return refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body.add: this is no key, which is %d bytes in base64", keySize)
+		return refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "body.add: invalid key; expected %d bytes in base64", keySize)
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestAKeyChangeIsOneChangeAndAKeyIsNeverRepeated(t *testing.T) {
+func TestKeyringChangeTakesOneActionAndNeverEchoesKey(t *testing.T) {
 	f := new(fake)
 	s := New(f.options())
 	key := base64.StdEncoding.EncodeToString([]byte(strings.Repeat("k", keySize)))
@@ -34,7 +34,7 @@ func TestAKeyChangeIsOneChangeAndAKeyIsNeverRepeated(t *testing.T) {
 	}
 }
 
-func TestAJoinThatFoundSomebodySaysWhoWasMissed(t *testing.T) {
+func TestPartialJoinReportsMissedAddresses(t *testing.T) {
 	w := call(New(options()), "POST", "/api/v1/members", `{"addresses":["lb2:7946","lb9:7946"]}`)
 	if w.Code != http.StatusOK || strings.TrimSpace(w.Body.String()) != `{"members":1,"missed":"join lb9:7946: no such host"}` {
 		t.Errorf("%d: %s", w.Code, w.Body)

@@ -84,15 +84,15 @@ type routing struct{ route, pool string }
 
 // row holds the counters of one routing on one listener.
 type row struct {
-	requests          [classes][whys]atomic.Uint64
+	requests          [classes][numReasons]atomic.Uint64
 	bytesIn, bytesOut atomic.Uint64
 	whole             *histogram // request durations of the route, across all listeners
 	pool              *poolCounts
 }
 
 const (
-	whys    = int(roost.WhyPanic) + 1
-	classes = 7 // "none" for status 0, 1xx to 5xx, "other"
+	numReasons = int(roost.WhyPanic) + 1
+	classes    = 7 // "none" for status 0, 1xx to 5xx, "other"
 )
 
 // NewMetrics returns a Metrics with no listeners configured.

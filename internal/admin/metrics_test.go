@@ -172,7 +172,7 @@ func golden(t *testing.T, file, got string) {
 	}
 }
 
-func TestTheExpositionIsAsInTheGoldenFile(t *testing.T) {
+func TestMetricsMatchGoldenFile(t *testing.T) {
 	golden(t, "testdata/metrics.golden", exposition(t, counted()))
 }
 
@@ -253,7 +253,7 @@ func TestRetiredListenersKeepTheirCounts(t *testing.T) {
 	}
 }
 
-func TestAReloadIsToldBySeries(t *testing.T) {
+func TestReloadMetrics(t *testing.T) {
 	s := sources()
 	st := state()
 	s.Status = func() roost.Status { return st }
@@ -280,7 +280,7 @@ func TestAReloadIsToldBySeries(t *testing.T) {
 	}
 }
 
-func TestAnswersAreCountedByClass(t *testing.T) {
+func TestResponsesAreCountedByStatusClass(t *testing.T) {
 	o := options()
 	s := New(o)
 	for _, target := range []string{"/healthz", "/none", "/api/v1/none", "/api/v1/status"} {
@@ -306,7 +306,7 @@ func TestNamesThatAreNotUTF8DoNotBreakAScrape(t *testing.T) {
 	}
 }
 
-func TestNothingIsLostWhenCountingReloadingAndScrapingMeet(t *testing.T) {
+func TestCountsSurviveConcurrentReloadsAndScrapes(t *testing.T) {
 	m := NewMetrics(sources())
 	m.Configure(views())
 	const writers, each = 4, 20_000
@@ -341,16 +341,16 @@ func TestNothingIsLostWhenCountingReloadingAndScrapingMeet(t *testing.T) {
 	}
 }
 
-func TestEveryWhyHasItsCounter(t *testing.T) {
-	if last := roost.Why(whys - 1).String(); last == "" {
-		t.Errorf("why %d has no name", whys-1)
+func TestEveryChoiceReasonHasACounter(t *testing.T) {
+	if last := roost.Why(numReasons - 1).String(); last == "" {
+		t.Errorf("why %d has no name", numReasons-1)
 	}
 	defer func() {
 		if recover() == nil {
-			t.Errorf("the dictionary has grown: %s is not counted", roost.Why(whys))
+			t.Errorf("the dictionary has grown: %s is not counted", roost.Why(numReasons))
 		}
 	}()
-	_ = roost.Why(whys).String()
+	_ = roost.Why(numReasons).String()
 }
 
 func TestCountingAllocatesNothing(t *testing.T) {
@@ -388,7 +388,7 @@ func BenchmarkScrape(b *testing.B) {
 	}
 	m.Configure([]roost.ListenerView{{Name: "public", Routes: routes}})
 	for _, rt := range routes {
-		for why := range whys {
+		for why := range numReasons {
 			m.Observe(&roost.Record{Route: rt, Why: roost.Why(why), Status: 200, Nanos: 1e6, NodeNanos: 1e6})
 		}
 	}

@@ -7,15 +7,15 @@ import (
 )
 
 var (
-	splitGroupsDesc = newDesc("split_groups", "Groups with connections that are not at their owner, over all balancers; counted up to 1,024.", "pool")
-	straysDesc      = newDesc("stray_connections", "Connections that are not at the owner of their key, over all balancers.", "pool")
-	throttledDesc   = newDesc("waiting_connections", "New connections that wait because of the rate of moves, over all balancers.", "pool")
-	movedDesc       = newDesc("moved_connections_total", "Connections that this balancer has sent to another node.", "pool")
-	pausedDesc      = newDesc("moves_paused", "1 while stray connections stay, until balancers agree and the network is calm.", "pool")
+	splitGroupsDesc = newDesc("split_groups", "Groups that have connections on a node other than their owner, across all balancers; counted up to 1,024.", "pool")
+	straysDesc      = newDesc("stray_connections", "Connections on a node other than their key's owner, across all balancers.", "pool")
+	throttledDesc   = newDesc("waiting_connections", "New connections delayed by the rate limit on moves, across all balancers.", "pool")
+	movedDesc       = newDesc("moved_connections_total", "Connections that this balancer has moved to another node.", "pool")
+	pausedDesc      = newDesc("moves_paused", "1 while stray connections are not moved, until the balancers agree and the network is stable.", "pool")
 	rebalanceDesc   = newDesc("rebalance_state", "1 for the state of the pool's rebalance: idle, running or stopped.", "pool", "state")
-	minorityDesc    = newDesc("pool_minority", "1 while owners are strict and this side of a split refuses keys.", "pool")
-	nodeMemoryDesc  = newDesc("node_memory_ratio", "How much of its memory the node uses, if it reports that.", "pool", "node")
-	nodeFullDesc    = newDesc("node_full", "1 while the node gets no new groups because it is short of memory, or fails its health checks while it serves connections.", "pool", "node")
+	minorityDesc    = newDesc("pool_minority", "1 while a pool with strict owners rejects requests because this balancer is on the minority side of a partition.", "pool")
+	nodeMemoryDesc  = newDesc("node_memory_ratio", "Fraction of the node's memory in use, if the node reports it.", "pool", "node")
+	nodeFullDesc    = newDesc("node_full", "1 while the node gets no new groups because it is low on memory, or fails its health checks while still serving connections.", "pool", "node")
 )
 
 func collectMoves(ch chan<- prometheus.Metric, p *roost.PoolStatus) {

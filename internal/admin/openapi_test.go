@@ -22,7 +22,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestTheDocumentIsAsInTheGoldenFile(t *testing.T) {
+func TestOpenAPIMatchesGoldenFile(t *testing.T) {
 	golden(t, "testdata/openapi.json", string(New(options()).document)+"\n")
 	if !bytes.Equal(New(Options{}).document, New(options()).document) {
 		t.Error("the document depends on what a balancer offers")
@@ -196,7 +196,7 @@ func (d *document) answered(op string, w *httptest.ResponseRecorder) {
 	}
 }
 
-func TestEveryRouteIsInTheDocumentAndTested(t *testing.T) {
+func TestEveryRouteIsInOpenAPIAndTested(t *testing.T) {
 	d := readDocument(t)
 	documented := d.operations()
 	for pattern := range New(options()).operations {
@@ -212,7 +212,7 @@ func TestEveryRouteIsInTheDocumentAndTested(t *testing.T) {
 }
 
 // Every operation is made to answer with every status that the document has for it.
-func TestEveryAnswerIsAsTheDocumentSays(t *testing.T) {
+func TestResponsesMatchOpenAPI(t *testing.T) {
 	d, st := readDocument(t), newStage()
 	for _, op := range d.operations() {
 		x, ok := good[op]
@@ -309,7 +309,7 @@ func (st stage) provoke(method, target, body, status string) *httptest.ResponseR
 	return call(st.well, method, target, body)
 }
 
-func TestAnswersWithoutContentsAreAsTheDocumentSaysToo(t *testing.T) {
+func TestEmptyResponsesMatchOpenAPI(t *testing.T) {
 	d := readDocument(t)
 	o := options()
 	o.Status = func() roost.Status {
@@ -343,7 +343,7 @@ func TestAnswersWithoutContentsAreAsTheDocumentSaysToo(t *testing.T) {
 	}
 }
 
-func TestEventsAreAsTheDocumentSays(t *testing.T) {
+func TestEventsMatchOpenAPI(t *testing.T) {
 	d := readDocument(t)
 	f := new(fake)
 	o := f.options()

@@ -8,12 +8,12 @@ import (
 
 // pageRoutes registers the routes outside the API, for browsers, probes and scrapers.
 func (r *router) pageRoutes() {
-	r.get("index", "/", "What there is", page{kind: textPlain, operation: operation{page: true}}, r.index)
-	r.get("ui", "/ui", "The live view as a web page; it holds no data", page{kind: textHTML, operation: operation{page: true, tokenRule: tokenFree}}, uiHandler())
-	r.get("healthz", "/healthz", "200 while the process lives", page{kind: textPlain, operation: operation{page: true, tokenRule: tokenFree}}, r.healthz)
-	r.get("readyz", "/readyz", "200 when it takes traffic, else 503 and why; ?verbose says more, and needs the token",
+	r.get("index", "/", "List the pages", page{kind: textPlain, operation: operation{page: true}}, r.index)
+	r.get("ui", "/ui", "The live view as a web page; the page itself contains no data", page{kind: textHTML, operation: operation{page: true, tokenRule: tokenFree}}, uiHandler())
+	r.get("healthz", "/healthz", "200 while the process is running", page{kind: textPlain, operation: operation{page: true, tokenRule: tokenFree}}, r.healthz)
+	r.get("readyz", "/readyz", "200 when ready for traffic, else 503 with the reason; ?verbose adds details and needs the token",
 		page{kind: textPlain, others: []int{http.StatusServiceUnavailable}, operation: operation{page: true, tokenRule: freeWithoutQuery}}, r.readyz)
-	r.get("metrics", "/metrics", "For Prometheus; admin.open_metrics lifts the token", page{kind: textPlain,
+	r.get("metrics", "/metrics", "Prometheus metrics; with admin.open_metrics no token is needed", page{kind: textPlain,
 		others: []int{http.StatusServiceUnavailable}, problems: []int{http.StatusNotImplemented},
 		operation: operation{page: true, tokenRule: freeIfConfigured}}, r.metricsHandler())
 }
@@ -29,8 +29,8 @@ func (s *Server) index(w http.ResponseWriter, _ *http.Request) {
 	text(w, http.StatusOK)
 	io.WriteString(w, `roost
 /ui                   the live view, for a browser; 'roost web' prints a link
-/healthz              200 while the process lives
-/readyz               200 when it takes traffic, else 503 and why; ?verbose says more
+/healthz              200 while the process is running
+/readyz               200 when ready, else 503 with the reason; ?verbose adds details
 /metrics              for Prometheus
 /api/v1/status        listeners, pools and nodes as JSON
 /api/v1/openapi.json  the whole API

@@ -66,9 +66,9 @@ func (c *problemConn) Write(b []byte) (int, error) {
 	code, detail := api.CodeBadRequest, string(text)
 	switch {
 	case status == http.StatusRequestHeaderFieldsTooLarge:
-		code, detail = api.CodeHeadTooLarge, fmt.Sprintf("the head of a request has at most %d bytes here", maxHead)
+		code, detail = api.CodeHeadTooLarge, fmt.Sprintf("the request headers exceed the limit of %d bytes", maxHead)
 	case detail == "400 Bad Request":
-		detail = "this is no HTTP request: its first line, a field, or a percent-encoding in its path is malformed"
+		detail = "malformed HTTP request: invalid request line, header field, or percent-encoding in the path"
 	}
 	body := refuse(status, code, "%s", detail).json()
 	_, err = fmt.Fprintf(c.Conn, "HTTP/1.1 %d %s\r\nCache-Control: no-store\r\nConnection: close\r\nContent-Length: %d\r\nContent-Type: %s\r\n\r\n%s",

@@ -10,7 +10,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestADryRunNamesNoPinnedKeyToALogin(t *testing.T) {
+func TestDryRunHidesPinnedKeysFromWebLogin(t *testing.T) {
 	f := new(fake)
 	o := f.options()
 	o.Preview = func(context.Context, roost.Change) (api.Changed, error) {

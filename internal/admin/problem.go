@@ -72,7 +72,7 @@ func failed(err error, status int, code string) error {
 		return refuse(statuses[c.Code], c.Code, "%s", c.Text)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return refuse(http.StatusServiceUnavailable, api.CodeUnfinished,
-			"the balancer ended, or took too long, before this was done; look before you ask again")
+			"the balancer shut down or timed out before the operation finished; check whether it took effect before you retry")
 	}
 	return refuse(status, code, "%s", err)
 }

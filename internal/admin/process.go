@@ -18,19 +18,19 @@ func (r *router) processRoutes() {
 		func(context.Context, *noInput) (*answer[api.Config], error) {
 			return &answer[api.Config]{r.options.Config()}, nil
 		})
-	add(r, http.MethodPost, "/reload", "reload", "Read the configuration again", r.options.Reload != nil, nil,
+	add(r, http.MethodPost, "/reload", "reload", "Reload the configuration", r.options.Reload != nil, nil,
 		func(ctx context.Context, in *struct {
-			DryRun bool `query:"dry_run" doc:"only say what it would change"`
+			DryRun bool `query:"dry_run" doc:"only report what would change"`
 		}) (*answer[api.Reload], error) {
 			return &answer[api.Reload]{r.options.Reload(ctx, "api", in.DryRun)}, nil
 		}, func(op *huma.Operation, _ *operation) {
-			op.Description = "A configuration with mistakes is an answer, with ok false and all of them in errors; nothing changed then."
+			op.Description = "An invalid configuration is not an HTTP error: the response has ok set to false and lists all problems in errors. Nothing is changed."
 		})
-	add(r, http.MethodPost, "/explain", "explain", "Where a request would go, and why", r.options.Explain != nil, []int{http.StatusNotFound},
+	add(r, http.MethodPost, "/explain", "explain", "Explain how a request would be routed", r.options.Explain != nil, []int{http.StatusNotFound},
 		func(_ context.Context, in *struct{ Body api.Request }) (*answer[api.Explanation], error) {
 			return answerOrRefuse(r.options.Explain(in.Body))
 		})
-	add(r, http.MethodPost, "/upgrade", "upgrade", "Start the program's new binary and give it the listeners", r.options.Upgrade != nil,
+	add(r, http.MethodPost, "/upgrade", "upgrade", "Start the new binary and hand the listeners over to it", r.options.Upgrade != nil,
 		[]int{http.StatusConflict, http.StatusServiceUnavailable},
 		func(ctx context.Context, _ *noInput) (*answer[api.Upgrade], error) {
 			up, err := r.options.Upgrade(ctx)
@@ -40,7 +40,7 @@ func (r *router) processRoutes() {
 			return &answer[api.Upgrade]{up}, nil
 		}, func(op *huma.Operation, needs *operation) {
 			needs.socketOnly = true
-			op.Description = "Answered over the unix socket only: whoever reaches that may run the binary anyway."
+			op.Description = "Available over the unix socket only, because anyone with access to the socket can already run the binary."
 		})
 	r.eventRoute()
 	r.loginRoutes()
@@ -50,10 +50,10 @@ func (r *router) processRoutes() {
 // and no end.
 func (r *router) eventRoute() {
 	type input struct {
-		LastEventID uint64 `header:"Last-Event-ID" doc:"the last event that was seen: the next ones follow. Without it, all that are kept"`
-		Follow      bool   `query:"follow" default:"true" doc:"false: end after what is kept"`
+		LastEventID uint64 `header:"Last-Event-ID" doc:"ID of the last event received; the stream resumes after it. If omitted, all stored events are sent"`
+		Follow      bool   `query:"follow" default:"true" doc:"if false, the stream ends after the stored events"`
 	}
-	add(r, http.MethodGet, "/events", "events", "Changes of state, as operators' log lines tell them", r.options.Events != nil,
+	add(r, http.MethodGet, "/events", "events", "Stream state changes, as recorded in the log", r.options.Events != nil,
 		[]int{http.StatusServiceUnavailable},
 		func(_ context.Context, in *input) (*huma.StreamResponse, error) {
 			release, err := r.takeStream()
@@ -71,9 +71,9 @@ func (r *router) eventRoute() {
 			}}, nil
 		}, func(op *huma.Operation, _ *operation) {
 			r.api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[api.Event](), true, "Event")
-			op.Description = "Server-sent events (HTML Living Standard, 9.2). Each has an id and one Event as data. " +
-				"One named gap tells that events after Last-Event-ID are not kept any more. A comment comes every 15 s."
+			op.Description = "Server-sent events (HTML Living Standard, 9.2). Each event has an id, and an Event object as its data. " +
+				"An event named gap means that some events after Last-Event-ID are no longer stored. A comment is sent every 15 s."
 			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
-				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each is an Event"}}}}}
+				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each event is an Event"}}}}}
 		})
 }

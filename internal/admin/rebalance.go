@@ -13,7 +13,7 @@ import (
 // rebalanceRoutes registers the routes for pools that move connections to their keys' owners.
 func (r *router) rebalanceRoutes() {
 	o := r.options
-	add(r, http.MethodGet, "/pools/{pool}/rebalance", "rebalance", "How the groups of a pool are placed", o.Status != nil, []int{http.StatusNotFound},
+	add(r, http.MethodGet, "/pools/{pool}/rebalance", "rebalance", "Show the placement of a pool's groups", o.Status != nil, []int{http.StatusNotFound},
 		func(_ context.Context, in *InPool) (*answer[api.PoolMoves], error) { return r.moves(in.Pool) })
 	ask := func(verb, summary, description string) {
 		add(r, http.MethodPost, "/pools/{pool}/rebalance/"+verb, verb+"-rebalance", summary, o.Status != nil && o.Rebalance != nil,
@@ -25,8 +25,8 @@ func (r *router) rebalanceRoutes() {
 				return r.moves(in.Pool)
 			}, func(op *huma.Operation, _ *operation) { op.Description = description })
 	}
-	ask("start", "Rebalance a pool now", "Works on any balancer, and returns before groups have moved. It undoes a stop.")
-	ask("stop", "Stop rebalancing a pool", "Works on any balancer. It lasts until a start, or until all balancers have restarted. "+
+	ask("start", "Rebalance a pool now", "Can be called on any balancer, and returns before the groups have moved. It cancels an earlier stop.")
+	ask("stop", "Stop rebalancing a pool", "Can be called on any balancer. The stop lasts until the next start, or until all balancers have restarted. "+
 		"Groups still leave nodes that drain, fail or run out of memory.")
 }
 
@@ -36,7 +36,7 @@ func (s *Server) moves(pool roost.PoolID) (*answer[api.PoolMoves], error) {
 		return nil, err
 	}
 	if p.Moves == nil {
-		return nil, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "pool %q moves no connections: that takes owner: available or strict, and moves that are not off", pool)
+		return nil, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "pool %q does not move connections: that requires owner: available or strict, and moves must not be off", pool)
 	}
 	return &answer[api.PoolMoves]{api.PoolMoves{Pool: pool, MovesStatus: *p.Moves}}, nil
 }

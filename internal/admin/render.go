@@ -7,10 +7,10 @@ import (
 )
 
 var (
-	renderOKDesc       = newDesc("render_ok", "1 while nothing is wrong with the file for another program, else 0.", "program")
-	renderReloadsDesc  = newDesc("render_reloads_total", "Reloads of another program.", "program")
-	renderUpdatesDesc  = newDesc("render_updates_total", "Changes of the file for another program that needed no reload.", "program")
-	renderFailuresDesc = newDesc("render_failures_total", "Attempts that did not bring the file for another program into force.", "program")
+	renderOKDesc       = newDesc("render_ok", "1 while the file generated for another program has no problem, else 0.", "program")
+	renderReloadsDesc  = newDesc("render_reloads_total", "Reloads of the program that uses a generated file.", "program")
+	renderUpdatesDesc  = newDesc("render_updates_total", "Updates of the generated file that needed no reload of the program.", "program")
+	renderFailuresDesc = newDesc("render_failures_total", "Failed attempts to apply the file generated for another program.", "program")
 )
 
 func collectRender(ch chan<- prometheus.Metric, all []roost.RenderStatus) {

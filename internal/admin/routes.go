@@ -158,5 +158,5 @@ func add[I, O any](r *router, method, path, id, summary string, offered bool, er
 }
 
 func notOffered() *failure {
-	return refuse(http.StatusNotImplemented, api.CodeNotOffered, "this balancer does not offer it")
+	return refuse(http.StatusNotImplemented, api.CodeNotOffered, "this balancer does not support the operation")
 }

@@ -61,7 +61,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, d Door) error {
 	accepting := &problemListener{limited, d.TLS}
 	if !local(ln.Addr()) && (accepting.tlsConfig() == nil || !d.Token) {
 		ln.Close()
-		return fmt.Errorf("serve the admin API on %s: other machines reach it, so it needs TLS and the token", ln.Addr())
+		return fmt.Errorf("serve the admin API on %s: the address is reachable from other machines, so it needs TLS and the token", ln.Addr())
 	}
 	if tcp, ok := ln.Addr().(*net.TCPAddr); ok {
 		s.port.Store(int32(tcp.Port))
@@ -109,7 +109,7 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, h http.Handler, can
 	case <-ctx.Done():
 		limit, stop := context.WithTimeout(context.WithoutCancel(ctx), shutdownLimit)
 		if err = server.Shutdown(limit); err != nil {
-			err = errors.Join(fmt.Errorf("finish the admin requests under way: %w", err), server.Close())
+			err = errors.Join(fmt.Errorf("wait for admin requests in flight: %w", err), server.Close())
 		}
 		stop()
 		<-done
@@ -121,10 +121,10 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, h http.Handler, can
 
 // connTracker tracks the connections of a listener, by the states that net/http reports.
 type connTracker struct {
-	open   sync.WaitGroup // counts connections until they reach StateClosed
-	mu     sync.Mutex     // guards all below
-	unused map[net.Conn]bool
-	ending bool
+	open         sync.WaitGroup // counts connections until they reach StateClosed
+	mu           sync.Mutex     // guards all below
+	unused       map[net.Conn]bool
+	shuttingDown bool
 }
 
 // changed is the ConnState hook. For a new connection, net/http calls it before the next Accept.
@@ -134,7 +134,7 @@ func (cs *connTracker) changed(c net.Conn, state http.ConnState) {
 	switch {
 	case state == http.StateClosed:
 		cs.open.Done()
-	case state == http.StateNew && cs.ending:
+	case state == http.StateNew && cs.shuttingDown:
 		c.Close()
 	}
 	if state != http.StateNew {
@@ -153,7 +153,7 @@ func (cs *connTracker) changed(c net.Conn, state http.ConnState) {
 func (cs *connTracker) closeUnused() {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	cs.ending = true
+	cs.shuttingDown = true
 	for c := range cs.unused {
 		c.Close()
 	}

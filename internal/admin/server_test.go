@@ -18,7 +18,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestPagesAnswer(t *testing.T) {
+func TestPagesAreServed(t *testing.T) {
 	address := start(t, New(options()))
 	for path, want := range map[string]struct{ kind, text string }{
 		"/":                    {"text/plain; charset=utf-8", "/healthz"},
@@ -46,7 +46,7 @@ func TestPagesAnswer(t *testing.T) {
 	}
 }
 
-func TestABalancerThatIsNotReadySaysWhy(t *testing.T) {
+func TestReadyzReportsWhyNotReady(t *testing.T) {
 	o := options()
 	var reason error
 	o.Ready = func() error { return reason }
@@ -66,7 +66,7 @@ func TestABalancerThatIsNotReadySaysWhy(t *testing.T) {
 	}
 }
 
-func TestAnAddressThatOthersReachNeedsTLSAndTheToken(t *testing.T) {
+func TestNonLoopbackAddressNeedsTLSAndToken(t *testing.T) {
 	some := func() *tls.Config { return &tls.Config{} }
 	none := func() *tls.Config { return nil }
 	for _, d := range []Door{{}, {Token: true}, {TLS: some}, {Token: true, TLS: none}} {
@@ -88,7 +88,7 @@ type elsewhere struct{ net.Listener }
 
 func (elsewhere) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7070} }
 
-func TestWithTLSOthersAreAnsweredAndWithoutItNoLonger(t *testing.T) {
+func TestRemoteClientsAreServedOnlyWithTLS(t *testing.T) {
 	made := httptest.NewTLSServer(nil)
 	conf, client := made.TLS.Clone(), made.Client()
 	made.Close()
@@ -140,7 +140,7 @@ func TestWithTLSOthersAreAnsweredAndWithoutItNoLonger(t *testing.T) {
 	}
 }
 
-func TestTheSocketAsksForNoTokenAndTCPDoes(t *testing.T) {
+func TestTokenIsRequiredOverTCPButNotUnixSocket(t *testing.T) {
 	s := New(options())
 	ln := socket(t)
 	startOn(t, s, ln, Door{})
@@ -174,7 +174,7 @@ func waiting() (o Options, entered chan context.Context, leave chan bool) {
 	return o, entered, leave
 }
 
-func TestTheEndWaitsForRequestsUnderWay(t *testing.T) {
+func TestShutdownWaitsForRequestsInFlight(t *testing.T) {
 	o, entered, leave := waiting()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -217,7 +217,7 @@ func TestTheEndWaitsForRequestsUnderWay(t *testing.T) {
 	}
 }
 
-func TestAChangeGoesOnWhenWhoeverAskedIsGone(t *testing.T) {
+func TestChangeContinuesAfterClientDisconnects(t *testing.T) {
 	o, entered, leave := waiting()
 	address := start(t, New(o))
 	conn, err := net.Dial("tcp", address)
@@ -233,7 +233,7 @@ func TestAChangeGoesOnWhenWhoeverAskedIsGone(t *testing.T) {
 	leave <- true
 }
 
-func TestStreamsEndAtOnceWithTheServer(t *testing.T) {
+func TestShutdownClosesStreamsImmediately(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func TestStreamsEndAtOnceWithTheServer(t *testing.T) {
 	}
 }
 
-func TestTheEndDoesNotWaitForConnectionsThatAskNothing(t *testing.T) {
+func TestShutdownDoesNotWaitForUnusedConnections(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -284,13 +284,13 @@ func TestAListenerThatBreaksEndsServe(t *testing.T) {
 	}
 }
 
-func TestABugCostsOneRequest(t *testing.T) {
+func TestPanicFailsOnlyOneRequest(t *testing.T) {
 	f := new(fake)
 	o := f.options()
 	o.Change = func(context.Context, roost.Change, *uint64) (api.Changed, error) { panic("a bug") }
 	s := New(o)
 	w := call(s, "DELETE", "/api/v1/pools/fn/nodes/n2", "")
-	if p := problem(t, w.Code, w.Header(), w.Body.String()); w.Code != 500 || p.Code != api.CodeInternal || strings.Contains(p.Detail, "a bug ") == false {
+	if p := problem(t, w.Code, w.Header(), w.Body.String()); w.Code != 500 || p.Code != api.CodeInternal || !strings.HasPrefix(p.Detail, "internal error;") {
 		t.Errorf("%d: %s", w.Code, w.Body)
 	}
 	if log := f.log.String(); !strings.Contains(log, "level=ERROR") || !strings.Contains(log, `panic="a bug"`) {
@@ -323,7 +323,7 @@ func raw(t *testing.T, address, text string) (int, http.Header, string) {
 	return answer.StatusCode, answer.Header, string(body)
 }
 
-func TestWhatIsNoRequestGetsProblemDetailsToo(t *testing.T) {
+func TestMalformedHTTPGetsProblemDetails(t *testing.T) {
 	address := start(t, New(options()))
 	for text, want := range map[string]struct {
 		status int

@@ -7,14 +7,14 @@ import (
 )
 
 var (
-	serviceStateDesc       = newDesc("service_state", "1 for what the service does now: stopped, starting, running, frozen, draining, ending or paused.", "service", "state")
-	serviceProblemDesc     = newDesc("service_problem", "1 when something is wrong with the service; 'roost services' says what.", "service")
-	serviceRefusingDesc    = newDesc("service_refusing", "1 while the service's clients are answered 503, because its program cannot start.", "service")
+	serviceStateDesc       = newDesc("service_state", "1 for the service's current state: stopped, starting, running, frozen, draining, ending or paused.", "service", "state")
+	serviceProblemDesc     = newDesc("service_problem", "1 when the service has a problem; 'roost services' shows it.", "service")
+	serviceRefusingDesc    = newDesc("service_refusing", "1 while the service's clients get 503 because its program cannot start.", "service")
 	serviceStartsDesc      = newDesc("service_starts_total", "Starts of the service's program.", "service")
 	serviceWakesDesc       = newDesc("service_wakes_total", "Starts and thaws of the service's program.", "service")
-	serviceWakeSecondsDesc = newDesc("service_last_wake_seconds", "How long the last start or thaw took.", "service")
+	serviceWakeSecondsDesc = newDesc("service_last_wake_seconds", "Duration of the last start or thaw.", "service")
 	serviceConnectionsDesc = newDesc("service_connections", "Connections that the service's program had accepted when they were last counted.", "service")
-	serviceInstancesDesc   = newDesc("service_instances", "Instances of the service that run or are frozen.", "service")
+	serviceInstancesDesc   = newDesc("service_instances", "Running or frozen instances of the service.", "service")
 )
 
 func collectServices(ch chan<- prometheus.Metric, services []roost.ServiceStatus) {

@@ -15,7 +15,7 @@ import (
 
 // InService is the path parameter that names a local service.
 type InService struct {
-	Service roost.ServiceID `path:"service" doc:"its name in the configuration" example:"shop"`
+	Service roost.ServiceID `path:"service" doc:"name of the service in the configuration" example:"shop"`
 }
 
 const textType = "text/plain; charset=utf-8"
@@ -49,7 +49,7 @@ func (r *router) serviceRoutes() {
 				s, err := r.service(ctx, in.Service)
 				return &answer[roost.ServiceStatus]{s}, err
 			}, func(op *huma.Operation, _ *operation) {
-				op.Description = "It answers at once, with the state that follows. " + a.more
+				op.Description = "Returns immediately with the service's new state. " + a.more
 			})
 	}
 	r.outputRoute()
@@ -86,10 +86,10 @@ func noServices(err error) error {
 func (r *router) outputRoute() {
 	type input struct {
 		InService
-		Lines  int  `query:"lines" default:"50" minimum:"0" maximum:"10000" doc:"how many of the last ones"`
-		Follow bool `query:"follow" doc:"go on with what it writes"`
+		Lines  int  `query:"lines" default:"50" minimum:"0" maximum:"10000" doc:"number of most recent lines to return"`
+		Follow bool `query:"follow" doc:"keep streaming new output"`
 	}
-	add(r, http.MethodGet, "/services/{service}/logs", "service-logs", "What a service's programs write",
+	add(r, http.MethodGet, "/services/{service}/logs", "service-logs", "Show the output of a service's programs",
 		r.options.Services != nil && r.options.ServiceLogs != nil, []int{http.StatusNotFound, http.StatusServiceUnavailable},
 		func(ctx context.Context, in *input) (*huma.StreamResponse, error) {
 			if _, err := r.service(ctx, in.Service); err != nil {
@@ -109,13 +109,13 @@ func (r *router) outputRoute() {
 					return
 				}
 				if err := r.options.ServiceLogs(q.Context(), in.Service, in.Lines, in.Follow, to); err != nil && q.Context().Err() == nil {
-					r.log.Warn("the output of a service was cut off", "service", in.Service, "error", err)
+					r.log.Warn("service output stream was cut off", "service", in.Service, "error", err)
 					panic(http.ErrAbortHandler) // otherwise the response would look complete
 				}
 				to.c.SetWriteDeadline(time.Now().Add(writeTimeout)) // the previous deadline may have passed
 			}}, nil
 		}, func(op *huma.Operation, _ *operation) {
-			op.Description = "Standard output and error together. The supervisor keeps the end of it in memory, and more in its state directory."
+			op.Description = "Standard output and standard error, combined. The supervisor keeps the most recent output in memory, and more in its state directory."
 			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
 				textType: {Schema: &huma.Schema{Type: huma.TypeString}}}}}
 		})

@@ -12,7 +12,7 @@ import (
 	"roost"
 )
 
-func TestServicesAreAskedByName(t *testing.T) {
+func TestServicesAreAddressedByName(t *testing.T) {
 	f := new(fake)
 	s := New(f.options())
 	for _, what := range []string{"wake", "sleep", "stop", "restart"} {
@@ -30,7 +30,7 @@ func TestServicesAreAskedByName(t *testing.T) {
 	}
 }
 
-func TestOutputIsAsItWasWritten(t *testing.T) {
+func TestServiceOutputIsUnmodified(t *testing.T) {
 	for target, want := range map[string]string{
 		"/api/v1/services/shop/logs":                     "shop 50 false\n",
 		"/api/v1/services/shop/logs?lines=0&follow=true": "shop 0 true\n",
@@ -42,7 +42,7 @@ func TestOutputIsAsItWasWritten(t *testing.T) {
 }
 
 // A program may write nothing for longer than a slow reader has for an answer. Then its output ends whole.
-func TestOutputEndsAfterASilence(t *testing.T) {
+func TestServiceOutputEndsCleanlyAfterLongIdle(t *testing.T) {
 	o := options()
 	o.ServiceLogs = func(_ context.Context, _ roost.ServiceID, _ int, _ bool, to io.Writer) error {
 		_, err := io.WriteString(to, "word\n")
@@ -57,7 +57,7 @@ func TestOutputEndsAfterASilence(t *testing.T) {
 }
 
 // Whoever may use the API can't change what is started.
-func TestNoRouteTakesACommandOfAService(t *testing.T) {
+func TestNoRouteAcceptsAServiceCommand(t *testing.T) {
 	for op := range New(options()).operations {
 		if strings.Contains(op, "/services") && New(options()).operations[op].body {
 			t.Errorf("%s takes a body", op)

@@ -64,11 +64,11 @@ func (s *session) check(r *http.Request, pattern string) *failure {
 		// Accept only this exact spelling, so that the handler cannot parse it differently.
 		// checkQuery rejects a second dry_run.
 		if s.readOnly && !slices.Contains(strings.Split(r.URL.RawQuery, "&"), "dry_run=true") {
-			return refuse(http.StatusForbidden, api.CodeReadOnly, "this login is read-only; 'roost web' without --read-only makes one that can change things")
+			return refuse(http.StatusForbidden, api.CodeReadOnly, "this login is read-only; to make changes, log in with 'roost web' without --read-only")
 		}
 		return nil
 	}
-	return refuse(http.StatusForbidden, api.CodeAdminOnly, "a login of the web page does not open %s %s; use the admin token or the unix socket", r.Method, r.URL.Path)
+	return refuse(http.StatusForbidden, api.CodeAdminOnly, "a web page login does not allow %s %s; use the admin token or the unix socket", r.Method, r.URL.Path)
 }
 
 // show converts s to its API form. A nil s stands for the admin token or the unix socket.

@@ -18,11 +18,11 @@ type (
 	}
 	InNode struct {
 		InPool
-		Node roost.NodeID `path:"node" doc:"id of a node, percent-encoded: its name, else its address" example:"10.0.0.1:8080"`
+		Node roost.NodeID `path:"node" doc:"ID of a node, percent-encoded: its name, or its address if it has no name" example:"10.0.0.1:8080"`
 	}
 	Changing struct {
-		DryRun  bool   `query:"dry_run" doc:"only say what it would do, in preview"`
-		IfMatch string `header:"If-Match" doc:"an ETag in quotes: the change is made only if nothing has changed since. With the etag of a preview: only if it still does what was shown" example:"\"42\""`
+		DryRun  bool   `query:"dry_run" doc:"change nothing, and describe the effect in preview"`
+		IfMatch string `header:"If-Match" doc:"an ETag in quotes. The change is applied only if nothing has changed since or, with the etag of a preview, only if it still has the previewed effect" example:"\"42\""`
 	}
 	noInput struct{}
 )
@@ -32,7 +32,7 @@ type answer[T any] struct{ Body T }
 
 // answerWithETag is a response about state that the API can change.
 type answerWithETag[T any] struct {
-	ETag string `header:"ETag" doc:"counts all changes, for If-Match"`
+	ETag string `header:"ETag" doc:"increases with every change; for use in If-Match"`
 	Body T
 }
 
@@ -80,7 +80,7 @@ func (r *router) showRoutes() {
 			n, rev, err := r.node(in.Pool, in.Node)
 			return revision(rev, n), err
 		})
-	add(r, http.MethodGet, "/pools/{pool}/keys/where", "where", "Where a key lives now", r.options.Key != nil, noPool,
+	add(r, http.MethodGet, "/pools/{pool}/keys/where", "where", "Show the current homes of a key", r.options.Key != nil, noPool,
 		func(_ context.Context, in *struct {
 			InPool
 			Key string `query:"key" required:"true" doc:"the key" example:"acme/billing"`
@@ -101,7 +101,7 @@ func (r *router) showRoutes() {
 	add(r, http.MethodGet, "/pools/{pool}/table", "table", "A pool's table", r.options.Table != nil, noPool,
 		func(_ context.Context, in *struct {
 			InPool
-			Rows bool `query:"rows" doc:"with the homes of every slot"`
+			Rows bool `query:"rows" doc:"include the homes of every slot"`
 		}) (*answer[api.Table], error) {
 			t, err := r.options.Table(in.Pool, in.Rows)
 			return answerOrRefuse(t, err)

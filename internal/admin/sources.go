@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	sourceUpDesc    = newDesc("source_up", "0 when a source of nodes does not answer, so that its last answer stays in use, else 1.", "pool", "source")
+	sourceUpDesc    = newDesc("source_up", "0 when a node source is failing and its last node list is still in use, else 1.", "pool", "source")
 	sourceNodesDesc = newDesc("source_nodes", "Nodes that a source lists.", "pool", "source")
 )
 

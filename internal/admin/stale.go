@@ -6,7 +6,7 @@ import (
 	"roost"
 )
 
-var staleDesc = newDesc("tls_file_stale_since_seconds", "Since when a file of a listener cannot be used, so that what it held before is, in seconds since 1970. Without such files there is no series.",
+var staleDesc = newDesc("tls_file_stale_since_seconds", "Time since which a listener's TLS file has been unusable and its previous content is used, in seconds since 1970. Absent if all files are usable.",
 	"listener", "setting", "file")
 
 func collectStale(ch chan<- prometheus.Metric, files []roost.StaleFile) {

@@ -24,7 +24,7 @@ func (s *Server) takeStream() (release func(), err error) {
 	case s.streams <- struct{}{}:
 		return func() { <-s.streams }, nil
 	default:
-		return nil, refuse(http.StatusServiceUnavailable, api.CodeTooManyStreams, "%d streams are open, which is all there can be", maxStreams)
+		return nil, refuse(http.StatusServiceUnavailable, api.CodeTooManyStreams, "the limit of %d open streams is reached", maxStreams)
 	}
 }
 
@@ -44,7 +44,7 @@ func stream(ctx context.Context, w http.ResponseWriter, e *Events, after uint64,
 		b.Reset()
 		if lost > 0 { // the gap event takes the ID of the last missing event
 			send(&b, "gap", api.Event{ID: lost, Time: time.Now().UTC(), Level: "warn",
-				Message: "events before this one are not kept any more", Attrs: json.RawMessage("{}")})
+				Message: "earlier events are no longer stored", Attrs: json.RawMessage("{}")})
 		}
 		for _, event := range events {
 			send(&b, "", event)

@@ -58,10 +58,10 @@ func readToken(path string) (string, error) {
 	case !mode.IsRegular():
 		return "", fmt.Errorf("read the admin token: %s is not a file", path)
 	case mode&0o027 != 0: // allow group read access, for a group of operators
-		return "", fmt.Errorf("read the admin token: others can read or change %s (its mode is %#o): chmod 600 %s, and make a new token if they may have read it",
+		return "", fmt.Errorf("read the admin token: other users can read or change %s (mode %#o); run chmod 600 %s, and replace the token if it may have been read",
 			path, mode.Perm(), path)
 	case info.Size() > maxToken:
-		return "", fmt.Errorf("read the admin token: %s has %d bytes, which is no token", path, info.Size())
+		return "", fmt.Errorf("read the admin token: %s has %d bytes, too many for a token", path, info.Size())
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -70,11 +70,11 @@ func readToken(path string) (string, error) {
 	text, err := pki.Token(raw)
 	switch {
 	case errors.Is(err, pki.ErrEmpty):
-		return "", fmt.Errorf("read the admin token: %s is empty; remove it, and the next start makes a new one", path)
+		return "", fmt.Errorf("read the admin token: %s is empty; remove it, and the next start creates a new token", path)
 	case err != nil:
 		return "", fmt.Errorf("read the admin token: %s: %w", path, err)
 	case len(text) < minToken:
-		return "", fmt.Errorf("read the admin token: the one in %s is shorter than %d characters, and can be guessed", path, minToken)
+		return "", fmt.Errorf("read the admin token: the token in %s is shorter than %d characters, so it could be guessed", path, minToken)
 	}
 	return text, nil
 }
@@ -86,7 +86,7 @@ func makeToken(path string) (string, error) {
 	text := base64.RawURLEncoding.EncodeToString(raw[:])
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // with O_EXCL and mode 0600
 	if err != nil {
-		return "", fmt.Errorf("make the admin token: %w", err)
+		return "", fmt.Errorf("create the admin token: %w", err)
 	}
 	defer os.Remove(f.Name())
 	_, err = f.WriteString(text + "\n")
@@ -97,7 +97,7 @@ func makeToken(path string) (string, error) {
 		err = syncDir(filepath.Dir(path))
 	}
 	if err != nil {
-		return "", fmt.Errorf("make the admin token: %w", err)
+		return "", fmt.Errorf("create the admin token: %w", err)
 	}
 	return text, nil
 }
@@ -124,8 +124,8 @@ func bearer(r *http.Request) string {
 	return strings.TrimSpace(text)
 }
 
-// fits reports whether text matches the token, using a constant-time comparison.
-func (t Token) fits(text string) bool {
+// matches reports whether text matches the token, using a constant-time comparison.
+func (t Token) matches(text string) bool {
 	sum := sha256.Sum256([]byte(text))
 	return t.known && subtle.ConstantTimeCompare(sum[:], t.sum[:]) == 1
 }

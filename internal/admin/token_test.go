@@ -28,7 +28,7 @@ func TestAFirstStartMakesTheToken(t *testing.T) {
 	if err != nil || created || again != made {
 		t.Error("the second start has another token", created, err)
 	}
-	if !made.fits(strings.TrimSpace(string(text))) || made.fits("") || made.fits(string(text)) || (Token{}).fits("") {
+	if !made.matches(strings.TrimSpace(string(text))) || made.matches("") || made.matches(string(text)) || (Token{}).matches("") {
 		t.Error("another text fits")
 	}
 	other, _, err := OpenToken(filepath.Join(t.TempDir(), "admin.token"))
@@ -37,7 +37,7 @@ func TestAFirstStartMakesTheToken(t *testing.T) {
 	}
 }
 
-func TestStartsAtOnceAgreeOnOneToken(t *testing.T) {
+func TestConcurrentStartsAgreeOnOneToken(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "admin.token")
 	var tokens [8]Token
 	var makers [8]bool
@@ -70,13 +70,13 @@ func TestATokenIsReadHoweverItWasSaved(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if token, created, err := OpenToken(path); err != nil || created || !token.fits("0123456789abcdef") {
+		if token, created, err := OpenToken(path); err != nil || created || !token.matches("0123456789abcdef") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 }
 
-func TestATokenFileThatIsNotWellSaysWhatToDo(t *testing.T) {
+func TestBadTokenFileErrorsSuggestAFix(t *testing.T) {
 	dir := t.TempDir()
 	for name, x := range map[string]struct {
 		text string
@@ -86,15 +86,15 @@ func TestATokenFileThatIsNotWellSaysWhatToDo(t *testing.T) {
 		"well":       {"0123456789abcdef\n", 0o600, ""},
 		"for-group":  {"0123456789abcdef", 0o640, ""},
 		"read-only":  {"  0123456789abcdef  \r\n", 0o400, ""},
-		"for-all":    {"0123456789abcdef\n", 0o644, "its mode is 0644): chmod 600"},
-		"writable":   {"0123456789abcdef\n", 0o620, "others can read or change"},
-		"executable": {"0123456789abcdef\n", 0o601, "others can"},
+		"for-all":    {"0123456789abcdef\n", 0o644, "mode 0644); run chmod 600"},
+		"writable":   {"0123456789abcdef\n", 0o620, "other users can read or change"},
+		"executable": {"0123456789abcdef\n", 0o601, "other users can"},
 		"empty":      {"", 0o600, "is empty; remove it"},
 		"blank":      {" \n\n", 0o600, "is empty; remove it"},
-		"short":      {"hunter2secret", 0o600, "can be guessed"},
-		"two":        {"0123456789abcdef 0123456789abcdef", 0o600, "more than one word"},
+		"short":      {"hunter2secret", 0o600, "could be guessed"},
+		"two":        {"0123456789abcdef 0123456789abcdef", 0o600, "a single word"},
 		"binary":     {"0123456789abcdef\x00\x01", 0o600, "plain characters"},
-		"long":       {strings.Repeat("x", maxToken+1), 0o600, "which is no token"},
+		"long":       {strings.Repeat("x", maxToken+1), 0o600, "too many for a token"},
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(x.text), 0o600); err != nil {
@@ -107,7 +107,7 @@ func TestATokenFileThatIsNotWellSaysWhatToDo(t *testing.T) {
 		switch {
 		case created:
 			t.Errorf("%s: made anew", name)
-		case x.want == "" && (err != nil || !token.fits(strings.TrimSpace(x.text))):
+		case x.want == "" && (err != nil || !token.matches(strings.TrimSpace(x.text))):
 			t.Errorf("%s: %v", name, err)
 		case x.want != "" && (err == nil || !strings.Contains(err.Error(), x.want) || !strings.Contains(err.Error(), path) || token != Token{}):
 			t.Errorf("%s: %v", name, err)
@@ -119,12 +119,12 @@ func TestATokenFileThatIsNotWellSaysWhatToDo(t *testing.T) {
 	if _, _, err := OpenToken(dir); err == nil || !strings.Contains(err.Error(), "is not a file") {
 		t.Errorf("a directory: %v", err)
 	}
-	if _, _, err := OpenToken(filepath.Join(dir, "none", "token")); err == nil || !strings.Contains(err.Error(), "make the admin token") {
+	if _, _, err := OpenToken(filepath.Join(dir, "none", "token")); err == nil || !strings.Contains(err.Error(), "create the admin token") {
 		t.Errorf("no directory: %v", err)
 	}
 }
 
-func TestABearerIsReadAsTheRFCSays(t *testing.T) {
+func TestBearerParsingFollowsRFC(t *testing.T) {
 	for field, want := range map[string]string{"Bearer x": "x", "bearer  x ": "x", "Basic x": "", "Bearer": "", "x": "", "": ""} {
 		r := &http.Request{Header: http.Header{"Authorization": {field}}}
 		if got := bearer(r); got != want {
@@ -134,7 +134,7 @@ func TestABearerIsReadAsTheRFCSays(t *testing.T) {
 }
 
 // Everything that a Server answers, logs, counts and keeps, searched for the token after every route was asked with it.
-func TestTheTokenIsNowhereToBeSeen(t *testing.T) {
+func TestTokenNeverLeaks(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "admin.token")
 	token, _, err := OpenToken(path)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestThePageIsOneSmallFileUnderItsOwnPolicy(t *testing.T) {
+func TestPageIsOneSmallFileWithMatchingCSP(t *testing.T) {
 	w := call(New(Options{}), "GET", "/ui", "")
 	html, policy := w.Body.String(), w.Header().Get("Content-Security-Policy")
 	if w.Code != 200 || len(html) > 60_000 {

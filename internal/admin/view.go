@@ -17,13 +17,13 @@ import (
 // viewRoutes registers the routes used by 'roost top' and the web page.
 func (r *router) viewRoutes() {
 	type input struct {
-		Pool roost.PoolID `query:"pool" doc:"name of a pool; without it, the one that is busiest now" example:"default"`
+		Pool roost.PoolID `query:"pool" doc:"name of a pool; defaults to the busiest pool" example:"default"`
 	}
 	add(r, http.MethodGet, "/view", "view", "The live view of a pool", r.options.View != nil, []int{http.StatusNotFound},
 		func(_ context.Context, in *input) (*answer[*api.View], error) {
 			return answerOrRefuse(r.options.View(in.Pool))
 		})
-	add(r, http.MethodGet, "/view/stream", "view-stream", "The live view of a pool, and each second what changed", r.options.FollowView != nil,
+	add(r, http.MethodGet, "/view/stream", "view-stream", "Stream the live view of a pool, with changes every second", r.options.FollowView != nil,
 		[]int{http.StatusNotFound, http.StatusServiceUnavailable},
 		func(ctx context.Context, in *input) (*huma.StreamResponse, error) {
 			events, err := r.options.FollowView(ctx, in.Pool)
@@ -54,9 +54,9 @@ func (r *router) viewRoutes() {
 			}}, nil
 		}, func(op *huma.Operation, _ *operation) {
 			r.api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[api.ViewChange](), true, "ViewChange")
-			op.Description = "Server-sent events (HTML Living Standard, 9.2). The first is named view, and has a View as data. Each second follows " +
-				"one named change with a ViewChange, or view again. The stream ends when the pool is removed, and when the balancer ends or is upgraded."
+			op.Description = "Server-sent events (HTML Living Standard, 9.2). The first event is named view and has a View as its data. It is followed every second by " +
+				"a change event with a ViewChange, or by another view event. The stream ends when the pool is removed, or when the balancer stops or is upgraded."
 			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
-				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each is a View or a ViewChange"}}}}}
+				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each event is a View or a ViewChange"}}}}}
 		})
 }

@@ -9,9 +9,9 @@ import (
 )
 
 var (
-	cameHomeDesc = newDesc("came_home_total", "Requests whose node had served their key in the last ten minutes. With very many keys it is estimated from a sample.", "pool")
-	coldDesc     = newDesc("cold_requests_total", "Requests whose key only other nodes had served in that time, by reason: its home was busy, or gone, or the key moved.", "pool", "reason")
-	ratioDesc    = newDesc("came_home_ratio", "The share of requests that came home in the last ten seconds. Absent while no key comes a second time.", "pool")
+	cameHomeDesc = newDesc("came_home_total", "Affinity hits: requests whose node had served their key in the last ten minutes. Estimated from a sample when there are very many keys.", "pool")
+	coldDesc     = newDesc("cold_requests_total", "Affinity misses: requests whose key was served only by other nodes in the last ten minutes, by reason: its home was busy or gone, or the key moved.", "pool", "reason")
+	ratioDesc    = newDesc("came_home_ratio", "Share of requests that came home (affinity hits) in the last ten seconds. Absent if no request repeated an earlier key.", "pool")
 )
 
 // collectCameHome sends a pool's affinity metrics, unless the pool never had a key.

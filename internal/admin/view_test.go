@@ -17,7 +17,7 @@ func TestViewsAreServerSentEvents(t *testing.T) {
 	}
 }
 
-func TestOutcomesAreWhatClientsGot(t *testing.T) {
+func TestOutcomesCountResponsesToClients(t *testing.T) {
 	m, route := NewMetrics(sources()), &roost.Route{Name: "r", PoolID: "fn"}
 	for _, r := range []roost.Record{
 		{Status: 200, NodeNanos: 1, Tries: 2}, {Status: 500, NodeNanos: 1},
@@ -33,7 +33,7 @@ func TestOutcomesAreWhatClientsGot(t *testing.T) {
 	}
 }
 
-func TestWhatCameHomeIsInTheMetrics(t *testing.T) {
+func TestAffinityHitsAreInMetrics(t *testing.T) {
 	s := sources()
 	s.Status = func() roost.Status {
 		return roost.Status{Pools: []roost.PoolStatus{{ID: "fn", CameHome: &roost.CameHome{Share: 0.5}}}}

@@ -84,7 +84,7 @@ func New(o Options) *Sources {
 		return s // the file does not exist before the first response
 	}
 	if err := json.Unmarshal(text, &s.saved); err != nil {
-		o.Log.Warn("what sources of nodes said before can't be read; they are asked again", "error", err)
+		o.Log.Warn("failed to read the cache of discovered nodes; querying the sources again", "error", err)
 	}
 	return s
 }
@@ -111,9 +111,9 @@ const firstAnswer = 3 * time.Second
 // apply the returned listings together with the pools. They hold the nodes of new sources that
 // responded in time, and an empty listing for each removed source.
 //
-// The caller must then call settle. If the pools took effect (inForce), settle stops the removed
+// The caller must then call settle. If the pools took effect (applied), settle stops the removed
 // sources. Otherwise it undoes the switch.
-func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roost.Listing, settle func(inForce bool)) {
+func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roost.Listing, settle func(applied bool)) {
 	s.mu.Lock()
 	all := s.followers
 	before := all
@@ -148,8 +148,8 @@ func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roos
 		}
 		listed = append(listed, f.listing())
 	}
-	return listed, func(inForce bool) {
-		if inForce {
+	return listed, func(applied bool) {
+		if applied {
 			end(before)
 			if len(before)+len(added) > 0 {
 				s.save() // the balancer may exit before the new followers save
@@ -227,6 +227,6 @@ func (s *Sources) save() {
 		panic(err) // cannot happen: these types always marshal
 	}
 	if err := atomicfile.Replace(filepath.Join(s.o.State, answersName), text); err != nil {
-		s.o.Log.Warn("what sources of nodes say can't be kept for the next start", "error", err)
+		s.o.Log.Warn("failed to cache discovered nodes for the next start", "error", err)
 	}
 }

@@ -139,7 +139,7 @@ func (b *balancer) configure(pools map[string]string) {
 }
 
 // tryToConfigure is configure where the balancer may refuse the pools.
-func (b *balancer) tryToConfigure(pools map[string]string, inForce bool) {
+func (b *balancer) tryToConfigure(pools map[string]string, applied bool) {
 	b.t.Helper()
 	cfg := &roost.Config{}
 	for _, id := range slices.Sorted(maps.Keys(pools)) {
@@ -148,8 +148,8 @@ func (b *balancer) tryToConfigure(pools map[string]string, inForce bool) {
 	b.lock <- struct{}{}
 	defer func() { <-b.lock }()
 	listed, settle := b.sources.Follow(b.t.Context(), cfg.Pools)
-	defer settle(inForce)
-	if !inForce {
+	defer settle(applied)
+	if !applied {
 		return
 	}
 	for _, l := range listed {
@@ -205,7 +205,7 @@ func TestNodesFollowTheirSource(t *testing.T) {
 			t.Errorf("it was asked %d times in a minute", api.asked)
 		}
 		api.say("a:1 b:1 f:1")
-		time.Sleep(2 * lastPause)
+		time.Sleep(2 * maxBackoff)
 		b.expect("it is back", "a:1 b:1 f:1")
 		if s := b.status("api"); s.Problem != "" || s.SilentSince != nil || s.Answered == nil {
 			t.Errorf("status: %+v", s)
@@ -216,7 +216,7 @@ func TestNodesFollowTheirSource(t *testing.T) {
 	})
 }
 
-func TestEndedAddressLeavesWithoutASecondLook(t *testing.T) {
+func TestEndedAddressIsRemovedWithoutConfirmation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
@@ -228,7 +228,7 @@ func TestEndedAddressLeavesWithoutASecondLook(t *testing.T) {
 	})
 }
 
-func TestAListThatShrinksGetsASecondLook(t *testing.T) {
+func TestShrunkenListNeedsConfirmation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
@@ -254,7 +254,7 @@ func TestAListThatShrinksGetsASecondLook(t *testing.T) {
 	})
 }
 
-func TestAStartDoesNotWaitForASilentSource(t *testing.T) {
+func TestStartDoesNotWaitForUnresponsiveSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := t.TempDir()
 		b := newBalancer(t, state)
@@ -302,7 +302,7 @@ func TestPoolsChangeTheirSources(t *testing.T) {
 	})
 }
 
-func TestSourcesGoOnWhenOtherPoolsAreRefused(t *testing.T) {
+func TestSourcesContinueWhenOtherPoolsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, t.TempDir())
 		b.source("test:one").say("a:1")
@@ -320,7 +320,7 @@ func TestSourcesGoOnWhenOtherPoolsAreRefused(t *testing.T) {
 	})
 }
 
-func TestNodesThatTheBalancerCannotTakeNowAreOfferedAgain(t *testing.T) {
+func TestRejectedListingIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		b.source("test:api").say("a:1")
@@ -336,7 +336,7 @@ func TestNodesThatTheBalancerCannotTakeNowAreOfferedAgain(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		b.expect("an upgrade is under way")
 		refuse(false)
-		time.Sleep(listAgain)
+		time.Sleep(listRetryDelay)
 		b.expect("it failed", "b:1")
 	})
 }
@@ -354,7 +354,7 @@ func (s busy) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 }
 
 // Tables of ten thousand nodes take a while, and a rollout changes all of them.
-func TestOnlyTheLatestAnswerWaitsForTheBalancer(t *testing.T) {
+func TestOnlyLatestAnswerIsQueuedForBusyBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		b.sources.o.Open = func(roost.NodeSource) (Source, error) { return busy{100}, nil }

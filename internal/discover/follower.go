@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// firstPause and lastPause are the initial and maximum backoff for a failing source. The
+	// minBackoff and maxBackoff are the initial and maximum backoff for a failing source. The
 	// backoff doubles on each retry.
-	firstPause = time.Second
-	lastPause  = 15 * time.Second
-	// listAgain is the retry delay when the balancer cannot accept a listing, as during an upgrade.
-	listAgain = time.Second
+	minBackoff = time.Second
+	maxBackoff = 15 * time.Second
+	// listRetryDelay is the retry delay when the balancer cannot accept a listing, as during an upgrade.
+	listRetryDelay = time.Second
 	// maxNotes limits the notes kept per source, to keep the status readable.
 	maxNotes = 50
 )
@@ -32,10 +32,10 @@ type follower struct {
 	ended chan struct{} // closed when run has returned
 	asked chan struct{} // closed after the source's first response or failure
 
-	guard    nodelist.Guard // this and the next three fields are owned by take
-	accepted []roost.Node
-	doubted  bool // the last answer awaits confirmation
-	inForce  bool // the balancer has accepted the current nodes
+	guard       nodelist.Guard // this and the next three fields are owned by take
+	accepted    []roost.Node
+	unconfirmed bool // the last answer awaits confirmation
+	applied     bool // the balancer has accepted the current nodes
 
 	mu     sync.Mutex // guards the fields below
 	nodes  []roost.Node
@@ -63,7 +63,7 @@ func (f *follower) run(ctx context.Context) error {
 	f.mu.Lock()
 	f.health, _ = source.(healthUser)
 	f.mu.Unlock()
-	for pause := firstPause; ; {
+	for pause := minBackoff; ; {
 		began := time.Now()
 		err, again := f.follow(ctx, source)
 		switch {
@@ -73,15 +73,15 @@ func (f *follower) run(ctx context.Context) error {
 			continue
 		}
 		f.failed(err)
-		if time.Since(began) > lastPause {
-			pause = firstPause
+		if time.Since(began) > maxBackoff {
+			pause = minBackoff
 		}
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)): // jitter: many balancers may have lost the same source
 		case <-ctx.Done():
 			return nil
 		}
-		pause = min(2*pause, lastPause)
+		pause = min(2*pause, maxBackoff)
 	}
 }
 
@@ -127,26 +127,26 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 		f.accepted = slices.DeleteFunc(slices.Clone(f.accepted), func(n roost.Node) bool { return ended[n.Addr] })
 		f.guard.Accepted = nodelist.IDs(f.accepted)
 	}
-	doubted := !f.guard.Accept(time.Now(), nodelist.IDs(nodes), false)
-	if !doubted {
+	unconfirmed := !f.guard.Accept(time.Now(), nodelist.IDs(nodes), false)
+	if !unconfirmed {
 		f.accepted = nodes
 	} else {
-		if !f.doubted {
-			f.all.o.Log.Warn("a source lost more than half of its nodes; they stay until a second look", "pool", string(f.pool), "source", f.conf.String(),
+		if !f.unconfirmed {
+			f.all.o.Log.Warn("node source lost more than half of its nodes; keeping them until a second query confirms it", "pool", string(f.pool), "source", f.conf.String(),
 				"before", len(f.accepted), "now", len(nodes))
 		}
 		again = max(nodelist.ConfirmAfter, a.Expires)
 		nodes = nodelist.Union(nodes, f.accepted) // new nodes are added immediately
 	}
-	f.doubted = doubted
-	f.inForce = !f.answered(nodes, a.Notes) && f.inForce
-	if f.inForce {
+	f.unconfirmed = unconfirmed
+	f.applied = !f.answered(nodes, a.Notes) && f.applied
+	if f.applied {
 		return again
 	}
 	if err := f.all.o.List(ctx, f.listing()); err != nil {
-		return listAgain
+		return listRetryDelay
 	}
-	f.inForce = true
+	f.applied = true
 	f.all.save()
 	return again
 }
@@ -156,19 +156,19 @@ func (f *follower) answered(nodes []roost.Node, notes []string) (changed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.status.SilentSince != nil {
-		f.all.o.Log.Info("a source of nodes answers again", "pool", string(f.pool), "source", f.conf.String())
+		f.all.o.Log.Info("node source recovered", "pool", string(f.pool), "source", f.conf.String())
 	}
 	now := time.Now().UTC()
 	if changed = !reflect.DeepEqual(nodes, f.nodes); changed {
 		f.nodes, f.rev = nodes, uint64(now.UnixNano())
 	}
 	f.status.Answered, f.status.SilentSince, f.status.Problem, f.status.Notes = &now, nil, "", notes[:min(len(notes), maxNotes)]
-	f.tried()
+	f.markQueried()
 	return changed
 }
 
-// tried wakes goroutines waiting for the first response. f.mu must be held.
-func (f *follower) tried() {
+// markQueried wakes goroutines waiting for the first response. f.mu must be held.
+func (f *follower) markQueried() {
 	select {
 	case <-f.asked:
 	default:
@@ -184,9 +184,9 @@ func (f *follower) failed(err error) {
 	if f.status.SilentSince == nil {
 		now := time.Now().UTC()
 		f.status.SilentSince = &now
-		f.all.o.Log.Warn("a source of nodes does not answer; its last answer stays in use", "pool", string(f.pool), "source", f.conf.String(), "error", err)
+		f.all.o.Log.Warn("node source failed; keeping its last node list", "pool", string(f.pool), "source", f.conf.String(), "error", err)
 	}
-	f.tried()
+	f.markQueried()
 }
 
 // listing returns the source's current nodes.

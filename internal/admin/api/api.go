@@ -16,12 +16,12 @@ import (
 // Node is a node to be added.
 type Node struct {
 	Address string  `json:"address" minLength:"1" example:"10.0.0.1:8080" doc:"host:port, [v6]:port or unix:/path; the host alone if the node or its pool has named ports"`
-	Name    string  `json:"name,omitempty" doc:"what its keys follow; without one it is its address"`
-	Weight  float64 `json:"weight,omitempty" minimum:"0.001" maximum:"1000" doc:"its share beside the others; 1 when left out"`
-	Zone    string  `json:"zone,omitempty" doc:"where it stands"`
+	Name    string  `json:"name,omitempty" doc:"identity of the node for key placement; defaults to its address"`
+	Weight  float64 `json:"weight,omitempty" minimum:"0.001" maximum:"1000" doc:"share of keys and load relative to other nodes; defaults to 1"`
+	Zone    string  `json:"zone,omitempty" doc:"zone in which the node runs"`
 
-	Ports  map[string]uint16 `json:"ports,omitempty" doc:"more ports on its host, 1 to 65535, by the names that routes and health checks use; at most 16"`
-	Public string            `json:"public,omitempty" example:"b1.example.com" doc:"host to which clients are redirected; that of its address when left out"`
+	Ports  map[string]uint16 `json:"ports,omitempty" doc:"additional ports (1 to 65535) on the node's host, by the names that routes and health checks use; at most 16"`
+	Public string            `json:"public,omitempty" example:"b1.example.com" doc:"host to which clients are redirected; defaults to the host of the address"`
 }
 
 // PoolNode is an entry in the list of the nodes of all pools.
@@ -38,34 +38,34 @@ type PoolMoves struct {
 
 // Weight sets a node's weight.
 type Weight struct {
-	Weight *float64 `json:"weight" minimum:"0.001" maximum:"1000" example:"0.5" doc:"null: back to the configured weight"`
+	Weight *float64 `json:"weight" minimum:"0.001" maximum:"1000" example:"0.5" doc:"null restores the configured weight"`
 }
 
 // Hold drains a node or takes it down.
 type Hold struct {
-	Deadline string `json:"deadline,omitempty" example:"10m" doc:"how long open connections may stay, as in 10m; no limit when left out"`
-	Force    bool   `json:"force,omitempty" doc:"allow it for the last available node of the pool"`
+	Deadline string `json:"deadline,omitempty" example:"10m" doc:"how long existing connections may stay open, such as 10m; no limit if omitted"`
+	Force    bool   `json:"force,omitempty" doc:"allow the change even for the pool's last available node"`
 }
 
 // Pin overrides a key's placement with either a list of nodes or a number of homes.
 type Pin struct {
 	Key   string         `json:"key" minLength:"1" example:"acme/billing"`
-	Nodes []roost.NodeID `json:"nodes,omitempty" doc:"its homes, best first"`
+	Nodes []roost.NodeID `json:"nodes,omitempty" doc:"the key's homes, in order of preference"`
 	Homes uint8          `json:"homes,omitempty" minimum:"1" maximum:"255" doc:"instead of nodes: the number of homes, which Roost chooses"`
-	By    string         `json:"by,omitempty" doc:"who made it: file or api"`
+	By    string         `json:"by,omitempty" doc:"origin of the pin: file or api"`
 
-	ListedNodes []roost.NodeID `json:"listed_nodes,omitempty" doc:"the homes that the configuration gives the key, where this pin stands in their place"`
-	ListedHomes uint8          `json:"listed_homes,omitempty" doc:"or how many it gives it"`
+	ListedNodes []roost.NodeID `json:"listed_nodes,omitempty" doc:"the homes that the configuration pins the key to, if this pin overrides them"`
+	ListedHomes uint8          `json:"listed_homes,omitempty" doc:"the number of homes that the configuration gives the key, if this pin overrides it"`
 }
 
 // Homes sets how many homes a key of a pool has.
 type Homes struct {
-	Homes *uint8 `json:"homes" minimum:"1" maximum:"255" example:"3" doc:"null: back to the configured number"`
+	Homes *uint8 `json:"homes" minimum:"1" maximum:"255" example:"3" doc:"null restores the configured number"`
 }
 
 // Changed is the response to a change.
 type Changed struct {
-	Revision uint64       `json:"revision" doc:"counts the changes made through the API"`
+	Revision uint64       `json:"revision" doc:"number of changes made through the API"`
 	Pool     roost.PoolID `json:"pool"`
 	Epoch    string       `json:"epoch" doc:"version of the pool's table that contains the change"`
 	Preview  *Preview     `json:"preview,omitempty" doc:"result of a dry run: nothing was changed, and the other fields show the current state"`
@@ -80,8 +80,8 @@ type Key struct {
 	Key       string         `json:"key"`
 	Hash      string         `json:"hash"`
 	Slot      uint32         `json:"slot"`
-	Exception string         `json:"exception,omitempty" doc:"why it stands apart from its slot: pin or moved"`
-	Homes     []roost.NodeID `json:"homes" doc:"best first, without nodes that the balancers agree are unhealthy"`
+	Exception string         `json:"exception,omitempty" doc:"why the key does not use its slot's homes: pin or moved"`
+	Homes     []roost.NodeID `json:"homes" doc:"the key's homes in order of preference, without nodes that the balancers agree are unhealthy"`
 	Next      []roost.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
 	Epoch     string         `json:"epoch"`
 	Spread    Spread         `json:"spread,omitzero"`
@@ -90,7 +90,7 @@ type Key struct {
 // Spread is the number of homes that a key uses at this balancer now.
 type Spread struct {
 	Homes  int    `json:"homes"`
-	Hot    bool   `json:"hot,omitempty" doc:"requests go to the least loaded of these homes, instead of the first one with room"`
+	Hot    bool   `json:"hot,omitempty" doc:"requests go to the least loaded of these homes, instead of the first one below its limit"`
 	Reason string `json:"reason" enum:"light,in_flight,recent_load,pin,owner,off"`
 	Text   string `json:"text" doc:"the reason in words" example:"the key has many requests in flight"`
 }
@@ -112,92 +112,92 @@ type Table struct {
 	Homes  int              `json:"homes"`
 	Shares []Share          `json:"shares"`
 	Pins   []Pin            `json:"pins"`
-	Rows   [][]roost.NodeID `json:"rows,omitempty" doc:"homes by slot, when asked for"`
+	Rows   [][]roost.NodeID `json:"rows,omitempty" doc:"the homes of each slot, if requested"`
 }
 
 // Share describes one node's part of a table.
 type Share struct {
 	Node   roost.NodeID `json:"node"`
 	Weight float64      `json:"weight"`
-	Slots  int          `json:"slots" doc:"whose first home it is"`
-	Closed bool         `json:"closed,omitempty" doc:"draining or down"`
+	Slots  int          `json:"slots" doc:"number of slots that have this node as their first home"`
+	Closed bool         `json:"closed,omitempty" doc:"the node is draining or down"`
 }
 
 // Config is the configuration in use.
 type Config struct {
 	Digest string             `json:"digest"`
-	Files  []string           `json:"files" doc:"that it was read from"`
-	YAML   string             `json:"yaml" doc:"the whole of it, defaults filled in, secrets left out"`
-	Reload roost.ReloadStatus `json:"reload" doc:"the last one"`
+	Files  []string           `json:"files" doc:"the files that the configuration was read from"`
+	YAML   string             `json:"yaml" doc:"the complete configuration, with defaults filled in and secrets omitted"`
+	Reload roost.ReloadStatus `json:"reload" doc:"result of the last reload"`
 }
 
 // Reload is the result of a reload or of its dry run.
 type Reload struct {
 	OK       bool            `json:"ok"`
 	Digest   string          `json:"digest" doc:"checksum of the configuration in use afterwards"`
-	Changes  []string        `json:"changes" doc:"what it changed, or would change, a line each"`
-	Errors   []roost.Mistake `json:"errors,omitempty" doc:"why nothing changed"`
+	Changes  []string        `json:"changes" doc:"the changes that were or would be made, one line each"`
+	Errors   []roost.Mistake `json:"errors,omitempty" doc:"the errors that prevented the reload"`
 	Warnings []roost.Mistake `json:"warnings,omitempty"`
 }
 
 // Upgrade is the result of an upgrade.
 type Upgrade struct {
-	Version string `json:"version" doc:"of the process that serves now"`
+	Version string `json:"version" doc:"version of the process that is now serving"`
 	PID     int    `json:"pid"`
-	Left    int64  `json:"left" doc:"connections that the process before still serves until they end"`
+	Left    int64  `json:"left" doc:"connections that the previous process continues to serve until they close"`
 }
 
 // Join lists addresses at which to look for other balancers.
 type Join struct {
-	Addresses []string `json:"addresses" minItems:"1" maxItems:"64" example:"lb2.internal:7946" doc:"each host:port of a member's gossip; of one cluster one suffices"`
+	Addresses []string `json:"addresses" minItems:"1" maxItems:"64" example:"lb2.internal:7946" doc:"gossip addresses (host:port) of members; one address per cluster is enough"`
 }
 
 // Joined is the response to a Join.
 type Joined struct {
-	Members int    `json:"members" doc:"how many of the addresses had a member of this cluster"`
-	Missed  string `json:"missed,omitempty" doc:"why the others had none"`
+	Members int    `json:"members" doc:"number of addresses at which a member of this cluster was found"`
+	Missed  string `json:"missed,omitempty" doc:"why no member was found at the other addresses"`
 }
 
 // Keyring lists the keys that gossip is encrypted with, by fingerprint. The keys themselves are
 // never shown.
 type Keyring struct {
-	Members int              `json:"members" doc:"that are heard, this balancer included"`
-	Keys    []GossipKey      `json:"keys" doc:"the one that this balancer encrypts with first"`
-	Missed  []roost.MemberID `json:"missed,omitempty" doc:"who did not answer, or did not take the change"`
+	Members int              `json:"members" doc:"number of reachable members, including this balancer"`
+	Keys    []GossipKey      `json:"keys" doc:"the gossip keys, starting with the key that this balancer encrypts with"`
+	Missed  []roost.MemberID `json:"missed,omitempty" doc:"members that did not respond or did not apply the change"`
 }
 
 // GossipKey is a key of a Keyring.
 type GossipKey struct {
 	Fingerprint string `json:"fingerprint"`
-	Members     int    `json:"members" doc:"how many have it"`
-	Using       int    `json:"using" doc:"how many encrypt with it"`
+	Members     int    `json:"members" doc:"number of members that have the key"`
+	Using       int    `json:"using" doc:"number of members that encrypt with the key"`
 }
 
 // KeyChange changes the keyring of all members. Exactly one field must be set. To rotate a key, add
 // the new key, use it, and then remove the old key.
 type KeyChange struct {
 	Add    string `json:"add,omitempty" doc:"a key, as 'roost keygen' prints it: 32 bytes in base64"`
-	Use    string `json:"use,omitempty" doc:"fingerprint of the key to encrypt with from now on; all members have it before"`
+	Use    string `json:"use,omitempty" doc:"fingerprint of the key to encrypt with from now on; all members must already have it"`
 	Remove string `json:"remove,omitempty" doc:"fingerprint of the key to remove"`
 }
 
 // Mended is the result of repairing edits that peers reject because they were made while a clock
 // was far ahead.
 type Mended struct {
-	Merges   bool      `json:"merges" doc:"whether this balancer merges changes with others; one that is alone, or shares a store with them, has nothing to mend"`
-	Changes  []string  `json:"changes" doc:"what was mended, a line each; it wins over what was changed elsewhere until now"`
-	Revision uint64    `json:"revision" doc:"counts the changes made through the API"`
-	Clock    time.Time `json:"clock" doc:"of the balancer's machine, by which it judges what is ahead"`
+	Merges   bool      `json:"merges" doc:"whether this balancer merges changes with others; a balancer that runs alone or uses a shared store has nothing to repair"`
+	Changes  []string  `json:"changes" doc:"the repaired changes, one line each; they override earlier changes made on other balancers"`
+	Revision uint64    `json:"revision" doc:"number of changes made through the API"`
+	Clock    time.Time `json:"clock" doc:"current time on the balancer's machine, used to detect timestamps in the future"`
 }
 
 // Request is a request to be explained.
 type Request struct {
 	Method   string   `json:"method,omitempty"`
 	URL      string   `json:"url" minLength:"1" example:"http://app.example.com/r/app/hello" doc:"http://host/path?query, or only /path"`
-	Fields   []string `json:"fields,omitempty" doc:"each 'Name: value'"`
+	Fields   []string `json:"fields,omitempty" doc:"header fields, each as 'Name: value'"`
 	Client   string   `json:"client,omitempty" doc:"the client's address"`
-	Listener string   `json:"listener,omitempty" doc:"name; the first when left out"`
-	Given    []string `json:"given,omitempty" doc:"parts of the key that a URL cannot say, each 'SOURCE=value'"`
+	Listener string   `json:"listener,omitempty" doc:"name of the listener; defaults to the first"`
+	Given    []string `json:"given,omitempty" doc:"parts of the key that a URL cannot express, each as 'SOURCE=value'"`
 }
 
 // Explanation describes how a request would be routed, and why.
@@ -207,8 +207,8 @@ type Explanation struct {
 	Pool       roost.PoolID   `json:"pool"`
 	Key        string         `json:"key"`
 	HasKey     bool           `json:"has_key"`
-	KeyProgram string         `json:"key_program,omitempty" doc:"which of the route's ways gave the key"`
-	Unverified bool           `json:"unverified,omitempty" doc:"the key is a JWT claim whose signature nobody checked"`
+	KeyProgram string         `json:"key_program,omitempty" doc:"which of the route's key definitions produced the key"`
+	Unverified bool           `json:"unverified,omitempty" doc:"the key is a JWT claim whose signature was not verified"`
 	Slot       uint32         `json:"slot"`
 	Slots      int            `json:"slots"`
 	Exception  string         `json:"exception,omitempty"`
@@ -216,10 +216,10 @@ type Explanation struct {
 	Digest     string         `json:"digest"`
 	Live       bool           `json:"live" doc:"load and health come from a running balancer"`
 	Homes      int            `json:"homes"`
-	Spread     *Spread        `json:"spread,omitempty" doc:"left out for a request without a key"`
+	Spread     *Spread        `json:"spread,omitempty" doc:"omitted for a request without a key"`
 	Candidates []Candidate    `json:"candidates"`
 	Choice     roost.NodeID   `json:"choice,omitempty"`
-	Via        roost.MemberID `json:"via,omitempty" doc:"the balancer through which the choice is reached; left out when it is directly"`
+	Via        roost.MemberID `json:"via,omitempty" doc:"the balancer that relays to the chosen node; omitted if the node is reached directly"`
 	Why        string         `json:"why"`
 	Notes      []string       `json:"notes,omitempty"`
 }
@@ -234,7 +234,7 @@ type Candidate struct {
 	AdminState string       `json:"admin_state" doc:"up, joining, draining or down"`
 	Duty       string       `json:"duty" doc:"the older name of admin_state"`
 	InFlight   int64        `json:"in_flight"`
-	Elsewhere  float64      `json:"elsewhere,omitempty" doc:"requests in flight from other balancers, over the last seconds; they count towards the limit"`
+	Elsewhere  float64      `json:"elsewhere,omitempty" doc:"requests in flight from other balancers over the last few seconds; they count towards the limit"`
 	Limit      int64        `json:"limit" doc:"requests in flight above which the next node is tried"`
 	Chosen     bool         `json:"chosen"`
 }
@@ -245,7 +245,7 @@ type Event struct {
 	Time    time.Time       `json:"time"`
 	Level   string          `json:"level"`
 	Message string          `json:"message"`
-	Attrs   json.RawMessage `json:"attrs" doc:"an object"`
+	Attrs   json.RawMessage `json:"attrs" doc:"the log attributes, as an object"`
 }
 
 // Problem is an error (RFC 9457).
@@ -254,6 +254,6 @@ type Problem struct {
 	Title  string          `json:"title"`
 	Status int             `json:"status"`
 	Detail string          `json:"detail"`
-	Code   string          `json:"code,omitempty" doc:"stable, for scripts"`
-	Errors []roost.Mistake `json:"errors,omitempty" doc:"when a configuration is at fault"`
+	Code   string          `json:"code,omitempty" doc:"stable error code for scripts"`
+	Errors []roost.Mistake `json:"errors,omitempty" doc:"the configuration errors, if any"`
 }

@@ -61,13 +61,13 @@ func (v *View) Apply(change []byte) error {
 	}
 	for i, n := range c.Nodes {
 		if i < 0 || i >= len(v.Nodes) {
-			return fmt.Errorf("there is no node at place %d", i)
+			return fmt.Errorf("there is no node at index %d", i)
 		}
 		v.Nodes[i] = n
 	}
 	for i, row := range c.Figures {
 		if len(row) == 0 || row[0] < 0 || row[0] >= float64(len(v.Nodes)) || row[0] != math.Trunc(row[0]) {
-			return fmt.Errorf("row %d of the figures does not begin with the place of a node", i)
+			return fmt.Errorf("row %d of the figures does not begin with a node index", i)
 		}
 		v.Nodes[int(row[0])].Figures = figuresOf(row)
 	}

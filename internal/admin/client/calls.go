@@ -302,12 +302,12 @@ func (c *Client) change(ctx context.Context, method, path string, body any) (*ap
 	var a api.Changed
 	if err := c.callWith(ctx, callTimeout, method, path, header, body, &a); err != nil {
 		if p, ok := errors.AsType[*Problem](err); ok && c.dryRun && strings.Contains(p.Problem.Detail, "query.dry_run") {
-			p.Problem.Detail = "this balancer is too old for dry runs, and has changed nothing: upgrade it first"
+			p.Problem.Detail = "this balancer is too old for dry runs, and nothing was changed; upgrade it first"
 		}
 		return nil, err
 	}
 	if c.dryRun && a.Preview == nil {
-		return nil, fmt.Errorf("%s answered a dry run without a preview; look whether the change was made", c.where())
+		return nil, fmt.Errorf("%s returned no preview for a dry run; check whether the change was applied", c.where())
 	}
 	return &a, nil
 }
@@ -315,7 +315,7 @@ func (c *Client) change(ctx context.Context, method, path string, body any) (*ap
 // checkUTF8 rejects invalid UTF-8, which JSON encoding would silently alter.
 func checkUTF8(what, text string) error {
 	if !utf8.ValidString(text) {
-		return fmt.Errorf("the %s %q is not text in UTF-8", what, text)
+		return fmt.Errorf("the %s %q is not valid UTF-8", what, text)
 	}
 	return nil
 }

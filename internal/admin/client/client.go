@@ -149,7 +149,7 @@ func (c *Client) responseError(resp *http.Response) error {
 		p.Status = resp.StatusCode
 		return &Problem{p}
 	}
-	return fmt.Errorf("%s answered %s, which is not how a balancer's admin listener answers; is it its address, and is it http or https?",
+	return fmt.Errorf("%s returned %s, which is not a response of the admin API; check the address, and whether it uses http or https",
 		c.where(), resp.Status)
 }
 
@@ -160,15 +160,15 @@ func (c *Client) transportError(ctx context.Context, method, path string, err er
 	var op *net.OpError
 	switch {
 	case ctx.Err() == context.DeadlineExceeded:
-		return fmt.Errorf("%w in time at %s", ErrNobody, c.where())
+		return fmt.Errorf("%w at %s: timed out", ErrNobody, c.where())
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.As(err, &none):
 		return none
 	case errors.As(err, &untrusted):
-		return fmt.Errorf("the certificate of %s cannot be trusted: %w; name the file of the authority that signed it", c.where(), untrusted.Err)
+		return fmt.Errorf("the certificate of %s is not trusted: %w; specify the certificate file of the CA that signed it", c.where(), untrusted.Err)
 	case errors.As(err, &op), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("%w to the end at %s: %w", ErrNobody, c.where(), err)
+		return fmt.Errorf("%w at %s: connection failed: %w", ErrNobody, c.where(), err)
 	}
 	return fmt.Errorf("%s %s at %s: %w", method, path, c.where(), err)
 }

@@ -61,7 +61,7 @@ func write(t *testing.T, name, text string) string {
 	return path
 }
 
-func TestEveryCallSpeaksTheWire(t *testing.T) {
+func TestEveryCallSendsTheExpectedRequest(t *testing.T) {
 	two, weight := uint8(2), 0.5
 	changed := &api.Changed{Revision: 7, Pool: "fn", Epoch: "1.1.7-abcdef01"}
 	for _, c := range []struct {
@@ -158,7 +158,7 @@ func TestEveryCallSpeaksTheWire(t *testing.T) {
 	}
 }
 
-func TestARefusalIsToldInTheBalancersWords(t *testing.T) {
+func TestErrorResponseKeepsTheBalancersMessage(t *testing.T) {
 	path := socket(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json; charset=utf-8")
 		w.WriteHeader(http.StatusConflict)
@@ -172,20 +172,20 @@ func TestARefusalIsToldInTheBalancersWords(t *testing.T) {
 	}
 }
 
-func TestWhatJSONCannotSayIsNotSent(t *testing.T) {
+func TestValuesInvalidInJSONAreNotSent(t *testing.T) {
 	path := socket(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("%s was asked", r.URL) }))
 	c := at(t, client.Options{Sockets: []string{path}})
 	_, pinned := c.SetPin(t.Context(), "fn", api.Pin{Key: "a\xff", Homes: 1})
 	_, byURL := c.Explain(t.Context(), api.Request{URL: "/r/\xff"})
 	_, byField := c.Explain(t.Context(), api.Request{URL: "/", Fields: []string{"X-Org: \xff"}})
 	for _, err := range []error{pinned, byURL, byField} {
-		if err == nil || !strings.Contains(err.Error(), "not text in UTF-8") {
+		if err == nil || !strings.Contains(err.Error(), "not valid UTF-8") {
 			t.Errorf("error %v", err)
 		}
 	}
 }
 
-func TestWhatIsNoAdminListenerIsToldFromOne(t *testing.T) {
+func TestNonAdminServerIsDetected(t *testing.T) {
 	for name, h := range map[string]http.HandlerFunc{
 		"an answer in HTML": func(w http.ResponseWriter, r *http.Request) { http.Error(w, "<h1>no</h1>", http.StatusBadGateway) },
 		"a redirect":        func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) },
@@ -198,7 +198,7 @@ func TestWhatIsNoAdminListenerIsToldFromOne(t *testing.T) {
 		asked := 0
 		path := socket(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { asked++; h(w, r) }))
 		_, err := at(t, client.Options{Sockets: []string{path}}).Status(t.Context())
-		if err == nil || !strings.Contains(err.Error(), "not how a balancer's admin listener answers") || errors.Is(err, client.ErrNobody) || asked != 1 {
+		if err == nil || !strings.Contains(err.Error(), "not a response of the admin API") || errors.Is(err, client.ErrNobody) || asked != 1 {
 			t.Errorf("%s: asked %d times: %v", name, asked, err)
 		}
 	}
@@ -208,7 +208,7 @@ func TestWhatIsNoAdminListenerIsToldFromOne(t *testing.T) {
 	}
 }
 
-func TestTheFirstSocketThatAnswersIsAsked(t *testing.T) {
+func TestFirstReachableSocketIsUsed(t *testing.T) {
 	answer := func(name string) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			json.NewEncoder(w).Encode(roost.Status{Version: name})
@@ -225,7 +225,7 @@ func TestTheFirstSocketThatAnswersIsAsked(t *testing.T) {
 	}
 	long := "/" + strings.Repeat("x", 200)
 	_, err := at(t, client.Options{Sockets: []string{absent, dead, long}}).Status(t.Context())
-	want := "no balancer answers\n  " + absent + ": nothing there\n  " + dead + ": nobody listens there\n  " + long + ": the path of a unix socket has at most"
+	want := "no balancer answers\n  " + absent + ": no such socket\n  " + dead + ": connection refused\n  " + long + ": a unix socket path is limited to"
 	if !errors.Is(err, client.ErrNobody) || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("got  %v\nwant %v", err, want)
 	}
@@ -249,13 +249,13 @@ func left(t *testing.T) string {
 	return path
 }
 
-func TestABalancerThatDoesNotAnswerToTheEndIsNobody(t *testing.T) {
+func TestTimeoutOrTruncatedReplyIsErrNobody(t *testing.T) {
 	release := make(chan struct{})
 	hangs := socket(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
 	defer close(release)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := at(t, client.Options{Sockets: []string{hangs}}).Status(ctx); !errors.Is(err, client.ErrNobody) || !strings.Contains(err.Error(), "in time at "+hangs) {
+	if _, err := at(t, client.Options{Sockets: []string{hangs}}).Status(ctx); !errors.Is(err, client.ErrNobody) || !strings.Contains(err.Error(), "at "+hangs+": timed out") {
 		t.Errorf("silence: %v", err)
 	}
 	cuts := socket(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -272,7 +272,7 @@ func TestABalancerThatDoesNotAnswerToTheEndIsNobody(t *testing.T) {
 	}
 }
 
-func TestTheTokenGoesToThisMachineOrUnderTLSOnly(t *testing.T) {
+func TestTokenIsSentOnlyOverLoopbackOrTLS(t *testing.T) {
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		json.NewEncoder(w).Encode(roost.Status{Version: r.Header.Get("Authorization")})
 	})
@@ -299,27 +299,27 @@ func TestTheTokenGoesToThisMachineOrUnderTLSOnly(t *testing.T) {
 	}
 	_, err := at(t, client.Options{Address: secure.URL, Token: token}).Status(t.Context())
 	var untrusted *tls.CertificateVerificationError
-	if err == nil || errors.As(err, &untrusted) || !strings.Contains(err.Error(), "name the file of the authority") {
+	if err == nil || errors.As(err, &untrusted) || !strings.Contains(err.Error(), "specify the certificate file of the CA") {
 		t.Errorf("an unknown authority: %v", err)
 	}
-	if _, err := client.New(client.Options{Address: "http://192.0.2.7:7070", Token: token}); err == nil || !strings.Contains(err.Error(), "write https://192.0.2.7:7070") {
+	if _, err := client.New(client.Options{Address: "http://192.0.2.7:7070", Token: token}); err == nil || !strings.Contains(err.Error(), "use https://192.0.2.7:7070") {
 		t.Errorf("in clear text to another machine: %v", err)
 	}
 }
 
-func TestOptionsThatCannotBeAreNamed(t *testing.T) {
+func TestInvalidOptionsAreReported(t *testing.T) {
 	for want, o := range map[string]client.Options{
 		`"nonsense" is not the address of an admin listener`: {Address: "nonsense"},
-		`"ftp://h:1" is not`:          {Address: "ftp://h:1"},
-		`"http://h:1/x" is not`:       {Address: "http://h:1/x"},
-		`"http://u:p@h:1" is not`:     {Address: "http://u:p@h:1"},
-		`"h:1?x" is not`:              {Address: "h:1?x"},
-		`":7070" is not`:              {Address: ":7070"},
-		"read the token: open absent": {Address: "localhost:1", Token: "absent"},
-		"holds none":                  {Address: "localhost:1", Token: write(t, "empty", "\n")},
-		"empty2 holds none":           {Address: "localhost:1", Token: write(t, "empty2", "two words")},
-		"holds neither PEM":           {Address: "https://localhost:1", CA: write(t, "bad.pem", "x")},
-		"read the authority":          {Address: "https://localhost:1", CA: "absent"},
+		`"ftp://h:1" is not`:             {Address: "ftp://h:1"},
+		`"http://h:1/x" is not`:          {Address: "http://h:1/x"},
+		`"http://u:p@h:1" is not`:        {Address: "http://u:p@h:1"},
+		`"h:1?x" is not`:                 {Address: "h:1?x"},
+		`":7070" is not`:                 {Address: ":7070"},
+		"read the token: open absent":    {Address: "localhost:1", Token: "absent"},
+		"contains no valid token":        {Address: "localhost:1", Token: write(t, "empty", "\n")},
+		"empty2 contains no valid token": {Address: "localhost:1", Token: write(t, "empty2", "two words")},
+		"contains neither PEM":           {Address: "https://localhost:1", CA: write(t, "bad.pem", "x")},
+		"read the CA certificate":        {Address: "https://localhost:1", CA: "absent"},
 	} {
 		if _, err := client.New(o); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)
@@ -346,7 +346,7 @@ func event(id int) string {
 	return fmt.Sprintf(": a comment\nid: %d\nevent: info\ndata: {\"id\":%d,\ndata: \"message\":\"m%d\"}\n\n", id, id, id)
 }
 
-func TestEventsAreResumedWhereTheyBroke(t *testing.T) {
+func TestEventStreamResumesAfterDisconnect(t *testing.T) {
 	h, asked := events(event(3)+event(4)+"data: {\"id\":5", "", event(5))
 	c := at(t, client.Options{Sockets: []string{socket(t, h)}})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -367,7 +367,7 @@ func TestEventsAreResumedWhereTheyBroke(t *testing.T) {
 	}
 }
 
-func TestEventsEndWhereTheyShould(t *testing.T) {
+func TestEventStreamEndConditions(t *testing.T) {
 	stop := errors.New("enough")
 	long := "data: " + strings.Repeat("x", 2<<20) + "\n\n"
 	for name, c := range map[string]struct {
@@ -392,7 +392,7 @@ func TestEventsEndWhereTheyShould(t *testing.T) {
 	}
 	other := socket(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "hello") }))
 	nothing := func(api.Event) error { return nil }
-	if err := at(t, client.Options{Sockets: []string{other}}).Events(t.Context(), 0, true, nothing); err == nil || !strings.Contains(err.Error(), "in place of a stream") {
+	if err := at(t, client.Options{Sockets: []string{other}}).Events(t.Context(), 0, true, nothing); err == nil || !strings.Contains(err.Error(), "instead of an event stream") {
 		t.Errorf("no stream: %v", err)
 	}
 	if err := at(t, client.Options{Sockets: []string{left(t)}}).Events(t.Context(), 0, true, nothing); !errors.Is(err, client.ErrNobody) {

@@ -41,7 +41,7 @@ func New(o Options) (*Client, error) {
 			return nil, err
 		}
 		if u.Scheme == "http" && !loopback(u.Hostname()) {
-			return nil, fmt.Errorf("%s is another machine, and http would show it and everyone between the token; write https://%s", u.Host, u.Host)
+			return nil, fmt.Errorf("%s is a remote host, and http would send the token unencrypted; use https://%s", u.Host, u.Host)
 		}
 	}
 	if u.Scheme == "https" {
@@ -82,7 +82,7 @@ func token(file string) (string, error) {
 	}
 	t, err := pki.Token(text)
 	if err != nil || len(t) > maxToken {
-		return "", fmt.Errorf("read the token: %s holds none; the balancer's own is admin.token in its state directory", file)
+		return "", fmt.Errorf("read the token: %s contains no valid token; the balancer's token is in admin.token in its state directory", file)
 	}
 	return t, nil
 }
@@ -93,11 +93,11 @@ func authority(file string) (*tls.Config, error) {
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("read the authority: %w", err)
+		return nil, fmt.Errorf("read the CA certificate: %w", err)
 	}
 	pool, err := pki.CertPool(text)
 	if err != nil {
-		return nil, fmt.Errorf("read the authority: %s: %w", file, err)
+		return nil, fmt.Errorf("read the CA certificate: %s: %w", file, err)
 	}
 	return &tls.Config{RootCAs: pool}, nil
 }
@@ -126,11 +126,11 @@ func (n *unreachable) Is(target error) bool { return target == ErrNobody }
 func dialReason(err error) string {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "nothing there"
+		return "no such socket"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nobody listens there"
+		return "connection refused"
 	case errors.Is(err, fs.ErrPermission):
-		return "permission denied; ask as root or as the balancer's own user"
+		return "permission denied; run as root or as the balancer's user"
 	}
 	var op *net.OpError
 	if errors.As(err, &op) {
@@ -149,7 +149,7 @@ func (c *Client) dialSockets(ctx context.Context, _, _ string) (net.Conn, error)
 			return conn, nil
 		}
 		if len(path) > maxUnixPath {
-			err = fmt.Errorf("the path of a unix socket has at most %d bytes, this has %d", maxUnixPath, len(path))
+			err = fmt.Errorf("a unix socket path is limited to %d bytes, but this path has %d", maxUnixPath, len(path))
 		}
 		n.errs = append(n.errs, err)
 	}

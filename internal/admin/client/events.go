@@ -74,7 +74,7 @@ func (c *Client) stream(ctx context.Context, after uint64, follow bool, f func(a
 		case err == errTooLong:
 			return true, err
 		case err != nil:
-			return true, fmt.Errorf("%w to the end of its events: %w", ErrNobody, err)
+			return true, fmt.Errorf("%w: event stream interrupted: %w", ErrNobody, err)
 		}
 		var e api.Event
 		if err := json.Unmarshal(data, &e); err != nil {
@@ -94,7 +94,7 @@ func (c *Client) openStream(ctx context.Context, path string, h http.Header) (io
 	}
 	if kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); kind != "text/event-stream" {
 		resp.Body.Close()
-		return nil, fmt.Errorf("%s answered %q in place of a stream of events", c.where(), kind)
+		return nil, fmt.Errorf("%s returned %q instead of an event stream", c.where(), kind)
 	}
 	return resp.Body, nil
 }

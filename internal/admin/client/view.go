@@ -47,7 +47,7 @@ func (c *Client) FollowView(ctx context.Context, pool roost.PoolID, f func(*api.
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case reading.Err() != nil:
-		return fmt.Errorf("%w in time at %s", ErrNobody, c.where())
+		return fmt.Errorf("%w at %s: timed out", ErrNobody, c.where())
 	}
 	return err
 }
@@ -60,14 +60,14 @@ func readViews(stream io.Reader, f func(*api.View)) error {
 		case err == errTooLong:
 			return err
 		case err != nil:
-			return fmt.Errorf("%w any more: %w", ErrNobody, err)
+			return fmt.Errorf("%w: view stream interrupted: %w", ErrNobody, err)
 		case r.event == api.EventView:
 			v = new(api.View)
 			err = json.Unmarshal(data, v)
 		case r.event != api.EventChange:
 			continue // event type from a later release
 		case v == nil:
-			err = errors.New("a change came first")
+			err = errors.New("received a change before the first view")
 		default:
 			err = v.Apply(data)
 		}

@@ -15,7 +15,7 @@ const firstView = "event: view\ndata: " + `{"pools":[{"id":"p"}],"nodes":[{"id":
 
 func changeEvent(data string) string { return "event: change\ndata: " + data + "\n\n" }
 
-func TestAStreamOfViewsMayGrowButNotBeWrong(t *testing.T) {
+func TestViewStreamIgnoresUnknownDataAndRejectsInvalid(t *testing.T) {
 	var last *api.View
 	keep := func(v *api.View) { last = v }
 	err := readViews(strings.NewReader(firstView+"event: later\ndata: x\n\n"+changeEvent(`{"set":{"later":1,"totals":{}},"figures":[[0,5,0,0,0,0,0,0,0,0,9]]}`)), keep)

@@ -17,12 +17,12 @@ func AddConfigNotes(a *api.Explanation, cfg *roost.Config) {
 			// Replace the note about a 404, which clients of a local service never get.
 			a.Notes = []string{fmt.Sprintf("the program of service %s accepts this listener's connections, so no route applies", l.Service)}
 		case l.ServedBy != "":
-			a.Notes = append(a.Notes, fmt.Sprintf("%s serves this listener and may choose another node; this is what Roost would do", l.ServedBy))
+			a.Notes = append(a.Notes, fmt.Sprintf("%s serves this listener and may choose another node; this is the node that Roost would choose", l.ServedBy))
 		}
 	}
 	for i := range cfg.Pools {
 		if p := &cfg.Pools[i]; !a.Live && p.ID == a.Pool && len(p.Sources) > 0 {
-			a.Notes = append(a.Notes, fmt.Sprintf("nodes from %s are not known here; a running balancer knows them", p.Sources[0]))
+			a.Notes = append(a.Notes, fmt.Sprintf("nodes from %s are not included; only a running balancer discovers them", p.Sources[0]))
 		}
 	}
 }

@@ -19,11 +19,11 @@ func TestConfigNotesNameTheLimitsOfAnExplanation(t *testing.T) {
 		want  []string
 	}{
 		{api.Explanation{Listener: "web", Pool: "api", Live: true}, nil},
-		{api.Explanation{Listener: "web", Pool: "api"}, []string{"nodes from docker:app=api are not known here; a running balancer knows them"}},
+		{api.Explanation{Listener: "web", Pool: "api"}, []string{"nodes from docker:app=api are not included; only a running balancer discovers them"}},
 		{api.Explanation{Listener: "shop", Notes: []string{"no route matches"}},
 			[]string{"the program of service shop accepts this listener's connections, so no route applies"}},
 		{api.Explanation{Listener: "front", Notes: []string{"earlier"}},
-			[]string{"earlier", "nginx serves this listener and may choose another node; this is what Roost would do"}},
+			[]string{"earlier", "nginx serves this listener and may choose another node; this is the node that Roost would choose"}},
 	} {
 		explain.AddConfigNotes(&c.given, cfg)
 		if !slices.Equal(c.given.Notes, c.want) {

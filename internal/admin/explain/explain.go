@@ -67,11 +67,11 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 	a.Route, a.Pool = rt.Name, p.ID
 	switch {
 	case p.ID != rt.PoolID:
-		a.Notes = append(a.Notes, fmt.Sprintf("pool %s has no healthy node, so its fallback takes the request", rt.PoolID))
+		a.Notes = append(a.Notes, fmt.Sprintf("pool %s has no healthy node, so the request goes to its fallback pool", rt.PoolID))
 	case p.Settings.Fallback != "":
-		a.Notes = append(a.Notes, fmt.Sprintf("while no node is healthy, pool %s takes the request", p.Settings.Fallback))
+		a.Notes = append(a.Notes, fmt.Sprintf("if no node is healthy, the request goes to pool %s", p.Settings.Fallback))
 	case p.Settings.NoTry:
-		a.Notes = append(a.Notes, "while no node is healthy, the request is refused")
+		a.Notes = append(a.Notes, "if no node is healthy, the request is refused")
 	}
 	a.Epoch, a.Digest, a.Slots = p.Table.Epoch.String(), p.Table.Digest.String(), p.Table.Slots()
 	now := time.Now()
@@ -83,10 +83,10 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 	}
 	choose(a, p, key, now.UnixNano())
 	if rt.Port != "" {
-		a.Notes = append(a.Notes, "the route goes to the port that nodes name "+rt.Port)
+		a.Notes = append(a.Notes, "the route uses the node's port named "+rt.Port)
 	}
 	if rt.Redirect != nil && rt.Redirect.AtStart {
-		a.Notes = append(a.Notes, "a client that can be redirected is told this node, and connects to it by itself")
+		a.Notes = append(a.Notes, "a client that supports redirects is redirected to this node and connects to it directly")
 	}
 	return a, nil
 }
@@ -103,9 +103,9 @@ func isRedirected(lv *roost.ListenerView, r *roost.Request, fields []string) boo
 // outcome describes how the listener rejects a request.
 func outcome(lv *roost.ListenerView, status int, code string) string {
 	if lv.Settings.Protocol == roost.ServesTCP {
-		return "the connection is closed, as " + code
+		return "the connection is closed with code " + code
 	}
-	return fmt.Sprintf("the answer is %d %s", status, code)
+	return fmt.Sprintf("the response is %d %s", status, code)
 }
 
 func badRequest(format string, args ...any) error {
@@ -130,17 +130,17 @@ func findListener(snap *roost.Snapshot, name string) (*roost.ListenerView, error
 	if name == "" && first != nil {
 		return first, nil
 	}
-	return nil, badRequest("there is no listener %q; there is %s", name, strings.Join(names, ", "))
+	return nil, badRequest("there is no listener %q; available: %s", name, strings.Join(names, ", "))
 }
 
 // parseRequest converts q to the Request that the engine would build from the request head.
 func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error) {
 	u, err := url.Parse(q.URL)
 	if err != nil {
-		return nil, badRequest("read URL: %v", err)
+		return nil, badRequest("invalid URL: %v", err)
 	}
 	if u.Opaque != "" || (u.Host == "" && !strings.HasPrefix(q.URL, "/")) {
-		return nil, badRequest("read URL %q: give http://host/path or /path", q.URL)
+		return nil, badRequest("invalid URL %q: expected http://host/path or /path", q.URL)
 	}
 	r := &roost.Request{Method: q.Method, Scheme: u.Scheme, Host: u.Host, Target: u.EscapedPath()}
 	if q.Client == "" {
@@ -148,7 +148,7 @@ func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error)
 	}
 	r.Client, err = netip.ParseAddr(q.Client)
 	if err != nil {
-		return nil, badRequest("read client: %q is not an address", q.Client)
+		return nil, badRequest("invalid client: %q is not an IP address", q.Client)
 	}
 	if r.Method == "" {
 		r.Method = "GET"
@@ -169,7 +169,7 @@ func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error)
 	for _, f := range q.Fields {
 		name, value, ok := strings.Cut(f, ":")
 		if !ok {
-			return nil, badRequest("read field %q: write it as 'Name: value'", f)
+			return nil, badRequest("invalid header field %q: expected 'Name: value'", f)
 		}
 		name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
 		if name == "host" {
@@ -232,19 +232,19 @@ func choose(a *api.Explanation, p *roost.PoolView, key []byte, now int64) {
 	at, refusal := pick.Begin(p, k, &t, 0, now)
 	if refusal != roost.NotRefused {
 		a.Why = refusal.String()
-		a.Notes = append(a.Notes, "no node can take it; the answer is 503 "+refusal.String())
+		a.Notes = append(a.Notes, "no node can accept the request; the response is 503 "+refusal.String())
 		return
 	}
 	a.Choice, a.Why = at.ID, at.Why.String()
 	if at.Via != nil {
 		a.Via = at.Via.Member
-		a.Notes = append(a.Notes, fmt.Sprintf("this balancer cannot reach %s: the request goes through %s, which can", at.ID, a.Via))
+		a.Notes = append(a.Notes, fmt.Sprintf("this balancer cannot reach %s, so the request is relayed through %s", at.ID, a.Via))
 	}
 	if !a.HasKey {
-		a.Notes = append(a.Notes, "without a key each request goes to the less busy of two nodes drawn at random; this is one such draw")
+		a.Notes = append(a.Notes, "a request without a key goes to the less busy of two random nodes, so the choice varies")
 	}
 	if at.Why == roost.WhyHot {
-		a.Notes = append(a.Notes, "each request of a hot key goes to the least loaded of up to four of its homes; this is one such draw")
+		a.Notes = append(a.Notes, "a request with a hot key goes to the least loaded of up to four of its homes, so the choice varies")
 	}
 	for i := range a.Candidates {
 		a.Candidates[i].Chosen = a.Candidates[i].Node == a.Choice

@@ -86,7 +86,7 @@ func golden(t *testing.T, name string, got []byte) {
 	}
 }
 
-func TestAnswersAreTheSameAsBefore(t *testing.T) {
+func TestExplanationsMatchGoldenFiles(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		q    api.Request
@@ -117,7 +117,7 @@ func TestAnswersAreTheSameAsBefore(t *testing.T) {
 	}
 }
 
-func TestNothingIsCountedInTheSnapshot(t *testing.T) {
+func TestExplainLeavesSnapshotCountersUnchanged(t *testing.T) {
 	snap := busy(t)
 	p := &snap.Pools[0]
 	for range 10 {
@@ -134,20 +134,20 @@ func TestNothingIsCountedInTheSnapshot(t *testing.T) {
 	}
 }
 
-func TestARequestThatCannotBeReadSaysWhichPart(t *testing.T) {
+func TestInvalidRequestErrorNamesThePart(t *testing.T) {
 	snap := snapshot(t)
 	snap.Listeners = slices.Insert(snap.Listeners, 0, roost.ListenerView{}, roost.ListenerView{Name: "old", Retired: true})
 	for _, c := range []struct {
 		q    api.Request
 		want string
 	}{
-		{api.Request{URL: "no-slash"}, "give http://host/path or /path"},
-		{api.Request{URL: "http://[::1/"}, "read URL"},
-		{api.Request{URL: "mailto:x@y"}, "give http://host/path or /path"},
+		{api.Request{URL: "no-slash"}, "expected http://host/path or /path"},
+		{api.Request{URL: "http://[::1/"}, "invalid URL"},
+		{api.Request{URL: "mailto:x@y"}, "expected http://host/path or /path"},
 		{api.Request{URL: "/x", Fields: []string{"no colon"}}, "Name: value"},
-		{api.Request{URL: "/x", Listener: "nope"}, `no listener "nope"; there is web`},
-		{api.Request{URL: "/x", Listener: "old"}, `no listener "old"; there is web`},
-		{api.Request{URL: "/x", Client: "nobody"}, `"nobody" is not an address`},
+		{api.Request{URL: "/x", Listener: "nope"}, `no listener "nope"; available: web`},
+		{api.Request{URL: "/x", Listener: "old"}, `no listener "old"; available: web`},
+		{api.Request{URL: "/x", Client: "nobody"}, `"nobody" is not an IP address`},
 	} {
 		_, err := explain.Explain(snap, c.q, false)
 		var refused *roost.ChangeError
@@ -160,7 +160,7 @@ func TestARequestThatCannotBeReadSaysWhichPart(t *testing.T) {
 	}
 }
 
-func TestWhereAKeyLivesIsWhatTheTableSays(t *testing.T) {
+func TestKeyPlacementMatchesTable(t *testing.T) {
 	for name, snap := range map[string]*roost.Snapshot{"key-idle": snapshot(t), "key-dead": busy(t)} {
 		var got bytes.Buffer
 		e := json.NewEncoder(&got)
@@ -204,7 +204,7 @@ func TestHotKeyIsExplainedWithItsHomesAndLimits(t *testing.T) {
 	}
 }
 
-func TestALongKeyIsCutAsRoutesCutIt(t *testing.T) {
+func TestLongKeyIsTruncatedAsInRoutes(t *testing.T) {
 	snap, key := snapshot(t), strings.Repeat("k", roost.MaxKey)
 	want, err := explain.Key(snap, "fn", key)
 	if err != nil {
@@ -215,7 +215,7 @@ func TestALongKeyIsCutAsRoutesCutIt(t *testing.T) {
 	}
 }
 
-func TestATableAddsUp(t *testing.T) {
+func TestTableSummaryIsConsistent(t *testing.T) {
 	snap := snapshot(t)
 	short, err := explain.Table(snap, "fn", false)
 	if err != nil {
@@ -246,7 +246,7 @@ func TestATableAddsUp(t *testing.T) {
 	}
 }
 
-func TestAPoolThatIsNotThereIsRefused(t *testing.T) {
+func TestUnknownPoolIsRejected(t *testing.T) {
 	_, noKey := explain.Key(snapshot(t), "nope", "k")
 	_, noTable := explain.Table(snapshot(t), "nope", false)
 	for _, err := range []error{noKey, noTable} {
@@ -257,14 +257,14 @@ func TestAPoolThatIsNotThereIsRefused(t *testing.T) {
 	}
 }
 
-func TestItSaysThatANodeIsReachedThroughAnotherBalancer(t *testing.T) {
+func TestExplainReportsRelayedNode(t *testing.T) {
 	snap := snapshot(t)
 	for i := range snap.Pools[0].Nodes {
 		n := &snap.Pools[0].Nodes[i]
 		n.Via = &roost.Way{Member: "lb2", Pool: "fn", Node: n.ID}
 	}
 	a, err := explain.Explain(snap, api.Request{URL: "http://x/r/app/hello"}, true)
-	if err != nil || a.Via != "lb2" || !strings.Contains(strings.Join(a.Notes, "\n"), "goes through lb2") {
+	if err != nil || a.Via != "lb2" || !strings.Contains(strings.Join(a.Notes, "\n"), "is relayed through lb2") {
 		t.Errorf("%+v, %v", a, err)
 	}
 }

@@ -18,14 +18,14 @@ func withGiven(rt *roost.Route, given []string) (*roost.Route, error) {
 	for _, g := range given {
 		source, value, ok := strings.Cut(g, "=")
 		if !ok {
-			return nil, badRequest("read %q: write it as SOURCE=value, such as mqtt:username=acme", g)
+			return nil, badRequest("invalid key part %q: expected SOURCE=value, such as mqtt:username=acme", g)
 		}
 		part, err := route.ParseKey(source, route.Scope{})
 		if err != nil {
-			return nil, badRequest("read %q: %v", g, err)
+			return nil, badRequest("invalid key part %q: %v", g, err)
 		}
 		if len(part.Ops) != 1 || !replacePart(own.Keys, &part.Ops[0], value) {
-			return nil, badRequest("%s is given twice, or is no part of a key of route %s", source, rt.Name)
+			return nil, badRequest("%s is given twice, or is not part of a key of route %s", source, rt.Name)
 		}
 	}
 	return &own, nil
@@ -51,14 +51,14 @@ func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) [
 	switch {
 	case !route.NeedsMoreBytes(rt, r, nil, now):
 	case rt.ReadsMessage():
-		a.Notes = append(a.Notes, "the key is looked for in the client's first message or body, which is not known here; say it with --given SOURCE=value")
+		a.Notes = append(a.Notes, "the key is read from the client's first message or body, which is not available here; pass it with --given SOURCE=value")
 	case !ok:
-		a.Notes = append(a.Notes, "the key is made of the connection's first bytes, which are not known here")
+		a.Notes = append(a.Notes, "the key is read from the connection's first bytes, which are not available here")
 	}
 	if ok {
 		findKeyProgram(a, rt, r, now)
 	} else if rt.Reads(roost.FromCert) {
-		a.Notes = append(a.Notes, "the key is made of the client's certificate, which is not known here")
+		a.Notes = append(a.Notes, "the key is read from the client's certificate, which is not available here")
 	}
 	return key
 }
@@ -83,10 +83,10 @@ func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now i
 // lookupNote describes a group lookup. It never includes the URL, which may contain a secret.
 func lookupNote(lookup *roost.Lookup, value string) string {
 	if lookup.URL != "" {
-		return fmt.Sprintf("the group of %q is looked up by HTTP, which is not done here; this is where it goes if it is not listed", value)
+		return fmt.Sprintf("the group of %q is looked up by HTTP, which explain does not do; the result shown applies if the value is not listed", value)
 	}
 	if group := lookup.Groups[value]; group != "" {
-		return fmt.Sprintf("%s has %q in the group %q", lookup.File, value, group)
+		return fmt.Sprintf("%s maps %q to the group %q", lookup.File, value, group)
 	}
-	return fmt.Sprintf("%s does not list %q, so that is the key", lookup.File, value)
+	return fmt.Sprintf("%s does not list %q, so the value itself is the key", lookup.File, value)
 }

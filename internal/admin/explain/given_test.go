@@ -33,9 +33,9 @@ pools:
 		lookup           *roost.Lookup
 		given, key, note string
 	}{
-		{file, "mqtt:username=Acme/7", "acme", `orgs.csv has "Acme" in the group "acme"`},
+		{file, "mqtt:username=Acme/7", "acme", `orgs.csv maps "Acme" to the group "acme"`},
 		{file, "mqtt:username=x/7", "x", "does not list"},
-		{&roost.Lookup{URL: "http://directory.example"}, "mqtt:username=x/7", "x", "not done here"},
+		{&roost.Lookup{URL: "http://directory.example"}, "mqtt:username=x/7", "x", "which explain does not do"},
 		{nil, "", "", "first message"},
 	} {
 		snap.Listeners[0].Routes[0].Keys[0].Lookup = c.lookup

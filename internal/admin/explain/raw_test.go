@@ -11,7 +11,7 @@ import (
 	"roost/internal/plan/control"
 )
 
-func TestARawConnectionIsExplainedByTheNameThatItAsksFor(t *testing.T) {
+func TestRawConnectionIsExplainedBySNI(t *testing.T) {
 	cfg, diags := config.Parse("test.yaml", []byte(`
 listeners: { mqtt: { address: ":8883", protocol: tcp } }
 routes:
@@ -28,8 +28,8 @@ pools: { p: { nodes: [ "a:1883", "b:1883" ] } }
 	}
 	for _, c := range []struct{ url, route, key, note string }{
 		{"tls://D7.eu.example:8883", "eu", "d7.eu.example", ""},
-		{"tls://sites.example", "sites", "", "first bytes, which are not known here"},
-		{"tls://example.org", "", "", "no route matches; the connection is closed, as no_route"},
+		{"tls://sites.example", "sites", "", "first bytes, which are not available here"},
+		{"tls://example.org", "", "", "no route matches; the connection is closed with code no_route"},
 	} {
 		a, err := explain.Explain(snap, api.Request{URL: c.url}, false)
 		if err != nil || a.Route != c.route || a.Key != c.key || !strings.Contains(strings.Join(a.Notes, "\n"), c.note) {
@@ -38,7 +38,7 @@ pools: { p: { nodes: [ "a:1883", "b:1883" ] } }
 	}
 }
 
-func TestAKeyOfTheClientsCertificateIsSaidToBeUnknown(t *testing.T) {
+func TestClientCertificateKeyIsReportedUnavailable(t *testing.T) {
 	cfg, diags := config.Parse("test.yaml", []byte(`
 routes: [ { match: { path: /devices }, key: [ "header:X-Device", "cert:cn" ], on_missing_key: reject }, { key: path } ]
 pools: { p: { nodes: [ "a:80" ] } }
@@ -50,7 +50,7 @@ pools: { p: { nodes: [ "a:80" ] } }
 	if err != nil {
 		t.Fatal(err)
 	}
-	const note = "the key is made of the client's certificate, which is not known here"
+	const note = "the key is read from the client's certificate, which is not available here"
 	for _, c := range []struct {
 		q    api.Request
 		want bool

@@ -40,9 +40,9 @@ func Text(w io.Writer, a *api.Explanation) {
 	}
 	tw.Flush()
 	if len(a.Candidates) > 0 {
-		load := "idle pool; no running balancer was asked"
+		load := "assuming an idle pool; no running balancer was queried"
 		if a.Live {
-			load = "loads of the running balancer"
+			load = "with the running balancer's current load"
 		}
 		fmt.Fprintf(w, "\ncandidates, best first (%s)\n", load)
 		for i := range a.Candidates {
@@ -54,24 +54,50 @@ func Text(w io.Writer, a *api.Explanation) {
 			if c.Home {
 				kind = "home"
 			}
-			fmt.Fprintf(tw, "%s %d\t%s\t%s\t%s\t%s\t%d in flight of %d", mark, i+1, kind, c.Node, c.Health, c.AdminState, c.InFlight, c.Limit)
+			fmt.Fprintf(tw, "%s %d\t%s\t%s\t%s\t%s\trequests in flight: %d (limit %d)", mark, i+1, kind, c.Node, c.Health, c.AdminState, c.InFlight, c.Limit)
 			if c.Elsewhere > 0 {
-				fmt.Fprintf(tw, ", and %g from other balancers", c.Elsewhere)
+				fmt.Fprintf(tw, ", plus %g from other balancers", c.Elsewhere)
 			}
 			fmt.Fprintln(tw)
 		}
 		tw.Flush()
 	}
 	if a.Choice != "" {
-		why := a.Why
-		if why == roost.WhySpill.String() {
-			why = "overflow"
-		}
-		fmt.Fprintf(w, "\nchoice: %s, because: %s\n", a.Choice, why)
+		fmt.Fprintf(w, "\nchoice: %s, because %s\n", a.Choice, describeWhy(a.Why))
 	} else {
 		fmt.Fprintf(w, "\nno choice: %s\n", a.Why)
 	}
 	for _, n := range a.Notes {
 		fmt.Fprintf(w, "note: %s\n", n)
 	}
+}
+
+// describeWhy returns the reason for a choice as a clause that follows "because". A reason that
+// this release does not know is shown by its code.
+func describeWhy(why string) string {
+	switch why {
+	case roost.WhyHome.String():
+		return "it is the key's first home (preferred node)"
+	case roost.WhyNextHome.String():
+		return "the key's earlier homes are at their limit or unavailable"
+	case roost.WhyPin.String():
+		return "the key is pinned to it"
+	case roost.WhyHot.String():
+		return "the key is hot and is spread over several homes"
+	case roost.WhyMoved.String():
+		return "the key's group was moved to it"
+	case roost.WhySuccessor.String():
+		return "none of the key's homes is available"
+	case roost.WhySpill.String():
+		return "all of the key's homes are at their limit (overflow)"
+	case roost.WhyLeast.String():
+		return "all nodes are at their limit, and it is the least loaded"
+	case roost.WhyBalance.String():
+		return "the request has no key and is balanced by load"
+	case roost.WhyRetry.String():
+		return "an earlier attempt failed"
+	case roost.WhyPanic.String():
+		return "no node is healthy, so unhealthy nodes are tried"
+	}
+	return "of reason " + why
 }

@@ -56,7 +56,7 @@ func (h *Handler) Enabled(ctx context.Context, l slog.Level) bool {
 func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
 	next := *h.current.Load()
 	if n := h.out.takeDropped(); n > 0 {
-		dropped := slog.NewRecord(r.Time, slog.LevelWarn, "lines of this log are lost: nobody took them in time", 0)
+		dropped := slog.NewRecord(r.Time, slog.LevelWarn, "log lines were dropped because the log output was blocked", 0)
 		dropped.Add("lines", n)
 		next.Handle(ctx, dropped)
 	}

@@ -21,7 +21,7 @@ func (s stubborn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestALogThatNobodyReadsHoldsNobodyUpAndSaysLaterHowMuchIsMissing(t *testing.T) {
+func TestBlockedLogDropsLinesAndReportsTheCount(t *testing.T) {
 	t.Parallel() // it waits for a limit
 	w := stubborn{make(chan struct{}), make(chan string, 10)}
 	h := New(w, roost.Log{})

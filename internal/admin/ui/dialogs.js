@@ -1,7 +1,7 @@
-// Dialogs: finding, explaining and changing. Every change goes through propose.
+// Dialogs that find, explain and change keys and nodes. Every change goes through propose.
 
 const dialog = $("dialog");
-let dialogs = 0; // counts them, so that a late answer does not land in another
+let dialogs = 0; // counts opened dialogs, so that a late response does not update a newer dialog
 let toastTimer;
 
 function toast(text) {
@@ -12,7 +12,7 @@ function toast(text) {
 
 const closeDialog = () => dialog.close();
 
-// The button that closes the dialog has the focus, unless there is a field. Returns a test of whether this dialog is still open.
+// Focuses the first input, or else the close button. Returns a function that reports whether this dialog is still open.
 function openDialog(title, body, actions = [], closeText = "Close") {
   const id = ++dialogs, close = button(closeText, closeDialog, closeText === "No" ? "primary" : "");
   setText($("dialogTitle"), title);
@@ -23,7 +23,7 @@ function openDialog(title, body, actions = [], closeText = "Close") {
   return () => dialog.open && id === dialogs;
 }
 
-// The second half of a double click was aimed at the dialog before.
+// Ignores the second click of a double click, which was meant for the previous dialog.
 function action(text, letter, act) {
   const b = button(text + " ", event => { if (event.detail < 2) act(); });
   b.append(element("kbd", { ariaHidden: "true" }, letter));
@@ -35,10 +35,10 @@ const facts = pairs => element("dl", {}, ...pairs.filter(([, value]) => value).f
 const failure = text => element("p", { className: "error", role: "alert" }, text);
 const poolPath = () => "/pools/" + encodeURIComponent(view.pool);
 
-// Shows what a change would do, and asks.
+// Shows a dry run of a change and asks for confirmation.
 async function propose(change, note) {
   const { verb, subject, method, path, body } = change, title = `${verb} ${subject}?`;
-  const isOpen = openDialog(title, [paragraph("Working out what this would do…", "soft")], [], "No");
+  const isOpen = openDialog(title, [paragraph("Previewing the change…", "soft")], [], "No");
   try {
     const { preview } = await call(method, path + (path.includes("?") ? "&" : "?") + "dry_run=true", { body });
     const yes = action("Yes, " + verb.toLowerCase(), "y", () => commit(change, preview.etag));
@@ -59,7 +59,7 @@ async function commit(change, etag) {
   } catch (error) {
     const text = `${error.status < 500 ? "Nothing was changed" : "The change was not confirmed"}: ${error.message}.`;
     if (!isOpen()) toast(text);
-    else if (error.status === 412) propose(change, "Something else changed meanwhile, so nothing was done. This is what would happen now:");
+    else if (error.status === 412) propose(change, "Nothing was done, because another change was made after the preview. New preview:");
     else openDialog(title, [failure(text)]);
   }
 }
@@ -74,7 +74,7 @@ function drainOrUndrain(node, verb = drainVerb(node)) {
 function pin(key = "", nodes = []) {
   const field = value => element("input", { value, required: true, spellcheck: false, autocapitalize: "off" });
   const keyField = field(key), nodesField = field(nodes.join(", ")), path = poolPath() + "/pins";
-  const form = element("form", { id: "pin" }, element("label", {}, "Key", keyField), element("label", {}, "Its homes: nodes, best first, with commas between", nodesField));
+  const form = element("form", { id: "pin" }, element("label", {}, "Key", keyField), element("label", {}, "Homes: comma-separated nodes, in order of preference", nodesField));
   form.onsubmit = event => {
     event.preventDefault();
     const body = { key: keyField.value, nodes: nodesField.value.split(",").map(id => id.trim()).filter(Boolean) };
@@ -97,7 +97,7 @@ function explainNode(node) {
   select({ node: node.id });
   openDialog(node.id, [facts([
     ["State", describeState(node)], ["Address", node.address], ["Zone", node.zone], ["Weight", node.weight], ["Keys", describeKeys(node)],
-    ["Requests", `${number(node.rate)} a second, ${whole(node.in_flight)} in flight`], ["Errors", percent(node.errors)],
+    ["Requests", `${number(node.rate)} per second, ${whole(node.in_flight)} in flight`], ["Errors", percent(node.errors)],
     ["Latency", node.p50_ms && `p50 ${latency(node.p50_ms)}, p99 ${latency(node.p99_ms)}`], ["Connections", node.connections && whole(node.connections)],
     ["Busiest keys", view.keys.filter(key => key.homes?.[0] === node.id).map(key => key.key).join(", ")],
   ])], [action("Pin a key", "p", () => pin("", [node.id])), action(drainVerb(node), isDrained(node) ? "u" : "d", () => drainOrUndrain(node))]);
@@ -109,17 +109,17 @@ async function explainKey({ key, masked, homes, spread, rate, busy, about: sampl
   const withState = id => `${id}, ${nodeById(id)?.state ?? "unknown"}`;
   const listHomes = ids => (ids ?? []).slice(0, 8).map((id, i) => [i ? "Next home" : "Home", withState(id)]);
   const uses = s => ["Uses", s && `${s.homes} ${s.homes === 1 ? "home" : "homes"}, because ${s.text}`];
-  const load = ["Load", rate && `${about(sampled)}${number(rate)} requests a second, ${percent(busy)} of the pool's work`];
+  const load = ["Load", rate && `${about(sampled)}${number(rate)} requests per second, ${percent(busy)} of the pool's work`];
   if (masked) return openDialog(key, [facts([...listHomes(homes), uses(spread), load]), paragraph(MASKED, "soft")]);
   const isOpen = openDialog(key, [paragraph("Looking it up…", "soft")]);
   try {
     const where = await call("GET", `${poolPath()}/keys/where?key=${encodeURIComponent(key)}`), pinned = where.exception === "pin";
     if (!isOpen()) return;
-    const placed = pinned ? "by a pin" : where.exception ? "apart from its slot: " + where.exception : "by its slot, " + where.slot;
+    const placed = pinned ? "by a pin" : where.exception ? "not by its slot: " + where.exception : "by its slot, " + where.slot;
     openDialog(key, [element("div", { role: "alert" }, facts([...listHomes(where.homes), ["Overflow", where.next.slice(0, 5).join(", ")], ["Placed", placed], uses(where.spread), load]))],
       [pinned && action("Unpin", "u", () => unpin(key)), action("Pin", "p", () => pin(key, where.homes))]);
   } catch (error) {
-    if (isOpen()) openDialog(key, [failure(`No answer for this key: ${error.message}.`)]);
+    if (isOpen()) openDialog(key, [failure(`Failed to look up this key: ${error.message}.`)]);
   }
 }
 
@@ -149,15 +149,15 @@ function find() {
 
 function help() {
   const keys = [
-    ["← →", "choose a node; in the picture and in tables also ↑ ↓"], ["/", "find a key or node"], ["e", "explain the chosen key or node"],
+    ["← →", "select a node; ↑ ↓ also work in the chart and in tables"], ["/", "find a key or node"], ["e", "explain the selected key or node"],
     ["d", !readOnly && "drain the node"], ["u", !readOnly && "undrain the node, or unpin the key"], ["p", !readOnly && "pin a key"],
-    ["r", "replay the latest move"], ["o", "show only nodes with problems"], ["Esc", "close, or choose nothing"],
+    ["r", "replay the latest move"], ["o", "show only nodes with problems"], ["Esc", "close the dialog, or clear the selection"],
   ];
   openDialog("Help", [
-    paragraph("A request came home when its node had served its key in the last ten minutes. A key's first request counts for neither side. " +
-      "Shares, rates and latencies are of the last ten seconds. Numbers from a sample say “about” or ~."),
+    paragraph("A request came home (an affinity hit) if its node had served its key in the last ten minutes. A key's first request is not counted. " +
+      "Shares, rates and latencies cover the last ten seconds. Estimates from a sample are marked “about” or ~."),
     facts(keys.map(([key, text]) => [element("kbd", {}, key), text])),
-    paragraph(readOnly ? "This login is read-only." : "Every change first shows what it would do. Enter says no; y says yes.", "soft"),
+    paragraph(readOnly ? "This login is read-only." : "Every change is previewed first. Press y to confirm or Enter to cancel.", "soft"),
   ]);
 }
 

@@ -1,4 +1,4 @@
-// The keyboard, the mouse, and the start.
+// Keyboard and mouse handling, and startup.
 
 function stepNode(by) {
   const place = grid.places.get(selected.node), node = view.nodes[place === undefined ? 0 : place + by];
@@ -22,10 +22,10 @@ function changeSelected(letter) {
   else if (letter === "p") pin(key?.key, key?.homes ?? (node && [node.id]));
   else if (key && letter === "u") unpin(key.key);
   else if (node) drainOrUndrain(node, letter === "d" ? "Drain" : "Undrain");
-  else toast("Choose a node first, with ← and → or with /.");
+  else toast("Select a node first, with ← and → or with /.");
 }
 
-// What a key does, given the element that has the focus.
+// Returns the action for a key press, given the focused element.
 function shortcut(key, target) {
   if (dialog.open) return key === "n" ? closeDialog : [...$("dialogButtons").children].find(b => b.letter === key)?.act;
   const row = target.closest("tbody tr"), down = { ArrowDown: 1, ArrowUp: -1 }[key];
@@ -41,7 +41,7 @@ function shortcut(key, target) {
 document.onkeydown = event => {
   const { key, target } = event;
   if (!view || event.ctrlKey || event.metaKey || event.altKey || target.matches("select, input:not([type=checkbox])")) return;
-  if (event.repeat && !key.startsWith("Arrow")) return; // a key that is held down answers no question
+  if (event.repeat && !key.startsWith("Arrow")) return; // auto-repeat must not confirm a dialog
   const act = shortcut(key, target);
   if (!act) return;
   event.preventDefault();
@@ -70,7 +70,7 @@ $("help").onclick = help;
 $("login").onsubmit = logInByToken;
 $("logout").onclick = () => {
   logOut();
-  location.reload(); // nothing that was shown stays in the document
+  location.reload(); // removes all displayed data from the document
 };
 
 const systemDark = matchMedia("(prefers-color-scheme: dark)");

@@ -1,6 +1,6 @@
-// Everything around the picture: the headline, the figures and the lists.
+// The panels around the chart: headline, statistics and lists.
 
-let selected = {}; // node: its id, or key: an api.BusyKey
+let selected = {}; // { node: id }, { key: api.BusyKey }, or empty
 let spokenGist;
 let updates = 0;
 
@@ -20,7 +20,7 @@ function describeState(node) {
 }
 
 function describeKeys(node) {
-  return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} left` : "");
+  return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} moved away` : "");
 }
 const describeNode = node => `${node.id}, ${describeState(node)}. Keys: ${describeKeys(node)}.`;
 
@@ -48,7 +48,7 @@ function showHeader() {
   const { level, text, short } = view.headline;
   document.title = `${level === "info" ? "" : "(!) "}${view.pool || "No pool"} · Roost`;
   setText($("headline"), text, level);
-  // A screen reader is interrupted for news, not for numbers.
+  // Do not interrupt a screen reader if only the numbers changed.
   const gist = short.replace(/(^| )[\d,.]+(?= )/g, "");
   if (gist !== spokenGist) setText($("spoken"), short);
   spokenGist = gist;
@@ -81,7 +81,7 @@ function showTotals() {
   setText($("about"), about(home?.about));
   setText($("share"), home ? sharePoints(home.share) : "–");
   setText($("shareUnit"), home ? " %" : "");
-  setText($("why"), home ? describeShare(home) : "Nothing to count in the last ten seconds: a key counts from its second request.");
+  setText($("why"), home ? describeShare(home) : "No repeated keys in the last ten seconds. A key is counted from its second request.");
 
   setText($("rate"), number(totals.rate));
   setText($("errors"), percent(totals.errors), totals.errors ? "error" : "");
@@ -102,7 +102,7 @@ function showTotals() {
 }
 
 function describeShare(home) {
-  const causes = [[home.gone, "home was gone"], [home.busy, "home was busy"], [home.moved, "the key got a new home"]]
+  const causes = [[home.gone, "the home was unavailable"], [home.busy, "the home was busy"], [home.moved, "the key got a new home"]]
     .filter(([share]) => share > 0).map(([share, cause], i) => `${percent(share)} ${i ? "" : "did not, "}because ${cause}`);
   return "of requests went to a node that had their key warm." + (causes.length ? ` ${causes.join("; ")}.` : "");
 }
@@ -129,7 +129,7 @@ function createRow(cells, open) {
 
 function showKeys() {
   $("noKeys").hidden = view.keys.length > 0;
-  setText($("noKeys"), view.totals.rate && view.totals.keys ? "No key stands out." : "No request with a key lately.");
+  setText($("noKeys"), view.totals.rate && view.totals.keys ? "No key stands out." : "No recent requests with a key.");
   setChildren($("keys"), view.keys, key => key.key, () => createRow(3, explainKey), (row, key) => {
     row.classList.toggle("selected", key.key === selected.key?.key);
     setText(row.cells[0].firstChild, key.key);
@@ -171,7 +171,7 @@ function showNodes() {
   const order = $("order").value, rank = order === "problem" ? severity : node => node[order] ?? 0;
   const nodes = view.nodes.filter(node => !$("onlyProblems").checked || severity(node)).sort((a, b) => rank(b) - rank(a));
   setText($("noNodes"), nodes.length ? "" : view.nodes.length ? "All nodes are healthy, and none has errors." : "There are no nodes.");
-  // Every node has a row, for screen readers and the browser's search. Far off the screen its figures follow every ten seconds.
+  // Every node has a row, for screen readers and in-page search. Rows far off screen are updated only every ten seconds.
   setChildren($("nodes"), nodes, node => view.pool + " " + node.id, createNodeRow, (row, node, i) => {
     if (i < 50 || row.onScreen || row.state !== node.state || (i + updates) % 10 === 0) fillNodeRow(row, node);
   });

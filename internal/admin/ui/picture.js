@@ -1,4 +1,4 @@
-// The picture: a node is a column of dots, or a bar where dots have no room. Its height is the keys that are warm there.
+// The chart. Each node is a column of dots, or a bar if dots do not fit. The height shows the node's number of warm keys.
 
 const FLIGHT_MS = 900, REPLAY_MS = 4000, MAX_FLIGHTS = 400;
 const canvas = $("picture"), pen = canvas.getContext("2d");
@@ -18,7 +18,7 @@ function resetPicture() {
   replay = null;
 }
 
-// A node's cell depends on nothing but the number of nodes and the size of the picture.
+// A node's cell depends only on the number of nodes and the size of the chart.
 function layOut() {
   const n = Math.max(view.nodes.length, 1), width = Math.max(canvas.clientWidth, 50), height = canvas.clientHeight;
   let rows = 1;
@@ -26,7 +26,7 @@ function layOut() {
   const columns = Math.ceil(n / rows), w = width / columns, h = height / Math.ceil(n / columns);
   const labels = w >= 36 && h >= 100, foot = labels ? 24 : 3, room = h - foot - (labels ? 26 : 3);
 
-  // The scale has slack, so that dots keep their seats while numbers waver.
+  // The scale has hysteresis, so that dots stay in place while the counts fluctuate.
   const most = view.nodes.reduce((m, node) => Math.max(m, node.warm + node.left), 3);
   if (most > fullHeight || most < fullHeight * .6) fullHeight = Math.ceil(most * 1.08);
 
@@ -35,7 +35,7 @@ function layOut() {
   grid.places = new Map(view.nodes.map((node, i) => [node.id, i]));
 }
 
-// Finds the fewest keys for a dot with which dots can still be told apart.
+// Finds the smallest number of keys per dot at which the dots are still distinguishable.
 function fitDots(width, height) {
   for (let step = 0; ; step++) {
     const unit = [1, 2, 5][step % 3] * 10 ** Math.floor(step / 3), dots = Math.ceil(fullHeight / unit);
@@ -55,7 +55,7 @@ const barFor = keys => keys / fullHeight * grid.room;
 const footOf = place => [(place % grid.columns + .5) * grid.w, (Math.floor(place / grid.columns) + 1) * grid.h - grid.foot].map(wholePixels);
 const placeAt = event => Math.floor(event.offsetY / grid.h) * grid.columns + Math.floor(event.offsetX / grid.w);
 
-// Where a dot sits. It counts from the first seat above the node's warm keys; all seats of a bar are at its top.
+// Returns a dot's position. Offset 0 is the first position above the node's warm keys. For a bar, it returns the top.
 function seatOf(place, offset) {
   const [x, y] = footOf(place), node = view.nodes[place], { pitch, across } = grid, i = Math.max(warmDots(node) + offset, 0);
   if (!pitch) return [x, y - barFor(node.warm || node.left)];
@@ -177,7 +177,7 @@ function drawBar(node, middle, y) {
   stroke(tone, 1.25);
 }
 
-// Where nodes have no room for names, the few that are not healthy get a tag, unless it might cover another of them.
+// When names do not fit, labels up to five nodes that are not healthy, unless a label might cover another such node.
 function drawTags() {
   const troubled = view.nodes.filter(toneOf);
   for (const node of troubled.length <= 5 ? troubled : []) {
@@ -191,7 +191,7 @@ function drawTags() {
   }
 }
 
-// Names that are too wide lose the words that all have in common, and then their beginning.
+// Shortens names that are too wide: drops the words common to all names, then leading characters.
 function shortNames() {
   const fits = name => pen.measureText(name).width <= grid.w - 4;
   const names = view.nodes.map(node => printable(node.id));
@@ -207,7 +207,7 @@ function shortNames() {
   });
 }
 
-// The start, control point and end of a curve. Keys of a node that was removed come from above.
+// Returns the start, control point and end of a curve. Keys from a removed node enter from the top.
 function route(from, fromSeat, to, toSeat) {
   const a = grid.places.has(from) ? seatOf(grid.places.get(from), fromSeat) : [grid.width / 2, 0], b = seatOf(grid.places.get(to), toSeat);
   return [a, [(a[0] + b[0]) / 2, Math.max(Math.min(a[1], b[1]) - 40 - Math.abs(a[0] - b[0]) / 4, 0)], b];
@@ -262,8 +262,8 @@ function replayMove(move) {
 
 function showCaption() {
   const node = view.nodes[hovered] ?? selectedNode();
-  const hint = view.totals.about ? "Heights are from a sample, so they also differ by chance." : "Keys that moved stay marked for an hour.";
+  const hint = view.totals.about ? "Heights are estimated from a sample, so they vary slightly." : "Keys that moved stay marked for an hour.";
   setText($("caption"), replay ? `Replay of ${clock(replay.move.time)}: ${replay.move.text}`
-    : node ? describeNode(node) : hint + " Click a node, or choose one with ← and →.");
+    : node ? describeNode(node) : hint + " Click a node, or select one with ← and →.");
 }
 

@@ -2,13 +2,13 @@
 
 const STALE_MS = 4000, SILENCE_MS = 15000;
 
-// Browsers can forbid storage. Then the login lasts until the page is loaded again.
+// If the browser blocks storage, the login lasts until the page is reloaded.
 const tab = (() => { try { return sessionStorage; } catch { return {}; } })();
 
 let view = null; // api.View
 let readOnly = true;
-let following = null; // its abort ends the stream and all retries
-let staleTimer, lastHeard, lastFailure;
+let following = null; // AbortController that ends the stream and all retries
+let staleTimer, lastUpdate, lastFailure;
 
 async function request(method, path, { body, etag, signal = AbortSignal.timeout(30000), token = tab.token } = {}) {
   const headers = {};
@@ -16,7 +16,7 @@ async function request(method, path, { body, etag, signal = AbortSignal.timeout(
   if (body) headers["Content-Type"] = "application/json";
   if (etag) headers["If-Match"] = etag;
   const response = await fetch("api/v1" + path, { method, headers, signal, body: JSON.stringify(body), redirect: "error" })
-    .catch(() => { throw new Error("the balancer does not answer"); });
+    .catch(() => { throw new Error("the balancer does not respond"); });
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
   throw Object.assign(new Error(problem.detail ?? "status " + response.status), { status: response.status });
@@ -32,7 +32,7 @@ async function logInByLink() {
     } catch (error) {
       const text = `The login failed: ${error.message}.`;
       if (!tab.token) return logOut(text);
-      toast(text + " Your earlier login goes on.");
+      toast(text + " Your earlier login is still in use.");
     }
   }
   if (tab.token) follow();
@@ -54,7 +54,7 @@ async function logInByToken(event) {
 
 function logOut(reason = "") {
   delete tab.token;
-  letGo();
+  stopFollowing();
   view = null;
   closeDialog();
   document.title = "Roost";
@@ -65,14 +65,14 @@ function logOut(reason = "") {
   $("token").focus();
 }
 
-function letGo() {
+function stopFollowing() {
   following?.abort();
   clearTimeout(staleTimer);
 }
 
-// A browser has six connections to a host for all its tabs, so a hidden tab keeps none.
+// Browsers allow six connections per host across all tabs, so a hidden tab closes its stream.
 async function follow() {
-  letGo();
+  stopFollowing();
   if (!tab.token) return;
   $("login").hidden = true;
   setText($("connection"), document.hidden ? "paused" : "connecting", "private");
@@ -84,13 +84,13 @@ async function follow() {
     try {
       await readStream(signal, (kind, data) => {
         pause = 250;
-        queueMicrotask(() => receive(kind, data)); // a bug in drawing must not pass for a lost connection
+        queueMicrotask(() => receive(kind, data)); // a rendering error must not be mistaken for a lost connection
       });
     } catch (error) {
       if (signal.aborted) return;
       if (error.status === 401) return logOut("This login has expired, or the admin token has changed.");
       if (error.status === 404 && tab.pool) {
-        toast(`Pool ${tab.pool} is gone.`);
+        toast(`Pool ${tab.pool} no longer exists.`);
         delete tab.pool;
       }
       lastFailure = error.status && error.message;
@@ -149,15 +149,15 @@ function receive(kind, data) {
     resetPicture();
   } else if (kind === "change") flyNewMoves(old);
   showView();
-  lastHeard = Date.now();
+  lastUpdate = Date.now();
   lastFailure = "";
   clearTimeout(staleTimer);
   staleTimer = setTimeout(showStale, STALE_MS);
 }
 
 function showStale() {
-  const age = view ? ` These figures are from ${clock(lastHeard)}.` : "";
-  setText($("stale"), `Not live: ${lastFailure || "the balancer does not answer"}.${age} Trying again…`);
+  const age = view ? ` These figures are from ${clock(lastUpdate)}.` : "";
+  setText($("stale"), `Not live: ${lastFailure || "the balancer does not respond"}.${age} Trying again…`);
   setText($("connection"), "stale", "private warn");
   $("stale").hidden = false;
   document.title = "Not live · Roost";

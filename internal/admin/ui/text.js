@@ -1,8 +1,8 @@
-// Text and elements. Whatever the balancer sends becomes a text node, never markup.
+// Text and DOM helpers. Data from the balancer is always inserted as text, never as markup.
 
 const $ = id => document.getElementById(id);
 
-// Control characters and changes of direction could make one key look like another.
+// Control and bidirectional formatting characters could make one key look like another.
 const printable = text => String(text).replace(/[\p{Cc}\p{Bidi_Control}]/gu, c => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 
 function element(tag, properties, ...children) {
@@ -13,14 +13,14 @@ function element(tag, properties, ...children) {
 const paragraph = (text, className = "") => element("p", { className }, text);
 const button = (text, onclick, className = "") => element("button", { type: "button", onclick, className }, text);
 
-// Leaves alone what is right already, so that selected text stays selected.
+// Skips unchanged values, so that selected text stays selected.
 function setText(e, text, className = e.className) {
   text = printable(text);
   if (e.textContent !== text) e.textContent = text;
   if (e.className !== className) e.className = className;
 }
 
-// Gives parent one child for each item. An item keeps its child, and with that the focus.
+// Gives parent one child per item. Existing children are reused, which preserves the focus.
 function setChildren(parent, items, identify, create, update) {
   const focused = document.activeElement;
   const old = new Map([...parent.children].map(child => [child.identity, child]));
@@ -45,9 +45,9 @@ const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 }).forma
 const number = n => n > 0 && n < 9.95 ? n.toFixed(1) : whole(n);
 const count = (n, noun) => `${whole(n)} ${noun}${n === 1 ? "" : "s"}`;
 const about = sampled => sampled ? "about " : "";
-const tilde = sampled => sampled ? "~" : ""; // "about", where there is no room for it
+const tilde = sampled => sampled ? "~" : ""; // short form of "about"
 const percent = share => (share > 0 && share < .001 ? "< 0.1" : share ? (share * 100).toFixed(1) : "0") + "\u00a0%";
-// 100 means all.
+// Never rounds up to 100.
 const sharePoints = share => share >= 1 ? "100" : Math.min(share * 100, 99.9).toFixed(1);
 const latency = ms => !ms ? "–" : ms < .1 ? "< 0.1 ms" : ms < 1000 ? number(ms) + " ms" : number(ms / 1000) + " s";
 const clock = time => new Date(time).toTimeString().slice(0, 8);

@@ -17,7 +17,7 @@ const (
 	maxText   = 240 // maximum bytes of an event's text, or of a reason in the headline
 )
 
-func (s *scene) happenings() []api.Happening {
+func (s *scene) recentEvents() []api.Happening {
 	all := make([]api.Happening, len(s.events))
 	for i, e := range s.events {
 		all[i] = api.Happening{Time: e.Time, Level: e.Level, Text: shorten(s.eventText(e.Message, e.Attrs))}

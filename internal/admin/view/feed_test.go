@@ -25,7 +25,7 @@ func (w *world) stir(r *rand.Rand, node int) {
 	n.InFlight, n.Connections = r.Int64N(50), r.Int64N(100)
 }
 
-func TestChangesAppliedGiveTheView(t *testing.T) {
+func TestApplyingChangesReproducesTheView(t *testing.T) {
 	for seed := range uint64(10) {
 		inWorld(t, 2, 5, func(t *testing.T, w *world) {
 			r, got, changes := rand.New(rand.NewPCG(seed, 0)), new(api.View), 0
@@ -99,7 +99,7 @@ func TestAViewerOfAThousandBusyNodesGetsAtMost50KBASecond(t *testing.T) {
 	})
 }
 
-func TestViewsAreMadeOnceForAllViewersAndNeverForNone(t *testing.T) {
+func TestViewsAreSharedAndBuiltOnlyForViewers(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		w.pass(5)
 		one, stopOne := w.watch("p0")
@@ -119,7 +119,7 @@ func TestViewsAreMadeOnceForAllViewersAndNeverForNone(t *testing.T) {
 	})
 }
 
-func TestAStreamTakesTheFirstPoolThatComesAndEndsWithIt(t *testing.T) {
+func TestStreamFollowsFirstPoolUntilItIsRemoved(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		s := w.current.Swap(nil)
 		next, _ := w.watch("")
@@ -141,7 +141,7 @@ func TestAStreamTakesTheFirstPoolThatComesAndEndsWithIt(t *testing.T) {
 	})
 }
 
-func TestRunSendsEachSecondThoughNothingHappens(t *testing.T) {
+func TestRunSendsEverySecondWhenIdle(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond)
 		defer cancel()

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	fewErrors  = 0.01 // error rates up to this are not reported in the headline
-	manyErrors = 0.5
-	mostlyHome = 0.9
-	newsFor    = time.Minute // how long a move stays in the headline after its cause has ended
+	warnErrorRate    = 0.01 // error rates up to this are not reported in the headline
+	severeErrorRate  = 0.5
+	goodHitRate      = 0.9
+	moveHeadlineTime = time.Minute // how long a move stays in the headline after its cause has ended
 )
 
 // headline describes the worst problem, followed by the short form of the next worst. If nothing is
@@ -32,7 +32,7 @@ func (s *scene) headline(v *api.View, own *roost.PoolStatus) api.Headline {
 	found = append(found, otherPools(v, api.LevelError), s.balancerTrouble(), otherPools(v, api.LevelWarn))
 	found = slices.DeleteFunc(found, func(h api.Headline) bool { return h.Level == "" })
 	if len(found) == 0 {
-		return s.calm(v)
+		return s.healthyHeadline(v)
 	}
 	slices.SortStableFunc(found, func(a, b api.Headline) int { return cmp.Compare(a.Level, b.Level) }) // "error" sorts before "warn"
 	if len(found) > 1 {
@@ -41,8 +41,8 @@ func (s *scene) headline(v *api.View, own *roost.PoolStatus) api.Headline {
 	return found[0]
 }
 
-// say returns a headline whose short form omits the detail.
-func say(level, what, detail string) api.Headline {
+// newHeadline returns a headline whose short form omits the detail.
+func newHeadline(level, what, detail string) api.Headline {
 	return api.Headline{Level: level, Text: what + detail + ".", Short: what + "."}
 }
 
@@ -78,21 +78,21 @@ func (s *scene) outage(v *api.View, own *roost.PoolStatus) api.Headline {
 	case own.ID == "" || s.levelOf(own) != api.LevelError:
 		return api.Headline{}
 	case own.Minority:
-		return say(api.LevelError, "Keys are refused", ": this balancer is cut off from the majority of its cluster")
+		return newHeadline(api.LevelError, "Requests are refused", ": this balancer is cut off from the majority of its cluster")
 	case len(v.Nodes) == 0:
-		return say(api.LevelError, fmt.Sprintf("Pool %s has no nodes", v.Pool), "; add one with 'roost nodes add'")
+		return newHeadline(api.LevelError, fmt.Sprintf("Pool %s has no nodes", v.Pool), "; add one with 'roost nodes add'")
 	}
 	last := lastChanged(v.Nodes)
-	return say(api.LevelError, "No node is healthy",
+	return newHeadline(api.LevelError, "No node is healthy",
 		fmt.Sprintf(". The last, %s, %s%s%s", last.ID, wordsOf(last.State).became, s.ago(last.Since), because(last.Reason)))
 }
 
 func (s *scene) failingRequests(v *api.View) api.Headline {
-	if v.Totals.Errors <= fewErrors {
+	if v.Totals.Errors <= warnErrorRate {
 		return api.Headline{}
 	}
 	level, detail := api.LevelWarn, ""
-	if v.Totals.Errors >= manyErrors {
+	if v.Totals.Errors >= severeErrorRate {
 		level = api.LevelError
 	}
 	for i := range v.Nodes {
@@ -101,9 +101,9 @@ func (s *scene) failingRequests(v *api.View) api.Headline {
 		}
 	}
 	if !s.meter.failingSince.IsZero() {
-		detail += "; it began" + s.ago(s.meter.failingSince)
+		detail += ", starting" + s.ago(s.meter.failingSince)
 	}
-	return say(level, human.PercentFloor(v.Totals.Errors)+" of the requests fail", detail)
+	return newHeadline(level, human.PercentFloor(v.Totals.Errors)+" of the requests fail", detail)
 }
 
 // stateWords holds the phrases that describe nodes in one state.
@@ -121,7 +121,7 @@ func wordsOf(state string) stateWords {
 	case api.StateDown:
 		return stateWords{"is down", "are down", "was taken down", warm.Drained}
 	case api.StateChecking:
-		return stateWords{"is being checked again", "are being checked again", "came back to be checked", ""}
+		return stateWords{"is being checked again", "are being checked again", "was put back under health checks", ""}
 	}
 	return stateWords{"is " + state, "are " + state, "became " + state, ""}
 }
@@ -142,7 +142,7 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 	if len(nodes) == 1 {
 		h = api.Headline{Level: api.LevelWarn, Text: fmt.Sprintf("%s %s%s.", last.ID, words.became, detail), Short: fmt.Sprintf("%s %s.", last.ID, words.one)}
 	} else {
-		h = say(api.LevelWarn, fmt.Sprintf("%s of %s %s", human.Thousands(len(nodes)), human.Count(len(v.Nodes), "node"), words.several),
+		h = newHeadline(api.LevelWarn, fmt.Sprintf("%s of %s %s", human.Thousands(len(nodes)), human.Count(len(v.Nodes), "node"), words.several),
 			fmt.Sprintf(", most recently %s%s", last.ID, detail))
 	}
 	return followedBy(h, s.keysOf(nodes, words.moves))
@@ -176,9 +176,9 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 	}
 	switch {
 	case s.meter.sampled:
-		return text + "; no others were seen to move"
+		return text + "; no other keys moved in the sample"
 	case waiting:
-		return text + " so far; other nodes kept theirs"
+		return text + " so far; other nodes kept their keys"
 	}
 	return text + "; all others stayed"
 }
@@ -198,56 +198,56 @@ func otherPools(v *api.View, level string) api.Headline {
 	case 0:
 		return api.Headline{}
 	case 1:
-		return say(api.LevelWarn, fmt.Sprintf("Pool %s has %s", ids[0], what), "")
+		return newHeadline(api.LevelWarn, fmt.Sprintf("Pool %s has %s", ids[0], what), "")
 	}
-	return say(api.LevelWarn, fmt.Sprintf("Pool %s and %s have %s", ids[0], human.Count(len(ids)-1, "other"), what), "")
+	return newHeadline(api.LevelWarn, fmt.Sprintf("Pool %s and %s have %s", ids[0], human.Count(len(ids)-1, "other"), what), "")
 }
 
 func (s *scene) balancerTrouble() api.Headline {
 	switch reload, differences := &s.status.Reload, s.status.Members.Differences(); {
 	case s.status.Draining:
-		return say(api.LevelWarn, "This balancer is shutting down", "")
+		return newHeadline(api.LevelWarn, "This balancer is shutting down", "")
 	case !reload.OK:
 		detail := s.ago(reload.At)
 		if len(reload.Errors) > 0 {
 			detail += because(reload.Errors[0].Message)
 		}
-		return followedBy(say(api.LevelWarn, "A reload was refused", detail), "the previous configuration is in use")
+		return followedBy(newHeadline(api.LevelWarn, "A reload was refused", detail), "the previous configuration is in use")
 	case s.status.Store.Fault != "":
-		return say(api.LevelWarn, "The store takes no changes", because(s.status.Store.Fault))
+		return newHeadline(api.LevelWarn, "The store cannot accept changes", because(s.status.Store.Fault))
 	case len(differences) > 0:
-		return say(api.LevelWarn, "In the cluster, "+differences[0], "")
+		return newHeadline(api.LevelWarn, "In the cluster, "+differences[0], "")
 	}
 	return api.Headline{}
 }
 
-// calm returns the headline for when the nodes and the balancer are healthy.
-func (s *scene) calm(v *api.View) api.Headline {
+// healthyHeadline returns the headline for when the nodes and the balancer are healthy.
+func (s *scene) healthyHeadline(v *api.View) api.Headline {
 	t, nodes := &v.Totals, ". "+healthText(v.Nodes)
 	switch {
 	case v.Pool == "":
-		return say(api.LevelInfo, "This balancer has no pools", "")
-	case len(v.Moves) > 0 && s.now.Sub(v.Moves[0].Time) < newsFor && v.Moves[0].Cause != string(warm.Drained):
+		return newHeadline(api.LevelInfo, "This balancer has no pools", "")
+	case len(v.Moves) > 0 && s.now.Sub(v.Moves[0].Time) < moveHeadlineTime && v.Moves[0].Cause != string(warm.Drained):
 		m := &s.report.Moves[0]
-		return followedBy(say(api.LevelInfo, causeText(m), s.ago(v.Moves[0].Time)), s.movedText(m))
-	case t.CameHome != nil && t.CameHome.Share < mostlyHome:
+		return followedBy(newHeadline(api.LevelInfo, causeText(m), s.ago(v.Moves[0].Time)), s.movedText(m))
+	case t.CameHome != nil && t.CameHome.Share < goodHitRate:
 		why := "their keys have new homes"
 		if c := t.CameHome; c.Busy > c.Gone+c.Moved {
 			why = "their homes were busy"
 		}
-		return say(api.LevelWarn, "Only "+s.about(human.PercentFloor(t.CameHome.Share))+" of the requests came home", "; most others did not because "+why)
+		return newHeadline(api.LevelWarn, "Only "+s.about(human.PercentFloor(t.CameHome.Share))+" of the requests came home", "; most others did not because "+why)
 	case t.CameHome != nil:
-		return followedBy(say(api.LevelInfo, "Keys come home", ""), healthText(v.Nodes))
+		return followedBy(newHeadline(api.LevelInfo, "Requests reach the nodes where their keys are warm", ""), healthText(v.Nodes))
 	case t.Rate == 0 && t.Connections+t.InFlight > 0:
-		return say(api.LevelInfo, human.Count(int(t.Connections+t.InFlight), "connection")+" open, none new in the last ten seconds", nodes)
+		return newHeadline(api.LevelInfo, human.Count(int(t.Connections+t.InFlight), "connection")+" open, none new in the last ten seconds", nodes)
 	case t.Rate == 0 && s.meter.total.requests() == 0:
-		return say(api.LevelInfo, "No requests yet", nodes)
+		return newHeadline(api.LevelInfo, "No requests yet", nodes)
 	case t.Rate == 0:
-		return say(api.LevelInfo, "No requests in the last ten seconds", nodes)
+		return newHeadline(api.LevelInfo, "No requests in the last ten seconds", nodes)
 	case t.Keys == 0 && (s.meter.recent().served > 0 || t.Connections > 0): // keys are recorded only when their response ends
-		return say(api.LevelInfo, "Requests have no key, so they have no home", "; 'roost explain' tells why"+nodes)
+		return newHeadline(api.LevelInfo, "Requests have no key, so they have no home", "; 'roost explain' shows why"+nodes)
 	}
-	return say(api.LevelInfo, "No key came a second time in the last ten seconds", nodes)
+	return newHeadline(api.LevelInfo, "No repeated keys in the last ten seconds, so affinity is not measured", nodes)
 }
 
 func healthText(nodes []api.ViewNode) string {

@@ -28,16 +28,16 @@ func TestHeadlines(t *testing.T) {
 		{"info: No requests yet. No node has failed.", func(w *world) { w.judge(0, 0, roost.Unproven, "") }},
 		{"info: No requests in the last ten seconds." + healthy, func(w *world) { serve(w); w.pass(5) }},
 		{"info: 9 connections open, none new in the last ten seconds." + healthy, func(w *world) { w.status.Pools[0].Nodes[0].Connections = 9 }},
-		{"info: Requests have no key, so they have no home; 'roost explain' tells why." + healthy, serve},
-		{"info: No key came a second time in the last ten seconds." + healthy, func(w *world) { serve(w); w.keys.report.Keys = 100 }},
-		{"info: Keys come home." + healthy, func(w *world) { serve(w); w.keys.counts.Home = 50 }},
+		{"info: Requests have no key, so they have no home; 'roost explain' shows why." + healthy, serve},
+		{"info: No repeated keys in the last ten seconds, so affinity is not measured." + healthy, func(w *world) { serve(w); w.keys.report.Keys = 100 }},
+		{"info: Requests reach the nodes where their keys are warm." + healthy, func(w *world) { serve(w); w.keys.counts.Home = 50 }},
 		{"info: n1 returned 7 s ago. 1 key moved back.", func(w *world) { w.move(warm.Returned, "n1", 1, "n1") }},
 		{"warn: Only about 66.7 % of the requests came home; most others did not because their homes were busy.",
 			func(w *world) { serve(w); w.keys.counts = warm.Counts{Home: 2, Busy: 1, Sampled: true} }},
 		{failed + " 1,234 keys moved to 2 other nodes; all others stayed.", fail},
 		{failed + " 1,234 keys moved to 2 other nodes.", func(w *world) { fail(w); w.move(warm.Pinned, "", 1, "n0") }},
-		{failed + " 1,234 keys moved to 2 other nodes so far; other nodes kept theirs.", func(w *world) { fail(w); w.keys.report.Nodes[1].Left = 2000 }},
-		{failed + " About 1,200 keys moved to other nodes; no others were seen to move.", func(w *world) { fail(w); w.keys.counts.Sampled = true }},
+		{failed + " 1,234 keys moved to 2 other nodes so far; other nodes kept their keys.", func(w *world) { fail(w); w.keys.report.Nodes[1].Left = 2000 }},
+		{failed + " About 1,200 keys moved to other nodes; no other keys moved in the sample.", func(w *world) { fail(w); w.keys.counts.Sampled = true }},
 		{failed, func(w *world) { fail(w); w.move(warm.Returned, "n1", 1234, "n1"); kill(w, 0, 1) }},
 		{failed + " Pool p1 has no healthy node.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},
 		{"warn: 2 of 3 nodes failed, most recently n2 7 s ago: refused. 1,617 keys moved to n0; all others stayed.",
@@ -53,7 +53,7 @@ func TestHeadlines(t *testing.T) {
 			func(w *world) {
 				w.status.Reload = roost.ReloadStatus{At: time.Now(), Errors: []roost.Mistake{{Message: "no such setting"}}}
 			}},
-		{"error: 60 % of the requests fail, most of them at n2; it began 6 s ago. n1 failed.", func(w *world) { kill(w, 0, 1); w.serve(0, 2, 10, 6, 1) }},
+		{"error: 60 % of the requests fail, most of them at n2, starting 6 s ago. n1 failed.", func(w *world) { kill(w, 0, 1); w.serve(0, 2, 10, 6, 1) }},
 		{"error: No node is healthy. The last, n1, failed 7 s ago: refused.", func(w *world) { kill(w, 0, 0, 2, 1) }},
 		{"error: Pool p0 has no nodes; add one with 'roost nodes add'.", func(w *world) { w.status.Pools[0].Nodes = nil }},
 	} {
@@ -100,7 +100,7 @@ func TestHomesAreNodesThatTakeRequests(t *testing.T) {
 	})
 }
 
-func TestEventsAreOneLineInUsualWords(t *testing.T) {
+func TestEventsAreFormattedAsOneLine(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		for _, c := range [][3]string{
 			{"node is unhealthy", `{"pool":"p0","node":"probe-1","address":"a:1","health":"unhealthy","was":"well","was_health":"healthy","reason":"connect: connection refused"}`, "probe-1 is unhealthy: connection refused"},
@@ -117,10 +117,10 @@ func TestEventsAreOneLineInUsualWords(t *testing.T) {
 	})
 }
 
-func TestInAClusterTheViewSaysWhoseRequestsItShows(t *testing.T) {
+func TestClusterViewNamesItsScopeAndBalancers(t *testing.T) {
 	scope, all := balancers(&roost.MembersStatus{Self: "lb1", Leader: "lb2", Members: []roost.MemberStatus{{ID: "a", Roles: "agent", Heard: true},
 		{ID: "lb1", Roles: "balancer", Heard: true}, {ID: "lb2", Roles: "balancer", Heard: true}, {ID: "lb3"}}})
-	if got := fmt.Sprint(scope, all); got != "lb1 only, 1 of 3 balancers[{lb1 this one} {lb2 agrees, leads} {lb3 silent}]" {
+	if got := fmt.Sprint(scope, all); got != "lb1 only, 1 of 3 balancers[{lb1 this balancer} {lb2 in sync, leader} {lb3 unreachable}]" {
 		t.Error(got)
 	}
 }

@@ -40,10 +40,10 @@ type poolMeter struct {
 	noted        uint32 // tick of the last call to note
 	window       window[poolCounts]
 	history      history
-	failingSince time.Time // since when the error rate has exceeded fewErrors; zero if it does not
+	failingSince time.Time // since when the error rate has exceeded warnErrorRate; zero if it does not
 }
 
-func wasAsked(n roost.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
+func hasRequests(n roost.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
 
 // read updates the totals. It may be called at any time.
 func (p *poolMeter) read(pool *roost.PoolView, o roost.Outcomes, keys warm.Counts) {
@@ -54,7 +54,7 @@ func (p *poolMeter) read(pool *roost.PoolView, o roost.Outcomes, keys warm.Count
 		p.rearrange(pool.Nodes)
 	}
 	for i, n := range pool.Nodes {
-		if p.nodes[i] == nil && wasAsked(n) {
+		if p.nodes[i] == nil && hasRequests(n) {
 			p.nodes[i] = &nodeMeter{live: n.Live}
 		}
 		if p.nodes[i] != nil {
@@ -87,7 +87,7 @@ func (p *poolMeter) note(c *clock, now time.Time) {
 		}
 	}
 	p.history.add(now.Sub(c.started), requests, p.cameHome())
-	if r := p.recent(); r.failed <= fewErrors*r.requests() {
+	if r := p.recent(); r.failed <= warnErrorRate*r.requests() {
 		p.failingSince = time.Time{}
 	} else if p.failingSince.IsZero() {
 		p.failingSince = now

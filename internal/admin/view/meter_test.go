@@ -39,7 +39,7 @@ func TestTheFirstViewHasTheLastTenSeconds(t *testing.T) {
 	})
 }
 
-func TestThePoolKeepsWhatARemovedNodeCounted(t *testing.T) {
+func TestPoolTotalsKeepCountsOfRemovedNodes(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		p := w.pool(0)
 		w.pass(12, func() { // long connections, which only nodes count
@@ -53,7 +53,7 @@ func TestThePoolKeepsWhatARemovedNodeCounted(t *testing.T) {
 	})
 }
 
-func TestADipLeavesTheNumberAfterTenSecondsAndTheHistoryAfterAnHour(t *testing.T) {
+func TestDipExpiresFromTotalsAfterTenSecondsAndHistoryAfterAnHour(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		steady := func() { w.serve(0, 0, 9, 0, 1); w.keys.counts.Home += 9; w.keys.counts.First += 5 }
 		w.pass(40)

@@ -100,7 +100,7 @@ func (m *Monitor) snapshot() *roost.Snapshot {
 func (m *Monitor) read(pool *roost.PoolView) *poolMeter {
 	p, outcomes := m.pools[pool.Live], m.opts.Outcomes(pool.ID)
 	if p == nil {
-		if outcomes == (roost.Outcomes{}) && !slices.ContainsFunc(pool.Nodes, wasAsked) {
+		if outcomes == (roost.Outcomes{}) && !slices.ContainsFunc(pool.Nodes, hasRequests) {
 			return nil
 		}
 		p = &poolMeter{}

@@ -24,7 +24,7 @@ type scene struct {
 
 func (s *scene) view() *api.View {
 	v := &api.View{Time: s.now.UTC().Truncate(time.Millisecond), Cluster: s.status.Cluster, Pool: s.pool.ID,
-		Pools: make([]api.ViewPool, len(s.status.Pools)), Keys: s.busyKeys(), Moves: s.moves(), Events: s.happenings()}
+		Pools: make([]api.ViewPool, len(s.status.Pools)), Keys: s.busyKeys(), Moves: s.moves(), Events: s.recentEvents()}
 	own := &roost.PoolStatus{}
 	for i := range s.status.Pools {
 		p := &s.status.Pools[i]
@@ -136,23 +136,23 @@ func (s *scene) isAnnounced(pool roost.PoolID) bool {
 func balancers(s *roost.MembersStatus) (scope string, all []api.ViewBalancer) {
 	_, otherTables, otherConfig := s.Apart()
 	for i := range s.Members {
-		m, text := &s.Members[i], "agrees"
+		m, text := &s.Members[i], "in sync"
 		switch {
 		case m.ID == s.Self:
-			text = "this one"
+			text = "this balancer"
 		case strings.Contains(m.Roles, roost.Agent.String()) && !strings.Contains(m.Roles, roost.Balancer.String()):
 			continue
 		case !m.Heard:
-			text = "silent"
+			text = "unreachable"
 		case m.OtherStore:
-			text = "has another store"
+			text = "uses a different store"
 		case slices.Contains(otherConfig, m.ID):
-			text = "has other routes or pools"
+			text = "has different routes or pools"
 		case slices.Contains(otherTables, m.ID):
-			text = "has other tables"
+			text = "has different tables"
 		}
 		if m.ID == s.Leader {
-			text += ", leads"
+			text += ", leader"
 		}
 		all = append(all, api.ViewBalancer{ID: m.ID, Text: text})
 	}

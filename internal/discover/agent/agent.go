@@ -65,7 +65,7 @@ func Run(ctx context.Context, o Options) error {
 	parts.Go(func() { watchFiles(running, &o, files) })
 	self, _ := netip.ParseAddrPort(cluster.Self().Addr) // gossip advertises only IP addresses
 	a := &announcer{o: &o, host: self.Addr(), local: local, programs: programs, check: probe.New(probe.Options{Version: o.Version}).Check}
-	a.tell = func(say control.Announcements) error {
+	a.publish = func(say control.Announcements) error {
 		var up []roost.ServiceID
 		for _, s := range say.Services {
 			if s.Down == "" && s.Mistake == "" && s.Draining == 0 {
@@ -84,27 +84,27 @@ func Run(ctx context.Context, o Options) error {
 		reportMemory(running, &o, func(r []roost.MemoryReport) error { return cluster.Tell(wire.Encode(r)) })
 	})
 
-	err = speakForNodes(running, cluster, &o, ctx.Done())
+	err = announceNodes(running, cluster, &o, ctx.Done())
 	stop()
 	parts.Wait()
 	return errors.Join(err, gossipErr)
 }
 
-// speakForNodes announces the nodes. Once leave is closed, it drains them and returns. It also
+// announceNodes announces the nodes. Once leave is closed, it drains them and returns. It also
 // returns when ctx is done.
-func speakForNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, leave <-chan struct{}) error {
+func announceNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, leave <-chan struct{}) error {
 	if err := listNodes(cluster, o, nil); err != nil {
 		return err
 	}
 	if len(o.Nodes) > 0 {
-		o.Log.Info("speaking for nodes", "pool", string(o.Pool), "nodes", len(o.Nodes), "addr", cluster.Self().Addr)
+		o.Log.Info("announcing nodes", "pool", string(o.Pool), "nodes", len(o.Nodes), "addr", cluster.Self().Addr)
 	}
 	select {
 	case <-ctx.Done():
 		return nil
 	case <-leave:
 	}
-	o.Log.Info("the nodes are drained before the agent ends", "deadline", o.Drain)
+	o.Log.Info("draining nodes before the agent exits", "deadline", o.Drain)
 	now := uint64(time.Now().UnixNano())
 	err := listNodes(cluster, o, []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: now, By: o.Gossip.Member}}})
 	// Leaving makes balancers drop the nodes when the agent exits. Send it now, because a message

@@ -17,8 +17,8 @@ import (
 	"roost/internal/plan/wire"
 )
 
-// TestNodesAreKnownThenDrainedThenLeft runs an agent beside a member that hears it.
-func TestNodesAreKnownThenDrainedThenLeft(t *testing.T) {
+// TestNodesAreAnnouncedThenDrainedThenRemoved runs an agent beside a member that hears it.
+func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
 	said := make(chan any, 16)
 	runCtx, stopBalancer := context.WithCancel(t.Context())
@@ -84,7 +84,7 @@ func TestNodesAreKnownThenDrainedThenLeft(t *testing.T) {
 	}
 }
 
-func TestANetworkThatComesUpLaterIsWaitedFor(t *testing.T) {
+func TestJoinWaitsForTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		tries := 0

@@ -22,10 +22,10 @@ const (
 	// Those probes are confirmGap apart, so that balancers learn of a failure within 2 s.
 	fall, rise = 3, 2
 	confirmGap = 100 * time.Millisecond
-	// An announcement waits up to newsWait for the first probes of new services, so that a file
-	// with many services needs only one message. The first announcement waits up to firstWordWait:
+	// An announcement waits up to announceWait for the first probes of new services, so that a file
+	// with many services needs only one message. The first announcement waits up to firstAnnounceWait:
 	// it replaces that of the previous process, and any service that it omits is no longer served.
-	newsWait, firstWordWait = 250 * time.Millisecond, 5 * time.Second
+	announceWait, firstAnnounceWait = 250 * time.Millisecond, 5 * time.Second
 )
 
 // announcer probes services and announces them to the balancers. Only the goroutine that calls run
@@ -36,27 +36,27 @@ type announcer struct {
 	local    netip.Addr // this machine's own address, if host is a NAT address
 	programs *programs
 	check    func(context.Context, *roost.Target) (reason string, ok bool)
-	tell     func(control.Announcements) error
+	publish  func(control.Announcements) error
 
-	services []*service
-	mistakes []roost.Announcement
-	changed  bool             // there are changes since the last announcement
-	told     bool             // at least one announcement was sent
-	overdue  <-chan time.Time // ends the wait for first probes; nil if not waiting
+	services  []*service
+	mistakes  []roost.Announcement
+	changed   bool             // there are changes since the last announcement
+	published bool             // at least one announcement was sent
+	overdue   <-chan time.Time // ends the wait for first probes; nil if not waiting
 }
 
 // service is one service at one address.
 type service struct {
 	config.AgentService
-	since    time.Time
-	draining time.Time // start of the drain; zero if not draining
-	probing  bool
-	judged   bool   // has a health result, which it needs to be announced
-	down     string // reason why the service is down; "" if it is up
+	since     time.Time
+	draining  time.Time // start of the drain; zero if not draining
+	probing   bool
+	hasHealth bool   // has a health result, which it needs to be announced
+	down      string // reason why the service is down; "" if it is up
 }
 
-// verdict is the result of probing a service.
-type verdict struct {
+// probeResult is the result of probing a service.
+type probeResult struct {
 	of   *service
 	down string
 	ok   bool // false if the probes were inconclusive
@@ -67,7 +67,7 @@ type verdict struct {
 func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan struct{}) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	verdicts := make(chan verdict)
+	verdicts := make(chan probeResult)
 	ticker := time.NewTicker(probeEvery)
 	defer ticker.Stop()
 	for {
@@ -92,7 +92,7 @@ func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan 
 			}
 			a.probe(ctx, &probes, verdicts)
 		case v := <-verdicts:
-			a.takeVerdicts(v, verdicts)
+			a.applyProbeResults(v, verdicts)
 		case <-a.overdue:
 			a.announce()
 		}
@@ -102,15 +102,15 @@ func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan 
 	}
 }
 
-// takeVerdicts applies v and all other pending verdicts, so that services that fail together are
+// applyProbeResults applies v and all other pending verdicts, so that services that fail together are
 // announced together.
-func (a *announcer) takeVerdicts(v verdict, more <-chan verdict) {
+func (a *announcer) applyProbeResults(v probeResult, more <-chan probeResult) {
 	for {
 		// A service that this machine could never probe, such as one at an IPv6 address on a
 		// machine without IPv6, is marked down with that reason.
 		v.of.probing = false
-		if v.ok || !v.of.judged && v.down != "" {
-			a.judge(v.of, v.down)
+		if v.ok || !v.of.hasHealth && v.down != "" {
+			a.setHealth(v.of, v.down)
 		}
 		select {
 		case v = <-more:
@@ -124,7 +124,7 @@ func (a *announcer) takeVerdicts(v verdict, more <-chan verdict) {
 func (a *announcer) take(r reading) {
 	now, stay := time.Now(), map[*service]bool{}
 	for _, conf := range r.services {
-		i := slices.IndexFunc(a.services, func(s *service) bool { return clash(&s.AgentService, &conf) && !stay[s] })
+		i := slices.IndexFunc(a.services, func(s *service) bool { return conflicts(&s.AgentService, &conf) && !stay[s] })
 		if i < 0 {
 			i, a.services = len(a.services), append(a.services, &service{since: now})
 		}
@@ -137,7 +137,7 @@ func (a *announcer) take(r reading) {
 	for _, s := range a.services {
 		if !stay[s] && s.draining.IsZero() {
 			s.draining = now
-			a.o.Log.Info("service is drained", "service", string(s.ID), "deadline", a.o.Drain)
+			a.o.Log.Info("service is draining", "service", string(s.ID), "deadline", a.o.Drain)
 		}
 	}
 	a.mistakes, a.changed = r.mistakes, true
@@ -161,15 +161,15 @@ func (a *announcer) runPrograms() {
 
 // probe starts a health check of every announced service. The checks run concurrently, so a hung
 // service delays no other.
-func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts chan<- verdict) {
+func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts chan<- probeResult) {
 	problems := a.programs.problems()
 	for _, s := range a.services {
 		switch problem := problems[s.ID]; {
 		case s.probing || len(s.Domains) == 0:
 		case s.Command != nil && problem != "":
-			a.judge(s, problem)
+			a.setHealth(s, problem)
 		case s.Health.Kind == roost.HealthNone:
-			a.judge(s, "")
+			a.setHealth(s, "")
 		default:
 			s.probing = true
 			// Do not probe over loopback: balancers cannot reach a program that listens only there.
@@ -178,7 +178,7 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 			probes.Go(func() {
 				down, ok := a.confirm(ctx, target, wasDown)
 				select {
-				case verdicts <- verdict{s, down, ok}:
+				case verdicts <- probeResult{s, down, ok}:
 				case <-ctx.Done():
 				}
 			})
@@ -202,15 +202,15 @@ func (a *announcer) confirm(ctx context.Context, t *roost.Target, wasDown bool) 
 	}
 }
 
-func (a *announcer) judge(s *service, down string) {
+func (a *announcer) setHealth(s *service, down string) {
 	// Keep the first reason, because each change would be gossiped to all members.
-	if s.judged && (down != "") == (s.down != "") {
+	if s.hasHealth && (down != "") == (s.down != "") {
 		return
 	}
-	if !s.judged && down != "" && slices.ContainsFunc(a.services, s.displaces) {
+	if !s.hasHealth && down != "" && slices.ContainsFunc(a.services, s.displaces) {
 		return // it may be waiting for the draining service's port
 	}
-	s.judged, s.down, a.changed = true, down, true
+	s.hasHealth, s.down, a.changed = true, down, true
 	if down != "" {
 		a.o.Log.Warn("service is down", "service", string(s.ID), "address", a.address(s), "reason", down)
 		return
@@ -220,7 +220,7 @@ func (a *announcer) judge(s *service, down string) {
 
 // displaces reports whether balancers would give s a domain that old still serves while it drains.
 func (s *service) displaces(old *service) bool {
-	return !old.draining.IsZero() && old.judged && old.down == "" && (old.ID != s.ID || old.Protocol != s.Protocol) &&
+	return !old.draining.IsZero() && old.hasHealth && old.down == "" && (old.ID != s.ID || old.Protocol != s.Protocol) &&
 		slices.ContainsFunc(s.Domains, func(domain string) bool { _, found := slices.BinarySearch(old.Domains, domain); return found })
 }
 
@@ -233,20 +233,20 @@ func (a *announcer) address(s *service) string {
 func (a *announcer) announceSoon() {
 	switch {
 	case !a.changed:
-	case !slices.ContainsFunc(a.services, func(s *service) bool { return !s.judged && s.probing }):
+	case !slices.ContainsFunc(a.services, func(s *service) bool { return !s.hasHealth && s.probing }):
 		a.announce()
 	case a.overdue != nil:
-	case a.told:
-		a.overdue = time.After(newsWait)
+	case a.published:
+		a.overdue = time.After(announceWait)
 	default:
-		a.overdue = time.After(firstWordWait)
+		a.overdue = time.After(firstAnnounceWait)
 	}
 }
 
 func (a *announcer) announce() {
 	var all []roost.Announcement
 	for _, s := range a.services {
-		if !s.judged || len(s.Domains) == 0 {
+		if !s.hasHealth || len(s.Domains) == 0 {
 			continue
 		}
 		one := roost.Announcement{Service: s.ID, Domains: s.Domains, Protocol: s.Protocol, Key: s.Key, Addr: a.address(s), Weight: s.Weight,
@@ -259,8 +259,8 @@ func (a *announcer) announce() {
 		}
 		all = append(all, one)
 	}
-	a.changed, a.told, a.overdue = false, true, nil
-	if err := a.tell(control.Announcements{Services: append(all, a.mistakes...)}); err != nil {
-		a.o.Log.Error("balancers keep the services as they were", "error", err)
+	a.changed, a.published, a.overdue = false, true, nil
+	if err := a.publish(control.Announcements{Services: append(all, a.mistakes...)}); err != nil {
+		a.o.Log.Error("failed to announce services; balancers keep the previous announcement", "error", err)
 	}
 }

@@ -22,7 +22,7 @@ import (
 // machine. next checks what balancers are told next.
 func startAnnouncer(t *testing.T) (ill *sync.Map, files chan reading, leave chan struct{}, next func(within time.Duration, want string)) {
 	ill = new(sync.Map)
-	told := make(chan string, 100)
+	published := make(chan string, 100)
 	o := &Options{Drain: 10 * time.Second, Log: slog.New(slog.DiscardHandler)}
 	a := &announcer{o: o, host: netip.MustParseAddr("10.0.0.1"), programs: newPrograms(o),
 		check: func(_ context.Context, target *roost.Target) (string, bool) {
@@ -35,14 +35,14 @@ func startAnnouncer(t *testing.T) (ill *sync.Map, files chan reading, leave chan
 			}
 			return how.(string), how != "unprobed"
 		},
-		tell: func(say control.Announcements) error {
+		publish: func(say control.Announcements) error {
 			var words []string
 			for _, s := range say.Services {
 				if words = append(words, string(s.Service), s.Down); s.Draining != 0 {
 					words = append(words, "drains")
 				}
 			}
-			told <- strings.Join(strings.Fields(strings.Join(words, " ")), " ")
+			published <- strings.Join(strings.Fields(strings.Join(words, " ")), " ")
 			return nil
 		}}
 	files, leave = make(chan reading), make(chan struct{})
@@ -53,7 +53,7 @@ func startAnnouncer(t *testing.T) (ill *sync.Map, files chan reading, leave chan
 		t.Helper()
 		got := "nothing"
 		select {
-		case got = <-told:
+		case got = <-published:
 		case <-time.After(within):
 		}
 		if got != want {
@@ -72,7 +72,7 @@ func servicesOf(lines ...string) (r reading) {
 	return r
 }
 
-func TestWhatBalancersAreToldAndWhen(t *testing.T) {
+func TestAnnouncementContentAndTiming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ill, files, leave, next := startAnnouncer(t)
 		one, _ := config.ServiceFromFlags(config.ServiceFlags{Domains: []string{"a"}, Port: "1"})
@@ -99,7 +99,7 @@ func TestWhatBalancersAreToldAndWhen(t *testing.T) {
 	})
 }
 
-func TestAtTheStartOneServiceHoldsUpNoOther(t *testing.T) {
+func TestSlowServiceDoesNotBlockOthersAtStart(t *testing.T) {
 	for how, want := range map[string]string{"hangs": "a", "unprobed": "a b unprobed"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -114,7 +114,7 @@ func TestAtTheStartOneServiceHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-func TestNewServicesAreToldTogether(t *testing.T) {
+func TestNewServicesAreAnnouncedTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ill, files, _, next := startAnnouncer(t)
 		files <- servicesOf("a a 1")
@@ -127,7 +127,7 @@ func TestNewServicesAreToldTogether(t *testing.T) {
 	})
 }
 
-func TestARenamedServiceServesUntilItsSuccessorCan(t *testing.T) {
+func TestRenamedServiceServesUntilReplacementIsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ill, files, _, next := startAnnouncer(t)
 		files <- servicesOf("old a 1")
@@ -140,18 +140,18 @@ func TestARenamedServiceServesUntilItsSuccessorCan(t *testing.T) {
 	})
 }
 
-func TestOneBadFileHidesNoGoodOne(t *testing.T) {
+func TestInvalidFileDoesNotAffectOthers(t *testing.T) {
 	dir := t.TempDir()
 	var log strings.Builder
 	f := &files{o: &Options{Files: []string{dir}, Log: slog.New(slog.NewTextHandler(&log, nil))}, listed: map[string][]string{}}
 	for _, step := range [][3]string{
 		{"a.yaml", "a: { domains: a.org, port: 1 }", "a:1"},
 		{"a.yaml~", "old: { domains: a.org, port: 1 }", "a:1"},
-		{"B.YML", "\nb: { domains: b.org, prot: 2 }", "a:1, B.YML: the file has a mistake in line 2, which the agent's log names"},
+		{"B.YML", "\nb: { domains: b.org, prot: 2 }", "a:1, B.YML: the file has an error in line 2; see the agent's log"},
 		{"B.YML", "b: { domains: b.org, port: 2 }", "b:2, a:1"},
-		{"B.YML", "b: {", "b:2, a:1, B.YML: the file has a mistake in line 1, which the agent's log names; what it said before still counts"},
+		{"B.YML", "b: {", "b:2, a:1, B.YML: the file has an error in line 1; see the agent's log; its previous content stays in use"},
 		{"B.YML", "# b: { domains: b.org, port: 2 }", "a:1"},
-		{"c.json", `{"a": {"domains": "a.org", "port": 1}}`, "a:1, c.json: service a is there already; a second one needs another port, and no command"},
+		{"c.json", `{"a": {"domains": "a.org", "port": 1}}`, "a:1, c.json: service a is already defined; a second definition needs a different port and no command"},
 		{"c.json", `{"a": {"domains": "a.org", "port": 3}}`, "a:1, a:3"},
 	} {
 		if err := os.WriteFile(filepath.Join(dir, step[0]), []byte(step[1]), 0o600); err != nil {
@@ -169,7 +169,7 @@ func TestOneBadFileHidesNoGoodOne(t *testing.T) {
 			t.Errorf("with %q in %s: %q, want %s", step[1], step[0], got, step[2])
 		}
 	}
-	if strings.Count(log.String(), "a.yaml~ is not read") != 1 || !strings.Contains(log.String(), "B.YML:2:22: b: unknown setting") {
+	if strings.Count(log.String(), "a.yaml~ is ignored") != 1 || !strings.Contains(log.String(), "B.YML:2:22: b: unknown setting") {
 		t.Errorf("the log:\n%s", &log)
 	}
 }

@@ -75,7 +75,7 @@ func (f *files) list(warn func(string)) (names []string) {
 			case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name))):
 				f.listed[path] = append(f.listed[path], name)
 			case filepath.Ext(name) != ".token":
-				warn(name + " is not read: files of services end in .yaml, .yml or .json")
+				warn(name + " is ignored: service files must end in .yaml, .yml or .json")
 			}
 		}
 		names = append(names, f.listed[path]...)
@@ -109,20 +109,20 @@ func (f *files) read() reading {
 		}
 		// Do not gossip the error messages, which may quote a command with its secrets.
 		if errs, _ := diags.Mistakes(); len(errs) > 0 {
-			text := fmt.Sprintf("the file has a mistake in line %d, which the agent's log names", max(1, errs[0].Line))
+			text := fmt.Sprintf("the file has an error in line %d; see the agent's log", max(1, errs[0].Line))
 			if services = f.good[name]; len(services) > 0 {
-				text += "; what it said before still counts"
+				text += "; its previous content stays in use"
 			}
 			mistake(name, text)
 		}
 		good[name] = services
 		for _, s := range services {
 			if len(r.services) == apps.MaxServices {
-				mistake(name, fmt.Sprintf("an agent has at most %d services", apps.MaxServices))
+				mistake(name, fmt.Sprintf("an agent can have at most %d services", apps.MaxServices))
 				break
 			}
-			if slices.ContainsFunc(r.services, func(o config.AgentService) bool { return clash(&o, &s) }) {
-				mistake(name, fmt.Sprintf("service %s is there already; a second one needs another port, and no command", s.ID))
+			if slices.ContainsFunc(r.services, func(o config.AgentService) bool { return conflicts(&o, &s) }) {
+				mistake(name, fmt.Sprintf("service %s is already defined; a second definition needs a different port and no command", s.ID))
 				continue
 			}
 			r.services = append(r.services, s)
@@ -132,8 +132,8 @@ func (f *files) read() reading {
 	return r
 }
 
-// clash reports whether two services conflict. Otherwise, services with the same name on different
+// conflicts reports whether two services conflict. Otherwise, services with the same name on different
 // ports are two nodes of one service.
-func clash(a, b *config.AgentService) bool {
+func conflicts(a, b *config.AgentService) bool {
 	return a.ID == b.ID && (a.Address == b.Address || a.Command != nil && b.Command != nil)
 }

@@ -50,7 +50,7 @@ func joinCluster(ctx context.Context, log *slog.Logger, join func() (*gossip.Clu
 			return cluster, err
 		}
 		if !logged {
-			log.Error("no balancer hears this agent yet", "error", err)
+			log.Error("agent has not reached any balancer yet", "error", err)
 		}
 		select {
 		case <-time.After(joinRetry):

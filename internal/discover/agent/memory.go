@@ -47,7 +47,7 @@ func machineMemory() (float64, error) {
 	if used, ok := cgroup.MemoryUsed(os.DirFS("/")); ok {
 		return used, nil
 	}
-	return 0, errors.New("/proc/meminfo does not tell it")
+	return 0, errors.New("memory usage not found in /proc/meminfo")
 }
 
 func memoryAt(path string) (float64, error) {
@@ -62,7 +62,7 @@ func memoryAt(path string) (float64, error) {
 		if used, ok := cgroup.MemoryUsedBy(os.DirFS("/"), path[1:]); ok {
 			return used, nil
 		}
-		return 0, fmt.Errorf("%s is not a control group that counts memory", path)
+		return 0, fmt.Errorf("%s is not a cgroup with memory accounting", path)
 	case info.Mode().IsRegular() && info.Size() <= maxMemoryFile:
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -77,18 +77,18 @@ func memoryAt(path string) (float64, error) {
 
 // reportMemory reports the nodes' memory usage until ctx is done. If the usage is unknown, it sends
 // an empty report, which replaces any from the previous process.
-func reportMemory(ctx context.Context, o *Options, tell func([]roost.MemoryReport) error) {
+func reportMemory(ctx context.Context, o *Options, publish func([]roost.MemoryReport) error) {
 	const unknown = -1.0
-	told := unknown
+	published := unknown
 	report := func(used float64) {
 		reports := []roost.MemoryReport{}
-		if told = used; used != unknown {
+		if published = used; used != unknown {
 			for _, n := range o.Nodes {
 				reports = append(reports, roost.MemoryReport{Pool: o.Pool, Node: n.ID, Used: math.Round(used*1000) / 1000})
 			}
 		}
-		if err := tell(reports); err != nil {
-			o.Log.Error("balancers do not hear of the memory in use", "error", err)
+		if err := publish(reports); err != nil {
+			o.Log.Error("failed to publish memory usage", "error", err)
 		}
 	}
 	if o.Memory == nil || len(o.Nodes) == 0 {
@@ -100,10 +100,10 @@ func reportMemory(ctx context.Context, o *Options, tell func([]roost.MemoryRepor
 	for failures := memoryFailures - 1; ; { // at startup there is no report to preserve
 		if used, err := o.Memory(); err != nil {
 			if failures++; failures == memoryFailures {
-				o.Log.Warn("the memory in use is unknown", "error", err)
+				o.Log.Warn("failed to read memory usage", "error", err)
 				report(unknown)
 			}
-		} else if failures = 0; math.Abs(used-told) >= memoryStep {
+		} else if failures = 0; math.Abs(used-published) >= memoryStep {
 			report(used)
 		}
 		select {

@@ -14,7 +14,7 @@ import (
 	"roost"
 )
 
-func TestMemoryIsToldWhenItChangesByAPoint(t *testing.T) {
+func TestMemoryIsPublishedOnOnePercentChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const fails = -1
 		readings := []float64{fails, 0.5, 0.504, 0.508, 0.512, fails, 0.512, 0.2, fails, fails, fails, fails, 0.2}
@@ -32,17 +32,17 @@ func TestMemoryIsToldWhenItChangesByAPoint(t *testing.T) {
 		}}
 		var got []string
 		began := time.Now()
-		tell := func(r []roost.MemoryReport) error { got = append(got, fmt.Sprint(time.Since(began), r)); return nil }
-		reportMemory(ctx, o, tell)
+		publish := func(r []roost.MemoryReport) error { got = append(got, fmt.Sprint(time.Since(began), r)); return nil }
+		reportMemory(ctx, o, publish)
 		o.Memory = NewGauge("off")
-		reportMemory(t.Context(), o, tell)
+		reportMemory(t.Context(), o, publish)
 		if want := []string{"0s []", "2s [{p n 0.5}]", "8s [{p n 0.512}]", "14s [{p n 0.2}]", "20s []", "24s [{p n 0.2}]", "24s []"}; !slices.Equal(got, want) {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
 	})
 }
 
-func TestMemoryIsReadFromAFileOrAGroup(t *testing.T) {
+func TestMemoryIsReadFromFileOrCgroup(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)

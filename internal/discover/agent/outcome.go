@@ -16,8 +16,8 @@ const (
 	// interval then backs off, up to lastAskWait, until all services are served.
 	firstAskWait = time.Second
 	lastAskWait  = time.Minute
-	// aloneWait is how long the agent may reach no balancer before it logs a warning.
-	aloneWait = 5 * time.Second
+	// noBalancerWait is how long the agent may reach no balancer before it logs a warning.
+	noBalancerWait = 5 * time.Second
 )
 
 // outcomes logs how the balancers handle the announcements, because the agent's operator may have
@@ -59,7 +59,7 @@ func (o *outcomes) run(ctx context.Context) {
 	var balancer roost.MemberID
 	var services []roost.ServiceID
 	var again <-chan time.Time
-	alone, wait := time.After(aloneWait), firstAskWait
+	alone, wait := time.After(noBalancerWait), firstAskWait
 	for {
 		select {
 		case <-ctx.Done():
@@ -72,7 +72,7 @@ func (o *outcomes) run(ctx context.Context) {
 				continue
 			}
 			if balancer, alone, wait = id, nil, firstAskWait; id == "" {
-				alone = time.After(aloneWait)
+				alone = time.After(noBalancerWait)
 			}
 		case services = <-o.announced:
 			wait = firstAskWait
@@ -111,14 +111,14 @@ func (o *outcomes) check(ctx context.Context, balancer roost.MemberID, services 
 		}
 		for _, n := range s.Nodes {
 			if n.State == "down" && slices.Contains(services, s.ID) {
-				report(slog.LevelWarn, "the balancer finds the service down", s.ID, "reason", n.Address+": "+n.Reason)
+				report(slog.LevelWarn, "the balancer reports the service as down", s.ID, "reason", n.Address+": "+n.Reason)
 			}
 		}
 		for _, l := range s.LeftOut {
 			report(slog.LevelWarn, "the balancer rejects an announcement", s.ID, "reason", l.Name+": "+l.Reason)
 		}
 		for _, warning := range s.Warnings {
-			report(slog.LevelWarn, "the balancer warns of the service", s.ID, "reason", warning)
+			report(slog.LevelWarn, "the balancer reports a warning for the service", s.ID, "reason", warning)
 		}
 	}
 	return fine && !slices.ContainsFunc(services, func(id roost.ServiceID) bool { return !served[id] })

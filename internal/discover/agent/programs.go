@@ -71,7 +71,7 @@ func (p *programs) run(wanted []roost.Service) {
 		if err := p.apply(append(slices.DeleteFunc(slices.Clone(p.running), named(s.ID)), s)); err != nil {
 			p.refused[s.ID] = err.Error()
 			if before[s.ID] != err.Error() {
-				p.o.Log.Error("service is not started", "service", string(s.ID), "error", err)
+				p.o.Log.Error("failed to start service", "service", string(s.ID), "error", err)
 			}
 		}
 	}

@@ -135,13 +135,13 @@ func (s *Services) logChanges(was, now []roost.AnnouncedStatus) {
 		}
 		for _, l := range a.LeftOut {
 			if !slices.Contains(old.LeftOut, l) {
-				s.log.Warn("announcement is left out", "name", l.Name, "from", string(l.From), "reason", l.Reason)
+				s.log.Warn("announcement rejected", "name", l.Name, "from", string(l.From), "reason", l.Reason)
 			}
 		}
 	}
 	for _, a := range was {
 		if len(before[a.ID].Domains) > 0 {
-			s.log.Info("announced service is gone", "service", string(a.ID))
+			s.log.Info("announced service removed", "service", string(a.ID))
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (a *announcers) at(now time.Time) (all []roost.Announcer, change time.Time)
 		d.Services = slices.Clone(d.Services)
 		for i := range d.Services {
 			if s := &d.Services[i]; s.Down == "" && (down || s.Sleeps) { // a program that may sleep stops with its agent
-				s.Down = "its agent has ended"
+				s.Down = "its agent has exited"
 			}
 		}
 		all = append(all, d.Announcer)

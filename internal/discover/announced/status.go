@@ -20,7 +20,7 @@ func (s *Services) Describe(status *roost.Status) {
 	for i := range status.Pools {
 		pools[roost.ServiceID(status.Pools[i].ID)] = &status.Pools[i]
 	}
-	warnings := uncertified(served.cfg, status.Listeners)
+	warnings := missingCertWarnings(served.cfg, status.Listeners)
 	status.Announced = slices.Clone(served.Status)
 	for i := range status.Announced {
 		a := &status.Announced[i]
@@ -56,9 +56,9 @@ func markUnhealthy(a *roost.AnnouncedStatus, pool *roost.PoolStatus) {
 // maxWarnings limits the warnings per service.
 const maxWarnings = 10
 
-// uncertified returns a warning for each announced name that a TLS listener serves without a
+// missingCertWarnings returns a warning for each announced name that a TLS listener serves without a
 // matching certificate.
-func uncertified(cfg *roost.Config, listeners []roost.ListenerStatus) map[roost.ServiceID][]string {
+func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) map[roost.ServiceID][]string {
 	warnings := map[roost.ServiceID][]string{}
 	for _, l := range listeners {
 		at := slices.IndexFunc(cfg.Listeners, func(c roost.Listener) bool { return c.Name == l.Name })

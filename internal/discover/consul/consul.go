@@ -58,7 +58,7 @@ func New(conf roost.NodeSource, limits *Limits) *Source {
 }
 
 // Follow calls heard with the service's instances, initially and whenever they change.
-func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
+func (s *Source) Follow(ctx context.Context, onAnswer func(nodelist.Answer)) error {
 	server, err := s.agent()
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 		select {
 		case s.limits.blocking <- struct{}{}:
 			defer func() { <-s.limits.blocking }()
-			return s.block(ctx, server, client, query, heard)
+			return s.block(ctx, server, client, query, onAnswer)
 		default:
 		}
 		select {
@@ -92,7 +92,7 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 		if err != nil {
 			return err
 		}
-		heard(s.answer(all))
+		onAnswer(s.answer(all))
 		select {
 		case <-time.After(pollEvery):
 		case <-ctx.Done():
@@ -107,13 +107,13 @@ func (s *Source) ask(ctx context.Context, server rest.Server, client *rest.Clien
 		return nil, 0, explain(server, err)
 	}
 	if index, err = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64); err != nil {
-		return nil, 0, fmt.Errorf("ask Consul at %s: the answer has no X-Consul-Index; does Consul listen there? See CONSUL_HTTP_ADDR", server.URL)
+		return nil, 0, fmt.Errorf("query Consul at %s: the response has no X-Consul-Index header; check that CONSUL_HTTP_ADDR points to Consul", server.URL)
 	}
 	return all, index, nil
 }
 
 // block follows the service using blocking queries.
-func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Client, query url.Values, heard func(nodelist.Answer)) error {
+func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Client, query url.Values, onAnswer func(nodelist.Answer)) error {
 	var index uint64
 	for {
 		limit := answerTime
@@ -129,7 +129,7 @@ func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Cli
 		if next < index { // the index was reset, as after a server restore
 			next = 0
 		}
-		heard(s.answer(all)) // even if the index is unchanged: the token's permissions may differ
+		onAnswer(s.answer(all)) // even if the index is unchanged: the token's permissions may differ
 		index = next
 		select {
 		case <-time.After(gap):
@@ -142,9 +142,9 @@ func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Cli
 func explain(server rest.Server, err error) error {
 	at := cmp.Or(server.Socket, server.URL)
 	if rest.HasStatus(err, http.StatusForbidden) {
-		return fmt.Errorf("ask Consul at %s: %w; set CONSUL_HTTP_TOKEN to a token with service:read and node:read", at, err)
+		return fmt.Errorf("query Consul at %s: %w; set CONSUL_HTTP_TOKEN to a token with service:read and node:read", at, err)
 	}
-	return fmt.Errorf("ask Consul at %s: %w; CONSUL_HTTP_ADDR says where it is", at, err)
+	return fmt.Errorf("query Consul at %s: %w; set CONSUL_HTTP_ADDR to its address", at, err)
 }
 
 // agent locates the Consul API, using the same environment variables as Consul's own client.

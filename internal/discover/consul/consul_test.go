@@ -101,7 +101,7 @@ func TestInstancesFollowConsul(t *testing.T) {
 	a.set(func() { a.index, a.instances, a.cut = 4, list(on("10.0.0.6", 80, "")), true })
 	f.Await("after an answer that was cut", "10.0.0.6:80")
 	a.set(func() { a.status = 500 })
-	f.AwaitError("nobody leads", "status 500: No cluster leader; CONSUL_HTTP_ADDR says where it is")
+	f.AwaitError("nobody leads", "status 500: No cluster leader; set CONSUL_HTTP_ADDR to its address")
 	a.set(func() { a.status = 403 })
 	f.AwaitError("without rights", "set CONSUL_HTTP_TOKEN to a token with service:read and node:read")
 	a.set(func() { a.status = 0 })
@@ -118,7 +118,7 @@ func TestInstancesFollowConsul(t *testing.T) {
 }
 
 // When a token gets more rights, a blocking query ends with other instances and the same index.
-func TestAnAnswerCountsWithTheSameIndex(t *testing.T) {
+func TestChangedAnswerWithSameIndexIsApplied(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", "7")
@@ -134,7 +134,7 @@ func TestAnAnswerCountsWithTheSameIndex(t *testing.T) {
 	discovertest.Follow(t, s).Await("with the rights", "10.0.0.1:80")
 }
 
-func TestChecksAndWeightsCount(t *testing.T) {
+func TestChecksAndWeightsAreApplied(t *testing.T) {
 	t.Parallel()
 	check := func(id, status string) string {
 		return fmt.Sprintf(`,"Checks":[{"CheckID":%q,"Status":%q}]`, id, status)
@@ -157,7 +157,7 @@ func TestChecksAndWeightsCount(t *testing.T) {
 	}
 }
 
-func TestTheVariablesOfConsulsClientCount(t *testing.T) {
+func TestConsulEnvironmentVariablesAreUsed(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("\ufefffrom a file\r\n"), 0o600); err != nil {

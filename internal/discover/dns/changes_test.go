@@ -102,7 +102,7 @@ func TestChangingSubsetsAddUpToTheWholeSet(t *testing.T) {
 	var subsets, rollout sample
 	random, now := rand.New(rand.NewPCG(1, 1)), time.Unix(1, 0)
 	for i := range 200 {
-		now = now.Add(latest)
+		now = now.Add(maxRefresh)
 		if got := subsets.complete(answer(random.Perm(12)[:sampleSize]), now); i >= 10 && len(got) != 12 {
 			t.Fatalf("answer %d: %d of 12 nodes", i, len(got))
 		}

@@ -29,12 +29,12 @@ import (
 )
 
 const (
-	// soonest and latest clamp the TTL that determines the next lookup. Consul's TTLs are 0 by
+	// minRefresh and maxRefresh clamp the TTL that determines the next lookup. Consul's TTLs are 0 by
 	// default, and Docker's are always ten minutes.
-	soonest = time.Second
-	latest  = 30 * time.Second
+	minRefresh = time.Second
+	maxRefresh = 30 * time.Second
 	// afterFailure is the lookup interval after a node becomes unhealthy, because its replacement
-	// may be about to start. It applies for the duration latest.
+	// may be about to start. It applies for the duration maxRefresh.
 	afterFailure = 2 * time.Second
 	// firstTry is the timeout per server in the first round. Later rounds use the timeout in
 	// resolv.conf.
@@ -113,7 +113,7 @@ func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error 
 		if err != nil {
 			return err
 		}
-		if time.Since(*s.failedAt.Load()) < latest {
+		if time.Since(*s.failedAt.Load()) < maxRefresh {
 			answer.Expires = min(answer.Expires, afterFailure)
 		}
 		heard(answer)
@@ -184,7 +184,7 @@ func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err err
 		case err != nil && !refused && failed != nil:
 			return a, err // the server is probably down, so each further target would time out
 		case err != nil:
-			failed, addresses, expires = err, s.targets[srv.Target], latest
+			failed, addresses, expires = err, s.targets[srv.Target], maxRefresh
 			a.Notes = append(a.Notes, fmt.Sprintf("%s keeps its last addresses, if any: %v", name, err))
 		case len(addresses) == 0:
 			a.Notes = append(a.Notes, fmt.Sprintf("%s is left out: it has no address in DNS", name))
@@ -231,7 +231,7 @@ func (s *Source) lookUpTarget(ctx context.Context, target string, extra []dns.RR
 // addresses returns the addresses in records of the given type. If name is not empty, only records
 // for that name count.
 func addresses(records []dns.RR, name string, kind uint16) (all []netip.Addr, expires time.Duration) {
-	expires = latest
+	expires = maxRefresh
 	for _, rr := range records {
 		if h := rr.Header(); h.Rrtype != kind || name != "" && !strings.EqualFold(h.Name, name) {
 			continue
@@ -247,5 +247,5 @@ func addresses(records []dns.RR, name string, kind uint16) (all []netip.Addr, ex
 			all, expires = append(all, addr.Unmap()), min(expires, time.Duration(rr.Header().Ttl)*time.Second)
 		}
 	}
-	return all, max(expires, soonest)
+	return all, max(expires, minRefresh)
 }

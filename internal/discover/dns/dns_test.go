@@ -154,7 +154,7 @@ func TestTargetsOfAServiceAreNodes(t *testing.T) {
 	}
 }
 
-func TestAnAnswerThatUDPCutsShortIsAskedForByTCP(t *testing.T) {
+func TestTruncatedUDPAnswerIsRetriedOverTCP(t *testing.T) {
 	t.Parallel()
 	const many = 200
 	var records []string
@@ -186,7 +186,7 @@ func TestAnAnswerThatUDPCutsShortIsAskedForByTCP(t *testing.T) {
 }
 
 // Consul does so unless its enable_truncate is set, and with other records each time.
-func TestAnAnswerThatIsCutShortWithoutAWordIsAskedForByTCP(t *testing.T) {
+func TestSilentlyTruncatedAnswerIsRetriedOverTCP(t *testing.T) {
 	t.Parallel()
 	var records []string
 	for i := range 50 {
@@ -221,7 +221,7 @@ func TestAnAnswerThatIsCutShortWithoutAWordIsAskedForByTCP(t *testing.T) {
 	}
 }
 
-func TestServersThatFailAreNoAnswer(t *testing.T) {
+func TestServerFailureIsAnErrorNotAnEmptyList(t *testing.T) {
 	t.Parallel()
 	s := serve(t, map[string][]string{"A api.internal.": {"api.internal. 60 A 10.0.0.1"}, "AAAA api.internal.": {"api.internal. 60 AAAA 2001:db8::1"}})
 	source := s.source(roost.NodeSource{Scheme: "dns", Name: "api.internal", Port: "80"})
@@ -267,7 +267,7 @@ func TestServersThatFailAreNoAnswer(t *testing.T) {
 }
 
 // The first answer should come before a start goes on without it.
-func TestAResolverThatIsSilentAboutIPv6CostsOneTry(t *testing.T) {
+func TestUnansweredAAAAQueryCostsOneAttempt(t *testing.T) {
 	t.Parallel()
 	s := serve(t, map[string][]string{"A api.internal.": {"api.internal. 60 A 10.0.0.1"}})
 	s.set(func() {
@@ -286,7 +286,7 @@ func TestAResolverThatIsSilentAboutIPv6CostsOneTry(t *testing.T) {
 	}
 }
 
-func TestTheSystemsServersAndSearchListCount(t *testing.T) {
+func TestSystemServersAndSearchListAreUsed(t *testing.T) {
 	t.Parallel()
 	s := serve(t, map[string][]string{"A api.default.svc.": {"api.default.svc. 60 A 10.0.0.1"}})
 	host, port, _ := net.SplitHostPort(s.address)
@@ -353,7 +353,7 @@ func TestALookUpEndsWithItsContext(t *testing.T) {
 }
 
 // Some firewalls cut datagrams, and leave their header as it is.
-func TestADatagramThatIsCutAnywhereIsAskedForByTCP(t *testing.T) {
+func TestDatagramCutAtAnyOffsetIsRetriedOverTCP(t *testing.T) {
 	t.Parallel()
 	const want = "10.0.0.1:80*1000 10.0.0.2:80*1000"
 	records := []string{"api.internal. 5 A 10.0.0.1", "api.internal. 5 A 10.0.0.2"}

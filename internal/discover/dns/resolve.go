@@ -45,13 +45,13 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 	// systemd writes "." for an empty search list.
 	conf.Search = slices.DeleteFunc(conf.Search, func(domain string) bool { return domain == "." })
 	var refused error
-	expires, unknown := latest, true
+	expires, unknown := maxRefresh, true
 	for _, name := range conf.NameList(name) {
-		found := &answers{records: map[uint16]records{}, expires: latest}
+		found := &answers{records: map[uint16]records{}, expires: maxRefresh}
 		var failures []error
 		any := false
 		for _, kind := range types {
-			limit := latest
+			limit := maxRefresh
 			if any { // some resolvers never respond to AAAA queries
 				limit = firstTry
 			}
@@ -60,7 +60,7 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 			cancel()
 			if err != nil {
 				failures = append(failures, err)
-				found.records[kind], found.expires = records{failed: true}, min(found.expires, latest)
+				found.records[kind], found.expires = records{failed: true}, min(found.expires, maxRefresh)
 				continue
 			}
 			var all []dns.RR
@@ -88,14 +88,14 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 			continue
 		}
 		if any {
-			found.expires = max(found.expires, soonest)
+			found.expires = max(found.expires, minRefresh)
 			return found, nil
 		}
 	}
 	if refused != nil {
 		return nil, refused
 	}
-	return &answers{unknown: unknown, expires: max(expires, soonest)}, nil
+	return &answers{unknown: unknown, expires: max(expires, minRefresh)}, nil
 }
 
 // refusal is an error response, such as SERVFAIL or REFUSED.
@@ -115,7 +115,7 @@ func missingTTL(r *dns.Msg) time.Duration {
 			return time.Duration(min(soa.Hdr.Ttl, soa.Minttl)) * time.Second
 		}
 	}
-	return latest
+	return maxRefresh
 }
 
 // ask queries the servers in turn, for at least two rounds, until one succeeds.
@@ -136,7 +136,7 @@ func ask(ctx context.Context, conf *dns.ClientConfig, name string, kind uint16) 
 		}
 	}
 	if len(conf.Servers) > 1 {
-		err = fmt.Errorf("none of %d servers answers; the last one: %w", len(conf.Servers), err)
+		err = fmt.Errorf("all %d servers failed; last error: %w", len(conf.Servers), err)
 	}
 	return nil, err
 }
@@ -167,9 +167,9 @@ func exchange(ctx context.Context, server, name string, kind uint16, timeout tim
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", server, err)
 	case len(r.Question) != 1 || !strings.EqualFold(r.Question[0].Name, name) || r.Question[0].Qtype != kind:
-		return nil, fmt.Errorf("%s answered another question", server)
+		return nil, fmt.Errorf("%s returned an answer to a different question", server)
 	case r.Truncated:
-		return nil, fmt.Errorf("%s cuts its answer short by TCP, too", server)
+		return nil, fmt.Errorf("%s truncated its answer even over TCP", server)
 	case r.Rcode != dns.RcodeSuccess && r.Rcode != dns.RcodeNameError:
 		return nil, &refusal{server, r.Rcode}
 	}

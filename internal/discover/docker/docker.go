@@ -174,7 +174,7 @@ func (s *Source) watch(ctx context.Context, client *rest.Client, changed func())
 			return nil
 		})
 		if err == nil && time.Since(began) < time.Second {
-			err = errors.New("it ends the stream of events at once")
+			err = errors.New("the event stream closed immediately")
 		}
 		if err != nil {
 			return err
@@ -189,11 +189,11 @@ func (s *Source) watch(ctx context.Context, client *rest.Client, changed func())
 func (s *Source) explain(err error) error {
 	switch {
 	case errors.Is(err, os.ErrPermission):
-		return fmt.Errorf("ask Docker: %w; let Roost's user read the socket, or set DOCKER_HOST to a proxy that allows lists and events alone", err)
+		return fmt.Errorf("query Docker: %w; give Roost's user access to the socket, or set DOCKER_HOST to a proxy that allows only listing and events", err)
 	case errors.Is(err, os.ErrNotExist):
-		return fmt.Errorf("ask Docker: %w; start Docker or Podman's socket, or set DOCKER_HOST", err)
+		return fmt.Errorf("query Docker: %w; start Docker or Podman's socket, or set DOCKER_HOST", err)
 	}
-	return fmt.Errorf("ask Docker: %w", err)
+	return fmt.Errorf("query Docker: %w", err)
 }
 
 func filters(f map[string][]string) string {
@@ -278,7 +278,7 @@ func (s *Source) list(ctx context.Context, client *rest.Client, host string) (a 
 	}
 	reach, known := s.reach()
 	if !known {
-		return a, errors.New("the address at which others reach this machine is not known yet")
+		return a, errors.New("this machine's advertised address is not known yet")
 	}
 	return s.answer(all, host, reach), nil
 }
@@ -303,7 +303,7 @@ func (s *Source) addHealth(ctx context.Context, client *rest.Client, all []conta
 // reach is the host at which other balancers reach this machine.
 func (s *Source) answer(all []container, host, reach string) (a nodelist.Answer) {
 	if len(all) == 0 {
-		a.Notes = []string{fmt.Sprintf("no container with the label %s runs", s.conf.Name)}
+		a.Notes = []string{fmt.Sprintf("no running container has the label %s", s.conf.Name)}
 	}
 	nets, addresses := s.nets(), map[string]string{}
 	for _, c := range all {

@@ -142,7 +142,7 @@ func TestContainersFollowEvents(t *testing.T) {
 	restart()
 	f.Await("it is back, and its first answer was cut", "api-4=172.17.0.5:80")
 	d.set(list(), `{"Type":"container","Action":"die"}`)
-	f.Await("none is left", "no container with the label app=api runs")
+	f.Await("none is left", "no running container has the label app=api")
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for what := range d.asked {
@@ -164,7 +164,7 @@ func TestContainersAreListedAgainWithoutEvents(t *testing.T) {
 }
 
 // Containers that crash and restart make events all the time.
-func TestManyEventsMakeFewLists(t *testing.T) {
+func TestEventBurstsAreCoalesced(t *testing.T) {
 	t.Parallel()
 	d := &daemon{containers: list(in("api-1", "172.17.0.2", "Up", port80))}
 	s, _ := serve(t, d, roost.NodeSource{Scheme: "docker", Name: "app=api"})
@@ -182,7 +182,7 @@ func TestManyEventsMakeFewLists(t *testing.T) {
 	}
 }
 
-func TestContainersAreReachedWhereTheyCanBe(t *testing.T) {
+func TestContainerAddressSelection(t *testing.T) {
 	t.Parallel()
 	published := `{"IP":"0.0.0.0","PrivatePort":80,"PublicPort":32768,"Type":"tcp"},{"IP":"::","PrivatePort":80,"PublicPort":32768,"Type":"tcp"}`
 	local := `{"IP":"127.0.0.1","PrivatePort":80,"PublicPort":8080,"Type":"tcp"}`
@@ -214,7 +214,7 @@ func TestContainersAreReachedWhereTheyCanBe(t *testing.T) {
 	}
 }
 
-func TestTheVariablesOfDockersClientCount(t *testing.T) {
+func TestDockerEnvironmentVariablesAreUsed(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		env               map[string]string
@@ -276,7 +276,7 @@ func TestContainersAreReachedDirectlyThroughAProxyInASiblingContainer(t *testing
 	}
 }
 
-func TestAddressOfAContainerEndsWithItsEventUnlessAnotherHasIt(t *testing.T) {
+func TestExitEventRemovesAddressUnlessReused(t *testing.T) {
 	var e exits
 	now := time.Unix(1, 0)
 	e.listed(map[string]string{"a": "10.0.0.1:80", "b": "10.0.0.2:80", "c": "10.0.0.3:80"}, now)

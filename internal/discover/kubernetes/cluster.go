@@ -144,10 +144,10 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 	in := find(c.Contexts, c.Current).Context
 	at, who := find(c.Clusters, in.Cluster).Cluster, find(c.Users, in.User).User
 	if at.Server == "" {
-		return server, "", fmt.Errorf("%s has no server for its current context %q; say 'kubectl config use-context NAME'", file, c.Current)
+		return server, "", fmt.Errorf("%s has no server for its current context %q; run 'kubectl config use-context NAME'", file, c.Current)
 	}
 	if who.Exec != nil {
-		return server, "", fmt.Errorf("the user %s in %s gets its token from a program, which Roost does not start; use one with a token or a certificate", in.User, file)
+		return server, "", fmt.Errorf("the user %s in %s gets its token from a credential plugin, which Roost does not run; choose a user with a token or a certificate", in.User, file)
 	}
 	server.URL = strings.TrimSuffix(at.Server, "/")
 	server.TLS = &tls.Config{ServerName: at.ServerName, InsecureSkipVerify: at.Insecure}
@@ -165,12 +165,12 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 	}
 	ca, cert, key, token := read(at.CA, at.CAData), read(who.Cert, who.CertData), read(who.Key, who.KeyData), read(who.TokenFile, "")
 	if err != nil {
-		return server, "", fmt.Errorf("read what %s names: %w", file, err)
+		return server, "", fmt.Errorf("read a file referenced by %s: %w", file, err)
 	}
 	if len(ca) > 0 {
 		server.TLS.RootCAs = x509.NewCertPool()
 		if !server.TLS.RootCAs.AppendCertsFromPEM(ca) {
-			return server, "", fmt.Errorf("the certificate-authority in %s is no certificate", file)
+			return server, "", fmt.Errorf("the certificate-authority in %s is not a valid certificate", file)
 		}
 	}
 	if len(cert) > 0 {

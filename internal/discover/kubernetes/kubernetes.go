@@ -88,7 +88,7 @@ var statefulPod = regexp.MustCompile(`-[0-9]{1,4}$`)
 
 // errGone means that the slices must be listed again, for example because the server no longer has
 // the events since the last list.
-var errGone = errors.New("the list is too old")
+var errGone = errors.New("the list's resource version has expired")
 
 // Follow lists the slices and watches them.
 func (s *Source) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
@@ -199,7 +199,7 @@ func watchError(object json.RawMessage) error {
 }
 
 func (s *Source) explain(server rest.Server, err error) error {
-	err = fmt.Errorf("ask Kubernetes at %s: %w", server.URL, err)
+	err = fmt.Errorf("query Kubernetes at %s: %w", server.URL, err)
 	if rest.HasStatus(err, http.StatusForbidden) {
 		return fmt.Errorf("%w; give the account a Role with the verbs list and watch for endpointslices in discovery.k8s.io", err)
 	}
@@ -266,7 +266,7 @@ func (s *Source) port(all []port) (number int, why string) {
 	case len(names) == 0:
 		return 0, fmt.Sprintf("the service has no port; write for example \"kubernetes:%s:8080\"", s.conf.Name)
 	case s.conf.Port != "":
-		return 0, fmt.Sprintf("the service has no port %s for its pods, but %s", s.conf.Port, strings.Join(names, ", "))
+		return 0, fmt.Sprintf("the service has no port %s for its pods; its ports are %s", s.conf.Port, strings.Join(names, ", "))
 	case len(names) > 1:
 		return 0, fmt.Sprintf("the service has the ports %s; write for example \"kubernetes:%s:%s\"", strings.Join(names, ", "), s.conf.Name, names[0])
 	}

@@ -187,7 +187,7 @@ func TestPodsFollowTheirSlices(t *testing.T) {
 	c.expect(t, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices kubernetes.io/service-name=api")
 }
 
-func TestAListThatIsGoneIsMadeAnew(t *testing.T) {
+func TestExpiredWatchListsAgain(t *testing.T) {
 	t.Parallel()
 	for _, mute := range []bool{false, true} {
 		c := newCluster()
@@ -207,7 +207,7 @@ func TestAListThatIsGoneIsMadeAnew(t *testing.T) {
 	}
 }
 
-func TestAServerThatHangsIsNotTrusted(t *testing.T) {
+func TestHungServerTimesOut(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.hangs = true
@@ -220,7 +220,7 @@ func TestAServerThatHangsIsNotTrusted(t *testing.T) {
 	f.AwaitError("after a watch without an answer", "status 504")
 }
 
-func TestWhatKubernetesRefusesIsExplained(t *testing.T) {
+func TestAPIErrorsAreExplained(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.status = http.StatusForbidden
@@ -241,7 +241,7 @@ func TestSlicesBecomeNodes(t *testing.T) {
 		{"8081", endpoints("IPv4", "", pod("10.0.0.1", "")), "10.0.0.1:8081"},
 		{"", endpoints("IPv4", "", pod("10.0.0.1", "")), `the service has no port; write for example "kubernetes:api:8080"`},
 		{"", endpoints("IPv4", http8080+","+metrics, pod("10.0.0.1", "")), `the service has the ports http, metrics; write for example "kubernetes:api:http"`},
-		{"web", endpoints("IPv4", http8080+","+metrics, pod("10.0.0.1", "")), "the service has no port web for its pods, but http, metrics"},
+		{"web", endpoints("IPv4", http8080+","+metrics, pod("10.0.0.1", "")), "the service has no port web for its pods; its ports are http, metrics"},
 		{"", endpoints("IPv4", http8080, pod("10.0.0.1", ""), pod("10.0.0.2", `"ready":false`)), "10.0.0.1:8080"},
 		{"", endpoints("IPv4", http8080, pod("10.0.0.1", `"ready":false`), pod("10.0.0.2", `"ready":false`)), "10.0.0.1:8080 10.0.0.2:8080"}, // probes know better
 		{"", endpoints("IPv4", http8080, pod("10.0.0.1", `"ready":false,"serving":true,"terminating":true`), pod("10.0.0.2", `"ready":false,"serving":false,"terminating":true`)), "10.0.0.1:8080"},
@@ -274,7 +274,7 @@ func TestSlicesBecomeNodes(t *testing.T) {
 	}
 }
 
-func TestKubeconfigSaysWhereTheClusterIs(t *testing.T) {
+func TestClusterIsReadFromKubeconfig(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.set("api-1", endpoints("IPv4", http8080, pod("10.0.0.1", "")))
@@ -304,7 +304,7 @@ users: [ { name: roost, user: %s } ]
 		t.Errorf("without a file: %v", err)
 	}
 	write("{ exec: { command: aws } }")
-	if err := follow(); err == nil || !strings.Contains(err.Error(), "gets its token from a program, which Roost does not start") {
+	if err := follow(); err == nil || !strings.Contains(err.Error(), "gets its token from a credential plugin, which Roost does not run") {
 		t.Errorf("with a program: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(inPod.pod, "token"), []byte("\ufeffsecret\r\n"), 0o600); err != nil {

@@ -9,9 +9,9 @@ import (
 // Such a list is accepted only if it is unchanged a few seconds later. This protects against a
 // registry that lost its data, a restored backup, or a script that deletes and reinserts entries.
 type Guard struct {
-	Accepted []string // last accepted list
-	doubted  []string // list awaiting confirmation
-	since    time.Time
+	Accepted    []string // last accepted list
+	unconfirmed []string // list awaiting confirmation
+	since       time.Time
 }
 
 // ConfirmAfter is how long a shrunken list must stay unchanged before it is accepted.
@@ -22,8 +22,8 @@ const ConfirmAfter = 5 * time.Second
 func (g *Guard) Accept(now time.Time, list []string, asked bool) bool {
 	ours := asked && len(list)+1 >= len(g.Accepted)
 	if 2*len(list) < len(g.Accepted) && !ours {
-		if !slices.Equal(list, g.doubted) || g.since.IsZero() {
-			g.doubted, g.since = list, now
+		if !slices.Equal(list, g.unconfirmed) || g.since.IsZero() {
+			g.unconfirmed, g.since = list, now
 			return false
 		}
 		if now.Sub(g.since) < ConfirmAfter {

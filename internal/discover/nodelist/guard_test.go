@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestATableThatLosesMostOfItsNodesIsLookedAtTwice(t *testing.T) {
+func TestListThatLosesMostNodesNeedsConfirmation(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	all, few, other := []string{"a", "b", "c"}, []string{"a"}, []string{"b"}
 	g := Guard{Accepted: all}

@@ -85,15 +85,15 @@ func (c *Client) Get(ctx context.Context, path string, limit time.Duration, into
 			return r.Header, nil
 		}
 		if body.N <= 0 {
-			err = fmt.Errorf("it has more than %d MiB", maxAnswer>>20)
+			err = fmt.Errorf("response exceeds %d MiB", maxAnswer>>20)
 		}
-		err = fmt.Errorf("read the answer: %w", err)
+		err = fmt.Errorf("read the response: %w", err)
 	}
 	switch {
 	case ask.Err() != nil && ctx.Err() == nil:
-		err = fmt.Errorf("no whole answer within %v", limit)
+		err = fmt.Errorf("no complete response within %v", limit)
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-		err = errors.New("the connection ended before the answer did")
+		err = errors.New("the connection closed before the response was complete")
 	}
 	return nil, err
 }
@@ -122,7 +122,7 @@ func (c *Client) Stream(ctx context.Context, path string, limit time.Duration, o
 				return fmt.Errorf("read events: %w", err)
 			}
 			if body.N <= 0 {
-				return fmt.Errorf("read events: one has more than %d MiB", maxEvent>>20)
+				return fmt.Errorf("read events: an event exceeds %d MiB", maxEvent>>20)
 			}
 			return ctx.Err()
 		}

@@ -18,7 +18,7 @@ func serve(t *testing.T, h http.HandlerFunc) *Client {
 	return c
 }
 
-func TestAnAnswerIsWholeOrAnError(t *testing.T) {
+func TestIncompleteResponseIsAnError(t *testing.T) {
 	ended := make(chan struct{})
 	defer close(ended)
 	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +42,7 @@ func TestAnAnswerIsWholeOrAnError(t *testing.T) {
 			fmt.Fprint(w, `{"message":"not for you"}`)
 		}
 	})
-	for path, want := range map[string]string{"/good": "", "/slow": "no whole answer within", "/cut": "the connection ended before the answer did", "/elsewhere": "status 302", "/refused": "status 403: not for you"} {
+	for path, want := range map[string]string{"/good": "", "/slow": "no complete response within", "/cut": "the connection closed before the response was complete", "/elsewhere": "status 302", "/refused": "status 403: not for you"} {
 		limit := time.Minute
 		if path == "/slow" {
 			limit = 50 * time.Millisecond
@@ -85,7 +85,7 @@ func TestAStreamThatBreaksEnds(t *testing.T) {
 	}
 }
 
-func TestAnEventHasALimitAndAStreamHasNone(t *testing.T) {
+func TestSizeLimitAppliesPerEventNotPerStream(t *testing.T) {
 	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		for _, size := range []int{maxEvent / 2, maxEvent / 2, maxEvent / 2, 2 * maxEvent} {
 			fmt.Fprintf(w, `["%s"]`, strings.Repeat("a", size))
@@ -93,7 +93,7 @@ func TestAnEventHasALimitAndAStreamHasNone(t *testing.T) {
 	})
 	events := 0
 	err := c.Stream(t.Context(), "/", time.Minute, func() {}, func(json.RawMessage) error { events++; return nil })
-	if events != 3 || fmt.Sprint(err) != "read events: one has more than 4 MiB" {
+	if events != 3 || fmt.Sprint(err) != "read events: an event exceeds 4 MiB" {
 		t.Errorf("%d events, %v", events, err)
 	}
 }
