@@ -62,7 +62,7 @@ func (d *decoder) nodeAddress(v value, text string) (a address, ok bool) {
 	v = v.atOffset(v.off + strings.Index(text, "://") + len("://"))
 	host, path, _ := strings.Cut(rest, "/")
 	if path != "" && !strings.Contains(rest, "@") {
-		d.fail(v.atOffset(v.off+len(host)), CodeValue, fmt.Sprintf("write %q", clip(host)), "a node has no path: it gets that of the request")
+		d.fail(v.atOffset(v.off+len(host)), CodeValue, fmt.Sprintf("write %q", clip(host)), "a node address cannot have a path: the request's path is used")
 		return address{}, false
 	}
 	if strings.LastIndexByte(host, ':') <= strings.LastIndexByte(host, ']') {
@@ -88,20 +88,20 @@ func (d *decoder) address(v value, text string, use purpose) (a address, ok bool
 		return address{}, false
 	}
 	if i := strings.LastIndexByte(text, '@'); i >= 0 { // do not quote the text, which may hold a password
-		return bad(i, "leave out what stands before the @, and have clients send it", "an address has no user and no password")
+		return bad(i, "remove the part before the @, and have clients send the credentials", "an address cannot contain a user name or password")
 	}
 	if i := strings.Index(text, "://"); i > 0 {
 		rest, _, _ := strings.Cut(text[i+3:], "/")
-		return bad(0, fmt.Sprintf("write %q", clip(rest)), "an address has no scheme")
+		return bad(0, fmt.Sprintf("write %q", clip(rest)), "an address cannot have a scheme")
 	}
 	if i := strings.IndexAny(text, ",;"); i >= 0 {
-		return bad(i, "", "one address stands here, and %q is in none", text[i])
+		return bad(i, "", "expected a single address, which cannot contain %q", text[i])
 	}
 	if strings.HasPrefix(text, "/") {
-		return bad(0, fmt.Sprintf("write %q", "unix:"+clip(text)), "the path of a unix socket has unix: before it")
+		return bad(0, fmt.Sprintf("write %q", "unix:"+clip(text)), "a unix socket path needs the prefix unix:")
 	}
 	if host, path, ok := strings.Cut(text, "/"); ok && path != "" {
-		return bad(len(host), fmt.Sprintf("write %q", clip(host)), "an address has no path")
+		return bad(len(host), fmt.Sprintf("write %q", clip(host)), "an address cannot have a path")
 	} else if ok {
 		text = host
 	}
@@ -126,11 +126,11 @@ func (d *decoder) address(v value, text string, use purpose) (a address, ok bool
 		if _, err := netip.ParseAddr(host); err == nil {
 			fix = "[" + host + "]:" + port
 		}
-		return bad(0, fmt.Sprintf("write for example %q", clip(fix)), "an IPv6 address stands in brackets, with a port behind it")
+		return bad(0, fmt.Sprintf("write for example %q", clip(fix)), "an IPv6 address must be in brackets, followed by a port")
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || n == 0 && use == forDialling || port[0] == '+' {
-		return bad(i+1, "", "%s is not a port, which is a number from 1 to 65535", quoted(port))
+		return bad(i+1, "", "%s is not a valid port (1 to 65535)", quoted(port))
 	}
 	a.port = int(n)
 	a.host, a.ip, ok = d.host(v, host, use)
@@ -159,7 +159,7 @@ func (d *decoder) host(v value, host string, use purpose) (name string, ip netip
 	if ip, err := netip.ParseAddr(inner); err == nil && bracketed == ip.Is6() {
 		ip = ip.Unmap()
 		if use == forDialling && (ip.IsUnspecified() || ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255})) {
-			return bad(0, "", "%s is not the address of one machine", ip)
+			return bad(0, "", "%s is not a unicast address", ip)
 		}
 		return ip.String(), ip, true
 	}
@@ -172,19 +172,19 @@ func (d *decoder) host(v value, host string, use purpose) (name string, ip netip
 		}
 		return bad(0, "", "the host is missing")
 	}
-	if off, why := notAHostname(host); why != "" {
+	if off, why := hostnameProblem(host); why != "" {
 		fix := ""
 		if use == forDialling && host[0] == '-' {
-			fix = "if it is an item of a list, write a space behind the -"
+			fix = "if it is a list item, add a space after the -"
 		}
-		return bad(off, fix, "%s is not a host: %s", quoted(host), why)
+		return bad(off, fix, "%s is not a valid host: %s", quoted(host), why)
 	}
 	return lowerASCII(host), netip.Addr{}, true
 }
 
-// notAHostname returns the offset and the reason if host is not a valid host name (RFC 1123, 2.1).
+// hostnameProblem returns the offset and the reason if host is not a valid host name (RFC 1123, 2.1).
 // Underscores are allowed, because container networks use them.
-func notAHostname(host string) (off int, why string) {
+func hostnameProblem(host string) (off int, why string) {
 	if len(host) > 253 {
 		return 0, "it has more than 253 characters"
 	}
@@ -195,13 +195,13 @@ func notAHostname(host string) (off int, why string) {
 			case c >= utf8.RuneSelf:
 				return i, "write it as it is looked up, in Punycode (xn--...)"
 			case c != '-' && !isWordByte(host[i]):
-				return i, fmt.Sprintf("%q cannot stand in a name", c)
+				return i, fmt.Sprintf("%q is not allowed in a host name", c)
 			}
 			continue
 		}
 		label := host[start:i]
 		if label == "" && (i < len(host) || start == 0) || len(label) > 63 || strings.HasPrefix(label, "-") || strings.HasSuffix(label, "-") {
-			return start, "its parts have 1 to 63 characters and neither begin nor end with -"
+			return start, "each label must have 1 to 63 characters and cannot begin or end with -"
 		}
 		if label != "" {
 			last = label
@@ -211,7 +211,7 @@ func notAHostname(host string) (off int, why string) {
 	// Some resolvers treat 127.1, 0x7f.1 and 2130706433 as addresses, others as names.
 	if c := last[0]; '0' <= c && c <= '9' {
 		if _, err := strconv.ParseUint(last, 0, 64); err == nil || strings.Trim(last, "0123456789") == "" {
-			return 0, "a name does not end with a number, and it is not a whole IP address"
+			return 0, "it is not a complete IP address, and a host name cannot end with a number"
 		}
 	}
 	return 0, ""
@@ -228,9 +228,9 @@ func (d *decoder) unixAddress(v value, name string) (address, bool) {
 	case !strings.HasPrefix(name, "/"):
 		d.fail(v, CodeValue, "write for example unix:/run/app.sock", "the path of a unix socket must be absolute")
 	case len(name) > maxUnixPath:
-		d.fail(v, CodeRange, "", "the path of a unix socket has at most %d bytes, this has %d", maxUnixPath, len(name))
+		d.fail(v, CodeRange, "", "a unix socket path can have at most %d bytes, but this one has %d", maxUnixPath, len(name))
 	case strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == 0x7f || r == utf8.RuneError }):
-		d.fail(v, CodeValue, "", "the path of a unix socket is UTF-8 without control characters")
+		d.fail(v, CodeValue, "", "a unix socket path must be UTF-8 without control characters")
 	default:
 		name = path.Clean(name)
 		return address{text: "unix:" + name, unix: true}, true
@@ -290,11 +290,11 @@ func NodeWithPorts(text string) (roost.Node, error) {
 func (d *decoder) node(text string, readAddress func(value, string) (address, bool)) (roost.Node, error) {
 	n, a, ok := d.shortNode(value{}, text, readAddress)
 	if ok && a.scheme == "https" {
-		d.fail(value{}, CodeValue, fmt.Sprintf("write %q", a.text), "its pool says whether nodes are spoken to under TLS")
+		d.fail(value{}, CodeValue, fmt.Sprintf("write %q", a.text), "TLS to nodes is set on the pool, not in the address")
 		ok = false
 	}
 	if !ok {
-		return roost.Node{}, d.refusal("node", text)
+		return roost.Node{}, d.firstError("node", text)
 	}
 	if n.ID == "" {
 		n.ID = a.defaultID()
@@ -302,8 +302,8 @@ func (d *decoder) node(text string, readAddress func(value, string) (address, bo
 	return n, nil
 }
 
-// refusal returns the first diagnostic as an error, for a value parsed outside of a file.
-func (d *decoder) refusal(what, text string) error {
+// firstError returns the first diagnostic as an error, for a value parsed outside of a file.
+func (d *decoder) firstError(what, text string) error {
 	g := &d.found[0]
 	if g.Fix != "" {
 		return fmt.Errorf("read %s %s: %s; %s", what, quoted(hidePasswords(text)), g.Message, g.Fix)
@@ -325,7 +325,7 @@ func (d *decoder) weight(v value, text string) (uint32, bool) {
 		return 0, false
 	}
 	if w < minWeight || w > maxWeight {
-		d.fail(v, CodeRange, "", "%s is out of range, which is %v to %v", quoted(text), minWeight, maxWeight)
+		d.fail(v, CodeRange, "", "%s is out of range (%v to %v)", quoted(text), minWeight, maxWeight)
 		return 0, false
 	}
 	return uint32(w*roost.WeightOne + 0.5), true

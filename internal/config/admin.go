@@ -36,26 +36,26 @@ func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 	conf := &cfg.Admin
 	d.section(v,
 		setting{name: "listen", kind: "host:port, :port or [v6]:port, or off", def: "127.0.0.1:7070", read: func(v value) { a.readListen(d, v) },
-			doc: "The TCP address for operators and their programs. Every request needs the bearer token, except for `/healthz`, `/readyz` and the web page, to which `roost web` logs you in. The default is loopback, because whoever has the token can change everything. Any other address needs `tls`."},
+			doc: "The TCP address of the admin API. Every request needs the bearer token, except for `/healthz`, `/readyz` and the web page, to which `roost web` logs you in. The default is loopback, because the token gives full control. Any other address needs `tls`."},
 		setting{name: "tls", kind: "a block of settings, as in { cert: FILE, key: FILE }", nested: true, read: func(v value) {
 			if t := (roost.TLS{MinVersion: tls.VersionTLS12}); v.written() || d.collect != nil {
 				if d.readCertificate(v, &t); len(t.Certificates) > 0 {
 					conf.TLS = &t
 				}
 			}
-		}, doc: "The certificate of the admin listener. Its files are read again when they change. Without a certificate the listener speaks clear text, and only this machine may reach it."},
+		}, doc: "The certificate of the admin listener. Its files are read again when they change. Without a certificate the listener uses clear text, and must be on loopback."},
 		setting{name: "names", kind: "hosts", read: func(v value) {
 			d.oneOrMore(v, maxList, func(v value) { readAdminName(d, v, conf) })
-		}, doc: "Names that requests to the admin listener may have in `Host`, besides IP addresses, `localhost` and the host in `listen`. Other names are refused, so that no web page can reach it under a name of its own (DNS rebinding)."},
+		}, doc: "Names that requests to the admin listener may have in `Host`, besides IP addresses, `localhost` and the host in `listen`. Other names are refused, which protects against DNS rebinding."},
 		setting{name: "socket", kind: "file, or off", nested: true, read: func(v value) { a.readSocket(d, v, cfg) },
 			doc: "The unix socket for the command line. It needs no token, only the permission to open the file. The default is `roost.sock` in the runtime directory that systemd made (`$RUNTIME_DIRECTORY`), or else in `state`. With `state: off` there is none."},
 		setting{name: "token", kind: "file", nested: true, read: func(v value) { a.readToken(d, v, cfg) },
-			doc: "The file with the bearer token. Roost makes it at the first start if it does not exist. The default is `admin.token` in `state`."},
-		d.toggle("open_metrics", "false", &conf.OpenMetrics, "Serve `/metrics` without a token. Off by default, because names of pools and nodes show what runs where."),
+			doc: "The file with the bearer token. Roost creates it at the first start if it does not exist. The default is `admin.token` in `state`."},
+		d.toggle("open_metrics", "false", &conf.OpenMetrics, "Serve `/metrics` without a token. Off by default, because the names of pools and nodes reveal your infrastructure."),
 		setting{name: "metrics_listen", kind: "host:port, :port or [v6]:port, or off", def: off, read: func(v value) { a.readMetricsListen(d, v, conf) },
-			doc: "A second TCP address, for Prometheus and the kubelet. It serves only `/metrics`, `/healthz` and `/readyz`, in clear text and without a token, so whoever reaches it can read the names of pools and nodes."},
+			doc: "A second TCP address, for Prometheus and the kubelet. It serves only `/metrics`, `/healthz` and `/readyz`, in clear text and without a token, so anyone who can reach it can read the names of pools and nodes."},
 		choice(d, "show_keys", "auto", []string{"auto", "all", "none"}, []roost.ShowKeys{roost.ShowKeysAuto, roost.ShowKeysAll, roost.ShowKeysNone}, &conf.ShowKeys,
-			"Which of the busiest keys `roost top` and the web page show as they are; the others appear as a short hash. `auto` hides keys from cookies and from `Authorization`, because they can be credentials. Write `none` if your keys are secrets from elsewhere, such as a query."),
+			"Which of the busiest keys `roost top` and the web page show in full; the others appear as a short hash. `auto` hides keys from cookies and from `Authorization`, because they can be credentials. Write `none` if other keys are secret too, such as those from a query."),
 	)
 	if d.collect == nil && a.parsed.text != "" {
 		conf.Address = a.parsed.text
@@ -69,7 +69,7 @@ func (a *adminDraft) readListen(d *decoder, v value) {
 		return
 	}
 	if name, ok := strings.CutPrefix(strings.Trim(text, spaces), "unix:"); ok {
-		d.fail(v, CodeValue, "write socket: "+clip(name), "the admin listener is TCP; a unix socket has a setting of its own")
+		d.fail(v, CodeValue, "write socket: "+clip(name), "the admin listener is TCP only; a unix socket has its own setting")
 		return
 	}
 	if parsed, ok := d.address(v, text, forListening); ok {
@@ -96,9 +96,9 @@ func readAdminName(d *decoder, v value, conf *roost.Admin) {
 		return
 	}
 	if _, err := netip.ParseAddr(text); err == nil {
-		d.fail(v, CodeValue, "leave it out", "addresses are taken anyway")
-	} else if at, why := notAHostname(text); why != "" {
-		d.fail(v.atOffset(at), CodeValue, "write for example lb.example.com", "%s is not a host: %s", quoted(text), why)
+		d.fail(v, CodeValue, "leave it out", "IP addresses are always accepted")
+	} else if at, why := hostnameProblem(text); why != "" {
+		d.fail(v.atOffset(at), CodeValue, "write for example lb.example.com", "%s is not a valid host: %s", quoted(text), why)
 	} else {
 		conf.Names = append(conf.Names, strings.TrimSuffix(lowerASCII(text), "."))
 	}
@@ -116,7 +116,7 @@ func (a *adminDraft) readSocket(d *decoder, v value, cfg *roost.Config) {
 	case ok && text == off, !ok && v.written():
 		return
 	case ok && strings.HasPrefix(text, "unix:"):
-		d.fail(v, CodeValue, "write "+clip(text[len("unix:"):]), "this is the path of a file, without unix: before it")
+		d.fail(v, CodeValue, "write "+clip(text[len("unix:"):]), "expected a file path without the prefix unix:")
 		return
 	case ok:
 		name = d.fileName(v)
@@ -134,7 +134,7 @@ func (a *adminDraft) readSocket(d *decoder, v value, cfg *roost.Config) {
 		}
 	}
 	if len(name) > maxUnixPath {
-		d.fail(v, CodeRange, "give it a shorter one, or off", "the path of a unix socket has at most %d bytes, and %s has %d", maxUnixPath, name, len(name))
+		d.fail(v, CodeRange, "use a shorter path, or off", "a unix socket path can have at most %d bytes, but %s has %d", maxUnixPath, name, len(name))
 		return
 	}
 	cfg.Admin.Socket = name
@@ -156,18 +156,18 @@ func (a *adminDraft) readToken(d *decoder, v value, cfg *roost.Config) {
 // check validates the admin TCP listener. It always needs a token, and needs TLS if other machines
 // can reach it.
 func (a *adminDraft) check(d *decoder, cfg *roost.Config) {
-	if !a.parsed.isLocal() && cfg.Admin.TLS == nil && !d.failedIn(value{path: join(a.at.path, "tls")}) {
+	if !a.parsed.isLocal() && cfg.Admin.TLS == nil && !d.hasErrorIn(value{path: join(a.at.path, "tls")}) {
 		fix := "give admin.tls a certificate, or write for example 127.0.0.1:7070"
 		if d.flags != nil {
-			fix = "write for example 127.0.0.1:7070, or use a file, where admin.tls can give it a certificate"
+			fix = "write for example 127.0.0.1:7070, or use a configuration file and set admin.tls"
 		}
-		d.fail(a.listen, CodeForbidden, fix, "%s can be reached from other machines, which would read the token: clear text is for loopback only", a.parsed.text)
+		d.fail(a.listen, CodeForbidden, fix, "%s can be reached from other machines, which would expose the token: clear text is allowed only on loopback", a.parsed.text)
 	}
-	if cfg.State == "" && !a.token.written() && !d.failedIn(value{path: "state"}) {
+	if cfg.State == "" && !a.token.written() && !d.hasErrorIn(value{path: "state"}) {
 		fix := "give admin.token a file, or write admin.listen: off"
 		if d.flags != nil {
 			fix = "give --admin off too"
 		}
-		d.fail(a.listen, CodeConflict, fix, "with state: off there is no file for the admin listener's token, so nobody could use it")
+		d.fail(a.listen, CodeConflict, fix, "with state: off there is no file for the admin listener's token, so the listener would be unusable")
 	}
 }

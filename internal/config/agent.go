@@ -49,7 +49,7 @@ func LoadServices(path string) (_ []AgentService, tokens []string, _ Diagnostics
 func parseServices(name string, text []byte, w system) ([]AgentService, []string, Diagnostics) {
 	d := &decoder{system: w, file: name, valuesLeft: maxValues, bytesLeft: maxText, digest: sha256.New()}
 	var documents []value
-	for _, root := range d.loadAll(cleanSaved(text)) {
+	for _, root := range d.loadAll(normalizeText(text)) {
 		v := value{n: root}
 		// Accept a services section copied from a balancer's file.
 		if root.Kind == yaml.MappingNode && len(root.Content) == 2 && sameName("services", root.Content[0].Value) {
@@ -80,7 +80,7 @@ func ServiceFromFlags(f ServiceFlags) ([]AgentService, Diagnostics) {
 		d.flags[n] = flagOrigin{name, true}
 		return n
 	}
-	domains := listNode(listed(f.Domains))
+	domains := listNode(splitFlagLists(f.Domains))
 	for _, n := range domains.Content {
 		d.flags[n] = flagOrigin{"--domains", true}
 		if host, err := route.ParseHost(n.Value); err == nil && f.Name == "" {
@@ -139,8 +139,8 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	readProtocol := protocol.read
 	protocol.read = func(v value) {
 		if v.n.Kind == yaml.ScalarNode && strings.EqualFold(v.n.Value, "https") {
-			d.fail(v, CodeUnknown, `write http if the program speaks plain HTTP and the balancer ends TLS, or tcp if the program has its own certificate`,
-				"the protocol is that between balancer and program, and https is not one of them")
+			d.fail(v, CodeUnknown, `write http if the program serves plain HTTP and the balancer terminates TLS, or tcp if the program has its own certificate`,
+				"https is not a valid protocol between the balancer and the program")
 			return
 		}
 		readProtocol(v)
@@ -175,10 +175,10 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	}
 	s.Service, s.Health = program.conf, pool.conf.Health
 	s.Port = cmp.Or(s.Port, s.Address.Port())
-	if s.Port == 0 && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
-		d.fail(v, CodeMissing, "", `"port" is missing; wanted: the port that the program binds`)
+	if s.Port == 0 && !d.hasErrorIn(v) && !(d.flags != nil && d.found.Failed()) {
+		d.fail(v, CodeMissing, "", `"port" is missing; expected: the port that the program binds`)
 	}
-	if s.Command == nil && s.Domains == nil && !d.failedIn(v) && !(d.flags != nil && d.found.Failed()) {
+	if s.Command == nil && s.Domains == nil && !d.hasErrorIn(v) && !(d.flags != nil && d.found.Failed()) {
 		d.fail(v, CodeMissing, "", `it needs "domains" to be announced, "command" to be started, or both`)
 	}
 	if exact := slices.IndexFunc(s.Domains, func(domain string) bool { return !strings.ContainsAny(domain, "*:") }); exact >= 0 {
@@ -194,7 +194,7 @@ func (d *decoder) agentService(v value) (s AgentService) {
 		s.Health.Protocol = roost.ProtocolH2C
 	}
 	if s.Sleeps() {
-		if probe.byUser() && s.Health.Kind != roost.HealthNone {
+		if probe.isExplicit() && s.Health.Kind != roost.HealthNone {
 			d.warn(probe, CodeConflict, "write instances: 1 for a program that always runs", "the service gets no health checks, because they would keep it awake")
 		}
 		s.Health.Kind = roost.HealthNone
@@ -219,9 +219,9 @@ func (d *decoder) serviceAddress(v value) netip.AddrPort {
 	case a.isWildcard():
 		a.ip = netip.Addr{}
 	case !a.ip.IsValid():
-		d.fail(v, CodeValue, "write for example 10.0.0.14, or leave it out for the agent's own", "balancers take only IP addresses from agents")
+		d.fail(v, CodeValue, "write for example 10.0.0.14, or leave it out to use the agent's address", "balancers accept only IP addresses from agents")
 	case roost.Forbidden(a.ip):
-		d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, where machines keep credentials", a.ip)
+		d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, which could expose credentials", a.ip)
 	}
 	return netip.AddrPortFrom(a.ip, uint16(a.port))
 }

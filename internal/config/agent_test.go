@@ -8,7 +8,7 @@ import (
 	"roost"
 )
 
-func TestAServiceIsTheSameHoweverItIsWritten(t *testing.T) {
+func TestEquivalentAgentServiceFormsParseAlike(t *testing.T) {
 	want, diags := ServiceFromFlags(ServiceFlags{Name: "shop", Domains: []string{"www.shop.org,shop.org"}, Port: "3000", Health: "/healthz"})
 	if len(diags) > 0 || want[0].Health.Host != "www.shop.org" || want[0].Domains[0] != "shop.org" || want[0].Address.Port() != 3000 {
 		t.Fatalf("%+v %v", want, diags)
@@ -25,16 +25,16 @@ func TestAServiceIsTheSameHoweverItIsWritten(t *testing.T) {
 	}
 }
 
-func TestMistakesInFilesOfAgents(t *testing.T) {
+func TestAgentFileErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"a: { port: 1 }":                                       `s.yaml:1:4: a: it needs "domains" to be announced, "command" to be started, or both`,
 		"a:\n  port: 1\n  domains:\n    -a.org":                "cannot begin with a dash",
-		"a: { domains: a.org, port: 1, protocol: https }":      "https is not one of them",
+		"a: { domains: a.org, port: 1, protocol: https }":      "https is not a valid protocol",
 		"a: { domains: a.org }":                                `"port" is missing`,
 		"port: 3000":                                           "a block of settings below the name of a service",
 		"a: { domain: a.org, port: 1 }":                        `did you mean "domains"`,
-		"a: { domains: 'https://a.org/', port: 1 }":            "a host has no scheme; write a.org",
-		"a: { domains: a.org, port: 1, address: app7 }":        "balancers take only IP addresses from agents",
+		"a: { domains: 'https://a.org/', port: 1 }":            "a host must not include a scheme; write a.org",
+		"a: { domains: a.org, port: 1, address: app7 }":        "balancers accept only IP addresses from agents",
 		"a: { domains: a.org, port: 1, address: 169.254.0.1 }": "link-local",
 		"a: { domains: a.org, port: 1, key: 'cokie:a' }":       "a.key: ",
 	} {
@@ -51,7 +51,7 @@ func TestDocumentsOfAFileAreSeparateServices(t *testing.T) {
 	}
 }
 
-func TestAProgramThatSleepsIsNotProbed(t *testing.T) {
+func TestScaleToZeroServiceGetsNoHealthCheck(t *testing.T) {
 	got, _, diags := parseServices("s.yaml", []byte(`
 a: { command: a, domains: a.org, port: 1, health: { probe: /healthz } }
 b: { command: b, domains: b.org, port: 1, address: ":2", instances: 1, health: { probe: /healthz } }`), realSystem(""))

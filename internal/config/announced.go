@@ -37,20 +37,20 @@ func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
 		setting{name: "domains", kind: "host, *.host or *, or a list", required: true, read: func(v value) {
 			d.eachDomain(v, maxList, true, func(v value, domain string) {
 				if first, twice := seen[domain]; twice {
-					d.fail(v, CodeDuplicate, d.first(first), "%s is there twice", quoted(domain))
+					d.fail(v, CodeDuplicate, d.first(first), "%s appears twice", quoted(domain))
 				}
 				seen[domain], r.conf.Domains = v, append(r.conf.Domains, domain)
 			})
 		}, doc: "The names that agents may announce. `*.example.com` is every name below `example.com`, and `*` any name. For each name the most specific rule applies, regardless of order."},
 		setting{name: "listener", kind: "name of a listener, or a list", read: func(v value) { r.listeners = d.listenerNames(v) },
-			doc: "The listeners that serve these names. The default is all, except plain `tcp` listeners whose routes read no TLS name. A service gets those of them that have its protocol."},
+			doc: "The listeners that serve these names. The default is all, except plain `tcp` listeners whose routes read no TLS name. A service is served on those that match its protocol."},
 		setting{name: "token", kind: "file, or a list", read: func(v value) {
 			d.oneOrMore(v, maxTokens, func(v value) { r.conf.Tokens = append(r.conf.Tokens, d.token(v)) })
 			// An empty list would let any agent announce these names.
-			if len(r.conf.Tokens) == 0 && !d.failedIn(v) {
-				d.fail(v, CodeMissing, "leave the setting out if none is needed", "no token is named")
+			if len(r.conf.Tokens) == 0 && !d.hasErrorIn(v) {
+				d.fail(v, CodeMissing, "leave the setting out if none is needed", "no token is given")
 			}
-		}, doc: "A file with a secret, such as one from `roost keygen`. Only services that have the same `token` may announce these names. List two while you change it."},
+		}, doc: "A file with a secret, such as one from `roost keygen`. Only services that have the same `token` may announce these names. List two files while you rotate the token."},
 		setting{name: "pool", kind: "a block of settings", nested: true, read: func(v value) { r.readPool(d, v) },
 			doc: "Settings for the pool of each service, as in `pools`, without `nodes` and `service`."},
 	)
@@ -63,10 +63,10 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 	p := &poolDraft{at: v}
 	p.read(d, v)
 	if len(p.nodes)+len(p.conf.Sources) > 0 || p.conf.Service != "" {
-		d.fail(v, CodeConflict, "leave them out", "the nodes of these pools are those that agents announce")
+		d.fail(v, CodeConflict, "leave them out", "these pools use only the nodes that agents announce")
 	}
 	if p.conf.Ports != nil || p.conf.Health.Port != "" {
-		d.fail(v, CodeConflict, "leave ports and health.port out", "an announced service has the one port that its agent names")
+		d.fail(v, CodeConflict, "leave ports and health.port out", "an announced service has only the port that its agent announces")
 	}
 	r.conf.Pool = p.conf
 	if !v.written() {
@@ -78,7 +78,7 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 // bare * is accepted too.
 func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, domain string)) {
 	before, n := d.found.count(Error), 0
-	d.oneOrMore(d.separated(v, most), most, func(v value) {
+	d.oneOrMore(d.splitList(v, most), most, func(v value) {
 		text, ok := d.text(v)
 		if n++; !ok || !d.checkLookalikes(v, text) {
 			return
@@ -88,7 +88,7 @@ func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, d
 		case text == "*" && orAll:
 			take(v, text)
 		case text == "*":
-			d.fail(v, CodePattern, "", "a star stands only in front of a name, as in *.example.com")
+			d.fail(v, CodePattern, "", "a wildcard is allowed only at the start of a name, as in *.example.com")
 		case strings.HasPrefix(text, "-"):
 			d.fail(v, CodePattern, "in a list, write a space after each dash", "a domain cannot begin with a dash")
 		case err != nil:
@@ -98,14 +98,14 @@ func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, d
 		}
 	})
 	if n == 0 && d.found.count(Error) == before {
-		d.fail(v, CodeMissing, "", "no domain is named")
+		d.fail(v, CodeMissing, "", "no domain is given")
 	}
 }
 
 // token reads the secret that signs announcements. It normalizes encoding and whitespace, so that
 // agents and balancers get the same secret however their files were saved.
 func (d *decoder) token(v value) roost.Secret {
-	file, ok := d.watched(v, "the token")
+	file, ok := d.readWatchedFile(v, "the token")
 	if !ok {
 		return nil
 	}
@@ -120,21 +120,21 @@ func (d *decoder) token(v value) roost.Secret {
 func (d *decoder) resolveAnnounced(f *configDraft) {
 	for _, r := range f.announced {
 		for _, i := range d.findListeners(f, r.listeners) {
-			if l := f.listeners[i]; len(r.listeners) > 0 || !l.passesOnUnread() {
+			if l := f.listeners[i]; len(r.listeners) > 0 || !l.isOpaqueTCP() {
 				r.conf.Listeners = append(r.conf.Listeners, l.conf.Name)
 			}
 		}
 		f.cfg.Announced = append(f.cfg.Announced, r.conf)
 	}
-	if len(f.announced) > 0 && f.cfg.Gossip.Listen == "" && !d.failedIn(value{path: "gossip"}) {
-		d.fail(f.announced[0].at, CodeMissing, "write gossip: { key: FILE }", "agents announce by gossip, and this balancer has none")
+	if len(f.announced) > 0 && f.cfg.Gossip.Listen == "" && !d.hasErrorIn(value{path: "gossip"}) {
+		d.fail(f.announced[0].at, CodeMissing, "write gossip: { key: FILE }", "announced services need gossip, which is off on this balancer")
 	}
 }
 
-// passesOnUnread reports whether a listener routes raw TCP connections without reading a TLS server
+// isOpaqueTCP reports whether a listener routes raw TCP connections without reading a TLS server
 // name. An announced name would make it wait for one, which would hang clients that expect the
 // server to send first.
-func (l *listenerDraft) passesOnUnread() bool {
+func (l *listenerDraft) isOpaqueTCP() bool {
 	return l.conf.Settings.Protocol == roost.ServesTCP && l.conf.TLS == nil && len(l.bound) > 0 && !l.conf.Hello
 }
 

@@ -28,15 +28,15 @@ func (d *decoder) callback(v value) string {
 	case err != nil || strings.ContainsAny(text, spaces+"#") || strings.Contains(u.RequestURI(), "@"):
 		d.fail(v, CodeValue, "percent-encode spaces, and any of / ? # % @ in a password or a value", "this is not a valid URL")
 	case u.Hostname() == "" || u.Port() != "" && !isPort(u.Port()):
-		d.fail(v, CodeValue, "", "the URL needs a host, and its port is a number from 1 to 65535")
+		d.fail(v, CodeValue, "", "the URL needs a host, and its port must be from 1 to 65535")
 	default:
 		if ip, err := netip.ParseAddr(u.Hostname()); err == nil && roost.Forbidden(ip) {
-			d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, where machines keep credentials", ip)
+			d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, which could expose credentials", ip)
 		}
 		shown := hideURLSecrets(text)
 		if v.setEffective(shown); shown != text && v.effective != nil {
 			// Loading the effective configuration without this variable fails with a clear error.
-			v.effective.Value = strings.ReplaceAll(v.effective.Value, secretGap, "${URL_SECRET}")
+			v.effective.Value = strings.ReplaceAll(v.effective.Value, secretPlaceholder, "${URL_SECRET}")
 			v.addComment("credentials and query are not shown")
 		}
 		return text
@@ -44,15 +44,15 @@ func (d *decoder) callback(v value) string {
 	return ""
 }
 
-// secretGap is the placeholder for a secret. No valid URL contains it.
-const secretGap = "\x00"
+// secretPlaceholder is the placeholder for a secret. No valid URL contains it.
+const secretPlaceholder = "\x00"
 
 // hideURLSecrets replaces a valid URL's credentials, and its query values other than {key}, with
-// secretGap.
+// secretPlaceholder.
 func hideURLSecrets(text string) string {
 	text, query, hasQuery := strings.Cut(text, "?")
 	if at := strings.LastIndexByte(text, '@'); at >= 0 {
-		text = text[:strings.Index(text, "://")] + "://" + secretGap + text[at:]
+		text = text[:strings.Index(text, "://")] + "://" + secretPlaceholder + text[at:]
 	}
 	if !hasQuery {
 		return text
@@ -60,7 +60,7 @@ func hideURLSecrets(text string) string {
 	params := strings.Split(query, "&")
 	for i, p := range params {
 		if val := p[strings.IndexByte(p, '=')+1:]; val != "" && val != "{key}" {
-			params[i] = strings.TrimSuffix(p, val) + secretGap
+			params[i] = strings.TrimSuffix(p, val) + secretPlaceholder
 		}
 	}
 	return text + "?" + strings.Join(params, "&")

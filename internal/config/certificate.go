@@ -28,7 +28,7 @@ func (d *decoder) checkCertificate(cert, key, ocsp value, f roost.CertFile) {
 	}
 	response, err := d.read(f.OCSP)
 	if err != nil {
-		d.fail(ocsp, CodeFile, "", "the response to staple cannot be read: %v", err)
+		d.fail(ocsp, CodeFile, "", "the OCSP response cannot be read: %v", err)
 		return
 	}
 	staple, err := pki.ParseStaple(response, leaf)
@@ -37,7 +37,7 @@ func (d *decoder) checkCertificate(cert, key, ocsp value, f roost.CertFile) {
 	}
 	// Only warn: a new response may be on its way, and handshakes work without one.
 	if err != nil {
-		d.warn(ocsp, CodeCertificate, "", "the response to staple is left out: %v", err)
+		d.warn(ocsp, CodeCertificate, "", "the OCSP response is not stapled: %v", err)
 	}
 }
 
@@ -69,7 +69,7 @@ func (d *decoder) checkDates(v value, leaf *x509.Certificate) {
 
 // secret reads an HMAC secret.
 func (d *decoder) secret(v value) []route.VerifyKey {
-	file, ok := d.watched(v, "the secret")
+	file, ok := d.readWatchedFile(v, "the secret")
 	if !ok {
 		return nil
 	}
@@ -88,7 +88,7 @@ func (d *decoder) secret(v value) []route.VerifyKey {
 
 // publicKeys reads the keys of a PEM or JWKS file.
 func (d *decoder) publicKeys(v value) (keys []route.VerifyKey) {
-	file, ok := d.watched(v, "the key")
+	file, ok := d.readWatchedFile(v, "the key")
 	if !ok {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (d *decoder) publicKeys(v value) (keys []route.VerifyKey) {
 		d.fail(v, CodeFile, "", "the keys cannot be used: %v", err)
 	}
 	for _, why := range passed {
-		d.warn(v, CodeFile, "", "tokens of this key are not taken: %s", why)
+		d.warn(v, CodeFile, "", "tokens signed with this key are rejected: %s", why)
 	}
 	for i, k := range found {
 		key := route.VerifyKey{ID: k.ID, Alg: k.Alg, Material: k.Key}
@@ -105,7 +105,7 @@ func (d *decoder) publicKeys(v value) (keys []route.VerifyKey) {
 		// Skip an unusable key, unless no other key would remain. In that case the route reports
 		// the error.
 		if last := i == len(found)-1; err != nil && k.Alg != "" && (len(keys) > 0 || !last) {
-			d.warn(v, CodeFile, "", "tokens of this key are not taken: key %s: %v", quoted(k.ID), err)
+			d.warn(v, CodeFile, "", "tokens signed with this key are rejected: key %s: %v", quoted(k.ID), err)
 			continue
 		}
 		keys = append(keys, key)

@@ -22,8 +22,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// keyed is a world with more files.
-func keyed(t *testing.T, more map[string][]byte) system {
+// systemWithKeys returns a test system with additional files.
+func systemWithKeys(t *testing.T, more map[string][]byte) system {
 	t.Helper()
 	w := testWorld(t)
 	read := w.read
@@ -97,7 +97,7 @@ func TestTokensAreCheckedWithKeysOfEveryForm(t *testing.T) {
 		"secret: hmac": "hmac", "verify: all.jwks": "rsa ec ed hmac", "verify: one.jwk": "rsa ec ed hmac"[:3], "verify: ed.pub, secret: hmac": "ed hmac", "regex: .*": "rsa ec ed hmac",
 	} {
 		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s } } ]\npools: { fn: { nodes: [ 'a:1' ] } }", setting)
-		cfg, ds := parse("roost.yaml", []byte(text), keyed(t, files))
+		cfg, ds := parse("roost.yaml", []byte(text), systemWithKeys(t, files))
 		if cfg == nil {
 			t.Errorf("%s: %v", setting, ds)
 			continue
@@ -133,11 +133,11 @@ func TestKeysThatCannotBeTrustedAreRefused(t *testing.T) {
 		"verify: private.pem": "private key", "verify: empty": "it is empty", "verify: text": "neither PEM (-----BEGIN ...) nor DER", "verify: weak.pub": "1024 bits",
 		"verify: broken.pem": "cannot be used", "verify: broken.jwks": "read JWKS", "verify: none.jwks": "no key for signatures", "verify: off-curve.jwks": "key 1 (k1)",
 		"verify: private.jwks": "private key", "verify: short.jwks": "32 bytes", "verify: bad-rsa.jwks": "RSA key", "verify: weak-rsa.jwks": "16 bits",
-		"verify: bad-ed.jwks": "Ed25519", "verify: alg.jwks": `"RS256" is not one of`, "secret: good.pem": "PEM file", "secret: short": "4 bytes", "secret: missing": "file does not exist",
-		"verify: ''": "no name",
+		"verify: bad-ed.jwks": "Ed25519", "verify: alg.jwks": `"RS256" cannot be used with a key`, "secret: good.pem": "PEM file", "secret: short": "4 bytes", "secret: missing": "file does not exist",
+		"verify: ''": "file name is empty",
 	} {
 		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s } } ]\npools: { fn: { nodes: [ 'a:1' ] } }", setting)
-		cfg, ds := parse("roost.yaml", []byte(text), keyed(t, many))
+		cfg, ds := parse("roost.yaml", []byte(text), systemWithKeys(t, many))
 		if cfg != nil || len(ds) != 1 || !strings.Contains(ds[0].Message, want) || ds[0].Line != 1 {
 			t.Errorf("%s: %+v, want %q", setting, ds, want)
 		}
@@ -153,8 +153,8 @@ func TestOnlyOrdinaryFilesAreReadAsKeys(t *testing.T) {
 	}
 }
 
-// TestKeysOfTokensAreReadHoweverTheyWereSaved: a token that is signed with the key gives its claim.
-func TestKeysOfTokensAreReadHoweverTheyWereSaved(t *testing.T) {
+// TestJWTKeysAreReadInAnyEncoding: a token that is signed with the key gives its claim.
+func TestJWTKeysAreReadInAnyEncoding(t *testing.T) {
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -203,7 +203,7 @@ func TestKeysOfTokensAreReadHoweverTheyWereSaved(t *testing.T) {
 		"random bytes":                  {"secret", random, jwt.SigningMethodHS256, random},
 	} {
 		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s: file } } ]\npools: { fn: { nodes: [ 'a:1' ] } }", x.setting)
-		cfg, ds := parse("roost.yaml", []byte(text), keyed(t, map[string][]byte{"file": x.file}))
+		cfg, ds := parse("roost.yaml", []byte(text), systemWithKeys(t, map[string][]byte{"file": x.file}))
 		if cfg == nil {
 			t.Errorf("%s: %v", name, ds)
 			continue
@@ -218,17 +218,17 @@ func TestKeysOfTokensAreReadHoweverTheyWereSaved(t *testing.T) {
 	}
 }
 
-func TestKeysThatAreNotUnderstoodAreNamed(t *testing.T) {
+func TestUnsupportedJWTKeysAreReported(t *testing.T) {
 	good := map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32))}
 	set := jwks(t, good, map[string]any{"kty": "AKP", "kid": "new"}, map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32)), "use": "sig."},
 		map[string]any{"kty": "RSA", "use": "enc"})
-	cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', verify: file } } ]"+onePool), keyed(t, map[string][]byte{"file": set}))
-	if cfg == nil || len(ds) != 2 || !strings.Contains(ds[0].Message, `key 2 (new) is of a kind that is not known: "AKP"`) || !strings.Contains(ds[1].Message, `use that is not known: "sig."`) {
+	cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', verify: file } } ]"+onePool), systemWithKeys(t, map[string][]byte{"file": set}))
+	if cfg == nil || len(ds) != 2 || !strings.Contains(ds[0].Message, `key 2 (new) has an unsupported type: "AKP"`) || !strings.Contains(ds[1].Message, `has an unknown use: "sig."`) {
 		t.Errorf("%v", ds)
 	}
 }
 
-func TestWhatIsPublicIsNoSecret(t *testing.T) {
+func TestPublicKeyIsRejectedAsHMACSecret(t *testing.T) {
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -241,10 +241,10 @@ func TestWhatIsPublicIsNoSecret(t *testing.T) {
 	for want, file := range map[string][]byte{
 		"a PEM file": append([]byte("\ufeff"), pem...), "this is a PEM file": utf16LE(string(pem)),
 		"a public key": der, "this is a public key": []byte(base64.StdEncoding.EncodeToString(der)),
-		"a JWKS":             jwks(t, map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32))}),
-		"16 bytes; below 32": utf16LE("0123456789abcdef"),
+		"a JWKS":                  jwks(t, map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32))}),
+		"16 bytes; fewer than 32": utf16LE("0123456789abcdef"),
 	} {
-		cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', secret: file } } ]\npools: { fn: { nodes: [ 'a:1' ] } }"), keyed(t, map[string][]byte{"file": file}))
+		cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', secret: file } } ]\npools: { fn: { nodes: [ 'a:1' ] } }"), systemWithKeys(t, map[string][]byte{"file": file}))
 		if cfg != nil || len(ds) != 1 || !strings.Contains(ds[0].Message, want) {
 			t.Errorf("%v, want %q", ds, want)
 		}
@@ -260,7 +260,7 @@ func utf16LE(text string) []byte {
 	return b
 }
 
-func TestFilesThatMayComeLaterAreWaitedFor(t *testing.T) {
+func TestMissingFilesAreWatched(t *testing.T) {
 	text := `listeners: { web: { tls: { certificates: [ { cert: late.pem, key: good.key } ] } } }
 pools: { fn: { nodes: [ 'a:1' ], tls: { ca: late.ca } } }
 log: { access: /late/log }
@@ -283,7 +283,7 @@ log: { access: /late/log }
 	}
 }
 
-func TestOnlyWhoNamesPublicKeysAsASecretIsSentToVerify(t *testing.T) {
+func TestVerifyHintAppearsOnlyForPublicKeys(t *testing.T) {
 	for file, want := range map[string]string{"short": "", "good.key": "", "ed.pub": "write verify: FILE for public keys", "good.pem": "write verify: FILE for public keys"} {
 		_, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:a', secret: "+file+" } } ]"+onePool), testWorld(t))
 		if len(ds) != 1 || ds[0].Fix != want {

@@ -32,9 +32,9 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	// unused.
 	d.checkPools(f)
 	d.checkServices(f)
-	d.checkReach(f)
+	d.checkReachability(f)
 	if shared := func(l *listenerDraft) bool { return l.shared.written() }; len(f.tls.Certificates) > 0 && !slices.ContainsFunc(f.listeners, shared) {
-		d.warn(f.tlsAt, CodeUnusedTLS, "write tls: true in a listener", "no listener shows these certificates: all are clear text or have their own")
+		d.warn(f.tlsAt, CodeUnusedTLS, "write tls: true in a listener", "no listener uses these certificates: each uses clear text or has its own")
 	}
 	cfg := f.config(roost.Digest(d.digest.Sum(nil)))
 	cfg.Files = d.files
@@ -83,7 +83,7 @@ func (d *decoder) checkPorts(f *configDraft) {
 			if other.at.preset {
 				how = ", by default"
 			}
-			d.fail(at.at, CodePort, "", "%s is taken by %s already (%s%s)", at.text, d.settingName(other.at), other.text, how)
+			d.fail(at.at, CodePort, "", "%s is already used by %s (%s%s)", at.text, d.settingName(other.at), other.text, how)
 			break
 		}
 	}
@@ -112,9 +112,9 @@ func (d *decoder) checkNodes(p *poolDraft) {
 	for i := range p.nodes {
 		n := &p.conf.Intent.Nodes[i]
 		if j, ok := ids[n.ID]; ok {
-			d.fail(p.nodes[i].at, CodeDuplicate, d.first(p.nodes[j].at), "node %s is there twice", quoted(string(n.ID)))
+			d.fail(p.nodes[i].at, CodeDuplicate, d.first(p.nodes[j].at), "node %s appears twice", quoted(string(n.ID)))
 		} else if j, ok := addresses[n.Addr]; ok {
-			d.fail(p.nodes[i].at, CodeDuplicate, d.first(p.nodes[j].at), "address %s is there twice", n.Addr)
+			d.fail(p.nodes[i].at, CodeDuplicate, d.first(p.nodes[j].at), "address %s appears twice", n.Addr)
 		}
 		ids[n.ID], addresses[n.Addr] = i, i
 	}
@@ -128,7 +128,7 @@ func (d *decoder) resolve(f *configDraft) {
 		r.read(d, r.at)
 		f.routes = append(f.routes, r)
 	} else if len(f.routes) == 0 && len(f.pools) > 1 {
-		d.fail(value{path: "routes"}, CodeMissing, "", "with several pools there must be routes that say what goes where")
+		d.fail(value{path: "routes"}, CodeMissing, "", "routes are required when there are several pools")
 	}
 	var pools []string
 	refs := map[roost.PoolID]roost.PoolRef{}
@@ -140,7 +140,7 @@ func (d *decoder) resolve(f *configDraft) {
 	for _, r := range f.routes {
 		if r.rt.Name != "" {
 			if names[r.rt.Name] != nil {
-				d.fail(r.name, CodeDuplicate, d.first(names[r.rt.Name].at), "route %s is there twice", quoted(r.rt.Name))
+				d.fail(r.name, CodeDuplicate, d.first(names[r.rt.Name].at), "route %s appears twice", quoted(r.rt.Name))
 			}
 			names[r.rt.Name] = r
 		}
@@ -170,14 +170,14 @@ func (d *decoder) resolve(f *configDraft) {
 			continue
 		}
 		l.conf.TLS = &shared
-		if len(f.tls.Certificates) == 0 && !d.failedIn(f.tlsAt) {
-			d.fail(l.shared, CodeMissing, "write tls: { certificates: [ { cert: FILE, key: FILE } ] } at the top", "there is no certificate for it")
+		if len(f.tls.Certificates) == 0 && !d.hasErrorIn(f.tlsAt) {
+			d.fail(l.shared, CodeMissing, "write tls: { certificates: [ { cert: FILE, key: FILE } ] } at the top level", "this listener has no certificate")
 		}
 	}
 }
 
-// failedIn reports whether there is already an error in v or below it.
-func (d *decoder) failedIn(v value) bool {
+// hasErrorIn reports whether there is already an error in v or below it.
+func (d *decoder) hasErrorIn(v value) bool {
 	for i := range d.found {
 		if d.found[i].Severity != Error {
 			continue
@@ -196,7 +196,7 @@ func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs m
 			r.rt.PoolID = f.pools[0].conf.ID
 			r.pool.setEffective(string(r.rt.PoolID))
 		} else if len(f.pools) > 1 && !r.broken {
-			d.fail(r.at, CodeMissing, "", "with several pools a route must say which is its pool")
+			d.fail(r.at, CodeMissing, "", "a route must name its pool when there are several pools")
 		}
 		return
 	}
@@ -244,7 +244,7 @@ func (d *decoder) findListeners(f *configDraft, names []reference) (found []int)
 		if i := slices.Index(known, ref.name); i < 0 {
 			d.fail(ref.at, CodeListener, d.suggest(ref.name, known), "there is no listener %s", quoted(ref.name))
 		} else if s := f.listeners[i].conf.Service; s != "" {
-			d.fail(ref.at, CodeConflict, "reach it through a pool", "service %s accepts connections itself at listener %s, so no route applies there", quoted(string(s)), ref.name)
+			d.fail(ref.at, CodeConflict, "put the service behind a pool", "service %s accepts connections itself at listener %s, so no route applies there", quoted(string(s)), ref.name)
 		}
 	}
 	return found
@@ -264,7 +264,7 @@ func (d *decoder) checkPools(f *configDraft) {
 			d.warn(p.at, CodeEmptyPool, "", "the pool has no nodes: until the API adds some, its requests get a 503")
 		}
 		if !used[p.conf.ID] {
-			d.warn(p.at, CodeUnusedPool, "", "no route leads to this pool")
+			d.warn(p.at, CodeUnusedPool, "", "no route uses this pool")
 		}
 	}
 }
@@ -273,16 +273,16 @@ func (d *decoder) checkPools(f *configDraft) {
 func (d *decoder) checkServices(f *configDraft) {
 	for _, s := range f.services {
 		if s.listener == nil && !s.pooled {
-			d.warn(s.at, CodeIdleService, fmt.Sprintf("write service: %s in a listener or a pool", s.conf.ID), "no listener and no pool leads to this service")
+			d.warn(s.at, CodeIdleService, fmt.Sprintf("write service: %s in a listener or a pool", s.conf.ID), "no listener or pool uses this service")
 		}
 	}
 }
 
-// checkReach warns about listeners without routes, and about unreachable routes.
-func (d *decoder) checkReach(f *configDraft) {
+// checkReachability warns about listeners without routes, and about unreachable routes.
+func (d *decoder) checkReachability(f *configDraft) {
 	for _, l := range f.listeners {
 		if len(l.bound) == 0 && l.conf.Service == "" && l.conf.Settings.RedirectPort == 0 && !f.servesAnnounced(l.conf.Name) {
-			d.warn(l.at, CodeIdleListener, "", "no route takes requests of this listener: all get a 404")
+			d.warn(l.at, CodeIdleListener, "", "no route applies to this listener, so all its requests get a 404")
 		}
 	}
 	f.checkOrder(d)
@@ -319,13 +319,13 @@ func (f *configDraft) checkOrder(d *decoder) {
 			by = last
 		}
 		if by != nil {
-			d.warn(r.at, CodeUnreachable, "put the narrower route first", "this route is never reached: %s takes its requests before", by.at.path)
+			d.warn(r.at, CodeUnreachable, "put the narrower route first", "this route is never reached: %s matches its requests first", by.at.path)
 			continue
 		}
 		for _, k := range taken {
 			t, _ := taker(i, r.rt.Match.HostAt(k), left)
 			at := d.value(r.hosts.n.Content[k], fmt.Sprintf("%s[%d]", r.hosts.path, k))
-			d.warn(at, CodeUnreachable, "", "requests for %s do not get here: %s takes them before", quoted(r.rt.Match.HostAt(k)), t.at.path)
+			d.warn(at, CodeUnreachable, "", "requests for %s never reach this route: %s matches them first", quoted(r.rt.Match.HostAt(k)), t.at.path)
 		}
 	}
 }

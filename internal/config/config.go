@@ -10,7 +10,7 @@
 // one machine may be invalid on another.
 //
 // Settings, their defaults and the reasons for them are declared where they are decoded (root.go,
-// listener.go, rule.go, pool.go, state.go, store.go, gossip.go, admin.go). docs/CONFIGURATION.md is
+// listener.go, rule.go, pool.go, state.go, store.go, gossip.go, admin.go). docs/SETTINGS.md is
 // generated from these declarations.
 package config
 
@@ -124,7 +124,7 @@ func parse(name string, text []byte, w system) (*roost.Config, Diagnostics) {
 	d := &decoder{system: w, file: name, valuesLeft: maxValues, bytesLeft: maxText, source: roost.Source{Kind: "file"}, digest: sha256.New()}
 	d.files = []string{w.path(filepath.Base(name))}
 	d.digest.Write(text)
-	root := d.load(cleanSaved(text))
+	root := d.load(normalizeText(text))
 	if root == nil {
 		return nil, d.found
 	}

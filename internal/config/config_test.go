@@ -207,7 +207,7 @@ func TestAFileMayHaveAHundredThousandHosts(t *testing.T) {
 	}
 }
 
-func TestLoadTellsAFileThatCannotBeReadFromOneThatIsWrong(t *testing.T) {
+func TestLoadDistinguishesUnreadableFromInvalidFile(t *testing.T) {
 	dir := t.TempDir()
 	if _, _, err := Load(filepath.Join(dir, "none.yaml")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing file: %v", err)
@@ -242,7 +242,7 @@ func TestLoadTellsAFileThatCannotBeReadFromOneThatIsWrong(t *testing.T) {
 	}
 }
 
-func TestManyAliasesOfMuchEndInTime(t *testing.T) {
+func TestAliasExpansionIsBounded(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("pools:\n  p0: &p\n    nodes:\n")
 	for i := range 2000 {
@@ -263,7 +263,7 @@ func TestManyAliasesOfMuchEndInTime(t *testing.T) {
 	t.Errorf("too many values, but: %v", ds[0])
 }
 
-func TestDidYouMeanIsNearAndNeverFarFetched(t *testing.T) {
+func TestDidYouMeanSuggestsOnlyCloseMatches(t *testing.T) {
 	known := []string{"address", "tls", "limits", "nodes", "health", "http2"}
 	for word, want := range map[string]string{"adress": "address", "adderss": "address", "TLS": "tls", "limit": "limits", "servers": "nodes",
 		"http": "http2", "xyz": "", "": "", "address_of_everything_and_the_rest_of_the_world": "", "healthcheck": "health", "ndoes": "nodes"} {
@@ -281,7 +281,7 @@ func TestDidYouMeanIsNearAndNeverFarFetched(t *testing.T) {
 	}
 }
 
-func TestTooMuchOfAnythingEndsInTime(t *testing.T) {
+func TestOversizedInputIsHandledQuickly(t *testing.T) {
 	for what, text := range map[string]string{
 		"routes":    "pools: { fn: {} }\nroutes:\n" + strings.Repeat("- {}\n", 300_000),
 		"pools":     "pools:\n" + many(200_000, "  p%d: {}\n"),
@@ -307,7 +307,7 @@ func many(n int, format string) string {
 	return b.String()
 }
 
-func TestAPipeIsReadAndOneThatNobodyWritesToHoldsNobodyUp(t *testing.T) {
+func TestPipeIsReadAndDoesNotBlockWithoutWriter(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "roost.yaml")
 	if err := syscall.Mkfifo(name, 0o600); err != nil {
 		t.Fatal(err)
@@ -346,7 +346,7 @@ func TestALongLineTakesNoMoreTimeThanSeveral(t *testing.T) {
 	}
 }
 
-func TestWarningsKeepNoConfigurationBackHoweverManyThereAre(t *testing.T) {
+func TestManyWarningsDoNotRejectConfiguration(t *testing.T) {
 	text := "pools:\n" + many(150, "  p%d: { nodes: [] }\n") + "routes:\n" + many(150, "- { match: { path: /%[1]d }, pool: p%[1]d }\n")
 	cfg, ds := parse("roost.yaml", []byte(text), testWorld(t))
 	if cfg == nil || ds.Failed() || len(ds) != maxDiagnostics+1 {

@@ -59,8 +59,8 @@ func (v value) atOffset(off int) value {
 
 func (v value) written() bool { return v.n != nil }
 
-// byUser reports whether the user set the value explicitly.
-func (v value) byUser() bool { return v.n != nil && !v.preset }
+// isExplicit reports whether the user set the value explicitly.
+func (v value) isExplicit() bool { return v.n != nil && !v.preset }
 
 // fail adds an error. fix may be "".
 func (d *decoder) fail(v value, code Code, fix, format string, args ...any) {
@@ -107,16 +107,16 @@ func (d *decoder) report(v value, g Diagnostic) {
 	} else if d.flags == nil {
 		g.File = d.file
 		if n != nil {
-			g.Line, g.Col = n.Line, n.Column+d.inside(n, v.off)
+			g.Line, g.Col = n.Line, n.Column+d.offsetInScalar(n, v.off)
 		}
 	}
 	d.add(g)
 }
 
-// inside returns the number of characters in the file between the start of scalar n and its byte
+// offsetInScalar returns the number of characters in the file between the start of scalar n and its byte
 // off. It returns 0, which is close enough, unless the text up to off appears verbatim: on one
 // line, without escapes or environment variables.
-func (d *decoder) inside(n *yaml.Node, off int) int {
+func (d *decoder) offsetInScalar(n *yaml.Node, off int) int {
 	if off == 0 || n.Kind != yaml.ScalarNode || n.Line < 1 || n.Line > len(d.lines) || off > len(n.Value) {
 		return 0
 	}
@@ -141,7 +141,7 @@ func (d *decoder) add(g Diagnostic) {
 	case n > maxDiagnostics:
 		return
 	case n == maxDiagnostics:
-		g = Diagnostic{Severity: g.Severity, Code: CodeTooMany, File: d.file, Line: len(d.lines), Col: 1, Message: fmt.Sprintf("there is more; these are the first %d", maxDiagnostics)}
+		g = Diagnostic{Severity: g.Severity, Code: CodeTooMany, File: d.file, Line: len(d.lines), Col: 1, Message: fmt.Sprintf("too many problems; only the first %d are shown", maxDiagnostics)}
 	case g.Line > 0 && g.Line <= len(d.lines):
 		g.excerpt = d.lines[g.Line-1]
 	}
@@ -198,14 +198,14 @@ func (d *decoder) section(v value, settings ...setting) {
 				continue
 			}
 			if taken[n] {
-				d.fail(key, CodeDuplicate, "", "%s is there twice, in two spellings", quoted(n))
+				d.fail(key, CodeDuplicate, "", "%s appears twice, in two spellings", quoted(n))
 			}
 			taken[n] = true
 			return true
 		}
 		fix := didYouMean(key.n.Value, names)
 		if fix == "" {
-			fix = rightPlace(key.n.Value)
+			fix = misplacedHint(key.n.Value)
 		}
 		d.fail(key, CodeUnknown, fix, "unknown setting %s", quoted(key.n.Value))
 		return false
@@ -229,7 +229,7 @@ func (d *decoder) section(v value, settings ...setting) {
 		case s.nested:
 			s.read(m.value)
 		case s.required:
-			d.fail(value{parent: v.position(), path: v.path}, CodeMissing, "", "%q is missing; wanted: %s", s.name, s.kind)
+			d.fail(value{parent: v.position(), path: v.path}, CodeMissing, "", "%q is missing; expected: %s", s.name, s.kind)
 		}
 	}
 }
@@ -271,8 +271,8 @@ func settings() []setting {
 	return all
 }
 
-// rightPlace returns a hint that lists the sections in which a misplaced setting is valid.
-func rightPlace(name string) string {
+// misplacedHint returns a hint that lists the sections in which a misplaced setting is valid.
+func misplacedHint(name string) string {
 	var places []string
 	for _, s := range settings() {
 		if place, ok := strings.CutSuffix(s.name, "."+name); ok {
@@ -284,7 +284,7 @@ func rightPlace(name string) string {
 	if len(places) == 0 {
 		return ""
 	}
-	return "it is a setting of " + strings.Join(places, ", and of ")
+	return "it belongs under " + strings.Join(places, ", or under ")
 }
 
 // position returns the node that diagnostics about omissions in v point to. It returns nil for the
@@ -358,12 +358,12 @@ func (d *decoder) members(v value, known func(key value) bool) []member {
 		key := value{n: k, path: v.path}
 		switch {
 		case k.Kind != yaml.ScalarNode:
-			d.fail(key, CodeKind, "", "the name of a setting must be a plain text")
+			d.fail(key, CodeKind, "", "a setting name must be a plain string")
 		case k.Value == "<<" && k.Style == 0:
-			d.fail(key, CodeYAML, "give a block an anchor (&name) and use the whole of it elsewhere (*name)", "merge keys are not supported")
+			d.fail(key, CodeYAML, "give a block an anchor (&name) and reuse the whole block elsewhere (*name)", "merge keys are not supported")
 		case !d.checkPlain(key):
 		case seen[k.Value] > 0:
-			d.fail(key, CodeDuplicate, fmt.Sprintf("the first is in line %d", seen[k.Value]), "%s is there twice", quoted(k.Value))
+			d.fail(key, CodeDuplicate, fmt.Sprintf("the first is in line %d", seen[k.Value]), "%s appears twice", quoted(k.Value))
 		case known(key):
 			ms = append(ms, member{key, d.value(n, join(v.path, clip(k.Value)))})
 		}
@@ -430,7 +430,7 @@ func (d *decoder) oneOrMore(v value, most int, read func(value)) {
 
 func (d *decoder) atMost(v value, n, most int) bool {
 	if n > most {
-		d.fail(v, CodeTooMany, "", "there are %d; at most %d can be used", n, most)
+		d.fail(v, CodeTooMany, "", "too many entries: %d; the maximum is %d", n, most)
 	}
 	return n <= most
 }
@@ -468,7 +468,7 @@ func (d *decoder) checkPlain(v value) bool {
 	if v.n.Style&yaml.TaggedStyle == 0 {
 		return d.plainText(v)
 	}
-	d.fail(v, CodeYAML, "remove it", "the tag %s has no meaning here", clip(v.n.Tag))
+	d.fail(v, CodeYAML, "remove it", "the YAML tag %s is not supported", clip(v.n.Tag))
 	return false
 }
 
@@ -478,15 +478,15 @@ func (d *decoder) wrongKind(v value) {
 	is := map[yaml.Kind]string{yaml.SequenceNode: "a list", yaml.MappingNode: "a block of settings", yaml.ScalarNode: "a plain value"}[v.n.Kind]
 	fix := ""
 	if v.n.Kind == yaml.MappingNode && len(v.n.Content) == 2 && isNull(v.n.Content[1]) {
-		fix = fmt.Sprintf(`a text in braces needs quotes, as in "{%s}"`, clip(v.n.Content[0].Value))
+		fix = fmt.Sprintf(`a string in braces needs quotes, as in "{%s}"`, clip(v.n.Content[0].Value))
 	}
 	if name, _, ok := strings.Cut(v.n.Value, ":"); ok && v.n.Kind == yaml.ScalarNode && isVariable(name) {
-		fix = "write a space behind the colon"
+		fix = "add a space after the colon"
 	}
 	if isNull(v.n) {
 		is = "empty"
 	}
-	d.fail(v, CodeKind, fix, "this is %s; wanted: %s", is, v.kind)
+	d.fail(v, CodeKind, fix, "this is %s; expected: %s", is, v.kind)
 }
 
 // quoted quotes user input for a message, truncating it if it is long.

@@ -79,7 +79,7 @@ pools:
 	}
 }
 
-func TestOnlyAWrittenRateLimitsNewConnections(t *testing.T) {
+func TestOnlyExplicitRateLimitsNewConnections(t *testing.T) {
 	const grace, day = 30 * time.Second, 24 * time.Hour
 	w, usual := testWorld(t), roost.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
 	for pool, want := range map[string]roost.MoveSettings{
@@ -137,7 +137,7 @@ func TestSecretsInURLsAreNeverShown(t *testing.T) {
 	}
 }
 
-func TestTheEffectiveConfigurationCanBeLookedAtWithoutItsSecrets(t *testing.T) {
+func TestEffectiveConfigurationLoadsWithoutItsSecrets(t *testing.T) {
 	cfg, ds := Parse(t.TempDir()+"/roost.yaml", []byte(`
 state: state
 store: "postgres://u:hush@db/roost"
@@ -177,7 +177,7 @@ pools: { p: {} }`))
 	}
 }
 
-func TestAgentsBringNoFilesCallbacksOrSourceAddresses(t *testing.T) {
+func TestAgentsCannotSetFilesCallbacksOrSourceAddresses(t *testing.T) {
 	w := testWorld(t)
 	for _, setting := range []string{"key: path", "key: { from: path, look_up: meters.csv }", `redirect_to_node: { ask: "http://cb/" }`, "source: 10.0.0.5", "ports: { web: 80 }"} {
 		_, _, ds := parseServices("a.yaml", []byte("services: { shop: { domains: a.example.com, port: 80, "+setting+" } }"), w)

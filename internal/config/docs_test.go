@@ -12,9 +12,9 @@ import (
 
 const referenceDoc = "../../docs/SETTINGS.md"
 
-// TestTheReferenceTellsEverySetting compares the generated parts of docs/SETTINGS.md with the declarations. What
+// TestReferenceListsEverySetting compares the generated parts of docs/SETTINGS.md with the declarations. What
 // the decoder knows is there, and nothing else.
-func TestTheReferenceTellsEverySetting(t *testing.T) {
+func TestReferenceListsEverySetting(t *testing.T) {
 	text, err := os.ReadFile(referenceDoc)
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestTheReferenceTellsEverySetting(t *testing.T) {
 	}
 }
 
-func TestEverySettingSaysWhatItMeans(t *testing.T) {
+func TestEverySettingIsDocumented(t *testing.T) {
 	all := settings()
 	if len(all) < 80 {
 		t.Fatalf("only %d settings", len(all))

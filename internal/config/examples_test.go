@@ -161,8 +161,8 @@ func TestTheFullExampleHasEverySetting(t *testing.T) {
 	}
 }
 
-// TestExamplesDoWhatTheySay sends requests through the routes of the examples.
-func TestExamplesDoWhatTheySay(t *testing.T) {
+// TestExamplesRouteAsDocumented sends requests through the routes of the examples.
+func TestExamplesRouteAsDocumented(t *testing.T) {
 	configs := map[string]*roost.Config{}
 	for _, name := range examples(t) {
 		cfg, _, err := Load(name)

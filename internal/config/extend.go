@@ -46,7 +46,7 @@ func NewBase(cfg *roost.Config) *Base {
 		b.pools[cfg.Pools[i].ID] = true
 	}
 	for _, r := range slices.Backward(cfg.Routes) {
-		if r == nil || !takesAll(&r.Match) {
+		if r == nil || !matchesAll(&r.Match) {
 			break
 		}
 		b.fallbacks[r.Name] = true
@@ -59,7 +59,7 @@ func NewBase(cfg *roost.Config) *Base {
 	return b
 }
 
-func takesAll(m *roost.Match) bool {
+func matchesAll(m *roost.Match) bool {
 	return m.Host == "" && len(m.Methods)+len(m.Fields) == 0 && (m.Text == "" || len(m.Path) == 1 && m.Path[0].Rest)
 }
 
@@ -122,15 +122,15 @@ func (c checker) Check(a *roost.Announcement) string {
 	case !d.isName(value{}, string(a.Service)):
 		return d.found[0].Message
 	case c.base.pools[roost.PoolID(a.Service)]:
-		return "the configuration has a pool of this name"
+		return "the configuration already has a pool with this name"
 	case !slices.Contains(serviceProtocols(), a.Protocol):
-		return fmt.Sprintf("speaks %s, which is not one of %s", quoted(a.Protocol), strings.Join(serviceProtocols(), ", "))
+		return fmt.Sprintf("protocol %s is not one of %s", quoted(a.Protocol), strings.Join(serviceProtocols(), ", "))
 	case len(a.Key) > maxKeyText:
 		return fmt.Sprintf("its key has more than %d characters", maxKeyText)
 	}
 	for _, domain := range a.Domains {
 		if host, err := route.ParseHost(domain); err != nil || host != domain {
-			return fmt.Sprintf("%s is not a domain in lower case", quoted(domain))
+			return fmt.Sprintf("%s is not a valid lower-case domain", quoted(domain))
 		}
 	}
 	// Add would detect an invalid key too, but by then the announcement may have won over agents
@@ -146,14 +146,14 @@ func (c checker) Check(a *roost.Announcement) string {
 
 func (c checker) Reach(domain, protocol string) string {
 	rule, _ := c.base.rules.Find(domain)
-	why := "no listener of its rule takes " + protocol
+	why := "no listener of the matching rule accepts " + protocol
 	for _, name := range c.base.takers(rule, protocol) {
 		l := c.base.listeners[name]
 		before := slices.AppendSeq(slices.Collect(l.order.Before(l.first, domain)), l.order.Before(l.first, ""))
 		if len(before) == 0 {
 			return ""
 		}
-		why = fmt.Sprintf("route %s of the configuration takes its requests", l.Routes[slices.Min(before)].Name)
+		why = fmt.Sprintf("configured route %s matches its requests first", l.Routes[slices.Min(before)].Name)
 	}
 	return why
 }
@@ -165,7 +165,7 @@ func (c checker) Add(app apps.Application) string {
 	pool.ID, pool.Announced = roost.PoolID(app.Name), true
 	if app.Protocol == "h2c" {
 		if pool.Settings.SendProxy != 0 || pool.Settings.TLS != nil {
-			return "speaks h2c, and the pool of its rule has tls or send_proxy"
+			return "h2c cannot be used, because the pool of the matching rule sets tls or send_proxy"
 		}
 		pool.Settings.Protocol, pool.Health.Protocol = roost.ProtocolH2C, roost.ProtocolH2C
 	}
@@ -174,7 +174,7 @@ func (c checker) Add(app apps.Application) string {
 		return why
 	}
 	if len(cfg.Pools)+len(c.pools) >= maxPools || len(cfg.Routes)+len(c.routes)+len(routes) > maxRoutes {
-		return fmt.Sprintf("a balancer has room for %d pools and %d routes", maxPools, maxRoutes)
+		return fmt.Sprintf("a balancer supports at most %d pools and %d routes", maxPools, maxRoutes)
 	}
 	want := map[string][]string{}
 	for i := range routes {

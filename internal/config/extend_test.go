@@ -111,7 +111,7 @@ func describeOutcome(x *Extended) (lines []string) {
 	return lines
 }
 
-func TestWhatIsLeftOutIsNamedAndChangesNothingElse(t *testing.T) {
+func TestRejectedAnnouncementIsReportedAndAffectsNoOthers(t *testing.T) {
 	base := baseOf(t, announcingConfig)
 	good := []string{"3 shop shop.example.com", "5 shop shop.example.com", "6 pay pay.example.com,cash.example.com signed"}
 	before := base.Extend(announcers(good...))
@@ -119,25 +119,25 @@ func TestWhatIsLeftOutIsNamedAndChangesNothingElse(t *testing.T) {
 		"7 admin admin.example.net":                   `admin.example.net from app7: no rule of "announced" allows this name`,
 		"7 top example.com":                           `example.com from app7: no rule of "announced" allows this name`,
 		"7 near notexample.com":                       `notexample.com from app7: no rule of "announced" allows this name`,
-		"7 shop shop.example.com tcp":                 "shop from app7: speaks tcp; app3 and app5 say http, and are served",
-		"7 shop blog.example.com":                     "shop from app7: is blog.example.com; app3 and app5 say shop.example.com, and are served",
-		"7 store shop.example.com":                    "shop.example.com from app7: service shop has this name, and is served",
+		"7 shop shop.example.com tcp":                 "shop from app7: uses protocol tcp; app3 and app5 announce http and take precedence",
+		"7 shop blog.example.com":                     "shop from app7: announces blog.example.com; app3 and app5 announce shop.example.com and take precedence",
+		"7 store shop.example.com":                    "shop.example.com from app7: this name is already used by service shop",
 		"7 pay pay.example.com":                       "pay.example.com from app7: this name needs a token, and the service has none",
-		"7 pay pay.example.com signed=x":              "pay.example.com from app7: the service's token is not the one for this name",
-		"7 pay pay.example.com signed at=10.9.9.9:80": "pay.example.com from app7: the service's token is not the one for this name",
+		"7 pay pay.example.com signed=x":              "pay.example.com from app7: the service's token is not valid for this name",
+		"7 pay pay.example.com signed at=10.9.9.9:80": "pay.example.com from app7: the service's token is not valid for this name",
 		"7 pay cash.example.com":                      "pay from app7: lacks the token for pay.example.com, which is a name of this service",
-		"7 all *.example.com":                         "*.example.com from app7: it includes pay.example.com, which needs a token of its own",
-		"7 site a.example.com":                        "site from app7: the configuration has a pool of this name",
-		"7 a own.example.com":                         "own.example.com from app7: route own of the configuration takes its requests",
-		"7 a a.internal tcp":                          "a.internal from app7: no listener of its rule takes tcp",
-		"7 a a.example.com udp":                       `a from app7: speaks "udp", which is not one of http, h2c, tcp`,
-		"7 a PAY.example.com":                         `a from app7: "PAY.example.com" is not a domain in lower case`,
-		"7 a;b a.example.com":                         `a;b from app7: "a;b" is not a name: use letters and digits, and - _ . behind the first`,
-		"7 a a.example.com tcp key=path":              `a from app7: the key "path" is about HTTP, and listener raw has protocol: tcp`,
-		"7 a a.example.com at=169.254.169.254:80":     "a from app7: 169.254.169.254:80 is a link-local or metadata address, where machines keep credentials",
-		"7 a a.example.com at=127.0.0.1:7070":         "a from app7: 127.0.0.1:7070 would be each balancer's own machine",
-		"7 a a.example.com at=0.0.0.0:7070":           `a from app7: "0.0.0.0:7070" is not the IP address of a machine with a port`,
-		"7 a a.example.com at=unix:/run/a.sock":       `a from app7: "unix:/run/a.sock" is not the IP address of a machine with a port`,
+		"7 all *.example.com":                         "*.example.com from app7: this wildcard covers pay.example.com, which needs a token of its own",
+		"7 site a.example.com":                        "site from app7: the configuration already has a pool with this name",
+		"7 a own.example.com":                         "own.example.com from app7: configured route own matches its requests first",
+		"7 a a.internal tcp":                          "a.internal from app7: no listener of the matching rule accepts tcp",
+		"7 a a.example.com udp":                       `a from app7: protocol "udp" is not one of http, h2c, tcp`,
+		"7 a PAY.example.com":                         `a from app7: "PAY.example.com" is not a valid lower-case domain`,
+		"7 a;b a.example.com":                         `a;b from app7: "a;b" is not a valid name: use letters and digits, and - _ . after the first character`,
+		"7 a a.example.com tcp key=path":              `a from app7: the key "path" applies only to HTTP, but listener raw has protocol: tcp`,
+		"7 a a.example.com at=169.254.169.254:80":     "a from app7: 169.254.169.254:80 is a link-local or metadata address, which could expose credentials",
+		"7 a a.example.com at=127.0.0.1:7070":         "a from app7: 127.0.0.1:7070 is a loopback address, which would point at each balancer's own machine",
+		"7 a a.example.com at=0.0.0.0:7070":           `a from app7: "0.0.0.0:7070" is not a unicast IP address with a port`,
+		"7 a a.example.com at=unix:/run/a.sock":       `a from app7: "unix:/run/a.sock" is not a unicast IP address with a port`,
 	} {
 		after := base.Extend(announcers(append(slices.Clone(good), line)...))
 		news := slices.DeleteFunc(describeOutcome(after), func(l string) bool { return slices.Contains(describeOutcome(before), l) })
@@ -150,7 +150,7 @@ func TestWhatIsLeftOutIsNamedAndChangesNothingElse(t *testing.T) {
 	}
 }
 
-func TestWhichNodesServe(t *testing.T) {
+func TestSelectionOfAnnouncedNodes(t *testing.T) {
 	base := baseOf(t, announcingConfig)
 	for name, c := range map[string][2]string{
 		"down is not listed":   {"1 a a.internal|2 a a.internal down", "a a.internal: 1"},
@@ -164,9 +164,9 @@ func TestWhichNodesServe(t *testing.T) {
 			"a a.internal: 1 2|b.internal from app2: most agents of service a must announce this name first"},
 		"most have added it": {"1 a a.internal|2 a a.internal,b.internal|3 a a.internal,b.internal", "a a.internal,b.internal: 1 2 3"},
 		"a token beats age": {"1 pay a.internal|3 pay pay.example.com signed",
-			"pay pay.example.com: 3|pay from app1: is a.internal; app3 says pay.example.com, and is served"},
+			"pay pay.example.com: 3|pay from app1: announces a.internal; app3 announces pay.example.com and takes precedence"},
 		"a bad key has no vote": {"1 a a.internal key=bytes[0:8]|2 a a.internal",
-			`a a.internal: 2|a from app1: the key "bytes[0:8]" is about raw connections, and listener inner has protocol: http`},
+			`a a.internal: 2|a from app1: the key "bytes[0:8]" applies only to TCP connections, but listener inner has protocol: http`},
 	} {
 		if got := strings.Join(describeOutcome(base.Extend(announcers(strings.Split(c[0], "|")...))), "|"); got != c[1] {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, c[1])
@@ -174,7 +174,7 @@ func TestWhichNodesServe(t *testing.T) {
 	}
 }
 
-func TestAnnouncedRoutesStandBeforeFallbacksTheNarrowestFirst(t *testing.T) {
+func TestAnnouncedRoutesPrecedeFallbacksNarrowestFirst(t *testing.T) {
 	x := baseOf(t, announcingConfig).Extend(announcers("1 a *.x.example.com,a.example.com,a.internal key=header:tenant", "2 b *.y.x.example.com h2c",
 		"3 rest z.y.x.example.com", "4 pay pay.example.com signed", "5 db a.example.com tcp"))
 	cfg := x.Config()
@@ -259,7 +259,7 @@ func TestASignatureIsNotCheckedAgainForEachDomain(t *testing.T) {
 }
 
 // Clients of SMTP or MySQL wait for the server's greeting, and would hang.
-func TestAListenerWaitsForTLSNamesOnlyIfItsOperatorSaysSo(t *testing.T) {
+func TestListenerWaitsForSNIOnlyIfConfigured(t *testing.T) {
 	const text = `
 gossip: { key: pay.token, member: lb }
 state: state
@@ -285,17 +285,17 @@ announced: { domains: "*"%s }`
 	}
 }
 
-func TestMistakesInRules(t *testing.T) {
+func TestAnnouncedRuleErrors(t *testing.T) {
 	const gossip = "gossip: { key: pay.token, member: lb }\n"
 	for text, want := range map[string]string{
-		`announced: [ { domains: a.org } ]`:                                        "agents announce by gossip, and this balancer has none",
-		gossip + `announced: [ { domains: a.org }, { domains: A.org. } ]`:          `"a.org" is there twice`,
-		gossip + `announced: [ { domains: [] } ]`:                                  "no domain is named",
+		`announced: [ { domains: a.org } ]`:                                        "announced services need gossip, which is off on this balancer",
+		gossip + `announced: [ { domains: a.org }, { domains: A.org. } ]`:          `"a.org" appears twice`,
+		gossip + `announced: [ { domains: [] } ]`:                                  "no domain is given",
 		gossip + `announced: [ { domains: a.org, listener: wbe } ]`:                `there is no listener "wbe"`,
 		gossip + `announced: [ { domains: a.org, token: none.token } ]`:            "the token cannot be read",
-		gossip + `announced: [ { domains: a.org, token: [] } ]`:                    "no token is named",
-		gossip + `announced: [ { domains: a.org, token: } ]`:                       "no token is named",
-		gossip + `announced: [ { domains: a.org, pool: { nodes: 10.0.0.1:80 } } ]`: "those that agents announce",
+		gossip + `announced: [ { domains: a.org, token: [] } ]`:                    "no token is given",
+		gossip + `announced: [ { domains: a.org, token: } ]`:                       "no token is given",
+		gossip + `announced: [ { domains: a.org, pool: { nodes: 10.0.0.1:80 } } ]`: "only the nodes that agents announce",
 	} {
 		if cfg, diags := parseWithToken(t, text); cfg != nil || len(diags) != 1 || !strings.Contains(diags[0].Message, want) {
 			t.Errorf("%s: %v, want %s", text, diags, want)

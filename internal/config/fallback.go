@@ -38,7 +38,7 @@ func (d *decoder) checkFallbacks(f *configDraft) {
 			}
 			d.fail(p.fallback, CodePool, d.suggest(string(name), known), "there is no pool %s", quoted(string(name)))
 		case f.pools[i].conf.Settings.Fallback != "":
-			d.fail(p.fallback, CodeConflict, "", "pool %s falls back to a pool itself, and only one step is taken", name)
+			d.fail(p.fallback, CodeConflict, "", "pool %s has its own fallback pool, and fallbacks cannot be chained", name)
 		default:
 			for _, r := range f.routes {
 				if r.rt.PoolID == p.conf.ID {

@@ -123,7 +123,7 @@ func fromFlags(f Flags, w system) (*roost.Config, Diagnostics) {
 		if f.TLSCert == "" {
 			given, missing = missing, given
 		}
-		d.add(Diagnostic{Code: CodeMissing, Path: given, Message: "needs " + missing + " beside it"})
+		d.add(Diagnostic{Code: CodeMissing, Path: given, Message: "needs " + missing + " too"})
 		f.TLSCert, f.TLSKey = "", ""
 	}
 	return d.config(d.document(f))
@@ -163,7 +163,7 @@ func (d *decoder) document(f Flags) *yaml.Node {
 		return l
 	}
 
-	f.Listen, f.Nodes, f.Join = listed(f.Listen), listed(f.Nodes), listed(f.Join)
+	f.Listen, f.Nodes, f.Join = splitFlagLists(f.Listen), splitFlagLists(f.Nodes), splitFlagLists(f.Join)
 	listeners := block("--listen")
 	if len(f.Listen) == 0 {
 		f.Listen = []string{":8080"}

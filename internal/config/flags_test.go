@@ -10,7 +10,7 @@ import (
 	"roost"
 )
 
-func TestFlagsMeanWhatTheFileMeans(t *testing.T) {
+func TestFlagsAreEquivalentToFile(t *testing.T) {
 	w := testWorld(t)
 	flags := Flags{Listen: []string{":80", "unix:/run/x.sock"}, Nodes: []string{"a:9001", "B=10.0.0.2:9001*2"}, HomesSet: true, Homes: 2, Key: "{header:X-Org}/{path[0]}",
 		OnMissing: "client_ip", Health: "/healthz", Protocol: "h2c", TLSCert: "good.pem", TLSKey: "good.key", State: "/run/state", Store: "memory", Engine: "std", Loops: 3, Admin: "off", Socket: "/run/s.sock",

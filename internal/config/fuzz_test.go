@@ -34,7 +34,7 @@ func FuzzParse(f *testing.F) {
 		if (cfg == nil) != ds.Failed() {
 			t.Fatalf("configuration %v, failed %v", cfg != nil, ds.Failed())
 		}
-		checkPlaces(t, cleanSaved(text), ds)
+		checkPlaces(t, normalizeText(text), ds)
 		var b bytes.Buffer
 		if err := ds.Text(&b); err != nil {
 			t.Fatal(err)

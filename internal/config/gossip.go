@@ -57,11 +57,11 @@ func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
 		setting{name: "member", kind: "name", nested: true, read: func(v value) { g.readMember(d, v, conf) },
 			doc: "The name of this balancer in the cluster. It must be unique. The default is the name of the machine, so two balancers on one machine need names. Keep the name over restarts; otherwise the cluster waits ten minutes for the old name to return."},
 		setting{name: "advertise", kind: "IP address, with or without port", read: func(v value) { g.readAdvertise(d, v, conf) },
-			doc: "The address that the other balancers should use, if this one cannot find it out: behind NAT, or in a container whose port is published. The default is the address in `listen`, or the one from which the machine reaches the others."},
+			doc: "The address that the other balancers should use, if this one cannot detect it: behind NAT, or in a container whose port is published. The default is the address in `listen`, or the one from which the machine reaches the others."},
 		setting{name: "join", kind: "hosts, each with or without port, or sources of them", read: func(v value) {
 			g.join = v
-			d.oneOrMore(d.separated(v, maxList), maxList, func(v value) { readSeed(d, v, conf) })
-		}, doc: "Addresses of some other balancers. One that can be reached is enough to find all. Roost keeps trying, so you can start balancers in any order. A name may resolve to many addresses. `file:PATH`, `srv:NAME`, `exec:COMMAND` and `s3://BUCKET/OBJECT` are asked for addresses again and again; balancers write theirs into the bucket. Balancers that share a `store` find each other without this setting."},
+			d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) { readSeed(d, v, conf) })
+		}, doc: "Addresses of some other balancers. One that can be reached is enough to find all. Roost keeps trying, so you can start balancers in any order. A name may resolve to many addresses. `file:PATH`, `srv:NAME`, `exec:COMMAND` and `s3://BUCKET/OBJECT` are polled for addresses; balancers write theirs into the bucket. Balancers that share a `store` find each other without this setting."},
 		setting{name: "key", kind: "files", nested: true, read: func(v value) { g.readKeys(d, v, conf) },
 			doc: "Files with the secret that the balancers of a cluster share, as `roost keygen` prints it. With several keys, one on each line, the first encrypts and all decrypt. Without a file, the key comes from `$ROOST_GOSSIP_KEY`, or else from a shared `store`, which keeps one, or else from the bucket in `join`."},
 	)
@@ -73,8 +73,8 @@ func (g *gossipDraft) read(d *decoder, v value, cfg *roost.Config) {
 		g.check(d, cfg)
 		return
 	}
-	if g.join.written() && !d.failedIn(g.listen) {
-		d.fail(g.join, CodeConflict, "leave one of them out", "with gossip off there is nobody to join")
+	if g.join.written() && !d.hasErrorIn(g.listen) {
+		d.fail(g.join, CodeConflict, "leave one of them out", "join cannot be used when gossip is off")
 	}
 	*conf = roost.Gossip{}
 	v.clearEffective()
@@ -97,7 +97,7 @@ func (g *gossipDraft) readListen(d *decoder, v value) {
 func (d *decoder) member(v value, text string, use purpose) (address, bool) {
 	text = strings.Trim(text, spaces)
 	if strings.HasPrefix(text, "unix:") {
-		d.fail(v, CodeValue, "write host:port", "members hear each other over a network, not over unix sockets")
+		d.fail(v, CodeValue, "write host:port", "gossip needs a network address, not a unix socket")
 		return address{}, false
 	}
 	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
@@ -123,7 +123,7 @@ func (g *gossipDraft) readMember(d *decoder, v value, conf *roost.Gossip) {
 		if d.flags != nil {
 			v.path, v.parent = "--member", nil
 		}
-		d.fail(v, CodeMissing, "", "this machine has no name: give the balancer one")
+		d.fail(v, CodeMissing, "", "this machine has no host name, so the balancer needs an explicit name")
 		return
 	}
 	conf.Member = roost.MemberID(name)
@@ -158,7 +158,7 @@ func (g *gossipDraft) readAdvertise(d *decoder, v value, conf *roost.Gossip) {
 	case err != nil:
 		d.fail(v, CodeValue, "write for example 203.0.113.7", "%s is not an IP address", quoted(text))
 	case ip.IsUnspecified() || ip.IsMulticast():
-		d.fail(v, CodeValue, "", "%s is not the address of one machine", ip)
+		d.fail(v, CodeValue, "", "%s is not a unicast address", ip)
 	case at.Port() == 0:
 		conf.Advertise = ip.String()
 	default:
@@ -185,7 +185,7 @@ func Member(text string) (string, error) {
 	if a, ok := d.member(value{}, text, forDialling); ok {
 		return a.text, nil
 	}
-	return "", d.refusal("member", text)
+	return "", d.firstError("member", text)
 }
 
 // readKeys reads the gossip keys from the configured files, or else from the environment.
@@ -203,7 +203,7 @@ func (g *gossipDraft) readKeys(d *decoder, v value, conf *roost.Gossip) {
 	}
 	d.oneOrMore(v, maxGossipKeys, func(v value) {
 		g.keyed = true
-		if text, ok := d.watched(v, "the key"); ok {
+		if text, ok := d.readWatchedFile(v, "the key"); ok {
 			g.addKeys(d, v, conf, "the file", text)
 			v.addComment("the key in the file is not shown")
 		}
@@ -222,7 +222,7 @@ func (g *gossipDraft) addKeys(d *decoder, v value, conf *roost.Gossip, where str
 		}
 	}
 	if len(conf.Keys) > maxGossipKeys {
-		d.fail(v, CodeTooMany, "", "there are %d keys; at most %d can be used", len(conf.Keys), maxGossipKeys)
+		d.fail(v, CodeTooMany, "", "too many keys: %d; the maximum is %d", len(conf.Keys), maxGossipKeys)
 	}
 }
 
@@ -236,9 +236,9 @@ func GossipKeys(text []byte) (keys []roost.Secret, err error) {
 			key, ok := pki.FromBase64([]byte(word))
 			switch {
 			case !ok:
-				return nil, fmt.Errorf("has no key in line %d; one is %d bytes in base64", i+1, keySize)
+				return nil, fmt.Errorf("has no key in line %d; a key is %d bytes in base64", i+1, keySize)
 			case len(key) != keySize:
-				return nil, fmt.Errorf("has a key of %d bytes in line %d; one has %d, in base64", len(key), i+1, keySize)
+				return nil, fmt.Errorf("has a key of %d bytes in line %d; a key is %d bytes in base64", len(key), i+1, keySize)
 			}
 			keys = append(keys, key)
 		}
@@ -254,9 +254,9 @@ func (g *gossipDraft) check(d *decoder, cfg *roost.Config) {
 	if g.keyed || shared(cfg.Store) || hasBucket(&cfg.Gossip) || cfg.Store == "" {
 		return
 	}
-	at, fix := g.at, "make one with 'roost keygen > gossip.key', copy the file to all of them, and write key: gossip.key"
+	at, fix := g.at, "make one with 'roost keygen > gossip.key', copy the file to every balancer, and write key: gossip.key"
 	if d.flags != nil {
-		fix = "make one with 'roost keygen > gossip.key', copy the file to all of them, and give --gossip-key gossip.key"
+		fix = "make one with 'roost keygen > gossip.key', copy the file to every balancer, and give --gossip-key gossip.key"
 	}
-	d.fail(at, CodeMissing, fix, "balancers that join each other need a key that all of them have")
+	d.fail(at, CodeMissing, fix, "balancers that join each other need a shared gossip key")
 }

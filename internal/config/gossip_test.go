@@ -12,7 +12,7 @@ import (
 
 const onePool = "\npools: { fn: { nodes: [ 'a:1' ] } }\n"
 
-func TestABalancerIsAloneUntilItIsToldOfOthers(t *testing.T) {
+func TestGossipIsOffUntilConfigured(t *testing.T) {
 	one, two := roost.Secret(bytes.Repeat([]byte{1}, 32)), roost.Secret(bytes.Repeat([]byte{2}, 32))
 	both := []roost.Secret{one, two}
 	for text, want := range map[string]roost.Gossip{
@@ -39,7 +39,7 @@ func TestABalancerIsAloneUntilItIsToldOfOthers(t *testing.T) {
 	}
 }
 
-func TestGossipsKeyMayComeFromTheEnvironment(t *testing.T) {
+func TestGossipKeyFromEnvironment(t *testing.T) {
 	w := testWorld(t)
 	w.gossipKey = gossipKey(7)
 	text := []byte("gossip: { join: lb2 }" + onePool)
@@ -66,14 +66,14 @@ func TestGossipsKeyMayComeFromTheEnvironment(t *testing.T) {
 	}
 }
 
-func TestAChangeOfGossipsKeysIsAReload(t *testing.T) {
+func TestGossipKeyChangeTriggersReload(t *testing.T) {
 	cfg := read(t, "gossip: { key: gossip.key }"+onePool)
 	if want := []string{"/etc/roost/roost.yaml", "/etc/roost/gossip.key"}; !reflect.DeepEqual(cfg.Files, want) {
 		t.Errorf("%q, want %q", cfg.Files, want)
 	}
 }
 
-func TestGossipsKeysAreReadHoweverTheyWereSaved(t *testing.T) {
+func TestGossipKeysAreReadInAnyEncoding(t *testing.T) {
 	one, two := gossipKey(1), gossipKey(2)
 	for name, text := range map[string][]byte{
 		"a mark before it":    []byte("\ufeff" + one + "\n" + two),
@@ -96,7 +96,7 @@ func TestGossipsKeysAreReadHoweverTheyWereSaved(t *testing.T) {
 	}
 }
 
-func TestAMachinesNameBecomesAMembers(t *testing.T) {
+func TestMemberNameIsDerivedFromHostname(t *testing.T) {
 	for host, want := range map[string]string{"lb1": "lb1", "LB-1.example.com": "LB-1.example.com", "box_2": "box_2", "-a b/ü": "a-b--", "": "", "--": "",
 		strings.Repeat("a", 70): strings.Repeat("a", 63)} {
 		if got := nameOf(host); got != want {

@@ -15,8 +15,8 @@ const (
 	// twice during a reload.
 	maxGroupLines = 5_000_000
 	maxGroupsFile = 512 << 20
-	// maxGroupsMistakes limits the errors reported per file. Further ones are usually repeats.
-	maxGroupsMistakes = 5
+	// maxGroupsErrors limits the errors reported per file. Further ones are usually repeats.
+	maxGroupsErrors = 5
 )
 
 var (
@@ -28,14 +28,14 @@ var (
 	roundedNumber = regexp.MustCompile(`^\d([.,]\d+)?E\+\d\d$`)
 )
 
-type groupsMistake struct {
+type groupsError struct {
 	line      int
 	what, fix string
 }
 
 // parseGroups parses two columns: a value that identifies a client, and the client's group. The
 // map's strings share one copy of the file.
-func parseGroups(file []byte) (groups map[string]string, mistakes []groupsMistake) {
+func parseGroups(file []byte) (groups map[string]string, mistakes []groupsError) {
 	text := string(fromUTF16(file, maxGroupsFile))
 	if !strings.Contains(text, "\n") {
 		text = strings.ReplaceAll(text, "\r", "\n")
@@ -43,19 +43,19 @@ func parseGroups(file []byte) (groups map[string]string, mistakes []groupsMistak
 	lines := strings.Count(strings.TrimSuffix(text, "\n"), "\n") + 1
 	switch {
 	case text == "": // happens briefly while a program rewrites the file
-		return nil, []groupsMistake{{1, "the file is empty", "write a comment, such as # none yet, if that is meant"}}
+		return nil, []groupsError{{1, "the file is empty", "write a comment, such as # none yet, if that is intended"}}
 	case lines > maxGroupLines:
-		return nil, []groupsMistake{{maxGroupLines + 1, fmt.Sprintf("the file has more than %d lines", maxGroupLines), "look up at a URL"}}
+		return nil, []groupsError{{maxGroupLines + 1, fmt.Sprintf("the file has more than %d lines", maxGroupLines), "use a URL for look_up instead"}}
 	}
 	groups = make(map[string]string, lines)
-	for r := (groupsReader{rest: text}); len(mistakes) < maxGroupsMistakes && r.next(); {
+	for r := (groupsReader{rest: text}); len(mistakes) < maxGroupsErrors && r.next(); {
 		if r.what != "" {
-			mistakes = append(mistakes, r.groupsMistake)
+			mistakes = append(mistakes, r.groupsError)
 		} else if was, known := groups[r.name]; !known {
 			groups[r.name] = r.group
 		} else if was != r.group {
 			what := fmt.Sprintf("%s is in group %s here, and in %s in line %d", quoted(r.name), quoted(r.group), quoted(was), firstLineOf(r.name, text))
-			mistakes = append(mistakes, groupsMistake{r.line, what, "remove one of them"})
+			mistakes = append(mistakes, groupsError{r.line, what, "remove one of them"})
 		}
 	}
 	return groups, mistakes
@@ -77,15 +77,15 @@ type groupsReader struct {
 	swapped   bool // the header puts the group column first
 	begun     bool // past the point where a header line can occur
 
-	name, group   string
-	groupsMistake // error in the current entry, if its what field is set
+	name, group string
+	groupsError // error in the current entry, if its what field is set
 }
 
 func (r *groupsReader) next() bool {
 	for r.rest != "" {
 		var line string
 		line, r.rest, _ = strings.Cut(r.rest, "\n")
-		r.groupsMistake = groupsMistake{line: r.line + 1}
+		r.groupsError = groupsError{line: r.line + 1}
 		bare := trimBlank(line)
 		if bare == "" || bare[0] == '#' {
 			continue
@@ -123,7 +123,7 @@ func (r *groupsReader) split(line string) (what, fix string) {
 	}
 	if r.separator == ' ' {
 		if strings.ContainsAny(line, ",;") && !strings.Contains(line, `"`) {
-			return "the line has a comma or a semicolon, and the first has only spaces", "if that is a title, begin it with #"
+			return "the line has a comma or a semicolon, but the first line is separated by spaces", "if the first line is a title, begin it with #"
 		}
 		line = strings.ReplaceAll(line, "\t", " ")
 	}
@@ -138,15 +138,15 @@ func (r *groupsReader) split(line string) (what, fix string) {
 	}
 	switch {
 	case strings.Trim(trimBlank(line), " \t,;\"") != "":
-		return "the line has more than two columns", fmt.Sprintf("keep the client and its group, and quote values that hold %q", r.separator)
+		return "the line has more than two columns", fmt.Sprintf("keep the client and its group, and quote values that contain %q", r.separator)
 	case r.name == "" && r.group != "":
 		return fmt.Sprintf("group %s has no client", quoted(r.group)), ""
 	case r.name != "" && r.group == "":
-		return fmt.Sprintf("%s has no group", quoted(r.name)), "write two columns, separated alike in all lines, or begin the line with #"
+		return fmt.Sprintf("%s has no group", quoted(r.name)), "write two columns, with the same separator in all lines, or begin the line with #"
 	case max(len(r.name), len(r.group)) > roost.MaxKey:
 		return fmt.Sprintf("a value has more than %d bytes", roost.MaxKey), ""
 	case strings.Contains(r.name, "E+") && roundedNumber.MatchString(r.name):
-		return fmt.Sprintf("%s is a number that a spreadsheet has rounded", quoted(r.name)), "format the column as text, and fill it again"
+		return fmt.Sprintf("%s is a number that a spreadsheet has rounded", quoted(r.name)), "format the column as text, and enter the values again"
 	}
 	return "", ""
 }

@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 )
 
-func TestFilesOfGroupsAreReadAsPeopleSaveThem(t *testing.T) {
+func TestGroupFilesAreReadInCommonFormats(t *testing.T) {
 	var wide []byte
 	for _, u := range utf16.Encode([]rune("\ufeff# 🔌\r\n007\tacme\r\nm2\tmüller\r\n")) {
 		wide = append(wide, byte(u), byte(u>>8))
@@ -36,7 +36,7 @@ func TestFilesOfGroupsAreReadAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestMistakesInFilesOfGroupsHaveTheirLine(t *testing.T) {
+func TestGroupFileErrorsHaveLineNumbers(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                    "1: the file is empty",
 		"#\na,x\nb,x\na,y":                    `4: "a" is in group "y" here, and in "x" in line 2`,

@@ -18,19 +18,19 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 	var timeout, port value
 	d.section(v, append(p.probeSettings(d, &at),
 		d.portName(&h.Port, "Which of the `ports` the health check uses. The result counts for the whole node. The default is the port in the node's address, or else the first by name.").storeIn(&port),
-		d.duration("interval", "2s", 100*time.Millisecond, time.Hour, &h.Interval, "The time between two health checks of a node. After a failed check the next one follows at once, so with `fall: 3` a silent node is out after about 5 s. A check costs next to nothing."),
+		d.duration("interval", "2s", 100*time.Millisecond, time.Hour, &h.Interval, "The time between two health checks of a node. After a failed check the next one follows at once, so with `fall: 3` an unresponsive node is unhealthy after about 5 s. Checks are cheap."),
 		d.duration("timeout", "1s", 10*time.Millisecond, time.Minute, &h.Timeout, "How long a health check may take. It cannot be longer than `interval`; if `interval` is shorter than 1 s, that is the default. A healthy server responds much sooner.").storeIn(&timeout),
-		d.count("rise", "2", 1, 100, &h.Rise, "The number of passed health checks in a row that bring a node back. A single one may be luck."),
-		d.count("fall", "3", 1, 100, &h.Fall, "The number of failed health checks in a row that take a node out. One or two may get lost."),
-		d.duration("slow_start", "10s", 0, time.Hour, &h.SlowStart, "How long the weight of a node that comes back takes to rise from a tenth to all of it, because its caches are cold. `0s` gives it all at once."),
-		d.count("burst", "5", 0, 1000, &h.Burst, "The number of responses with status 500 to 599 in a row that take a node out at once. If the node serves several keys, each key counts once, so that one failing function does not take it out. `0` means never."),
-		d.duration("eject", "10s", 0, time.Hour, &h.Eject, "How long a node stays out after such a burst. After that, health checks decide whether it comes back; without them, it gets requests again on trial. If it keeps failing the time doubles, up to 32 times the setting."),
+		d.count("rise", "2", 1, 100, &h.Rise, "The number of passed health checks in a row that make a node healthy again. A single pass could be chance."),
+		d.count("fall", "3", 1, 100, &h.Fall, "The number of failed health checks in a row that make a node unhealthy. One or two may fail through packet loss."),
+		d.duration("slow_start", "10s", 0, time.Hour, &h.SlowStart, "How long a recovered node takes to rise from a tenth of its weight to its full weight, while its caches warm up. `0s` gives it the full weight at once."),
+		d.count("burst", "5", 0, 1000, &h.Burst, "The number of responses with status 500 to 599 in a row that eject a node at once. If the node serves several keys, each key counts once, so that one failing function does not eject the node. `0` means never."),
+		d.duration("eject", "10s", 0, time.Hour, &h.Eject, "How long a node stays ejected after such a burst. After that, health checks decide whether it comes back; without them, it gets requests again on trial. If it keeps failing the time doubles, up to 32 times the setting."),
 	)...)
 	if d.collect != nil {
 		return
 	}
 	if p.conf.Service != "" {
-		if at.probe.byUser() && h.Kind != roost.HealthNone {
+		if at.probe.isExplicit() && h.Kind != roost.HealthNone {
 			d.fail(at.probe, CodeConflict, "leave it out", "health checks would keep service %s awake", quoted(string(p.conf.Service)))
 		}
 		h.Kind = roost.HealthNone
@@ -41,8 +41,8 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 	p.checkProbedPort(d, at.probe, port)
 	switch {
 	case h.Timeout <= h.Interval || h.Interval == 0:
-	case timeout.byUser():
-		d.fail(timeout, CodeConflict, "", "the timeout %s is above the interval %s: a health check would still run when the next is due", human.DurationExact(h.Timeout), human.DurationExact(h.Interval))
+	case timeout.isExplicit():
+		d.fail(timeout, CodeConflict, "", "the timeout %s is longer than the interval %s, so health checks would overlap", human.DurationExact(h.Timeout), human.DurationExact(h.Interval))
 	default:
 		h.Timeout = h.Interval
 		timeout.setEffective(human.DurationExact(h.Timeout))
@@ -68,11 +68,11 @@ func (p *poolDraft) probeSettings(d *decoder, at *probeValues) []setting {
 			case !strings.HasPrefix(text, "/"):
 				d.fail(v, CodeValue, didYouMean(text, v.words), "%s is not tcp, mqtt, none or a path such as /healthz", quoted(text))
 			case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }):
-				d.fail(v, CodeValue, "write it percent-encoded", "%s cannot be requested as it is", quoted(text))
+				d.fail(v, CodeValue, "write it percent-encoded", "%s is not a valid request path", quoted(text))
 			default:
 				h.Kind, h.Path = roost.HealthHTTP, text
 			}
-		}, doc: "The kind of health check. `tcp` connects to it. `mqtt` sends a CONNECT and waits for the response, which finds a broker that hangs. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` asks gRPC's own health service over HTTP/2; add `?service=NAME` to ask for one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`, because a check would wake programs."}.storeIn(&at.probe),
+		}, doc: "The kind of health check. `tcp` opens a connection to the node. `mqtt` sends a CONNECT and waits for the response, which detects a hung broker. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` calls the gRPC health service over HTTP/2; add `?service=NAME` to check one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`, because a check would wake programs."}.storeIn(&at.probe),
 		setting{name: "host", kind: "host", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`/\?#@`, r) }) || text == "" {
@@ -83,7 +83,7 @@ func (p *poolDraft) probeSettings(d *decoder, at *probeValues) []setting {
 		}, doc: "The `Host` header of the health check. The default is the node's address."}.storeIn(&at.host),
 		setting{name: "expect", kind: "statuses, such as 200-299, 401", def: "200-299", read: func(v value) {
 			d.oneOrMore(v, maxList, func(v value) { p.readExpect(d, v) })
-		}, doc: "Response statuses that mean that the node is healthy. Any other status means that something is wrong."}.storeIn(&at.expect),
+		}, doc: "Response statuses that mean that the node is healthy. Any other status fails the check."}.storeIn(&at.expect),
 		setting{name: "min_version", kind: "version, such as 0.0.235", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				if !isVersion(text) {
@@ -98,7 +98,7 @@ func (p *poolDraft) probeSettings(d *decoder, at *probeValues) []setting {
 func (p *poolDraft) checkProbe(d *decoder, at *probeValues) {
 	if p.conf.Health.Kind != roost.HealthHTTP {
 		for _, v := range []value{at.host, at.expect, at.version} {
-			if v.byUser() {
+			if v.isExplicit() {
 				d.fail(v, CodeConflict, "check a path, as in probe: /version", "this needs an HTTP health check")
 			}
 		}

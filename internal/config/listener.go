@@ -49,7 +49,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 	s := &l.conf.Settings
 	var maxBody int64
 	var proxy value
-	http := func(s setting) setting { return l.aboutHTTP(d, s) }
+	http := func(s setting) setting { return l.httpOnly(d, s) }
 	all := []setting{
 		{name: "service", kind: "name of a service", read: func(v value) {
 			if text, ok := d.text(v); ok && d.isName(v, text) {
@@ -57,7 +57,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 			}
 		}, doc: "The program in `services` that accepts connections here by itself, so that no proxy is in the way. It can only be combined with `address`; routes, TLS and the like need a pool."},
 		choice(d, "protocol", "http", []string{"http", "tcp"}, []roost.ListenProtocol{roost.ServesHTTP, roost.ServesTCP}, &s.Protocol,
-			"What clients speak. `tcp` forwards bytes in both directions without interpreting them. The key comes from what is known before the first byte goes to a node; see [TCP](#tcp)."),
+			"The protocol that clients use. `tcp` forwards bytes in both directions without interpreting them. The key comes from data that is available before the first byte goes to a node; see [TCP](#tcp)."),
 		{name: "address", kind: "host:port, :port, [v6]:port or unix:/path", def: ":8080", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				if a, ok := d.address(v, text, forListening); ok {
@@ -67,35 +67,35 @@ func (l *listenerDraft) read(d *decoder, v value) {
 			}
 		}, doc: "The address to listen on. `:port` means every interface, IPv4 and IPv6. Port 8080 needs no privileges."},
 		{name: "tls", kind: "true, false, or a block of settings", nested: true, read: func(v value) { l.readTLS(d, v) },
-			doc: "`true` uses the certificates of the top-level `tls`. A block gives this listener its own. By default the listener speaks clear text."},
+			doc: "`true` uses the certificates of the top-level `tls`. A block gives this listener its own. By default the listener uses clear text."},
 		http(setting{name: "redirect", kind: "https, https:PORT, or off", read: func(v value) { l.readRedirect(d, v) },
-			doc: "`https` answers requests with a 308 to the same host and path under `https://`. `https:8443` names a port other than 443. Requests are served if a proxy in `trusted_proxies` says that they came by HTTPS, in `X-Forwarded-Proto` or `Forwarded`."}),
+			doc: "`https` answers requests with a 308 to the same host and path under `https://`. `https:8443` names a port other than 443. Requests are served if a proxy in `trusted_proxies` reports that they arrived over HTTPS, in `X-Forwarded-Proto` or `Forwarded`."}),
 		d.toggle("proxy_protocol", "false", &s.ProxyProtocol, "Each connection must begin with a PROXY header (HAProxy's, version 1 or 2), which names the client. Roost accepts it from networks in `trusted_proxies`, and refuses connections from elsewhere. Off by default, because most clients send no such header, and Roost would wait for it.").storeIn(&proxy),
 		{name: "limits", kind: "a block of settings", nested: true, read: func(v value) { d.readLimits(v, s, &maxBody, http) },
-			doc: "Limits on what clients may use, so that no client can use up everything."},
+			doc: "Resource limits and timeouts for clients, so that no client can exhaust the balancer."},
 		orWords(d.duration("tcp_keepalive", auto, time.Second, 9*time.Hour, &s.KeepAlive, "How long a client may be silent before TCP sends it keep-alive packets. After nine without an answer its connection is closed. `auto` is 15 s, and 2 h with `protocol: tcp` in front of a pool with an `owner`: the packets would wake the radios of devices, and cut off those that sleep."), func(word string) {
 			if word == off {
 				s.KeepAlive = -1
 			}
 		}, auto, off),
-		d.networks("trusted_proxies", &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because only you know what is in front of Roost. The old name `trust` still works; setting both is an error.").formerly("trust"),
+		d.networks("trusted_proxies", &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because it depends on your network. The old name `trust` still works; setting both is an error.").formerly("trust"),
 		http(choice(d, "forwarded", "x", []string{"x", "rfc7239", "both", "off"}, []roost.Forwarding{roost.ForwardX, roost.ForwardRFC, roost.ForwardBoth, roost.ForwardOff}, &s.Forwarded,
-			"Which headers tell nodes about the client. `x` writes `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`, which most servers read. `rfc7239` writes `Forwarded`. `both` writes all of them. `off` writes none, and passes on those from trusted networks.")),
+			"Which forwarding headers are sent to nodes. `x` writes `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`, which most servers read. `rfc7239` writes `Forwarded`. `both` writes all of them. `off` writes none, and passes on those from trusted networks.")),
 		http(setting{name: "via", kind: "a pseudonym, or off", def: "off", read: func(v value) { l.readVia(d, v) },
 			doc: "The name that Roost puts into the `Via` header, by which proxies detect loops (RFC 9110, 7.6.3). Off by default, because nginx and IIS send uncompressed pages when a request has this header."}),
 		http(d.http2Setting(s)),
 		http(setting{name: "upgrades", kind: "protocols", def: "websocket", read: func(v value) { l.readUpgrades(d, v) },
 			doc: "Protocols that a client may switch to with the `Upgrade` header. Only WebSocket by default, because Roost cannot read what goes through a tunnel."}),
-		http(d.toggle("debug_header", "false", &s.DebugHeader, "Add the headers `Roost-Node` and `Roost-Why` to responses. Off by default, because they show clients what runs inside.")),
+		http(d.toggle("debug_header", "false", &s.DebugHeader, "Add the headers `Roost-Node` and `Roost-Why` to responses. Off by default, because they reveal internal details to clients.")),
 	}
 	for i := range all {
 		if all[i].name != "service" && all[i].name != "address" {
-			all[i] = l.aboutService(d, all[i])
+			all[i] = l.notWithService(d, all[i])
 		}
 	}
 	d.section(v, all...)
 	s.MaxBody = maxBody
-	if s.ProxyProtocol && len(s.Trust) == 0 && !l.parsed.unix && d.collect == nil && !d.failedIn(v) {
+	if s.ProxyProtocol && len(s.Trust) == 0 && !l.parsed.unix && d.collect == nil && !d.hasErrorIn(v) {
 		d.fail(proxy, CodeMissing, "write trusted_proxies: NETWORK", "no proxy is trusted to send PROXY headers")
 	}
 }
@@ -131,16 +131,16 @@ func (l *listenerDraft) servesDevices(pools []roost.Pool) bool {
 	})
 }
 
-// aboutHTTP marks a setting as HTTP-only. On a TCP listener, setting it is an error, and the
+// httpOnly marks a setting as HTTP-only. On a TCP listener, setting it is an error, and the
 // effective configuration omits it.
-func (l *listenerDraft) aboutHTTP(d *decoder, s setting) setting {
+func (l *listenerDraft) httpOnly(d *decoder, s setting) setting {
 	read := s.read
 	s.read = func(v value) {
 		switch {
 		case l.conf.Settings.Protocol == roost.ServesHTTP:
 			read(v)
-		case v.byUser():
-			d.fail(v, CodeConflict, "leave it out", "%s is about HTTP, and this listener has protocol: tcp", s.name)
+		case v.isExplicit():
+			d.fail(v, CodeConflict, "leave it out", "%s applies only to HTTP, but this listener has protocol: tcp", s.name)
 		default:
 			v.clearEffective()
 		}
@@ -153,15 +153,15 @@ func (d *decoder) readLimits(v value, s *roost.ListenerSettings, maxBody *int64,
 	const day = 24 * time.Hour
 	head, record := int64(s.MaxHead), int64(0)
 	d.section(v,
-		orWords(d.count("connections", auto, 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each needs a file descriptor, and so does its connection to a node. So `auto` is half of the process's descriptors, as far as each has 16 KiB of a memory limit, and at least 10,000. The log warns at 80 %, and `roost status` reports refusals."), nil, auto),
+		orWords(d.count("connections", auto, 1, 1<<20, &s.MaxConns, "The number of connections at once. Further ones are closed, with a 503 where possible. Each needs a file descriptor, and so does its connection to a node. So `auto` is half of the process's descriptors, capped at one connection per 16 KiB of the memory limit, and at least 10,000. The log warns at 80 %, and `roost status` reports refusals."), nil, auto),
 		http(d.count("streams", "128", 1, 10000, &s.MaxStreams, "The number of requests at once on one HTTP/2 connection, as in nginx. Clients hold further ones back until one ends, so raise it for gRPC channels with many long calls. `roost status` shows how often it was reached.")),
 		http(d.size("head", "32KiB", 1<<10, 1<<20, false, &head, "The size of a request head. Browsers' cookies and tokens fit into 8 KiB to 16 KiB, and nodes rarely accept more.")),
 		http(d.count("fields", "100", 8, 1000, &s.MaxFields, "The number of header fields in a request. Browsers send 20 to 30, and each takes time.")),
 		http(d.size("body", unlimited, 1, 1<<40, true, maxBody, "The size of a request body. Larger ones get a 413. Unlimited by default, because bodies are streamed and never held as a whole.")),
-		d.size("tls_record", "16KiB", 512, 16<<10, false, &record, "The data in a TLS record to the client. Lower it for devices with small buffers, and leave 100 bytes for the record's own. It does not apply to the handshake, so the certificate chain must fit too."),
+		d.size("tls_record", "16KiB", 512, 16<<10, false, &record, "The maximum payload of a TLS record sent to the client. Lower it for devices with small buffers, and leave 100 bytes for the record's overhead. It does not apply to the handshake, so the certificate chain must fit too."),
 		d.duration("head_timeout", "10s", time.Millisecond, time.Hour, &s.HeadTimeout, "The time for a whole request head, from its first byte to its last. With `protocol: tcp`, the time for the bytes that the key is made of. A head fits into one or two packets: a client that needs longer is attacking, or has lost its network."),
-		http(d.duration("idle_timeout", "620s", time.Millisecond, day, &s.IdleTimeout, "How long a connection may be idle between two requests. The default is longer than balancers in front keep their connections (AWS 60 s, Google 600 s): if both sides close at the same moment, a request is lost. An idle connection costs next to nothing here.")),
-		http(d.duration("body_timeout", "30s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a request body. Mobile networks pause for seconds, and then go on.")),
+		http(d.duration("idle_timeout", "620s", time.Millisecond, day, &s.IdleTimeout, "How long a connection may be idle between two requests. The default is longer than balancers in front keep their connections (AWS 60 s, Google 600 s): if both sides close at the same moment, a request is lost. An idle connection is very cheap for Roost.")),
+		http(d.duration("body_timeout", "30s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a request body. Mobile networks pause for seconds, and then resume.")),
 		d.duration("send_timeout", "30s", time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. This is `body_timeout` for the other direction."),
 		http(d.count("min_body_rate", "240", 0, 1<<20, &s.MinBodyRate, "The lowest rate, in bytes per second, at which a client must send a request body and read a response. Only time in which Roost waits for the client counts, so event streams may be silent. A client may fall behind by `body_timeout` or `send_timeout` in total. Without a lowest rate, one byte within each timeout would hold a connection forever. IIS also requires 240, and every modem is faster. `0` allows any rate.")),
 	)
@@ -211,9 +211,9 @@ func (l *listenerDraft) readRedirect(d *decoder, v value) {
 	number, err := strconv.ParseUint(port, 10, 16)
 	switch {
 	case lowerASCII(scheme) != "https" || err != nil || number == 0:
-		d.fail(v, CodeValue, "write https, or with a port https:8443", "%s is nothing to redirect to", quoted(text))
+		d.fail(v, CodeValue, "write https, or with a port https:8443", "%s is not a valid redirect target", quoted(text))
 	case l.conf.TLS != nil || l.shared.written():
-		d.fail(v, CodeConflict, "write it in the listener without tls", "the clients of this listener speak HTTPS already")
+		d.fail(v, CodeConflict, "write it in the listener without tls", "this listener already uses HTTPS")
 	default:
 		l.conf.Settings.RedirectPort = uint16(number)
 	}
@@ -233,14 +233,14 @@ func (l *listenerDraft) readVia(d *decoder, v value) {
 }
 
 func (l *listenerDraft) readUpgrades(d *decoder, v value) {
-	d.oneOrMore(d.separated(v, maxList), maxList, func(v value) {
+	d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) {
 		text, ok := d.text(v)
 		switch {
 		case !ok:
 		case !isToken(text) || text == "*" || strings.EqualFold(text, "any") || strings.EqualFold(text, "all"):
 			d.fail(v, CodeValue, "write for example websocket", "%s is not the name of a protocol", quoted(text))
 		case text == "h2c" || text == "HTTP/2.0":
-			d.fail(v, CodeForbidden, "set http2: true", "HTTP/2 is not reached by an upgrade (RFC 9113, 3.1)")
+			d.fail(v, CodeForbidden, "set http2: true", "HTTP/2 cannot be negotiated with the Upgrade header (RFC 9113, 3.1)")
 		default:
 			l.conf.Settings.Upgrades = append(l.conf.Settings.Upgrades, lowerASCII(text))
 		}

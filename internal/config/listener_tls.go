@@ -25,12 +25,12 @@ func (d *decoder) readTLS(v value, t *roost.TLS) {
 		setting{name: "client_ca", kind: "files", read: func(v value) {
 			ca = v
 			d.oneOrMore(v, maxList, func(v value) { d.readAuthorities(v, t) })
-		}, doc: "The authorities that sign clients' certificates, PEM or DER. Files are read again when they change. If you remove an authority, the clients that it signed are refused, even when they resume an earlier session."},
+		}, doc: "The CAs that sign client certificates, PEM or DER. Files are read again when they change. If you remove a CA, the clients that it signed are refused, even when they resume an earlier session."},
 		setting{name: "client_crl", kind: "files", read: func(v value) {
 			crl = v
 			d.oneOrMore(v, maxList, func(v value) {
 				if name := d.fileName(v); name != "" && !d.readRevocations(v, name, t) {
-					d.fail(v, CodeFile, "authorities belong into client_ca", "the file has no revocation list")
+					d.fail(v, CodeFile, "put CA certificates in client_ca", "the file has no revocation list")
 				}
 			})
 		}, doc: "Certificate revocation lists, PEM or DER, up to 4 MiB each. Lists in the files of `client_ca` count too. Files are read again when they change. A client is refused if its certificate or an intermediate is listed, even when it resumes a session. Open connections stay. An outdated list stays in use."},
@@ -41,13 +41,13 @@ func (d *decoder) readTLS(v value, t *roost.TLS) {
 		}, doc: "Keys for session tickets, 48 or 80 random bytes each, as in nginx (`openssl rand -out ticket.key 80`). The first encrypts, all decrypt. Balancers with the same keys resume each other's sessions. To change keys, add the new one as the second on all balancers, then make it the first, and remove the old one a day later. Without this setting each listener makes its own keys, and changes them every day."},
 	)
 	switch {
-	case d.collect != nil || d.failedIn(auth) || d.failedIn(ca):
+	case d.collect != nil || d.hasErrorIn(auth) || d.hasErrorIn(ca):
 	case t.ClientAuth != roost.ClientAuthOff && len(t.ClientCA) == 0:
-		d.fail(auth, CodeMissing, "write client_ca: FILE", "nothing says whose certificates are good")
+		d.fail(auth, CodeMissing, "write client_ca: FILE", "client_auth needs a CA to verify client certificates")
 	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCA) > 0:
-		d.fail(ca, CodeConflict, "write client_auth: required, or optional", "clients are not asked for a certificate")
+		d.fail(ca, CodeConflict, "write client_auth: required, or optional", "this setting has no effect without client_auth")
 	case t.ClientAuth == roost.ClientAuthOff && len(t.ClientCRL) > 0:
-		d.fail(crl, CodeConflict, "write client_auth: required, or optional", "clients are not asked for a certificate")
+		d.fail(crl, CodeConflict, "write client_auth: required, or optional", "this setting has no effect without client_auth")
 	}
 }
 
@@ -62,7 +62,7 @@ func (d *decoder) readAuthorities(v value, t *roost.TLS) {
 		_, err = pki.ClientAuthorities(text)
 	}
 	if err != nil {
-		d.fail(v, CodeFile, "", "the authorities cannot be used: %v", err)
+		d.fail(v, CodeFile, "", "the CA certificates cannot be used: %v", err)
 	} else {
 		d.readRevocations(v, name, t)
 	}
@@ -98,7 +98,7 @@ func (d *decoder) readCertificate(v value, t *roost.TLS) {
 			doc: "An OCSP response for the certificate, DER, which is sent to clients that ask for it (OCSP stapling). Roost does not fetch it: let a job do that, for example with `openssl ocsp -respout`. The file is read again when it changes. A response that is too old, or for another certificate, is left out with a warning."},
 	)
 	if f.Cert != "" && f.Key != "" {
-		if !d.leftToOthers(f) {
+		if !d.onlyForRenderedListeners(f) {
 			d.checkCertificate(cert, key, ocsp, f)
 		}
 		t.Certificates = append(t.Certificates, f)
@@ -146,7 +146,7 @@ func (d *decoder) readCiphers(v value, t *roost.TLS) {
 			t.Ciphers = append(t.Ciphers, s.ID)
 		}
 	}
-	d.oneOrMore(d.separated(v, maxList), maxList, func(v value) {
+	d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) {
 		text, ok := d.text(v)
 		if !ok {
 			return
@@ -167,7 +167,7 @@ func (d *decoder) readCiphers(v value, t *roost.TLS) {
 				for _, s := range all {
 					names = append(names, opensslName(s))
 				}
-				d.fail(v, CodeUnknown, "there are default, legacy, "+strings.Join(names, ", "), "%s is not a cipher suite of TLS 1.2 that Roost has", quoted(name))
+				d.fail(v, CodeUnknown, "choose from default, legacy, "+strings.Join(names, ", "), "%s is not a supported TLS 1.2 cipher suite", quoted(name))
 			}
 		}
 	})

@@ -39,8 +39,8 @@ func (d *decoder) load(text []byte) *yaml.Node {
 		return nil
 	}
 	if err := l.Load(&next); err == nil {
-		d.add(Diagnostic{Code: CodeYAML, File: d.file, Line: next.Line, Col: next.Column, Message: "a second document begins here",
-			Fix: "a configuration is one document; remove the ---"})
+		d.add(Diagnostic{Code: CodeYAML, File: d.file, Line: next.Line, Col: next.Column, Message: "a second YAML document begins here",
+			Fix: "a configuration must be one document; remove the ---"})
 		return nil
 	} else if err != io.EOF {
 		d.syntax(err)
@@ -117,7 +117,7 @@ func (d *decoder) checkText(text []byte) bool {
 	marks, line, col := 0, 1, 1
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRune(text[i:])
-		if why := illegible(r, size, text[i:]); why != "" {
+		if why := forbiddenRuneReason(r, size, text[i:]); why != "" {
 			d.add(Diagnostic{Code: CodeEncoding, File: d.file, Line: line, Col: col, Message: why})
 			return false
 		}
@@ -137,28 +137,28 @@ func (d *decoder) checkText(text []byte) bool {
 	return true
 }
 
-// illegible returns the reason why r is not allowed in a configuration, or "" if it is allowed.
-func illegible(r rune, size int, text []byte) string {
+// forbiddenRuneReason returns the reason why r is not allowed in a configuration, or "" if it is allowed.
+func forbiddenRuneReason(r rune, size int, text []byte) string {
 	switch {
 	case r == utf8.RuneError && size == 1:
 		return fmt.Sprintf("the byte %#02x is not UTF-8; save the file as UTF-8", text[0])
 	case r == '\r' && !bytes.HasPrefix(text, []byte("\r\n")):
-		return "a lone carriage return ends a line for some programs only; end lines by a line feed"
+		return "a lone carriage return is an ambiguous line ending; use line feeds"
 	case r == 0x85 || r == 0x2028 || r == 0x2029:
-		return fmt.Sprintf("the character %U ends a line for some programs only; remove it", r)
+		return fmt.Sprintf("the character %U is an ambiguous line ending; remove it", r)
 	case r == 0xfeff:
-		return "a byte order mark stands inside the text; remove it"
+		return "there is a byte order mark in the middle of the file; remove it"
 	case r < ' ' && r != '\t' && r != '\n' && r != '\r' || 0x7f <= r && r <= 0x9f || r == 0xfffe || r == 0xffff:
-		return fmt.Sprintf("the control character %U cannot stand in YAML; remove it", r)
+		return fmt.Sprintf("the control character %U is not allowed in YAML; remove it", r)
 	}
 	return ""
 }
 
 // syntax reports a YAML syntax error. The parser stops at the first one.
 func (d *decoder) syntax(err error) {
-	g := Diagnostic{Code: CodeSyntax, File: d.file, Message: "this is not YAML: " + err.Error()}
+	g := Diagnostic{Code: CodeSyntax, File: d.file, Message: "invalid YAML: " + err.Error()}
 	if le, ok := errors.AsType[*yaml.LoadError](err); ok {
-		g.Message = "this is not YAML: " + le.Message
+		g.Message = "invalid YAML: " + le.Message
 		mark := le.Mark
 		if mark.Line == 0 {
 			mark = le.ContextMark
@@ -189,15 +189,15 @@ func syntaxFix(line string, col int, message string) string {
 	case strings.Contains(message, "quoted scalar") && strings.Contains(message, "end of stream"):
 		return "close the quote"
 	case strings.Contains(indent, "\t"):
-		return "a tab cannot indent; use spaces"
+		return "indent with spaces, not tabs"
 	case len(rest) > 0 && strings.ContainsRune("@`%&*!|>", rest[0]):
-		return fmt.Sprintf("a text that begins with %c needs quotes", rest[0])
+		return fmt.Sprintf("a string that begins with %c needs quotes", rest[0])
 	case strings.Contains(line, "{"):
-		return `texts with braces need quotes, as in "{app}/{fn}"`
+		return `strings with braces need quotes, as in "{app}/{fn}"`
 	case strings.Count(line, ": ") > 1:
-		return `a text that holds ": " needs quotes`
+		return `a string that contains ": " needs quotes`
 	case strings.Contains(message, "expected key"):
-		return "it must begin below the first of its block"
+		return "align this line with the first entry of its block"
 	}
 	return ""
 }

@@ -17,11 +17,11 @@ func lookalike(text string) (off int, what string) {
 		switch {
 		case r < utf8.RuneSelf || r == utf8.RuneError || isIntended(text[:i], r, text[i+utf8.RuneLen(r):]):
 		case strings.ContainsRune(typographic, r):
-			return i, fmt.Sprintf("%c (%U) is a typographic quote, which means nothing here", r, r)
+			return i, fmt.Sprintf("%c (%U) is a typographic quote, not a YAML quote", r, r)
 		case unicode.Is(unicode.Zs, r):
-			return i, fmt.Sprintf("this looks like a space and is another character (%U)", r)
+			return i, fmt.Sprintf("this looks like a space but is another character (%U)", r)
 		case unicode.Is(unicode.Cf, r):
-			return i, fmt.Sprintf("here is a character that cannot be seen (%U)", r)
+			return i, fmt.Sprintf("there is an invisible character here (%U)", r)
 		}
 	}
 	return 0, ""
@@ -55,9 +55,9 @@ func (d *decoder) plainText(v value) bool {
 	if what == "" {
 		return true
 	}
-	fix := "type it anew, or put the text in quotes if it belongs there"
+	fix := "retype it, or put the text in quotes if the character is intended"
 	if d.flags != nil {
-		fix = "type it anew"
+		fix = "retype it"
 	}
 	d.fail(v.atOffset(off), CodeEncoding, fix, "%s", what)
 	return false
@@ -68,7 +68,7 @@ func (d *decoder) plainText(v value) bool {
 func (d *decoder) checkLookalikes(v value, text string) bool {
 	off, what := lookalike(text)
 	if what != "" {
-		d.fail(v.atOffset(v.off+off), CodeEncoding, "type it anew", "%s", what)
+		d.fail(v.atOffset(v.off+off), CodeEncoding, "retype it", "%s", what)
 	}
 	return what == ""
 }
@@ -80,7 +80,7 @@ func (d *decoder) lookalikeBefore(last int) bool {
 	for i, line := range d.lines[:min(last, len(d.lines))] {
 		off, what := lookalike(bare(line))
 		if what != "" {
-			d.add(Diagnostic{Code: CodeEncoding, File: d.file, Line: i + 1, Col: 1 + utf8.RuneCountInString(line[:off]), Message: what, Fix: "type it anew"})
+			d.add(Diagnostic{Code: CodeEncoding, File: d.file, Line: i + 1, Col: 1 + utf8.RuneCountInString(line[:off]), Message: what, Fix: "retype it"})
 			return true
 		}
 	}

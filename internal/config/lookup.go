@@ -32,9 +32,9 @@ func (d *decoder) readLookup(v value) *roost.Lookup {
 	}
 	d.section(v,
 		setting{name: "url", kind: "URL", required: true, read: func(v value) { l.URL = d.lookupURL(v) },
-			doc: "The HTTP address that knows the groups. `{key}` in its path or query stands for the value from the client; without it, the parameter `key` is added. Its credentials and query are never shown."},
+			doc: "The HTTP URL that returns a client's group. `{key}` in its path or query stands for the value from the client; without it, the parameter `key` is added. Its credentials and query are never shown."},
 		d.duration("timeout", "2s", time.Millisecond, time.Minute, &l.Timeout, "How long a call may take. The default allows for one lost packet."),
-		d.duration("cache", "5m", time.Millisecond, 30*24*time.Hour, &l.Cache, "How long an answer is used before Roost asks again. If that fails, the last answer stays. Devices rarely change their group."),
+		d.duration("cache", "5m", time.Millisecond, 30*24*time.Hour, &l.Cache, "How long a result is cached. If the next lookup fails, the cached result stays in use. Devices rarely change their group."),
 	)
 	return l
 }
@@ -67,7 +67,7 @@ func (d *decoder) lookupFile(v value) *roost.Lookup {
 	d.files = append(d.files, name)
 	d.digest.Write([]byte{0})
 	d.digest.Write(text)
-	var mistakes []groupsMistake
+	var mistakes []groupsError
 	l.Groups, mistakes = parseGroups(text)
 	for _, m := range mistakes {
 		delete(d.wrong, v.n) // report every error, not just the first

@@ -21,8 +21,8 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 	switch {
 	case d.collect != nil:
 	case p.conf.Intent.Policy.Owner == roost.Shared:
-		if v.written() && !d.failedIn(p.owner) {
-			d.fail(v, CodeConflict, "write owner: available, or leave it out", "keys without an owner have no node to move to")
+		if v.written() && !d.hasErrorIn(p.owner) {
+			d.fail(v, CodeConflict, "write owner: available, or leave it out", "moves apply only to a pool with an owner")
 		}
 		return
 	case !v.written() && p.conf.Service != "":
@@ -60,7 +60,7 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 		}
 		value{effective: v.effectiveMember("remember")}.setEffective(human.DurationExact(m.Remember))
 	}
-	m.LimitsNew = rate.byUser()
+	m.LimitsNew = rate.isExplicit()
 	if !m.LimitsNew {
 		rate.clearEffective() // an explicit rate would also limit new connections
 		perMinute.addComment(fmt.Sprintf("at %d/s; without rate, new connections have no limit", m.Rate))

@@ -39,7 +39,7 @@ func nearest(word string, known []string) string {
 			best, at = k, d
 		}
 	}
-	for _, k := range elsewhere(word) {
+	for _, k := range equivalentTerms(word) {
 		if best == "" && slices.Contains(known, k) {
 			best = k
 		}
@@ -47,8 +47,8 @@ func nearest(word string, known []string) string {
 	return best
 }
 
-// elsewhere translates a term of other proxies to Roost's equivalents.
-func elsewhere(word string) []string {
+// equivalentTerms translates a term of other proxies to Roost's equivalents.
+func equivalentTerms(word string) []string {
 	switch word {
 	case "upstreams", "clusters", "backends":
 		return []string{"pools", "nodes"}

@@ -25,19 +25,19 @@ func TestANodeIsReadAsInAFile(t *testing.T) {
 	}
 }
 
-func TestABadNodeIsRefusedWithAReasonAndWhatToDo(t *testing.T) {
+func TestInvalidNodeErrorHasReasonAndHint(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                "read node \"\": the address is empty",
 		"a":               `read node "a": "a" has no port; write for example "a:8080"`,
 		"8080":            `read node "8080": "8080" is a port without a host; write for example "10.0.0.11:8080"`,
-		"https://a":       `read node "https://a": its pool says whether nodes are spoken to under TLS; write "a:443"`,
-		"http://a:80/x":   `read node "http://a:80/x": a node has no path: it gets that of the request; write "a:80"`,
-		"ftp://a:80":      `read node "ftp://a:80": an address has no scheme; write "a:80"`,
-		"/run/a.sock":     `read node "/run/a.sock": the path of a unix socket has unix: before it; write "unix:/run/a.sock"`,
-		"a b=c:80":        `read node "a b=c:80": "a b" is not a name: use letters and digits, and - _ . behind the first`,
-		"a:80*0":          `read node "a:80*0": "0" is out of range, which is 0.001 to 1000`,
-		"0.0.0.0:80":      `read node "0.0.0.0:80": 0.0.0.0 is not the address of one machine`,
-		"unix:/\xe4":      `read node "unix:/\xe4": the path of a unix socket is UTF-8 without control characters`,
+		"https://a":       `read node "https://a": TLS to nodes is set on the pool, not in the address; write "a:443"`,
+		"http://a:80/x":   `read node "http://a:80/x": a node address cannot have a path: the request's path is used; write "a:80"`,
+		"ftp://a:80":      `read node "ftp://a:80": an address cannot have a scheme; write "a:80"`,
+		"/run/a.sock":     `read node "/run/a.sock": a unix socket path needs the prefix unix:; write "unix:/run/a.sock"`,
+		"a b=c:80":        `read node "a b=c:80": "a b" is not a valid name: use letters and digits, and - _ . after the first character`,
+		"a:80*0":          `read node "a:80*0": "0" is out of range (0.001 to 1000)`,
+		"0.0.0.0:80":      `read node "0.0.0.0:80": 0.0.0.0 is not a unicast address`,
+		"unix:/\xe4":      `read node "unix:/\xe4": a unix socket path must be UTF-8 without control characters`,
 		"unix:run/a.sock": `read node "unix:run/a.sock": the path of a unix socket must be absolute; write for example unix:/run/app.sock`,
 	} {
 		if _, err := Node(text); err == nil || err.Error() != want {
@@ -49,7 +49,7 @@ func TestABadNodeIsRefusedWithAReasonAndWhatToDo(t *testing.T) {
 	}
 }
 
-func TestMistakesAreDiagnosticsForEverybody(t *testing.T) {
+func TestErrorsAreExposedAsDiagnostics(t *testing.T) {
 	_, ds := parse("roost.yaml", []byte("pools: { fn: { homse: 3 }, b: {} }\nroutes: [ { pool: fn, key: pth } ]\n"), testWorld(t))
 	errors, warnings := ds.Mistakes()
 	want := []roost.Mistake{

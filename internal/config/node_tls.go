@@ -38,15 +38,15 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 	verify := true
 	var verifyAt, caAt, cert, key value
 	d.section(v,
-		d.toggle("verify", "true", &verify, "Require a valid certificate from nodes. With `false`, traffic is encrypted for whoever answers: this keeps out eavesdroppers, and nobody else.").storeIn(&verifyAt),
+		d.toggle("verify", "true", &verify, "Require a valid certificate from nodes. With `false`, traffic is encrypted but nodes are not authenticated, which protects only against passive eavesdropping.").storeIn(&verifyAt),
 		setting{name: "server_name", kind: "host", read: func(v value) {
 			text, ok := d.text(v)
 			if !ok {
 				return
 			}
 			if _, err := netip.ParseAddr(text); err != nil {
-				if at, why := notAHostname(text); why != "" {
-					d.fail(v.atOffset(at), CodeValue, "write for example app.internal", "%s is not a host: %s", quoted(text), why)
+				if at, why := hostnameProblem(text); why != "" {
+					d.fail(v.atOffset(at), CodeValue, "write for example app.internal", "%s is not a valid host: %s", quoted(text), why)
 					return
 				}
 			}
@@ -55,22 +55,22 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 		setting{name: "ca", kind: "files", read: func(v value) {
 			caAt = v
 			d.oneOrMore(v, maxList, func(v value) {
-				text, ok := d.watched(v, "the authorities")
+				text, ok := d.readWatchedFile(v, "the CA certificates")
 				if !ok {
 					return
 				}
 				authorities, err := pki.Certificates(text)
 				if err != nil {
-					d.fail(v, CodeFile, "", "the authorities cannot be used: %v", err)
+					d.fail(v, CodeFile, "", "the CA certificates cannot be used: %v", err)
 				}
 				t.CA = append(t.CA, pki.PEM(authorities)...)
 			})
-		}, doc: "The authorities that sign nodes' certificates, PEM or DER. The default is those that this machine trusts."},
-		setting{name: "cert", kind: "file", read: func(v value) { cert = v; t.Cert, _ = d.watched(v, "the certificate") },
+		}, doc: "The CAs that sign nodes' certificates, PEM or DER. The default is the system's trusted CAs."},
+		setting{name: "cert", kind: "file", read: func(v value) { cert = v; t.Cert, _ = d.readWatchedFile(v, "the certificate") },
 			doc: "The client certificate for nodes that ask for one (mTLS), and its chain, PEM or DER."},
 		setting{name: "key", kind: "file", read: func(v value) {
 			key = v
-			t.Key, _ = d.watched(v, "the key")
+			t.Key, _ = d.readWatchedFile(v, "the key")
 			v.addComment("the key in the file is not shown")
 		}, doc: "The private key of `cert`, PEM or DER."},
 		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
@@ -80,7 +80,7 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 	switch {
 	case d.collect != nil:
 	case t.Insecure && caAt.written():
-		d.fail(verifyAt, CodeConflict, "leave one of them out", "without verification nobody looks at ca")
+		d.fail(verifyAt, CodeConflict, "leave one of them out", "ca has no effect with verify: false")
 	case cert.written() && !key.written():
 		d.fail(cert, CodeMissing, "write key: FILE", "the certificate has no key")
 	case key.written() && !cert.written():
@@ -90,9 +90,9 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 	}
 }
 
-// watched reads a file that counts as part of the configuration, so that changing it triggers a
+// readWatchedFile reads a file that counts as part of the configuration, so that changing it triggers a
 // reload.
-func (d *decoder) watched(v value, what string) ([]byte, bool) {
+func (d *decoder) readWatchedFile(v value, what string) ([]byte, bool) {
 	name := d.fileName(v)
 	if name == "" {
 		return nil, false

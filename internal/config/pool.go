@@ -77,7 +77,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 		d.namedPorts(&p.conf.Ports, "Ports that every node has, discovered ones included, at most 16. Routes and health checks choose one by its name. All ports of a node share its keys, its health and its drain.").storeIn(&p.ports),
 		setting{name: "nodes", kind: "list of nodes", nested: true, read: func(v value) {
 			if p.conf.Service != "" {
-				if v.byUser() {
+				if v.isExplicit() {
 					d.fail(v, CodeConflict, "leave one of them out", "the instances of service %s are the nodes of this pool", quoted(string(p.conf.Service)))
 				}
 				v.clearEffective()
@@ -91,30 +91,30 @@ func (p *poolDraft) read(d *decoder, v value) {
 				// mistaken for settings.
 				read = d.oneOrMore
 			}
-			read(d.separated(v, roost.MaxNodes), roost.MaxNodes, func(v value) { p.readNode(d, v) })
-			p.broken = d.found.count(Error) > before || p.ports.written() && d.failedIn(p.ports)
-		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a source that knows the nodes, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [DISCOVERY.md](DISCOVERY.md)."},
+			read(d.splitList(v, roost.MaxNodes), roost.MaxNodes, func(v value) { p.readNode(d, v) })
+			p.broken = d.found.count(Error) > before || p.ports.written() && d.hasErrorIn(p.ports)
+		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a discovery source, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [DISCOVERY.md](DISCOVERY.md)."},
 		d.count("homes", strconv.Itoa(roost.DefaultHomes), 1, roost.MaxHomes, &homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
 		d.toggle("spread", "true", &spread, "Keep the load even when some keys are much larger than others: hot keys get more homes, balancers share the loads of the nodes, and an overloaded node gets a tighter limit; see [LOAD.md](LOAD.md). Switch it off if a key should leave its first home only when that is far above the mean, as with sessions in a server's memory. It has no effect with an `owner`."),
 		p.fallbackSetting(d),
 		ownerSetting(d, &in.Policy.Owner).storeIn(&p.owner),
 		setting{name: "moves", kind: "off, when_idle, or a block of settings", words: []string{off, whenIdle}, nested: true, read: func(v value) { p.readMoves(d, v) },
-			doc: "With an `owner`: how long connections and streams follow their key to another node. With `off` they stay where they are, so a group may be on two nodes. That is the default in a pool with `service`."},
+			doc: "With an `owner`: how Roost moves long connections and streams when their key goes to another node. With `off` they stay where they are, so a group may be on two nodes. That is the default in a pool with `service`."},
 		d.duration("hold_for", "3s", 0, 3*time.Second, &in.Policy.HoldFor, "With an `owner`: how long a request may wait when the owner of its key cannot be reached. Meanwhile the balancers agree whether the owner is unhealthy, or find one of them that reaches it. They need at most 2 s; a client that has waited longer should get an error. `0s` makes the request fail at once.").storeIn(&hold),
 		choice(d, "relay", "auto", []string{"auto", "always", "off"}, []roost.RelayUse{roost.RelayAuto, roost.RelayAlways, roost.RelayOff}, &s.Relay,
-			"When to reach a node through another balancer, if this one cannot reach it. `auto`: only if the request would fail otherwise, because its key has an owner or this balancer reaches no node of the pool. `always`: also before a key leaves its home, at the cost of an extra hop. `off`: never. This needs health checks, which tell the balancers who reaches which node."),
+			"When to reach a node through another balancer, if this one cannot reach it. `auto`: only if the request would fail otherwise, because its key has an owner or this balancer reaches no node of the pool. `always`: also before a key leaves its home, at the cost of an extra hop. `off`: never. This needs health checks, which show which balancer can reach which node."),
 		choice(d, "protocol", "auto", []string{"auto", "http1", "h2c", "h2"}, []string{"auto", "http1", "h2c", "h2"}, &spoken,
-			"What nodes speak. `auto` is HTTP/1.1, except for gRPC, which needs HTTP/2. `http1` is always HTTP/1.1. `h2c` is HTTP/2 in clear text, with prior knowledge. `h2` is HTTP/2 under TLS, by ALPN.").storeIn(&protocol),
+			"The protocol used with nodes. `auto` is HTTP/1.1, except for gRPC, which needs HTTP/2. `http1` is always HTTP/1.1. `h2c` is HTTP/2 in clear text, with prior knowledge. `h2` is HTTP/2 over TLS, by ALPN.").storeIn(&protocol),
 		setting{name: "tls", kind: "true, false, or a block of settings", nested: true, read: func(v value) { s.TLS = d.readNodeTLS(v) },
-			doc: "Use TLS for requests and health checks to nodes. With `true`, a node's certificate must be for the host in its address, and signed by an authority that this machine trusts; a block can change that. By default nodes get clear text."},
+			doc: "Use TLS for requests and health checks to nodes. With `true`, a node's certificate must be for the host in its address, and signed by a CA that this machine trusts; a block can change that. By default nodes get clear text."},
 		choice(d, "send_proxy", "off", []string{"off", "v1", "v2"}, []uint8{0, 1, 2}, &s.SendProxy,
-			"Begin connections to nodes with a PROXY header, which names the client. `v2` also has the host that the client asked for, ALPN, the name in its certificate, and what an inbound PROXY header said besides the addresses. Each HTTP connection then belongs to one client and is not reused. Off by default, because servers that do not expect the header refuse the connection.").storeIn(&proxy),
+			"Begin connections to nodes with a PROXY header, which names the client. `v2` also has the host that the client asked for, ALPN, the name in its certificate, and the extra fields (TLVs) of an inbound PROXY header. Each HTTP connection then belongs to one client and is not reused. Off by default, because servers that do not expect the header refuse the connection.").storeIn(&proxy),
 		setting{name: "source", kind: "IP addresses", read: func(v value) { p.readLocalAddresses(d, v) },
 			doc: "Addresses of this machine to connect to nodes from, at most 256. Linux allows about 28,000 connections from one address to one port of one node. By default the system chooses one."},
 		setting{name: "health", kind: "a block of settings, as in { probe: /healthz }", nested: true, read: func(v value) { p.readHealth(d, v) },
-			doc: "How Roost decides whether a node is healthy. Requests count in any case: failed connections and bursts of 5xx take a node out at once."},
+			doc: "How Roost decides whether a node is healthy. Requests count in any case: failed connections and bursts of 5xx eject a node at once."},
 		setting{name: "limits", kind: "a block of settings", nested: true, read: func(v value) { p.readLimits(d, v) },
-			doc: "How much one node gets, and how long it may take."},
+			doc: "Limits and timeouts for each node."},
 		setting{name: "queue", kind: "a block of settings", nested: true, read: func(v value) {
 			d.section(v,
 				d.count("length", "128", 0, 1<<16, &s.QueueLen, "The number of requests that may wait when every node is at `limits.in_flight`. Further ones get a 503. In a longer queue, more clients would wait for a response that comes after they have left."),
@@ -130,25 +130,25 @@ func (p *poolDraft) read(d *decoder, v value) {
 	s.Protocol = map[string]roost.NodeProtocol{"http1": roost.ProtocolHTTP1, "h2c": roost.ProtocolH2C, "h2": roost.ProtocolH2C}[spoken]
 	switch {
 	case spoken == "h2c" && s.TLS != nil:
-		d.fail(protocol, CodeConflict, "write h2", "h2c is clear text, and the pool has tls")
-	case spoken == "h2" && s.TLS == nil && !d.failedIn(value{path: join(v.path, "tls")}):
-		d.fail(protocol, CodeConflict, "write tls: true, or h2c for clear text", "h2 is agreed on under TLS, and the pool has none")
+		d.fail(protocol, CodeConflict, "write h2", "h2c is clear text, but the pool has tls")
+	case spoken == "h2" && s.TLS == nil && !d.hasErrorIn(value{path: join(v.path, "tls")}):
+		d.fail(protocol, CodeConflict, "write tls: true, or h2c for clear text", "h2 needs TLS, but the pool has no tls")
 	}
-	if !d.failedIn(value{path: join(v.path, "tls")}) {
+	if !d.hasErrorIn(value{path: join(v.path, "tls")}) {
 		d.checkSchemes(p)
 	}
 	if in.Policy.Owner == roost.Shared && d.collect == nil {
-		if hold.byUser() && !d.failedIn(p.owner) {
-			d.fail(hold, CodeConflict, "write owner: available, or leave it out", "keys without an owner wait for nobody: they go to their next home")
+		if hold.isExplicit() && !d.hasErrorIn(p.owner) {
+			d.fail(hold, CodeConflict, "write owner: available, or leave it out", "hold_for applies only to a pool with an owner: other keys go to their next home at once")
 		}
 		hold.clearEffective()
 		in.Policy.HoldFor = 0
 	}
 	if p.conf.Service != "" && p.conf.Ports != nil {
-		d.fail(p.ports, CodeConflict, "leave it out", "the instances of service %s have one port", quoted(string(p.conf.Service)))
+		d.fail(p.ports, CodeConflict, "leave it out", "the instances of service %s have only one port", quoted(string(p.conf.Service)))
 	}
 	if s.SendProxy != 0 && s.Protocol == roost.ProtocolH2C {
-		d.fail(proxy, CodeConflict, "write protocol: http1", "connections in HTTP/2 are shared by clients, and a PROXY header speaks for one")
+		d.fail(proxy, CodeConflict, "write protocol: http1", "HTTP/2 connections are shared by clients, but a PROXY header identifies only one client")
 	}
 	in.Policy.Homes, p.conf.Health.SendProxy, p.conf.Health.Protocol = uint8(homes), s.SendProxy, s.Protocol
 	p.conf.Health.TLS = s.TLS
@@ -162,11 +162,11 @@ func (d *decoder) checkSchemes(p *poolDraft) {
 		case n.scheme == "https" && !secret:
 			fix := "write tls: true in the pool"
 			if d.flags != nil {
-				fix = "use a file, where a pool can have tls: true"
+				fix = "use a configuration file, and set tls: true in the pool"
 			}
-			d.fail(n.at, CodeConflict, fix, "https:// is under TLS, and the pool's nodes are spoken to in clear text")
+			d.fail(n.at, CodeConflict, fix, "https:// needs TLS, but the pool uses clear text")
 		case n.scheme == "http" && secret:
-			d.fail(n.at, CodeConflict, "write the address alone", "http:// is clear text, and the pool has tls")
+			d.fail(n.at, CodeConflict, "write the address without a scheme", "http:// is clear text, but the pool has tls")
 		}
 	}
 }
@@ -177,17 +177,17 @@ func ownerSetting(d *decoder, into *roost.Ownership) setting {
 		"Whether each key lives on a single node. With `none`, a key's requests go to its next home when the first is busy or unreachable, which suits functions and caches. With `available`, they stay on the first home, which suits rooms, games and documents in memory. The key gets another home only when the balancers agree that the first is unhealthy. While the network is split, each side may give the key an owner. With `strict`, the side without a majority of the balancers, or without the lease of a shared store, takes no new clients.")
 }
 
-// awakeIdle is the timeout for idle connections to local services. They must be closed before a
+// maxServiceIdle is the timeout for idle connections to local services. They must be closed before a
 // program can be frozen, which takes at least one idle second. Reconnecting on the same host costs
 // almost nothing.
-const awakeIdle = 500 * time.Millisecond
+const maxServiceIdle = 500 * time.Millisecond
 
 func (p *poolDraft) readLimits(d *decoder, v value) {
 	const day = 24 * time.Hour
 	s := &p.conf.Settings
 	idleTimeout := "55s"
 	if p.conf.Service != "" {
-		idleTimeout = human.DurationExact(awakeIdle)
+		idleTimeout = human.DurationExact(maxServiceIdle)
 	}
 	var idle value
 	d.section(v,
@@ -195,19 +195,19 @@ func (p *poolDraft) readLimits(d *decoder, v value) {
 			switch text, ok := d.text(v); {
 			case !ok || text == unlimited:
 			case text == "0":
-				d.fail(v, CodeRange, "write "+unlimited, "0 would let nothing through")
+				d.fail(v, CodeRange, "write "+unlimited, "a limit of 0 would reject everything")
 			default:
 				s.MaxInFlight, _ = d.number(v, text, 1, 1_000_000)
 			}
-		}, doc: "The number of requests at once on a node of weight 1. Further ones go to other nodes, or wait in the queue. Unlimited by default, because only you know what a node can take. Even without a limit, requests go to other nodes when one is much busier than the rest."},
+		}, doc: "The number of requests at once on a node of weight 1. Further ones go to other nodes, or wait in the queue. Unlimited by default, because capacity depends on your nodes. Even without a limit, requests go to other nodes when one is much busier than the rest."},
 		d.duration("connect_timeout", "2s", time.Millisecond, time.Minute, &s.ConnectTimeout, "The time for connecting to a node. A lost packet is sent again after 1 s (RFC 6298), so the default allows for one."),
 		d.duration("head_timeout", "60s", time.Millisecond, day, &s.HeadTimeout, "The time from the end of the request to the head of the response. Reports, and functions that start cold, take tens of seconds; most proxies allow 60 s."),
-		d.duration("body_timeout", "60s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a response body. Event streams send a sign of life every 15 s to 30 s."),
+		d.duration("body_timeout", "60s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a response body. Event streams send a heartbeat every 15 s to 30 s."),
 		d.count("idle_connections", "128", 0, 1024, &s.IdleConns, "The number of idle connections to one node that are kept for later requests. The default is as many as are commonly busy at once. `0` keeps none."),
-		d.duration("idle_timeout", idleTimeout, time.Millisecond, day, &s.IdleTimeout, "How long an idle connection to a node is kept. Many servers close theirs after 60 s, and Roost should close first. Set it below the idle timeout of your own nodes (Node.js: 5 s). In a pool with `service` it is at most 500ms: its end would wake a program that is frozen by then.").storeIn(&idle),
+		d.duration("idle_timeout", idleTimeout, time.Millisecond, day, &s.IdleTimeout, "How long an idle connection to a node is kept. Many servers close theirs after 60 s, and Roost should close first. Set it below the idle timeout of your own nodes (Node.js: 5 s). In a pool with `service` it is at most 500ms: closing the connection later would wake a frozen program.").storeIn(&idle),
 	)
-	if p.conf.Service != "" && s.IdleTimeout > awakeIdle {
-		d.fail(idle, CodeConflict, "leave it out", "idle connections would keep service %s awake: they can stay open for %s at most", quoted(string(p.conf.Service)), human.DurationExact(awakeIdle))
+	if p.conf.Service != "" && s.IdleTimeout > maxServiceIdle {
+		d.fail(idle, CodeConflict, "leave it out", "idle connections would keep service %s awake: they can stay open for %s at most", quoted(string(p.conf.Service)), human.DurationExact(maxServiceIdle))
 	}
 }
 
@@ -229,7 +229,7 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 	n, at := roost.Node{Sources: []roost.Source{d.source}}, nodePlace{at: v}
 	v.kind = "an address or a block of settings"
 	readAddress := func(v value, text string) (address, bool) {
-		if len(n.Ports)+len(p.conf.Ports) > 0 || p.ports.written() && d.failedIn(p.ports) {
+		if len(n.Ports)+len(p.conf.Ports) > 0 || p.ports.written() && d.hasErrorIn(p.ports) {
 			return d.hostOrAddress(v, text)
 		}
 		return d.nodeAddress(v, text)
@@ -263,9 +263,9 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 			d.named("zone", "", &n.Zone, "Where the node is, such as a rack or a data centre. It is shown to operators, and kept in the table."),
 			d.namedPorts(&n.Ports, "The node's ports, at most 16. They add to those of the pool, and replace those of the same name.").storeIn(&ports),
 			setting{name: "public", kind: "host", read: func(v value) { n.Public = d.publicHost(v) },
-				doc: "The host that `redirect_to_node` tells clients. The default is the host in `address`."},
+				doc: "The host that `redirect_to_node` sends to clients. The default is the host in `address`."},
 		)
-		if ports.written() && d.failedIn(ports) {
+		if ports.written() && d.hasErrorIn(ports) {
 			readAddress = d.hostOrAddress
 		}
 		if text, ok := d.text(written); ok && !d.refuseSource(written, text) {
@@ -282,11 +282,11 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 		n.ID = roost.NodeID(name)
 	}
 	if roost.Forbidden(at.ip) && !p.linkLocal {
-		fix := "allow_link_local: true in the pool allows it"
+		fix := "to allow it, set allow_link_local: true in the pool"
 		if d.flags != nil {
-			fix = "a pool in a file can allow it"
+			fix = "to allow it, use a configuration file and set allow_link_local: true in the pool"
 		}
-		d.fail(at.at, CodeForbidden, fix, "%s is a link-local or metadata address, where machines keep credentials", at.ip)
+		d.fail(at.at, CodeForbidden, fix, "%s is a link-local or metadata address, which could expose credentials", at.ip)
 		return
 	}
 	n.Addr = at.text
@@ -307,14 +307,14 @@ func (p *poolDraft) readPins(d *decoder, v value) {
 		before := d.found.count(Error)
 		d.section(v,
 			setting{name: "nodes", kind: "names of nodes", read: func(v value) {
-				d.oneOrMore(d.separated(v, maxPinHomes), maxPinHomes, func(v value) {
+				d.oneOrMore(d.splitList(v, maxPinHomes), maxPinHomes, func(v value) {
 					text, ok := d.text(v)
 					if !ok {
 						return
 					}
 					id := p.nodeID(d, v, text)
 					if id != "" && slices.Contains(pin.Nodes, id) {
-						d.fail(v, CodeDuplicate, "", "node %s is there twice", quoted(text))
+						d.fail(v, CodeDuplicate, "", "node %s appears twice", quoted(text))
 					}
 					pin.Nodes = append(pin.Nodes, id)
 				})
@@ -331,11 +331,11 @@ func (p *poolDraft) readPins(d *decoder, v value) {
 		}
 		switch {
 		case key.n.Value == "" || len(key.n.Value) > roost.MaxKey:
-			d.fail(key, CodeValue, "", "a key has 1 to %d bytes", roost.MaxKey)
+			d.fail(key, CodeValue, "", "a key must have 1 to %d bytes", roost.MaxKey)
 		case len(pin.Nodes) == 0 && homes == 0:
-			d.fail(key, CodeMissing, "write homes: NUMBER or nodes: [ NAME ]", "the pin says nothing")
+			d.fail(key, CodeMissing, "write homes: NUMBER or nodes: [ NAME ]", "the pin is empty")
 		case len(pin.Nodes) > 0 && homes > 0:
-			d.fail(homesAt, CodeConflict, "leave one of them out", "a pin has either nodes or a number of homes")
+			d.fail(homesAt, CodeConflict, "leave one of them out", "a pin cannot have both nodes and homes")
 		}
 		pin.Key, pin.Homes = key.n.Value, uint8(homes)
 		p.conf.Intent.Pins = append(p.conf.Intent.Pins, pin)

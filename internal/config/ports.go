@@ -21,7 +21,7 @@ func (d *decoder) namedPorts(into *map[string]uint16, doc string) setting {
 		d.eachEntry(v, "NAME", roost.MaxPorts, func(key, v value) {
 			v.kind = "a number from 1 to 65535"
 			if isPort(key.n.Value) {
-				d.fail(key, CodeValue, "write for example web: 8080", "a port needs a name, and this is a number")
+				d.fail(key, CodeValue, "write for example web: 8080", "a port name cannot be a number")
 			} else if text, ok := d.text(v); ok && d.isName(key, key.n.Value) {
 				port, _ := d.number(v, text, 1, 65535)
 				ports[key.n.Value] = uint16(port)
@@ -51,7 +51,7 @@ func (d *decoder) portName(into *string, doc string) setting {
 func (d *decoder) hostOrAddress(v value, text string) (a address, ok bool) {
 	host := strings.Trim(text, spaces)
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Is6() {
-		d.fail(v, CodeValue, fmt.Sprintf(`write "[%s]"`, clip(host)), "an IPv6 address stands in brackets")
+		d.fail(v, CodeValue, fmt.Sprintf(`write "[%s]"`, clip(host)), "an IPv6 address must be in brackets")
 		return address{}, false
 	}
 	if strings.ContainsAny(host, "/@") || isPort(host) || strings.LastIndexByte(host, ':') > strings.LastIndexByte(host, ']') {
@@ -86,7 +86,7 @@ func (d *decoder) publicHost(v value) string {
 	}
 	a, ok := d.hostOrAddress(v, text)
 	if ok && !a.lacksPort() {
-		d.fail(v, CodeValue, fmt.Sprintf("write %q", cmp.Or(a.host, "b1.example.com")), "only a host stands here: clients are told the port of their route")
+		d.fail(v, CodeValue, fmt.Sprintf("write %q", cmp.Or(a.host, "b1.example.com")), "expected only a host: clients are sent the port of their route")
 	}
 	v.setEffective(a.host)
 	return a.host
@@ -134,7 +134,7 @@ func (p *poolDraft) checkProbedPort(d *decoder, probe, port value) {
 	case h.Port != "":
 		p.usePort(d, port, h.Port)
 	case i >= 0 && !port.written() && (h.Kind == roost.HealthHTTP || h.Kind == roost.HealthMQTT):
-		d.warn(probe, CodeNodePort, "write port: NAME beside it", "node %s has several ports, and its health check uses %s, the first by name", quoted(string(p.conf.Intent.Nodes[i].ID)), p.portNames(i)[0])
+		d.warn(probe, CodeNodePort, "add port: NAME to the health settings", "node %s has several ports, and its health check uses %s, the first by name", quoted(string(p.conf.Intent.Nodes[i].ID)), p.portNames(i)[0])
 	}
 }
 
@@ -144,7 +144,7 @@ func (p *poolDraft) checkRoutePort(d *decoder, r *routeDraft) {
 		p.usePort(d, r.port, r.rt.Port)
 	} else if i := p.ambiguousNode(); i >= 0 && !r.broken {
 		names := p.portNames(i)
-		d.fail(r.at, CodeNodePort, fmt.Sprintf("write for example port: %s in the route", names[0]), "no port is named, and node %s has several: %s", quoted(string(p.conf.Intent.Nodes[i].ID)), strings.Join(names, ", "))
+		d.fail(r.at, CodeNodePort, fmt.Sprintf("write for example port: %s in the route", names[0]), "the route names no port, but node %s has several: %s", quoted(string(p.conf.Intent.Nodes[i].ID)), strings.Join(names, ", "))
 	}
 }
 
@@ -156,7 +156,7 @@ func (p *poolDraft) usePort(d *decoder, v value, name string) {
 		return
 	}
 	if p.conf.Service != "" {
-		d.fail(v, CodeConflict, "leave it out", "the instances of service %s have one port", quoted(string(p.conf.Service)))
+		d.fail(v, CodeConflict, "leave it out", "the instances of service %s have only one port", quoted(string(p.conf.Service)))
 		return
 	}
 	known := map[string]uint16{}
@@ -179,7 +179,7 @@ func (p *poolDraft) usePort(d *decoder, v value, name string) {
 		port, ok := p.portsOf(i)[name]
 		addr := net.JoinHostPort(n.host, strconv.Itoa(int(port)))
 		if !ok {
-			d.fail(n.at, CodeNodePort, "", "node %s has no port %s, which %s names", quoted(string(p.conf.Intent.Nodes[i].ID)), quoted(name), v.path)
+			d.fail(n.at, CodeNodePort, "", "node %s has no port %s, which %s refers to", quoted(string(p.conf.Intent.Nodes[i].ID)), quoted(name), v.path)
 		} else if first, twice := seen[addr]; twice {
 			d.fail(n.at, CodeDuplicate, d.first(first), "%s is port %s of two nodes", addr, quoted(name))
 		}
@@ -194,7 +194,7 @@ const maxLocalAddresses = 256
 // readLocalAddresses reads the source addresses for connections to nodes.
 func (p *poolDraft) readLocalAddresses(d *decoder, v value) {
 	var all []netip.Addr
-	d.oneOrMore(d.separated(v, maxLocalAddresses), maxLocalAddresses, func(v value) {
+	d.oneOrMore(d.splitList(v, maxLocalAddresses), maxLocalAddresses, func(v value) {
 		text, ok := d.text(v)
 		if !ok || !d.checkLookalikes(v, text) {
 			return
@@ -202,9 +202,9 @@ func (p *poolDraft) readLocalAddresses(d *decoder, v value) {
 		ip, err := netip.ParseAddr(strings.Trim(text, spaces+"[]"))
 		switch ip = ip.Unmap(); {
 		case err != nil || ip.Zone() != "" || ip.IsUnspecified() || ip.IsMulticast():
-			d.fail(v, CodeValue, "write addresses of this machine without a port, such as 10.0.0.5", "%s is not an IP address to connect from", quoted(text))
+			d.fail(v, CodeValue, "write addresses of this machine without a port, such as 10.0.0.5", "%s is not a valid source IP address", quoted(text))
 		case slices.Contains(all, ip):
-			d.fail(v, CodeDuplicate, "", "address %s is there twice", ip)
+			d.fail(v, CodeDuplicate, "", "address %s appears twice", ip)
 		default:
 			all = append(all, ip)
 			v.setEffective(ip.String())

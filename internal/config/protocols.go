@@ -20,7 +20,7 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 	if raw == nil && http == nil || r.broken {
 		return
 	}
-	if raw != nil && http == nil && !r.key.byUser() {
+	if raw != nil && http == nil && !r.key.isExplicit() {
 		k, err := route.ParseKey("client_ip", route.Scope{})
 		if err == nil {
 			r.rt.Keys = []roost.KeyProgram{k}
@@ -29,7 +29,7 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 	}
 	if raw != nil {
 		for _, part := range r.http {
-			d.fail(part.at, CodeConflict, r.listenerHint(), "%s is about HTTP, and listener %s has protocol: tcp", part.name, raw.conf.Name)
+			d.fail(part.at, CodeConflict, r.listenerHint(), "%s applies only to HTTP, but listener %s has protocol: tcp", part.name, raw.conf.Name)
 		}
 	}
 	for i := range r.rt.Keys {
@@ -38,16 +38,16 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 			switch op := &k.Ops[j]; op.From {
 			case roost.FromPath, roost.FromCapture, roost.FromSegment, roost.FromMethod, roost.FromQuery, roost.FromField, roost.FromCookie, roost.FromJWT, roost.FromHost:
 				if raw != nil {
-					d.fail(r.keyValue(), CodeConflict, r.instead(op), "the key %s is about HTTP, and listener %s has protocol: tcp", quoted(k.Text), raw.conf.Name)
+					d.fail(r.keyValue(), CodeConflict, r.tcpKeyHint(op), "the key %s applies only to HTTP, but listener %s has protocol: tcp", quoted(k.Text), raw.conf.Name)
 				}
 			case roost.FromBytes:
 				if http != nil {
-					d.fail(r.keyValue(), CodeConflict, r.listenerHint(), "the key %s is about raw connections, and listener %s has protocol: http", quoted(k.Text), http.conf.Name)
+					d.fail(r.keyValue(), CodeConflict, r.listenerHint(), "the key %s applies only to TCP connections, but listener %s has protocol: http", quoted(k.Text), http.conf.Name)
 				}
 			case roost.FromProxyTLV:
 				for _, l := range takers {
 					if !l.conf.Settings.ProxyProtocol {
-						d.fail(r.keyValue(), CodeConflict, "write proxy_protocol: true in it", "the key %s is of PROXY headers, and listener %s takes none", quoted(k.Text), l.conf.Name)
+						d.fail(r.keyValue(), CodeConflict, "write proxy_protocol: true in the listener", "the key %s needs a PROXY header, but listener %s does not accept one", quoted(k.Text), l.conf.Name)
 						break
 					}
 				}
@@ -58,7 +58,7 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 
 // keyValue returns the position of the route's key, or of the route if it uses the default key.
 func (r *routeDraft) keyValue() value {
-	if r.key.byUser() {
+	if r.key.isExplicit() {
 		return r.key
 	}
 	return r.at
@@ -67,18 +67,18 @@ func (r *routeDraft) keyValue() value {
 // listenerHint returns a hint on how to restrict a route to listeners of one protocol.
 func (r *routeDraft) listenerHint() string {
 	if len(r.listeners) == 0 {
-		return "say which listeners the route is for: match: { listener: NAME }"
+		return "restrict the route to some listeners: match: { listener: NAME }"
 	}
-	return "make two routes of it"
+	return "split it into two routes"
 }
 
-// instead returns a hint on which keys can replace op on TCP listeners.
-func (r *routeDraft) instead(op *roost.KeyOp) string {
+// tcpKeyHint returns a hint on which keys can replace op on TCP listeners.
+func (r *routeDraft) tcpKeyHint(op *roost.KeyOp) string {
 	if op.From == roost.FromHost {
 		return "write sni"
 	}
-	if !r.key.byUser() {
+	if !r.key.isExplicit() {
 		return r.listenerHint()
 	}
-	return "there are sni, client_ip, bytes[0:8], bytes_until, mqtt, json, proxy_tlv and cert"
+	return "choose from sni, client_ip, bytes[0:8], bytes_until, mqtt, json, proxy_tlv and cert"
 }

@@ -27,9 +27,9 @@ func (r *routeDraft) readRedirect(d *decoder, v value) {
 			return
 		case text == "auto":
 		case isHTTPURL(text) && !strings.Contains(text, "{"):
-			d.fail(v, CodeValue, "write { ask: URL } to call it, or { text: URL } to send it", "a URL may be a callback or a text")
+			d.fail(v, CodeValue, "write { ask: URL } to call it, or { text: URL } to send it", "a bare URL is ambiguous: it could be a callback or the text to send")
 		case nearest(text, v.words) != "":
-			d.fail(v, CodeUnknown, didYouMean(text, v.words), "%s would be sent to clients as a text", quoted(text))
+			d.fail(v, CodeUnknown, didYouMean(text, v.words), "%s would be sent to clients as literal text", quoted(text))
 		default:
 			c.Text = d.redirectText(v)
 		}
@@ -37,18 +37,18 @@ func (r *routeDraft) readRedirect(d *decoder, v value) {
 		return
 	}
 	if v.written() && len(v.n.Content) == 2 && isNull(v.n.Content[1]) && strings.Contains(v.n.Content[0].Value, ".") {
-		d.fail(v, CodeKind, `write "{`+clip(v.n.Content[0].Value)+`}"`, "braces without quotes are a block of settings")
+		d.fail(v, CodeKind, `write "{`+clip(v.n.Content[0].Value)+`}"`, "YAML reads unquoted braces as a block of settings")
 		return
 	}
 	var text, ask, timeout value
 	d.section(v,
 		setting{name: "text", kind: "text", read: func(v value) { c.Text = d.redirectText(v) },
-			doc: "What the client is sent, at most 4 KiB. `{node.name}`, `{node.host}`, `{node.port}`, `{node.address}`, `{key}` and `{balancer}` are replaced. Other braces stay, so the text may be JSON. Write it in double quotes if it has `\\n`. Without `text` and `ask`, clients are told as with `auto`."}.storeIn(&text),
+			doc: "The text sent to the client, at most 4 KiB. `{node.name}`, `{node.host}`, `{node.port}`, `{node.address}`, `{key}` and `{balancer}` are replaced. Other braces stay, so the text may be JSON. Write it in double quotes if it has `\\n`. Without `text` and `ask`, clients are redirected as with `auto`."}.storeIn(&text),
 		setting{name: "ask", kind: "URL", read: func(v value) { c.Ask = d.callback(v) },
-			doc: "Your own callback, which gets a POST for each client. With 200 its body is sent to the client, 202 means that the node tells the client itself, and 204 closes the connection. The URL's credentials and query are never shown."}.storeIn(&ask),
+			doc: "Your own callback, which gets a POST for each client. With 200 its body is sent to the client, 202 means that the node redirects the client itself, and 204 closes the connection. The URL's credentials and query are never shown."}.storeIn(&ask),
 		d.duration("timeout", "2s", time.Millisecond, time.Minute, &c.Timeout, "How long a call of `ask` may take. The default allows for one lost packet.").storeIn(&timeout),
 		choice(d, "when", "move", []string{"move", "start"}, []bool{false, true}, &c.AtStart,
-			"`move` tells a client when its group moves. `start` tells every new client at once, so that the balancer carries none of its traffic; a client that does not follow is then never served."),
+			"`move` redirects a client when its group moves. `start` redirects every new client at once, so that the balancer carries none of its traffic; a client that does not follow is then never served."),
 		setting{name: "balancer", kind: "host:port", read: func(v value) { c.Balancer = d.balancerAddress(v) },
 			doc: "Where clients reach the balancers, in case their node fails. The default is the address that the client connected to."},
 	)
@@ -56,8 +56,8 @@ func (r *routeDraft) readRedirect(d *decoder, v value) {
 		d.fail(ask, CodeConflict, "leave one of them out", "clients get either the text or the callback's response")
 	}
 	if !ask.written() {
-		if timeout.byUser() {
-			d.fail(timeout, CodeConflict, "leave it out", "only ask has a timeout")
+		if timeout.isExplicit() {
+			d.fail(timeout, CodeConflict, "leave it out", "timeout applies only to ask")
 		}
 		timeout.clearEffective()
 		c.Timeout = 0
@@ -88,7 +88,7 @@ func (d *decoder) redirectText(v value) string {
 		return ""
 	}
 	if text == "" || len(text) > maxRedirectText {
-		d.fail(v, CodeRange, "", "the text has 1 to %d bytes, this has %d", maxRedirectText, len(text))
+		d.fail(v, CodeRange, "", "the text must have 1 to %d bytes, but has %d", maxRedirectText, len(text))
 		return ""
 	}
 	known := []string{"node.name", "node.host", "node.port", "node.address", "key", "balancer"}
@@ -103,7 +103,7 @@ func (d *decoder) redirectText(v value) string {
 		case meant != "":
 			d.fail(v.atOffset(at[0]), CodeUnknown, "did you mean {"+meant+"}?", "%s is not a placeholder", clip(whole))
 		case word == "node" || strings.HasPrefix(word, "node."):
-			d.fail(v.atOffset(at[0]), CodeUnknown, "there are {"+strings.Join(known, "}, {")+"}", "%s is not a placeholder", clip(whole))
+			d.fail(v.atOffset(at[0]), CodeUnknown, "choose from {"+strings.Join(known, "}, {")+"}", "%s is not a placeholder", clip(whole))
 		}
 	}
 	if strings.HasSuffix(text, `\n`) {
@@ -118,12 +118,12 @@ func (d *decoder) redirectText(v value) string {
 // checkRedirect checks that a route's redirect_to_node is compatible with its pool.
 func (p *poolDraft) checkRedirect(d *decoder, r *routeDraft) {
 	switch {
-	case r.rt.Redirect == nil || r.broken || d.failedIn(p.at):
+	case r.rt.Redirect == nil || r.broken || d.hasErrorIn(p.at):
 	case p.conf.Intent.Policy.Owner == roost.Shared:
 		d.fail(r.redirect, CodeConflict, "write owner: available in the pool", "the keys of pool %s have no owner to send clients to", p.conf.ID)
 	case p.conf.Service != "":
 		d.fail(r.redirect, CodeConflict, "leave it out", "clients reach the instances of service %s only through Roost", quoted(string(p.conf.Service)))
 	case p.conf.Settings.Moves.Rate == 0 && !r.rt.Redirect.AtStart:
-		d.warn(r.redirect, CodeConflict, "write when: start, or let groups move", "no client is told: pool %s has moves: off", p.conf.ID)
+		d.warn(r.redirect, CodeConflict, "write when: start, or let groups move", "no client will be redirected: pool %s has moves: off", p.conf.ID)
 	}
 }

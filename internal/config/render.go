@@ -59,7 +59,7 @@ func (r *renderDraft) read(d *decoder, v value) {
 			doc: "A Go template that generates the file, instead of the built-in one. It is read again when it changes."},
 		d.command("test", &c.Test, "The command that tests the new file after it is written. The default is `nginx -t` or `haproxy -c`, and for other programs none. Commands run without a shell."),
 		d.command("reload", &c.Reload, "The command that makes the program read the file. The default is `nginx -s reload` or `systemctl reload haproxy`. The default commands run with `sudo -n` unless Roost is root."),
-		d.command("check", &c.Check, "A command that succeeds once the program is serving after a reload. It is repeated until `timeout`. By default Roost asks a listener which file is loaded; with a `template` it cannot."),
+		d.command("check", &c.Check, "A command that succeeds once the program is serving after a reload. It is repeated until `timeout`. By default Roost sends a request to a listener to see which file is loaded; with a `template` that is not possible."),
 		setting{name: "working_dir", kind: "directory", nested: true, read: func(v value) {
 			if v.written() {
 				c.Dir = d.fileName(v)
@@ -74,11 +74,11 @@ func (r *renderDraft) read(d *decoder, v value) {
 	)
 	known := []string{roost.Nginx, roost.HAProxy}
 	switch {
-	case d.collect != nil || d.failedIn(v):
+	case d.collect != nil || d.hasErrorIn(v):
 	case !slices.Contains(known, c.Name) && (c.TemplateFile == "" || c.Reload == nil):
 		d.fail(r.at, CodeMissing, didYouMean(c.Name, known), "a program other than nginx and haproxy needs template and reload")
 	case c.Socket != "" && (c.Name != roost.HAProxy || c.TemplateFile != ""):
-		d.fail(socket, CodeConflict, "leave it out", "a socket is for haproxy without a template")
+		d.fail(socket, CodeConflict, "leave it out", "socket applies only to haproxy without a template")
 	}
 }
 
@@ -95,13 +95,13 @@ func (r *renderDraft) readFile(d *decoder, v value) {
 	if _, err := d.stat(filepath.Dir(r.conf.File)); err != nil {
 		d.fail(v, CodeFile, "", "the file cannot be written: %v", err)
 	} else if info, err := d.stat(r.conf.File); err == nil && !info.Mode().IsRegular() {
-		d.fail(v, CodeFile, "", "%s is a directory or a device, and no file", r.conf.File)
+		d.fail(v, CodeFile, "", "%s is a directory or a device, not a regular file", r.conf.File)
 	}
 }
 
 func (r *renderDraft) readListeners(d *decoder, v value) {
 	r.listenersAt = v
-	d.oneOrMore(d.separated(v, maxListeners), maxListeners, func(v value) {
+	d.oneOrMore(d.splitList(v, maxListeners), maxListeners, func(v value) {
 		if name, ok := d.text(v); ok {
 			r.listeners = append(r.listeners, reference{at: v, name: name})
 		}
@@ -109,12 +109,12 @@ func (r *renderDraft) readListeners(d *decoder, v value) {
 }
 
 func (r *renderDraft) readTemplate(d *decoder, v value) {
-	text, ok := d.watched(v, "the template")
+	text, ok := d.readWatchedFile(v, "the template")
 	if !ok {
 		return
 	}
 	r.conf.TemplateFile = d.fileName(v)
-	r.conf.Template = strings.ReplaceAll(strings.TrimPrefix(string(cleanSaved(text)), "\ufeff"), "\r\n", "\n")
+	r.conf.Template = strings.ReplaceAll(strings.TrimPrefix(string(normalizeText(text)), "\ufeff"), "\r\n", "\n")
 	if _, err := render.ParseTemplate(&r.conf); err != nil {
 		d.fail(v, CodeFile, "", "%v", err)
 	}
@@ -125,9 +125,9 @@ func (d *decoder) assignListeners(f *configDraft) {
 	for i, r := range f.renders {
 		for _, other := range f.renders[:i] {
 			if other.conf.Name == r.conf.Name {
-				d.fail(r.at, CodeDuplicate, d.first(other.at), "%s is there twice", quoted(r.conf.Name))
+				d.fail(r.at, CodeDuplicate, d.first(other.at), "%s appears twice", quoted(r.conf.Name))
 			} else if other.conf.File == r.conf.File && r.conf.File != "" {
-				d.fail(r.file, CodeDuplicate, d.first(other.file), "%s is written twice", r.conf.File)
+				d.fail(r.file, CodeDuplicate, d.first(other.file), "%s would be written twice", r.conf.File)
 			}
 		}
 		if slices.Contains(d.files, r.conf.File) {
@@ -139,7 +139,7 @@ func (d *decoder) assignListeners(f *configDraft) {
 				l.conf.ServedBy = r.conf.Name
 				d.checkRendered(f, l)
 			} else if !r.listenersAt.written() {
-				d.warn(r.at, CodePort, "give each program its own listeners", "%s serves listener %s already", l.conf.ServedBy, l.conf.Name)
+				d.warn(r.at, CodePort, "give each program its own listeners", "%s already serves listener %s", l.conf.ServedBy, l.conf.Name)
 			}
 		}
 		f.cfg.Render = append(f.cfg.Render, r.conf)
@@ -150,7 +150,7 @@ func (d *decoder) assignListeners(f *configDraft) {
 func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 	fix := fmt.Sprintf("name only other listeners in render.%s.listeners", l.conf.ServedBy)
 	refuse := func(v value, what string) {
-		d.fail(v, CodeConflict, fix, "%s needs Roost itself, and %s serves listener %s", what, l.conf.ServedBy, l.conf.Name)
+		d.fail(v, CodeConflict, fix, "%s is supported only by Roost itself, but %s serves listener %s", what, l.conf.ServedBy, l.conf.Name)
 	}
 	for _, r := range l.rules {
 		if r.broken || int(r.rt.Pool) >= len(f.pools) {
@@ -183,7 +183,7 @@ func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*
 		if able && (named >= 0 || !r.listenersAt.written()) {
 			found = append(found, l)
 		} else if named >= 0 {
-			d.fail(r.listeners[named].at, CodeConflict, "leave it to Roost", "listener %s is of TCP or of a service, and cannot be written for %s", l.conf.Name, r.conf.Name)
+			d.fail(r.listeners[named].at, CodeConflict, "leave it to Roost", "listener %s uses TCP or belongs to a service, so it cannot be rendered for %s", l.conf.Name, r.conf.Name)
 		}
 	}
 	for _, ref := range r.listeners {
@@ -194,10 +194,10 @@ func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*
 	return found
 }
 
-// leftToOthers reports whether Roost lacks permission to read a certificate that may be meant for a
+// onlyForRenderedListeners reports whether Roost lacks permission to read a certificate that may be meant for a
 // more privileged program in the render section. If Roost serves the listener itself, opening the
 // listener fails later.
-func (d *decoder) leftToOthers(f roost.CertFile) bool {
+func (d *decoder) onlyForRenderedListeners(f roost.CertFile) bool {
 	return d.renders && slices.ContainsFunc([]string{f.Cert, f.Key}, func(name string) bool {
 		_, err := d.read(name)
 		return errors.Is(err, fs.ErrPermission)

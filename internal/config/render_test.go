@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestRoostKeepsTheListenersThatNoProgramTakes(t *testing.T) {
+func TestRoostServesUnrenderedListeners(t *testing.T) {
 	cfg, ds := Parse(filepath.Join(t.TempDir(), "roost.yaml"), []byte(`
 listeners: { web: { address: ":80", redirect: HTTPS }, raw: { address: ":81", protocol: tcp } }
 render: { NGINX: { file: roost.conf } }`))
@@ -20,7 +20,7 @@ render: { NGINX: { file: roost.conf } }`))
 	}
 }
 
-func TestTemplatesAreReadAsPeopleSaveThem(t *testing.T) {
+func TestTemplatesAreReadInAnyEncoding(t *testing.T) {
 	dir := t.TempDir()
 	for saved, want := range map[string]string{"\ufeffa\r\n": "a\n", "\xff\xfea\x00\r\x00\n\x00": "a\n", "\n{{end}}": ""} {
 		if err := os.WriteFile(filepath.Join(dir, "a.tmpl"), []byte(saved), 0o600); err != nil {
@@ -33,7 +33,7 @@ func TestTemplatesAreReadAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestAKeyForAnotherProgramMayBeClosedToRoost(t *testing.T) {
+func TestKeyOfRenderedListenerMayBeUnreadable(t *testing.T) {
 	w := realSystem(t.TempDir())
 	w.read = func(string) ([]byte, error) { return nil, fs.ErrPermission }
 	for more, ok := range map[string]bool{"": false, "render: { nginx: { file: a } }": true} {
@@ -43,20 +43,20 @@ func TestAKeyForAnotherProgramMayBeClosedToRoost(t *testing.T) {
 	}
 }
 
-func TestMistakesInRenderAndRedirect(t *testing.T) {
+func TestRenderAndRedirectErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"render: { nginx: {} }":                                               `"file" is missing`,
 		"render: { ngnix: { file: a } }":                                      "needs template and reload",
 		"render: { nginx: { file: . } }":                                      "is a directory",
 		"render: { nginx: { file: no/a } }":                                   "cannot be written",
 		"render: { nginx: { file: roost.yaml } }":                             "would be overwritten",
-		"render: { nginx: { file: a, socket: s } }":                           "is for haproxy",
+		"render: { nginx: { file: a, socket: s } }":                           "applies only to haproxy",
 		"render: { nginx: { file: a, listeners: wbe } }":                      "no listener",
-		"render: { nginx: { file: a, reload: a && b } }":                      "is for a shell",
+		"render: { nginx: { file: a, reload: a && b } }":                      "is shell syntax",
 		"render: { nginx: { file: a }, haproxy: { file: a, listeners: [] } }": "written twice",
-		"listeners: { web: { redirect: 'https://a.test' } }":                  "nothing to redirect to",
-		"listeners: { web: { redirect: https, tls: true } }":                  "speak HTTPS already",
-		"listeners: { web: { redirect: https, protocol: tcp } }":              "is about HTTP",
+		"listeners: { web: { redirect: 'https://a.test' } }":                  "not a valid redirect target",
+		"listeners: { web: { redirect: https, tls: true } }":                  "already uses HTTPS",
+		"listeners: { web: { redirect: https, protocol: tcp } }":              "applies only to HTTP",
 	} {
 		cfg, ds := Parse(filepath.Join(t.TempDir(), "roost.yaml"), []byte("pools: { fn: {} }\n"+text))
 		if cfg != nil || !strings.Contains(ds[0].Message, want) || ds[0].Line != 2 {

@@ -55,9 +55,9 @@ func (r *routeDraft) read(d *decoder, v value) {
 			}
 		}, doc: "The name of the route in logs and metrics. The default is the name of its pool, with a number if that is taken."},
 		setting{name: "match", kind: "a block of settings", nested: true, read: func(v value) { pathOK = r.readMatch(d, v) },
-			doc: "Which requests the route takes. All conditions must hold. Without conditions it takes every request."},
+			doc: "Which requests the route matches. All conditions must hold. Without conditions it matches every request."},
 		setting{name: "key", kind: "a key, a block of settings, a list of these, or none", def: "path", nested: true, read: func(v value) { r.key = v; r.readKeys(d, v, pathOK) },
-			doc: "What must stay together; see [Keys](#keys). From a list, the first key that the request has is used. `none` means that no request has a key, so that `on_missing_key` applies to all. The default is the whole path, as in fnlb, because every request has one. For a route whose listeners all have `protocol: tcp`, it is the client's address."},
+			doc: "The part of a request that selects its node; see [Keys](#keys). From a list, the first key that the request has is used. `none` means that no request has a key, so that `on_missing_key` applies to all. The default is the whole path, as in fnlb, because every request has one. For a route whose listeners all have `protocol: tcp`, it is the client's address."},
 		choice(d, "on_missing_key", "balance", []string{"balance", "reject", "client_ip"}, []roost.OnMissing{roost.MissingBalance, roost.MissingReject, roost.MissingClientIP}, &r.rt.OnMissing,
 			"What happens to a request without a key. `balance` sends it to the less busy of two nodes. `reject` responds with 400. `client_ip` uses the client's address as the key. The default is `balance`, because a response from any node is better than none."),
 		setting{name: "pool", kind: "name of a pool", nested: true, read: func(v value) {
@@ -68,7 +68,7 @@ func (r *routeDraft) read(d *decoder, v value) {
 		}, doc: "The pool that the requests go to. You can leave it out if there is only one."},
 		d.portName(&r.rt.Port, "Which of the nodes' `ports` the requests go to. You can leave it out if each node has a port in its address, or only one port.").storeIn(&r.port),
 		setting{name: "redirect_to_node", kind: "off, auto, a text, or a block of settings", words: []string{off, "auto"}, nested: true, read: func(v value) { r.readRedirect(d, v) },
-			doc: "How a client is told its node, in a pool with an `owner`. `auto` uses the client's protocol: an MQTT 5 server reference, a WebSocket close, or HTTP 307. Off by default, because few clients follow: the connection is then closed when its group moves, and the next one goes to the new node."}.storeIn(&r.redirect),
+			doc: "How a client is redirected to its node, in a pool with an `owner`. `auto` uses the client's protocol: an MQTT 5 server reference, a WebSocket close, or HTTP 307. Off by default, because few clients follow: the connection is then closed when its group moves, and the next one goes to the new node."}.storeIn(&r.redirect),
 	)
 }
 
@@ -98,7 +98,7 @@ func (r *routeDraft) readMatch(d *decoder, v value) (ok bool) {
 		}, doc: "A pattern for the path. In `/r/{app}/{fn...}`, `{app}` captures one segment, and `{fn...}` the rest. `/api/*` matches `/api` and everything below it. Letter case and trailing slashes matter. See [Paths](#paths)."},
 		setting{name: "methods", kind: "methods", read: func(v value) {
 			r.http = append(r.http, reference{v, "methods"})
-			d.oneOrMore(d.separated(v, maxList), maxList, func(v value) { r.readMethod(d, v) })
+			d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) { r.readMethod(d, v) })
 		}, doc: "The methods that the request may have. `GET` includes `HEAD`."},
 		setting{name: "headers", kind: "values by name", nested: true, read: func(v value) {
 			if v.written() {
@@ -111,7 +111,7 @@ func (r *routeDraft) readMatch(d *decoder, v value) (ok bool) {
 }
 
 func (d *decoder) listenerNames(v value) (names []reference) {
-	d.oneOrMore(d.separated(v, maxListeners), maxListeners, func(v value) {
+	d.oneOrMore(d.splitList(v, maxListeners), maxListeners, func(v value) {
 		if name, ok := d.text(v); ok {
 			names = append(names, reference{v, name})
 		}
@@ -122,7 +122,7 @@ func (d *decoder) listenerNames(v value) (names []reference) {
 func (r *routeDraft) readHosts(d *decoder, v value) {
 	m := &r.rt.Match
 	before := d.found.count(Error)
-	r.hosts = d.separated(v, maxHosts)
+	r.hosts = d.splitList(v, maxHosts)
 	d.oneOrMore(r.hosts, maxHosts, func(v value) {
 		text, ok := d.text(v)
 		if !ok || !d.checkLookalikes(v, text) {
@@ -140,7 +140,7 @@ func (r *routeDraft) readHosts(d *decoder, v value) {
 	})
 	// An empty list would match every request.
 	if v.written() && m.Host == "" && d.found.count(Error) == before {
-		d.fail(v, CodeMissing, "leave the setting out for any host", "no host is named")
+		d.fail(v, CodeMissing, "leave the setting out for any host", "no host is given")
 	}
 }
 
@@ -149,7 +149,7 @@ func (r *routeDraft) readMethod(d *decoder, v value) {
 	switch {
 	case !ok:
 	case text == "*" || strings.EqualFold(text, "any") || strings.EqualFold(text, "all"):
-		d.fail(v, CodeValue, "leave methods out, then the route takes them all", "%s is not a method", quoted(text))
+		d.fail(v, CodeValue, "leave methods out to match all methods", "%s is not a method", quoted(text))
 	case !isToken(text):
 		d.fail(v, CodeValue, "", "%s is not a method", quoted(text))
 	case strings.EqualFold(text, "CONNECT"):
@@ -214,7 +214,7 @@ func (r *routeDraft) readKeys(d *decoder, v value, pathOK bool) {
 	before := d.found.count(Error)
 	d.oneOrMore(v, maxKeys, func(v value) { r.readKey(d, v, pathOK) })
 	if len(r.rt.Keys) == 0 && d.found.count(Error) == before && pathOK {
-		d.fail(v, CodeMissing, "write none, or leave the setting out for the whole path", "no key is named")
+		d.fail(v, CodeMissing, "write none, or leave the setting out for the whole path", "no key is given")
 	}
 }
 
@@ -231,7 +231,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	var token value
 	var lookup *roost.Lookup
 	if v.written() && v.n.Kind == yaml.MappingNode && v.n.Style&yaml.FlowStyle != 0 && len(v.n.Content) == 2 && isNull(v.n.Content[1]) {
-		d.fail(v, CodeKind, fmt.Sprintf(`write "{%s}"`, clip(v.n.Content[0].Value)), "braces without quotes are a block of settings")
+		d.fail(v, CodeKind, fmt.Sprintf(`write "{%s}"`, clip(v.n.Content[0].Value)), "YAML reads unquoted braces as a block of settings")
 		return
 	}
 	before := d.found.count(Error)
@@ -246,7 +246,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 				}
 				regex = re
 			}
-		}, doc: "A regular expression that takes a part of the value: its first group, or the whole match if it has no group. If it does not match, the key is missing."},
+		}, doc: "A regular expression that extracts a part of the value: its first group, or the whole match if it has no group. If it does not match, the key is missing."},
 		setting{name: "look_up", kind: "a file, a URL, or a block of settings", nested: true, read: func(v value) { lookup = d.readLookup(v) },
 			doc: "Maps a value from the client, such as a serial number, to its group, which is then the key. It applies after `regex`. See [Files of groups](#files-of-groups)."},
 		setting{name: "token", kind: "header:NAME, cookie:NAME or query:NAME", read: func(v value) {
@@ -281,7 +281,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	}
 	k.Lookup = lookup
 	if (len(verify) > 0 || token.written()) && !usesToken(k) {
-		d.fail(from, CodeConflict, "write jwt:CLAIM", "a token is described, but the key is not taken from it")
+		d.fail(from, CodeConflict, "write jwt:CLAIM", "JWT settings are given, but the key does not use a JWT")
 	}
 }
 

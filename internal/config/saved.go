@@ -6,9 +6,9 @@ import (
 	"roost/internal/format/textfile"
 )
 
-// cleanSaved removes artifacts of saving or copying a text: UTF-16 encoding, CR line endings and
+// normalizeText removes artifacts of saving or copying a text: UTF-16 encoding, CR line endings and
 // Markdown code fences. It preserves line numbers.
-func cleanSaved(text []byte) []byte {
+func normalizeText(text []byte) []byte {
 	text = fromUTF16(text, MaxFile)
 	if len(text) <= MaxFile && bytes.IndexByte(text, '\n') < 0 { // classic Mac OS line endings
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))

@@ -57,12 +57,12 @@ func (d *decoder) expand(v value) (string, bool) {
 		}
 		inner, _, ok := strings.Cut(text[i+2:], "}")
 		if !ok {
-			d.fail(v.atOffset(i), CodeEnvironment, "write $${ for the characters themselves", "this ${ is never closed")
+			d.fail(v.atOffset(i), CodeEnvironment, "write $${ for a literal ${", "this ${ is never closed")
 			return "", false
 		}
 		name, def, hasDef := strings.Cut(inner, ":-")
 		if !isVariable(name) {
-			d.fail(v.atOffset(i), CodeEnvironment, "write ${NAME} or ${NAME:-default}, and $${ for the characters themselves", "%s is not the name of an environment variable", quoted(name))
+			d.fail(v.atOffset(i), CodeEnvironment, "write ${NAME} or ${NAME:-default}, and $${ for a literal ${", "%s is not the name of an environment variable", quoted(name))
 			return "", false
 		}
 		val, set := d.env(name)
@@ -105,7 +105,7 @@ func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Du
 		case !ok:
 			d.fail(v, CodeValue, fix, "%s is not a duration", quoted(text))
 		case t < lo || t > hi:
-			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), human.DurationExact(lo), human.DurationExact(hi))
+			d.fail(v, CodeRange, "", "%s is out of range (%s to %s)", quoted(text), human.DurationExact(lo), human.DurationExact(hi))
 		default:
 			*into = t
 			if fix != "" { // the text is not in Go's duration syntax
@@ -133,7 +133,7 @@ func (d *decoder) number(v value, text string, lo, hi int) (n int, ok bool) {
 		return 0, false
 	}
 	if whole < int64(lo) || whole > int64(hi) {
-		d.fail(v, CodeRange, "", "%s is out of range, which is %d to %d", quoted(text), lo, hi)
+		d.fail(v, CodeRange, "", "%s is out of range (%d to %d)", quoted(text), lo, hi)
 		return 0, false
 	}
 	v.setEffective(strconv.FormatInt(whole, 10))
@@ -168,11 +168,11 @@ func (d *decoder) size(name, def string, lo, hi int64, open bool, into *int64, d
 		switch {
 		case !ok && !d.checkLookalikes(v, text):
 		case open && ok && n == 0:
-			d.fail(v, CodeRange, "write "+unlimited, "0 would let nothing through")
+			d.fail(v, CodeRange, "write "+unlimited, "a limit of 0 would reject everything")
 		case !ok:
 			d.fail(v, CodeValue, fix, "%s is not a size", quoted(text))
 		case n < lo || n > hi:
-			d.fail(v, CodeRange, "", "%s is out of range, which is %s to %s", quoted(text), human.BytesExact(lo), human.BytesExact(hi))
+			d.fail(v, CodeRange, "", "%s is out of range (%s to %s)", quoted(text), human.BytesExact(lo), human.BytesExact(hi))
 		default:
 			*into = n
 			v.setEffective(human.BytesExact(n))
@@ -245,7 +245,7 @@ const maxName = 63
 // logs, metrics, URLs and commands.
 func (d *decoder) isName(v value, text string) bool {
 	if text == "" || len(text) > maxName {
-		d.fail(v, CodeValue, "", "a name has 1 to %d characters, this has %d", maxName, len(text))
+		d.fail(v, CodeValue, "", "a name must have 1 to %d characters, but this one has %d", maxName, len(text))
 		return false
 	}
 	for i := range len(text) {
@@ -255,7 +255,7 @@ func (d *decoder) isName(v value, text string) bool {
 			if !d.checkLookalikes(v, text) {
 				return false
 			}
-			d.fail(v.atOffset(i), CodeValue, "", "%s is not a name: use letters and digits, and - _ . behind the first", quoted(text))
+			d.fail(v.atOffset(i), CodeValue, "", "%s is not a valid name: use letters and digits, and - _ . after the first character", quoted(text))
 			return false
 		}
 	}
@@ -264,7 +264,7 @@ func (d *decoder) isName(v value, text string) bool {
 	}
 	// This matches only unquoted true and false; no and off are strings in YAML 1.2.
 	if v.written() && v.n.ShortTag() == "!!bool" {
-		d.warn(v, CodeValue, "put the name in quotes", "this is called %s; Helm and Ansible write that for no, yes, on and off", quoted(text))
+		d.warn(v, CodeValue, "put the name in quotes", "the name is %s, which Helm and Ansible generate from an unquoted no, yes, on or off", quoted(text))
 	}
 	return true
 }
@@ -272,7 +272,7 @@ func (d *decoder) isName(v value, text string) bool {
 // networks declares a setting that lists networks.
 func (d *decoder) networks(name string, into *[]netip.Prefix, doc string) setting {
 	return setting{name: name, kind: "networks such as 10.0.0.0/8, or addresses", doc: doc, read: func(v value) {
-		d.oneOrMore(d.separated(v, maxList), maxList, func(v value) {
+		d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) {
 			text, ok := d.text(v)
 			if !ok {
 				return

@@ -68,7 +68,7 @@ func readSeedSource(d *decoder, v value, text string, conf *roost.Gossip) bool {
 	var s roost.SeedSource
 	switch {
 	case scheme == "" && (strings.HasPrefix(rest, "/") || strings.HasPrefix(rest, "./")):
-		d.fail(v, CodeValue, fmt.Sprintf("write %q", "file:"+clip(rest)), "the path of a file with addresses has file: before it")
+		d.fail(v, CodeValue, fmt.Sprintf("write %q", "file:"+clip(rest)), "the path of an address file needs the prefix file:")
 		return true
 	case scheme == "":
 		return false
@@ -79,7 +79,7 @@ func readSeedSource(d *decoder, v value, text string, conf *roost.Gossip) bool {
 		rest = s.File
 	case scheme == "srv:":
 		rest = lowerASCII(strings.TrimPrefix(rest, "//"))
-		if _, why := notAHostname(rest); why != "" {
+		if _, why := hostnameProblem(rest); why != "" {
 			d.fail(at, CodeValue, `write for example "srv:_roost._tcp.example.com"`, "%s can't be looked up: %s", quoted(rest), why)
 		}
 		s.SRV = rest
@@ -94,9 +94,9 @@ func readSeedSource(d *decoder, v value, text string, conf *roost.Gossip) bool {
 	switch {
 	case slices.ContainsFunc(conf.Seeds, func(other roost.SeedSource) bool { return other.Text == s.Text }):
 	case s.Bucket != nil && hasBucket(conf):
-		d.fail(v, CodeConflict, "leave one of them out", "a cluster has one bucket, and this is the second")
+		d.fail(v, CodeConflict, "leave one of them out", "a cluster can use only one bucket")
 	case len(conf.Seeds) == maxSeedSources:
-		d.fail(v, CodeTooMany, "", "at most %d files, SRV names, commands and buckets can be asked", maxSeedSources)
+		d.fail(v, CodeTooMany, "", "at most %d files, SRV names, commands and buckets are allowed", maxSeedSources)
 	default:
 		conf.Seeds = append(conf.Seeds, s)
 	}
@@ -129,13 +129,13 @@ func readBucket(d *decoder, v value, text string) *roost.BucketObject {
 	o.Bucket, o.Key, _ = strings.Cut(path, "/")
 	switch {
 	case strings.Contains(text, "@"):
-		return bad("set $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY", "the URL of a bucket has no credentials, and no @")
+		return bad("set $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY", "a bucket URL cannot contain credentials or @")
 	case !slashes || len(o.Bucket) < 3 || len(o.Bucket) > 63 || nameOf(o.Bucket) != o.Bucket:
-		return bad(example, "s3:// is followed by the name of a bucket: 3 to 63 letters, digits, dots and hyphens")
+		return bad(example, "s3:// must be followed by the name of a bucket: 3 to 63 letters, digits, dots and hyphens")
 	case o.Key == "" || strings.HasSuffix(o.Key, "/"):
 		return bad(fmt.Sprintf("write for example %q", "s3://"+o.Bucket+"/"+clip(o.Key)+"roost"), "the name of the object is missing")
 	case len(o.Key) > maxObjectName || strings.ContainsFunc(o.Key, unicode.IsSpace):
-		return bad("", fmt.Sprintf("the name of the object has at most %d bytes, and no spaces", maxObjectName))
+		return bad("", fmt.Sprintf("the name of the object must have at most %d bytes, and no spaces", maxObjectName))
 	}
 	for option := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
 		name, given, _ := strings.Cut(option, "=")
@@ -144,7 +144,7 @@ func readBucket(d *decoder, v value, text string) *roost.BucketObject {
 		case "region":
 			o.Region = given
 			if given == "" || nameOf(given) != given {
-				return bad(example, "a region has letters, digits and hyphens")
+				return bad(example, "a region can contain only letters, digits and hyphens")
 			}
 		case "endpoint":
 			if !strings.Contains(given, "://") {
@@ -153,11 +153,11 @@ func readBucket(d *decoder, v value, text string) *roost.BucketObject {
 			u, err := url.Parse(given)
 			if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Port() != "" && !isPort(u.Port()) ||
 				len(u.Path) > 1 || u.RawQuery != "" || u.User != nil {
-				return bad(example, "an endpoint is https://HOST or http://HOST, with or without port, and has no path")
+				return bad(example, "an endpoint must be https://HOST or http://HOST, with an optional port and no path")
 			}
 			o.Endpoint = u.Scheme + "://" + lowerASCII(u.Host)
 		default:
-			return bad(example, fmt.Sprintf("%s is not an option of a bucket; there are region and endpoint", quoted(name)))
+			return bad(example, fmt.Sprintf("%s is not an option of a bucket; use region or endpoint", quoted(name)))
 		}
 	}
 	return o

@@ -31,7 +31,7 @@ func TestJoinTakesSourcesBesideHosts(t *testing.T) {
 	}
 }
 
-func TestMembersThatAreCalledLikeSourcesStayHosts(t *testing.T) {
+func TestSeedsNamedLikeSourcesStayHosts(t *testing.T) {
 	for _, join := range []string{"exec:1 file:2/,SRV:3;s3:4 file", `["exec:1", "file:2", srv:3, s3:4, file]`} {
 		g := read(t, "gossip: { key: gossip.key, join: '"+join+"' }"+onePool).Gossip
 		if fmt.Sprint(g.Join) != "[exec:1 file:2 srv:3 s3:4 file:7946]" || g.Seeds != nil {
@@ -40,11 +40,11 @@ func TestMembersThatAreCalledLikeSourcesStayHosts(t *testing.T) {
 	}
 }
 
-func TestWrongSourcesOfSeedsAreRefused(t *testing.T) {
+func TestInvalidSeedSourcesAreRejected(t *testing.T) {
 	for join, want := range map[string]string{
 		"file:":                       "nothing follows",
 		"/etc/seeds":                  "file:/etc/seeds",
-		"file:seeds":                  "need a key",
+		"file:seeds":                  "need a shared gossip key",
 		"srv:a:7946":                  "can't be looked up",
 		"srv://":                      "can't be looked up",
 		"exec:a | b":                  "for a shell",
@@ -53,8 +53,8 @@ func TestWrongSourcesOfSeedsAreRefused(t *testing.T) {
 		"s3:abc/d":                    "name of a bucket",
 		"s3://id:s3cr3t@abc/d":        "no credentials",
 		"s3://abc/d?zone=eu-1a":       "not an option",
-		"s3://abc/d?region=":          "a region has",
-		"s3://abc/d?endpoint=ftp://a": "an endpoint is",
+		"s3://abc/d?region=":          "a region can contain only",
+		"s3://abc/d?endpoint=ftp://a": "an endpoint must be",
 		"s3://abc/d s3://abc/e":       "one bucket",
 		"srv:a srv:b srv:c srv:d srv:e srv:f srv:g srv:h srv:i": "at most 8",
 	} {

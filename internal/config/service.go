@@ -50,7 +50,7 @@ func (f *configDraft) readServices(d *decoder, v value) {
 func (s *serviceDraft) settings(d *decoder) []setting {
 	return []setting{
 		setting{name: "command", kind: "list of a program and its arguments, or both as one text", required: true, read: func(v value) { s.conf.Command = d.commandWords(v) },
-			doc: "What to start, without a shell. A text is split at spaces, and quotes work as in a shell. For `&&`, `|` and the like write `[ sh, -c, \"...\" ]`."},
+			doc: "The command to start, without a shell. A string is split at spaces, and quotes work as in a shell. For `&&`, `|` and the like write `[ sh, -c, \"...\" ]`."},
 		setting{name: "working_dir", kind: "directory", nested: true, read: func(v value) {
 			s.conf.Dir = d.dir
 			if v.written() {
@@ -65,7 +65,7 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 			doc: "Environment variables of the program, in addition to `PATH`, `HOME`, `USER`, `LANG` and `TZ`. A name without a value is copied from Roost's own environment. Write secrets as `${NAME}`: `roost check --effective` and the API show them like that."},
 		func() setting {
 			var port int
-			c := d.count("port", "", 1, 65535, &port, "The port that the program binds. Roost puts the listener's socket in its place, so nobody listens on this port itself.")
+			c := d.count("port", "", 1, 65535, &port, "The port that the program binds. Roost puts the listener's socket in its place, so this port is never actually opened.")
 			read := c.read
 			c.required, c.read = true, func(v value) { read(v); s.conf.Port = uint16(port) }
 			return c
@@ -78,7 +78,7 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 			doc: "Checks for a program that listens before it can serve. Clients wait until all of them have passed. Each connection to such a program then takes a round trip to the supervisor."},
 		d.duration("stop_timeout", "10s", time.Second, time.Hour, &s.conf.StopTimeout, "How long the program may take to end after SIGTERM, before it is killed."),
 		setting{name: "depends_on", kind: "service, or list of services", read: func(v value) { s.readDependsOn(d, v) },
-			doc: "Services that this one uses, such as its database. When Roost ends, they stop only after this one has. They need no order at the start, because connections start them."},
+			doc: "Services that this one uses, such as its database. When Roost shuts down, they stop only after this service has stopped. The start order does not matter, because connections start them."},
 	}
 }
 
@@ -117,11 +117,11 @@ func (d *decoder) commandWords(v value) (command []string) {
 		})
 	}
 	switch {
-	case d.failedIn(v):
+	case d.hasErrorIn(v):
 	case len(command) == 0 || command[0] == "":
 		d.fail(v, CodeMissing, "write for example [ node, server.js ]", "the command is empty")
 	case strings.ContainsRune(strings.Join(command, ""), 0):
-		d.fail(v, CodeValue, "", "no argument of a program can have a zero byte")
+		d.fail(v, CodeValue, "", "a command argument cannot contain a NUL byte")
 	}
 	return command
 }
@@ -133,7 +133,7 @@ func splitWords(text string) (words []string, off int, why string) {
 	begun, plain, start, quote, opened := false, true, 0, byte(0), 0
 	end := func() bool {
 		if begun && plain && slices.Contains([]string{"&&", "||", "|", "&", ";", "<", ">", ">>", "2>&1"}, string(word)) {
-			off, why = start, fmt.Sprintf("%q is for a shell, and none runs here", word)
+			off, why = start, fmt.Sprintf("%q is shell syntax, but the command runs without a shell", word)
 			return false
 		}
 		if begun {
@@ -205,7 +205,7 @@ func (s *serviceDraft) readEnvironment(d *decoder, v value) {
 			written, raw, _ := strings.Cut(item.n.Value, "=")
 			// The effective configuration would show the expanded entry, which may hold a secret.
 			if d.env != nil && written != name && strings.Contains(written, "$") {
-				d.fail(item, CodeValue, "write for example NAME=${VALUE}", "the name of a variable cannot come from another one")
+				d.fail(item, CodeValue, "write for example NAME=${VALUE}", "the name of a variable cannot contain ${...}")
 				continue
 			}
 			item.effective = v.effectiveMember(name)
@@ -249,7 +249,7 @@ func (v value) keepVariables(text string) {
 // from Roost's own environment, if it is set there.
 func (d *decoder) addVariable(v value, texts map[string]string, name, text string, given bool) {
 	if _, twice := texts[name]; twice {
-		d.fail(v, CodeDuplicate, "", "the variable %s is there twice", quoted(name))
+		d.fail(v, CodeDuplicate, "", "the variable %s appears twice", quoted(name))
 		return
 	}
 	if name == "" || strings.ContainsAny(name, "=\x00"+spaces) || strings.ContainsRune(text, 0) {
@@ -289,7 +289,7 @@ func (s *serviceDraft) readInstances(d *decoder, v value) {
 	case from < 0 || to < from || to == 0:
 		d.fail(v, CodeRange, "write for example 0-4, or 1", "with %s there would never be an instance", quoted(text))
 	case to > maxInstances:
-		d.fail(v, CodeRange, fmt.Sprintf("write %d-%d", min(from, maxInstances), maxInstances), "a service has at most %d instances", maxInstances)
+		d.fail(v, CodeRange, fmt.Sprintf("write %d-%d", min(from, maxInstances), maxInstances), "a service can have at most %d instances", maxInstances)
 	default:
 		s.conf.Min, s.conf.Max = int(from), int(to)
 		v.setEffective(fmt.Sprintf("%d-%d", from, to))
@@ -305,7 +305,7 @@ func (s *serviceDraft) readIdle(d *decoder, v value) {
 	}
 	const day = 24 * time.Hour
 	d.section(v,
-		d.durationOrOff("freeze", off, time.Second, 30*day, &s.conf.Freeze, "The idle time after which the program is frozen: it uses no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds. Its timers stand still meanwhile, which breaks some programs."),
+		d.durationOrOff("freeze", off, time.Second, 30*day, &s.conf.Freeze, "The idle time after which the program is frozen: it uses no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds. Its timers are paused meanwhile, which breaks some programs."),
 		d.durationOrOff("stop", "10m", time.Second, 30*day, &s.conf.Stop, "The idle time after which the program is stopped, if no connection is open. The next connection starts it again."),
 	)
 }
@@ -328,24 +328,24 @@ func (d *decoder) durationOrOff(name, def string, lo, hi time.Duration, into *ti
 	return s
 }
 
-// aboutService marks a listener setting as invalid on the listener of a local service, whose
+// notWithService marks a listener setting as invalid on the listener of a local service, whose
 // program accepts connections itself.
-func (l *listenerDraft) aboutService(d *decoder, s setting) setting {
+func (l *listenerDraft) notWithService(d *decoder, s setting) setting {
 	read := s.read
 	s.read = func(v value) {
 		if l.conf.Service == "" {
 			read(v)
 			return
 		}
-		what := s.name + " means nothing here"
+		what := s.name + " has no effect here"
 		if s.name == "tls" {
-			what = "TLS cannot end here"
+			what = "Roost cannot terminate TLS here"
 		}
-		if v.byUser() && !(s.name == "tls" && v.n.Kind == yaml.ScalarNode && isOff(v.n.Value)) {
-			d.fail(v, CodeConflict, "reach it through a pool", "service %s accepts connections itself, so %s", quoted(string(l.conf.Service)), what)
+		if v.isExplicit() && !(s.name == "tls" && v.n.Kind == yaml.ScalarNode && isOff(v.n.Value)) {
+			d.fail(v, CodeConflict, "put the service behind a pool", "service %s accepts connections itself, so %s", quoted(string(l.conf.Service)), what)
 			return
 		}
-		if !v.byUser() {
+		if !v.isExplicit() {
 			read(v) // the engine responds with these defaults while the program cannot start
 		}
 		v.clearEffective()
@@ -367,16 +367,16 @@ func (d *decoder) findServices(f *configDraft) {
 		}
 		i := slices.Index(known, string(l.conf.Service))
 		if i < 0 {
-			if !d.failedIn(value{path: "services"}) {
+			if !d.hasErrorIn(value{path: "services"}) {
 				d.fail(l.service, CodeService, didYouMean(string(l.conf.Service), known), "there is no service %s", quoted(string(l.conf.Service)))
 			}
 			continue
 		}
 		switch s := f.services[i]; {
 		case s.listener != nil:
-			d.fail(l.service, CodeConflict, "reach it through a pool", "service %s accepts at %s already, and a program has one listener", quoted(known[i]), s.listener.at.path)
+			d.fail(l.service, CodeConflict, "put the service behind a pool", "service %s already uses %s, and a service can have only one listener", quoted(known[i]), s.listener.at.path)
 		case l.parsed.unix:
-			d.fail(l.address, CodeConflict, "write a port, or reach it through a pool", "service %s accepts connections itself, and programs that bind a port take TCP alone", quoted(known[i]))
+			d.fail(l.address, CodeConflict, "write a port, or put the service behind a pool", "service %s accepts connections itself, which requires a TCP address", quoted(known[i]))
 		default:
 			s.listener = l
 			if l.conf.Address != "" {
@@ -390,7 +390,7 @@ func (d *decoder) findServices(f *configDraft) {
 		}
 		i := slices.Index(known, string(p.conf.Service))
 		if i < 0 {
-			if !d.failedIn(value{path: "services"}) {
+			if !d.hasErrorIn(value{path: "services"}) {
 				d.fail(p.service, CodeService, didYouMean(string(p.conf.Service), known), "there is no service %s", quoted(string(p.conf.Service)))
 			}
 			continue
@@ -399,12 +399,12 @@ func (d *decoder) findServices(f *configDraft) {
 		s.pooled = true
 		switch {
 		case s.listener != nil:
-			d.fail(p.service, CodeConflict, "leave one of them out", "service %s accepts connections itself at %s, so it has none from a pool", quoted(known[i]), s.listener.at.path)
+			d.fail(p.service, CodeConflict, "leave one of them out", "service %s accepts connections itself at %s, so it cannot also be in a pool", quoted(known[i]), s.listener.at.path)
 		case f.cfg.Gossip.Listen != "":
 			d.fail(p.service, CodeConflict, "give the service a listener, and list its address on each host as a node",
 				"the other balancers of a cluster cannot reach the instances of service %s, which listen on this host's loopback", quoted(known[i]))
 		case len(s.conf.Node(s.conf.Max)) > maxName:
-			d.fail(p.service, CodeValue, "", "the name of service %s is too long for its nodes, such as %s", quoted(known[i]), s.conf.Node(s.conf.Max))
+			d.fail(p.service, CodeValue, "", "the name of service %s is too long to form node names, such as %s", quoted(known[i]), s.conf.Node(s.conf.Max))
 		}
 	}
 }

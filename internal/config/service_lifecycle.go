@@ -18,7 +18,7 @@ func (s *serviceDraft) readySettings(d *decoder) []setting {
 			case !strings.HasPrefix(text, "/"):
 				d.fail(v, CodeValue, "write for example /healthz", "%s is not a path", quoted(text))
 			case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }):
-				d.fail(v, CodeValue, "write it percent-encoded", "%s cannot be requested as it is", quoted(text))
+				d.fail(v, CodeValue, "write it percent-encoded", "%s is not a valid request path", quoted(text))
 			default:
 				r.HTTP = text
 			}
@@ -65,7 +65,7 @@ func (d *decoder) checkDependencies(all []*serviceDraft, names []string) {
 			case !seen:
 				visit(other)
 			case !finished:
-				d.fail(s.dependsOn[i], CodeConflict, "leave it out", "service %s would have to stop both before and after %s", quoted(string(s.conf.ID)), quoted(string(name)))
+				d.fail(s.dependsOn[i], CodeConflict, "leave it out", "dependency cycle: service %s would have to stop both before and after %s", quoted(string(s.conf.ID)), quoted(string(name)))
 			}
 		}
 		done[s] = true

@@ -102,7 +102,7 @@ func TestCommandsAreSplitAsComposeDoes(t *testing.T) {
 	}
 }
 
-func TestTheNameOfAVariableIsWritten(t *testing.T) {
+func TestVariableNameMustBeLiteral(t *testing.T) {
 	cfg, ds := parse("roost.yaml", []byte(`services: { shop: { command: [ run ], port: 1, environment: [ "${HOST}" ] } }`), testWorld(t))
 	if cfg != nil || !slices.ContainsFunc(ds, func(d Diagnostic) bool { return strings.Contains(d.Message, "name of a variable") }) {
 		t.Errorf("%+v", ds)
@@ -132,7 +132,7 @@ func TestACommandLineMakesAService(t *testing.T) {
 	}
 }
 
-func TestAProgramGetsOurVariablesButNotThoseForUs(t *testing.T) {
+func TestProgramInheritsEnvironmentExceptRoostVariables(t *testing.T) {
 	all := []string{"PATH=/bin", "ROOST_LISTENERS=x", "LISTEN_FDS=1", "NOTIFY_SOCKET=/run/x", "A=1", "B=2", "=C:=x"}
 	if got := ownEnvironment(all, []string{"A=3"}); !slices.Equal(got, []string{"PATH=/bin", "B=2"}) {
 		t.Errorf("%q", got)

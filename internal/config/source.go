@@ -48,26 +48,26 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 	case "dns":
 		s.Name, s.Port, _ = strings.Cut(rest, ":")
 		s.Name = lowerASCII(s.Name)
-		at, problem := notAHostname(s.Name)
+		at, problem := hostnameProblem(s.Name)
 		switch {
 		case s.Name == "":
 			why = "the name is missing"
 		case problem != "":
 			off, why = off+at, fmt.Sprintf("%s can't be looked up: %s", quoted(s.Name), problem)
 		case s.Port == "":
-			fix, why = fmt.Sprintf("write for example %q", clip(text)+":8080"), "addresses in DNS have no port, so it stands here"
+			fix, why = fmt.Sprintf("write for example %q", clip(text)+":8080"), "a dns: source needs a port, because address records have none"
 		case !isPort(s.Port):
-			off, fix, why = off+len(s.Name)+1, "", fmt.Sprintf("%s is not a port, which is a number from 1 to 65535", quoted(s.Port))
+			off, fix, why = off+len(s.Name)+1, "", fmt.Sprintf("%s is not a valid port (1 to 65535)", quoted(s.Port))
 		}
 	case "srv":
 		name, port, _ := strings.Cut(rest, ":")
 		s.Name = lowerASCII(name)
-		at, problem := notAHostname(s.Name)
+		at, problem := hostnameProblem(s.Name)
 		switch {
 		case s.Name == "":
 			why = "the name is missing"
 		case port != "":
-			off, fix, why = off+len(name), fmt.Sprintf("write %q, or dns: for a name without SRV records", clip("srv:"+name)), "an SRV record has the port itself"
+			off, fix, why = off+len(name), fmt.Sprintf("write %q, or dns: for a name without SRV records", clip("srv:"+name)), "an srv: source takes no port, because SRV records include one"
 		case problem != "":
 			off, why = off+at, fmt.Sprintf("%s can't be looked up: %s", quoted(s.Name), problem)
 		}
@@ -77,7 +77,7 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 			s.Name, s.Port = rest[:j], rest[j+1:]
 		}
 		if label, _, _ := strings.Cut(s.Name, "="); label == "" || strings.ContainsAny(s.Name, spaces) {
-			why = "a label is missing, by which containers are found"
+			why = "the label that selects the containers is missing"
 		}
 	case "consul":
 		s.Name = rest
@@ -89,7 +89,7 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 		service, s.Port, _ = strings.Cut(rest, ":")
 		s.Name = service
 		for part := range strings.SplitSeq(service, "/") {
-			if at, problem := notAHostname(part); part == "" || problem != "" || strings.Count(service, "/") > 1 {
+			if at, problem := hostnameProblem(part); part == "" || problem != "" || strings.Count(service, "/") > 1 {
 				off, why = off+at, fmt.Sprintf("%s is not a service, as in NAMESPACE/SERVICE", quoted(service))
 			}
 		}
@@ -101,9 +101,9 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 	case why != "":
 		d.fail(v.atOffset(v.off+off), CodeValue, fix, "%s", why)
 	case slices.Contains(p.conf.Sources, s):
-		d.fail(v, CodeDuplicate, "", "source %s is there twice", s)
+		d.fail(v, CodeDuplicate, "", "source %s appears twice", s)
 	case len(p.conf.Sources) == maxSources:
-		d.fail(v, CodeTooMany, "", "a pool has at most %d sources", maxSources)
+		d.fail(v, CodeTooMany, "", "a pool can have at most %d sources", maxSources)
 	default:
 		p.conf.Sources = append(p.conf.Sources, s)
 		v.setEffective(s.String())
@@ -128,7 +128,7 @@ func (d *decoder) suggestSource(v value, scheme, rest string) bool {
 	if meant == "" {
 		return false
 	}
-	d.fail(v, CodeUnknown, fmt.Sprintf("write %q", clip(meant+":"+rest)), "%s is not a source of nodes; there are %s", quoted(scheme), strings.Join(schemes, ", "))
+	d.fail(v, CodeUnknown, fmt.Sprintf("write %q", clip(meant+":"+rest)), "%s is not a source of nodes; choose from %s", quoted(scheme), strings.Join(schemes, ", "))
 	return true
 }
 
@@ -151,7 +151,7 @@ func (d *decoder) refuseSource(v value, text string) bool {
 		_, ok = sourcekind.Lookup(scheme)
 	}
 	if ok {
-		d.fail(v, CodeValue, fmt.Sprintf("write %q in the list, without a block", clip(text)), "this is a source of nodes, and no node")
+		d.fail(v, CodeValue, fmt.Sprintf("write %q in the list, without a block", clip(text)), "this is a discovery source, not a node address")
 	}
 	return ok
 }
@@ -164,7 +164,7 @@ func sourceQuery(known []string, query string) (canonical, fix, why string) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(asked)) {
 		if !slices.Contains(known, key) {
-			return "", didYouMean(key, known), fmt.Sprintf("%s means nothing here; there is %s", quoted(key), strings.Join(known, ", "))
+			return "", didYouMean(key, known), fmt.Sprintf("unknown option %s; valid options: %s", quoted(key), strings.Join(known, ", "))
 		}
 	}
 	if server := asked.Get("server"); server != "" {

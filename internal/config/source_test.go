@@ -10,7 +10,7 @@ import (
 	"roost/internal/format/sourcekind"
 )
 
-func TestSourcesStandBesideNodes(t *testing.T) {
+func TestSourcesCanBeMixedWithNodes(t *testing.T) {
 	cfg := read(t, `
 pools:
   api:
@@ -33,7 +33,7 @@ pools:
 }
 
 // These were addresses before there were sources.
-func TestHostsThatAreCalledLikeSourcesStayHosts(t *testing.T) {
+func TestHostsNamedLikeSourcesStayHosts(t *testing.T) {
 	cfg := read(t, `pools: { fn: { nodes: [ "consul:8500", "dns:53", "srv=docker:2375*2", "http://kubernetes", "[d5::1]:80", "docker:2376*2", "srv1:80*1.5", "k8s:80 * 2" ] } }`)
 	var got []string
 	for _, n := range cfg.Pools[0].Intent.Nodes {

@@ -56,32 +56,32 @@ func (d *decoder) filePath(v value, text string) (path string, ok bool) {
 	first, rest, _ := strings.Cut(text, "/")
 	name, isVariableName := strings.CutPrefix(first, "$")
 	switch {
-	case !d.isThere(text) && !d.checkLookalikes(v, text):
+	case !d.pathExists(text) && !d.checkLookalikes(v, text):
 	case text == "":
-		d.fail(v, CodeValue, "", "the file has no name")
+		d.fail(v, CodeValue, "", "the file name is empty")
 	case strings.Contains(text, "://"):
-		d.fail(v, CodeValue, "write the path alone", "%s is a URL, not a path", quoted(text))
+		d.fail(v, CodeValue, "write only the path", "%s is a URL, not a path", quoted(text))
 	case first == "~" && d.home == "":
-		d.fail(v, CodeEnvironment, "set it, or write the whole path", "~ is the home directory, and the environment variable HOME does not say which that is")
+		d.fail(v, CodeEnvironment, "set it, or write the full path", "cannot expand ~, because the environment variable HOME does not name a home directory")
 	case first == "~":
 		return filepath.Join(d.home, rest), true
 	case first[:min(1, len(first))] == "~":
-		d.fail(v, CodeValue, fmt.Sprintf("write the whole path, or ./%s for a file of that name", clip(first)), "%s may be the home directory of a user, which is not looked up", quoted(first))
+		d.fail(v, CodeValue, fmt.Sprintf("write the full path, or ./%s for a file of that name", clip(first)), "%s looks like a user's home directory, which Roost does not expand", quoted(first))
 	case isVariableName && isVariable(name):
 		fix := fmt.Sprintf("write ${%s}, or ./%s for a file of that name", name, first)
 		if d.flags != nil {
-			fix = fmt.Sprintf("let the shell replace it, or write ./%s for a file of that name", first)
+			fix = fmt.Sprintf("let the shell expand it, or write ./%s for a file of that name", first)
 		}
-		d.fail(v, CodeEnvironment, fix, "%s would be a file of that name, not the environment variable", first)
+		d.fail(v, CodeEnvironment, fix, "%s would be used as a literal file name, not as an environment variable", first)
 	default:
 		return d.path(text), true
 	}
 	return "", false
 }
 
-// isThere reports whether name contains lookalike characters and yet names an existing file, in
+// pathExists reports whether name contains lookalike characters and yet names an existing file, in
 // which case it is not a typo.
-func (d *decoder) isThere(name string) bool {
+func (d *decoder) pathExists(name string) bool {
 	if _, what := lookalike(name); what == "" || d.stat == nil {
 		return false
 	}
@@ -98,7 +98,7 @@ func ExpandHome(path string) (string, error) {
 	if whole, ok := d.filePath(value{}, path); ok {
 		return whole, nil
 	}
-	return "", d.refusal("path", path)
+	return "", d.firstError("path", path)
 }
 
 // readState reads the state directory setting.
@@ -110,7 +110,7 @@ func (f *configDraft) readState(d *decoder, v value) {
 	if !v.written() {
 		f.cfg.State = d.state
 		if f.cfg.State == "" {
-			d.fail(v, CodeMissing, "set HOME, or write state: DIRECTORY or state: off", "there is no directory for what must last")
+			d.fail(v, CodeMissing, "set HOME, or write state: DIRECTORY or state: off", "no default state directory is available")
 		}
 		v.setEffective(f.cfg.State)
 		return

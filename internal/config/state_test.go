@@ -9,7 +9,7 @@ import (
 	"roost"
 )
 
-func TestStateIsWhereTheSystemKeepsIt(t *testing.T) {
+func TestDefaultStateDirectory(t *testing.T) {
 	for _, c := range []struct {
 		env  map[string]string
 		root bool
@@ -30,7 +30,7 @@ func TestStateIsWhereTheSystemKeepsIt(t *testing.T) {
 	}
 }
 
-func TestWhatIsKeptFollowsTheStateDirectoryUnlessItIsNamed(t *testing.T) {
+func TestStateFilesDefaultToStateDirectory(t *testing.T) {
 	type kept struct{ state, store, socket, token, listen string }
 	const listen = "127.0.0.1:7070"
 	for text, want := range map[string]kept{
@@ -67,7 +67,7 @@ func TestWhatIsKeptFollowsTheStateDirectoryUnlessItIsNamed(t *testing.T) {
 	}
 }
 
-func TestWithoutAHomeTheStateMustBeNamed(t *testing.T) {
+func TestStateIsRequiredWithoutHomeDirectory(t *testing.T) {
 	w := testWorld(t)
 	w.state = ""
 	pools := "\npools: { fn: { nodes: [ 'a:1' ] } }\n"
@@ -82,7 +82,7 @@ func TestWithoutAHomeTheStateMustBeNamed(t *testing.T) {
 	}
 }
 
-func TestTheAdminListenerLeavesTheMachineOnlyWithACertificate(t *testing.T) {
+func TestNonLoopbackAdminListenerRequiresTLS(t *testing.T) {
 	cfg := read(t, "admin: { listen: ':7070', tls: { cert: good.pem, key: good.key }, names: [ LB.Example.com., x ], open_metrics: true, show_keys: none }\npools: { fn: { nodes: [ 'a:1' ] } }\n")
 	want := roost.Admin{Address: ":7070", TLS: &roost.TLS{Certificates: []roost.CertFile{{Cert: "/etc/roost/good.pem", Key: "/etc/roost/good.key"}}, MinVersion: 0x303},
 		Names: []string{"lb.example.com", "x"}, Socket: "/var/lib/roost/roost.sock", Token: "/var/lib/roost/admin.token", OpenMetrics: true, ShowKeys: roost.ShowKeysNone}
@@ -97,7 +97,7 @@ func TestTheAdminListenerLeavesTheMachineOnlyWithACertificate(t *testing.T) {
 	}
 }
 
-func TestAFileOfKeysIsAReasonToReload(t *testing.T) {
+func TestKeyFileChangeTriggersReload(t *testing.T) {
 	w := testWorld(t)
 	text := []byte(`
 routes: [ { key: [ { from: 'jwt:a', verify: [ ed.pub, both.pub ] }, { from: 'jwt:a', verify: ed.pub }, { from: 'jwt:a', secret: secret } ] } ]

@@ -48,8 +48,8 @@ func (f *configDraft) readStore(d *decoder, v value) {
 		f.readDatabase(d, v, scheme, text)
 		return
 	}
-	if stateless && text != "memory" && !d.failedIn(f.stateAt) {
-		d.fail(v, CodeConflict, "write memory, or the URL of a database", "with state: off nothing is kept here")
+	if stateless && text != "memory" && !d.hasErrorIn(f.stateAt) {
+		d.fail(v, CodeConflict, "write memory, or the URL of a database", "with state: off there is no directory for the database")
 		return
 	}
 	switch {
@@ -63,7 +63,7 @@ func (f *configDraft) readStore(d *decoder, v value) {
 	default:
 		fix := didYouMean(text, []string{"memory", "sqlite"})
 		if fix == "" {
-			fix = "of a file write the whole path"
+			fix = "for a file, write the full path"
 		}
 		d.fail(v, CodeUnknown, fix, "%s is not memory, sqlite, the path of a database, or a URL", quoted(text))
 	}
@@ -82,16 +82,16 @@ func (f *configDraft) readDatabase(d *decoder, v value, scheme, text string) {
 	switch {
 	case !slices.Contains(databases, scheme):
 		if strings.Contains(scheme, "@") || strings.Contains(text, "@") && !strings.Contains(text, "://") {
-			d.fail(v, CodeUnknown, "write for example postgres://user:password@host/database", "this is no URL")
+			d.fail(v, CodeUnknown, "write for example postgres://user:password@host/database", "this is not a valid URL")
 			return
 		}
 		fix := didYouMean(scheme, databases)
 		if strings.HasPrefix(scheme, "sqlite") {
-			fix = "of a SQLite database write the path alone"
+			fix = "for a SQLite database, write only the path"
 		}
-		d.fail(v, CodeUnknown, fix, "%s is no database that balancers can share; there are postgres, mysql and etcd", quoted(scheme))
+		d.fail(v, CodeUnknown, fix, "%s is not a supported shared database; use postgres, mysql or etcd", quoted(scheme))
 	case !strings.HasPrefix(text[len(scheme):], "://"):
-		d.fail(v, CodeValue, "", "a URL begins with %s://", scheme)
+		d.fail(v, CodeValue, "", "the URL must begin with %s://", scheme)
 	case unclear:
 		d.fail(v.atOffset(problem.At), CodeValue, problem.Fix, "%s", problem.Text)
 	case scheme == "mysql" && (u.Hosts == "" || strings.Trim(u.Path, "/") == ""):
@@ -99,9 +99,9 @@ func (f *configDraft) readDatabase(d *decoder, v value, scheme, text string) {
 	case strings.HasPrefix(scheme, "etcd") && u.Hosts == "":
 		d.fail(v, CodeMissing, "write etcd://host:2379", "the URL has no host")
 	case strings.HasPrefix(scheme, "postgres") && !isURL(rest.String()):
-		d.fail(v.atOffset(u.End), CodeValue, "write a % of the database or a parameter as %25", "this is no URL")
+		d.fail(v.atOffset(u.End), CodeValue, "write a % in the database name or a parameter as %25", "this is not a valid URL")
 	case parameter.MatchString(text):
-		d.fail(v, CodeValue, "write user:password@ before the host", "the password stands in a parameter, where it is not kept secret")
+		d.fail(v, CodeValue, "write user:password@ before the host", "the password is in a URL parameter, where it would not be redacted")
 	default:
 		f.cfg.Store = text
 		if u.Begin == u.End {

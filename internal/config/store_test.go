@@ -69,7 +69,7 @@ func TestNoErrorShowsAPassword(t *testing.T) {
 	}
 }
 
-func TestNoErrorShowsWhatWasTyped(t *testing.T) {
+func TestStoreErrorsDoNotEchoInput(t *testing.T) {
 	w := testWorld(t)
 	signs := []rune("aZ09@@::///??##%%&=+ .,-_()[]'\"\\é$!")
 	seed := rand.Uint64()
@@ -111,7 +111,7 @@ func TestNoErrorShowsThePasswordOfANode(t *testing.T) {
 		ds.Text(&b)
 		_, err := Node(node)
 		fmt.Fprint(&b, err)
-		if text := b.String(); strings.Contains(text, "hu") || strings.Contains(text, "sh@") || strings.Count(text, "an address has no user and no password") != 8 {
+		if text := b.String(); strings.Contains(text, "hu") || strings.Contains(text, "sh@") || strings.Count(text, "an address cannot contain a user name or password") != 8 {
 			t.Errorf("%s", text)
 		}
 	}

@@ -159,7 +159,7 @@ func TestBadFilesAreExplained(t *testing.T) {
 			if len(ds) == 0 {
 				t.Fatal("nothing was found")
 			}
-			checkPlaces(t, cleanSaved(text), ds)
+			checkPlaces(t, normalizeText(text), ds)
 			var b bytes.Buffer
 			if err := ds.Text(&b); err != nil {
 				t.Fatal(err)

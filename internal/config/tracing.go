@@ -37,7 +37,7 @@ func (d *decoder) readTracing(v value, t *roost.Tracing) {
 	}
 	d.section(v,
 		setting{name: "endpoint", kind: "URL", required: true, read: func(v value) { t.Endpoint = d.collectorURL(v) },
-			doc: "The collector that takes OTLP over HTTP, such as `http://localhost:4318`. Without a path, `/v1/traces` is added. Its credentials and query are never shown."},
+			doc: "The collector that receives OTLP over HTTP, such as `http://localhost:4318`. Without a path, `/v1/traces` is added. Its credentials and query are never shown."},
 		setting{name: "sample", kind: "0% to 100%", def: "1%", read: func(v value) { t.Sample = d.share(v) },
 			doc: "The share of requests without a `traceparent` for which a trace begins, such as `0.1%`. The others follow the decision in their `traceparent`."},
 		setting{name: "service_name", kind: "text", def: "roost", read: func(v value) { t.ServiceName, _ = d.text(v) },
@@ -54,7 +54,7 @@ func (d *decoder) collectorURL(v value) string {
 		return ""
 	}
 	if u.Port() == grpcPort {
-		d.warn(v, CodeValue, "write 4318", "collectors take gRPC on port %s, and Roost sends OTLP over HTTP", grpcPort)
+		d.warn(v, CodeValue, "write 4318", "collectors expect gRPC on port %s, but Roost sends OTLP over HTTP", grpcPort)
 	}
 	if u.Path == "" || u.Path == "/" {
 		u.Path = tracesPath
@@ -92,7 +92,7 @@ func (d *decoder) secretHeaders(v value) map[string]roost.Secret {
 		case !isToken(name):
 			d.fail(key, CodeValue, "", "%s is not the name of a header field", quoted(key.n.Value))
 		case headers[name] != nil:
-			d.fail(key, CodeDuplicate, "", "%s is there twice, in two spellings", quoted(name))
+			d.fail(key, CodeDuplicate, "", "%s appears twice, in two spellings", quoted(name))
 		case strings.ContainsFunc(text, unicode.IsControl):
 			d.fail(val, CodeValue, "", "the value of %s has a line break or another control character", quoted(name))
 		default:

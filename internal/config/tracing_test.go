@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTracingAsPeopleWriteIt(t *testing.T) {
+func TestTracingSettingForms(t *testing.T) {
 	for _, c := range []struct {
 		text, endpoint string
 		sample         float64
@@ -32,7 +32,7 @@ func TestTheSecretsOfTracingAreNotShown(t *testing.T) {
 	}
 }
 
-func TestMistakesInMonitoring(t *testing.T) {
+func TestMonitoringSettingErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		`tracing: otel:4318`:                                           "must begin with http://",
 		`tracing: { sample: 1% }`:                                      `"endpoint" is missing`,

@@ -70,9 +70,9 @@ func (d *decoder) canonicalWord(v value, text string) (string, bool) {
 	case isOn(bare) && slices.Contains(v.words, off):
 		fix := ""
 		if strings.Contains(v.kind, "file") || strings.Contains(v.kind, "directory") {
-			fix = fmt.Sprintf("write ./%s for one of that name", bare)
+			fix = fmt.Sprintf("write ./%s to use it as a path", bare)
 		}
-		d.fail(v, CodeValue, fix, "%s does not say which; wanted: %s", quoted(text), v.kind)
+		d.fail(v, CodeValue, fix, "%s is ambiguous; expected: %s", quoted(text), v.kind)
 		return "", false
 	}
 	return text, true
@@ -124,10 +124,10 @@ func parts(text, separators string, most int) []part {
 	return all
 }
 
-// separated expands comma-separated strings in v into list items, so that a list can come from an
+// splitList expands comma-separated strings in v into list items, so that a list can come from an
 // environment variable. The items themselves must not contain commas. Each item keeps its position
 // for diagnostics.
-func (d *decoder) separated(v value, most int) value {
+func (d *decoder) splitList(v value, most int) value {
 	if d.collect != nil || !v.written() || isNull(v.n) || v.n.Kind == yaml.MappingNode {
 		return v
 	}
@@ -177,7 +177,7 @@ func (d *decoder) separated(v value, most int) value {
 func (d *decoder) columns(n *yaml.Node, text string, all []part) []int {
 	at, columns := n.Column, make([]int, len(all))
 	last := all[len(all)-1].off
-	asItIs := d.inside(n, last) // computed once, since a line can be as long as the file
+	asItIs := d.offsetInScalar(n, last) // computed once, since a line can be as long as the file
 	if text != n.Value {
 		asItIs = 0
 	}
@@ -194,9 +194,9 @@ func (d *decoder) columns(n *yaml.Node, text string, all []part) []int {
 	return columns
 }
 
-// listed splits the values of a list flag, which may be repeated and comma-separated. Quotes
+// splitFlagLists splits the values of a list flag, which may be repeated and comma-separated. Quotes
 // protect a comma.
-func listed(given []string) []string {
+func splitFlagLists(given []string) []string {
 	var all []string
 	for _, text := range given {
 		before := len(all)

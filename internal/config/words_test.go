@@ -48,8 +48,8 @@ func written(path, val string) string {
 	return b.String()
 }
 
-// TestEverySettingThatCanBeOffTakesEveryWordForIt looks at all settings that there are, and will be.
-func TestEverySettingThatCanBeOffTakesEveryWordForIt(t *testing.T) {
+// TestSettingsAcceptAllSynonymsOfOff looks at all settings that there are, and will be.
+func TestSettingsAcceptAllSynonymsOfOff(t *testing.T) {
 	w := testWorld(t)
 	seen := map[string]int{}
 	for _, s := range settings() {
@@ -74,7 +74,7 @@ func TestEverySettingThatCanBeOffTakesEveryWordForIt(t *testing.T) {
 			continue
 		}
 		want := outcome(t, written(s.name, clean), w)
-		if strings.Contains(want, "does not say") || strings.Contains(want, "unknown") {
+		if strings.Contains(want, "is ambiguous") || strings.Contains(want, "unknown") {
 			t.Errorf("%s: %s: %s", s.name, clean, want)
 		}
 		for _, word := range spelled {
@@ -88,14 +88,14 @@ func TestEverySettingThatCanBeOffTakesEveryWordForIt(t *testing.T) {
 	}
 }
 
-func TestWhatCanBeOffIsNotCalledOn(t *testing.T) {
+func TestOnIsRejectedWhereAmbiguous(t *testing.T) {
 	w := testWorld(t)
 	for path, want := range map[string]string{
-		"state":                 `"yes" does not say which; wanted: directory, or off`,
-		"log.access":            `"yes" does not say which; wanted: off, stdout, or a file`,
-		"listeners.NAME.via":    `"yes" does not say which; wanted: a pseudonym, or off`,
-		"admin":                 `"yes" does not say which; wanted: off, or a block of settings`,
-		"pools.NAME.send_proxy": `"yes" does not say which; wanted: off, v1, v2`,
+		"state":                 `"yes" is ambiguous; expected: directory, or off`,
+		"log.access":            `"yes" is ambiguous; expected: off, stdout, or a file`,
+		"listeners.NAME.via":    `"yes" is ambiguous; expected: a pseudonym, or off`,
+		"admin":                 `"yes" is ambiguous; expected: off, or a block of settings`,
+		"pools.NAME.send_proxy": `"yes" is ambiguous; expected: off, v1, v2`,
 	} {
 		if got := outcome(t, written(path, "yes"), w); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", path, got)
@@ -106,9 +106,9 @@ func TestWhatCanBeOffIsNotCalledOn(t *testing.T) {
 	}
 }
 
-// TestASpellingMeansWhatTheCleanOneMeans has pairs of values of one setting: as people and programs write it, and as the
+// TestAlternativeSpellingsMatchCanonicalValue has pairs of values of one setting: as people and programs write it, and as the
 // documentation does.
-func TestASpellingMeansWhatTheCleanOneMeans(t *testing.T) {
+func TestAlternativeSpellingsMatchCanonicalValue(t *testing.T) {
 	w := testWorld(t)
 	w.home = "/home/ann"
 	w.stat = func(path string) (fs.FileInfo, error) {
@@ -174,7 +174,7 @@ func TestASpellingMeansWhatTheCleanOneMeans(t *testing.T) {
 	}
 }
 
-func TestNamesOfSettingsMayBeSpelledAsElsewhere(t *testing.T) {
+func TestSettingNamesAcceptAlternativeSpellings(t *testing.T) {
 	w := testWorld(t)
 	want := outcome(t, "pools: { fn: { nodes: [ 'a:1' ] } }\nroutes: [ { on_missing_key: reject, match: { methods: [ GET, PUT ] }, key: 'header:X-Org' } ]\n", w)
 	got := outcome(t, "Pools: { fn: { Nodes: [ 'a:1' ] } }\nroutes: [ { onMissingKey: Reject, match: { methods: 'get, Put' }, key: 'header:X-Org' } ]\n", w)
@@ -194,7 +194,7 @@ func TestNamesOfSettingsMayBeSpelledAsElsewhere(t *testing.T) {
 	}
 }
 
-func TestWhatHasTwoReadingsIsNamedWithWhatToWrite(t *testing.T) {
+func TestAmbiguousValuesAreReportedWithHint(t *testing.T) {
 	for _, c := range []struct{ path, val, want string }{
 		{"listeners.NAME.limits.idle_timeout", "5M", `"5M" is not a duration; M may be minutes or months; write 5m`},
 		{"listeners.NAME.limits.idle_timeout", "30", `"30" is not a duration: it has no unit; write for example 30s`},
@@ -207,15 +207,15 @@ func TestWhatHasTwoReadingsIsNamedWithWhatToWrite(t *testing.T) {
 		{"listeners.NAME.limits.connections", "'1.000'", `"1.000" is not a whole number; write 1000`},
 		{"listeners.NAME.limits.connections", "1.5", `"1.5" is not a whole number`},
 		{"listeners.NAME.upgrades", "[ '*' ]", `"*" is not the name of a protocol; write for example websocket`},
-		{"state", "~/roost", "the environment variable HOME does not say which that is; set it, or write the whole path"},
-		{"state", "~ann/roost", `"~ann" may be the home directory of a user, which is not looked up; write the whole path, or ./~ann`},
-		{"state", "$HOME/roost", "$HOME would be a file of that name, not the environment variable; write ${HOME}"},
+		{"state", "~/roost", "the environment variable HOME does not name a home directory; set it, or write the full path"},
+		{"state", "~ann/roost", `"~ann" looks like a user's home directory, which Roost does not expand; write the full path, or ./~ann`},
+		{"state", "$HOME/roost", "$HOME would be used as a literal file name, not as an environment variable; write ${HOME}"},
 		{"state", "file:///var/lib/roost", "is a URL, not a path"},
 		{"log.access", "stderr", `"stderr" is not a file; write stdout, /dev/stderr, or ./stderr`},
-		{"pools.NAME.nodes", "[ 'https://a:443' ]", "https:// is under TLS, and the pool's nodes are spoken to in clear text; write tls: true in the pool"},
-		{"pools.NAME", "{ tls: true, nodes: [ 'http://a:80' ] }", "http:// is clear text, and the pool has tls; write the address alone"},
-		{"pools.NAME.nodes", "[ /run/a.sock ]", `the path of a unix socket has unix: before it; write "unix:/run/a.sock"`},
-		{"cluster", "false", "warning: cluster: this is called \"false\"; Helm and Ansible write that for no, yes, on and off; put the name in quotes"},
+		{"pools.NAME.nodes", "[ 'https://a:443' ]", "https:// needs TLS, but the pool uses clear text; write tls: true in the pool"},
+		{"pools.NAME", "{ tls: true, nodes: [ 'http://a:80' ] }", "http:// is clear text, but the pool has tls; write the address without a scheme"},
+		{"pools.NAME.nodes", "[ /run/a.sock ]", `a unix socket path needs the prefix unix:; write "unix:/run/a.sock"`},
+		{"cluster", "false", "warning: cluster: the name is \"false\", which Helm and Ansible generate from an unquoted no, yes, on or off; put the name in quotes"},
 	} {
 		text := written(c.path, c.val)
 		if c.path == "cluster" {
@@ -236,7 +236,7 @@ func TestWhatHasTwoReadingsIsNamedWithWhatToWrite(t *testing.T) {
 	}
 }
 
-func TestCharactersThatLookLikeOthersAreNamedAtTheirPlace(t *testing.T) {
+func TestLookalikeCharactersAreReportedWithPosition(t *testing.T) {
 	const rest = "pools: { fn: { nodes: [ 'a:1' ] } }\n"
 	for _, c := range []struct {
 		text      string
@@ -247,15 +247,15 @@ func TestCharactersThatLookLikeOthersAreNamedAtTheirPlace(t *testing.T) {
 		{"pools:\n\u00a0\u00a0fn: { nodes: [ 'a:1' ] }\n", 2, 1, "looks like a space"},
 		{"pools:\u00a0{ fn: { nodes: [ 'a:1' ] } }\n", 1, 7, "looks like a space"},
 		{"pools: { fn: { nodes: [ “a:1” ] } }\n", 1, 25, "“ (U+201C) is a typographic quote"},
-		{"pools: { fn: { nodes: [ 'a\u200b:1' ] } }\n", 1, 27, "cannot be seen (U+200B)"},
+		{"pools: { fn: { nodes: [ 'a\u200b:1' ] } }\n", 1, 27, "invisible character here (U+200B)"},
 		{"pools: { fn: { nodes: [ 'a:1' ], homes: \"2\u00a0\" } }\n", 1, 43, "looks like a space"},
 		{"cluster: ‘x’\n" + rest, 1, 10, "typographic quote"},
 		{"routes: [ { key: “{host}” } ]\n" + rest, 1, 18, "typographic quote"},
 		{"routes: [ { key: “a: b” } ] # \u00a0\n" + rest, 1, 18, "typographic quote"},
 		{"routes: [ { match: { path: '/a\u00a0' } } ]\n" + rest, 1, 31, "looks like a space"},
-		{"routes: [ { match: { host: 'a\u200d.b' } } ]\n" + rest, 1, 30, "cannot be seen"},
+		{"routes: [ { match: { host: 'a\u200d.b' } } ]\n" + rest, 1, 30, "invisible character"},
 		{"state: '/var/lib\u00a0/roost'\n" + rest, 1, 17, "looks like a space"},
-		{"clus\u00adter: x\n" + rest, 1, 5, "cannot be seen"},
+		{"clus\u00adter: x\n" + rest, 1, 5, "invisible character"},
 		{"clu\ufeffster: x\n" + rest, 1, 4, "byte order mark"},
 	} {
 		_, ds := parse("roost.yaml", []byte(c.text), testWorld(t))
@@ -272,7 +272,7 @@ func TestCharactersThatLookLikeOthersAreNamedAtTheirPlace(t *testing.T) {
 	}
 }
 
-func TestATextIsReadAsEditorsAndPagesLeaveIt(t *testing.T) {
+func TestEncodingsAndCodeFencesAreHandled(t *testing.T) {
 	w := testWorld(t)
 	clean := "# Gr\u00fc\u00dfe\npools:\n  fn:\n    nodes: [ 'a:1' ]\n"
 	want := outcome(t, clean, w)
@@ -355,7 +355,7 @@ func TestAWarningLeavesANodeInItsPool(t *testing.T) {
 }
 
 // Other scripts need characters that would be mistakes in ASCII, and a file may have any name.
-func TestCharactersThatBelongToATextAreLeftInIt(t *testing.T) {
+func TestIntendedUnicodeCharactersAreKept(t *testing.T) {
 	w := testWorld(t)
 	w.stat = func(path string) (fs.FileInfo, error) {
 		if path == "/data/a\u00a0b" {
@@ -377,7 +377,7 @@ func TestCharactersThatBelongToATextAreLeftInIt(t *testing.T) {
 	}
 }
 
-func TestBlanksMakeNoSocketOfAnAddressThatCannotBeOne(t *testing.T) {
+func TestWhitespaceDoesNotMakeInvalidSocketAddressValid(t *testing.T) {
 	w := testWorld(t)
 	for _, text := range []string{"admin: { listen: ' unix:/run/a.sock' }", "gossip: { join: ' unix:/run/a.sock', key: gossip.key }"} {
 		if cfg, _ := parse("roost.yaml", []byte(text+onePool), w); cfg != nil {
@@ -389,7 +389,7 @@ func TestBlanksMakeNoSocketOfAnAddressThatCannotBeOne(t *testing.T) {
 	}
 }
 
-func TestAFlagMeansWhatItDoesToPackageFlag(t *testing.T) {
+func TestFlagValuesMatchPackageFlag(t *testing.T) {
 	for text, kind := range map[string]string{"t": "bool", "F": "bool", "1": "bool", "0x10": "int", "-1": "int", "1h2m": "duration", "-5s": "duration"} {
 		got, err := FlagText(kind, text)
 		if err != nil {

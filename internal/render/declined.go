@@ -7,9 +7,9 @@ import (
 	"roost"
 )
 
-// declineListenerSettings adds a note for each non-default listener setting that is rendered for
+// noteIgnoredListenerSettings adds a note for each non-default listener setting that is rendered for
 // neither nginx nor HAProxy.
-func declineListenerSettings(w *writer, l *roost.Listener, indent string) {
+func noteIgnoredListenerSettings(w *writer, l *roost.Listener, indent string) {
 	s := &l.Settings
 	for _, setting := range []struct {
 		name string
@@ -31,8 +31,8 @@ func declineListenerSettings(w *writer, l *roost.Listener, indent string) {
 	}
 }
 
-// declinePoolSettings is like declineListenerSettings, but for a pool.
-func declinePoolSettings(w *writer, p *roost.Pool, indent string) {
+// noteIgnoredPoolSettings is like noteIgnoredListenerSettings, but for a pool.
+func noteIgnoredPoolSettings(w *writer, p *roost.Pool, indent string) {
 	if t := p.Settings.TLS; t != nil && t.MinVersion > tls.VersionTLS12 {
 		w.note(indent, "pool %s: tls.min_version is not applied", p.ID)
 	}

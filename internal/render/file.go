@@ -16,9 +16,9 @@ import (
 // loaded a file.
 const MarkHost = "roost.invalid"
 
-// markGap is the placeholder for the mark until it is computed. No rendered value can contain its
+// markPlaceholder is the placeholder for the mark until it is computed. No rendered value can contain its
 // angle brackets.
-const markGap = "<mark>"
+const markPlaceholder = "<mark>"
 
 // File renders the file that Roost keeps up to date for the program r.
 func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
@@ -49,7 +49,7 @@ func (o *Output) setMark(text []byte) {
 		}
 	}
 	o.Mark = fmt.Sprintf("roost-%x", sum.Sum(nil)[:8])
-	o.Text = bytes.ReplaceAll(o.Text, []byte(markGap), []byte(o.Mark))
+	o.Text = bytes.ReplaceAll(o.Text, []byte(markPlaceholder), []byte(o.Mark))
 }
 
 // addListener records a rendered listener, and reports whether it is the one that serves the mark.

@@ -46,7 +46,7 @@ func checkTemplateValues(t *testing.T, cfg *roost.Config) {
 	}
 }
 
-func TestWhatATemplateIsGiven(t *testing.T) {
+func TestTemplateData(t *testing.T) {
 	got := file(t, everyValue, withPool(t, `nodes: [ "b=[::1]:81*2", "a=unix:/run/a" ]`)).Text
 	if want := "web,:8080,,8080,0,fn,a.test+b.test,^/x(/|$),fn,fn,false,a,unix:/run/a,,0,10,b,[::1]:81,::1,81,20"; string(got) != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -63,7 +63,7 @@ func TestTemplatesThatFail(t *testing.T) {
 
 var bySocket = roost.Render{Name: roost.HAProxy, Socket: "/run/x"}
 
-func TestWhatHAProxyIsReloadedFor(t *testing.T) {
+func TestChangesThatRequireHAProxyReload(t *testing.T) {
 	const one = `nodes: [ "a=10.0.0.1:80" ]`
 	for pool, reload := range map[string]bool{`nodes: []`: false, `nodes: [ "a=10.0.0.2:81*3", "[::1]:80" ]`: false,
 		`nodes: [ "a=localhost:80" ]`: true, `nodes: [ "a=unix:/run/a" ]`: true, one + ", health: { rise: 7 }": true} {
@@ -84,7 +84,7 @@ const serversState = `1
 4 theirs 1 a 10.0.0.5 2 0 1 1 5 6 3 4 6 0 0 0 - 80 - 0 0 - - 0
 `
 
-func TestServersComeBeforeOthersGo(t *testing.T) {
+func TestServersAreAddedBeforeOthersAreRemoved(t *testing.T) {
 	changes, deletions, err := file(t, bySocket, withPool(t, `nodes: [ "a=10.0.0.1:80*2", "z=[::1]:80" ]`)).ServerCommands(serversState)
 	want := []string{"set server roost_fn/a addr 10.0.0.1 port 80", "set server roost_fn/a weight 64", "add server roost_fn/z [::1]:80 id ", "enable health roost_fn/z",
 		"set server roost_fn/z state ready", "set server roost_fn/gone state maint"}

@@ -28,7 +28,7 @@ func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame
 	out = &Output{Backends: map[string][]Server{}}
 	cfg = splitPorts(cfg)
 	h := &haproxy{out: out, marked: marked, machine: m, writer: writer{notes: &out.Notes}, cfg: cfg, names: poolNames(cfg)}
-	h.line("# Made by roost render haproxy. The next one takes its place.")
+	h.line("# Made by roost render haproxy. The next render overwrites this file.")
 	h.line("defaults roost\n\tmode http\n\toption redispatch\n\ttimeout connect 2s\n\ttimeout client 30s\n\ttimeout server 60s\n\ttimeout tunnel 24d\n\toption tcpka")
 	frontends := safeNames("roost_", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
 	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
@@ -73,7 +73,7 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 	if !l.Settings.HTTP2 {
 		h.line("\toption disable-h2-upgrade")
 	}
-	declineListenerSettings(&h.writer, l, "\t")
+	noteIgnoredListenerSettings(&h.writer, l, "\t")
 	if l.Settings.MaxBody > 0 {
 		h.note("\t", "listener %s: limits.body is not applied", l.Name)
 	}
@@ -94,7 +94,7 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 		h.line("\ttcp-request connection expect-proxy layer4")
 	}
 	if h.marked && h.out.addListener(l) {
-		h.line("\thttp-request return status 200 content-type text/plain string %s if { req.hdr(host) -m str %s }", markGap, MarkHost)
+		h.line("\thttp-request return status 200 content-type text/plain string %s if { req.hdr(host) -m str %s }", markPlaceholder, MarkHost)
 	}
 	h.forwarding(l)
 	for i, r := range l.Routes {
@@ -151,13 +151,13 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 	e, ok := parseEndpoint(l.Address)
 	switch {
 	case l.Service != "":
-		return nil, "", "its program accepts connections by itself"
+		return nil, "", "its service accepts connections itself"
 	case l.Settings.Protocol == roost.ServesTCP:
-		return nil, "", "it is of TCP, and only HTTP is written here"
+		return nil, "", "it uses TCP, and only HTTP listeners are rendered"
 	case !ok:
-		return nil, "", "its address cannot be written here"
+		return nil, "", "its address cannot be rendered"
 	case l.Settings.ProxyProtocol && len(l.Settings.Trust) == 0:
-		return nil, "", "it believes PROXY headers of nobody"
+		return nil, "", "it has no trusted proxies to accept PROXY headers from"
 	case e.path != "":
 		addresses = []string{"unix@" + e.path}
 	case e.host == "" && h.machine.NoIPv6:
@@ -175,7 +175,7 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 	text += " ssl"
 	for _, c := range t.Certificates {
 		if !isPath(c.Cert) || !isPath(c.Key) {
-			return nil, "", "the names of its certificates cannot be written here"
+			return nil, "", "the file names of its certificates cannot be rendered"
 		}
 		text += " crt " + c.Cert
 		if c.Key != c.Cert && c.Key != c.Cert+".key" {
@@ -194,11 +194,11 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 	}
 	if t.ClientAuth != roost.ClientAuthOff {
 		if len(t.ClientCA) != 1 || !isPath(t.ClientCA[0]) {
-			return nil, "", "HAProxy takes one file with the authorities of clients"
+			return nil, "", "HAProxy supports only one client CA file"
 		}
 		for i, file := range t.ClientCRL {
 			if i > 0 || !isPath(file) {
-				return nil, "", "HAProxy takes one file with revocation lists"
+				return nil, "", "HAProxy supports only one revocation list file"
 			}
 			text += " crl-file " + file
 		}
@@ -217,7 +217,7 @@ func (h *haproxy) route(number int, r *roost.Route) {
 		ok = ok && isPlain(f.Name, "-_") && (f.Exact == "" || isPlain(f.Exact, "/._:=@-"))
 	}
 	if !ok {
-		h.note("\t", "route %s is left out: its match cannot be written here", r.Name)
+		h.note("\t", "route %s is left out: its match cannot be rendered", r.Name)
 		return
 	}
 	h.comment("\t", "route %s", r.Name)
@@ -228,7 +228,7 @@ func (h *haproxy) route(number int, r *roost.Route) {
 			host := strings.ToLower(r.Match.HostAt(i))
 			switch {
 			case !isHost(host):
-				h.note("\t", "route %s: its host %s cannot be written here", r.Name, host)
+				h.note("\t", "route %s: its host %s cannot be rendered", r.Name, host)
 				continue
 			case host[0] == '*':
 				h.line("\tacl host_%d req.hdr(host),field(1,:),lower -m end -- %s", number, host[1:])
@@ -326,35 +326,35 @@ func (h *haproxy) backend(i int) {
 	p := &h.cfg.Pools[i]
 	h.line("\nbackend %s from roost", h.names[i])
 	if len(p.Intent.Pins) > 0 {
-		h.note("\t", "pool %s: its pins are not in here", p.ID)
+		h.note("\t", "pool %s: its pins are not applied", p.ID)
 	}
 	server := ""
 	if t := p.Settings.TLS; t != nil {
 		why := ""
 		switch {
 		case len(t.Cert) > 0:
-			why = "its nodes want a client certificate, whose file is not known here"
+			why = "its nodes require a client certificate, whose path is not available for rendering"
 		case !t.Insecure && t.CA != nil:
-			why = "the file with the authorities of its nodes is not known here"
+			why = "the path of the CA file for its nodes is not available for rendering"
 		case !t.Insecure && !isHost(t.ServerName):
-			why = "HAProxy verifies certificates only by a server_name"
+			why = "HAProxy needs a server_name to verify certificates"
 		case t.Insecure:
 			server = " ssl verify none"
 		default:
 			server = fmt.Sprintf(" ssl verify required ca-file @system-ca verifyhost %s", t.ServerName)
 		}
 		if why != "" {
-			h.note("\t", "pool %s has no servers, and is answered by 503: %s", p.ID, why)
+			h.note("\t", "pool %s has no servers, so its requests get a 503: %s", p.ID, why)
 			return
 		}
 		if isHost(t.ServerName) {
 			server += fmt.Sprintf(" sni str(%s) check-sni %s", t.ServerName, t.ServerName)
 		}
 	}
-	declinePoolSettings(&h.writer, p, "\t")
+	noteIgnoredPoolSettings(&h.writer, p, "\t")
 	nodes := nodesOf(&h.writer, p, "\t", haproxyScale())
 	if len(nodes) == 0 {
-		h.note("\t", "pool %s has no servers, and is answered by 503: it has no nodes here", p.ID)
+		h.note("\t", "pool %s has no servers, so its requests get a 503: it has no usable nodes", p.ID)
 	}
 	if hasKeys(h.cfg, i) {
 		h.line("\tbalance hash var(txn.roost_key)\n\thash-type consistent")
@@ -416,7 +416,7 @@ func (h *haproxy) health(p *roost.Pool) string {
 	}
 	if s.Kind == roost.HealthHTTP {
 		if !strings.HasPrefix(s.Path, "/") || !isPlain(s.Path, "/._~=&?-") {
-			h.note("\t", "pool %s: its health path %s cannot be written here. Nodes are healthy while they accept connections", p.ID, s.Path)
+			h.note("\t", "pool %s: its health path %s cannot be rendered. Nodes are healthy while they accept connections", p.ID, s.Path)
 		} else {
 			host := s.Host
 			if !isHost(host) {
@@ -431,7 +431,7 @@ func (h *haproxy) health(p *roost.Pool) string {
 				h.line("\thttp-check expect status %s", strings.Join(expect, ","))
 			}
 			if s.MinVersion != "" {
-				h.note("\t", "pool %s: HAProxy does not compare the version that nodes answer", p.ID)
+				h.note("\t", "pool %s: HAProxy does not check the version of nodes (min_version)", p.ID)
 			}
 		}
 	}

@@ -25,11 +25,11 @@ func Nginx(cfg *roost.Config, m Machine) *Output {
 func writeNginx(cfg *roost.Config, m Machine, marked bool) *Output {
 	out := &Output{}
 	cfg = splitPorts(cfg)
-	n := &nginx{out: out, marked: marked, cfg: cfg, machine: m, names: poolNames(cfg), unable: make([]string, len(cfg.Pools)), segments: map[int]bool{}}
+	n := &nginx{out: out, marked: marked, cfg: cfg, machine: m, names: poolNames(cfg), omitReasons: make([]string, len(cfg.Pools)), segments: map[int]bool{}}
 	for _, w := range []*writer{&n.head, &n.upstreams, &n.servers} {
 		w.notes = &out.Notes
 	}
-	n.head.line("# Made by roost render nginx, for the http context. The next one takes its place.")
+	n.head.line("# Made by roost render nginx, for the http context. The next render overwrites this file.")
 	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
 		n.upstream(i)
 	}
@@ -50,11 +50,11 @@ type nginx struct {
 	head, upstreams, servers writer
 	machine                  Machine
 	names                    []string
-	unable                   []string // per pool, the reason why it has no upstream
+	omitReasons              []string // per pool, the reason why it has no upstream
 	segments                 map[int]bool
 	out                      *Output
 	marked                   bool
-	trusting                 int  // listeners with trusted proxies so far; numbers their variables
+	trustListeners           int  // listeners with trusted proxies so far; numbers their variables
 	redirects                bool // the variables shared by their redirects have been written
 }
 
@@ -66,34 +66,34 @@ func (n *nginx) upstream(i int) {
 	w.line("")
 	switch t := p.Settings.TLS; {
 	case t != nil && !t.Insecure:
-		n.unable[i] = "the certificates of its nodes are to be verified, and the file with their authorities is not known here"
+		n.omitReasons[i] = "the certificates of its nodes must be verified, but the path of the CA file is not available for rendering"
 	case t != nil && len(t.Cert) > 0:
-		n.unable[i] = "its nodes want a client certificate, whose file is not known here"
+		n.omitReasons[i] = "its nodes require a client certificate, whose path is not available for rendering"
 	case p.Settings.Protocol == roost.ProtocolH2C:
-		n.unable[i] = "nginx speaks no HTTP/2 to nodes"
+		n.omitReasons[i] = "nginx does not support HTTP/2 to nodes"
 	case p.Settings.SendProxy != 0:
-		n.unable[i] = "nginx sends no PROXY header to nodes of HTTP"
+		n.omitReasons[i] = "nginx cannot send a PROXY header to HTTP nodes"
 	}
-	if n.unable[i] != "" {
-		w.note("", "pool %s is left out, and answered by 503: %s", p.ID, n.unable[i])
+	if n.omitReasons[i] != "" {
+		w.note("", "pool %s is left out, so its requests get a 503: %s", p.ID, n.omitReasons[i])
 		return
 	}
 	nodes := nodesOf(w, p, "", nginxScale())
 	if len(nodes) == 0 {
-		n.unable[i] = "it has no nodes here"
-		w.note("", "pool %s is left out, and answered by 503: %s", p.ID, n.unable[i])
+		n.omitReasons[i] = "it has no usable nodes"
+		w.note("", "pool %s is left out, so its requests get a 503: %s", p.ID, n.omitReasons[i])
 		return
 	}
-	declinePoolSettings(w, p, "")
+	noteIgnoredPoolSettings(w, p, "")
 	if len(p.Intent.Pins) > 0 {
-		w.note("", "pool %s: its pins are not in here", p.ID)
+		w.note("", "pool %s: its pins are not applied", p.ID)
 	}
 	if p.Health.Kind == roost.HealthHTTP {
-		w.note("", "pool %s: nginx does not ask nodes for %s, it goes by requests that fail", p.ID, p.Health.Path)
+		w.note("", "pool %s: nginx does not run the health check %s, and relies on failed requests", p.ID, p.Health.Path)
 	}
 	for _, node := range nodes {
 		if !node.addrPort().IsValid() && node.path == "" {
-			w.note("", "node %s: nginx looks up %s when it starts, and does not start while there is no answer", node.id, node.host)
+			w.note("", "node %s: nginx resolves %s at startup, and does not start if the lookup fails", node.id, node.host)
 		}
 	}
 	w.line("upstream %s {", n.names[i])
@@ -123,7 +123,7 @@ func (n *nginx) listener(l *roost.Listener) {
 		w.note("", "listener %s is left out: %s", l.Name, why)
 		return
 	}
-	declineListenerSettings(w, l, "")
+	noteIgnoredListenerSettings(w, l, "")
 	head += n.proxySettings(l)
 	locations := make([]string, len(l.Routes))
 	for i, r := range l.Routes {
@@ -177,7 +177,7 @@ func (n *nginx) listener(l *roost.Listener) {
 	}
 	if n.marked && n.out.addListener(l) {
 		begin(0)
-		w.line("\tserver_name %s;\n\taccess_log off;\n\treturn 200 %s;\n}", MarkHost, markGap)
+		w.line("\tserver_name %s;\n\taccess_log off;\n\treturn 200 %s;\n}", MarkHost, markPlaceholder)
 	}
 }
 
@@ -197,8 +197,8 @@ func (n *nginx) redirect(l *roost.Listener) string {
 		w.line("map $http_forwarded $roost_forwarded { default 0; ~*%s 1; }", forwardedIsHTTPS)
 		w.line("map $http_x_forwarded_proto $roost_https { default $roost_forwarded; ~*%s 1; }", protoIsHTTPS)
 	}
-	w.line("map $roost_trusted_%d$roost_https $roost_redirect_%[1]d { default 1; 11 0; }", n.trusting)
-	return fmt.Sprintf("if ($roost_redirect_%d) { %s }", n.trusting, directive)
+	w.line("map $roost_trusted_%d$roost_https $roost_redirect_%[1]d { default 1; 11 0; }", n.trustListeners)
+	return fmt.Sprintf("if ($roost_redirect_%d) { %s }", n.trustListeners, directive)
 }
 
 // listen returns the directives that start each of a listener's server blocks, or the reason why
@@ -207,11 +207,11 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 	e, ok := parseEndpoint(l.Address)
 	switch {
 	case l.Service != "":
-		return "", "its program accepts connections by itself"
+		return "", "its service accepts connections itself"
 	case l.Settings.Protocol == roost.ServesTCP:
-		return "", "it is of TCP, and only HTTP is written here"
+		return "", "it uses TCP, and only HTTP listeners are rendered"
 	case !ok:
-		return "", "its address cannot be written here"
+		return "", "its address cannot be rendered"
 	}
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, "\t"+format+";\n", args...) }
@@ -242,18 +242,18 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 	if t := l.TLS; t != nil {
 		for _, c := range t.Certificates {
 			if !isPath(c.Cert) || !isPath(c.Key) {
-				return "", "the names of its certificates cannot be written here"
+				return "", "the file names of its certificates cannot be rendered"
 			}
 		}
 		line("ssl_protocols%s TLSv1.3", map[bool]string{true: " TLSv1.2"}[t.MinVersion <= tls.VersionTLS12])
 		if t.ClientAuth != roost.ClientAuthOff {
 			if len(t.ClientCA) != 1 || !isPath(t.ClientCA[0]) {
-				return "", "nginx takes one file with the authorities of clients"
+				return "", "nginx supports only one client CA file"
 			}
 			line("ssl_client_certificate %s", t.ClientCA[0])
 			for i, file := range t.ClientCRL {
 				if i > 0 || !isPath(file) {
-					return "", "nginx takes one file with revocation lists"
+					return "", "nginx supports only one revocation list file"
 				}
 				line("ssl_crl %s", file)
 			}
@@ -279,14 +279,14 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	after := l.Routes[index+1:]
 	if len(r.Match.Methods) > 0 || len(r.Match.Fields) > 0 {
 		if !samePool(r, after) {
-			n.servers.note("", "route %s is left out: nginx finds routes by host and path alone. Its requests go to the routes after it", r.Name)
+			n.servers.note("", "route %s is left out: nginx matches routes only by host and path. Its requests go to the routes after it", r.Name)
 			return ""
 		}
-		n.servers.note("", "route %s takes all methods and header fields: nginx finds routes by host and path alone", r.Name)
+		n.servers.note("", "route %s matches any method and headers: nginx matches routes only by host and path", r.Name)
 	}
 	expr, ok := pathRegexp(&r.Match, func(slot int, what string) string { return fmt.Sprintf("(?<roost_%d>%s)", slot, what) })
 	if !ok {
-		n.servers.note("", "route %s is left out: its path %s cannot be written here", r.Name, r.Match.Text)
+		n.servers.note("", "route %s is left out: its path %s cannot be rendered", r.Name, r.Match.Text)
 		return ""
 	}
 	b := &writer{notes: n.servers.notes}
@@ -295,7 +295,7 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	} else {
 		b.line("\tlocation ~ %s {", expr)
 	}
-	if int(r.Pool) >= len(n.cfg.Pools) || n.unable[r.Pool] != "" {
+	if int(r.Pool) >= len(n.cfg.Pools) || n.omitReasons[r.Pool] != "" {
 		b.line("\t\treturn 503;\n\t}")
 		return b.String()
 	}

@@ -39,7 +39,7 @@ func serversOf(w *writer, routes []*roost.Route, certified []string, certOf func
 			if isHost(host) && host != MarkHost {
 				at[host] = append(at[host], i)
 			} else {
-				w.note("", "route %s: its host %s cannot be written here", r.Name, host)
+				w.note("", "route %s: its host %s cannot be rendered", r.Name, host)
 			}
 		}
 	}

@@ -26,11 +26,11 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	// client wrote.
 	peer := "$remote_addr"
 	if trusts {
-		n.trusting++
+		n.trustListeners++
 		if !l.Settings.ProxyProtocol {
 			peer = "$realip_remote_addr"
 		}
-		w.line("geo %s $roost_trusted_%d {\n\tdefault 0;", peer, n.trusting)
+		w.line("geo %s $roost_trusted_%d {\n\tdefault 0;", peer, n.trustListeners)
 		for _, from := range l.Settings.Trust {
 			w.line("\t%s 1;", from)
 		}
@@ -41,8 +41,8 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	set := func(field, own, suffix string) {
 		if trusts {
 			name := strings.ToLower(strings.ReplaceAll(field, "-", "_"))
-			variable := fmt.Sprintf("$roost_%s_%d", strings.TrimPrefix(name, "x_forwarded_"), n.trusting)
-			w.line("map $roost_trusted_%d$http_%s %s { default %s; ~^1(?<roost_sent>.+) $roost_sent%s; }", n.trusting, name, variable, own, suffix)
+			variable := fmt.Sprintf("$roost_%s_%d", strings.TrimPrefix(name, "x_forwarded_"), n.trustListeners)
+			w.line("map $roost_trusted_%d$http_%s %s { default %s; ~^1(?<roost_sent>.+) $roost_sent%s; }", n.trustListeners, name, variable, own, suffix)
 			own = variable
 		}
 		line("proxy_set_header %s %s", field, own)
@@ -57,7 +57,7 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	for _, field := range forwardingFields() {
 		set(field, `""`, "")
 	}
-	w.comment("", "listener %s: nginx passes on other X-Forwarded-* fields than those below, also from clients that are not trusted", l.Name)
+	w.comment("", "listener %s: nginx passes on X-Forwarded-* headers other than those below, even from untrusted clients", l.Name)
 
 	if len(l.Settings.Upgrades) > 0 {
 		line("proxy_set_header Upgrade $http_upgrade")

@@ -9,7 +9,7 @@ import (
 	"roost/internal/render"
 )
 
-func TestRoutesLeadToTheirPortAndTheRestIsNoted(t *testing.T) {
+func TestRoutesUseTheirPortAndOmissionsAreNoted(t *testing.T) {
 	cfg, diags := config.Parse(t.TempDir()+"/roost.yaml", []byte(`
 state: off
 admin: off
@@ -25,7 +25,7 @@ pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
 		{ID: "x", Address: "10.0.0.1:9", Weight: 1, Ports: map[string]string{"api": "10.0.0.1:81"}}, {ID: "y", Address: "10.0.0.2:9", Weight: 1}}}})
 	for program, write := range programs {
 		text := string(write(cfg).Text)
-		for _, want := range []string{"10.0.0.1:81 ", "10.0.0.2:80 ", "node y is left out", "key host cannot be told", "redirect_to_node", "source addresses", "not at their owners"} {
+		for _, want := range []string{"10.0.0.1:81 ", "10.0.0.2:80 ", "node y is left out", "key host cannot be rendered", "redirect_to_node", "source addresses", "owner is not applied"} {
 			if !strings.Contains(text, want) || strings.Contains(text, "hush") {
 				t.Errorf("%s lacks %q, or has a secret:\n%s", program, want, text)
 			}

@@ -166,16 +166,16 @@ type node struct {
 // nodesOf returns the nodes that get traffic, sorted by name.
 func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node {
 	for _, s := range p.Sources {
-		w.note(indent, "the nodes of %s come and go, and are not in here", s)
+		w.note(indent, "the nodes of %s are discovered at run time, and are left out", s)
 	}
 	if p.Service != "" {
-		w.note(indent, "Roost itself starts the nodes of service %s: they are not in here", p.Service)
+		w.note(indent, "Roost itself starts the nodes of service %s, so they are left out", p.Service)
 	}
 	if p.Settings.Source != nil {
-		w.note(indent, "pool %s: its source addresses are not in here", p.ID)
+		w.note(indent, "pool %s: its source addresses are not applied", p.ID)
 	}
 	if owner := p.Intent.Policy.Owner; owner == roost.Strict || p.Settings.Moves.LimitsNew || p.Settings.Moves.WhenIdle || owner == roost.Available && len(p.UsedPorts) > 0 {
-		w.note(indent, "pool %s: keys are not at their owners here, and connections neither move nor wait. A group may be on several nodes", p.ID)
+		w.note(indent, "pool %s: owner is not applied, so connections neither move nor wait for an owner. A group may be on several nodes", p.ID)
 	}
 	var nodes []node
 	var weights []uint64
@@ -189,7 +189,7 @@ func nodesOf(w *writer, p *roost.Pool, indent string, scale weightScale) []node 
 		case n.Addr == "":
 			w.note(indent, "node %s is left out of pool %s: it does not have that port", n.ID, p.ID)
 		case !ok || e.path == "" && e.host == "":
-			w.note(indent, "node %s is left out: its address %s cannot be written here", n.ID, n.Addr)
+			w.note(indent, "node %s is left out: its address %s cannot be rendered", n.ID, n.Addr)
 		case roost.Forbidden(ip) && !p.Settings.AllowLinkLocal:
 			w.note(indent, "node %s is left out: %s is link-local or a metadata service", n.ID, n.Addr)
 		case roost.DutyOf(n.Holds) != roost.Up:
@@ -340,7 +340,7 @@ func canBeMissing(op *roost.KeyOp) bool {
 func keysOf(w *writer, r *roost.Route, indent string, part func(*roost.KeyOp) (string, bool)) (keys [][]string, reject bool) {
 	reject = r.OnMissing == roost.MissingReject
 	if r.Redirect != nil {
-		w.note(indent, "route %s: its redirect_to_node is not in here", r.Name)
+		w.note(indent, "route %s: its redirect_to_node is not applied", r.Name)
 	}
 	programs := r.Keys
 	if r.OnMissing == roost.MissingClientIP {
@@ -354,7 +354,7 @@ next:
 		for j := range p.Ops {
 			text, ok := part(&p.Ops[j])
 			if !ok || p.Regexp != nil || p.Lookup != nil {
-				w.note(indent, "route %s: its key %s cannot be told here", r.Name, p.Text)
+				w.note(indent, "route %s: its key %s cannot be rendered", r.Name, p.Text)
 				reject = false
 				continue next
 			}

@@ -228,7 +228,7 @@ var texts = []string{"", "a", "web", "Web", "fn.example.com", "*.example.com", "
 	"unix:/run/a.sock", "unix:/run/a b", "localhost:80", "a;b", "a{b", "}", "$uri", "${x}", `"`, `'`, `\`, "#", "a b", "a\nb", "a\r", "\x00", "-f", "--", "%[src]", "%",
 	"é", "\xff", "0", "256", "1.2.3", "..", ".", "-", "_", "x-org", "GET", "~", "^(", "a|b", "!", "|", "_a", "a.", strings.Repeat("a", 50) + ".example.com", strings.Repeat("long", 2500)}
 
-func TestProgramsTakeWhateverNamesAreSent(t *testing.T) {
+func TestProgramsAcceptFilesWithArbitraryNames(t *testing.T) {
 	rounds := 100
 	if testing.Short() {
 		rounds = 10

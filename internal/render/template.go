@@ -77,7 +77,7 @@ func fromTemplate(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error
 	}
 	out.Text = text.buffer.Bytes()
 	out.Mark = fmt.Sprintf("%x", sha256.Sum256(out.Text))
-	if bytes.Contains(out.Text, []byte(markGap)) {
+	if bytes.Contains(out.Text, []byte(markPlaceholder)) {
 		out.setMark(out.Text)
 		for i := range cfg.Listeners {
 			out.addListener(&cfg.Listeners[i])
@@ -90,13 +90,13 @@ type boundedBuffer struct{ buffer bytes.Buffer }
 
 func (b *boundedBuffer) Write(p []byte) (int, error) {
 	if b.buffer.Len()+len(p) > maxTemplateOutput {
-		return 0, fmt.Errorf("template: it writes more than %d MiB", maxTemplateOutput>>20)
+		return 0, fmt.Errorf("template: the output is more than %d MiB", maxTemplateOutput>>20)
 	}
 	return b.buffer.Write(p)
 }
 
 func newTemplateData(w *writer, cfg *roost.Config) *templateData {
-	data := &templateData{Mark: markGap}
+	data := &templateData{Mark: markPlaceholder}
 	pools := make([]*templatePool, len(cfg.Pools))
 	names := safeNames("", len(pools), func(i int) string { return string(cfg.Pools[i].ID) })
 	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
@@ -120,7 +120,7 @@ func newTemplateData(w *writer, cfg *roost.Config) *templateData {
 		if l, ok := newTemplateListener(names[i], &cfg.Listeners[i], routes); ok {
 			data.Listeners = append(data.Listeners, l)
 		} else {
-			w.note("", "listener %s is left out: its address or its certificates cannot be written here", cfg.Listeners[i].Name)
+			w.note("", "listener %s is left out: its address or its certificates cannot be rendered", cfg.Listeners[i].Name)
 		}
 	}
 	return data
@@ -148,7 +148,7 @@ func newTemplateListener(name string, l *roost.Listener, routes map[string]*temp
 func newTemplateRoute(w *writer, r *roost.Route) *templateRoute {
 	expr, ok := pathRegexp(&r.Match, func(_ int, what string) string { return what })
 	if !ok || len(r.Match.Methods) > 0 || len(r.Match.Fields) > 0 {
-		w.note("", "route %s is left out: templates get routes by host and plain path alone", r.Name)
+		w.note("", "route %s is left out: templates support only routes that match by host and plain path", r.Name)
 		return nil
 	}
 	var hosts []string
@@ -156,7 +156,7 @@ func newTemplateRoute(w *writer, r *roost.Route) *templateRoute {
 		if host := strings.ToLower(r.Match.HostAt(i)); isHost(host) {
 			hosts = append(hosts, host)
 		} else {
-			w.note("", "route %s: its host %s cannot be written here", r.Name, host)
+			w.note("", "route %s: its host %s cannot be rendered", r.Name, host)
 		}
 	}
 	if len(hosts) == 0 && r.Match.HostCount() > 0 {

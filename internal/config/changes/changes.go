@@ -63,7 +63,7 @@ func Between(was, now *roost.Config) []string {
 		}
 	}
 	if !sameOrder(routeNames(was), routeNames(now)) {
-		lines = append(lines, "routes: they are tried in another order")
+		lines = append(lines, "routes: order changed")
 	}
 	for _, p := range wasParts {
 		if !after[p.name] {
@@ -148,17 +148,17 @@ func parts(c *roost.Config) []part {
 		if strings.HasSuffix(conf.Address, ":0") { // several listeners may use port 0
 			name += " " + conf.Name
 		}
-		ps = append(ps, part{name, append(settings("name", conf.Name, "service", conf.Service, "served by", conf.ServedBy), append(secured(conf.TLS), granted(&conf.Settings)...)...)})
+		ps = append(ps, part{name, append(settings("name", conf.Name, "service", conf.Service, "served by", conf.ServedBy), append(tlsSettings(conf.TLS), listenerSettings(&conf.Settings)...)...)})
 		for _, r := range conf.Routes {
 			on[r.Name] = append(on[r.Name], conf.Name)
 		}
 	}
 	lookups := lookupTexts{}
 	for _, r := range c.Routes {
-		ps = append(ps, part{"route " + r.Name, append(matched(r, on[r.Name]), routeGroups(r, lookups)...)})
+		ps = append(ps, part{"route " + r.Name, append(routeSettings(r, on[r.Name]), routeGroups(r, lookups)...)})
 	}
 	for i := range c.Pools {
-		ps = append(ps, pooled(&c.Pools[i])...)
+		ps = append(ps, poolParts(&c.Pools[i])...)
 	}
 	for i := range c.Announced {
 		r := &c.Announced[i]
@@ -170,7 +170,7 @@ func parts(c *roost.Config) []part {
 		for _, pin := range r.Pool.Intent.Pins {
 			pins = append(pins, fmt.Sprintf("%q:%v/%d", pin.Key, pin.Nodes, pin.Homes))
 		}
-		ps = append(ps, part{"announced " + strings.Join(r.Domains, ", "), append(settings("listeners", r.Listeners, "token", tokens, "pool.pins", pins), pooled(&r.Pool)[0].settings...)})
+		ps = append(ps, part{"announced " + strings.Join(r.Domains, ", "), append(settings("listeners", r.Listeners, "token", tokens, "pool.pins", pins), poolParts(&r.Pool)[0].settings...)})
 	}
 	for i := range c.Services {
 		s := &c.Services[i]
@@ -188,7 +188,7 @@ func parts(c *roost.Config) []part {
 	a := &c.Admin
 	return append(ps,
 		part{"admin", append(settings("listen", a.Address, "socket", a.Socket, "token", a.Token, "names", a.Names, "open_metrics", a.OpenMetrics,
-			"metrics_listen", a.MetricsAddress, "show_keys", [...]string{"auto", "all", "none"}[a.ShowKeys]), secured(a.TLS)...)},
+			"metrics_listen", a.MetricsAddress, "show_keys", [...]string{"auto", "all", "none"}[a.ShowKeys]), tlsSettings(a.TLS)...)},
 		part{"log", settings("level", c.Log.Level, "format", c.Log.Format, "access", c.Log.Access)},
 		part{"tracing", tracing(&c.Tracing)})
 }
@@ -205,7 +205,7 @@ func tracing(t *roost.Tracing) []setting {
 	return settings("endpoint", endpoint, "sample", fmt.Sprintf("%.6g%%", 100*t.Sample), "service_name", t.ServiceName, "headers", strings.TrimPrefix(headers, ", "))
 }
 
-func secured(t *roost.TLS) []setting {
+func tlsSettings(t *roost.TLS) []setting {
 	if t == nil {
 		return settings("tls", "off", "tls.certificates", "", "tls.min_version", "", "tls.client_auth", "", "tls.client_ca", "", "tls.client_crl", "", "tls.ciphers", "", "tls.ticket_keys", "")
 	}
@@ -233,9 +233,9 @@ func fallback(s *roost.PoolSettings) string {
 	return cmp.Or(string(s.Fallback), "try")
 }
 
-// nodeSecrecy describes a pool's TLS settings for nodes. The contents of the files are represented
+// describeNodeTLS describes a pool's TLS settings for nodes. The contents of the files are represented
 // by a digest.
-func nodeSecrecy(t *roost.NodeTLS) string {
+func describeNodeTLS(t *roost.NodeTLS) string {
 	if t == nil {
 		return "off"
 	}
@@ -249,7 +249,7 @@ func version(v uint16) string {
 	return fmt.Sprintf("1.%d", v-0x0301) // crypto/tls numbers versions from 0x0301 for TLS 1.0
 }
 
-func granted(s *roost.ListenerSettings) []setting {
+func listenerSettings(s *roost.ListenerSettings) []setting {
 	http2 := fmt.Sprint(s.HTTP2)
 	if s.HTTP2Only {
 		http2 = "only"
@@ -271,7 +271,7 @@ func granted(s *roost.ListenerSettings) []setting {
 		"via", s.Via, "http2", http2, "upgrades", s.Upgrades, "debug_header", s.DebugHeader, "redirect", s.RedirectPort)
 }
 
-func matched(r *roost.Route, listeners []string) []setting {
+func routeSettings(r *roost.Route, listeners []string) []setting {
 	m := &r.Match
 	var fields, keys []string
 	for _, f := range m.Fields {
@@ -315,13 +315,13 @@ func keyText(k *roost.KeyProgram) string {
 	return text
 }
 
-func pooled(p *roost.Pool) []part {
+func poolParts(p *roost.Pool) []part {
 	name := "pool " + string(p.ID)
 	in, h, s := &p.Intent, &p.Health, &p.Settings
 	ps := []part{{name, settings(
 		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "fallback", fallback(s), "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
 		"allow_link_local", s.AllowLinkLocal || h.AllowLinkLocal, "protocol", [...]string{"auto", "http1", "h2c"}[max(s.Protocol, h.Protocol)],
-		"tls", nodeSecrecy(cmp.Or(s.TLS, h.TLS)), "health.probe", [...]string{"tcp", h.Path, "none", "mqtt"}[h.Kind], "health.host", h.Host, "health.expect", h.Expect,
+		"tls", describeNodeTLS(cmp.Or(s.TLS, h.TLS)), "health.probe", [...]string{"tcp", h.Path, "none", "mqtt"}[h.Kind], "health.host", h.Host, "health.expect", h.Expect,
 		"health.min_version", h.MinVersion, "health.interval", h.Interval, "health.timeout", h.Timeout, "health.rise", h.Rise,
 		"health.fall", h.Fall, "health.slow_start", h.SlowStart, "health.burst", h.Burst, "health.eject", h.Eject,
 		"limits.in_flight", s.MaxInFlight, "limits.connect_timeout", s.ConnectTimeout, "limits.head_timeout", s.HeadTimeout,
@@ -343,10 +343,10 @@ func pooled(p *roost.Pool) []part {
 	return ps
 }
 
-// newer returns the value of a setting for the digest, or "" to omit it. It adjusts settings that
+// digestValue returns the value of a setting for the digest, or "" to omit it. It adjusts settings that
 // the released version lacks or spells differently, so that both versions compute the same digest
 // for the same file.
-func newer(s setting) string {
+func digestValue(s setting) string {
 	switch s {
 	// This default used to be called true. Files that differ only in these two values therefore
 	// have the same digest.
@@ -382,7 +382,7 @@ func Service(c *roost.Config) roost.Digest {
 		}
 		if strings.HasPrefix(p.name, "cluster") || strings.HasPrefix(p.name, "route ") || strings.HasPrefix(p.name, "pool ") || strings.HasPrefix(p.name, "announced ") {
 			for _, s := range p.settings {
-				if value := newer(s); value != "" && !isLocal(s) && !isMissingInReleases(s) {
+				if value := digestValue(s); value != "" && !isLocal(s) && !isMissingInReleases(s) {
 					fmt.Fprintf(h, "%q %q %q\n", p.name, s.name, value)
 				}
 			}

@@ -26,7 +26,7 @@ func parse(t *testing.T, text string) *roost.Config {
 	return cfg
 }
 
-func TestChangesAreSaidInTheWordsOfTheFile(t *testing.T) {
+func TestChangesUseSettingNames(t *testing.T) {
 	was := parse(t, `
 listeners: { web: { address: ":8080" }, api: { address: ":9090" } }
 routes:
@@ -60,7 +60,7 @@ log: { level: debug }
 		"pool fn: node a: weight 1 → 2",
 		"pool fn: node c: added",
 		"log: level info → debug",
-		"routes: they are tried in another order",
+		"routes: order changed",
 		"listener :9090: removed",
 		"route c: removed",
 		"pool fn: node b: removed",
@@ -76,7 +76,7 @@ log: { level: debug }
 	}
 }
 
-func TestAThousandChangesAreNotAThousandLines(t *testing.T) {
+func TestLongChangeListIsTruncated(t *testing.T) {
 	was, now := &roost.Config{Pools: []roost.Pool{{ID: "p"}}}, &roost.Config{Pools: []roost.Pool{{ID: "p"}}}
 	for i := range 1000 {
 		now.Pools[0].Intent.Nodes = append(now.Pools[0].Intent.Nodes, roost.Node{ID: roost.NodeID(fmt.Sprint(i))})
@@ -87,7 +87,7 @@ func TestAThousandChangesAreNotAThousandLines(t *testing.T) {
 	}
 }
 
-func TestOfLongListsOnlyTheDifferenceIsSaid(t *testing.T) {
+func TestLongListsShowOnlyTheDifference(t *testing.T) {
 	file := func(hosts ...string) *roost.Config {
 		for i := range 1000 {
 			hosts = append(hosts, fmt.Sprintf("shop%d.example.com", i))
@@ -112,7 +112,7 @@ func TestOfLongListsOnlyTheDifferenceIsSaid(t *testing.T) {
 }
 
 // Balancers notice by this digest that their files differ. One of the released version and this one have the same file, and say so.
-func TestTheDigestOfAFileIsThatOfTheReleasedVersion(t *testing.T) {
+func TestDigestMatchesReleasedVersion(t *testing.T) {
 	text := `
 routes:
   - { name: a, match: { host: "*.example.com", path: "/a/{x}", methods: [ GET ] }, key: [ "{x}", "cookie:s" ], pool: fn }

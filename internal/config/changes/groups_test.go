@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestChangesOfGroupsAreSaidAndCountForTheCluster(t *testing.T) {
+func TestGroupChangesAreListedAndAffectDigest(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{"a.csv": "1,x\n2,y", "same.csv": "2;y\r\n1;x", "swapped.csv": "1,y\n2,x"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

@@ -46,7 +46,7 @@ func Parse(text string) (URL, error) {
 	u := URL{Scheme: scheme}
 	start := len(text) - len(rest)
 	if len(text) > maxText {
-		return u, &Problem{start, "this is too long for the URL of a database", "write " + scheme + "://user:password@host:port/database"}
+		return u, &Problem{start, "the database URL is too long", "write " + scheme + "://user:password@host:port/database"}
 	}
 	at, err := passwordEnd(scheme, rest)
 	if err != nil {
@@ -100,7 +100,7 @@ func (u URL) String() string {
 func passwordEnd(scheme, rest string) (int, *Problem) {
 	var ends []int
 	for at := -1; ; {
-		if isUser(rest[:max(at, 0)]) && isSound(scheme, rest[at+1:]) {
+		if isUser(rest[:max(at, 0)]) && isWellFormed(scheme, rest[at+1:]) {
 			ends = append(ends, at)
 		}
 		next := strings.IndexByte(rest[at+1:], '@')
@@ -144,12 +144,12 @@ func strictPasswordEnd(scheme, rest string) (int, *Problem) {
 	if hosts := rest[at+1 : end]; areHosts(hosts) && (!strings.Contains(path, "@") || !strings.Contains(hosts, ":")) {
 		return at, nil
 	}
-	return 0, &Problem{0, "this is no URL of a database", "write " + scheme + "://user:password@host:port/database, and signs like @ / # ? % in the password as %40 %2F %23 %3F %25"}
+	return 0, &Problem{0, "this is not a valid database URL", "write " + scheme + "://user:password@host:port/database, and characters like @ / # ? % in the password as %40 %2F %23 %3F %25"}
 }
 
-// isSound reports whether text is a well-formed remainder after a password: hosts, database and
+// isWellFormed reports whether text is a well-formed remainder after a password: hosts, database and
 // parameters.
-func isSound(scheme, text string) bool {
+func isWellFormed(scheme, text string) bool {
 	hosts, path, query := splitHosts(text)
 	path = strings.TrimPrefix(path, "/")
 	if !areHosts(hosts) || strings.ContainsAny(path, "@#:") || scheme == "mysql" && path == "" || !strings.HasPrefix(scheme, "etcd") && strings.Contains(path, "/") {
@@ -275,7 +275,7 @@ func decode(scheme, text string) (string, *Problem) {
 
 func errMixed(text string, at int) *Problem {
 	sign := text[at : at+1]
-	return &Problem{at, "some signs of the password are encoded and others are not", "write " + sign + " as " + url.QueryEscape(sign)}
+	return &Problem{at, "some characters of the password are percent-encoded and others are not", "write " + sign + " as " + url.QueryEscape(sign)}
 }
 
 func isHex(c byte) bool {

@@ -51,7 +51,7 @@ func TestAPasswordIsTakenAsItIsTyped(t *testing.T) {
 	}
 }
 
-func TestWhatHasTwoReadingsIsRefusedAtItsPlace(t *testing.T) {
+func TestAmbiguousURLIsRejectedWithPosition(t *testing.T) {
 	for text, want := range map[string]string{
 		"postgres://u:HUSH%/x%40y@host/db":    "/x",
 		"postgres://u:HUSH/x%40y@host/db":     "/x",
@@ -75,7 +75,7 @@ func TestWhatHasTwoReadingsIsRefusedAtItsPlace(t *testing.T) {
 	}
 }
 
-func TestALongPasswordIsReadInTimeAndALongerOneRefused(t *testing.T) {
+func TestLongPasswordParsesQuicklyUpToLimit(t *testing.T) {
 	if u, err := Parse("postgres://u:" + strings.Repeat("a@", 4000) + "h/db"); err != nil || len(u.Password) != 7999 {
 		t.Errorf("%d, %v", len(u.Password), err)
 	}

@@ -146,7 +146,7 @@ func TestCountersReturnToZeroUnderContention(t *testing.T) {
 	}
 }
 
-func TestHomesFollowTheShareOfAMeanNode(t *testing.T) {
+func TestHomeCountFollowsLoadRelativeToNodeMean(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		inFlight int

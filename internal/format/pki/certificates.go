@@ -40,7 +40,7 @@ func certificatesIn(blocks []Block) ([]*x509.Certificate, error) {
 			return nil, err
 		}
 		if !trustedForTLS(settings) {
-			return nil, b.errorf("OpenSSL's settings in this %s say not to trust it for TLS", b.Label)
+			return nil, b.errorf("the OpenSSL trust settings in this %s exclude TLS", b.Label)
 		}
 		all = append(all, c)
 	}

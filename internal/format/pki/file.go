@@ -64,14 +64,14 @@ func errNoBlocks(file []byte) error {
 	case len(file) > 1 && file[0] == sequence && file[1] > 0x80:
 		return errors.New("it is binary (DER), and damaged or cut off")
 	case bytes.HasPrefix(file, []byte("\xfe\xed\xfe\xed")):
-		return errors.New("it is a Java keystore; keytool -importkeystore makes PKCS #12 of it, and openssl pkcs12 -nodes makes PEM of that")
+		return errors.New("it is a Java keystore; convert it to PKCS #12 with keytool -importkeystore, then to PEM with openssl pkcs12 -nodes")
 	case bytes.HasPrefix(text, []byte("ssh-")), bytes.HasPrefix(text, []byte("ecdsa-")):
-		return errors.New("it is a key of SSH; ssh-keygen -e -m PKCS8 makes PEM of it")
+		return errors.New("it is an SSH key; convert it to PEM with ssh-keygen -e -m PKCS8")
 	}
-	return errForeign
+	return errUnknownFormat
 }
 
-var errForeign = errors.New("it holds neither PEM (-----BEGIN ...) nor DER")
+var errUnknownFormat = errors.New("it contains neither PEM (-----BEGIN ...) nor DER")
 
 // splitBlocks parses the DER blocks of a file and the PEM text between them.
 func splitBlocks(file []byte) (blocks []Block, err error) {
@@ -152,7 +152,7 @@ func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 			if open != nil {
 				var ok bool
 				if body, ok = open.appendBase64(body, inside); !ok {
-					return nil, 0, fmt.Errorf("line %d of the file is damaged: it cannot stand in the %s that begins in line %d", line, open.Label, open.Line)
+					return nil, 0, fmt.Errorf("line %d of the file is damaged: it is not valid inside the %s that begins in line %d", line, open.Label, open.Line)
 				}
 			}
 			if at == nil {
@@ -216,16 +216,16 @@ type kind string
 const (
 	certificate  kind = "a certificate"
 	privateKey   kind = "a private key"
-	encryptedKey kind = "an encrypted private key, which openssl pkey -in FILE -out NEW decrypts"
+	encryptedKey kind = "an encrypted private key (decrypt it with openssl pkey -in FILE -out NEW)"
 	publicKey    kind = "a public key"
-	request      kind = "a certificate request, which the authority answers with a certificate"
-	revocations  kind = "a list of revoked certificates"
-	parameters   kind = "parameters of a key"
-	sshKey       kind = "a key in the format of OpenSSH, of which ssh-keygen -p -m PEM makes PEM"
-	pgpKey       kind = "a key of PGP"
-	pkcs7        kind = "PKCS #7, of which openssl pkcs7 -print_certs makes PEM"
-	pkcs12       kind = "PKCS #12 (.pfx, .p12), of which openssl pkcs12 -nodes makes PEM"
-	ocspAnswer   kind = "an OCSP response"
+	request      kind = "a certificate request (send it to a CA to get a certificate)"
+	revocations  kind = "a certificate revocation list"
+	parameters   kind = "key parameters"
+	sshKey       kind = "an OpenSSH key (convert it with ssh-keygen -p -m PEM)"
+	pgpKey       kind = "a PGP key"
+	pkcs7        kind = "PKCS #7 (convert it to PEM with openssl pkcs7 -print_certs)"
+	pkcs12       kind = "PKCS #12 (.pfx, .p12; convert it to PEM with openssl pkcs12 -nodes)"
+	ocspReply    kind = "an OCSP response"
 	unknown      kind = "something else"
 )
 
@@ -300,7 +300,7 @@ func kindOf(der []byte) kind {
 	}
 	var answer ocspResponse
 	if _, err := asn1.Unmarshal(der, &answer); err == nil {
-		return ocspAnswer
+		return ocspReply
 	}
 	return unknown
 }
@@ -318,8 +318,8 @@ func (b *Block) errorf(format string, args ...any) error {
 func errNone(wanted string, blocks []Block) error {
 	for _, b := range blocks {
 		if k := b.kind(); k != parameters {
-			return fmt.Errorf("it holds no %s, but %s", wanted, k)
+			return fmt.Errorf("it contains no %s, but %s", wanted, k)
 		}
 	}
-	return fmt.Errorf("it holds no %s, but %s", wanted, parameters)
+	return fmt.Errorf("it contains no %s, but %s", wanted, parameters)
 }

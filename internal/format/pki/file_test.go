@@ -82,7 +82,7 @@ func der(t testing.TB, file []byte) (all [][]byte) {
 	}
 }
 
-func TestACertificateAndItsKeyAreReadHoweverTheyWereSaved(t *testing.T) {
+func TestKeyPairIsReadInAnyEncoding(t *testing.T) {
 	root := pkitest.New(t, "root")
 	leaf := root.Issue(t, nil, "a.example")
 	key, err := x509.ParsePKCS8PrivateKey(der(t, leaf.KeyPEM)[0])
@@ -136,7 +136,7 @@ func TestACertificateAndItsKeyAreReadHoweverTheyWereSaved(t *testing.T) {
 	}
 }
 
-func TestTheKeyOfAnAuthorityIsNotTakenForItsServers(t *testing.T) {
+func TestCAKeyIsNotMistakenForServerKey(t *testing.T) {
 	signer := pkitest.New(t, "root").Issue(t, func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }, "signer")
 	key := must(x509.ParsePKCS8PrivateKey(der(t, signer.KeyPEM)[0]))
 	server := pkitest.New(t, "x").Issue(t, nil, "a.example")
@@ -150,7 +150,7 @@ func TestTheKeyOfAnAuthorityIsNotTakenForItsServers(t *testing.T) {
 	}
 }
 
-func TestAuthoritiesAreReadHoweverTheyWereSaved(t *testing.T) {
+func TestCAsAreReadInAnyEncoding(t *testing.T) {
 	a, b := pkitest.New(t, "a"), pkitest.New(t, "b")
 	for name, way := range ways() {
 		all, err := pki.Certificates(way(join(a.PEM, b.PEM)))
@@ -160,8 +160,8 @@ func TestAuthoritiesAreReadHoweverTheyWereSaved(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeReadIsNamedWithItsLine: nothing that begins in a file is ever left out.
-func TestWhatCannotBeReadIsNamedWithItsLine(t *testing.T) {
+// TestUnreadableBlocksAreReportedWithLine: nothing that begins in a file is ever left out.
+func TestUnreadableBlocksAreReportedWithLine(t *testing.T) {
 	root := pkitest.New(t, "root")
 	leaf := root.Issue(t, nil, "a.example")
 	lines := func(f []byte) int { return bytes.Count(f, []byte("\n")) }
@@ -202,12 +202,12 @@ func TestWhatCannotBeReadIsNamedWithItsLine(t *testing.T) {
 		}
 	}
 	for want, file := range map[string][]byte{
-		"line 1 of the file: the private key is encrypted": pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte{0x30, 0}}),
-		"the private key is encrypted; openssl pkey":       pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"}, Bytes: []byte("x")}),
-		"no private key, but a certificate":                leaf.PEM,
-		"not the private key of the certificate":           root.Issue(t, nil, "b.example").KeyPEM,
-		"ssh-keygen -p -m PEM":                             pem.EncodeToMemory(&pem.Block{Type: "OPENSSH PRIVATE KEY", Bytes: []byte("openssh-key-v1")}),
-		"line 1 of the file: the private key":              pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte{0x30, 0}}),
+		"line 1 of the file: the private key is encrypted":           pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte{0x30, 0}}),
+		"the private key is encrypted; decrypt it with openssl pkey": pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-256-CBC,00"}, Bytes: []byte("x")}),
+		"no private key, but a certificate":                          leaf.PEM,
+		"not the private key of the certificate":                     root.Issue(t, nil, "b.example").KeyPEM,
+		"ssh-keygen -p -m PEM":                                       pem.EncodeToMemory(&pem.Block{Type: "OPENSSH PRIVATE KEY", Bytes: []byte("openssh-key-v1")}),
+		"line 1 of the file: the private key":                        pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte{0x30, 0}}),
 	} {
 		_, certErr, err := pki.KeyPair(join(leaf.PEM, root.PEM), file)
 		if certErr != nil || err == nil || !strings.Contains(err.Error(), want) {

@@ -39,7 +39,7 @@ func VerifyKeys(file []byte) (keys []VerifyKey, skipped []string, err error) {
 	if isJSON(text) {
 		return jwksKeys(text)
 	}
-	if keys, err = pemKeys(file); err == errForeign {
+	if keys, err = pemKeys(file); err == errUnknownFormat {
 		err = fmt.Errorf("%w, nor a JWKS", err)
 	}
 	return keys, nil, err
@@ -70,16 +70,16 @@ func pemKeys(file []byte) ([]VerifyKey, error) {
 				return nil, err
 			}
 			if key = c.PublicKey; key == nil {
-				return nil, b.errorf("the key of this certificate is of a kind that is not known")
+				return nil, b.errorf("this certificate has an unsupported key type")
 			}
 		case publicKey:
 			if key, err = parsePublicKey(b.DER); err != nil {
 				return nil, b.errorf("the public key cannot be used: %w", err)
 			}
 		case privateKey, encryptedKey:
-			return nil, b.errorf("this is a private key, which belongs to who signs alone; a public key or certificate is wanted")
+			return nil, b.errorf("this is a private key, which only the signer should have; expected a public key or certificate")
 		default:
-			return nil, b.errorf("a public key or certificate is wanted; this is %s", k)
+			return nil, b.errorf("expected a public key or certificate, but this is %s", k)
 		}
 		if err := strongEnough(key); err != nil {
 			return nil, b.errorf("%w", err)
@@ -94,7 +94,7 @@ func pemKeys(file []byte) ([]VerifyKey, error) {
 
 func strongEnough(k any) error {
 	if k, ok := k.(*rsa.PublicKey); ok && k.N.BitLen() < minRSA {
-		return fmt.Errorf("the RSA key has %d bits; below %d it can be broken", k.N.BitLen(), minRSA)
+		return fmt.Errorf("the RSA key has %d bits; fewer than %d is insecure", k.N.BitLen(), minRSA)
 	}
 	return nil
 }
@@ -160,15 +160,15 @@ func jwksKeys(text []byte) (keys []VerifyKey, skipped []string, err error) {
 		}
 		switch {
 		case material == nil:
-			skipped = append(skipped, fmt.Sprintf("key %d (%.60s) is of a kind that is not known: %.60q", i+1, k.Kid, strings.TrimSpace(k.Kty+" "+k.Crv)))
+			skipped = append(skipped, fmt.Sprintf("key %d (%.60s) has an unsupported type: %.60q", i+1, k.Kid, strings.TrimSpace(k.Kty+" "+k.Crv)))
 		case k.Use != "" && k.Use != "sig":
-			skipped = append(skipped, fmt.Sprintf("key %d (%.60s) is for a use that is not known: %.60q", i+1, k.Kid, k.Use))
+			skipped = append(skipped, fmt.Sprintf("key %d (%.60s) has an unknown use: %.60q", i+1, k.Kid, k.Use))
 		default:
 			keys = append(keys, VerifyKey{k.Kid, k.Alg, material})
 		}
 	}
 	if len(keys) == 0 {
-		return nil, nil, errors.New(strings.Join(append([]string{"it holds no key for signatures"}, skipped[:min(3, len(skipped))]...), "; "))
+		return nil, nil, errors.New(strings.Join(append([]string{"it contains no key for signatures"}, skipped[:min(3, len(skipped))]...), "; "))
 	}
 	return keys, skipped, nil
 }
@@ -222,12 +222,12 @@ func (k *jwk) material() (any, error) {
 	}
 	switch {
 	case k.D != "":
-		return nil, errors.New("this is a private key, which belongs to who signs alone")
+		return nil, errors.New("this is a private key, which only the signer should have")
 	case k.Kty == "RSA":
 		n, ok1 := FromBase64([]byte(k.N))
 		e, ok2 := number(k.E, 4)
 		if !ok1 || !ok2 {
-			return nil, errors.New("n and e are not numbers of an RSA key")
+			return nil, errors.New("n and e do not form a valid RSA key")
 		}
 		return &rsa.PublicKey{N: new(big.Int).SetBytes(n), E: int(new(big.Int).SetBytes(e).Int64())}, nil
 	case k.Kty == "EC" && curves[k.Crv] != nil:
@@ -261,7 +261,7 @@ func (k *jwk) material() (any, error) {
 // others.
 func HMACSecret(file []byte) ([][]byte, error) {
 	if what := publicFile(file); what != "" {
-		return nil, fmt.Errorf("this is %s, not a secret; a public key as a secret would let everybody sign", what)
+		return nil, fmt.Errorf("this is %s, not a secret; using a public key as the secret would let anyone sign tokens", what)
 	}
 	less := bytes.TrimSuffix(bytes.TrimSuffix(file, []byte("\n")), []byte("\r"))
 	forms := [][]byte{less, file}
@@ -275,7 +275,7 @@ func HMACSecret(file []byte) ([][]byte, error) {
 		size = len(file) // binary data, whose last byte may happen to be a newline
 	}
 	if size < minSecret {
-		return nil, fmt.Errorf("the secret has %d bytes; below %d it can be guessed", size, minSecret)
+		return nil, fmt.Errorf("the secret has %d bytes; fewer than %d can be guessed", size, minSecret)
 	}
 	var different [][]byte
 	for _, f := range forms {

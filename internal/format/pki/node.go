@@ -19,7 +19,7 @@ func NodeConfig(t *roost.NodeTLS) (*tls.Config, error) {
 	if t.CA != nil {
 		authorities, err := Certificates(t.CA)
 		if err != nil {
-			return nil, fmt.Errorf("read authorities of nodes: %w", err)
+			return nil, fmt.Errorf("read CA certificates for nodes: %w", err)
 		}
 		conf.RootCAs = x509.NewCertPool()
 		for _, c := range authorities {
@@ -29,7 +29,7 @@ func NodeConfig(t *roost.NodeTLS) (*tls.Config, error) {
 	if t.Cert != nil {
 		own, err1, err2 := KeyPair(t.Cert, t.Key)
 		if err := errors.Join(err1, err2); err != nil {
-			return nil, fmt.Errorf("read certificate for nodes: %w", err)
+			return nil, fmt.Errorf("read client certificate for nodes: %w", err)
 		}
 		SetClientCertificate(conf, own)
 	}
@@ -81,20 +81,20 @@ func Explain(err error) error {
 	const refused = "remote error: tls: "
 	switch text := err.Error(); {
 	case errors.As(err, &name):
-		return fmt.Errorf("TLS with the node: its certificate is for %s, not for %s", namesOf(name.Certificate), name.Host)
+		return fmt.Errorf("TLS handshake with the node failed: its certificate is for %s, not for %s", namesOf(name.Certificate), name.Host)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("TLS with the node: the certificate of %s is valid only from %s to %s", namesOf(invalid.Cert),
+		return fmt.Errorf("TLS handshake with the node failed: the certificate of %s is valid only from %s to %s", namesOf(invalid.Cert),
 			invalid.Cert.NotBefore.UTC().Format(time.DateTime), invalid.Cert.NotAfter.UTC().Format(time.DateTime))
 	case errors.As(err, &unknown) && unknown.Cert != nil:
-		return fmt.Errorf("TLS with the node: its certificate is signed by an unknown authority, %q", unknown.Cert.Issuer.String())
+		return fmt.Errorf("TLS handshake with the node failed: its certificate is signed by an unknown authority, %q", unknown.Cert.Issuer.String())
 	case errors.As(err, &noTLS):
-		return errors.New("TLS with the node: it does not speak TLS")
+		return errors.New("TLS handshake with the node failed: the response is not TLS")
 	case strings.HasPrefix(text, refused):
-		return fmt.Errorf("TLS with the node: it refused ours: %s", text[len(refused):])
+		return fmt.Errorf("node rejected the TLS handshake: %s", text[len(refused):])
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return errors.New("TLS with the node: it closed the connection in the handshake")
+		return errors.New("node closed the connection during the TLS handshake")
 	}
-	return fmt.Errorf("TLS with the node: %w", err)
+	return fmt.Errorf("TLS handshake with the node failed: %w", err)
 }
 
 // namesOf lists the names of a certificate.

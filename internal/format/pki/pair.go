@@ -31,7 +31,7 @@ func KeyPair(certFile, keyFile []byte) (pair tls.Certificate, certErr, keyErr er
 	switch {
 	case keyErr != nil || len(keys) > 0:
 	case locked != nil:
-		keyErr = locked.errorf("the private key is encrypted; openssl pkey -in FILE -out NEW decrypts it")
+		keyErr = locked.errorf("the private key is encrypted; decrypt it with openssl pkey -in FILE -out NEW")
 	default:
 		keyErr = errNone("private key", blocks)
 	}
@@ -192,7 +192,7 @@ func parsePrivateKey(der []byte) (crypto.Signer, error) {
 	if signer, ok := key.(crypto.Signer); ok {
 		return signer, nil
 	}
-	return nil, errors.New("it is damaged, too short, or of a kind that is not for TLS")
+	return nil, errors.New("it is damaged, too short, or of a type that TLS does not support")
 }
 
 // parsePublicKey parses a PKCS #1 key or a SubjectPublicKeyInfo (RFC 5280, 4.1.2.7).

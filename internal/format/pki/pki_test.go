@@ -20,7 +20,7 @@ import (
 	"roost/internal/format/pki/pkitest"
 )
 
-func TestAStapleIsReadForItsOwnCertificateAndItsOwnTime(t *testing.T) {
+func TestStapleMustMatchCertificateAndBeCurrent(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	leaf, other := ca.Issue(t, nil, "a.example"), ca.Issue(t, nil, "b.example")
 	from := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
@@ -35,7 +35,7 @@ func TestAStapleIsReadForItsOwnCertificateAndItsOwnTime(t *testing.T) {
 			t.Errorf("%.30s: %v", file, err)
 		}
 	}
-	for at, want := range map[time.Time]string{from.Add(-time.Second): "begins on 2026-11-01", from: "", until: "", until.Add(time.Second): "ended on 2026-11-08"} {
+	for at, want := range map[time.Time]string{from.Add(-time.Second): "not valid before 2026-11-01", from: "", until: "", until.Add(time.Second): "expired on 2026-11-08"} {
 		if err := s.Stale(at); err == nil && want != "" || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
 			t.Errorf("at %v: %v, want %q", at, err, want)
 		}
@@ -44,14 +44,14 @@ func TestAStapleIsReadForItsOwnCertificateAndItsOwnTime(t *testing.T) {
 		der  []byte
 		leaf *x509.Certificate
 	}{
-		"for another certificate":       {good, other.Cert},
-		"revoked the certificate on":    {leaf.Staple(t, pkitest.Revoked, from, until), leaf.Cert},
-		"does not know the certificate": {leaf.Staple(t, pkitest.Unknown, from, until), leaf.Cert},
-		"but a certificate":             {leaf.PEM, leaf.Cert},
-		"not an OCSP response":          {append(good[:len(good):len(good)], 0), leaf.Cert},
-		"has 16385 bytes":               {make([]byte, pki.MaxStaple+1), leaf.Cert},
-		"OCSP status 3":                 {[]byte{0x30, 3, 0x0a, 1, 3}, leaf.Cert}, // try later
-		"not a basic OCSP":              {[]byte{0x30, 3, 0x0a, 1, 0}, leaf.Cert},
+		"for another certificate":    {good, other.Cert},
+		"revoked the certificate on": {leaf.Staple(t, pkitest.Revoked, from, until), leaf.Cert},
+		"OCSP status is unknown":     {leaf.Staple(t, pkitest.Unknown, from, until), leaf.Cert},
+		"but a certificate":          {leaf.PEM, leaf.Cert},
+		"not an OCSP response":       {append(good[:len(good):len(good)], 0), leaf.Cert},
+		"has 16385 bytes":            {make([]byte, pki.MaxStaple+1), leaf.Cert},
+		"OCSP status 3":              {[]byte{0x30, 3, 0x0a, 1, 3}, leaf.Cert}, // try later
+		"not a basic OCSP":           {[]byte{0x30, 3, 0x0a, 1, 0}, leaf.Cert},
 	} {
 		if _, err := pki.ParseStaple(of.der, of.leaf); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -59,7 +59,7 @@ func TestAStapleIsReadForItsOwnCertificateAndItsOwnTime(t *testing.T) {
 	}
 }
 
-func TestTicketKeysAreThoseOfNginx(t *testing.T) {
+func TestTicketKeysUseNginxFormat(t *testing.T) {
 	seen := map[[32]byte]bool{}
 	for _, n := range []int{48, 80} {
 		file := []byte(strings.Repeat("0123456789abcdef", 5)[:n])
@@ -78,7 +78,7 @@ func TestTicketKeysAreThoseOfNginx(t *testing.T) {
 	}
 }
 
-func TestSPIFFEIDsAreReadToTheLetter(t *testing.T) {
+func TestSPIFFEIDsAreParsedStrictly(t *testing.T) {
 	for uri, want := range map[string]string{
 		"spiffe://example.org/ns/prod/sa/Web_1.a-b":   "example.org/ns/prod/sa/Web_1.a-b",
 		"SPIFFE://a_b-1.c/x":                          "a_b-1.c/x",
@@ -111,7 +111,7 @@ func TestSPIFFEIDsAreReadToTheLetter(t *testing.T) {
 	}
 }
 
-func TestNamesAreThoseOfAVerifiedCertificateOnly(t *testing.T) {
+func TestNamesComeOnlyFromVerifiedCertificates(t *testing.T) {
 	leaf := pkitest.New(t, "ca").Issue(t, func(c *x509.Certificate) {
 		c.Subject = pkix.Name{CommonName: "device-7", Organization: []string{"acme", "more"}, OrganizationalUnit: []string{"west"}}
 		c.URIs = []*url.URL{{Scheme: "spiffe", Host: "example.org", Path: "/device/7"}}
@@ -138,7 +138,7 @@ func TestOnlyCertificatesAreAuthorities(t *testing.T) {
 		t.Errorf("%d, %v", len(all), err)
 	}
 	for want, text := range map[string][]byte{
-		"holds neither PEM":       []byte("hello"),
+		"contains neither PEM":    []byte("hello"),
 		"but a private key":       append(append([]byte{}, ca.PEM...), leaf.KeyPEM...),
 		"line 1 of the file: the": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("x")}),
 	} {
@@ -220,12 +220,12 @@ func TestNodesAreVerifiedByTheNameOfTheirPoolOrTheirOwn(t *testing.T) {
 		{"expired", config(ca.Issue(t, old, "app.internal")), trusts, "app.internal:443", "the certificate of app.internal is valid only from ", "app.internal"},
 		{"unknown", config(pkitest.New(t, "another").Issue(t, nil, "app.internal")), trusts, "app.internal:443", `signed by an unknown authority, "CN=another"`, "app.internal"},
 		{"unknown, but nobody looks", config(pkitest.New(t, "another").Issue(t, nil, "x")), roost.NodeTLS{Insecure: true}, "app.internal:443", "", "app.internal"},
-		{"clear text", nil, trusts, "app.internal:443", "it does not speak TLS", ""},
+		{"clear text", nil, trusts, "app.internal:443", "the response is not TLS", ""},
 		{"too old", &tls.Config{Certificates: []tls.Certificate{named.Pair}, MaxVersion: tls.VersionTLS12}, with(func(n *roost.NodeTLS) { n.MinVersion = tls.VersionTLS13 }), "app.internal:443",
-			"it refused ours: protocol version not supported", "app.internal"},
-		{"another protocol", &tls.Config{Certificates: []tls.Certificate{named.Pair}, NextProtos: []string{"mqtt"}}, trusts, "app.internal:443", "it refused ours: no application protocol", "app.internal"},
+			"node rejected the TLS handshake: protocol version not supported", "app.internal"},
+		{"another protocol", &tls.Config{Certificates: []tls.Certificate{named.Pair}, NextProtos: []string{"mqtt"}}, trusts, "app.internal:443", "node rejected the TLS handshake: no application protocol", "app.internal"},
 		{"hangs up", &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) { h.Conn.Close(); return nil, nil }}, trusts, "app.internal:443",
-			"it closed the connection in the handshake", ""},
+			"node closed the connection during the TLS handshake", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var sni string
@@ -248,10 +248,10 @@ func TestNodesAreVerifiedByTheNameOfTheirPoolOrTheirOwn(t *testing.T) {
 
 func config(l pkitest.Leaf) *tls.Config { return &tls.Config{Certificates: []tls.Certificate{l.Pair}} }
 
-func TestFilesThatCannotBeUsedForNodesAreTold(t *testing.T) {
+func TestInvalidNodeTLSFilesAreReported(t *testing.T) {
 	leaf := pkitest.New(t, "ca").Issue(t, nil, "a")
 	for want, n := range map[string]roost.NodeTLS{
-		"read authorities of nodes": {CA: []byte("x")}, "read certificate for nodes": {Cert: leaf.PEM, Key: roost.Secret(leaf.PEM)},
+		"read CA certificates for nodes": {CA: []byte("x")}, "read client certificate for nodes": {Cert: leaf.PEM, Key: roost.Secret(leaf.PEM)},
 	} {
 		if _, err := pki.NodeConfig(&n); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

@@ -79,13 +79,13 @@ func ParseStaple(file []byte, leaf *x509.Certificate) (Staple, error) {
 		switch {
 		case err != nil:
 			return Staple{}, fmt.Errorf("it is not an OCSP response (DER): %w", err)
-		case kindOf(blocks[0].DER) != ocspAnswer:
+		case kindOf(blocks[0].DER) != ocspReply:
 			return Staple{}, fmt.Errorf("it is not an OCSP response, but %s", blocks[0].kind())
 		}
 		der = blocks[0].DER
 	}
 	if len(der) > MaxStaple {
-		return Staple{}, fmt.Errorf("it has %d bytes; a response has at most %d", len(der), MaxStaple)
+		return Staple{}, fmt.Errorf("it has %d bytes; the maximum for a response is %d", len(der), MaxStaple)
 	}
 	var r ocspResponse
 	var b ocspBasic
@@ -93,7 +93,7 @@ func ParseStaple(file []byte, leaf *x509.Certificate) (Staple, error) {
 		return Staple{}, errors.New("it is not an OCSP response (DER)")
 	}
 	if r.Status != 0 {
-		return Staple{}, fmt.Errorf("the authority answered with an error (OCSP status %d)", r.Status)
+		return Staple{}, fmt.Errorf("the OCSP responder returned an error (OCSP status %d)", r.Status)
 	}
 	if !r.Bytes.Type.Equal(asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 48, 1, 1}) {
 		return Staple{}, errors.New("it is not a basic OCSP response")
@@ -108,9 +108,9 @@ func ParseStaple(file []byte, leaf *x509.Certificate) (Staple, error) {
 		case bool(s.Good):
 			return Staple{der, s.From, s.Until}, nil
 		case !s.Revoked.At.IsZero():
-			return Staple{}, fmt.Errorf("the authority revoked the certificate on %s", s.Revoked.At.Format(time.DateOnly))
+			return Staple{}, fmt.Errorf("the CA revoked the certificate on %s", s.Revoked.At.Format(time.DateOnly))
 		default:
-			return Staple{}, errors.New("the authority does not know the certificate")
+			return Staple{}, errors.New("the certificate's OCSP status is unknown")
 		}
 	}
 	return Staple{}, errors.New("it is for another certificate")
@@ -138,9 +138,9 @@ func (id *ocspID) matches(leaf *x509.Certificate) bool {
 func (s Staple) Stale(now time.Time) error {
 	switch {
 	case !s.Until.IsZero() && now.After(s.Until):
-		return fmt.Errorf("it ended on %s", s.Until.UTC().Format(time.DateTime))
+		return fmt.Errorf("it expired on %s", s.Until.UTC().Format(time.DateTime))
 	case now.Before(s.From):
-		return fmt.Errorf("it begins on %s", s.From.UTC().Format(time.DateTime))
+		return fmt.Errorf("it is not valid before %s", s.From.UTC().Format(time.DateTime))
 	}
 	return nil
 }

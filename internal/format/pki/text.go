@@ -57,7 +57,7 @@ func Token(file []byte) (string, error) {
 	case text == "":
 		return "", ErrEmpty
 	case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return "", errors.New("it holds more than one word of plain characters")
+		return "", errors.New("it must contain a single word of plain characters")
 	}
 	return text, nil
 }

@@ -19,7 +19,7 @@ const MaxTicketKeys = 32
 func TicketKey(file []byte) (key [32]byte, err error) {
 	switch {
 	case len(file) != 48 && len(file) != 80:
-		return key, fmt.Errorf("it has %d bytes; a ticket key has 48 or 80%s, as openssl rand -out FILE 80 makes them", len(file), lengthHint(file))
+		return key, fmt.Errorf("it has %d bytes; a ticket key must have 48 or 80%s; create one with openssl rand -out FILE 80", len(file), lengthHint(file))
 	case bytes.Count(file, file[:1]) == len(file):
 		return key, fmt.Errorf("all its bytes are %#02x: it is not random", file[0])
 	}
@@ -33,11 +33,11 @@ func lengthHint(file []byte) string {
 	decoded, isBase64 := FromBase64(text)
 	switch {
 	case len(text) > 0 && isHex == nil:
-		return ", as they are and not in hex"
+		return ", raw and not in hex"
 	case isBase64 && len(decoded) >= 48:
-		return ", as they are and not in base64"
+		return ", raw and not in base64"
 	case textfile.HasUTF16BOM(file) || bytes.HasPrefix(file, bomUTF8):
-		return ", and this was saved as text, which spoils them"
+		return ", and this file was saved as text, which corrupts it"
 	}
 	return ""
 }

@@ -26,11 +26,11 @@ func (r Reason) Error() string { return string(r) }
 
 const (
 	ErrNone     Reason = "no PROXY header"
-	ErrVersion  Reason = "a version of the PROXY header that does not exist"
-	ErrMode     Reason = "a PROXY header with an unknown command, family or transport"
-	ErrTooLong  Reason = "a PROXY header that is too long"
-	ErrFormat   Reason = "a malformed PROXY header"
-	ErrChecksum Reason = "a PROXY header with a wrong checksum"
+	ErrVersion  Reason = "unknown PROXY header version"
+	ErrMode     Reason = "unknown command, family or transport in PROXY header"
+	ErrTooLong  Reason = "PROXY header too long"
+	ErrFormat   Reason = "malformed PROXY header"
+	ErrChecksum Reason = "wrong checksum in PROXY header"
 )
 
 const (

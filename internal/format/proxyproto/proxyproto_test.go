@@ -29,7 +29,7 @@ func summed(family byte, addrs, tlvs string) string {
 	return string(b)
 }
 
-func TestEveryHeaderHasItsMeaning(t *testing.T) {
+func TestParseHeaders(t *testing.T) {
 	for _, c := range []struct {
 		name, b string
 		want    Header
@@ -123,7 +123,7 @@ func TestTLVsAreFoundByTypeAndInsideOfSSL(t *testing.T) {
 	}
 }
 
-func TestWhatIsAppendedIsRead(t *testing.T) {
+func TestAppendedHeadersRoundTrip(t *testing.T) {
 	for _, in := range []Header{
 		{Src: ap("192.0.2.1:1"), Dst: ap("198.51.100.2:65535")},
 		{Src: ap("[2001:db8::1]:1"), Dst: ap("[2001:db8::2]:0")},
@@ -158,7 +158,7 @@ func TestWhatIsAppendedIsRead(t *testing.T) {
 	}
 }
 
-func TestTLVsPassOnUnlessTheyAreKnownBetterHere(t *testing.T) {
+func TestTLVsAreForwardedUnlessOverridden(t *testing.T) {
 	in := &Header{TLVs: TLVs(tlv(TypeALPN, "h2") + tlv(TypeAuthority, "old") + tlv(TypeCRC32C, "abcd") + tlv(TypeNoop, "pad") +
 		tlv(TypeUniqueID, "7") + tlv(TypeNetNS, "ns") + tlv(TypeAWS, "\x01vpce"))}
 	b := AppendV2(nil, in, TLV{TypeAuthority, "new"}, TLV{TypeALPN, ""}, SSL(TLS{Version: 0x0304, Cert: true, CommonName: "device-7"}))
@@ -176,7 +176,7 @@ func TestTLVsPassOnUnlessTheyAreKnownBetterHere(t *testing.T) {
 	}
 }
 
-func TestTheClientsTLSIsTold(t *testing.T) {
+func TestHeaderCarriesClientTLSDetails(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		tls  TLS

@@ -15,35 +15,35 @@ import (
 	"roost/internal/render"
 )
 
-var errOtherFile = errors.New("the answer is not by this file")
+var errOtherFile = errors.New("the response does not come from the rendered file")
 
-// awaitAnswer waits until the program is serving with the configuration out.
-func (p *program) awaitAnswer(ctx context.Context, out *render.Output) error {
+// awaitServing waits until the program is serving with the configuration out.
+func (p *program) awaitServing(ctx context.Context, out *render.Output) error {
 	end := time.Now().Add(p.Timeout)
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, lookEvery) {
-		err := p.answers(ctx, out)
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, pollEvery) {
+		err := p.checkServing(ctx, out)
 		if err == nil {
 			return nil
 		}
 		if time.Now().After(end) || ctx.Err() != nil {
-			return fmt.Errorf("%w\nsee the log of %s, and whether its configuration includes %s", err, p.Name, p.File)
+			return fmt.Errorf("%w\ncheck the log of %s, and whether its configuration includes %s", err, p.Name, p.File)
 		}
 		<-time.After(pause)
 	}
 }
 
-// tellsMark reports whether the answers method can distinguish out from other configurations.
-func (p *program) tellsMark(out *render.Output) bool { return p.Check == nil && out.MarkAt != nil }
+// reportsMark reports whether checkServing can distinguish out from other configurations.
+func (p *program) reportsMark(out *render.Output) bool { return p.Check == nil && out.MarkAt != nil }
 
-// answers checks once whether the program is serving. It uses the best available method: the check
+// checkServing checks once whether the program is serving. It uses the best available method: the check
 // command, a request for the mark, or a connection to each listener.
-func (p *program) answers(ctx context.Context, out *render.Output) error {
+func (p *program) checkServing(ctx context.Context, out *render.Output) error {
 	if p.Check != nil {
 		return p.run(ctx, p.Check)
 	}
 	if out.MarkAt != nil {
-		if err := p.askMark(ctx, out); err != nil {
-			return fmt.Errorf("ask %s at %s: %w", p.Name, out.MarkAt.Address, err)
+		if err := p.requestMark(ctx, out); err != nil {
+			return fmt.Errorf("query %s at %s: %w", p.Name, out.MarkAt.Address, err)
 		}
 		return nil
 	}
@@ -57,7 +57,7 @@ func (p *program) answers(ctx context.Context, out *render.Output) error {
 	return nil
 }
 
-func (p *program) askMark(ctx context.Context, out *render.Output) error {
+func (p *program) requestMark(ctx context.Context, out *render.Output) error {
 	conn, err := p.dial(ctx, out.MarkAt.Address)
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ func (t *target) apply(ctx context.Context) {
 			err = p.test(ctx)
 		}
 		if err != nil {
-			t.takeBack(err)
+			t.rollBack(err)
 			return
 		}
 	}
@@ -36,10 +36,10 @@ func (t *target) apply(ctx context.Context) {
 		if !t.reload(ctx, p) {
 			return
 		}
-		t.log.Info("a rendered file is in force", "reloaded", true)
+		t.log.Info("rendered file applied", "reloaded", true)
 	} else if changed {
 		t.status.Updates++
-		t.log.Info("a rendered file is in force", "reloaded", false)
+		t.log.Info("rendered file applied", "reloaded", false)
 	}
 	t.succeed(errors.Join(socketErr, t.file.commit(t.wanted.Text)))
 }
@@ -49,8 +49,8 @@ func (t *target) isLoaded(ctx context.Context, p *program) bool {
 	switch {
 	case t.applied != nil:
 		return t.applied.Mark == t.wanted.Mark
-	case p.tellsMark(t.wanted):
-		return p.answers(ctx, t.wanted) == nil
+	case p.reportsMark(t.wanted):
+		return p.checkServing(ctx, t.wanted) == nil
 	}
 	return t.file.isGood(t.wanted.Text) // trust the state left by the previous process
 }
@@ -60,21 +60,21 @@ func (t *target) isLoaded(ctx context.Context, p *program) bool {
 func (t *target) reload(ctx context.Context, p *program) bool {
 	defer func() { t.pace.last = time.Now() }()
 	if err := t.file.beginReload(); err != nil {
-		t.takeBack(err)
+		t.rollBack(err)
 		return false
 	}
 	before := t.applied
 	t.applied = nil
 	if err := p.run(ctx, p.Reload); err != nil {
-		if errors.Is(err, errNoRights) || p.isDown(ctx, t.wanted, before) {
+		if errors.Is(err, errPermission) || p.isDown(ctx, t.wanted, before) {
 			t.fail(roost.RenderWaiting, errors.Join(fmt.Errorf("the tested file waits until %s is reloaded or started: %w", t.name, err), t.file.endTrial()))
 		} else {
-			t.takeBack(err)
+			t.rollBack(err)
 		}
 		return false
 	}
 	t.status.Reloads++
-	err := p.awaitAnswer(ctx, t.wanted)
+	err := p.awaitServing(ctx, t.wanted)
 	if err == nil {
 		t.pace.reloaded(t.wanted.Mark, time.Now())
 		return true
@@ -84,25 +84,25 @@ func (t *target) reload(ctx context.Context, p *program) bool {
 		t.status.Reloads++
 		undone = p.run(ctx, p.Reload)
 	}
-	t.fail(roost.RenderFailed, errors.Join(fmt.Errorf("the new file was taken back after the reload: %w", err), undone))
+	t.fail(roost.RenderFailed, errors.Join(fmt.Errorf("the new file was rolled back after the reload: %w", err), undone))
 	return false
 }
 
-func (t *target) takeBack(why error) {
-	t.fail(roost.RenderFailed, errors.Join(fmt.Errorf("the file from before stays: %w", why), t.file.restore()))
+func (t *target) rollBack(why error) {
+	t.fail(roost.RenderFailed, errors.Join(fmt.Errorf("keeping the previous file: %w", why), t.file.restore()))
 }
 
 // audit checks that the file and the running program still match the wanted configuration.
 func (t *target) audit(ctx context.Context) {
 	t.auditedAt = time.Now()
-	if !holds(t.file.path, t.wanted.Text) {
-		t.log.Warn("a rendered file was changed by somebody else, and is written again")
+	if !fileEquals(t.file.path, t.wanted.Text) {
+		t.log.Warn("rendered file was modified externally; rewriting it")
 		t.applied = nil
 		return
 	}
 	p := newProgram(t.conf, os.Geteuid() == 0)
-	if p.tellsMark(t.wanted) {
-		if err := p.answers(ctx, t.wanted); err != nil {
+	if p.reportsMark(t.wanted) {
+		if err := p.checkServing(ctx, t.wanted); err != nil {
 			if errors.Is(err, errOtherFile) {
 				t.applied = nil
 			}

@@ -21,10 +21,10 @@ import (
 // because the error follows any warnings.
 const maxOutput = 4 << 10
 
-var errNoRights = errors.New("it is not allowed")
+var errPermission = errors.New("permission denied")
 
-// refusal matches the permission errors of sudo, systemctl and kill.
-var refusal = regexp.MustCompile(`(?i)(password|terminal|authentication)( is)? required|not allowed to|not in the sudoers|may not run sudo|` +
+// permissionDenied matches the permission errors of sudo, systemctl and kill.
+var permissionDenied = regexp.MustCompile(`(?i)(password|terminal|authentication)( is)? required|not allowed to|not in the sudoers|may not run sudo|` +
 	`no new privileges|afraid I can't do that|reload.*access denied|kill.*operation not permitted`)
 
 // program is the external program, such as nginx, with its default commands filled in.
@@ -75,7 +75,7 @@ func (p *program) test(ctx context.Context) error {
 		return nil
 	}
 	err := p.run(ctx, p.Test)
-	if plain := withoutSudo(p.Test); errors.Is(err, errNoRights) && len(plain) < len(p.Test) {
+	if plain := withoutSudo(p.Test); errors.Is(err, errPermission) && len(plain) < len(p.Test) {
 		again := p.run(ctx, plain)
 		if again == nil {
 			return nil
@@ -106,9 +106,9 @@ func (p *program) run(ctx context.Context, command []string) error {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay):
 		return nil
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		err = fmt.Errorf("not done after %v", p.Timeout)
-	case refusal.Match(output):
-		return fmt.Errorf("%s: %w%s\n%s", strings.Join(command, " "), errNoRights, output.lines(), p.sudoAdvice(command))
+		err = fmt.Errorf("timed out after %v", p.Timeout)
+	case permissionDenied.Match(output):
+		return fmt.Errorf("%s: %w%s\n%s", strings.Join(command, " "), errPermission, output.lines(), p.sudoAdvice(command))
 	}
 	return fmt.Errorf("%s: %w%s", strings.Join(command, " "), err, output.lines())
 }

@@ -59,7 +59,7 @@ func (f *fixture) expect(node roost.NodeID, state, inFile, loaded string) {
 	if node != "" {
 		f.known.Pools[0].Nodes = []roost.NodeStatus{{ID: node, Address: "127.0.0.1:1"}}
 	}
-	f.look()
+	f.rerender()
 	f.step(f.t.Context())
 	text, _ := f.file.read()
 	has, _ := os.ReadFile(filepath.Join(f.setting.Dir, "loaded"))
@@ -90,7 +90,7 @@ func TestReloadsAreRare(t *testing.T) {
 	}
 }
 
-func TestServersStayUntilSomebodyWasHeard(t *testing.T) {
+func TestServersAreKeptUntilAPeerResponds(t *testing.T) {
 	for name, set := range map[string]func(f *fixture, heard bool){
 		"caller": func(f *fixture, heard bool) { f.o.Heard = func() bool { return heard } },
 		"member": func(f *fixture, heard bool) {
@@ -112,13 +112,13 @@ func TestServersStayUntilSomebodyWasHeard(t *testing.T) {
 			if f.mayEmptyAt.IsZero() {
 				t.Fatal("nobody was heard")
 			}
-			f.mayEmptyAt = f.mayEmptyAt.Add(-hearingTime)
+			f.mayEmptyAt = f.mayEmptyAt.Add(-announceDelay)
 			f.expect("", roost.RenderInForce, "", "")
 		})
 	}
 }
 
-func TestATestedFileWaitsForTheRightToReload(t *testing.T) {
+func TestTestedFileWaitsForReloadPermission(t *testing.T) {
 	f := newFixture(t)
 	sudo := f.write("sudo", "#!/bin/sh\necho 'sudo: a password is required' >&2; exit 1")
 	f.setting.Test, f.setting.Reload = []string{sudo, "-n", "grep", "-v", "bad,*", "x.conf"}, []string{sudo, "-n", "cp", "x.conf", "loaded"}
@@ -136,12 +136,12 @@ func TestATestedFileWaitsForTheRightToReload(t *testing.T) {
 func TestAFileWaitsForAProgramThatDoesNotRun(t *testing.T) {
 	f := newFixture(t)
 	f.setting.Reload = []string{"false"}
-	f.look()
+	f.rerender()
 	f.wanted.Addresses = []string{"unix:" + filepath.Join(f.setting.Dir, "nobody")}
 	f.expect("", roost.RenderWaiting, "", "")
 }
 
-func TestWhatFailsIsTakenBack(t *testing.T) {
+func TestFailedChangeIsRolledBack(t *testing.T) {
 	f := newFixture(t)
 	f.setting.Check, f.setting.Timeout = []string{"sh", "-c", "echo not well; exit 1"}, 2*time.Second
 	f.expect("a", roost.RenderFailed, "old", "old")
@@ -154,12 +154,12 @@ func TestWhatFailsIsTakenBack(t *testing.T) {
 	os.Remove(f.path)
 	f.setting.Test, f.setting.Timeout = []string{"sleep", "60"}, 50*time.Millisecond
 	f.expect("c", roost.RenderFailed, "", "old")
-	if f.says("not done after 50ms"); exists(f.path) {
+	if f.says("timed out after 50ms"); exists(f.path) {
 		t.Error("there was no file before")
 	}
 }
 
-func TestAChangeByHandIsOverwrittenAndTheModeStays(t *testing.T) {
+func TestManualEditIsOverwrittenAndFileModeKept(t *testing.T) {
 	f := newFixture(t)
 	f.expect("a", roost.RenderInForce, "a", "a")
 	f.write("x.conf", "mine")
@@ -175,10 +175,10 @@ func TestOneProcessWritesAFileAndTheNextRestoresIt(t *testing.T) {
 	if err := f.file.try([]byte("bad")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openFile(f.path, ""); !errors.Is(err, errLocked) || !holds(f.path, []byte("bad")) {
+	if _, err := openFile(f.path, ""); !errors.Is(err, errLocked) || !fileEquals(f.path, []byte("bad")) {
 		t.Errorf("a second process: %v", err)
 	}
-	if f.start(); !holds(f.path, []byte("old")) {
+	if f.start(); !fileEquals(f.path, []byte("old")) {
 		t.Error("the old file is not back")
 	}
 }
@@ -191,7 +191,7 @@ func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
 	f.config.Listeners = []roost.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
 	f.start()
 	f.known.Pools[0].Nodes = []roost.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Verdict: roost.Dead.String()}}
-	f.look()
+	f.rerender()
 	if text := string(f.wanted.Text); !strings.Contains(text, "127.0.0.1:1") || strings.Contains(text, "127.0.0.1:2") {
 		t.Errorf("the file is:\n%s", text)
 	}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var errLocked = errors.New("another Roost writes this file")
+var errLocked = errors.New("the file is locked by another Roost process")
 
 // file manages a program's configuration file, and Roost's bookkeeping files next to it. Their
 // names start with a dot, so that "include *" does not match them.
@@ -64,7 +64,7 @@ func (f *file) read() ([]byte, error) { return os.ReadFile(f.path) }
 
 // isGood reports whether text is in place and committed.
 func (f *file) isGood(text []byte) bool {
-	return holds(f.path, text) && holds(f.good, text) && !exists(f.unread)
+	return fileEquals(f.path, text) && fileEquals(f.good, text) && !exists(f.unread)
 }
 
 // try writes text to the file. The file is on trial until commit, endTrial or restore is called.
@@ -114,7 +114,7 @@ func (f *file) restore() error {
 		err = f.write(f.path, text)
 	}
 	if err != nil {
-		return fmt.Errorf("put %s back: %w", f.good, err)
+		return fmt.Errorf("restore %s: %w", f.good, err)
 	}
 	return f.endTrial()
 }
@@ -122,7 +122,7 @@ func (f *file) restore() error {
 // write writes text to path and syncs it to disk. The file gets the mode and, if permitted, the
 // owner of the program's file.
 func (f *file) write(path string, text []byte) error {
-	if holds(path, text) {
+	if fileEquals(path, text) {
 		return nil
 	}
 	if f.inPlace && path == f.path {
@@ -166,7 +166,7 @@ func writeSynced(path string, flags int, text []byte) error {
 
 func hidden(path string) string { return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)) }
 
-func holds(path string, text []byte) bool {
+func fileEquals(path string, text []byte) bool {
 	is, err := os.ReadFile(path)
 	return err == nil && bytes.Equal(is, text)
 }

@@ -18,7 +18,7 @@ import (
 
 // Inspect gathers the facts about this machine that are needed to render the file r.
 func Inspect(cfg *roost.Config, r *roost.Render) render.Machine {
-	m := render.Machine{Certified: certified(cfg)}
+	m := render.Machine{Certified: certificateNames(cfg)}
 	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_STREAM, 0)
 	m.NoIPv6 = errors.Is(err, syscall.EAFNOSUPPORT)
 	if err == nil {
@@ -52,8 +52,8 @@ func nginxVersion(r *roost.Render) int {
 	return major*1_000_000 + minor*1000 + patch
 }
 
-// certified returns the DNS names of all certificates, keyed by file. Unreadable files are skipped.
-func certified(cfg *roost.Config) map[string][]string {
+// certificateNames returns the DNS names of all certificates, keyed by file. Unreadable files are skipped.
+func certificateNames(cfg *roost.Config) map[string][]string {
 	names := map[string][]string{}
 	for i := range cfg.Listeners {
 		if cfg.Listeners[i].TLS == nil {

@@ -13,18 +13,18 @@ import (
 	"roost/internal/render"
 )
 
-// maxAnswers limits the bytes read from one connection to HAProxy's socket. Each server takes about
+// maxReplies limits the bytes read from one connection to HAProxy's socket. Each server takes about
 // 100 bytes.
-const maxAnswers = 64 << 20
+const maxReplies = 64 << 20
 
 // setServers updates a running HAProxy to the servers in out, if a socket is configured.
 func (p *program) setServers(ctx context.Context, out *render.Output) error {
 	if p.Socket == "" || p.sendServers(ctx, out) == nil {
 		return nil
 	}
-	<-time.After(lookEvery) // right after a reload, the old process may have responded
+	<-time.After(pollEvery) // right after a reload, the old process may have responded
 	if err := p.sendServers(ctx, out); err != nil {
-		return fmt.Errorf("nodes change by reloads, since the socket fails: %w\nHAProxy needs 'stats socket %s level admin', open to user %s", err, p.Socket, userName())
+		return fmt.Errorf("the stats socket failed, so node changes need a reload: %w\nHAProxy needs 'stats socket %s level admin', accessible to user %s", err, p.Socket, userName())
 	}
 	return nil
 }
@@ -35,18 +35,18 @@ func (p *program) sendServers(ctx context.Context, out *render.Output) error {
 		return err
 	}
 	defer conn.Close()
-	s := session{w: conn, r: bufio.NewReader(io.LimitReader(conn, maxAnswers))}
+	s := session{w: conn, r: bufio.NewReader(io.LimitReader(conn, maxReplies))}
 	s.ask("prompt")
 	if level := s.ask("show cli level"); s.err == nil && level != "admin" {
-		return fmt.Errorf("its level is %.100q", level)
+		return fmt.Errorf("the socket's level is %.100q", level)
 	}
 	changes, deletions, err := s.compare(out)
 	if err != nil {
 		return err
 	}
-	answers := map[string]string{}
+	replies := map[string]string{}
 	for _, command := range slices.Concat(deletions, changes) {
-		answers[command] = s.ask(command)
+		replies[command] = s.ask(command)
 	}
 	if len(changes) == 0 {
 		return s.err
@@ -54,7 +54,7 @@ func (p *program) sendServers(ctx context.Context, out *render.Output) error {
 	// HAProxy responds in free text, even on success, so check the resulting state instead.
 	left, _, err := s.compare(out)
 	if len(left) > 0 {
-		return fmt.Errorf("%s: %.500s", left[0], answers[left[0]])
+		return fmt.Errorf("%s: %.500s", left[0], replies[left[0]])
 	}
 	return err
 }

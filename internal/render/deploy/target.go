@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	lookEvery   = 250 * time.Millisecond // poll interval for changes to routes and nodes
-	auditEvery  = 5 * time.Second        // poll interval for changes to the file and the program
-	firstRetry  = 2 * time.Second        // initial backoff; doubles with each failure
-	lastRetry   = 2 * time.Minute
-	hearingTime = 5 * time.Second // time for all announcements to arrive once a peer is reachable
-	maxNotes    = 100             // limit on the notes in a status
+	pollEvery     = 250 * time.Millisecond // poll interval for changes to routes and nodes
+	auditEvery    = 5 * time.Second        // poll interval for changes to the file and the program
+	firstRetry    = 2 * time.Second        // initial backoff; doubles with each failure
+	lastRetry     = 2 * time.Minute
+	announceDelay = 5 * time.Second // time for all announcements to arrive once a peer is reachable
+	maxNotes      = 100             // limit on the notes in a status
 )
 
 // target decides when to update one file. Other goroutines may use only name, path, stop and shown.
@@ -65,11 +65,11 @@ func (t *target) run(ctx context.Context) {
 	defer t.file.close()
 	for t.pause() {
 		// Changes come in bursts, such as a pool and then its nodes, so wait and look again.
-		if t.look() {
+		if t.rerender() {
 			if !t.pause() {
 				return
 			}
-			t.look()
+			t.rerender()
 		}
 		t.step(ctx)
 	}
@@ -78,7 +78,7 @@ func (t *target) run(ctx context.Context) {
 // pause sleeps for one poll interval, and reports whether the target should continue.
 func (t *target) pause() bool {
 	select {
-	case <-time.After(min(lookEvery, t.conf.Interval)):
+	case <-time.After(min(pollEvery, t.conf.Interval)):
 		return true
 	case <-t.stop:
 		return false
@@ -97,21 +97,21 @@ func (t *target) lock(began time.Time) bool {
 	}
 	t.file = f
 	if f.restored {
-		t.log.Warn("the process before ended in the middle of a change; the last good file is back")
+		t.log.Warn("previous process exited during a change; restored the last good file")
 	}
 	return true
 }
 
-// look renders the text again if routes or nodes have changed, and reports whether there is a new
+// rerender renders the text again if routes or nodes have changed, and reports whether there is a new
 // text.
-func (t *target) look() bool {
+func (t *target) rerender() bool {
 	cfg, status := t.o.Config(), t.o.Status()
 	i := slices.IndexFunc(cfg.Render, t.isFor)
 	if i < 0 || !slices.EqualFunc(cfg.Pools, status.Pools, func(a roost.Pool, b roost.PoolStatus) bool { return a.ID == b.ID }) {
 		return false // a configuration reload is in progress
 	}
 	t.conf = cfg.Render[i]
-	t.hear(cfg, &status)
+	t.setEmptyDeadline(cfg, &status)
 	render.TakeDownDead(status.Pools)
 	inForce := render.WithNodes(cfg, status.Pools)
 	if cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes) {
@@ -121,7 +121,7 @@ func (t *target) look() bool {
 	out, err := render.File(&t.conf, inForce, Inspect(cfg, &t.conf))
 	if err != nil {
 		t.wanted = nil
-		t.fail(roost.RenderFailed, fmt.Errorf("the file stays as it is: %w", err))
+		t.fail(roost.RenderFailed, fmt.Errorf("cannot render, so the file is unchanged: %w", err))
 		return false
 	}
 	if t.wanted != nil && bytes.Equal(out.Text, t.wanted.Text) && slices.Equal(out.Notes, t.wanted.Notes) {
@@ -143,9 +143,9 @@ func sameNodes(a, b roost.Pool) bool {
 	})
 }
 
-// hear sets mayEmptyAt, the time from which an empty node list may be written, once the node
+// setEmptyDeadline sets mayEmptyAt, the time from which an empty node list may be written, once the node
 // sources and a peer have responded.
-func (t *target) hear(cfg *roost.Config, s *roost.Status) {
+func (t *target) setEmptyDeadline(cfg *roost.Config, s *roost.Status) {
 	isOther := func(m roost.MemberStatus) bool { return m.Heard && m.ID != s.Members.Self }
 	var sources []roost.SourceStatus
 	for i := range s.Pools {
@@ -156,13 +156,13 @@ func (t *target) hear(cfg *roost.Config, s *roost.Status) {
 	case !t.mayEmptyAt.IsZero():
 	case t.o.Heard != nil:
 		if t.o.Heard() {
-			t.mayEmptyAt = time.Now().Add(hearingTime)
+			t.mayEmptyAt = time.Now().Add(announceDelay)
 		}
 	case slices.ContainsFunc(sources, func(s roost.SourceStatus) bool { return s.Answered == nil }):
 	case alone && len(sources) == 0:
 		t.mayEmptyAt = time.Now()
 	case alone || slices.ContainsFunc(s.Members.Members, isOther):
-		t.mayEmptyAt = time.Now().Add(hearingTime)
+		t.mayEmptyAt = time.Now().Add(announceDelay)
 	}
 }
 
@@ -175,7 +175,7 @@ func (t *target) step(ctx context.Context) {
 			t.audit(ctx)
 		}
 	case t.mustHold():
-		t.show(roost.RenderHeld, errors.New("the file keeps its servers: Roost knows of no nodes, and has yet to hear from members or sources"))
+		t.show(roost.RenderHeld, errors.New("the file keeps its servers: Roost has no nodes yet, and is waiting for cluster members or discovery sources"))
 	default:
 		t.apply(ctx)
 	}
