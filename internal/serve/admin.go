@@ -75,7 +75,7 @@ func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.List
 		return
 	}
 	if created {
-		b.log.Info("made a token for the admin listener", "file", next.cfg.Admin.Token)
+		b.log.Info("created a token for the admin listener", "file", next.cfg.Admin.Token)
 	}
 	next.token = &t
 }
@@ -96,7 +96,7 @@ func (b *Balancer) installAdmin(next *pendingConfig) {
 		l.stop = b.support.start("admin", func(ctx context.Context) error {
 			err := b.admin.Serve(ctx, l.socket, admin.Door{Public: l.public, Token: l.token, TLS: l.tls.Config})
 			if err != nil && ctx.Err() != nil { // a request outlasted the shutdown, which is not fatal
-				b.log.Warn("an admin listener was cut off", "error", err)
+				b.log.Warn("admin listener closed with requests still in progress", "error", err)
 				return nil
 			}
 			return err

@@ -187,7 +187,7 @@ func (o *operator) do(method, path, body string, into any) int {
 	return resp.StatusCode
 }
 
-func TestTheAdminListenerMovesAndTheReloadThatMovesItIsAnsweredWhereItWasAsked(t *testing.T) {
+func TestReloadThatMovesAdminListenerIsAnsweredOnOldAddress(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := state(t)
@@ -249,7 +249,7 @@ func TestTheAdminListenerMovesAndTheReloadThatMovesItIsAnsweredWhereItWasAsked(t
 	}
 }
 
-func TestTheAdminListenerTurnsToTLSWhereItIs(t *testing.T) {
+func TestAdminListenerSwitchesToTLSOnSameAddress(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	cert, key, roots := certificate(t, "admin")
@@ -295,7 +295,7 @@ func TestTwoBalancersCannotShareOneState(t *testing.T) {
 	}
 }
 
-func TestNothingRunsOnAfterTheEnd(t *testing.T) {
+func TestNothingKeepsRunningAfterShutdown(t *testing.T) {
 	node, _ := echo(t, "n")
 	cert, key, _ := certificate(t, "one")
 	dir := state(t)

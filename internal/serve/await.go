@@ -17,7 +17,7 @@ import (
 	"roost/internal/serve/persist"
 )
 
-var errAwaits = errors.New("waiting for the shared database")
+var errAwaitingStore = errors.New("waiting for the shared database")
 
 // AwaitStore waits until the shared database is reachable, unless this balancer has a local copy to
 // start from. The configuration file alone is not enough: it lacks operators' edits and the tables
@@ -39,7 +39,7 @@ func AwaitStore(ctx context.Context, cfg *roost.Config, o Options) bool {
 	waited := false
 	tell := func(state string) {
 		if err := systemd.Notify(state); err != nil {
-			log.Debug("the service manager was not told", "error", err)
+			log.Debug("failed to notify the service manager", "error", err)
 		}
 	}
 	there := persist.Await(ctx, cfg, log, func() {
@@ -59,34 +59,34 @@ func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger) 
 	var token admin.Token
 	if cfg.State != "" {
 		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
-			log.Warn("the state directory cannot be made", "error", err)
+			log.Warn("cannot create the state directory", "error", err)
 			return
 		}
 	}
 	if cfg.Admin.Address != "" {
 		var err error
 		if token, _, err = admin.OpenToken(cfg.Admin.Token); err != nil {
-			log.Warn("the admin listener has no token yet", "error", err)
+			log.Warn("cannot load the admin token while waiting for the database", "error", err)
 		}
 	}
 	started := time.Now()
 	server := admin.New(admin.Options{Settings: func() roost.Admin { return cfg.Admin }, Token: func() admin.Token { return token }, Log: log,
-		Ready: func() error { return errAwaits }, Status: func() roost.Status {
+		Ready: func() error { return errAwaitingStore }, Status: func() roost.Status {
 			kind, _, _ := strings.Cut(cfg.Store, ":")
-			return roost.Status{Version: o.Version, Started: started, Config: cfg.Digest.String(), Store: roost.StoreStatus{Kind: kind, Fault: errAwaits.Error()},
-				Reload: roost.ReloadStatus{At: started, By: "start", OK: true}, Members: roost.MembersStatus{Summary: errAwaits.Error()}, Listeners: []roost.ListenerStatus{}, Pools: []roost.PoolStatus{}}
+			return roost.Status{Version: o.Version, Started: started, Config: cfg.Digest.String(), Store: roost.StoreStatus{Kind: kind, Fault: errAwaitingStore.Error()},
+				Reload: roost.ReloadStatus{At: started, By: "start", OK: true}, Members: roost.MembersStatus{Summary: errAwaitingStore.Error()}, Listeners: []roost.ListenerStatus{}, Pools: []roost.PoolStatus{}}
 		}})
 	for _, s := range adminSettings(&cfg.Admin) {
 		ln, err := listen.Open(s.address)
 		if err != nil {
-			log.Warn("nobody can ask for the status yet", "error", (&problem{s.path, err}).explain())
+			log.Warn("cannot open an admin listener while waiting for the database", "error", (&problem{s.path, err}).explain())
 			continue
 		}
 		state := listen.NewTLSState()
 		conf, err := state.Prepare(s.tls, []string{"http/1.1"}, listen.CertOptions{Log: log})
 		if err != nil {
 			ln.Close()
-			log.Warn("nobody can ask for the status yet", "error", err)
+			log.Warn("cannot open an admin listener while waiting for the database", "error", err)
 			continue
 		}
 		state.Use(conf, func(*listen.Certs) func() { return func() {} })

@@ -67,5 +67,5 @@ func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 	if !AwaitStore(t.Context(), lb.load(), Options{}) {
 		t.Error("with a copy there is nothing to wait for")
 	}
-	start(t, conf, testOptions{}).log.await(0, "starts with its copy")
+	start(t, conf, testOptions{}).log.await(0, "starting from the local copy")
 }

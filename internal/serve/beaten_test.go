@@ -8,7 +8,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestWhatCommandsBeatIsToldAsTheFileSaysIt(t *testing.T) {
+func TestStatusShowsConfiguredValuesOverriddenByEdits(t *testing.T) {
 	t.Parallel()
 	file := func(homes, weight, pin string) string {
 		return `listeners: { web: { address: "127.0.0.1:0" } }
@@ -48,7 +48,7 @@ pools: { fn: { homes: ` + homes + `, nodes: [ "a=127.0.0.1:1*` + weight + `", "b
 	want("when the file says the same", told{0.5, 0, 2, 0, 0, api.Pin{Key: "k", Nodes: []roost.NodeID{"b"}, By: "api"}})
 }
 
-func TestWhatWaitsForTheNextStartIsTold(t *testing.T) {
+func TestChangesAwaitingRestartAreReported(t *testing.T) {
 	t.Parallel()
 	text := "listeners: { web: { address: \"127.0.0.1:0\" } }\nroutes: [ { pool: fn, key: path } ]\npools: { fn: { nodes: [ \"127.0.0.1:1\" ] } }\n"
 	lb := start(t, text, testOptions{})

@@ -11,7 +11,7 @@ import (
 )
 
 // The next balancer need not wait for connections that end, whatever this one was about to do.
-func TestABalancerThatEndsLetsGoOfItsDatabase(t *testing.T) {
+func TestDrainingBalancerReleasesItsDatabase(t *testing.T) {
 	t.Parallel()
 	node, release := echo(t, "n")
 	dir := state(t)

@@ -97,7 +97,7 @@ func (b *Balancer) followAnnouncements(ctx context.Context) error {
 		case <-b.announced.Expired():
 		}
 		if err := b.publishAnnouncements(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrEnded) {
-			b.log.Error("announced services stay as they are", "error", err)
+			b.log.Error("failed to update announced services", "error", err)
 		}
 		interval := time.After(announcementInterval)
 		if b.acceptsChanges() == nil { // otherwise they were saved when the shutdown or upgrade began

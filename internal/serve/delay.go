@@ -91,7 +91,7 @@ func (b *Balancer) delayDrain(ctx context.Context, began time.Time) {
 // configuration without retiring them in the engine.
 func (b *Balancer) announceClose() {
 	if err := b.withdrawListeners(); err != nil {
-		b.log.Warn("clients are not told that their connections will close", "error", err)
+		b.log.Warn("failed to notify clients that their connections will close", "error", err)
 	}
 }
 
@@ -102,7 +102,7 @@ func (b *Balancer) announceClose() {
 func (o *Options) ResolveDrainDelay(given bool) error {
 	if given {
 		if o.DrainDelay < 0 || o.DrainDelay >= o.Drain {
-			return fmt.Errorf("%v must leave some of the %v that a drain may take", o.DrainDelay, o.Drain)
+			return fmt.Errorf("%v must be at least 0 and shorter than the drain timeout of %v", o.DrainDelay, o.Drain)
 		}
 		return nil
 	}

@@ -26,7 +26,7 @@ func drainLate(t *testing.T, o Options) (lb *testBalancer, ended chan error) {
 	return lb, ended
 }
 
-func TestADelayedDrainServesEverythingUntilSomebodyWaits(t *testing.T) {
+func TestDrainDelayServesAllRequestsUntilSkipped(t *testing.T) {
 	t.Parallel()
 	lb, ended := drainLate(t, Options{DrainDelay: patience - 1})
 	if err := lb.ready(); err == nil {
@@ -54,7 +54,7 @@ func TestADelayedDrainServesEverythingUntilSomebodyWaits(t *testing.T) {
 }
 
 // Clients move to new connections while those are still accepted.
-func TestAnswersSayThatConnectionsCloseBeforeNewOnesAreRefused(t *testing.T) {
+func TestResponsesAnnounceCloseBeforeListenersClose(t *testing.T) {
 	t.Parallel()
 	lb, ended := drainLate(t, Options{DrainDelay: 2 * time.Second})
 	web := lb.addr("web")
@@ -73,7 +73,7 @@ func TestAnswersSayThatConnectionsCloseBeforeNewOnesAreRefused(t *testing.T) {
 	}
 }
 
-func TestADrainIsNotDelayedForClientsWhoDoNotCome(t *testing.T) {
+func TestDrainIsNotDelayedWithoutClients(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ "+node+" ] } }\n",
@@ -88,7 +88,7 @@ func TestADrainIsNotDelayedForClientsWhoDoNotCome(t *testing.T) {
 }
 
 // What it waits for besides is part of the delay, so that requests in flight have the rest of the drain.
-func TestAChangeUnderWayProlongsNoDelay(t *testing.T) {
+func TestChangeInProgressDoesNotExtendDrainDelay(t *testing.T) {
 	t.Parallel()
 	const delay = time.Second
 	lb := start(t, fmt.Sprintf(onePool, "127.0.0.1:1"), testOptions{Options: Options{DrainDelay: delay}})
@@ -110,16 +110,16 @@ func TestAChangeUnderWayProlongsNoDelay(t *testing.T) {
 	}
 }
 
-func TestAHurryEndsTheDelayOfADrain(t *testing.T) {
+func TestHurryEndsDrainDelay(t *testing.T) {
 	t.Parallel()
 	lb, ended := drainLate(t, Options{DrainDelay: patience - 1})
 	lb.Hurry()
-	if err := <-ended; err != nil && !strings.Contains(err.Error(), "cut off") {
+	if err := <-ended; err != nil && !strings.Contains(err.Error(), "connections aborted") {
 		t.Error(err)
 	}
 }
 
-func TestClientsAreExpectedAsLongAsTheyCome(t *testing.T) {
+func TestClientsAreExpectedWhileTheyKeepArriving(t *testing.T) {
 	t.Parallel()
 	var e arrivals
 	start := time.Unix(1000, 0)

@@ -68,8 +68,8 @@ func (b *Balancer) waitForLock(ctx context.Context) error {
 }
 
 var (
-	errEnding   = &roost.ChangeError{Code: roost.CodeEnding, Text: "this balancer is draining and takes no changes any more"}
-	errReplaced = &roost.ChangeError{Code: roost.CodeEnding, Text: "another process serves in the place of this one: ask again"}
+	errEnding   = &roost.ChangeError{Code: roost.CodeEnding, Text: "this balancer is draining and no longer accepts changes"}
+	errReplaced = &roost.ChangeError{Code: roost.CodeEnding, Text: "this process was replaced by an upgrade; try again"}
 )
 
 // acceptsChanges returns nil if changes are allowed now, and otherwise the reason why not.
@@ -78,7 +78,7 @@ func (b *Balancer) acceptsChanges() error {
 	case b.draining.Load():
 		return errEnding
 	case b.upgrading.Load():
-		return &roost.ChangeError{Code: roost.CodeEnding, Text: "an upgrade is under way: ask again in a moment"}
+		return &roost.ChangeError{Code: roost.CodeEnding, Text: "an upgrade is in progress; try again in a moment"}
 	}
 	return nil
 }
@@ -256,13 +256,13 @@ func (b *Balancer) applyStored() error {
 		return b.restoreEdits(theirs, served)
 	}
 	if err := b.applyEdits(theirs); err != nil {
-		return &roost.ChangeError{Code: roost.CodeStoreAway, Text: "another process put changes into the store that cannot be used: " + err.Error()}
+		return &roost.ChangeError{Code: roost.CodeStoreAway, Text: "cannot apply edits that another process wrote to the store: " + err.Error()}
 	}
 	b.edits.stored = theirs
 	if b.sharesStore {
-		b.log.Info("changed through another balancer", "revision", theirs.Rev)
+		b.log.Info("applied edits made through another balancer", "revision", theirs.Rev)
 	} else {
-		b.log.Warn("the store holds other changes than were served; they are taken", "served", served.Rev, "revision", theirs.Rev)
+		b.log.Warn("stored edits differed from those in effect; applied the stored edits", "served", served.Rev, "revision", theirs.Rev)
 	}
 	return nil
 }
@@ -271,7 +271,7 @@ func (b *Balancer) applyStored() error {
 // when a backup is restored, which must not undo edits that all balancers already use. Every
 // balancer attempts the write; one succeeds, and the others load its revision.
 func (b *Balancer) restoreEdits(theirs, served *roost.Edits) error {
-	b.log.Error("the store has forgotten changes: a backup was restored. They stay in force, and are stored anew", "served", served.Rev, "revision", theirs.Rev)
+	b.log.Error("the store lost edits because a backup was restored; keeping them in effect and storing them again", "served", served.Rev, "revision", theirs.Rev)
 	// Keep the revision, because another balancer may already have seen the next number.
 	again := &roost.Edits{Rev: served.Rev, Pools: served.Pools}
 	if err := b.storage.Save(theirs, again); err != nil {
@@ -299,7 +299,7 @@ func (b *Balancer) reconcile(found uint64) {
 	b.edits.missed.Store(false)
 	defer b.changeLock.unlock()
 	if err := b.applyStored(); err != nil {
-		b.log.Warn("the store holds other changes than are served", "served", served.Rev, "revision", found, "error", err)
+		b.log.Warn("stored edits differ from those in effect; failed to apply them", "served", served.Rev, "revision", found, "error", err)
 	}
 }
 
@@ -314,7 +314,7 @@ func (b *Balancer) revertEdits(next *roost.Edits, why error) error {
 	}
 	if err != nil {
 		b.edits.stored = next // the store has next, but control still has the previous edits
-		return &roost.ChangeError{Code: roost.CodeStoreAway, Text: fmt.Sprintf("%v; and the store cannot take it back: %v", why, err)}
+		return &roost.ChangeError{Code: roost.CodeStoreAway, Text: fmt.Sprintf("%v; reverting the change in the store also failed: %v", why, err)}
 	}
 	b.edits.stored = before
 	return &roost.ChangeError{Code: roost.CodeBadChange, Text: errors.Join(why, b.applyEdits(before)).Error()}
@@ -336,7 +336,7 @@ func (b *Balancer) merge(ctx context.Context, theirs *roost.Edits) error {
 	if err := b.storeEdits(merged); err != nil {
 		return err
 	}
-	b.log.Info("changes of other balancers are in force", "revision", merged.Rev)
+	b.log.Info("merged edits from other balancers", "revision", merged.Rev)
 	return nil
 }
 
@@ -355,18 +355,18 @@ func (b *Balancer) Mend(ctx context.Context) (api.Mended, error) {
 	if mended == b.edits.stored {
 		return done, nil
 	}
-	done.Revision, done.Changes = mended.Rev, remarked(b.edits.stored, mended)
+	done.Revision, done.Changes = mended.Rev, describeRemarkedEdits(b.edits.stored, mended)
 	if err := b.storeEdits(mended); err != nil {
 		return api.Mended{}, storeAway(err)
 	}
-	b.log.Info("changes that others refused are marked anew", "changes", len(done.Changes), "revision", mended.Rev)
+	b.log.Info("reset the timestamps of edits that other balancers rejected", "changes", len(done.Changes), "revision", mended.Rev)
 	return done, nil
 }
 
-// remarked describes the edits whose marks differ between before and after.
-func remarked(before, after *roost.Edits) (lines []string) {
+// describeRemarkedEdits describes the edits whose marks differ between before and after.
+func describeRemarkedEdits(before, after *roost.Edits) (lines []string) {
 	if after.Met != before.Met {
-		lines = append(lines, "the day when it last met another balancer")
+		lines = append(lines, "date of the last contact with another balancer")
 	}
 	for k, s := range after.Marks {
 		if s == before.Marks[k] {
@@ -390,7 +390,7 @@ func remarked(before, after *roost.Edits) (lines []string) {
 }
 
 func revMoved(rev uint64) error {
-	return &roost.ChangeError{Code: roost.CodeRevMoved, Text: fmt.Sprintf("somebody else made a change; the ETag is now \"%d\": look again", rev)}
+	return &roost.ChangeError{Code: roost.CodeRevMoved, Text: fmt.Sprintf("another change was made in the meantime; the ETag is now \"%d\": review the current state and try again", rev)}
 }
 
 // List replaces the nodes that one node source lists for a pool.
@@ -424,7 +424,7 @@ func describe(c roost.Change) string {
 	case roost.RemoveNode:
 		return fmt.Sprintf("remove node %s", c.Node)
 	case roost.SetWeight:
-		return fmt.Sprintf("weigh node %s %v", c.Node, float64(c.Weight)/roost.WeightOne)
+		return fmt.Sprintf("set weight of node %s to %v", c.Node, float64(c.Weight)/roost.WeightOne)
 	case roost.SetHold:
 		verb := "drain"
 		if c.Hold.Kind == roost.Down {

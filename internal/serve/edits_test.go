@@ -194,7 +194,7 @@ func TestAChangeMadeOnAnOldRevisionIsRefused(t *testing.T) {
 	}
 }
 
-func TestWhatAnotherProcessPutIntoTheStoreIsTakenAndTheChangeRefused(t *testing.T) {
+func TestConflictingStoredEditsAreAppliedAndChangeIsRefused(t *testing.T) {
 	t.Parallel()
 	a, _ := echo(t, "a")
 	s := newFaultyStore()
@@ -236,11 +236,11 @@ func TestAChangeThatOnlySeemedToFailIsServedWithoutARestart(t *testing.T) {
 		t.Fatalf("change: %v", err)
 	}
 	lb.await("what the store holds is served", func(s roost.Status) bool { return s.Revision == 1 && s.Pools[0].Homes == 2 })
-	lb.log.await(0, "the store holds other changes than were served")
+	lb.log.await(0, "stored edits differed from those in effect")
 	if rev := lb.change(roost.SetHomes{Pool: "fn", Homes: 2}); rev != 1 {
 		t.Errorf("asked for again, it is revision %d", rev)
 	}
-	if n := strings.Count(lb.log.String(), "the store holds other changes"); n != 1 {
+	if n := strings.Count(lb.log.String(), "stored edits differ"); n != 1 {
 		t.Errorf("it was told %d times", n)
 	}
 }
@@ -248,7 +248,7 @@ func TestAChangeThatOnlySeemedToFailIsServedWithoutARestart(t *testing.T) {
 // checksOften has the store looked at every 10 ms.
 func checksOften(b *Balancer) { b.storage.(*persist.Local).CheckEvery = 10 * time.Millisecond }
 
-func TestAStoreThatFailsStopsChangesAndNoTrafficAndHealsByItself(t *testing.T) {
+func TestStoreFailureBlocksOnlyChangesAndRecovers(t *testing.T) {
 	t.Parallel()
 	a, _ := echo(t, "a")
 	for _, kind := range []store.Kind{store.Full, store.Locked} {
@@ -277,14 +277,14 @@ func TestAStoreThatFailsStopsChangesAndNoTrafficAndHealsByItself(t *testing.T) {
 			if table := stored(t, s, "fn"); table.Epoch.String() != lb.Status().Pools[0].Epoch {
 				t.Errorf("the stored table: %v", table.Epoch)
 			}
-			if n := strings.Count(lb.log.String(), "changes cannot be kept now"); n != 1 {
+			if n := strings.Count(lb.log.String(), "the store is failing"); n != 1 {
 				t.Errorf("the fault was told %d times", n)
 			}
 		})
 	}
 }
 
-func TestAStoreThatCannotBeReadEndsTheStart(t *testing.T) {
+func TestUnreadableStoreFailsStartup(t *testing.T) {
 	t.Parallel()
 	lb := &testBalancer{t: t, file: t.TempDir() + "/roost.yaml"}
 	lb.write(fmt.Sprintf(onePool, "127.0.0.1:1"))
@@ -366,7 +366,7 @@ func TestARestartAfterAnyHistoryMovesNoKeyAndForgetsNoChange(t *testing.T) {
 	}
 }
 
-func TestATableThatCannotBeReadCostsAWarningAndNoStart(t *testing.T) {
+func TestUnreadableTableOnlyWarnsAtStartup(t *testing.T) {
 	t.Parallel()
 	s := newFaultyStore()
 	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: 1}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}}}
@@ -426,7 +426,7 @@ func TestANodeThatIsTakenDownLosesItsTunnelsAndFinishesItsRequests(t *testing.T)
 	}
 }
 
-func TestChangesReloadsAndRequestsAtTheSameTimeDisturbEachOtherNot(t *testing.T) {
+func TestConcurrentChangesReloadsAndRequests(t *testing.T) {
 	t.Parallel()
 	a, _ := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, "a="+a), testOptions{})
@@ -462,7 +462,7 @@ func TestChangesReloadsAndRequestsAtTheSameTimeDisturbEachOtherNot(t *testing.T)
 	}
 }
 
-func TestAListingIsFoldedInAndKnownToLaterChanges(t *testing.T) {
+func TestListingIsAppliedAndVisibleToLaterChanges(t *testing.T) {
 	t.Parallel()
 	a, _ := echo(t, "a")
 	first := roost.Listing{Source: roost.Source{Kind: "lb_nodes"}, Pool: "fn", Nodes: []roost.Node{nodeAt(a, a)}}
@@ -484,7 +484,7 @@ func TestAListingIsFoldedInAndKnownToLaterChanges(t *testing.T) {
 	}
 }
 
-func TestWhatControlRefusesIsTakenBackFromTheStore(t *testing.T) {
+func TestEditRejectedByControlIsRevertedInStore(t *testing.T) {
 	t.Parallel()
 	s := newFaultyStore()
 	lb := start(t, "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ 127.0.0.1:1 ] } }\n", testOptions{store: s})
@@ -518,15 +518,15 @@ func TestARestoredStoreIsGivenItsLastRevisionAgain(t *testing.T) {
 	lb.edits.served.Store(lb.edits.stored)
 	lb.unlockChanges()
 	lb.storage.Look()
-	lb.log.await(0, "stored anew")
+	lb.log.await(0, "storing them again")
 	lb.await("the store has the change again", func(roost.Status) bool {
 		e, err := s.Load(t.Context())
 		return err == nil && e.Rev == 2 && e.Pools["fn"].Homes == 2
 	})
 }
 
-// TestWhatWasHeardDuringAChangeIsLookedAtAfterIt is another balancer's change in a shared store.
-func TestWhatWasHeardDuringAChangeIsLookedAtAfterIt(t *testing.T) {
+// TestPeerEditDuringChangeIsAppliedAfterwards is another balancer's change in a shared store.
+func TestPeerEditDuringChangeIsAppliedAfterwards(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var looks atomic.Int64
@@ -549,7 +549,7 @@ func TestWhatWasHeardDuringAChangeIsLookedAtAfterIt(t *testing.T) {
 	})
 }
 
-func TestWhatWasMendedIsTold(t *testing.T) {
+func TestMendedEditsAreDescribed(t *testing.T) {
 	t.Parallel()
 	old, now := roost.Stamp{Wall: 1}, roost.Stamp{Wall: 2}
 	before, after := &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: 2}, &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: 1}
@@ -560,8 +560,8 @@ func TestWhatWasMendedIsTold(t *testing.T) {
 	same := roost.EditKey{Kind: "node", Pool: "fn", Name: "same"}
 	before.Marks[same], after.Marks[same] = old, old
 	want := []string{"pool fn: hold of node a", "pool fn: homes", "pool fn: node a", "pool fn: pins", "pool fn: weight of node a",
-		"the day when it last met another balancer"}
-	if got := remarked(before, after); !slices.Equal(got, want) {
+		"date of the last contact with another balancer"}
+	if got := describeRemarkedEdits(before, after); !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}
 }

@@ -58,7 +58,7 @@ func reserveProcs(loops int) (permits chan struct{}) {
 
 func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	if b.startConfig.Engine == "std" {
-		b.log.Info("engine: std has no effect; event loops carry all traffic")
+		b.log.Info("engine: std has no effect; all traffic is handled by event loops")
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.headroom = headroom.Watcher{Snapshot: &b.snapshot, Clients: b.open, Log: b.log}
@@ -67,27 +67,27 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	return err
 }
 
-// laterChanges returns warnings for the changed settings in now that take effect only after a
+// deferredChangeWarnings returns warnings for the changed settings in now that take effect only after a
 // restart or upgrade.
-func (b *Balancer) laterChanges(now *roost.Config) (ms []roost.Mistake) {
+func (b *Balancer) deferredChangeWarnings(now *roost.Config) (ms []roost.Mistake) {
 	if was := b.startConfig.Loops; was != now.Loops {
-		ms = append(ms, restartMistake(now, "loops", "say roost upgrade",
-			fmt.Sprintf("loops: %v takes effect at the next upgrade or restart; this process goes on with %v", now.Loops, was)))
+		ms = append(ms, restartMistake(now, "loops", "run roost upgrade",
+			fmt.Sprintf("loops: %v takes effect at the next upgrade or restart; this process keeps using %v", now.Loops, was)))
 	}
 	if !reflect.DeepEqual(b.startConfig.Gossip, now.Gossip) {
-		ms = append(ms, restartMistake(now, "gossip", "say roost upgrade; roost join and roost keyring work at once",
-			"gossip changes at the next upgrade or restart; this process goes on as it began"))
+		ms = append(ms, restartMistake(now, "gossip", "run roost upgrade; roost join and roost keyring take effect immediately",
+			"changes to gossip take effect at the next upgrade or restart; this process keeps its current settings"))
 	}
 	return ms
 }
 
-var errAlone = errors.New("this balancer is alone")
+var errNoCluster = errors.New("this balancer is not in a cluster")
 
 // dialThroughPeer connects to an unreachable node by relaying through a peer that can reach it.
 func (b *Balancer) dialThroughPeer(ctx context.Context, way *roost.Way) (net.Conn, error) {
 	cluster := b.peers.Cluster()
 	if cluster == nil {
-		return nil, errAlone
+		return nil, errNoCluster
 	}
 	stream, err := cluster.Open(ctx, way.Member)
 	if err != nil {

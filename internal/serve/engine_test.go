@@ -7,7 +7,7 @@ import (
 )
 
 // The number of loops is fixed for the process, so a reload that changes it is done, and says when it counts.
-func TestAChangeOfLoopsIsForTheNextProcess(t *testing.T) {
+func TestLoopsChangeIsDeferredToNextProcess(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	text := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node)
@@ -29,13 +29,13 @@ func TestAChangeOfLoopsIsForTheNextProcess(t *testing.T) {
 			t.Errorf("reload %d: warnings of %q", i, paths)
 		}
 	}
-	lb.log.await(0, "loops: 3 takes effect at the next upgrade or restart; this process goes on with 1")
+	lb.log.await(0, "loops: 3 takes effect at the next upgrade or restart; this process keeps using 1")
 	if n := len(lb.engine.Loops()); n != 1 {
 		t.Errorf("%d loops", n)
 	}
 }
 
-func TestWhoJoinsOthersIsToldToUpgrade(t *testing.T) {
+func TestEnablingGossipByReloadWarns(t *testing.T) {
 	text := "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ 127.0.0.1:1 ] } }\n"
 	lb := start(t, text, testOptions{})
 	t.Setenv("ROOST_GOSSIP_KEY", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=")

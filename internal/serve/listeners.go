@@ -65,7 +65,7 @@ func (b *Balancer) install(next *pendingConfig) {
 	for _, l := range fresh {
 		if l.socket == nil {
 			if l.conf.Service != "" {
-				b.log.Info("a service listens", "service", l.conf.Service, "address", l.conf.Address)
+				b.log.Info("service address is open", "service", l.conf.Service, "address", l.conf.Address)
 			}
 			continue
 		}
@@ -74,7 +74,7 @@ func (b *Balancer) install(next *pendingConfig) {
 	}
 	b.installAdmin(next)
 	for _, l := range next.retire {
-		b.log.Info("listener retired: its connections finish", "listener", l.conf.Name, "address", l.address())
+		b.log.Info("listener retired; waiting for its connections to finish", "listener", l.conf.Name, "address", l.address())
 		b.engine.Retire(l.id)
 	}
 	awaitClosed(next.retire)

@@ -32,7 +32,7 @@ func (a *accessLog) use(l *accesslog.Log, g *group, log *slog.Logger) {
 	if old == nil {
 		return
 	}
-	g.start("end of the access log before", func(ctx context.Context) error {
+	g.start("closing the previous access log", func(ctx context.Context) error {
 		late := time.NewTimer(lateLimit)
 		defer late.Stop()
 		select {
@@ -54,7 +54,7 @@ func (b *Balancer) ReopenLogs() {
 	if l == nil {
 		return // still starting, so the log has only just been opened
 	}
-	b.log.Info("opening the access log again", "file", b.config().Log.Access)
+	b.log.Info("reopening the access log", "file", b.config().Log.Access)
 	l.Reopen()
 }
 

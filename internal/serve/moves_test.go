@@ -10,7 +10,7 @@ import (
 	"roost/internal/machine/porttest"
 )
 
-func TestAnOlderProcessSendsItsClientsToANodeThatItNeverKnew(t *testing.T) {
+func TestOlderProcessMovesClientsToNodeAddedAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	first, _ := echo(t, "a")
 	second, _ := echo(t, "b")

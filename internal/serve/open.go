@@ -69,7 +69,7 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 
 	if cfg.State != "" {
 		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
-			return nil, fmt.Errorf("make the state directory: %w", err)
+			return nil, fmt.Errorf("create the state directory: %w", err)
 		}
 	}
 	b.services = services.New(cfg, services.Options{Version: o.Version, Log: b.log, Go: b.support.start, Refuse: b.refuse, Moved: b.moveInstances, Temporary: o.TemporaryState,

@@ -30,7 +30,7 @@ func (b *Balancer) ChangeAsShown(ctx context.Context, c roost.Change, etag strin
 	return b.changeIf(ctx, c, func() error {
 		t, err := b.control.Try(ctx, withTime(c, time.Now()))
 		if err == nil && t.ETag() != etag {
-			return &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed since the dry run: look again"}
+			return &roost.ChangeError{Code: roost.CodeRevMoved, Text: "something has changed since the dry run; repeat the dry run"}
 		}
 		return err
 	})

@@ -63,7 +63,7 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	if dry {
 		return b.complete(r)
 	}
-	b.tellSystemd(systemd.Reloading())
+	b.logNotifyError(systemd.Reloading())
 	if cfg != nil && len(r.Errors) == 0 {
 		r.Errors = b.apply(cfg)
 		if slices.ContainsFunc(r.Errors, concernsFiles) {
@@ -72,7 +72,7 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	}
 	r = b.complete(r)
 	b.logReload(by, r)
-	b.tellSystemd(systemd.Ready())
+	b.logNotifyError(systemd.Ready())
 	return r
 }
 
@@ -105,10 +105,10 @@ func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string)
 	if len(r.Errors) > 0 {
 		return nil, r, nil
 	}
-	r.Warnings = append(r.Warnings, b.laterChanges(cfg)...)
+	r.Warnings = append(r.Warnings, b.deferredChangeWarnings(cfg)...)
 	r.Changes = changes.Between(was, cfg)
 	if len(r.Changes) == 0 && cfg.Digest != was.Digest {
-		r.Changes = []string{"the text, or a file that it names, but no setting"}
+		r.Changes = []string{"no setting changed, only the file's text or a file that it references"}
 	}
 	return cfg, r, nil
 }
@@ -124,7 +124,7 @@ func restartMistakes(was, now *roost.Config) (ms []roost.Mistake) {
 		if from == to {
 			text = s.path + ": the password cannot change while the balancer runs"
 		}
-		ms = append(ms, restartMistake(now, s.path, "restart, or say roost upgrade", text))
+		ms = append(ms, restartMistake(now, s.path, "restart, or run roost upgrade", text))
 	}
 	return ms
 }
@@ -273,10 +273,10 @@ func (b *Balancer) watch(ctx context.Context) error {
 	return w.Run(ctx, files, func() { b.Reload(ctx, ByFile, false) })
 }
 
-// tellSystemd logs a failed notification of the service manager. Such a failure has no other
+// logNotifyError logs a failed notification of the service manager. Such a failure has no other
 // effect.
-func (b *Balancer) tellSystemd(err error) {
+func (b *Balancer) logNotifyError(err error) {
 	if err != nil {
-		b.log.Warn("the service manager was not told", "error", err)
+		b.log.Warn("failed to notify the service manager", "error", err)
 	}
 }

@@ -140,7 +140,7 @@ func TestABroaderAddressReplacesANarrowerOneOfTheSamePort(t *testing.T) {
 	}
 }
 
-func TestABadFileChangesNothingAndIsToldEverywhereWithItsPlaces(t *testing.T) {
+func TestInvalidFileChangesNothingAndIsReportedWithPositions(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
@@ -174,7 +174,7 @@ func TestABadFileChangesNothingAndIsToldEverywhereWithItsPlaces(t *testing.T) {
 	}
 }
 
-func TestAReloadThatCannotBeDoneLeavesNothingBehind(t *testing.T) {
+func TestFailedReloadLeavesNothingBehind(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
@@ -203,7 +203,7 @@ func TestAReloadThatCannotBeDoneLeavesNothingBehind(t *testing.T) {
 	refused(t, old)
 }
 
-func TestWhatNeedsARestartIsRefusedWithTheReason(t *testing.T) {
+func TestReloadRejectsSettingsThatNeedRestart(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
@@ -215,7 +215,7 @@ func TestWhatNeedsARestartIsRefusedWithTheReason(t *testing.T) {
 	}
 }
 
-func TestADryReloadSaysWhatWouldChangeAndChangesNothing(t *testing.T) {
+func TestDryReloadReportsChangesWithoutApplyingThem(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	conf := "listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\n"
@@ -350,7 +350,7 @@ func TestARefusedStoreIsNamedWithoutItsPassword(t *testing.T) {
 	}
 }
 
-func TestAConfigurationThatArrivesBeforeItsFilesIsTakenOnceTheyAreThere(t *testing.T) {
+func TestConfigurationIsAppliedOnceItsMissingFilesAppear(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	conf := func(more string) string {

@@ -81,7 +81,7 @@ func (b *Balancer) start() error {
 			err = b.publishConfig(b.pending.cfg, b.services.Nodes(&roost.Config{}, b.pending.cfg))
 		}
 		if err != nil {
-			b.log.Error("services stay as they were before the upgrade, until they can change", "error", err)
+			b.log.Error("failed to apply the service configuration after the upgrade; retrying", "error", err)
 			cfg := b.pending.cfg
 			b.support.start("services after the upgrade", func(ctx context.Context) error {
 				b.retryServices(ctx, cfg)
@@ -98,11 +98,11 @@ func (b *Balancer) start() error {
 	b.support.start("render", func(context.Context) error { b.rendered.Run(b.hurried); return nil })
 	context.AfterFunc(b.ending, b.rendered.Stop)
 	b.changeLock.unlock() // locked by Open, so that changes wait for startup
-	b.log.Info("event loops carry traffic", "loops", b.engine.loops)
+	b.log.Info("proxy started; its event loops carry all client connections", "loops", b.engine.loops)
 	if b.watchesFiles {
 		b.support.start("configuration files", b.watch)
 	}
-	b.tellSystemd(systemd.Ready())
+	b.logNotifyError(systemd.Ready())
 	if b.o.Listening != nil {
 		b.o.Listening(b.listenerStatus())
 	}
@@ -118,14 +118,14 @@ func (b *Balancer) wait(ctx context.Context) error {
 	case <-ctx.Done():
 	case <-b.left.Done():
 	case err := <-b.failed:
-		b.log.Error("a part of the balancer broke; draining", "error", err)
+		b.log.Error("a component of the balancer failed; draining", "error", err)
 	}
 	began := time.Now()
 	b.draining.Store(true)
 	// Save while gossip from the peers still arrives.
 	b.support.start("listings", func(ctx context.Context) error { b.peers.Save(ctx); return nil })
 	b.end()
-	b.tellSystemd(systemd.Stopping())
+	b.logNotifyError(systemd.Stopping())
 	b.log.Info("draining", "deadline", b.o.Drain, "delay", b.o.DrainDelay, "connections", b.open())
 	last, cancel := context.WithTimeout(b.hurried, b.o.Drain)
 	defer cancel()
@@ -154,7 +154,7 @@ func (b *Balancer) drainAfterUpgrade(ctx context.Context) error {
 	})()
 	defer b.logProgress("still serving connections from before the upgrade", logUpgradedEvery)()
 	if cut := b.endConnections(last, b.engine.HandOver); cut != nil {
-		b.log.Warn("deadline after the upgrade passed", "error", cut)
+		b.log.Warn("deadline passed for connections from before the upgrade", "error", cut)
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", ErrCut, cut)
 		}
@@ -201,13 +201,13 @@ func (b *Balancer) stopChanges() {
 	case b.changeLock <- struct{}{}:
 	case <-b.replaced: // the upgrade holds the lock permanently
 	case <-limit.C:
-		b.log.Warn("a change under way does not end")
+		b.log.Warn("timed out waiting for a change in progress")
 	}
 }
 
 // Hurry aborts the drain and closes all remaining connections immediately.
 func (b *Balancer) Hurry() {
-	b.log.Warn("no more waiting: what is still open is cut off")
+	b.log.Warn("drain aborted; closing all remaining connections")
 	b.hurry()
 }
 

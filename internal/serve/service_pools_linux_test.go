@@ -106,7 +106,7 @@ func TestKeysKeepTheirInstance(t *testing.T) {
 	}
 	check("stopped", false)
 	killSupervisor(t, lb.config().State)
-	lb.log.await(lb.log.await(0, "the supervisor of services has ended"), "configuration applied")
+	lb.log.await(lb.log.await(0, "the service supervisor exited"), "configuration applied")
 	check("after another supervisor", false)
 	if err := lb.end(); err != nil {
 		t.Error(err)
@@ -126,7 +126,7 @@ func TestSomeInstancesAlwaysRun(t *testing.T) {
 	}
 }
 
-func TestAnInstanceThatCannotStartIsAnsweredFor(t *testing.T) {
+func TestBalancerRespondsForInstanceThatCannotStart(t *testing.T) {
 	t.Parallel()
 	text := strings.Replace(byKey(t, "0-2"), "require('http')", "require('express')", 1)
 	lb := start(t, text, testOptions{})
@@ -142,7 +142,7 @@ func TestAnInstanceThatCannotStartIsAnsweredFor(t *testing.T) {
 		}
 	}
 	s := lb.await("it says why", func(s roost.Status) bool { return len(s.Services) == 1 && s.Services[0].Problem != "" })
-	if p := s.Services[0].Problem; !strings.HasPrefix(p, "instance ") || !strings.HasSuffix(p, "its last words: Cannot find module 'express'") {
+	if p := s.Services[0].Problem; !strings.HasPrefix(p, "instance ") || !strings.HasSuffix(p, "last output: Cannot find module 'express'") {
 		t.Error(p)
 	}
 }
@@ -167,7 +167,7 @@ func TestReloadsMoveAPoolToAServiceAndBackUnderClients(t *testing.T) {
 	}
 }
 
-func TestAStartInVainLeavesNoSupervisor(t *testing.T) {
+func TestFailedStartLeavesNoSupervisor(t *testing.T) {
 	t.Parallel()
 	backend, _ := echo(t, "taken")
 	dir := state(t)
@@ -219,7 +219,7 @@ func TestAnUpgradeWithoutStateKeepsServices(t *testing.T) {
 }
 
 // An upgrade changes who serves two addresses, and the supervisor can't do so yet.
-func TestServicesFollowAnUpgradeLater(t *testing.T) {
+func TestServiceChangesAreRetriedAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	backend, _ := echo(t, "pool")
 	one, two, taken := porttest.Free(t), porttest.Free(t), porttest.Free(t)
@@ -248,7 +248,7 @@ func TestServicesFollowAnUpgradeLater(t *testing.T) {
 	}
 }
 
-func TestAReloadTakesBackWhatAServiceNeverGotAfterAnUpgrade(t *testing.T) {
+func TestReloadReclaimsSocketNotYetHandedToService(t *testing.T) {
 	t.Parallel()
 	backend, _ := echo(t, "pool")
 	conf := "listeners: { one: { address: %q } }\npools: { fn: { nodes: [ %q ] } }\n"

@@ -109,7 +109,7 @@ func (b *Balancer) retryServices(ctx context.Context, cfg *roost.Config) {
 			again := *cfg
 			again.Listeners = slices.Clone(cfg.Listeners) // requests still read the original slice
 			if done = len(b.apply(&again)) == 0; done {
-				b.log.Info("services are as configured")
+				b.log.Info("services now match the configuration")
 			}
 		}
 		b.unlockChanges()

@@ -193,7 +193,7 @@ func TestReloadsMoveAnAddressToAServiceAndBackUnderClients(t *testing.T) {
 }
 
 // A client had connected to the engine, and asks when its address goes to a service.
-func TestAClientThatAsksLateIsAnsweredWhenItsAddressMoves(t *testing.T) {
+func TestLateRequestIsServedWhenAddressMovesToService(t *testing.T) {
 	t.Parallel()
 	backend, _ := echo(t, "pool")
 	web := porttest.Free(t)
@@ -227,7 +227,7 @@ func TestAReloadThatServicesRefuseChangesNothing(t *testing.T) {
 	}
 }
 
-func TestAProgramThatCannotStartIsAnsweredFor(t *testing.T) {
+func TestBalancerRespondsForProgramThatCannotStart(t *testing.T) {
 	t.Parallel()
 	lb := start(t, `listeners: { web: { address: "127.0.0.1:0", service: shop } }`+"\n"+pages(t, "python3", "-c", "raise ValueError('no luck')"), testOptions{})
 	resp, err := http.Get("http://" + lb.addr("web") + "/x")
@@ -240,13 +240,13 @@ func TestAProgramThatCannotStartIsAnsweredFor(t *testing.T) {
 		t.Errorf("%s %v %s", resp.Status, resp.Header, body)
 	}
 	s := lb.awaitService("it says why", func(s supervisor.Status) bool { return s.Problem != "" })
-	if !strings.Contains(s.Problem, "its last words: ValueError: no luck") {
+	if !strings.Contains(s.Problem, "last output: ValueError: no luck") {
 		t.Error(s.Problem)
 	}
-	lb.log.await(0, "shop: ended with status 1")
+	lb.log.await(0, "shop: exited with status 1")
 }
 
-func TestAProgramThatCannotHaveAListenerIsReachedThroughUs(t *testing.T) {
+func TestConnectionsAreForwardedWhenHandoverFails(t *testing.T) {
 	t.Setenv(oldKernel, "yes")
 	_, port, _ := net.SplitHostPort(porttest.Free(t))
 	lb := start(t, `listeners: { web: { address: "127.0.0.1:0", service: shop } }`+"\n"+strings.ReplaceAll(nodejs(t), "3000", port), testOptions{})
@@ -287,7 +287,7 @@ func killSupervisor(t *testing.T, dir string) {
 	})
 }
 
-func TestAnotherSupervisorTakesThePlaceOfOneThatIsKilled(t *testing.T) {
+func TestKilledSupervisorIsReplaced(t *testing.T) {
 	t.Parallel()
 	dir, web := state(t), porttest.Free(t)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%sstate: %s\nadmin: { listen: off }\n", web, nodejs(t), dir), testOptions{})
@@ -296,7 +296,7 @@ func TestAnotherSupervisorTakesThePlaceOfOneThatIsKilled(t *testing.T) {
 	}
 	killed := lb.services.Client()
 	killSupervisor(t, dir)
-	lb.log.await(0, "the supervisor of services has ended; another one starts")
+	lb.log.await(0, "the service supervisor exited; starting a new one")
 	lb.await("another supervisor runs", func(roost.Status) bool { return lb.services.Client() != killed })
 	lb.awaitService("it is there again", func(s supervisor.Status) bool { return s.Problem == "" })
 	if body := getOnce(t, web); body != "page" {
@@ -332,7 +332,7 @@ func TestServicesBelongToOneBalancer(t *testing.T) {
 	backend, _ := echo(t, "pool")
 	other := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %q ] } }\nstate: %s\nadmin: { listen: off, socket: %s/b.sock }\n", backend, dir, dir), testOptions{})
 	other.write(text(porttest.Free(t), "b"))
-	if r := other.Reload(t.Context(), "api", false); r.OK || !strings.Contains(fmt.Sprint(r.Errors), "another balancer has its services in "+dir) {
+	if r := other.Reload(t.Context(), "api", false); r.OK || !strings.Contains(fmt.Sprint(r.Errors), "another balancer manages the services in "+dir) {
 		t.Errorf("%+v", r)
 	}
 	if err := other.end(); err != nil {
@@ -370,7 +370,7 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 	}
 	first.Process.Kill()
 	first.Wait()
-	lb.log.await(0, "the supervisor of services has ended; it has to be started as before")
+	lb.log.await(0, "the service supervisor exited; it is managed externally and must be started again")
 	lb.await("its services say so", func(s roost.Status) bool {
 		return len(s.Services) == 1 && strings.Contains(s.Services[0].Problem, "supervisor")
 	})

@@ -121,7 +121,7 @@ func TestNodesComeFromDNSWhileTrafficGoesOn(t *testing.T) {
 }
 
 // Control refuses what package config can't know, such as too many nodes.
-func TestSourcesGoOnWhenAReloadIsRefused(t *testing.T) {
+func TestSourcesKeepRunningAfterRefusedReload(t *testing.T) {
 	t.Parallel()
 	z := newZone(t)
 	z.set(map[string]string{"a": "127.0.0.1:1"})
@@ -143,7 +143,7 @@ func TestSourcesGoOnWhenAReloadIsRefused(t *testing.T) {
 	})
 }
 
-func TestARestartServesWhatSourcesListedBefore(t *testing.T) {
+func TestRestartServesPreviouslyDiscoveredNodes(t *testing.T) {
 	t.Parallel()
 	z := newZone(t)
 	a, _ := echo(t, "a")
@@ -242,7 +242,7 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	fmt.Fprint(w, text)
 }
 
-func TestTrafficGoesOnWhateverASourceDoes(t *testing.T) {
+func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 	var nodes []string
 	for _, name := range []string{"a", "b", "c", "d"} {
 		address, _ := echo(t, name)
@@ -304,7 +304,7 @@ func TestTrafficGoesOnWhateverASourceDoes(t *testing.T) {
 	r.set(func() { r.nodes, r.pause = nodes[1:], time.Second })
 	await("slow", nodes[1:]...)
 	r.set(func() { r.nodes, r.pause = nil, 0 })
-	lb.log.await(0, "a source lost more than half of its nodes")
+	lb.log.await(0, "node source lost more than half of its nodes")
 	await("empty", nodes[1:]...)
 	r.set(func() { r.nodes, r.cut = nodes, true })
 	await("full again, and cut in the middle", nodes...)

@@ -9,7 +9,7 @@ import (
 	"roost/internal/format/pki/pkitest"
 )
 
-func TestARenewedCertificateThatCannotBeUsedIsToldUntilItIsMended(t *testing.T) {
+func TestUnusableRenewedCertificateIsReportedUntilFixed(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := t.TempDir()

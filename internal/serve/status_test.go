@@ -8,7 +8,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestPinsSayWhatTheyWereAskedForAndByWhom(t *testing.T) {
+func TestPinStatusShowsRequestAndOrigin(t *testing.T) {
 	t.Parallel()
 	placed := []roost.NodeID{"x"}
 	pins := []api.Pin{{Key: "a", Nodes: placed}, {Key: "b", Nodes: placed}, {Key: "c", Nodes: placed}}

@@ -19,7 +19,7 @@ import (
 	"roost/internal/machine/listen"
 )
 
-func TestAnAccessLogThatNobodyReadsEndsNoBalancer(t *testing.T) {
+func TestBlockedAccessLogIsNotFatal(t *testing.T) {
 	t.Parallel() // it waits for a limit
 	node, _ := echo(t, "n")
 	file := filepath.Join(t.TempDir(), "access.log")
@@ -50,7 +50,7 @@ func TestAnAccessLogThatNobodyReadsEndsNoBalancer(t *testing.T) {
 	}
 }
 
-func TestAnAdminRequestThatDoesNotFinishEndsNoBalancer(t *testing.T) {
+func TestStuckAdminRequestIsNotFatal(t *testing.T) {
 	t.Parallel() // it waits for a limit
 	node, _ := echo(t, "n")
 	dir := state(t)
@@ -70,7 +70,7 @@ func TestAnAdminRequestThatDoesNotFinishEndsNoBalancer(t *testing.T) {
 	}
 	lb.write(conf("socket: " + dir + "/second.sock"))
 	lb.reloaded()
-	lb.log.await(0, "an admin listener was cut off")
+	lb.log.await(0, "admin listener closed with requests still in progress")
 	if status := overSocket(t, dir+"/second.sock").do(http.MethodGet, "/api/v1/status", "", nil); status != 200 || lb.Status().Draining {
 		t.Errorf("then: %d, draining %v", status, lb.Status().Draining)
 	}
@@ -103,7 +103,7 @@ func TestAListenerThatIsRetiredAsSoonAsItIsServedIsClosed(t *testing.T) {
 	}
 }
 
-func TestSignalsBeforeTheStartIsOverDoNoHarm(t *testing.T) {
+func TestSignalsDuringStartupAreHarmless(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	signalled := make(chan api.Reload, 1)
@@ -124,7 +124,7 @@ func TestSignalsBeforeTheStartIsOverDoNoHarm(t *testing.T) {
 	}
 }
 
-func TestWhoWaitsDuringAnUpgradeGoesOnWhenItFailedAndIsToldWhenItDidNot(t *testing.T) {
+func TestChangeWaitingOnUpgradeProceedsOnlyIfUpgradeFails(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})

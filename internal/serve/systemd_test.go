@@ -45,7 +45,7 @@ func (m *manager) told(want string) {
 	}
 }
 
-func TestTheServiceManagerIsToldOfStartReloadsAndEnd(t *testing.T) {
+func TestSystemdIsNotifiedOfStartReloadAndStop(t *testing.T) {
 	m := manage(t)
 	node, _ := echo(t, "n")
 	lb := start(t, fmt.Sprintf(onePool, node), testOptions{})

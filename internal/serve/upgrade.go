@@ -21,7 +21,7 @@ import (
 // accepting, and accepts any connections that the kernel has queued by then.
 func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	if b.o.Program == nil {
-		return api.Upgrade{}, errors.New("this balancer does not know which program to start")
+		return api.Upgrade{}, errors.New("this balancer has no binary configured for upgrades")
 	}
 	if err := b.lockChanges(ctx); err != nil {
 		return api.Upgrade{}, err
@@ -35,11 +35,11 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 			b.storage.Release() // shutdown released the claim before Resume took it again
 		}
 		b.unlockChanges()
-		b.log.Error("upgrade failed; this process goes on", "error", err)
+		b.log.Error("upgrade failed; this process continues to serve", "error", err)
 		return api.Upgrade{}, err
 	}
 	// changeLock is never released after this point, so this process accepts no more changes.
-	b.tellSystemd(systemd.MainPID(child.PID))
+	b.logNotifyError(systemd.MainPID(child.PID))
 	left := b.open()
 	b.older.Leave()
 	replaced := upgrade.Replaced{Snapshot: &b.snapshot, Listeners: b.listenerStatus, StopPlan: b.stopControl, Census: b.engine.Census, Tables: tableCodec(), Log: b.log}
@@ -54,9 +54,9 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 		select {
 		case <-child.Ended():
 			if err := child.Err(); err != nil {
-				b.log.Error("the new process has ended; nobody takes new connections", "pid", child.PID, "error", err)
+				b.log.Error("the new process exited; no process is accepting new connections", "pid", child.PID, "error", err)
 			} else { // it was stopped on purpose, or upgraded in turn
-				b.log.Info("the new process has ended", "pid", child.PID)
+				b.log.Info("the new process exited", "pid", child.PID)
 			}
 		case <-ctx.Done():
 		}
@@ -69,7 +69,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	// Run closes the listeners. Wait for that, so that clients that connect after our response
 	// reach the new process.
 	awaitClosed(b.allListeners())
-	b.log.Info("upgraded: the new process serves, this one ends with its last connection", "version", child.Version, "pid", child.PID, "connections", left)
+	b.log.Info("upgraded: the new process is serving; this one exits when its last connection closes", "version", child.Version, "pid", child.PID, "connections", left)
 	return api.Upgrade{Version: child.Version, PID: child.PID, Left: left}, nil
 }
 

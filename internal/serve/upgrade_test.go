@@ -185,7 +185,7 @@ func TestAnUpgradeRefusesNoConnectionAndLeavesOpenOnesWhereTheyAre(t *testing.T)
 }
 
 // Whoever asked before the sockets went to the new process is still answered by the old one. The race detector looks on.
-func TestAProcessThatIsReplacedStillAnswersWhoLooks(t *testing.T) {
+func TestReplacedProcessStillAnswersPendingQueries(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	dir, web := state(t), porttest.Free(t)
@@ -212,7 +212,7 @@ func TestAProcessThatIsReplacedStillAnswersWhoLooks(t *testing.T) {
 	endChild(t, dir+"/roost.sock", up.PID)
 }
 
-func TestWhoeverComesAfterAnUpgradeIsServedByTheNewProcess(t *testing.T) {
+func TestNewProcessServesConnectionsAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	dir := state(t)
 	program := &upgrade.Options{Path: os.Args[0], Args: []string{}}
@@ -232,7 +232,7 @@ func TestWhoeverComesAfterAnUpgradeIsServedByTheNewProcess(t *testing.T) {
 	}
 }
 
-func TestAnUpgradeThatFailsChangesNothingAndSaysWhy(t *testing.T) {
+func TestFailedUpgradeChangesNothingAndReportsCause(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	dir := state(t)
@@ -275,7 +275,7 @@ func TestAnUpgradeThatWouldForgetChangesIsRefused(t *testing.T) {
 	}
 }
 
-func TestABalancerWithoutAProgramSaysSo(t *testing.T) {
+func TestUpgradeWithoutProgramFails(t *testing.T) {
 	t.Parallel()
 	lb := start(t, fmt.Sprintf(onePool, "127.0.0.1:1"), testOptions{})
 	if _, err := lb.Upgrade(t.Context()); err == nil {
@@ -283,7 +283,7 @@ func TestABalancerWithoutAProgramSaysSo(t *testing.T) {
 	}
 }
 
-func TestInheritedSocketsAreServedAndThoseThatNobodyWantsAreNamedAndClosed(t *testing.T) {
+func TestInheritedSocketsAreServedOrLoggedAndClosed(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	var sockets []listen.Socket
@@ -324,7 +324,7 @@ func TestInheritedSocketsAreServedAndThoseThatNobodyWantsAreNamedAndClosed(t *te
 	}
 }
 
-func TestANewProcessThatEndsAsItShouldIsNoAlarm(t *testing.T) {
+func TestCleanExitOfNewProcessIsNotAnError(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	web := porttest.Free(t)
@@ -340,8 +340,8 @@ func TestANewProcessThatEndsAsItShouldIsNoAlarm(t *testing.T) {
 	if err := syscall.Kill(up.PID, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	lb.log.await(0, "the new process has ended")
-	if strings.Contains(lb.log.String(), "nobody takes new connections") {
+	lb.log.await(0, "the new process exited")
+	if strings.Contains(lb.log.String(), "no process is accepting new connections") {
 		t.Error("an error is told")
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"roost/internal/store"
 )
 
-func TestWhatIsOpenBeforeAnUpgradeIsCountedAndEndedAfterIt(t *testing.T) {
+func TestConnectionsFromBeforeUpgradeAreCountedAndClosed(t *testing.T) {
 	t.Parallel()
 	node, release := echo(t, "n")
 	dir, web := state(t), porttest.Free(t)
@@ -107,7 +107,7 @@ func TestAnOlderProcessLeavesTheSharedStoreAlone(t *testing.T) {
 }
 
 // Links last for as long as WebSockets do. Memory is given back when little new is made.
-func TestLinksLetAProcessRest(t *testing.T) {
+func TestIdleLinksAllocateLittle(t *testing.T) {
 	nodes := make([]string, 1000)
 	for i := range nodes {
 		nodes[i] = fmt.Sprintf("n%d=127.0.0.1:%d", i, i+1)

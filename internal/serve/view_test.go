@@ -52,7 +52,7 @@ func awaitView(lb *testBalancer, operator *apiclient.Client, what string, ok fun
 	return v
 }
 
-func TestTheShareThatCameHomeIsWhatAClientCounts(t *testing.T) {
+func TestCameHomeShareMatchesClientCount(t *testing.T) {
 	// Not parallel: 400 requests must fit into the view's window of ten seconds.
 	const keys = 200
 	a, _ := echo(t, "a")
@@ -137,7 +137,7 @@ func TestAStreamOfViewsEndsWithTheBalancer(t *testing.T) {
 			ended = lb.end()
 		}
 	})
-	if ended != nil || !errors.Is(err, apiclient.ErrNobody) || strings.Contains(lb.log.String(), "cut off") {
+	if ended != nil || !errors.Is(err, apiclient.ErrNobody) || strings.Contains(lb.log.String(), "requests still in progress") || strings.Contains(lb.log.String(), "aborted") {
 		t.Errorf("the balancer: %v; the stream: %v", ended, err)
 	}
 }

@@ -20,62 +20,62 @@ type acceptors struct {
 }
 
 type acceptor struct {
-	does duty
+	mode acceptMode
 	stop func()
 }
 
-// duty is how the balancer handles the connections of a service.
-type duty uint8
+// acceptMode is how the balancer handles the connections of a service.
+type acceptMode uint8
 
 const (
-	nothing duty = iota // the program accepts them, or will soon
-	refuse              // respond with 503
-	forward             // forward them to the program's own port
+	leaveToProgram acceptMode = iota // the program accepts them, or will soon
+	refuse                           // respond with 503
+	forward                          // forward them to the program's own port
 )
 
-func dutyOf(s *supervisor.Status) duty {
+func acceptModeOf(s *supervisor.Status) acceptMode {
 	switch {
 	case s.Refusing:
 		return refuse
 	case s.Relayed != "" && s.State == "running": // in other states, queued connections wake the service
 		return forward
 	}
-	return nothing
+	return leaveToProgram
 }
 
 // follow starts or stops accepting for a service according to its new status.
 func (a *acceptors) follow(ctx context.Context, status supervisor.Status) {
-	id, does := status.ID, dutyOf(&status)
+	id, mode := status.ID, acceptModeOf(&status)
 	if status.State == "removed" {
-		does = nothing
+		mode = leaveToProgram
 	}
-	if a.all[id].does == does {
+	if a.all[id].mode == mode {
 		return
 	}
 	if old := a.all[id]; old.stop != nil {
 		old.stop()
 	}
 	delete(a.all, id)
-	if does == nothing {
+	if mode == leaveToProgram {
 		return
 	}
 	taken, err := a.s.Client().Take(ctx, id)
 	var ln net.Listener
 	late := a.s.forwards.giveBack
-	if does == forward {
+	if mode == forward {
 		late = func(c net.Conn) { a.s.forwards.run(c, nil, c.LocalAddr().String()) }
 	}
 	if err == nil {
 		ln, err = newListener(taken, late)
 	}
 	if err != nil {
-		a.s.o.Log.Warn("nobody answers for a service", "service", id, "error", err)
+		a.s.o.Log.Warn("cannot accept connections on behalf of a service", "service", id, "error", err)
 		return
 	}
 	stop := func() { ln.Close() }
-	if _, instance := serviceOf(id); does == refuse && (instance != "" || a.s.o.Refuse == nil) {
+	if _, instance := serviceOf(id); mode == refuse && (instance != "" || a.s.o.Refuse == nil) {
 		stop = refuseRequests(ln, a.s.Retry(id))
-	} else if does == refuse {
+	} else if mode == refuse {
 		stop = a.s.o.Refuse(id, ln)
 	} else {
 		to := net.JoinHostPort("127.0.0.1", strconv.Itoa(int(status.Port)))
@@ -89,7 +89,7 @@ func (a *acceptors) follow(ctx context.Context, status supervisor.Status) {
 			}
 		})
 	}
-	a.all[id] = acceptor{does, stop}
+	a.all[id] = acceptor{mode, stop}
 }
 
 func (a *acceptors) stop() {

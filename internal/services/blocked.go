@@ -82,12 +82,12 @@ func (s *Services) retryBlocked(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		s.telling.Lock()
-		once, cancel := s.limited(ctx)
+		s.updateMu.Lock()
+		once, cancel := s.withTimeout(ctx)
 		if _, err := s.applyExcept(once, s.Client(), s.configured(), nil, anyService); err == nil { // on error, watch starts a new supervisor
 			s.look(once, s.Client())
 		}
 		cancel()
-		s.telling.Unlock()
+		s.updateMu.Unlock()
 	}
 }

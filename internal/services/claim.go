@@ -33,7 +33,7 @@ func (s *Services) claim() error {
 	if err != nil {
 		f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return fmt.Errorf("another balancer has its services in %s; give this one a state directory of its own", filepath.Dir(s.dir))
+			return fmt.Errorf("another balancer manages the services in %s; give this balancer its own state directory", filepath.Dir(s.dir))
 		}
 		return fmt.Errorf("lock %s: %w", f.Name(), err)
 	}

@@ -23,9 +23,9 @@ func (s *Services) instances(id roost.ServiceID) (all []roost.ServiceID) {
 	return all
 }
 
-// asked returns the supervisor's IDs to which an operator's command for a service applies. A
+// commandTargets returns the supervisor's IDs to which an operator's command for a service applies. A
 // restart applies to the instances that are not stopped, or to all instances if all are stopped.
-func (s *Services) asked(id roost.ServiceID, what string) []roost.ServiceID {
+func (s *Services) commandTargets(id roost.ServiceID, what string) []roost.ServiceID {
 	all := s.instances(id)
 	if len(all) == 0 {
 		return []roost.ServiceID{id}
@@ -42,8 +42,8 @@ func (s *Services) asked(id roost.ServiceID, what string) []roost.ServiceID {
 	return all
 }
 
-// sumUp combines the statuses of each service's instances into one status per service.
-func sumUp(all []roost.ServiceStatus) (services []roost.ServiceStatus) {
+// mergeStatuses combines the statuses of each service's instances into one status per service.
+func mergeStatuses(all []roost.ServiceStatus) (services []roost.ServiceStatus) {
 	byService := map[roost.ServiceID][]roost.ServiceStatus{}
 	for _, s := range all {
 		name, instance := serviceOf(s.ID)

@@ -26,7 +26,7 @@ type listener struct {
 // newListener returns a listener for sockets and takes ownership of their files.
 func newListener(sockets []supervisor.Listener, late func(net.Conn)) (net.Listener, error) {
 	if len(sockets) == 0 {
-		return nil, errors.New("it has no listener")
+		return nil, errors.New("service has no listener")
 	}
 	address, err := net.ResolveTCPAddr("tcp", sockets[0].Address)
 	wake, wakes, perr := os.Pipe()

@@ -10,7 +10,7 @@ import (
 )
 
 // Descriptors run out for a moment. Clients that come then are accepted later.
-func TestAListenerOutlivesAWantOfDescriptors(t *testing.T) {
+func TestListenerSurvivesDescriptorExhaustion(t *testing.T) {
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

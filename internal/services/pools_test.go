@@ -19,7 +19,7 @@ func config(service roost.ServiceID) *roost.Config {
 		Services: []roost.Service{{ID: "mail", Max: 2, Listeners: []string{":25"}}, {ID: "shop", Min: 1, Max: 2}}}
 }
 
-func TestAnInstanceOfAPoolIsAServiceAndANode(t *testing.T) {
+func TestPoolInstancesMapToServicesAndNodes(t *testing.T) {
 	want := []roost.Service{{ID: "mail", Max: 2, Listeners: []string{":25"}}, {ID: "shop@1", Min: 1, Max: 1}, {ID: "shop@2", Max: 1}}
 	if got := supervised(config("shop")); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v", got)
@@ -41,10 +41,10 @@ func TestAnInstanceOfAPoolIsAServiceAndANode(t *testing.T) {
 	}
 }
 
-func TestInstancesHaveOneStatus(t *testing.T) {
+func TestInstanceStatusesAreMerged(t *testing.T) {
 	at := time.Unix(1e9, 0)
 	later := at.Add(time.Minute)
-	got := sumUp([]roost.ServiceStatus{
+	got := mergeStatuses([]roost.ServiceStatus{
 		{ID: "mail", State: "stopped", Address: ":25"},
 		{ID: "shop@1", State: "stopped", Since: at, Starts: 1, Address: "127.0.0.1:1", Woken: &later, WakeSeconds: 2},
 		{ID: "shop@2", State: "running", Since: later, Starts: 2, Address: "127.0.0.1:2", Instances: 1, Memory: 5, Woken: &at, WakeSeconds: 1},
@@ -58,7 +58,7 @@ func TestInstancesHaveOneStatus(t *testing.T) {
 	}
 }
 
-func TestLinesOfInstancesStayWhole(t *testing.T) {
+func TestMergedLogsKeepLinesIntact(t *testing.T) {
 	var out bytes.Buffer
 	var half sync.WaitGroup
 	half.Add(2)

@@ -57,11 +57,11 @@ type Services struct {
 	socket, dir string        // the supervisor's socket and state directory
 	temporary   string        // directory to remove at shutdown, if any
 	inherited   bool          // the location came from the process that this one replaces
-	limit       time.Duration // answerTime, except in tests
+	limit       time.Duration // applyTimeout, except in tests
 	forwards    forwards
-	pastStart   atomic.Bool   // Apply was called
+	applyCalled atomic.Bool   // Apply was called
 	blocking    chan struct{} // signals that blocked is not empty
-	telling     sync.Mutex    // serializes updates of the supervisor's services, so that the newest wins
+	updateMu    sync.Mutex    // serializes updates of the supervisor's services, so that the newest wins
 
 	mu      sync.Mutex // guards the fields below; never held during a call to the supervisor
 	claimed *os.File   // lock file held by claim, or nil
@@ -83,7 +83,7 @@ type Services struct {
 // The supervisor's socket is in the state directory, because a service manager removes the runtime
 // directory when the balancer's unit stops.
 func New(cfg *roost.Config, o Options) *Services {
-	s := &Services{o: o, limit: answerTime, blocking: make(chan struct{}, 1), states: map[roost.ServiceID]supervisor.Status{}, retry: map[roost.ServiceID]*atomic.Int32{}}
+	s := &Services{o: o, limit: applyTimeout, blocking: make(chan struct{}, 1), states: map[roost.ServiceID]supervisor.Status{}, retry: map[roost.ServiceID]*atomic.Int32{}}
 	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
 	os.Unsetenv(dirVariable) // keep it out of programs' environments
 	os.Unsetenv(temporaryVariable)
@@ -106,25 +106,25 @@ func New(cfg *roost.Config, o Options) *Services {
 		return s // Apply reports the error if services are wanted
 	}
 	s.client = c
-	ctx, cancel := context.WithTimeout(context.Background(), askTime)
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	s.look(ctx, c)
 	return s
 }
 
-// aloneTime is how long the supervisor of a temporary balancer keeps running without that balancer.
+// abandonedTimeout is how long the supervisor of a temporary balancer keeps running without that balancer.
 // A busy machine may take seconds to start both.
-const aloneTime = 5 * time.Second
+const abandonedTimeout = 5 * time.Second
 
-// askTime is the timeout for supervisor calls that do not wait for a program.
-const askTime = 10 * time.Second
+// callTimeout is the timeout for supervisor calls that do not wait for a program.
+const callTimeout = 10 * time.Second
 
-// answerTime is the timeout for changing services or upgrading the supervisor. Without it, a hung
+// applyTimeout is the timeout for changing services or upgrading the supervisor. Without it, a hung
 // supervisor would block all other changes forever.
-const answerTime = 30 * time.Second
+const applyTimeout = 30 * time.Second
 
-func (s *Services) limited(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("the supervisor has not answered for %v", s.limit))
+func (s *Services) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("the supervisor did not respond within %v", s.limit))
 }
 
 // Client returns the supervisor's client, or nil if this balancer has no supervisor.
@@ -191,12 +191,12 @@ func (s *Services) Holds(address string) bool {
 // Instances that are no longer wanted keep running until Finish, because requests are still routed
 // to them.
 func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.Socket, stop func()) (released []listen.Socket, err error) {
-	wanted, atStart := supervised(cfg), !s.pastStart.Swap(true)
+	wanted, atStart := supervised(cfg), !s.applyCalled.Swap(true)
 	if len(wanted) == 0 && s.Client() == nil {
 		return nil, nil
 	}
-	s.telling.Lock()
-	defer s.telling.Unlock()
+	s.updateMu.Lock()
+	defer s.updateMu.Unlock()
 	client, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.
 		}
 	}
 	stop()
-	ctx, cancel := s.limited(ctx)
+	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	leaving := s.leavingInstances(wanted)
 	s.mu.Lock()
@@ -248,17 +248,17 @@ func (s *Services) Apply(ctx context.Context, cfg *roost.Config, given []listen.
 // Finish stops the instances that the last Apply left running. Call it once requests are no longer
 // routed to them.
 func (s *Services) Finish(ctx context.Context) {
-	s.telling.Lock()
-	defer s.telling.Unlock()
+	s.updateMu.Lock()
+	defer s.updateMu.Unlock()
 	s.mu.Lock()
 	leaving, wanted := s.leaving, s.wanted
 	s.leaving = false
 	s.mu.Unlock()
-	ctx, cancel := s.limited(ctx)
+	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	if leaving {
 		if _, err := s.applyExcept(ctx, s.Client(), wanted, nil, anyService); err != nil {
-			s.o.Log.Warn("instances that left the configuration stay for now", "error", err)
+			s.o.Log.Warn("failed to stop instances that were removed from the configuration", "error", err)
 		}
 	}
 }
@@ -303,29 +303,29 @@ func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 	if err := s.claim(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.limited(ctx)
+	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	c, err := supervisor.Dial(s.socket)
 	starts := errors.Is(err, supervisor.ErrNotRunning)
 	if before := s.Client(); starts && before != nil && !before.WithBalancer {
-		return nil, fmt.Errorf("%w; it has to be started as before, such as by systemctl start roost-services", err)
+		return nil, fmt.Errorf("%w; it is managed externally, so start it again, for example with systemctl start roost-services", err)
 	}
 	if starts {
 		o, args := supervisor.Options{Socket: s.socket, State: s.dir, Version: s.o.Version}, []string{"supervise", "--socket", s.socket, "--state", s.dir, "--with-balancer"}
 		if s.o.Temporary {
-			o.Alone, args = aloneTime, append(args, "--alone", aloneTime.String())
+			o.Alone, args = abandonedTimeout, append(args, "--alone", abandonedTimeout.String())
 		}
 		c, err = supervisor.Start(ctx, o, args...)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if path, err := os.Executable(); err != nil || s.isOther(c, path) {
+	if path, err := os.Executable(); err != nil || s.runsOtherBinary(c, path) {
 		if err == nil {
 			err = c.Upgrade(ctx, path)
 		}
 		if err != nil {
-			s.o.Log.Warn("the supervisor of services keeps its version", "version", c.Version, "error", err)
+			s.o.Log.Warn("failed to upgrade the service supervisor", "version", c.Version, "error", err)
 		} else if c, err = supervisor.Dial(s.socket); err != nil {
 			return nil, err
 		}
@@ -336,9 +336,9 @@ func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 	return c, nil
 }
 
-// isOther reports whether the supervisor's binary differs both from this process's and from the
+// runsOtherBinary reports whether the supervisor's binary differs both from this process's and from the
 // file at path, which may have been replaced since this process started.
-func (s *Services) isOther(c *supervisor.Client, path string) bool {
+func (s *Services) runsOtherBinary(c *supervisor.Client, path string) bool {
 	ours := supervisor.Build(supervisor.ThisBinary)
 	if ours == "" { // this binary has no build ID
 		return c.Version != s.o.Version
@@ -371,7 +371,7 @@ func (s *Services) watch(ctx context.Context) error {
 	for ctx.Err() == nil {
 		err := s.Client().Watch(ctx, func(e supervisor.Event) {
 			if e.Log != nil {
-				s.tell(e.Log)
+				s.logSupervisorMessage(e.Log)
 				return
 			}
 			s.note(*e.Service)
@@ -382,11 +382,11 @@ func (s *Services) watch(ctx context.Context) error {
 		}
 		// The supervisor was killed. Its programs keep running until the next supervisor stops
 		// them.
-		next := "another one starts"
+		next := "starting a new one"
 		if !s.Client().WithBalancer {
-			next = "it has to be started as before"
+			next = "it is managed externally and must be started again"
 		}
-		s.o.Log.Error("the supervisor of services has ended; "+next, "error", err)
+		s.o.Log.Error("the service supervisor exited; "+next, "error", err)
 		a.stop()
 		s.mu.Lock()
 		for _, w := range s.wanted {
@@ -399,7 +399,7 @@ func (s *Services) watch(ctx context.Context) error {
 		}
 		s.mu.Unlock()
 		for said := ""; ctx.Err() == nil; {
-			err := s.tellAgain(ctx)
+			err := s.reconnect(ctx)
 			if err == nil && slices.ContainsFunc(s.configured(), func(w roost.Service) bool { return strings.Contains(string(w.ID), instanceMark) }) {
 				err = s.o.Moved(ctx)
 			}
@@ -408,7 +408,7 @@ func (s *Services) watch(ctx context.Context) error {
 			}
 			if err.Error() != said && ctx.Err() == nil { // log each error once; retries may go on for hours
 				said = err.Error()
-				s.o.Log.Error("services are not started", "error", err)
+				s.o.Log.Error("failed to restore services after the supervisor exited; retrying", "error", err)
 			}
 			select {
 			case <-time.After(restartPause):
@@ -419,15 +419,15 @@ func (s *Services) watch(ctx context.Context) error {
 	return nil
 }
 
-// tellAgain connects to a new supervisor and sends it the wanted services.
-func (s *Services) tellAgain(ctx context.Context) error {
-	s.telling.Lock()
-	defer s.telling.Unlock()
+// reconnect connects to a new supervisor and sends it the wanted services.
+func (s *Services) reconnect(ctx context.Context) error {
+	s.updateMu.Lock()
+	defer s.updateMu.Unlock()
 	c, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := s.limited(ctx)
+	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	if _, err = s.applyExcept(ctx, c, s.configured(), nil, anyService); err != nil {
 		return err
@@ -439,8 +439,8 @@ func (s *Services) tellAgain(ctx context.Context) error {
 	return nil
 }
 
-// tell logs a message from the supervisor, replacing an instance's ID with its node name.
-func (s *Services) tell(l *supervisor.Log) {
+// logSupervisorMessage logs a message from the supervisor, replacing an instance's ID with its node name.
+func (s *Services) logSupervisorMessage(l *supervisor.Log) {
 	text := l.Text
 	if id, rest, _ := strings.Cut(text, ": "); strings.Contains(id, instanceMark) {
 		text = strings.Replace(id, instanceMark, "-", 1) + ": " + rest
@@ -494,13 +494,13 @@ func (s *Services) End(ctx context.Context) {
 	s.mu.Unlock()
 	if ours && client.WithBalancer {
 		err := client.End(ctx)
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTime)
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 		defer cancel()
 		if ctx.Err() != nil {
 			err = client.Kill(last)
 		}
 		if err != nil && !errors.Is(err, supervisor.ErrNotRunning) {
-			s.o.Log.Warn("services still end", "error", err)
+			s.o.Log.Warn("services have not finished stopping", "error", err)
 		}
 		awaitUnlocked(last, s.dir)
 		if s.temporary != "" {

@@ -99,7 +99,7 @@ func TestASupervisorOfAnotherBuildIsReplacedOnce(t *testing.T) {
 	}
 }
 
-func TestASupervisorThatHangsHoldsNobodyUp(t *testing.T) {
+func TestCallsToHungSupervisorTimeOut(t *testing.T) {
 	for _, hangs := range []string{"apply", "upgrade"} {
 		dir, m, over := t.TempDir(), mock{build: "another"}, make(chan struct{})
 		m.during = func(call string) string {
@@ -114,7 +114,7 @@ func TestASupervisorThatHangsHoldsNobodyUp(t *testing.T) {
 		s.limit = 50 * time.Millisecond
 		for range 2 {
 			_, err := s.Apply(t.Context(), config(""), nil, func() {})
-			if hangs == "apply" && (err == nil || err.Error() != "the supervisor has not answered for 50ms") || hangs == "upgrade" && err != nil {
+			if hangs == "apply" && (err == nil || err.Error() != "the supervisor did not respond within 50ms") || hangs == "upgrade" && err != nil {
 				t.Errorf("it hangs in %s: %v", hangs, err)
 			}
 		}
@@ -122,7 +122,7 @@ func TestASupervisorThatHangsHoldsNobodyUp(t *testing.T) {
 }
 
 // The balancer finds that it has to tell all again, while a reload tells something new. That has to be the last word.
-func TestAnOldConfigurationIsNotToldAfterANewOne(t *testing.T) {
+func TestReconnectDoesNotOverwriteNewerConfiguration(t *testing.T) {
 	dir := t.TempDir()
 	reloads, again, watched := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	applies, watches := 0, 0

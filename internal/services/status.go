@@ -12,7 +12,7 @@ import (
 	"roost/internal/services/supervisor"
 )
 
-var errNoSupervisor = errors.New("the supervisor, which keeps services running, does not answer; see the log")
+var errNoSupervisor = errors.New("the supervisor, which keeps services running, is not responding; see the log")
 
 func (s *Services) configured() []roost.Service {
 	s.mu.Lock()
@@ -21,7 +21,7 @@ func (s *Services) configured() []roost.Service {
 }
 
 // Known returns the last reported status of each service, without querying the supervisor.
-func (s *Services) Known() []roost.ServiceStatus { return sumUp(statuses(s.States())) }
+func (s *Services) Known() []roost.ServiceStatus { return mergeStatuses(statuses(s.States())) }
 
 // List queries the supervisor for the status of each service, including the fields that are
 // computed on demand.
@@ -40,7 +40,7 @@ func (s *Services) List(ctx context.Context) ([]roost.ServiceStatus, error) {
 	for id := range s.blocked {
 		all = append(all, s.states[id])
 	}
-	return sumUp(statuses(all)), err
+	return mergeStatuses(statuses(all)), err
 }
 
 // Ask sends a command to a service. what is "wake", "sleep", "stop" or "restart".
@@ -50,7 +50,7 @@ func (s *Services) Ask(ctx context.Context, id roost.ServiceID, what string) err
 		return s.missing(id)
 	}
 	ask := map[string]func(context.Context, roost.ServiceID) error{"wake": client.Wake, "sleep": client.Sleep, "stop": client.Stop, "restart": client.Restart}[what]
-	for _, one := range s.asked(id, what) {
+	for _, one := range s.commandTargets(id, what) {
 		if err := ask(ctx, one); errors.Is(err, supervisor.ErrUnknown) {
 			return s.missing(id)
 		} else if err != nil {

@@ -15,7 +15,7 @@ func tree(files map[string]string) fstest.MapFS {
 	return root
 }
 
-func TestMemoryIsTheLeastOfMachineAndGroups(t *testing.T) {
+func TestMemoryIsMinimumOfHostAndCgroupLimits(t *testing.T) {
 	const machine = "MemTotal:       2000000 kB\nMemFree:         100 kB\n"
 	for name, x := range map[string]struct {
 		files map[string]string
@@ -43,7 +43,7 @@ func TestMemoryIsTheLeastOfMachineAndGroups(t *testing.T) {
 	}
 }
 
-func TestCPUsAreTheLeastQuota(t *testing.T) {
+func TestCPUsIsSmallestQuota(t *testing.T) {
 	for name, x := range map[string]struct {
 		files map[string]string
 		want  float64

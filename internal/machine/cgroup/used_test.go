@@ -6,7 +6,7 @@ import (
 	"roost/internal/machine/cgroup"
 )
 
-func TestMemoryInUseIsThatOfTheFullestWithoutCache(t *testing.T) {
+func TestMemoryUseIsOfFullestCgroupExcludingCache(t *testing.T) {
 	files := map[string]string{"proc/meminfo": "MemTotal:  1000 kB\nMemFree:  1 kB\nMemAvailable:  750 kB\n"}
 	for dir, group := range map[string][3]string{
 		"free":        {"max", "900", "anon 900"},

@@ -11,7 +11,7 @@ import (
 	"roost"
 )
 
-func TestWarningsComeEarlyAndSeldom(t *testing.T) {
+func TestWarningsAreEarlyAndRateLimited(t *testing.T) {
 	two := &[]netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")}
 	for _, c := range []struct {
 		addr   string

@@ -84,7 +84,7 @@ func (c *Certs) Replace(t *roost.TLS) error {
 		p, err := readPair(f, c.opts.Permits)
 		pairs, faults = append(pairs, p), append(faults, err)
 	}
-	authorities := reloadable[*x509.CertPool]{what: "authorities of clients", files: t.ClientCA, add: addAuthorities}
+	authorities := reloadable[*x509.CertPool]{what: "client CA", files: t.ClientCA, add: addAuthorities}
 	tickets := reloadable[[][32]byte]{what: "ticket key", files: t.TicketKeys, add: addTicketKey}
 	revoked := reloadable[pki.Revoked]{what: "revocation list", files: slices.Concat(t.ClientCA, t.ClientCRL), add: addRevoked}
 	_, err1 := authorities.read()
@@ -223,7 +223,7 @@ func (c *Certs) reload() {
 	for i, old := range c.pairs {
 		p, err := readPair(old.file, c.opts.Permits)
 		if old.problem.set(err) {
-			c.opts.Log.Error("changed certificate cannot be used; the old one stays", "err", err,
+			c.opts.Log.Error("changed certificate cannot be used; keeping the previous one", "err", err,
 				"expires", old.cert.Leaf.NotAfter)
 		}
 		if err != nil {
@@ -243,7 +243,7 @@ func (c *Certs) reload() {
 		c.opts.Log.Info("certificate reloaded", "file", p.file.Cert, "names", names(p.cert), "expires", p.cert.Leaf.NotAfter)
 	}
 	if authorities {
-		c.opts.Log.Info("authorities of clients reloaded", "files", c.authorities.files)
+		c.opts.Log.Info("client CAs reloaded", "files", c.authorities.files)
 	}
 	if revoked && c.revoked.value.Len() > 0 {
 		c.opts.Log.Info("revocation lists reloaded", "certificates", c.revoked.value.Len())

@@ -209,7 +209,7 @@ func TestACertificateIsChosenBySNI(t *testing.T) {
 	}
 }
 
-func TestOfTwoCertificatesForANameTheOneThatTheClientCanUseIsShown(t *testing.T) {
+func TestCertificateSupportedByClientIsChosen(t *testing.T) {
 	dir := t.TempDir()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -280,8 +280,8 @@ func TestErrorsNameTheFileAndTheReason(t *testing.T) {
 	}{
 		{roost.CertFile{Cert: missing, Key: good.Key}, []string{"certificate " + missing + ": no such file"}},
 		{roost.CertFile{Cert: good.Cert, Key: missing}, []string{"key " + missing + ": no such file"}},
-		{roost.CertFile{Cert: text, Key: good.Key}, []string{text, "holds neither PEM"}},
-		{roost.CertFile{Cert: good.Cert, Key: text}, []string{text, "holds neither PEM"}},
+		{roost.CertFile{Cert: text, Key: good.Key}, []string{text, "contains neither PEM"}},
+		{roost.CertFile{Cert: good.Cert, Key: text}, []string{text, "contains neither PEM"}},
 		{roost.CertFile{Cert: good.Cert, Key: good.Cert}, []string{good.Cert, "no private key, but a certificate"}},
 		{roost.CertFile{Cert: good.Cert, Key: other.Key}, []string{good.Cert, other.Key, "not the private key of the certificate, which is for a.example"}},
 		{roost.CertFile{Cert: dir, Key: good.Key}, []string{"certificate " + dir + ": not a regular file"}},

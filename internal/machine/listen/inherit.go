@@ -85,7 +85,7 @@ func parseEnvironment(getenv func(string) string, pid int) (infos []socketInfo, 
 			return nil, nil, fmt.Errorf("%s: %w", Variable, err)
 		}
 		if len(infos) > maxHandedOver {
-			return nil, nil, fmt.Errorf("%s: %d sockets; at most %d are taken", Variable, len(infos), maxHandedOver)
+			return nil, nil, fmt.Errorf("%s: %d sockets; the limit is %d", Variable, len(infos), maxHandedOver)
 		}
 		for _, info := range infos {
 			names = append(names, info.Address)
@@ -118,7 +118,7 @@ func listenerFromFD(fd int) (net.Listener, error) {
 	kind, err := syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_TYPE)
 	switch {
 	case errors.Is(err, syscall.EBADF):
-		return nil, errors.New("is not open; the environment speaks of more descriptors than there are")
+		return nil, errors.New("is not open; the environment lists more descriptors than were passed")
 	case errors.Is(err, syscall.ENOTSOCK):
 		return nil, errors.New("is not a socket")
 	case err != nil:
@@ -127,7 +127,7 @@ func listenerFromFD(fd int) (net.Listener, error) {
 		return nil, errors.New("is not a stream socket; with systemd, use ListenStream=")
 	}
 	if listens, err := syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_ACCEPTCONN); err == nil && listens == 0 {
-		return nil, errors.New("is a socket that does not listen; with systemd, use Accept=no")
+		return nil, errors.New("is not a listening socket; with systemd, use Accept=no")
 	}
 	syscall.CloseOnExec(fd)
 	f := os.NewFile(uintptr(fd), "inherited")

@@ -131,7 +131,7 @@ func listen4(t *testing.T, address string) net.Listener {
 	return ln
 }
 
-func TestSocketsOfSystemdAreFoundByWhatTheyAreBoundTo(t *testing.T) {
+func TestSystemdSocketsAreMatchedByBoundAddress(t *testing.T) {
 	all, local, family4 := open(t, ":0"), open(t, "127.0.0.1:0"), listen4(t, "0.0.0.0:0")
 	family6 := only6(t, port(t, family4))
 	path := filepath.Join(socketDir(t), "s")
@@ -170,7 +170,7 @@ func TestSocketsOfSystemdAreFoundByWhatTheyAreBoundTo(t *testing.T) {
 	}
 }
 
-func TestAnAddressIsOpenedAnewWhenNoInheritedSocketIsMeantForIt(t *testing.T) {
+func TestAddressWithoutMatchingInheritedSocketIsOpened(t *testing.T) {
 	local := open(t, "127.0.0.1:0")
 	files := []*os.File{dup(t, local)}
 	for _, address := range []string{
@@ -185,7 +185,7 @@ func TestAnAddressIsOpenedAnewWhenNoInheritedSocketIsMeantForIt(t *testing.T) {
 }
 
 // Whoever gave the socket may keep it open: what is queued in it, and comes to it, must find somebody.
-func TestAnInheritedSocketThatAnAddressCoversIsTakenAlong(t *testing.T) {
+func TestInheritedSocketCoveredByAddressIsAlsoServed(t *testing.T) {
 	local := open(t, "127.0.0.1:0")
 	address := ":" + port(t, local)
 	if got, want := bequeath(t, "x", []*os.File{dup(t, local)}, address), fmt.Sprintf("%s is %s and [::]%s", address, local.Addr(), address); got != want {
@@ -193,7 +193,7 @@ func TestAnInheritedSocketThatAnAddressCoversIsTakenAlong(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeListenedOnIsRefused(t *testing.T) {
+func TestUnusableInheritedDescriptorsAreRejected(t *testing.T) {
 	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -212,21 +212,21 @@ func TestWhatCannotBeListenedOnIsRefused(t *testing.T) {
 	defer conn.Close()
 	good := dup(t, ln)
 	for want, files := range map[string][]*os.File{
-		"inherit sockets: descriptor 4 (second): is not a stream socket; with systemd, use ListenStream=":      {good, dup(t, udp)},
-		"inherit sockets: descriptor 3 (first): is not a socket":                                               {file, good},
-		"inherit sockets: descriptor 3 (first): is a socket that does not listen; with systemd, use Accept=no": {dup(t, conn)},
-		"inherit sockets: descriptor 5 (unknown): is not a socket":                                             {good, good, file},
+		"inherit sockets: descriptor 4 (second): is not a stream socket; with systemd, use ListenStream=": {good, dup(t, udp)},
+		"inherit sockets: descriptor 3 (first): is not a socket":                                          {file, good},
+		"inherit sockets: descriptor 3 (first): is not a listening socket; with systemd, use Accept=no":   {dup(t, conn)},
+		"inherit sockets: descriptor 5 (unknown): is not a socket":                                        {good, good, file},
 	} {
 		if got := bequeath(t, "first:second", files); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if _, err := listenerFromFD(1 << 20); err == nil || !strings.Contains(err.Error(), "more descriptors than there are") {
+	if _, err := listenerFromFD(1 << 20); err == nil || !strings.Contains(err.Error(), "more descriptors than were passed") {
 		t.Errorf("a descriptor that is not open: %v", err)
 	}
 }
 
-func TestTheEnvironmentIsReadAsItIsMeant(t *testing.T) {
+func TestParseEnvironment(t *testing.T) {
 	for _, x := range []struct {
 		env   map[string]string
 		names []string
@@ -257,7 +257,7 @@ func TestTheEnvironmentIsReadAsItIsMeant(t *testing.T) {
 	}
 }
 
-func TestWithoutAnInheritanceAddressesAreOpened(t *testing.T) {
+func TestAddressesAreOpenedWithoutInheritedSockets(t *testing.T) {
 	var none *Inherited
 	ln, err := none.Open("127.0.0.1:0", 1)
 	if err != nil {
@@ -270,7 +270,7 @@ func TestWithoutAnInheritanceAddressesAreOpened(t *testing.T) {
 	}
 }
 
-func TestASocketIsKnownByTheTextItWasGivenWith(t *testing.T) {
+func TestHandedOverSocketIsMatchedByAddressText(t *testing.T) {
 	one, two, three, four := open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0")
 	both := newMultiListener([]net.Listener{three, four})
 	defer both.Close()
@@ -444,7 +444,7 @@ func TestOneListenerAcceptsFromBothFamilies(t *testing.T) {
 	}
 }
 
-func TestAConnectionThatNobodyAskedForIsClosed(t *testing.T) {
+func TestCloseDropsUnacceptedConnection(t *testing.T) {
 	ln := newMultiListener([]net.Listener{open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0")})
 	conn, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
@@ -458,7 +458,7 @@ func TestAConnectionThatNobodyAskedForIsClosed(t *testing.T) {
 	}
 }
 
-func TestAListenerIsKnownByWhatItIsBoundTo(t *testing.T) {
+func TestListenerIsMatchedByBoundAddress(t *testing.T) {
 	all, local := open(t, ":0"), open(t, "127.0.0.1:0")
 	path := filepath.Join(socketDir(t), "s")
 	socket := open(t, "unix:"+path)

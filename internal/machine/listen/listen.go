@@ -95,7 +95,7 @@ func explain(err error, port uint64) error {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w by another process", err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("%w; no interface of this machine has it", err)
+		return fmt.Errorf("%w; no interface of this machine has that address", err)
 	}
 	return err
 }
@@ -105,7 +105,7 @@ func openUnix(path string) (net.Listener, error) {
 		return nil, errors.New("the path of a unix socket must be absolute, as in unix:/run/roost.sock")
 	}
 	if len(path) > maxUnixPath {
-		return nil, fmt.Errorf("the path has %d bytes; a unix socket's can have %d", len(path), maxUnixPath)
+		return nil, fmt.Errorf("the path has %d bytes; the limit for a unix socket is %d", len(path), maxUnixPath)
 	}
 	ln, err := net.Listen("unix", path)
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -121,7 +121,7 @@ func openUnix(path string) (net.Listener, error) {
 	// usual umask (022) grants only to the owner.
 	if err := os.Chmod(path, socketMode); err != nil {
 		ln.Close()
-		return nil, fmt.Errorf("let owner and group connect: %w", systemError(err))
+		return nil, fmt.Errorf("set socket permissions: %w", systemError(err))
 	}
 	return ln, nil
 }
@@ -138,7 +138,7 @@ func removeStale(path string) error {
 		return systemError(err)
 	}
 	if found.Mode().Type() != fs.ModeSocket {
-		return errors.New("a file that is not a socket is in the way")
+		return errors.New("the path exists and is not a socket")
 	}
 	conn, err := net.DialTimeout("unix", path, answerTimeout)
 	if err == nil {

@@ -58,7 +58,7 @@ func TestAddressesOfEveryFormAreListenedOn(t *testing.T) {
 	}
 }
 
-func TestErrorsSayWhatStandsInTheWay(t *testing.T) {
+func TestOpenErrorsNameTheCause(t *testing.T) {
 	dir := socketDir(t)
 	write(t, filepath.Join(dir, "file"), nil)
 	taken := open(t, "127.0.0.1:0").Addr().String()
@@ -68,7 +68,7 @@ func TestErrorsSayWhatStandsInTheWay(t *testing.T) {
 	for address, want := range map[string]string{
 		taken:                     ": address already in use by another process",
 		socket:                    ": address already in use by another process",
-		"203.0.113.1:0":           "; no interface of this machine has it", // TEST-NET-3
+		"203.0.113.1:0":           "; no interface of this machine has that address", // TEST-NET-3
 		"8080":                    ": missing port in address; want host:port, :port, [v6]:port or unix:/path",
 		"::1:80":                  ": too many colons in address; want ",
 		":http":                   `: port "http" is not a number from 0 to 65535`,
@@ -76,8 +76,8 @@ func TestErrorsSayWhatStandsInTheWay(t *testing.T) {
 		"":                        ": missing port in address",
 		"unix:":                   ": the path of a unix socket must be absolute",
 		"unix:@abstract":          ": the path of a unix socket must be absolute",
-		long:                      " bytes; a unix socket's can have ",
-		"unix:" + dir + "/file":   ": a file that is not a socket is in the way",
+		long:                      " bytes; the limit for a unix socket is ",
+		"unix:" + dir + "/file":   ": the path exists and is not a socket",
 		"unix:" + dir + "/none/s": ": no such file or directory",
 	} {
 		ln, err := Open(address)
@@ -104,7 +104,7 @@ func TestAPrivilegedPortIsExplained(t *testing.T) {
 	}
 }
 
-func TestAUnixSocketIsForOwnerAndGroupAndGoesWithItsListener(t *testing.T) {
+func TestUnixSocketModeAndRemovalOnClose(t *testing.T) {
 	path := filepath.Join(socketDir(t), "s")
 	ln := open(t, "unix:"+path)
 	info, err := os.Stat(path)

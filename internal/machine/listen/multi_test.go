@@ -22,7 +22,7 @@ func (l told) Accept() (net.Conn, error) {
 
 // Whoever serves may close a listener under a lock that its loop of Accept needs for each connection, as the engine does
 // when it hands over.
-func TestCloseDoesNotWaitForThoseWhoAccept(t *testing.T) {
+func TestCloseDoesNotWaitForAcceptCallers(t *testing.T) {
 	accepted := make(chan struct{}, 2)
 	ln := newMultiListener([]net.Listener{told{open(t, "127.0.0.1:0"), accepted}, told{open(t, "127.0.0.1:0"), accepted}})
 	var mu sync.Mutex

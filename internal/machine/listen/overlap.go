@@ -39,7 +39,7 @@ func OpenOverlapping(address string, n int, held, leaving []net.Listener) (net.L
 		own, err := reopen(ln)
 		if err != nil {
 			closeAll(lns)
-			return nil, fmt.Errorf("listen on %s: take over our own %s: %w", address, ln.Addr(), err)
+			return nil, fmt.Errorf("listen on %s: take over this process's listener on %s: %w", address, ln.Addr(), err)
 		}
 		lns = append(lns, own)
 	}
@@ -62,11 +62,11 @@ func openOverlapping(address string, n int, held []net.Listener) (net.Listener, 
 		ln, err = openReusePort(address)
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
-		err = fmt.Errorf("%w by another process, or the system does not let them overlap: Linux does, where one user opened both, "+
-			"which is not so beside a socket of systemd's", syscall.EADDRINUSE)
+		err = fmt.Errorf("%w by another process, or the system does not allow overlapping addresses: Linux allows them only if the same user opened both sockets, "+
+			"which is not the case for a socket from systemd", syscall.EADDRINUSE)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("listen on %s beside our own %s: %w", address, held[0].Addr(), err)
+		return nil, fmt.Errorf("listen on %s alongside this process's listener on %s: %w", address, held[0].Addr(), err)
 	}
 	return addSockets(ln, address, n)
 }

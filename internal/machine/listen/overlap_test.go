@@ -55,7 +55,7 @@ func talking(t *testing.T, ln net.Listener) {
 	t.Cleanup(func() { conn.Close(); accepted.Close() })
 }
 
-func TestAnAddressThatOverlapsOneOfOursIsOpenedBesideIt(t *testing.T) {
+func TestAddressOverlappingOwnListenerIsOpened(t *testing.T) {
 	for _, x := range []struct{ old, fresh string }{
 		{":", "127.0.0.1:"},
 		{"127.0.0.1:", ":"},
@@ -101,7 +101,7 @@ func TestAnAddressThatOverlapsOneOfOursIsOpenedBesideIt(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeOpenedBesideOursSaysSo(t *testing.T) {
+func TestOpenOverlappingErrors(t *testing.T) {
 	one, ours := open(t, "127.0.0.1:0"), open(t, ":0")
 	shared := openShared(t, "127.0.0.1:0", 2) // another balancer's, that lets sockets of the same user share
 	near := open(t, "127.0.0.2:"+port(t, shared))
@@ -116,7 +116,7 @@ func TestWhatCannotBeOpenedBesideOursSaysSo(t *testing.T) {
 		{"127.0.0.1:" + port(t, one), nil, "address already in use by another process"},
 		{shared.Addr().String(), []net.Listener{near}, "address already in use by another process"}, // of ours, nothing overlaps it
 		{unix, []net.Listener{ours}, "address already in use by another process"},
-		{"203.0.113.1:" + port(t, ours), []net.Listener{ours}, "no interface of this machine has it"},
+		{"203.0.113.1:" + port(t, ours), []net.Listener{ours}, "no interface of this machine has that address"},
 	} {
 		ln, err := OpenOverlapping(x.address, 1, x.old, nil)
 		if err == nil {
@@ -129,7 +129,7 @@ func TestWhatCannotBeOpenedBesideOursSaysSo(t *testing.T) {
 }
 
 // Whoever changes an address that overlaps the new one loses no connection: here clients knock without a pause.
-func TestNoConnectionIsLostFromOneAddressToAnotherThatOverlaps(t *testing.T) {
+func TestSwitchToOverlappingAddressLosesNoConnection(t *testing.T) {
 	for _, sockets := range []int{1, 4} {
 		t.Run(fmt.Sprint(sockets, " sockets"), func(t *testing.T) { moveAround(t, sockets) })
 	}

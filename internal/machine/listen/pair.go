@@ -107,7 +107,7 @@ func (p *pair) updateStaple(now time.Time, log *slog.Logger) (changed bool) {
 		s.DER = nil
 	}
 	if p.stapleProblem.set(err) {
-		log.Warn("OCSP response cannot be stapled; handshakes do without", "file", p.file.OCSP, "err", err)
+		log.Warn("OCSP response cannot be stapled; continuing without it", "file", p.file.OCSP, "err", err)
 	}
 	if bytes.Equal(p.cert.OCSPStaple, s.DER) {
 		return false

@@ -68,7 +68,7 @@ func MakePlan(open []OpenSocket, want []roost.Listener) (Plan, error) {
 			next++
 		}
 		if len(used) >= maxSockets {
-			return p, fmt.Errorf("%d listeners are open, of which most are out of the configuration and wait for their last connections: at most %d", len(used), maxSockets)
+			return p, fmt.Errorf("%d listeners are open, most of them removed from the configuration but still draining; the limit is %d", len(used), maxSockets)
 		}
 		used[next], p.IDs[i] = true, next
 	}

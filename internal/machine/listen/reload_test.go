@@ -82,7 +82,7 @@ func awaitStale(t *testing.T, c *Certs, n int) []roost.StaleFile {
 	return c.Stale()
 }
 
-func TestAFaultIsToldOnce(t *testing.T) {
+func TestReloadErrorIsLoggedOnce(t *testing.T) {
 	file, _ := issue(t, t.TempDir(), "a.example")
 	j := newJournal(t)
 	c := openCerts(t, j, file)
@@ -97,7 +97,7 @@ func TestAFaultIsToldOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.reload()
-	j.wait("holds neither PEM")
+	j.wait("contains neither PEM")
 	j.wait("no such file") // another reason is news
 }
 

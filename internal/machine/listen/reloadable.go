@@ -50,7 +50,7 @@ func (k *reloadable[T]) read() (changed bool, err error) {
 func (k *reloadable[T]) reload(log *slog.Logger) (changed bool) {
 	changed, err := k.read()
 	if k.problem.set(err) {
-		log.Error("changed file cannot be used; what it held before stays", "err", err)
+		log.Error("changed file cannot be used; keeping its previous contents", "err", err)
 	}
 	return changed
 }

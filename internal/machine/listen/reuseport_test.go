@@ -77,7 +77,7 @@ func TestConnectionsAreSpreadOverTheSocketsOfOneAddress(t *testing.T) {
 }
 
 // A balancer that is started a second time must not take half of the first one's traffic.
-func TestASharedAddressIsExclusivelyOurs(t *testing.T) {
+func TestReusePortAddressCannotBeOpenedTwice(t *testing.T) {
 	ln := openShared(t, ":0", 3)
 	for _, address := range []string{":", "127.0.0.1:"} {
 		for n := 1; n < 3; n++ {
@@ -92,7 +92,7 @@ func TestASharedAddressIsExclusivelyOurs(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeSharedIsOneSocket(t *testing.T) {
+func TestAddressWithoutReusePortGetsOneSocket(t *testing.T) {
 	for address, n := range map[string]int{"127.0.0.1:0": 1, "localhost:0": 0, "unix:" + filepath.Join(socketDir(t), "s"): 4} {
 		ln := openShared(t, address, n)
 		if count(ln) != 1 {
@@ -103,7 +103,7 @@ func TestWhatCannotBeSharedIsOneSocket(t *testing.T) {
 }
 
 // The single sockets are another's to accept from: nothing may be taken from them before somebody calls Accept.
-func TestNothingIsAcceptedUnasked(t *testing.T) {
+func TestNothingIsAcceptedBeforeAcceptIsCalled(t *testing.T) {
 	needSharing(t)
 	ln := openShared(t, "127.0.0.1:0", 2).(*multiListener)
 	conn, err := net.Dial("tcp", ln.Addr().String())

@@ -60,7 +60,7 @@ func versions() map[string]uint16 {
 	return map[string]uint16{"TLS 1.2": tls.VersionTLS12, "TLS 1.3": tls.VersionTLS13}
 }
 
-func TestClientsAreAskedAndVerifiedAsConfigured(t *testing.T) {
+func TestClientCertificatesAreRequestedAndVerified(t *testing.T) {
 	h := newHouse(t)
 	write(t, h.file("clients"), h.ca.PEM)
 	h.tls.ClientCA = []string{h.file("clients")}
@@ -83,7 +83,7 @@ func TestClientsAreAskedAndVerifiedAsConfigured(t *testing.T) {
 	}
 }
 
-func TestAClientWhoseAuthorityIsGoneIsRefusedWithItsOldSessionToo(t *testing.T) {
+func TestClientOfRemovedCACannotResumeSession(t *testing.T) {
 	for name, version := range versions() {
 		t.Run(name, func(t *testing.T) {
 			h := newHouse(t)
@@ -107,7 +107,7 @@ func TestAClientWhoseAuthorityIsGoneIsRefusedWithItsOldSessionToo(t *testing.T) 
 				}
 			}
 			write(t, h.file("clients"), others.PEM)
-			j.wait("authorities of clients reloaded")
+			j.wait("client CAs reloaded")
 			if state, err := shake(address, gone); err == nil {
 				t.Errorf("its authority is gone, and it was served (resumed %v)", state.DidResume)
 			}
@@ -123,7 +123,7 @@ func TestAClientWhoseAuthorityIsGoneIsRefusedWithItsOldSessionToo(t *testing.T) 
 	}
 }
 
-func TestRevokedClientIsRefusedWithItsOldSessionToo(t *testing.T) {
+func TestRevokedClientCannotResumeSession(t *testing.T) {
 	for name, version := range versions() {
 		for _, file := range []string{"clients", "revoked"} {
 			t.Run(name+" "+file, func(t *testing.T) {
@@ -161,7 +161,7 @@ func TestRevokedClientIsRefusedWithItsOldSessionToo(t *testing.T) {
 	}
 }
 
-func TestBalancersThatShareTicketKeysResumeEachOthersSessionsWhileKeysAreChanged(t *testing.T) {
+func TestSharedTicketKeysResumeSessionsDuringRotation(t *testing.T) {
 	for name, version := range versions() {
 		t.Run(name, func(t *testing.T) {
 			key := func(c string) []byte { return []byte(strings.Repeat(c+"123456789", 8)) }
@@ -204,7 +204,7 @@ func TestBalancersThatShareTicketKeysResumeEachOthersSessionsWhileKeysAreChanged
 	}
 }
 
-func TestTheStapleIsShownWhileItIsGoodAndLeftOutElse(t *testing.T) {
+func TestOCSPResponseIsStapledOnlyWhileValid(t *testing.T) {
 	h := newHouse(t)
 	h.tls.Certificates[0].OCSP = h.file("ocsp")
 	now := time.Now()
@@ -229,7 +229,7 @@ func TestTheStapleIsShownWhileItIsGoodAndLeftOutElse(t *testing.T) {
 	}
 	shows(good)
 	write(t, h.file("ocsp"), leaf.Staple(t, pkitest.Good, now.Add(-2*time.Hour), now.Add(-time.Hour)))
-	told("it ended on")
+	told("it expired on")
 	shows(nil)
 	write(t, h.file("ocsp"), leaf.Staple(t, pkitest.Revoked, now.Add(-time.Hour), now.Add(time.Hour)))
 	told("revoked the certificate")
@@ -251,7 +251,7 @@ func TestTheStapleIsShownWhileItIsGoodAndLeftOutElse(t *testing.T) {
 	shows(nil)
 }
 
-func TestAStapleThatEndsIsTakenOutInTime(t *testing.T) {
+func TestExpiringStapleIsRemovedInTime(t *testing.T) {
 	h := newHouse(t)
 	h.tls.Certificates[0].OCSP = h.file("ocsp")
 	now := time.Now()
@@ -270,13 +270,13 @@ func TestAStapleThatEndsIsTakenOutInTime(t *testing.T) {
 	}
 }
 
-func TestFilesBesideCertificatesThatCannotBeUsedAreTold(t *testing.T) {
+func TestUnusableAuxiliaryTLSFilesAreReported(t *testing.T) {
 	h := newHouse(t)
 	write(t, h.file("text"), []byte("hello"))
 	for want, set := range map[string]func(*roost.TLS){
-		"authorities of clients " + h.file("text") + ": it holds neither PEM": func(x *roost.TLS) { x.ClientCA = []string{h.file("crt"), h.file("text")} },
-		"authorities of clients " + h.file("none") + ": no such file":         func(x *roost.TLS) { x.ClientCA = []string{h.file("none")} },
-		"ticket key " + h.file("text") + ": it has 5 bytes":                   func(x *roost.TLS) { x.TicketKeys = []string{h.file("text")} },
+		"client CA " + h.file("text") + ": it contains neither PEM": func(x *roost.TLS) { x.ClientCA = []string{h.file("crt"), h.file("text")} },
+		"client CA " + h.file("none") + ": no such file":            func(x *roost.TLS) { x.ClientCA = []string{h.file("none")} },
+		"ticket key " + h.file("text") + ": it has 5 bytes":         func(x *roost.TLS) { x.TicketKeys = []string{h.file("text")} },
 	} {
 		conf := h.tls
 		set(&conf)

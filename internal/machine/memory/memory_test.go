@@ -2,7 +2,7 @@ package memory
 
 import "testing"
 
-func TestMemoryIsGivenBackOnceWhenLittleIsAllocated(t *testing.T) {
+func TestMemoryIsReleasedOnceWhenIdle(t *testing.T) {
 	const live = 80 << 20
 	var c collector
 	var allocated uint64

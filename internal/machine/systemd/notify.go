@@ -27,7 +27,7 @@ func Ready() error { return Notify("READY=1") }
 func Reloading() error {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
-		return fmt.Errorf("tell systemd of a reload: read the clock: %w", err)
+		return fmt.Errorf("notify systemd of a reload: read the clock: %w", err)
 	}
 	return Notify(fmt.Sprintf("RELOADING=1\nMONOTONIC_USEC=%d", now.Nano()/1000))
 }
@@ -46,16 +46,16 @@ func Notify(state string) error {
 		return nil
 	}
 	if address[0] != '/' && address[0] != '@' {
-		return fmt.Errorf("tell systemd: NOTIFY_SOCKET %q is neither a path nor an abstract name", address)
+		return fmt.Errorf("notify systemd: NOTIFY_SOCKET %q is neither a path nor an abstract name", address)
 	}
 	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Net: "unixgram", Name: address})
 	if err != nil {
-		return fmt.Errorf("tell systemd: %w", err)
+		return fmt.Errorf("notify systemd: %w", err)
 	}
 	defer conn.Close()
 	conn.SetWriteDeadline(time.Now().Add(sendTimeout))
 	if _, err := conn.Write([]byte(state)); err != nil {
-		return fmt.Errorf("tell systemd: %w", err)
+		return fmt.Errorf("notify systemd: %w", err)
 	}
 	return nil
 }

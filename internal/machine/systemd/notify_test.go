@@ -49,7 +49,7 @@ func heard(t *testing.T, conn *net.UnixConn) string {
 	return string(text[:n])
 }
 
-func TestTheManagerHearsWhatItIsTold(t *testing.T) {
+func TestNotifySendsState(t *testing.T) {
 	conn := manager(t, path(t))
 	for want, tell := range map[string]func() error{
 		"READY=1":    Ready,
@@ -66,7 +66,7 @@ func TestTheManagerHearsWhatItIsTold(t *testing.T) {
 	}
 }
 
-func TestAReloadIsToldWithTheTimeOfIt(t *testing.T) {
+func TestReloadingIncludesTimestamp(t *testing.T) {
 	conn := manager(t, path(t))
 	now := func() int64 {
 		var ts unix.Timespec
@@ -87,7 +87,7 @@ func TestAReloadIsToldWithTheTimeOfIt(t *testing.T) {
 	}
 }
 
-func TestAnAbstractSocketIsAManagerToo(t *testing.T) {
+func TestNotifySupportsAbstractSocket(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("abstract sockets are Linux's")
 	}
@@ -100,7 +100,7 @@ func TestAnAbstractSocketIsAManagerToo(t *testing.T) {
 	}
 }
 
-func TestWithoutAManagerNothingIsTold(t *testing.T) {
+func TestNotifyIsNoOpWithoutSocket(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
 	for _, tell := range []func() error{Ready, Reloading, Stopping, func() error { return MainPID(1) }} {
 		if err := tell(); err != nil {
@@ -109,13 +109,13 @@ func TestWithoutAManagerNothingIsTold(t *testing.T) {
 	}
 }
 
-func TestAManagerThatCannotBeToldIsAnError(t *testing.T) {
+func TestNotifyFailsOnUnusableSocket(t *testing.T) {
 	gone := path(t)
 	for address, want := range map[string]string{
-		gone:                           "tell systemd: dial unixgram",
+		gone:                           "notify systemd: dial unixgram",
 		"vsock:2:1234":                 `NOTIFY_SOCKET "vsock:2:1234" is neither a path nor an abstract name`,
 		"relative/path":                "is neither a path",
-		"/" + strings.Repeat("x", 200): "tell systemd: ",
+		"/" + strings.Repeat("x", 200): "notify systemd: ",
 	} {
 		t.Setenv("NOTIFY_SOCKET", address)
 		if err := Ready(); err == nil || !strings.Contains(err.Error(), want) {
@@ -124,7 +124,7 @@ func TestAManagerThatCannotBeToldIsAnError(t *testing.T) {
 	}
 }
 
-func TestAManagerThatDoesNotListenHoldsUpNobody(t *testing.T) {
+func TestNotifyDoesNotBlockOnStalledManager(t *testing.T) {
 	conn := manager(t, path(t))
 	raw, err := conn.SyscallConn()
 	if err != nil {

@@ -65,7 +65,7 @@ func (p *Placement) table(t *roost.Table, tables Tables) (_ *roost.Table, err er
 		t, err = tables.Patch(t, p.Delta)
 	}
 	if err == nil && (t.Digest != p.Digest || len(t.Roster) != len(p.Nodes)) {
-		err = errors.New("a message before it was lost")
+		err = errors.New("an earlier table update was lost")
 	}
 	return t, err
 }

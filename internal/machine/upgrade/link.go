@@ -117,7 +117,7 @@ func newLinkPair() (ours *Link, theirs *os.File, err error) {
 	}
 	syscall.ForkLock.RUnlock()
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a pair of sockets: %w", err)
+		return nil, nil, fmt.Errorf("create socket pair: %w", err)
 	}
 	theirs = os.NewFile(uintptr(fds[1]), "link")
 	if ours, err = linkOf(os.NewFile(uintptr(fds[0]), "link")); err != nil {
@@ -176,7 +176,7 @@ func (l *Link) Receive() (Message, error) {
 	return Message{}, errors.Join(errLinkEnded, l.lines.Err())
 }
 
-var errLinkEnded = errors.New("the other process has ended")
+var errLinkEnded = errors.New("the other process has exited")
 
 // Close closes our end of the link and unblocks Receive.
 func (l *Link) Close() error { return l.conn.Close() }

@@ -35,7 +35,7 @@ func hears(t *testing.T, l *Link, want int64) {
 }
 
 // A process that is upgraded may end in the middle of a line, as a reader and as a writer.
-func TestALinkOutlivesTheProcessInBetween(t *testing.T) {
+func TestLinkSurvivesExitOfIntermediateProcess(t *testing.T) {
 	older, between := twoEnds(t)
 	f, err := between.duplicate()
 	if err != nil {
@@ -61,7 +61,7 @@ func TestALinkOutlivesTheProcessInBetween(t *testing.T) {
 	}
 }
 
-func TestALinkWaitsForNobodyForLong(t *testing.T) {
+func TestLinkDoesNotBlockIndefinitely(t *testing.T) {
 	older, latest := twoEnds(t)
 	defer latest.Close()
 	m := Message{Rules: new([]Ruling)}

@@ -16,9 +16,9 @@ const (
 	// repeatAfter is how often the full state is resent even without changes. During an upgrade,
 	// the process being replaced may have consumed or sent the last message.
 	repeatAfter = 10 // in rounds of LookEvery
-	// greetLimit is the timeout for the parent's first Open message. The parent sends that message
+	// firstMessageTimeout is the timeout for the parent's first Open message. The parent sends that message
 	// before it allows this process to serve.
-	greetLimit = time.Second
+	firstMessageTimeout = time.Second
 	// lostAfter is how long an older process must have received nothing from a node before it, too,
 	// treats a node that the latest process has lost as lost.
 	lostAfter = 5 * time.Second
@@ -29,9 +29,9 @@ const (
 // open connections to this one and follows the node states in effect here. The zero value is an
 // empty set.
 type OlderProcesses struct {
-	start    func(name string, run func(context.Context) error) (stop func())
-	parent   *olderProcess // the process that this one replaced; nil if none, or if it has no link
-	stopTell func()        // stops tell; nil if tell was not started
+	start       func(name string, run func(context.Context) error) (stop func())
+	parent      *olderProcess // the process that this one replaced; nil if none, or if it has no link
+	stopSending func()        // stops tell; nil if tell was not started
 
 	mu    sync.Mutex // guards all and the state that the processes reported
 	all   []*olderProcess
@@ -39,10 +39,10 @@ type OlderProcesses struct {
 }
 
 type olderProcess struct {
-	link  *Link
-	open  Open          // last reported state
-	spoke chan struct{} // closed after its first message, or when it exits
-	stop  func()        // stops receiving from the process
+	link         *Link
+	open         Open          // last reported state
+	firstMessage chan struct{} // closed after its first message, or when it exits
+	stop         func()        // stops receiving from the process
 
 	sent map[roost.PoolID]*sentPool // used only by tell
 }
@@ -81,7 +81,7 @@ func (o *OlderProcesses) Meet(links []*Link, start func(string, func(context.Con
 	defer o.mu.Unlock()
 	o.start, o.moved = start, map[roost.PoolID]uint64{}
 	for _, l := range links {
-		o.all = append(o.all, &olderProcess{link: l, spoke: make(chan struct{}), stop: func() { l.Close() }, sent: map[roost.PoolID]*sentPool{}})
+		o.all = append(o.all, &olderProcess{link: l, firstMessage: make(chan struct{}), stop: func() { l.Close() }, sent: map[roost.PoolID]*sentPool{}})
 	}
 	if len(o.all) > 0 {
 		o.parent = o.all[0]
@@ -100,8 +100,8 @@ func (o *OlderProcesses) listen(p *olderProcess) {
 
 // receive handles messages from p until the link is closed.
 func (o *OlderProcesses) receive(p *olderProcess) {
-	spoke := sync.OnceFunc(func() { close(p.spoke) })
-	defer spoke()
+	firstMessage := sync.OnceFunc(func() { close(p.firstMessage) })
+	defer firstMessage()
 	for {
 		m, err := p.link.Receive()
 		o.mu.Lock()
@@ -120,7 +120,7 @@ func (o *OlderProcesses) receive(p *olderProcess) {
 			}
 		}
 		o.mu.Unlock()
-		spoke()
+		firstMessage()
 	}
 }
 
@@ -143,15 +143,15 @@ type InForce struct {
 }
 
 // Lead starts communicating with all older processes. It returns once their open connections are
-// known, or after greetLimit.
+// known, or after firstMessageTimeout.
 func (o *OlderProcesses) Lead(current InForce) {
 	if o.parent == nil {
 		return
 	}
-	limit := time.NewTimer(greetLimit)
+	limit := time.NewTimer(firstMessageTimeout)
 	defer limit.Stop()
 	select {
-	case <-o.parent.spoke:
+	case <-o.parent.firstMessage:
 	case <-limit.C:
 	}
 	for _, p := range o.list() {
@@ -159,22 +159,22 @@ func (o *OlderProcesses) Lead(current InForce) {
 			o.listen(p)
 		}
 	}
-	o.stopTell = o.start("older processes", func(ctx context.Context) error { o.tell(ctx, current); return nil })
+	o.stopSending = o.start("older processes", func(ctx context.Context) error { o.sendUpdates(ctx, current); return nil })
 }
 
 // Leave stops using the links, which this process's successor has taken over.
 func (o *OlderProcesses) Leave() {
-	if o.stopTell != nil {
-		o.stopTell()
+	if o.stopSending != nil {
+		o.stopSending()
 	}
 	for _, p := range o.list() {
 		p.stop()
 	}
 }
 
-// tell sends the current rules and placements to older processes, until ctx is done or none are
+// sendUpdates sends the current rules and placements to older processes, until ctx is done or none are
 // left.
-func (o *OlderProcesses) tell(ctx context.Context, current InForce) {
+func (o *OlderProcesses) sendUpdates(ctx context.Context, current InForce) {
 	tick := time.NewTicker(LookEvery)
 	defer tick.Stop()
 	var rules []Ruling

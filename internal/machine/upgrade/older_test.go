@@ -9,7 +9,7 @@ import (
 )
 
 // A snapshot goes through what one process says and another obeys, and means the same there.
-func TestWhatIsInForceIsUnderstoodByOlderProcesses(t *testing.T) {
+func TestOlderProcessesApplyCurrentRules(t *testing.T) {
 	table := &roost.Table{Pool: "fn"}
 	for _, id := range []roost.NodeID{"up", "draining", "down", "dead", "agreed", "removed"} {
 		table.Roster = append(table.Roster, roost.RosterNode{ID: id, Share: roost.WeightOne})
@@ -87,7 +87,7 @@ func TestWhatIsInForceIsUnderstoodByOlderProcesses(t *testing.T) {
 	}
 }
 
-func TestWhatOlderProcessesHaveIsAddedWhereItBelongs(t *testing.T) {
+func TestCountsOfOlderProcessesAreAddedToStatus(t *testing.T) {
 	o := OlderProcesses{all: []*olderProcess{{open: Open{
 		Listeners: []OpenListener{{Name: "web", Address: "a:80", Connections: 3}, {Name: "gone", Address: "a:81", Connections: 1}},
 		Nodes: []OpenNode{{Pool: "fn", Node: "n", InFlight: 1, Connections: 2}, {Pool: "fn", Node: "gone", Address: "b:1", Connections: 1},

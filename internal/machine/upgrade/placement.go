@@ -49,11 +49,11 @@ type PlacedNode struct {
 	Via     roost.MemberID    `json:"via,omitempty"`
 }
 
-// The acknowledgment timeout doubles from confirmWithin up to confirmAtLast, because an older
+// The acknowledgment timeout doubles from confirmWithin up to maxConfirmWait, because an older
 // process may be unable to decode our tables.
 const (
-	confirmWithin = time.Second
-	confirmAtLast = time.Minute
+	confirmWithin  = time.Second
+	maxConfirmWait = time.Minute
 )
 
 // sentPool is the state of a pool that was last sent to an older process.
@@ -73,7 +73,7 @@ func (p *olderProcess) placements(s *roost.Snapshot, open *Open, all []Open, tab
 			continue
 		}
 		view := s.Pools[i]
-		view.Pace.Rate = partOfRate(&view, open, all)
+		view.Pace.Rate = rateShare(&view, open, all)
 		if p.sent[has.Pool] == nil {
 			p.sent[has.Pool] = &sentPool{}
 		}
@@ -84,9 +84,9 @@ func (p *olderProcess) placements(s *roost.Snapshot, open *Open, all []Open, tab
 	return news
 }
 
-// partOfRate returns one older process's share of the balancer's move rate, which is divided among
+// rateShare returns one older process's share of the balancer's move rate, which is divided among
 // the older processes that have connections to move.
-func partOfRate(view *roost.PoolView, open *Open, all []Open) int {
+func rateShare(view *roost.PoolView, open *Open, all []Open) int {
 	parts := 1
 	for i := range all {
 		if &all[i] != open && slices.ContainsFunc(all[i].Census, func(c roost.Census) bool { return c.Pool == view.ID && c.Strays > 0 }) {
@@ -106,7 +106,7 @@ func (s *sentPool) next(view *roost.PoolView, has OpenPool, tables Tables, now t
 	}
 	next := placementOf(view)
 	if anew {
-		s.patience = min(max(2*s.patience, confirmWithin), confirmAtLast)
+		s.patience = min(max(2*s.patience, confirmWithin), maxConfirmWait)
 		s.resendAt = now.Add(s.patience)
 		if has.Table != next.Digest {
 			next.Table = tables.Encode(view.Table)

@@ -101,7 +101,7 @@ func TestOnlyChangesOfAPlacementAreSent(t *testing.T) {
 	}
 }
 
-func TestALostPlacementPausesMovesAndIsMadeUpFor(t *testing.T) {
+func TestLostPlacementPausesMovesAndIsResent(t *testing.T) {
 	p := pairOf(fleet("a"))
 	p.deliver(p.news(fleet("a")))
 	p.news(fleet("ab"))
@@ -117,7 +117,7 @@ func TestALostPlacementPausesMovesAndIsMadeUpFor(t *testing.T) {
 	}
 }
 
-func TestAProcessThatCannotReadTablesGetsFew(t *testing.T) {
+func TestResendsBackOffWhenTablesCannotBeDecoded(t *testing.T) {
 	p, latest, sent := pairOf(fleet("a")), fleet("ab"), 0
 	p.older.Tables.Decode = func([]byte) (*roost.Table, error) { return nil, errors.New("of another version") }
 	for range 2 * time.Minute / LookEvery {
@@ -193,7 +193,7 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 	want.Nodes[2].Ports = &roost.NodePorts{Public: "c.example", Addrs: map[string]string{"mqtt": "c:1883"}}
 	var o OlderProcesses
 	o.Meet([]*Link{toParent, toFirst}, start)
-	<-o.parent.spoke
+	<-o.parent.firstMessage
 	if sum := o.AddCensus([]roost.Census{census}); len(sum) != 1 || sum[0].Strays != 3 || !slices.Equal(sum[0].Slots, []uint32{3, 6}) {
 		t.Errorf("before it serves: %+v", sum)
 	}
@@ -232,7 +232,7 @@ func FuzzPlacements(f *testing.F) {
 }
 
 // Without its way the node would count as out of reach, and no connection would move there.
-func TestAnOlderProcessLearnsTheWayToANode(t *testing.T) {
+func TestOlderProcessReceivesRelayRouteToNode(t *testing.T) {
 	p := pairOf(fleet("ab"))
 	p.deliver(p.news(fleet("ab")))
 	latest, way := fleet("ab"), roost.Way{Member: "lb2", Pool: "fleet", Node: "b"}

@@ -51,8 +51,8 @@ const (
 	maxTail = 4 << 10
 )
 
-// errGivenUp is returned in a child whose parent has stopped waiting for it.
-var errGivenUp = errors.New("the process to be replaced has given up waiting, and goes on serving")
+// errParentGaveUp is returned in a child whose parent has stopped waiting for it.
+var errParentGaveUp = errors.New("the old process abandoned the upgrade and continues to serve")
 
 // readReport reads the child's report. It returns io.EOF if the child sent none.
 func readReport(from io.Reader) (report, error) {
@@ -68,7 +68,7 @@ func readReport(from io.Reader) (report, error) {
 		return report{}, err
 	}
 	if rep.Error == "" && rep.PID <= 0 {
-		return report{}, errors.New("it has no process id")
+		return report{}, errors.New("missing process ID")
 	}
 	return rep, nil
 }
@@ -145,7 +145,7 @@ func (p *Parent) Ready(version string) error {
 	if word == wordServe || word == "" && errors.Is(err, io.EOF) {
 		return nil
 	}
-	return errGivenUp
+	return errParentGaveUp
 }
 
 // Fail reports to the parent why this process cannot start.

@@ -103,7 +103,7 @@ func (r *Replaced) place(all []Placement) {
 		}
 		f := r.pools[p.Pool]
 		if err := f.place(&r.placed.Pools[i], &p, r.Tables); err != nil && !r.pools[p.Pool].behind {
-			r.Log.Warn("connections from before the upgrade do not move until this process can use the new one's table", "pool", p.Pool, "error", err)
+			r.Log.Warn("cannot use the new process's table; moves of connections from before the upgrade are paused", "pool", p.Pool, "error", err)
 		}
 		r.pools[p.Pool] = f
 	}

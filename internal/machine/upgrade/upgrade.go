@@ -72,7 +72,7 @@ func Start(ctx context.Context, o Options) (*Child, error) {
 
 func start(ctx context.Context, o Options) (*Child, error) {
 	if os.Getpid() == 1 {
-		return nil, errors.New("this process is the first of its container, whose end would end the new one too; " +
+		return nil, errors.New("this process is PID 1 of its container, so its exit would also kill the new process; " +
 			"replace the container instead")
 	}
 	if o.Path == "" {
@@ -92,7 +92,7 @@ func start(ctx context.Context, o Options) (*Child, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, o.Timeout, fmt.Errorf("it was not ready after %v", o.Timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, o.Timeout, fmt.Errorf("not ready after %v", o.Timeout))
 	defer cancel()
 	c, err := r.waitReady(ctx, o.Open)
 	if err != nil {
@@ -100,7 +100,7 @@ func start(ctx context.Context, o Options) (*Child, error) {
 		r.stop()
 		_, told := errors.AsType[childError](err)
 		if words := r.stderrTail.String(); words != "" && !told {
-			err = fmt.Errorf("%w; its last words:\n%s", err, words)
+			err = fmt.Errorf("%w; last output:\n%s", err, words)
 		}
 		return nil, fmt.Errorf("%s: %w", o.Path, err)
 	}
@@ -224,12 +224,12 @@ func (r *childProcess) waitReady(ctx context.Context, open func() Message) (*Chi
 	case errors.Is(err, io.EOF): // no process has the pipe open any more
 		select {
 		case <-r.ended:
-			return nil, fmt.Errorf("it ended before it was ready: %v", describe(r.err))
+			return nil, fmt.Errorf("exited before it was ready: %v", describe(r.err))
 		case <-time.After(endTimeout):
-			return nil, errors.New("it does not report; is it Roost, and a version that can be upgraded to?")
+			return nil, errors.New("sent no readiness report; is it a version of Roost that supports upgrades?")
 		}
 	case err != nil:
-		return nil, fmt.Errorf("it reports what is not understood: %w", err)
+		return nil, fmt.Errorf("invalid readiness report: %w", err)
 	case rep.Error != "":
 		return nil, childError(rep.Error)
 	}
@@ -237,7 +237,7 @@ func (r *childProcess) waitReady(ctx context.Context, open func() Message) (*Chi
 		r.link.Send(open()) // on failure, the next message carries the same state
 	}
 	if _, err := r.answer.WriteString(wordServe); err != nil {
-		return nil, errors.New("it ended when it was ready")
+		return nil, errors.New("exited right after reporting that it was ready")
 	}
 	return &Child{Version: rep.Version, PID: rep.PID, Link: r.link, process: r}, nil
 }

@@ -36,13 +36,13 @@ func script(t *testing.T, text string) string {
 	return file
 }
 
-func TestAChildThatIsNotReadyIsAnErrorThatSaysWhy(t *testing.T) {
+func TestUnreadyChildErrorIncludesCause(t *testing.T) {
 	for play, want := range map[string]string{
 		"says why":          "roost.yaml:3:5: unknown setting",
-		"exits":             "it ended before it was ready: exit status 1; its last words:\nfirst line\nno room on the device",
+		"exits":             "exited before it was ready: exit status 1; last output:\nfirst line\nno room on the device",
 		"panics":            "panic: a broken invariant",
-		"babbles":           "it reports what is not understood",
-		"is ready and dies": "it ended when it was ready",
+		"babbles":           "invalid readiness report",
+		"is ready and dies": "exited right after reporting that it was ready",
 	} {
 		t.Run(play, func(t *testing.T) {
 			_, err := attempt(t, play, limit)
@@ -65,7 +65,7 @@ func noChildren(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeRunIsAnError(t *testing.T) {
+func TestStartFailsOnUnrunnableBinary(t *testing.T) {
 	dir := t.TempDir()
 	text := filepath.Join(dir, "text")
 	if err := os.WriteFile(text, []byte("just words"), 0o700); err != nil {
@@ -80,8 +80,8 @@ func TestWhatCannotBeRunIsAnError(t *testing.T) {
 		dir:                        "permission denied",
 		locked:                     "permission denied",
 		text:                       "exec format error",
-		script(t, "exit 0"):        "it ended before it was ready: exit status 0",
-		script(t, "echo what is ROOST >&2; exit 7"): "exit status 7; its last words:\nwhat is ROOST",
+		script(t, "exit 0"):        "exited before it was ready: exit status 0",
+		script(t, "echo what is ROOST >&2; exit 7"): "exit status 7; last output:\nwhat is ROOST",
 	} {
 		_, err := Start(t.Context(), Options{Path: path, Timeout: limit})
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {
@@ -91,9 +91,9 @@ func TestWhatCannotBeRunIsAnError(t *testing.T) {
 	noChildren(t)
 }
 
-func TestOnlyTheLastLinesOfALoudChildAreKept(t *testing.T) {
+func TestOnlyTailOfChildStderrIsKept(t *testing.T) {
 	_, err := attempt(t, "is loud", limit)
-	_, words, _ := strings.Cut(fmt.Sprint(err), "last words:\n")
+	_, words, _ := strings.Cut(fmt.Sprint(err), "last output:\n")
 	lines := strings.Split(words, "\n")
 	if n := len(lines); n < 3 || lines[n-1] != "the end of it" || lines[n-2] != "line 1999" || !strings.HasPrefix(lines[0], "line 1") {
 		t.Errorf("kept %.100q...", words)
@@ -105,13 +105,13 @@ func TestOnlyTheLastLinesOfALoudChildAreKept(t *testing.T) {
 
 func TestAChildThatHangsIsKilledInTime(t *testing.T) {
 	_, err := attempt(t, "hangs", 200*time.Millisecond)
-	if err == nil || !strings.Contains(err.Error(), "it was not ready after 200ms") {
+	if err == nil || !strings.Contains(err.Error(), "not ready after 200ms") {
 		t.Errorf("error %v", err)
 	}
 	noChildren(t)
 }
 
-func TestTheEndOfTheContextEndsAChildThatIsNotReady(t *testing.T) {
+func TestCancelKillsUnreadyChild(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ready := filepath.Join(t.TempDir(), "started")
 	if err := syscall.Mkfifo(ready, 0o600); err != nil {
@@ -133,7 +133,7 @@ func TestTheEndOfTheContextEndsAChildThatIsNotReady(t *testing.T) {
 }
 
 // What a wrapper started is killed with it, though it is no child of ours.
-func TestWhatAWrapperStartedIsNotLeftBehind(t *testing.T) {
+func TestChildrenOfWrapperAreKilled(t *testing.T) {
 	life := filepath.Join(t.TempDir(), "life")
 	if err := syscall.Mkfifo(life, 0o600); err != nil {
 		t.Fatal(err)
@@ -215,7 +215,7 @@ func TestTheBinaryIsFoundAgain(t *testing.T) {
 	}
 }
 
-func TestAParentIsBelievedOnlyWhereItsPipesAre(t *testing.T) {
+func TestParentIsIgnoredWithoutItsPipes(t *testing.T) {
 	other, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
@@ -240,8 +240,8 @@ func TestAParentIsBelievedOnlyWhereItsPipesAre(t *testing.T) {
 }
 
 // A child beyond the reach of a signal must be told; one whose parent died must go on.
-func TestAReadyChildObeysItsParentsWord(t *testing.T) {
-	for word, want := range map[string]error{wordServe: nil, wordStop: errGivenUp, "": nil, "serv": errGivenUp} {
+func TestReadyChildFollowsParentsReply(t *testing.T) {
+	for word, want := range map[string]error{wordServe: nil, wordStop: errParentGaveUp, "": nil, "serv": errParentGaveUp} {
 		r, w, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
@@ -488,7 +488,7 @@ func TestAnUpgradeThatFailsLeavesTheProcessAsItWas(t *testing.T) {
 	for env, want := range map[string]string{
 		role + "=exits":       "no room on the device",
 		role + "=says why":    "unknown setting",
-		role + "=hangs":       "it was not ready after 500ms",
+		role + "=hangs":       "not ready after 500ms",
 		addresses + "=" + tcp: "are not asked for", // this one has inherited the unix socket, and closes it
 	} {
 		if got := g.say("upgrade " + env); !strings.Contains(got, want) {

@@ -24,7 +24,7 @@ func (w *Watcher) watchDirectories(notices *fsnotify.Watcher, files, before []st
 		for _, d := range dirs {
 			// Add the watch every time, because a recreated directory has none.
 			if err := notices.Add(d); err != nil && !slices.Contains(before, d) {
-				w.log.Warn("changed files are noticed late: cannot watch directory", "dir", d, "err", err, "poll", w.poll)
+				w.log.Warn("cannot watch directory; polling for changes instead", "dir", d, "err", err, "poll", w.poll)
 			}
 		}
 		// A directory created between the scan and Add produced no event, so scan again.

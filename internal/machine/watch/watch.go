@@ -71,7 +71,7 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 	defer tick.Stop()
 	notices, err := w.watcher()
 	if err != nil {
-		w.log.Warn("changed files are noticed late: cannot watch directories", "err", err, "poll", w.poll)
+		w.log.Warn("cannot watch directories; polling for changes instead", "err", err, "poll", w.poll)
 		notices = &fsnotify.Watcher{} // its channels are nil, so no events arrive
 	} else {
 		defer notices.Close() // waits for the watcher's goroutine

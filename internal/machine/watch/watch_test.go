@@ -146,7 +146,7 @@ var ways = []struct {
 	}},
 }
 
-func TestAChangeIsToldHoweverItIsMade(t *testing.T) {
+func TestEveryKindOfChangeIsReported(t *testing.T) {
 	for _, way := range ways {
 		t.Run(way.name, func(t *testing.T) {
 			t.Parallel() // each waits until its directory is quiet
@@ -163,7 +163,7 @@ func TestAChangeIsToldHoweverItIsMade(t *testing.T) {
 	}
 }
 
-func TestAFileThatGoesAndComesIsToldBothTimes(t *testing.T) {
+func TestRemovalAndRecreationAreBothReported(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "f")
 	write(t, file, "1")
 	w := New(quietLog())
@@ -177,7 +177,7 @@ func TestAFileThatGoesAndComesIsToldBothTimes(t *testing.T) {
 	n.wait("2")
 }
 
-func TestWhatHoldsTheSameIsNoNews(t *testing.T) {
+func TestUnchangedContentIsNotReported(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "f")
 	write(t, file, "1")
@@ -217,7 +217,7 @@ func TestWhatHoldsTheSameIsNoNews(t *testing.T) {
 	}
 }
 
-func TestADirectoryThatIsMadeAnewIsWatchedAgain(t *testing.T) {
+func TestRecreatedDirectoryIsWatchedAgain(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	file := filepath.Join(dir, "f")
 	write(t, file, "1")
@@ -231,7 +231,7 @@ func TestADirectoryThatIsMadeAnewIsWatchedAgain(t *testing.T) {
 	n.wait("2")
 }
 
-func TestWhatIsMadeOnTheWayToAFileIsNoticed(t *testing.T) {
+func TestCreationOfMissingPathComponentsIsNoticed(t *testing.T) {
 	for name, make := range map[string]func(dir, text string){
 		"directories": func(dir, text string) { write(t, filepath.Join(dir, "a", "b", "f"), text) },
 		"where a link leads to": func(dir, text string) {
@@ -255,7 +255,7 @@ func TestWhatIsMadeOnTheWayToAFileIsNoticed(t *testing.T) {
 	}
 }
 
-func TestFilesThatAreNamedByAChangeAreWatchedAtOnce(t *testing.T) {
+func TestFilesAddedByAChangeAreWatchedImmediately(t *testing.T) {
 	dir := t.TempDir()
 	first, second := filepath.Join(dir, "1", "f"), filepath.Join(dir, "2", "f")
 	write(t, first, "one")
@@ -275,7 +275,7 @@ func TestFilesThatAreNamedByAChangeAreWatchedAtOnce(t *testing.T) {
 	n.wait("three")
 }
 
-func TestThePollSeesWhatCannotBeWatched(t *testing.T) {
+func TestPollingCoversUnwatchableFiles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "f")
 	write(t, file, "1")
 	var log bytes.Buffer
@@ -331,7 +331,7 @@ func TestOtherFilesAreWatchedOnceTheyAreNamed(t *testing.T) {
 	n.wait("three")
 }
 
-func TestALookNeverBlocksOnWhatIsNoFile(t *testing.T) {
+func TestCheckNeverBlocksOnNonRegularFile(t *testing.T) {
 	dir := t.TempDir()
 	big := filepath.Join(dir, "big")
 	write(t, big, "")

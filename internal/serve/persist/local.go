@@ -49,7 +49,7 @@ func (l *Local) Run(ctx context.Context) error {
 func (l *Local) write() {
 	_, _, err := l.publish(func(*roost.Manifest) store.Lease { return store.Lease{} }, func(err error) bool { return !declined(err) })
 	if declined(err) {
-		l.o.Log.Error("the store holds later tables than are in force: another process writes it, or a backup was put back", "error", err)
+		l.o.Log.Error("the store has newer tables than those in effect: another process is writing to it, or a backup was restored", "error", err)
 	}
 }
 
@@ -100,7 +100,7 @@ func (l *Local) Pause() {
 func (l *Local) Resume() {
 	if l.claim != nil {
 		if err := l.claim.Take(); err != nil {
-			l.o.Log.Error("another balancer took the database meanwhile; end it, or this one", "error", err)
+			l.o.Log.Error("another balancer claimed the database in the meantime; stop one of the two balancers", "error", err)
 		}
 	}
 	l.writer.Resume()

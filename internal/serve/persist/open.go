@@ -27,8 +27,8 @@ const (
 	// is the timeout for each attempt.
 	retryEvery = time.Second
 	tryLimit   = 10 * time.Second
-	// tellEvery is how often Await logs that it is still waiting.
-	tellEvery = time.Minute
+	// logWaitEvery is how often Await logs that it is still waiting.
+	logWaitEvery = time.Minute
 )
 
 // SecondBalancer is advice, for error messages, on running two balancers on one machine.
@@ -80,7 +80,7 @@ func claimFile(cfg *roost.Config, log *slog.Logger) (path string, c *sqlstore.Cl
 	c, owner, err := sqlstore.ClaimFile(ctx, path, describe(cfg))
 	if errors.Is(err, store.Locked) && config.KeepsDefault(cfg) && path == cfg.Store && !sharesListener(cfg, owner) {
 		path = ownDatabase(cfg)
-		log.Warn("another balancer has the database in this state directory, and this one uses another there; better give it a directory of its own: --state",
+		log.Warn("another balancer holds the database in this state directory; using a separate database there; give this balancer its own directory with --state",
 			"taken", cfg.Store, "by", owner, "database", path)
 		c, owner, err = sqlstore.ClaimFile(ctx, path, describe(cfg))
 	}
@@ -88,7 +88,7 @@ func claimFile(cfg *roost.Config, log *slog.Logger) (path string, c *sqlstore.Cl
 	case errors.Is(err, store.Locked):
 		return path, nil, fmt.Errorf("%w: %s; %s", err, owner, SecondBalancer)
 	case err != nil: // such as a read-only directory; opening the store reports the consequences
-		log.Warn("the database cannot be claimed: another balancer could use it, too", "database", path, "error", err)
+		log.Warn("cannot lock the database; another balancer could use it at the same time", "database", path, "error", err)
 		return path, nil, nil
 	}
 	return path, c, nil
@@ -142,15 +142,15 @@ func Await(ctx context.Context, cfg *roost.Config, log *slog.Logger, waiting fun
 	for told := (time.Time{}); ; {
 		err := try(ctx, cfg.Store)
 		if err == nil && !told.IsZero() {
-			log.Info("the shared database is there")
+			log.Info("the shared database is available")
 		}
 		if !store.IsAway(err) {
 			return ctx.Err() == nil
 		}
 		waiting()
-		if now := time.Now(); now.Sub(told) >= tellEvery {
+		if now := time.Now(); now.Sub(told) >= logWaitEvery {
 			told = now
-			log.Warn("waiting for the shared database; there is no copy of it here, and no traffic is taken until it is there", "error", err)
+			log.Warn("waiting for the shared database; there is no local copy, so no traffic is accepted until it is available", "error", err)
 		}
 		select {
 		case <-tick.C:

@@ -45,7 +45,7 @@ func TestTwoBalancersWithOneStateDirectoryHaveDatabasesOfTheirOwn(t *testing.T) 
 	}
 	first := open("127.0.0.1:80")
 	second := open("127.0.0.1:81")
-	if !strings.Contains(log.String(), "better give it a directory of its own: --state") {
+	if !strings.Contains(log.String(), "give this balancer its own directory with --state") {
 		t.Errorf("the log: %s", &log)
 	}
 	if err := first.Save(&roost.Edits{}, &roost.Edits{Rev: 7}); err != nil {
@@ -62,7 +62,7 @@ func TestTwoBalancersWithOneStateDirectoryHaveDatabasesOfTheirOwn(t *testing.T) 
 	end(first, second)
 }
 
-func TestADatabaseThatWasNamedIsNotShared(t *testing.T) {
+func TestExplicitlyConfiguredDatabaseIsNotShared(t *testing.T) {
 	t.Parallel() // it waits for a lock
 	named := func(address string) *roost.Config {
 		cfg := listeningOn(address, t.TempDir())

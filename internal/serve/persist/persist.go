@@ -227,7 +227,7 @@ func (w *writer) read(pool roost.PoolID, d roost.Digest, encoded []byte) (*roost
 	}
 	t, err := place.Decode(encoded)
 	if err == nil && (t.Pool != pool || t.Digest != d) {
-		err = fmt.Errorf("it is %v of pool %q", t.Digest, t.Pool)
+		err = fmt.Errorf("found table %v of pool %q instead", t.Digest, t.Pool)
 	}
 	return t, err
 }
@@ -270,7 +270,7 @@ func (w *writer) note(err error) {
 	w.mu.Unlock()
 	switch {
 	case fault != "" && fault != before:
-		w.o.Log.Error("changes cannot be kept now, and are refused; traffic goes on", "error", err)
+		w.o.Log.Error("the store is failing; changes are refused, but traffic is unaffected", "error", err)
 	case fault == "" && before != "":
 		w.o.Log.Info("the store works again", "store", name(w.store))
 		w.wakeRun() // write pending tables without waiting for the next check

@@ -157,7 +157,7 @@ func (s *slow) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, ta
 	}
 }
 
-func TestWhatIsInForceIsKeptWithoutWaitingAndOnlyTheLatestIsStored(t *testing.T) {
+func TestTablesAreStoredAsynchronouslyAndCoalesced(t *testing.T) {
 	s := newSlow()
 	l := local(s)
 	end := run(t, l)
@@ -177,7 +177,7 @@ func TestWhatIsInForceIsKeptWithoutWaitingAndOnlyTheLatestIsStored(t *testing.T)
 	}
 }
 
-func TestAStoreThatHangsIsAFaultAndAskedAgainAtABoundedPace(t *testing.T) {
+func TestHungStoreIsAFaultAndRetriesAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlow()
 		l := local(s)
@@ -211,7 +211,7 @@ func TestAStoreThatHangsIsAFaultAndAskedAgainAtABoundedPace(t *testing.T) {
 	})
 }
 
-func TestWhatWaitsIsStoredAsSoonAsTheDiskHasRoomAgain(t *testing.T) {
+func TestPendingTablesAreStoredOnceDiskHasSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &faulty{Store: store.NewMemory()}
 		l := local(s)
@@ -235,8 +235,8 @@ func TestWhatWaitsIsStoredAsSoonAsTheDiskHasRoomAgain(t *testing.T) {
 	})
 }
 
-// TestAFileThatHasOtherTablesThanThoughtIsGivenAll has a backup put back into the file of a balancer.
-func TestAFileThatHasOtherTablesThanThoughtIsGivenAll(t *testing.T) {
+// TestFileWithUnexpectedTablesGetsAllTables has a backup put back into the file of a balancer.
+func TestFileWithUnexpectedTablesGetsAllTables(t *testing.T) {
 	s := &faulty{Store: store.NewMemory()}
 	l := local(s)
 	l.Keep(inForce(t, 1, "fn", "other"))
@@ -251,23 +251,23 @@ func TestAFileThatHasOtherTablesThanThoughtIsGivenAll(t *testing.T) {
 	}
 }
 
-func TestALeaderNoticesThatItsStoreWentBack(t *testing.T) {
+func TestLeaderDetectsStoreRollback(t *testing.T) {
 	s, events := leader(t, &faulty{Store: store.NewMemory(), shared: true})
 	at := func(seq uint64) store.Peek { return store.Peek{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: seq}} }
 	s.Keep(inForce(t, 5, "fn"))
-	s.looked(at(5))
+	s.handleCheck(at(5))
 	s.Keep(inForce(t, 6, "fn"))
-	s.looked(at(5)) // the store was asked before it took the sixth
+	s.handleCheck(at(5)) // the store was asked before it took the sixth
 	if len(*events) != 0 {
 		t.Fatalf("an alarm without a reason: %+v", *events)
 	}
-	s.looked(at(5))
+	s.handleCheck(at(5))
 	if want := (control.LeaseChanged{Term: 1, Epoch: at(5).Epoch}); len(*events) != 1 || (*events)[0] != want {
 		t.Errorf("told: %+v, want that it is at the fifth", *events)
 	}
 }
 
-func TestAProposalThatTheStoreDidNotTakeIsNotStoredLater(t *testing.T) {
+func TestFailedProposalIsNotStoredLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &faulty{Store: store.NewMemory(), shared: true}
 		s, events := leader(t, f)
@@ -281,7 +281,7 @@ func TestAProposalThatTheStoreDidNotTakeIsNotStoredLater(t *testing.T) {
 		}
 		look := func() roost.Epoch {
 			s.note(nil)
-			s.looked(store.Peek{})
+			s.handleCheck(store.Peek{})
 			synctest.Wait()
 			e, _ := stored(t, f)
 			return e
@@ -304,7 +304,7 @@ func TestAProposalThatTheStoreDidNotTakeIsNotStoredLater(t *testing.T) {
 
 // A leader that lost the lease may have decided before it knew. What it decided must not overwrite what the next leader did, nor what
 // it did itself when it led again.
-func TestWhatWasDecidedUnderAnEarlierLeaseIsNotStored(t *testing.T) {
+func TestProposalFromEarlierLeaseIsFenced(t *testing.T) {
 	for _, next := range []roost.Incarnation{{1}, {9}} {
 		f := &faulty{Store: store.NewMemory(), shared: true}
 		s, events := leader(t, f)
@@ -326,7 +326,7 @@ func TestWhatWasDecidedUnderAnEarlierLeaseIsNotStored(t *testing.T) {
 	}
 }
 
-func TestAStoreThatHasOtherTablesThanThoughtIsGivenAll(t *testing.T) {
+func TestStoreWithUnexpectedTablesGetsAllTables(t *testing.T) {
 	f := &faulty{Store: store.NewMemory(), shared: true}
 	s, events := leader(t, f)
 	m, tables := inForce(t, 1, "fn")
@@ -340,9 +340,9 @@ func TestAStoreThatHasOtherTablesThanThoughtIsGivenAll(t *testing.T) {
 	}
 }
 
-// TestWhatIsProposedOutlivesWhatCameIntoForceBefore has control find at once that more has changed: it proposes that, and then has
+// TestProposalIsNotReplacedByOlderManifest has control find at once that more has changed: it proposes that, and then has
 // what was in force for a moment kept.
-func TestWhatIsProposedOutlivesWhatCameIntoForceBefore(t *testing.T) {
+func TestProposalIsNotReplacedByOlderManifest(t *testing.T) {
 	f := &faulty{Store: store.NewMemory(), shared: true}
 	s, events := leader(t, f)
 	next, tables := inForce(t, 2, "later")
@@ -354,7 +354,7 @@ func TestWhatIsProposedOutlivesWhatCameIntoForceBefore(t *testing.T) {
 	}
 }
 
-func TestNobodyWaitsForAProposalOfALostLease(t *testing.T) {
+func TestProposalOfLostLeaseDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := leader(t, &faulty{Store: store.NewMemory(), shared: true})
 		s.Propose(&roost.Manifest{}, nil)
@@ -369,8 +369,8 @@ func TestNobodyWaitsForAProposalOfALostLease(t *testing.T) {
 	})
 }
 
-// TestWhoCannotReadWhatIsInForceDoesNotLead has a later version write a table that this one cannot read.
-func TestWhoCannotReadWhatIsInForceDoesNotLead(t *testing.T) {
+// TestBalancerThatCannotReadTablesDoesNotLead has a later version write a table that this one cannot read.
+func TestBalancerThatCannotReadTablesDoesNotLead(t *testing.T) {
 	f := &faulty{Store: store.NewMemory(), shared: true}
 	l, err := f.Lead(t.Context(), store.Bid{By: roost.Incarnation{9}, For: 100 * time.Millisecond})
 	if err != nil {
@@ -384,12 +384,12 @@ func TestWhoCannotReadWhatIsInForceDoesNotLead(t *testing.T) {
 	o := options()
 	o.Handle = func(e control.Event) { t.Errorf("it was taken: %+v", e) }
 	s := New(f, nil, o).(*Shared)
-	s.looked(store.Peek{Epoch: m.Epoch})
+	s.handleCheck(store.Peek{Epoch: m.Epoch})
 	if _, ok := s.mayLead(); ok {
 		t.Error("it would lead")
 	}
 	s.o.Tables.Put(m, nil) // another balancer had it
-	s.looked(store.Peek{Epoch: m.Epoch})
+	s.handleCheck(store.Peek{Epoch: m.Epoch})
 	if _, ok := s.mayLead(); !ok {
 		t.Error("it still would not")
 	}

@@ -20,13 +20,13 @@ type Shared struct {
 	// Guarded by mu.
 	toCopy     *roost.Manifest // not yet written to the local copy
 	lease      store.Lease     // zero unless this balancer is the leader
-	had        roost.Epoch     // minimum epoch of the store as of the last check
+	minEpoch   roost.Epoch     // minimum epoch of the store as of the last check
 	unreadable string          // why the store's current tables are unreadable; empty if readable
 }
 
 func newShared(db store.Store, o Options) *Shared {
 	s := &Shared{writer: newWriter(db, o)}
-	s.watch = lease.New(lease.Options{Store: db, Self: o.Self, Log: o.Log, MayLead: s.mayLead, Peeked: s.looked, LeaseChanged: s.setLease, Failed: s.note})
+	s.watch = lease.New(lease.Options{Store: db, Self: o.Self, Log: o.Log, MayLead: s.mayLead, Peeked: s.handleCheck, LeaseChanged: s.setLease, Failed: s.note})
 	return s
 }
 
@@ -111,7 +111,7 @@ func (s *Shared) write() {
 	switch {
 	case m == nil:
 	case err != nil:
-		s.o.Log.Debug("the store did not take what was proposed; it is proposed again", "error", err)
+		s.o.Log.Debug("failed to store the proposed tables; retrying", "error", err)
 		s.o.Handle(control.ProposalFailed{Epoch: m.Epoch})
 	default:
 		var tables []*roost.Table
@@ -124,16 +124,16 @@ func (s *Shared) write() {
 	}
 }
 
-// looked handles the result of a check of the store, and loads other balancers' changes.
-func (s *Shared) looked(now store.Peek) {
+// handleCheck handles the result of a check of the store, and loads other balancers' changes.
+func (s *Shared) handleCheck(now store.Peek) {
 	inForce := s.o.Tables.InForce()
 	s.mu.Lock()
-	waits, lease, had := s.waiting != nil, s.lease, s.had
+	waits, lease, minEpoch := s.waiting != nil, s.lease, s.minEpoch
 	if inForce != nil { // it came from the store, so the next check must find at least this epoch
-		s.had = inForce.Epoch
+		s.minEpoch = inForce.Epoch
 	}
 	s.mu.Unlock()
-	if lease != (store.Lease{}) && now.Epoch.Compare(had) < 0 {
+	if lease != (store.Lease{}) && now.Epoch.Compare(minEpoch) < 0 {
 		s.setLease(lease, now) // a backup that contains our current lease was restored
 		return
 	}
@@ -163,7 +163,7 @@ func (s *Shared) noteUnreadable(err error) {
 	s.unreadable = unreadable
 	s.mu.Unlock()
 	if unreadable != "" && unreadable != before {
-		s.o.Log.Error("what the store has in force cannot be read; this balancer goes on with what it has, and does not lead", "error", err)
+		s.o.Log.Error("cannot read the store's current tables; this balancer keeps its own and will not lead", "error", err)
 	}
 }
 

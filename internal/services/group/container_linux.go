@@ -29,7 +29,7 @@ func Of(init int) (*Group, error) {
 	if all, err := g.inNamespace(); err != nil {
 		return nil, err
 	} else if len(all) == 0 {
-		return nil, fmt.Errorf("no right to see process %d", init)
+		return nil, fmt.Errorf("no permission to inspect process %d", init)
 	}
 	for _, kind := range []Kind{Unified, Freezer} {
 		if dir, err := dirOf("/", strconv.Itoa(init), kind); err == nil && g.owns(dir, kind) {
@@ -59,13 +59,13 @@ func (g *Group) owns(dir string, kind Kind) bool {
 // processesBelow lists the processes in a cgroup and its descendants, which some containers create.
 func processesBelow(dir string) (pids []int, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if isFull(err) {
+		if isOutOfDescriptors(err) {
 			return err
 		} else if err != nil || !d.IsDir() { // the cgroup disappears with the container
 			return nil
 		}
 		text, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
-		if isFull(err) {
+		if isOutOfDescriptors(err) {
 			return err
 		}
 		for _, word := range strings.Fields(string(text)) {

@@ -26,7 +26,7 @@ func readProcess(pid int) (process, error) {
 	// The command name may contain spaces and parentheses.
 	f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(f) < 20 {
-		return process{}, fmt.Errorf("process %d: no state", pid)
+		return process{}, fmt.Errorf("process %d: malformed stat file", pid)
 	}
 	p := process{pid: pid, state: f[0][0]}
 	p.parent, _ = strconv.Atoi(f[1])
@@ -35,9 +35,11 @@ func readProcess(pid int) (process, error) {
 	return p, nil
 }
 
-// isFull reports whether err means that too many files are open. The process list is then unknown,
+// isOutOfDescriptors reports whether err means that too many files are open. The process list is then unknown,
 // and must not be treated as empty.
-func isFull(err error) bool { return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) }
+func isOutOfDescriptors(err error) bool {
+	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
+}
 
 // readProcesses returns all processes on this host.
 func readProcesses() (all []process, err error) {
@@ -53,7 +55,7 @@ func readProcesses() (all []process, err error) {
 			continue
 		}
 		p, e := readProcess(pid)
-		if isFull(e) {
+		if isOutOfDescriptors(e) {
 			return nil, e
 		} else if e == nil { // otherwise the process has exited
 			all = append(all, p)

@@ -50,7 +50,7 @@ func New(name string) (*Group, error) {
 
 func open(name string, kind Kind) (*Group, error) {
 	if name == "" || name[0] == '.' || strings.ContainsAny(name, "/\x00") {
-		return nil, fmt.Errorf("%q cannot name a group", name)
+		return nil, fmt.Errorf("invalid process group name %q", name)
 	}
 	if kind == Signals {
 		return Resume(Saved{Name: name, Kind: kind})
@@ -114,7 +114,7 @@ func Resume(s Saved) (*Group, error) {
 	// Without a cgroup, being a subreaper is how we find orphans. With one it is still needed,
 	// because Yama lets us inspect only our descendants.
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return nil, fmt.Errorf("become the parent of orphans: %w", err)
+		return nil, fmt.Errorf("become a child subreaper: %w", err)
 	}
 	if s.Kind == Unified {
 		dir, err := os.Open(s.Path)
@@ -254,30 +254,30 @@ func (g *Group) freeze() error {
 		if !g.await(freezeTime, func(events string) bool {
 			return strings.Contains(events, "frozen 1") || strings.Contains(events, "populated 0")
 		}) {
-			return errSlow
+			return errFreezeTimeout
 		}
 		return nil
 	case Freezer:
 		if err := g.write("freezer.state", "FROZEN"); err != nil {
 			return err
 		}
-		return patiently(func() bool {
+		return pollUntil(func() bool {
 			state, _ := os.ReadFile(filepath.Join(g.path, "freezer.state"))
 			return strings.TrimSpace(string(state)) == "FROZEN"
 		})
 	}
-	return patiently(g.stopAll())
+	return pollUntil(g.stopAll())
 }
 
-var errSlow = fmt.Errorf("a process still runs after %v; it may wait for a disk", freezeTime)
+var errFreezeTimeout = fmt.Errorf("a process is still running after %v; it may be blocked on disk I/O", freezeTime)
 
-// patiently polls done with backoff for up to freezeTime. It is for state changes that have no
+// pollUntil polls done with backoff for up to freezeTime. It is for state changes that have no
 // kernel notification.
-func patiently(done func() bool) error {
+func pollUntil(done func() bool) error {
 	pause := 50 * time.Microsecond
 	for end := time.Now().Add(freezeTime); !done(); pause = min(2*pause, 10*time.Millisecond) {
 		if time.Now().After(end) {
-			return errSlow
+			return errFreezeTimeout
 		}
 		time.Sleep(pause)
 	}
@@ -332,15 +332,15 @@ func (g *Group) Kill() error {
 	return err
 }
 
-// fullTime is the retry interval while too many files are open.
-const fullTime = 100 * time.Millisecond
+// descriptorRetryInterval is the retry interval while too many files are open.
+const descriptorRetryInterval = 100 * time.Millisecond
 
 // Wait waits up to limit for all processes to exit, and reports whether they did. A negative limit
 // means no timeout.
 func (g *Group) Wait(limit time.Duration) bool {
 	ended := g.wait(limit)
 	for ; !ended && limit < 0; ended = g.wait(limit) { // too many files are open
-		<-time.After(fullTime)
+		<-time.After(descriptorRetryInterval)
 	}
 	return ended
 }
@@ -351,7 +351,7 @@ func (g *Group) wait(limit time.Duration) bool {
 	}
 	for end := time.Now().Add(limit); ; {
 		pids, err := g.Processes()
-		if isFull(err) {
+		if isOutOfDescriptors(err) {
 			return false
 		} else if err != nil || len(pids) == 0 {
 			return true
@@ -423,7 +423,7 @@ func usable(path string, kind Kind) error {
 	}
 	text, err := os.ReadFile(filepath.Join(path, "cgroup.type"))
 	if t := strings.TrimSpace(string(text)); err == nil && t != "domain" { // our own cgroup is threaded
-		return fmt.Errorf("%s takes no processes: %s", path, t)
+		return fmt.Errorf("control group %s cannot hold processes: its type is %s", path, t)
 	}
 	return err
 }

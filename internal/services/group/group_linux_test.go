@@ -94,7 +94,7 @@ func count(t *testing.T, g *Group) int {
 	return len(pids)
 }
 
-func TestAFrozenGroupTakesNoTime(t *testing.T) {
+func TestFrozenGroupUsesNoCPU(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		g, _, _ := start(t, kind, program)
 		until(t, "all processes are there", func() bool { return count(t, g) == processes })
@@ -124,7 +124,7 @@ func TestAFrozenGroupTakesNoTime(t *testing.T) {
 }
 
 // A process that is about to stop can start another one, which gets no signal.
-func TestNoneIsBornIntoAFrozenGroup(t *testing.T) {
+func TestProcessForkedDuringFreezeIsFrozen(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		g, _, _ := start(t, kind, `echo ready; while :; do sh -c "while :; do :; done" & kill -9 $!; done`)
 		for range 100 {
@@ -147,7 +147,7 @@ func TestNoneIsBornIntoAFrozenGroup(t *testing.T) {
 	})
 }
 
-func TestKillEndsAllAlsoFrozenOnes(t *testing.T) {
+func TestKillIncludesFrozenProcesses(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		for _, frozen := range []bool{false, true} {
 			g, c, _ := start(t, kind, program)
@@ -189,7 +189,7 @@ func TestTheRestOfAGroupIsFoundWhenItsFirstProcessHasEnded(t *testing.T) {
 }
 
 // Numbers of processes are used again, for those of other services too.
-func TestAStrangerWithTheNumberOfTheFirstProcessIsLeftAlone(t *testing.T) {
+func TestProcessThatReusesLeaderPIDIsIgnored(t *testing.T) {
 	stranger := exec.Command("sleep", "1000")
 	stranger.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := stranger.Start(); err != nil {
@@ -275,7 +275,7 @@ func TestOrphansAreFoundFromTheSavedGroup(t *testing.T) {
 	})
 }
 
-func TestAResumedGroupIsTheSame(t *testing.T) {
+func TestResumeRecreatesSavedGroup(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		g, c, _ := start(t, kind, program)
 		until(t, "all processes are there", func() bool { return count(t, g) == processes })
@@ -305,7 +305,7 @@ func TestAResumedGroupIsTheSame(t *testing.T) {
 	})
 }
 
-func TestANameIsNoPath(t *testing.T) {
+func TestGroupNameMustNotBeAPath(t *testing.T) {
 	for _, name := range []string{"", ".", "..", "a/b", "../a"} {
 		if g, err := New(name); err == nil {
 			t.Errorf("%q: %v", name, g.Kind())
@@ -314,7 +314,7 @@ func TestANameIsNoPath(t *testing.T) {
 }
 
 // Signals must do where nobody may make a control group.
-func TestWithoutRights(t *testing.T) {
+func TestWithoutPrivileges(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("this is how the others run")
 	}

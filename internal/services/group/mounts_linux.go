@@ -38,7 +38,7 @@ func dirOf(root, process string, kind Kind) (string, error) {
 		// the real root.
 		below, err := filepath.Rel(unescape(f[3]), own)
 		if strings.HasPrefix(own, "/..") {
-			return "", fmt.Errorf("%v: process %s is in a group that we cannot see", kind, process)
+			return "", fmt.Errorf("%v: process %s is in a control group outside this namespace", kind, process)
 		} else if err != nil || !filepath.IsLocal(below) {
 			below = "."
 		}

@@ -22,7 +22,7 @@ func (c *calls) bind(call *notification) bool {
 		b := Bind{Port: address.Port(), Family: own.family}
 		switch {
 		case b.Port != c.program.Port || b.Port == 0:
-			c.tell(b)
+			c.reportBind(b)
 			return false
 		case own.given, c.unused[own.cookie]:
 			return true // a restart of a call that we already handled
@@ -36,7 +36,7 @@ func (c *calls) bind(call *notification) bool {
 			b.Problem, b.Unused = nil, address.Addr()
 			c.unused[own.cookie] = unix.Bind(own.fd, sockaddr(netip.AddrPortFrom(loopback(address.Addr()), 0))) == nil
 		}
-		c.tell(b)
+		c.reportBind(b)
 		return b.Given || c.unused[own.cookie]
 	})
 }
@@ -45,10 +45,10 @@ func (c *calls) bind(call *notification) bool {
 func (c *calls) listen(own tcpSocket) bool {
 	switch {
 	case own.given:
-		c.tell(Bind{Port: c.program.Port, Family: own.family, Given: true, Listens: true})
+		c.reportBind(Bind{Port: c.program.Port, Family: own.family, Given: true, Listens: true})
 		return true // skip the call to preserve our backlog
 	case !c.unused[own.cookie]:
-		c.tell(Bind{Port: portOf(own.fd), Family: own.family, Listens: true})
+		c.reportBind(Bind{Port: portOf(own.fd), Family: own.family, Listens: true})
 	}
 	return false
 }
@@ -79,7 +79,7 @@ func (c *calls) replace(call *notification, own tcpSocket, listener int, ip neti
 		return ErrUnused
 	}
 	if !c.program.Shares {
-		if err := dress(listener, own.fd); err != nil {
+		if err := copySocketOptions(listener, own.fd); err != nil {
 			return err
 		}
 	}

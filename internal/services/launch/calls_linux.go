@@ -163,7 +163,7 @@ func (c *calls) waits(call *notification) bool {
 	return ioctl(c.fd, notifyIDValid, unsafe.Pointer(&call.ID)) == nil
 }
 
-func (c *calls) tell(b Bind) {
+func (c *calls) reportBind(b Bind) {
 	if c.program.Bound != nil {
 		c.program.Bound(b)
 	}
@@ -175,9 +175,9 @@ func (c *calls) failed(call *notification, err error) {
 	case errors.Is(err, unix.EFAULT), errors.Is(err, unix.EBADF): // the program's own error, which the kernel will return
 	case !c.waits(call):
 	case errors.Is(err, unix.EPERM):
-		c.tell(Bind{Problem: errors.New("no right to see what the program binds: run Roost as the same user, or give it CAP_SYS_PTRACE")})
+		c.reportBind(Bind{Problem: errors.New("no permission to inspect the program's bind calls: run Roost as the same user, or give it CAP_SYS_PTRACE")})
 	default:
-		c.tell(Bind{Problem: fmt.Errorf("see what the program binds: %w", err)})
+		c.reportBind(Bind{Problem: fmt.Errorf("inspect the program's bind call: %w", err)})
 	}
 }
 

@@ -26,7 +26,7 @@ func (p Program) find() (string, error) {
 		}
 	}
 	if len(p.Command) == 0 || p.Command[0] == "" {
-		return "", fmt.Errorf("%w: it is empty", ErrNotFound)
+		return "", fmt.Errorf("%w: the command is empty", ErrNotFound)
 	}
 	name, path := p.Command[0], ""
 	for _, variable := range p.Environment {
@@ -66,7 +66,7 @@ func (p Program) find() (string, error) {
 	case strings.Contains(name, "/"):
 		return "", fmt.Errorf("%w: %s", ErrNotFound, files[0])
 	}
-	return "", fmt.Errorf("%w: %s is in no directory of PATH=%s", ErrNotFound, name, path)
+	return "", fmt.Errorf("%w: %s is not in PATH=%s", ErrNotFound, name, path)
 }
 
 // Check returns an error if Start is certain to fail, because the command or directory is missing
@@ -100,7 +100,7 @@ func (p Program) explain(file string, err error) error {
 	case errors.Is(err, syscall.EPERM) && p.Credential != nil:
 		return fmt.Errorf("%w: only root can start a program as %s", ErrNotAllowed, p.user())
 	case errors.Is(err, syscall.ENOENT):
-		return fmt.Errorf("%w: %s is there, but not the interpreter that it names", ErrNotFound, file)
+		return fmt.Errorf("%w: %s exists, but its interpreter does not", ErrNotFound, file)
 	case errors.Is(err, syscall.ENOEXEC):
 		return fmt.Errorf("%w: %s is neither a program for this machine nor a script that begins with a line like #!/bin/sh", ErrNotAllowed, file)
 	}

@@ -50,11 +50,11 @@ func Receive(conn *net.UnixConn) (Container, error) {
 	// Read only to the end of the JSON value, because runc keeps the connection open.
 	all := io.MultiReader(bytes.NewReader(text[:n]), io.LimitReader(conn, limit))
 	if err := json.NewDecoder(all).Decode(&message); err != nil {
-		return Container{}, fmt.Errorf("state of a container: %w", err)
+		return Container{}, fmt.Errorf("read container state: %w", err)
 	}
 	i := slices.Index(message.Fds, "seccompFd")
 	if i < 0 || i >= len(files) {
-		return Container{}, errors.New("state of a container: no seccompFd")
+		return Container{}, errors.New("read container state: no seccompFd")
 	}
 	c := Container{ID: message.State.ID, PID: message.Pid, Metadata: message.Metadata, Notifications: files[i]}
 	files[i] = nil

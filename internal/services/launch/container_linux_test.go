@@ -75,7 +75,7 @@ func needRunc(t *testing.T) {
 	}
 }
 
-func TestTheRuntimeOfAContainerGivesUsItsNotifications(t *testing.T) {
+func TestContainerRuntimePassesSeccompDescriptor(t *testing.T) {
 	needRunc(t)
 	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unix"})
 	if err != nil {

@@ -134,11 +134,11 @@ type Exit struct {
 func (e Exit) String() string {
 	switch {
 	case e.Signal != 0:
-		return fmt.Sprintf("was ended by signal %d (%v)", int(e.Signal), e.Signal)
+		return fmt.Sprintf("was terminated by signal %d (%v)", int(e.Signal), e.Signal)
 	case e.Status < 0:
 		return "ended"
 	}
-	return fmt.Sprintf("ended with status %d", e.Status)
+	return fmt.Sprintf("exited with status %d", e.Status)
 }
 
 // Errors from Start wrap one of these, and explain the problem and its fix in terms meant for the
@@ -155,7 +155,7 @@ var (
 
 // ErrUnused is returned by Program.Listener for a family in which no client can arrive. See
 // Bind.Unused.
-var ErrUnused = errors.New("no client can arrive at this socket")
+var ErrUnused = errors.New("this socket is unreachable for clients")
 
 // Saved is the state of a Process that is passed across execve to a new version of this program.
 // Its descriptors stay open under the same numbers.

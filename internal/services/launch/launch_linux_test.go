@@ -61,7 +61,7 @@ func TestOurListenerHasTheOptionsOfTheProgramsSocket(t *testing.T) {
 }
 
 // As on Linux 5.4, and where a container's filter forbids clone3.
-func TestAProgramStartsWhereItCannotStartInItsGroup(t *testing.T) {
+func TestStartFallsBackWithoutCloneIntoCgroup(t *testing.T) {
 	dir, err := os.Open(t.TempDir()) // is no control group
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestAProgramStartsWhereItCannotStartInItsGroup(t *testing.T) {
 	process.Wait()
 }
 
-func TestOtherSocketsGoOnUntouched(t *testing.T) {
+func TestOtherSocketsAreUnaffected(t *testing.T) {
 	listener := newListener(t, IPv4)
 	_, used, _ := net.SplitHostPort(address(t, newListener(t, IPv4)))
 	_, own, _ := net.SplitHostPort(address(t, listener))
@@ -138,7 +138,7 @@ func TestAnotherProcessTakesOver(t *testing.T) {
 	cmd := exec.Command("/proc/self/exe", "helper", "supervise")
 	cmd.ExtraFiles = []*os.File{newListener(t, IPv4)}
 	output, err := cmd.CombinedOutput()
-	want := "3000 IPv4 true false <nil>\n3000 IPv4 true false <nil>\n3000 IPv4 true true <nil>\nended with status 0\n"
+	want := "3000 IPv4 true false <nil>\n3000 IPv4 true false <nil>\n3000 IPv4 true true <nil>\nexited with status 0\n"
 	if err != nil || string(output) != want {
 		t.Errorf("%v\ngot %swant %s", err, output, want)
 	}
@@ -161,7 +161,7 @@ func TestContinueAfterSaved(t *testing.T) {
 }
 
 func TestExit(t *testing.T) {
-	for command, want := range map[string]string{"exit 3": "ended with status 3", "kill -9 $$": "was ended by signal 9 (killed)"} {
+	for command, want := range map[string]string{"exit 3": "exited with status 3", "kill -9 $$": "was terminated by signal 9 (killed)"} {
 		p := start(t, Program{Command: []string{"/bin/sh", "-c", command}, Listener: only(nil)})
 		if got := p.Wait().String(); got != want {
 			t.Errorf("%s: got %q, want %q", command, got, want)
@@ -169,7 +169,7 @@ func TestExit(t *testing.T) {
 	}
 }
 
-func TestErrorsSayWhatToDo(t *testing.T) {
+func TestStartErrorsSuggestAFix(t *testing.T) {
 	dir := publicDir(t)
 	write(t, filepath.Join(dir, "plain"), "hello")
 	write(t, filepath.Join(dir, "text"), "hello")
@@ -185,12 +185,12 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		kind error
 		want string
 	}{
-		{Program{}, ErrNotFound, "command not found: it is empty"},
+		{Program{}, ErrNotFound, "command not found: the command is empty"},
 		{Program{Command: []string{"nodee"}, Environment: []string{"PATH=/usr/bin:/bin"}}, ErrNotFound,
-			"command not found: nodee is in no directory of PATH=/usr/bin:/bin"},
+			"command not found: nodee is not in PATH=/usr/bin:/bin"},
 		{Program{Command: []string{"./server"}, Dir: dir}, ErrNotFound, "command not found: DIR/server"},
 		{Program{Command: []string{"/no/server"}, Dir: dir}, ErrNotFound, "command not found: /no/server"},
-		{Program{Command: []string{"./script"}, Dir: dir}, ErrNotFound, "command not found: DIR/script is there, but not the interpreter that it names"},
+		{Program{Command: []string{"./script"}, Dir: dir}, ErrNotFound, "command not found: DIR/script exists, but its interpreter does not"},
 		{Program{Command: []string{"true"}, Dir: dir + "/shop"}, ErrNoDirectory, "working directory not found: DIR/shop"},
 		{Program{Command: []string{"./plain"}, Dir: dir}, ErrNotAllowed, "not allowed: " + me + " may not execute DIR/plain; allow it with chmod +x"},
 		{Program{Command: []string{"./text"}, Dir: dir}, ErrNotAllowed,
@@ -212,11 +212,11 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 	nothingLeft(t)
 }
 
-func TestWhereNoListenerCanBeHandedOver(t *testing.T) {
+func TestErrorsWhenHandoverIsImpossible(t *testing.T) {
 	const (
 		forbidden = "cannot hand over a listener: a seccomp filter forbids %s here; allow it with --cap-add SYS_PTRACE (Docker, Podman), " +
 			"or \"SystemCallFilter=@system-service seccomp pidfd_getfd\" (systemd)\n"
-		old = "cannot hand over a listener: this kernel does not tell of what programs bind; it takes Linux 5.9 or later\n"
+		old = "cannot hand over a listener: this kernel cannot intercept bind calls; Linux 5.9 or later is required\n"
 	)
 	for _, test := range []struct {
 		call  int
@@ -243,18 +243,18 @@ func TestWhereNoListenerCanBeHandedOver(t *testing.T) {
 	defer output.Close()
 	start(t, Program{Command: helper("forbidden", "0", "0"), Output: output, Listener: only(nil)}).Wait()
 	text, _ := os.ReadFile(output.Name())
-	if want := "cannot hand over a listener: somebody else is told of what this process binds, such as a container runtime with a listenerPath\n"; string(text) != want {
+	if want := "cannot hand over a listener: another process already receives this process's seccomp notifications, such as a container runtime with a listenerPath\n"; string(text) != want {
 		t.Errorf("in a program that we started:\ngot  %swant %s", text, want)
 	}
 }
 
 // Such as root in a container of Docker, with a service of another user.
-func TestWithoutTheRightToLook(t *testing.T) {
+func TestWithoutPtracePermission(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can start programs of other users")
 	}
 	output, err := exec.Command("/proc/self/exe", "helper", "blind").CombinedOutput()
-	want := "no right to see what the program binds: run Roost as the same user, or give it CAP_SYS_PTRACE\n"
+	want := "no permission to inspect the program's bind calls: run Roost as the same user, or give it CAP_SYS_PTRACE\n"
 	if err != nil || string(output) != want {
 		t.Errorf("%v\ngot  %swant %s", err, output, want)
 	}
@@ -275,7 +275,7 @@ func TestSetuid(t *testing.T) {
 			t.Fatal(err)
 		}
 		end(p)
-	} else if message := "cannot hand over a listener: " + program + " changes its user (setuid); only a Roost that runs as root can hand one to it"; fmt.Sprint(err) != message {
+	} else if message := "cannot hand over a listener: " + program + " is setuid or setgid, so Roost must run as root"; fmt.Sprint(err) != message {
 		t.Errorf("got %v, want %s", err, message)
 	}
 	if got := run(t, Program{Command: []string{"/bin/grep", "NoNewPrivs", "/proc/self/status"}, Listener: only(nil)}); got != want {
@@ -309,7 +309,7 @@ func TestAProgramStartsInItsControlGroup(t *testing.T) {
 	}
 }
 
-func TestOnOwnThreadIsNeverTheFirst(t *testing.T) {
+func TestOnOwnThreadAvoidsMainThread(t *testing.T) {
 	for range 100 {
 		onOwnThread(func() {
 			if unix.Gettid() == unix.Getpid() {

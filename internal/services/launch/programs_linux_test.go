@@ -174,7 +174,7 @@ var programs = []struct {
 	}, []Family{IPv4, IPv6Only}, false},
 }
 
-func TestProgramsAnswerWhoWaitedForThem(t *testing.T) {
+func TestProgramsServeQueuedClients(t *testing.T) {
 	for _, p := range programs {
 		t.Run(p.name, func(t *testing.T) {
 			need(t, p.needs)

@@ -75,7 +75,7 @@ func Start(p Program) (*Process, error) {
 		if notifications, err = installFilter(p.filtered()); err != nil {
 			return
 		}
-		if err = keepsRights(path); err == nil {
+		if err = checkSetuid(path); err == nil {
 			process, err = begin()
 		}
 		if err != nil {
@@ -109,7 +109,7 @@ func Resume(saved Saved, p Program) (*Process, error) {
 func Adopt(pid int, notifications *os.File, p Program) (*Process, error) {
 	defer notifications.Close()
 	if kind, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", notifications.Fd())); err != nil || kind != "anon_inode:seccomp notify" {
-		return nil, fmt.Errorf("a container's runtime sent %s, not the kernel's notifications", kind)
+		return nil, fmt.Errorf("the container runtime sent %s instead of a seccomp notification descriptor", kind)
 	}
 	process, err := os.FindProcess(pid)
 	if err != nil {
@@ -266,9 +266,9 @@ func tryCalls(notifications int) error {
 	return nil
 }
 
-// keepsRights returns an error if path is setuid or setgid and would not gain its privileges,
+// checkSetuid returns an error if path is setuid or setgid and would not gain its privileges,
 // because installFilter set no_new_privs on this thread.
-func keepsRights(path string) error {
+func checkSetuid(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || info.Mode()&(os.ModeSetuid|os.ModeSetgid) == 0 {
 		return nil
@@ -276,19 +276,19 @@ func keepsRights(path string) error {
 	if given, err := unix.PrctlRetInt(unix.PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0); err != nil || given == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s changes its user (setuid); only a Roost that runs as root can hand one to it", ErrNoHandover, path)
+	return fmt.Errorf("%w: %s is setuid or setgid, so Roost must run as root", ErrNoHandover, path)
 }
 
 func noHandover(call string, err error) error {
 	switch {
 	case errors.Is(err, unix.EBUSY):
-		return fmt.Errorf("%w: somebody else is told of what this process binds, such as a container runtime with a listenerPath",
+		return fmt.Errorf("%w: another process already receives this process's seccomp notifications, such as a container runtime with a listenerPath",
 			ErrNoHandover)
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES), errors.Is(err, unix.ENOSYS) && call != "seccomp" && call != "ioctl":
 		return fmt.Errorf("%w: a seccomp filter forbids %s here; allow it with --cap-add SYS_PTRACE (Docker, Podman), or "+
 			`"SystemCallFilter=@system-service seccomp pidfd_getfd" (systemd)`, ErrNoHandover, call)
 	case errors.Is(err, unix.ENOSYS), errors.Is(err, unix.EINVAL):
-		return fmt.Errorf("%w: this kernel does not tell of what programs bind; it takes Linux 5.9 or later", ErrNoHandover)
+		return fmt.Errorf("%w: this kernel cannot intercept bind calls; Linux 5.9 or later is required", ErrNoHandover)
 	}
 	return fmt.Errorf("%w: %s: %w", ErrNoHandover, call, err)
 }

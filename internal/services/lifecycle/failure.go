@@ -10,15 +10,15 @@ import (
 	"roost/internal/format/human"
 )
 
-// complaint matches the error lines of node.js, Python, Java, Go, Docker and Podman.
-var complaint = regexp.MustCompile(`^(?:Uncaught |Exception in thread "[^"]*" )?(?:Error: |docker: (?:Error response from daemon: )?|((?:[\w.]*(?:Error|Exception)|panic|fatal error)(?: \[\w+\])?: ))(.+)`)
+// errorLine matches the error lines of node.js, Python, Java, Go, Docker and Podman.
+var errorLine = regexp.MustCompile(`^(?:Uncaught |Exception in thread "[^"]*" )?(?:Error: |docker: (?:Error response from daemon: )?|((?:[\w.]*(?:Error|Exception)|panic|fatal error)(?: \[\w+\])?: ))(.+)`)
 
 // LastWords returns the line near the end of a program's output that explains why it exited. That
 // is often not the last line, because many runtimes print a stack trace after the error.
 func LastWords(output string) string {
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	for i := len(lines) - 1; i >= 0; i-- {
-		if m := complaint.FindStringSubmatch(strings.TrimSpace(lines[i])); m != nil {
+		if m := errorLine.FindStringSubmatch(strings.TrimSpace(lines[i])); m != nil {
 			return m[1] + m[2]
 		}
 	}
@@ -35,20 +35,20 @@ func (m *Machine) problem(format string, args ...any) {
 	m.log(true, "%s", m.Problem)
 }
 
-// late reports why a starting program is still unreachable, once it has taken too long. The program
+// reportSlowStart reports why a starting program is still unreachable, once it has taken too long. The program
 // keeps running, because some need minutes to start.
-func (m *Machine) late() {
+func (m *Machine) reportSlowStart() {
 	switch {
 	case m.Late:
 		return
 	case m.NotReady != "" && m.past(m.Since, listenTime):
 		m.problem(`is not ready after %s: %s`, human.DurationRounded(time.Duration(m.now-m.Since)), m.NotReady)
-	case m.Other != 0 && m.past(m.Since, otherTime) && m.listenerHasItsPort():
+	case m.Other != 0 && m.past(m.Since, wrongPortTime) && m.listenerHasItsPort():
 		m.problem(`listens on port %d, not %d; if it found its port in use, give the listener another port; otherwise correct "port"`, m.Other, m.Service.Port)
-	case m.Other != 0 && m.past(m.Since, otherTime):
+	case m.Other != 0 && m.past(m.Since, wrongPortTime):
 		m.problem(`listens on port %d, not %d; set "port: %d"`, m.Other, m.Service.Port, m.Other)
 	case m.Other == 0 && m.past(m.Since, listenTime):
-		m.problem(`listens on no port after %s; let it listen on port %d, or set "port" to its own`, human.DurationRounded(time.Duration(m.now-m.Since)), m.Service.Port)
+		m.problem(`is not listening on any port after %s; make it listen on port %d, or set "port" to the port that it uses`, human.DurationRounded(time.Duration(m.now-m.Since)), m.Service.Port)
 	default:
 		return
 	}
@@ -71,7 +71,7 @@ func (m *Machine) failed(e Failed) {
 			m.log(false, "%s", e.Why)
 			m.Then = ThenStart
 		}
-		m.over()
+		m.afterExit()
 		return
 	}
 	if e.Relay && m.State == Starting && m.Relayed == "" {
@@ -84,7 +84,7 @@ func (m *Machine) failed(e Failed) {
 	if m.State == Starting {
 		m.Then = m.retry()
 	}
-	m.over()
+	m.afterExit()
 }
 
 // ended handles the exit of a program, whether expected or not.
@@ -94,20 +94,20 @@ func (m *Machine) ended(e Ended) {
 	}
 	switch m.State {
 	case Starting, Running, Frozen:
-		m.Then = m.verdict(e)
+		m.Then = m.handleUnexpectedExit(e)
 	case Draining, Ending:
 	default:
 		return
 	}
 	if e.Left == 0 {
-		m.over()
+		m.afterExit()
 	} else if m.State != Ending { // "npm start" has three processes, and any could keep accepting
 		m.end()
 	}
 }
 
-// over moves to the next state once all processes of the instance have exited.
-func (m *Machine) over() {
+// afterExit moves to the next state once all processes of the instance have exited.
+func (m *Machine) afterExit() {
 	switch {
 	case m.Gone || m.Then == ThenStop && !m.alwaysRuns():
 		m.stopped()
@@ -118,28 +118,28 @@ func (m *Machine) over() {
 	}
 }
 
-// verdict logs an unexpected exit and decides what happens next.
-func (m *Machine) verdict(e Ended) Then {
-	how := "ended with status " + strconv.Itoa(e.Status)
+// handleUnexpectedExit logs an unexpected exit and decides what happens next.
+func (m *Machine) handleUnexpectedExit(e Ended) Then {
+	how := "exited with status " + strconv.Itoa(e.Status)
 	if e.Signal != "" {
-		how = "was ended by " + e.Signal
+		how = "was terminated by " + e.Signal
 	}
 	how += " after " + human.DurationRounded(time.Duration(m.now-m.Started))
-	words := ", without a word"
+	words := ", with no output"
 	if e.LastWords != "" {
-		words = "; its last words: " + e.LastWords
+		words = "; last output: " + e.LastWords
 	}
 	clean := e.Signal == "" && e.Status == 0
-	switch well := m.Listened > 0 && m.past(m.Listened, wellTime); {
-	case !well && clean && e.Left > 0:
-		m.problem("%s and left %d processes; let its command stay in the foreground", how, e.Left)
+	switch stable := m.Listened > 0 && m.past(m.Listened, stableTime); {
+	case !stable && clean && e.Left > 0:
+		m.problem("%s and left %d processes running; make its command stay in the foreground", how, e.Left)
 		return m.retry()
-	case well && clean && !m.alwaysRuns():
+	case stable && clean && !m.alwaysRuns():
 		m.log(false, "%s; the next connection starts it", how)
 		return ThenStop
-	case well:
+	case stable:
 		m.Failures = 0
-		m.log(true, "%s%s; it starts again at once, as it had been stable", how, words)
+		m.log(true, "%s%s; restarting immediately because it had been stable", how, words)
 		return ThenStart
 	}
 	m.problem("%s%s", how, words)
@@ -151,13 +151,13 @@ func (m *Machine) retry() Then {
 	m.Failures++
 	n := m.Failures - 1
 	if m.Listened > 0 {
-		if n -= freeEnds; n < 0 {
-			m.log(false, "starts again at once")
+		if n -= immediateRestarts; n < 0 {
+			m.log(false, "restarting immediately")
 			return ThenStart
 		}
 	}
 	m.Pause = min(time.Second<<min(n, 10), maxPause)
-	m.log(false, "starts again in %s; failures in a row: %d", human.DurationRounded(m.Pause), m.Failures)
+	m.log(false, "restarting in %s; consecutive failures: %d", human.DurationRounded(m.Pause), m.Failures)
 	if m.Listened == 0 || m.Pause >= longPause {
 		m.refuse(true, m.Pause)
 	}

@@ -31,18 +31,18 @@ import (
 )
 
 const (
-	// wellTime is how long a program must listen to count as stable. A stable program is restarted
+	// stableTime is how long a program must listen to count as stable. A stable program is restarted
 	// immediately when it exits.
-	wellTime = 5 * time.Second
-	// freeEnds is the number of consecutive short runs that are also restarted immediately,
+	stableTime = 5 * time.Second
+	// immediateRestarts is the number of consecutive short runs that are also restarted immediately,
 	// provided that the program listened.
-	freeEnds = 3
+	immediateRestarts = 3
 	// maxPause is the maximum backoff before a restart.
 	maxPause = time.Minute
 	// longPause is the backoff from which clients get a 503 instead of waiting.
 	longPause = 4 * time.Second
-	// otherTime is how long a program may listen only on other ports, which it may open first.
-	otherTime = 5 * time.Second
+	// wrongPortTime is how long a program may listen only on other ports, which it may open first.
+	wrongPortTime = 5 * time.Second
 	// listenTime is how long clients are kept waiting for a program to listen.
 	listenTime = time.Minute
 	// drainTime is how long open connections may delay a requested stop.
@@ -59,9 +59,9 @@ const (
 	sleepTime = time.Second
 	// synTime is the maximum duration of a TCP handshake. After that, the client retransmits and
 	// reaches the next instance.
-	synTime    = time.Second
-	drainLook  = 50 * time.Millisecond
-	seldomLook = 5 * time.Second
+	synTime            = time.Second
+	drainCheckInterval = 50 * time.Millisecond
+	slowCheckInterval  = 5 * time.Second
 	// busy is the fraction of a CPU below which usage counts as an idle runtime's housekeeping.
 	busy = 0.02
 	// uploadRate is the rate, in bytes per second, below which outbound data counts as a heartbeat.
@@ -166,7 +166,7 @@ func (m *Machine) Step(now int64, e Event) []Action {
 	case Unready:
 		m.Unready = true
 	case Asked:
-		m.asked(e)
+		m.handleCommand(e)
 	case Tick:
 		m.tick()
 	}
@@ -211,12 +211,12 @@ func (m *Machine) wanted(s roost.Service) {
 		}
 	case Starting, Running:
 		if changed {
-			m.log(false, "its configuration changed, so it is started again")
+			m.log(false, "configuration changed; restarting")
 			m.finish(ThenStart)
 		}
 	case Frozen:
 		if changed { // it is idle, so there is no need to restart it now
-			m.log(false, "its configuration changed, so it ends; the next connection starts it")
+			m.log(false, "configuration changed; stopping until the next connection")
 			m.finish(ThenStop)
 		} else if m.alwaysRuns() {
 			m.thaw()
@@ -252,7 +252,7 @@ func (m *Machine) waiting() {
 	// In all other states, the connection waits for a transition that is already pending.
 }
 
-func (m *Machine) asked(a Asked) {
+func (m *Machine) handleCommand(a Asked) {
 	switch a {
 	case Wake:
 		m.Held = false
@@ -389,7 +389,7 @@ func (m *Machine) stopTimeout() time.Duration { return cmp.Or(m.Service.StopTime
 func (m *Machine) tick() {
 	switch m.State {
 	case Starting:
-		m.late()
+		m.reportSlowStart()
 	case Running, Draining:
 		m.do(Look{})
 	case Frozen:
@@ -399,9 +399,9 @@ func (m *Machine) tick() {
 	case Ending:
 		if m.past(m.Since, m.stopTimeout()) {
 			if m.Unready && !m.Killed {
-				m.log(true, "had no container yet %s after it was to end, so it was killed; pull the image before", human.DurationRounded(m.stopTimeout()))
+				m.log(true, "was killed because its container had not started %s after the stop request; pull the image in advance", human.DurationRounded(m.stopTimeout()))
 			} else if !m.Killed {
-				m.log(true, "still ran %s after SIGTERM, so it was killed; let it end on SIGTERM, or raise stop_timeout", human.DurationRounded(m.stopTimeout()))
+				m.log(true, "was killed because it was still running %s after SIGTERM; make it exit on SIGTERM, or raise stop_timeout", human.DurationRounded(m.stopTimeout()))
 			}
 			m.Killed = true
 			m.enter(Ending) // restart the timeout, to repeat the kill if necessary
@@ -422,17 +422,17 @@ func (m *Machine) next() int64 {
 		case m.Late:
 			return 0
 		case m.Other != 0:
-			return m.Since + int64(otherTime)
+			return m.Since + int64(wrongPortTime)
 		}
 		return m.Since + int64(listenTime)
 	case Running:
-		if every := m.lookEvery(); every > 0 {
+		if every := m.checkInterval(); every > 0 {
 			return max(m.Looked, m.Since) + int64(every)
 		}
 	case Frozen:
 		return m.stopAt()
 	case Draining:
-		return m.now + int64(drainLook)
+		return m.now + int64(drainCheckInterval)
 	case Ending:
 		return m.Since + int64(m.stopTimeout())
 	case Paused:
@@ -449,21 +449,21 @@ func (m *Machine) stopAt() int64 {
 	return max(m.Active+int64(m.Service.Stop), m.StopFrom)
 }
 
-// lookEvery returns how often to check a running instance, or 0 if it never freezes or stops.
-func (m *Machine) lookEvery() time.Duration {
+// checkInterval returns how often to check a running instance, or 0 if it never freezes or stops.
+func (m *Machine) checkInterval() time.Duration {
 	freeze, stop := m.freezeAfter(), m.Service.Stop
 	switch {
 	case m.alwaysRuns() || freeze == 0 && stop == 0:
 		return 0
 	case m.CloseBy > 0:
-		return drainLook
+		return drainCheckInterval
 	case freeze == 0 || stop > 0 && stop < freeze:
 		freeze = stop
 	}
 	if m.past(m.Active, freeze) { // open connections keep it awake
-		return seldomLook
+		return slowCheckInterval
 	}
-	return min(max(freeze/10, drainLook), seldomLook)
+	return min(max(freeze/10, drainCheckInterval), slowCheckInterval)
 }
 
 // freezeAfter returns the idle time after which the instance freezes, or 0 if it never does.

@@ -2,7 +2,7 @@ package lifecycle
 
 import "testing"
 
-func TestLastWordsSayWhatIsWrong(t *testing.T) {
+func TestLastWordsFindsTheErrorLine(t *testing.T) {
 	for output, want := range map[string]string{
 		"":                                  "",
 		"listening\nbye\n\n":                "bye",

@@ -40,9 +40,9 @@ func (m *Machine) seen(e Seen) {
 			}
 		case float64(uploaded) > uploadRate*passed.Seconds():
 			m.Active = m.now
-			m.KeptUpBy = "it sends data over a connection of its own"
+			m.KeptUpBy = "it is sending data on an outbound connection"
 		}
-		m.rest(e)
+		m.handleIdle(e)
 	case Frozen:
 		m.asleep(e)
 	case Draining:
@@ -63,29 +63,31 @@ func describeClients(e Seen) string {
 	return ""
 }
 
-// rest freezes or stops a program that has been idle for long enough.
-func (m *Machine) rest(e Seen) {
+// handleIdle freezes or stops a program that has been idle for long enough.
+func (m *Machine) handleIdle(e Seen) {
 	if at := m.stopAt(); at > 0 && m.now >= at && e.Open == 0 {
-		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
+		m.log(false, "idle for %s; stopping", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 		return
 	}
 	overdue := m.stopAt() > 0 && m.past(m.Traffic, m.Service.Stop) && (e.Open > 0 || m.Active == m.now)
 	if overdue && m.Reported != m.Traffic && m.KeptUpBy != "" {
 		m.Reported = m.Traffic
-		m.log(false, "does not stop: %s", m.KeptUpBy)
+		m.log(false, "not stopping: %s", m.KeptUpBy)
 		if e.Open > 0 {
 			m.do(KeepAlive{})
 		}
 	}
-	if f := m.freezeAfter(); f > 0 && m.past(m.Active, f) && !m.owes(e) {
+	if f := m.freezeAfter(); f > 0 && m.past(m.Active, f) && !m.owesResponse(e) {
 		m.freeze()
 	}
 }
 
-// owes reports whether a client may be waiting for a response. That assumption expires after
+// owesResponse reports whether a client may be waiting for a response. That assumption expires after
 // answerTime, because some clients, such as WebSockets, send data without expecting a response.
-func (m *Machine) owes(e Seen) bool { return e.Unanswered > 0 && !m.past(e.LastByte, answerTime) }
+func (m *Machine) owesResponse(e Seen) bool {
+	return e.Unanswered > 0 && !m.past(e.LastByte, answerTime)
+}
 
 // asleep handles a Seen event for a frozen program.
 func (m *Machine) asleep(e Seen) {
@@ -93,7 +95,7 @@ func (m *Machine) asleep(e Seen) {
 		// The program may have read a request between the last check and the freeze. No unread data
 		// would then be left to wake it.
 		m.Fresh = false
-		if e.Waiting > 0 || m.owes(e) || e.LastByte > m.Active+int64(tickTime) {
+		if e.Waiting > 0 || m.owesResponse(e) || e.LastByte > m.Active+int64(tickTime) {
 			m.thaw()
 			return
 		}
@@ -108,7 +110,7 @@ func (m *Machine) asleep(e Seen) {
 		return
 	}
 	if e.Open == 0 {
-		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
+		m.log(false, "idle for %s; stopping", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 		return
 	}
@@ -121,11 +123,11 @@ func (m *Machine) asleep(e Seen) {
 // closing handles a Seen event for a program that was thawed to close its idle connections.
 func (m *Machine) closing(e Seen, came bool) {
 	switch {
-	case came || m.owes(e):
+	case came || m.owesResponse(e):
 		m.CloseBy, m.Active = 0, m.now
 	case e.Open == 0:
 		m.CloseBy = 0
-		m.log(false, "was silent for %s, so it stops", human.DurationRounded(time.Duration(m.now-m.Active)))
+		m.log(false, "idle for %s; stopping", human.DurationRounded(time.Duration(m.now-m.Active)))
 		m.finish(ThenStop)
 	case m.now >= m.CloseBy:
 		m.StopFrom = m.now + max(int64(m.Service.Stop), m.now-m.Active) // back off between attempts
@@ -142,12 +144,12 @@ func (m *Machine) drain(e Seen) {
 	if e.Handshakes > 0 && !m.past(m.Since, synTime) { // the handshakes may predate the Divert
 		reached++
 	}
-	idle := m.Last && e.Waiting+e.Handshakes == 0 && !m.owes(e) && m.past(max(e.LastByte, m.Since), sleepTime)
+	idle := m.Last && e.Waiting+e.Handshakes == 0 && !m.owesResponse(e) && m.past(max(e.LastByte, m.Since), sleepTime)
 	if reached > 0 && !idle && !m.past(m.Since, drainTime) {
 		return
 	}
 	if e.Open > 0 && !idle {
-		m.log(true, "ends with connections open for %s: %d", human.DurationRounded(time.Duration(m.now-m.Since)), e.Open)
+		m.log(true, "stopping after a drain of %s; connections still open: %d", human.DurationRounded(time.Duration(m.now-m.Since)), e.Open)
 	}
 	m.end()
 }

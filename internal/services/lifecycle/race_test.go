@@ -269,7 +269,7 @@ func (w *world) run() {
 }
 
 // Whatever comes between two actions: a request is cut only when a program was given drainTime, and none is left without an answer.
-func TestNothingIsLostBetweenTwoActions(t *testing.T) {
+func TestNoRequestIsLostBetweenActions(t *testing.T) {
 	for seed := range uint64(700) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		pick := func(d ...time.Duration) time.Duration { return d[r.IntN(len(d))] }

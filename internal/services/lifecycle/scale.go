@@ -7,28 +7,28 @@ import (
 )
 
 const (
-	// lookTime is the normal interval between checks of the instances.
-	lookTime = 250 * time.Millisecond
-	// quickLook is the interval while connections are queued, which may not last long.
-	quickLook = 20 * time.Millisecond
+	// scaleCheckInterval is the normal interval between checks of the instances.
+	scaleCheckInterval = 250 * time.Millisecond
+	// quickCheckInterval is the interval while connections are queued, which may not last long.
+	quickCheckInterval = 20 * time.Millisecond
 	// waitTime is how long connections must be queued before another instance starts.
 	waitTime = 100 * time.Millisecond
 	// If a queue shrinks by 1/soonOver within waitTime, it will be empty within a second.
 	soonOver = 10
-	// fullTime is how long the CPU must be saturated before another instance starts.
-	fullTime = 500 * time.Millisecond
-	// fullShare is the fraction of a CPU per instance that counts as saturated.
-	fullShare = 0.8
-	// calmShare is the fraction of a CPU per remaining instance below which fewer instances
+	// saturatedTime is how long the CPU must be saturated before another instance starts.
+	saturatedTime = 500 * time.Millisecond
+	// saturatedShare is the fraction of a CPU per instance that counts as saturated.
+	saturatedShare = 0.8
+	// lowLoadShare is the fraction of a CPU per remaining instance below which fewer instances
 	// suffice.
-	calmShare = 0.5
-	// calmTime is how long the load must be low before scaling down.
-	calmTime = 750 * time.Millisecond
-	// The load must also be low for calmStarts times the startup time, to amortize starts.
-	calmStarts = 5
-	// Scaling up within regretTime of scaling down increases the delay before the next scale-down.
-	regretTime = 2 * time.Second
-	maxCalm    = 10 * time.Minute
+	lowLoadShare = 0.5
+	// scaleDownDelay is how long the load must be low before scaling down.
+	scaleDownDelay = 750 * time.Millisecond
+	// The load must also be low for scaleDownStartFactor times the startup time, to amortize starts.
+	scaleDownStartFactor = 5
+	// Scaling up within flapWindow of scaling down increases the delay before the next scale-down.
+	flapWindow        = 2 * time.Second
+	maxScaleDownDelay = 10 * time.Minute
 	// longQueue is the excess queue length above which an instance must catch up before it gets new
 	// connections.
 	longQueue = 8
@@ -50,7 +50,7 @@ type Scale struct {
 	Full    int64         // since when the CPU has been saturated, or 0
 	Calm    int64         // since when fewer instances would have sufficed, or 0
 	Fewer   int64         // time of the last scale-down
-	Keep    time.Duration // scale-down delay, unless calmStarts requires a longer one
+	Keep    time.Duration // scale-down delay, unless scaleDownStartFactor requires a longer one
 	From    int64         // start of the current measurement period
 	Used    time.Duration // CPU time used since From
 	Busy    float64       // CPUs in use in the previous period
@@ -79,10 +79,10 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	if ready != s.Ready {
 		s.Ready, s.Settled, s.From, s.Used = ready, now, now, 0
 	}
-	if past := now - s.From; past >= int64(lookTime) {
+	if past := now - s.From; past >= int64(scaleCheckInterval) {
 		s.Busy = float64(s.Used) / float64(past)
 		s.From, s.Used = now, 0
-		since(&s.Full, s.Busy >= fullShare*float64(ready), now-past)
+		since(&s.Full, s.Busy >= saturatedShare*float64(ready), now-past)
 	}
 	step := max(1, n/2)
 	if waiting < s.Queue-s.Queue/soonOver {
@@ -91,7 +91,7 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	if since(&s.Waits, waiting > 0 && waiting >= ready, now); s.Waits == now {
 		s.Queue = waiting
 	}
-	since(&s.Calm, waiting == 0 && s.Busy < calmShare*float64(n-step), now)
+	since(&s.Calm, waiting == 0 && s.Busy < lowLoadShare*float64(n-step), now)
 
 	least := max(of.Min, 1)
 	s.Want = min(max(n, least), max(of.Max, 1))
@@ -100,29 +100,29 @@ func (s *Scale) Step(now int64, of roost.Service, start time.Duration, all []Loa
 	case s.Want != n: // dictated by the configuration
 	case ready < n: // wait to see the effect of the instance that is starting
 	case n < of.Max && long(s.Waits, waitTime) && long(s.Settled, waitTime):
-		why = "connections wait"
-	case n < of.Max && long(s.Full, fullTime) && s.From > s.Settled:
-		why = "its CPU is full"
+		why = "connections are queued"
+	case n < of.Max && long(s.Full, saturatedTime) && s.From > s.Settled:
+		why = "CPU is saturated"
 	}
 	switch {
 	case s.Want != n:
 	case why != "":
 		s.Want = min(n+step, of.Max)
-		if s.Fewer > 0 && !long(s.Fewer, regretTime) {
-			s.Keep = min(2*max(s.Keep, calmTime), maxCalm)
+		if s.Fewer > 0 && !long(s.Fewer, flapWindow) {
+			s.Keep = min(2*max(s.Keep, scaleDownDelay), maxScaleDownDelay)
 		} else {
-			s.Keep = calmTime
+			s.Keep = scaleDownDelay
 		}
-	case n > least && long(s.Calm, max(s.Keep, calmTime, calmStarts*start)):
-		s.Want, s.Fewer, why = max(n-step, least), now, "fewer are enough"
+	case n > least && long(s.Calm, max(s.Keep, scaleDownDelay, scaleDownStartFactor*start)):
+		s.Want, s.Fewer, why = max(n-step, least), now, "load is low"
 	}
-	every := lookTime
+	every := scaleCheckInterval
 	switch {
 	case s.Want != n || ready < n:
 	case least >= of.Max: // no scaling is possible; check only for hung instances
 		every = time.Second
 	case n < of.Max && s.Waits > 0:
-		every = quickLook
+		every = quickCheckInterval
 	}
 	s.Next = now + int64(every)
 	return why

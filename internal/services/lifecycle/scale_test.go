@@ -124,7 +124,7 @@ func (f *farm) want(counts ...int) {
 	f.counts, f.at = f.counts[len(f.counts)-1:], f.at[len(f.at)-1:]
 }
 
-func TestMoreWhileConnectionsWaitAndFewerLater(t *testing.T) {
+func TestScaleUpOnQueueAndDownLater(t *testing.T) {
 	for clients := 8; clients <= 64; clients *= 2 {
 		t.Run(fmt.Sprint(clients), func(t *testing.T) {
 			f := newFarm(t, 4)
@@ -145,7 +145,7 @@ func TestMoreWhileConnectionsWaitAndFewerLater(t *testing.T) {
 	}
 }
 
-func TestFullCPU(t *testing.T) {
+func TestScaleUpOnSaturatedCPU(t *testing.T) {
 	f := newFarm(t, 8)
 	f.works = 1 // for example by connections that stay open: new instances do not get any of it
 	f.run(time.Minute)
@@ -161,7 +161,7 @@ func TestFullCPU(t *testing.T) {
 }
 
 // Two are too many and one is not enough, which only shows when there is one.
-func TestRegret(t *testing.T) {
+func TestScaleDownBacksOffAfterFlapping(t *testing.T) {
 	f := newFarm(t, 2)
 	f.clients = 2
 	f.run(20 * time.Minute)
@@ -170,7 +170,7 @@ func TestRegret(t *testing.T) {
 	}
 }
 
-func TestAQueueThatIsSoonOver(t *testing.T) {
+func TestScaleWithShortLivedQueue(t *testing.T) {
 	f := newFarm(t, 8)
 	f.takes = time.Millisecond
 	f.all[0].queue = 500

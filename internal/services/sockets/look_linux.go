@@ -39,7 +39,7 @@ func Look(port uint16, processes ...int) (Connections, error) {
 	if err != nil {
 		var e error
 		if c, all, e = read("/proc/net", port); e != nil {
-			return c, fmt.Errorf("look at the connections of port %d: %w", port, errors.Join(err, e))
+			return c, fmt.Errorf("list connections on port %d: %w", port, errors.Join(err, e))
 		}
 	}
 	latest, ports := accepted{silence: math.MaxInt64}, []uint16{port}
@@ -47,7 +47,7 @@ func Look(port uint16, processes ...int) (Connections, error) {
 	// List the processes' sockets after the connections, so that a connection accepted in between
 	// has been counted as waiting.
 	if theirs := socketsOf(processes); theirs != nil {
-		crowded := len(all) >= mostConnections
+		crowded := len(all) >= maxConnections
 		all = slices.DeleteFunc(all, func(a accepted) bool { return theirs[a.inode] == holder{} })
 		for _, a := range all {
 			delete(theirs, a.inode)
@@ -67,7 +67,7 @@ func Look(port uint16, processes ...int) (Connections, error) {
 			c.Unanswered++
 		}
 	}
-	if c.Accepted == 0 && c.Waiting < mostConnections && err == nil {
+	if c.Accepted == 0 && c.Waiting < maxConnections && err == nil {
 		if latest, err = lastEnd(ports); err != nil {
 			return c, err
 		}
@@ -119,7 +119,7 @@ func Waiters(port uint16) (all []Waiter, err error) {
 			}
 			all = append(all, w)
 		}
-		return len(all) < mostConnections
+		return len(all) < maxConnections
 	})
 	return all, err
 }
@@ -170,7 +170,7 @@ func diagnose(port uint16) (c Connections, all []accepted, err error) {
 			a.setTimes(tcpInfo(answer[answerSize:]))
 			all = append(all, a)
 		}
-		return len(all) < mostConnections && c.Waiting < mostConnections
+		return len(all) < maxConnections && c.Waiting < maxConnections
 	})
 	return c, all, err
 }
@@ -291,7 +291,7 @@ func read(dir string, port uint16) (c Connections, all []accepted, err error) {
 			return c, nil, err
 		}
 		local := fmt.Sprintf(":%04X", port)
-		for s := bufio.NewScanner(f); s.Scan() && len(all)+c.Waiting < mostConnections; {
+		for s := bufio.NewScanner(f); s.Scan() && len(all)+c.Waiting < maxConnections; {
 			w := strings.Fields(s.Text()) // number, local, remote, state, queues, timer, retransmits, user, timeout, inode
 			if len(w) < 10 || !strings.HasSuffix(w[1], local) {
 				continue

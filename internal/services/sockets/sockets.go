@@ -35,6 +35,6 @@ type Waiter struct {
 // IsLocal reports whether a client that has connected to the address local is on this host.
 func IsLocal(client, local netip.Addr) bool { return client.IsLoopback() || client == local }
 
-// mostConnections is the maximum number of connections examined. A program with that many is
+// maxConnections is the maximum number of connections examined. A program with that many is
 // neither idle nor about to stop.
-const mostConnections = 20_000
+const maxConnections = 20_000

@@ -166,7 +166,7 @@ func until(t *testing.T, what string, done func() bool) {
 	}
 }
 
-func TestLookTellsWhatConnectionsDo(t *testing.T) {
+func TestLookReportsConnectionActivity(t *testing.T) {
 	p := start(t)
 	if c := p.look(); c.Accepted+c.Unanswered+c.Waiting+c.Handshakes != 0 {
 		t.Errorf("without a client: %+v", c)
@@ -237,7 +237,7 @@ func TestAShortConnectionIsRemembered(t *testing.T) {
 	}
 }
 
-func TestAHandshakeThatIsNotOverCounts(t *testing.T) {
+func TestIncompleteHandshakeIsCounted(t *testing.T) {
 	ln, err := net.Listen("tcp", ":0") // of both families
 	if err != nil {
 		t.Fatal(err)
@@ -266,7 +266,7 @@ func TestAHandshakeThatIsNotOverCounts(t *testing.T) {
 	until(t, "it waits", func() bool { c, _ := Look(uint16(port)); return c.Waiting == 1 && c.Handshakes == 0 })
 }
 
-func TestAFrozenProgramIsNeeded(t *testing.T) {
+func TestWatcherWakesFrozenProgramOnActivity(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -342,7 +342,7 @@ func TestPausedDownloadWakesWhenItsClientReads(t *testing.T) {
 	<-read
 }
 
-func TestWhatCameBeforeTheFreezeCounts(t *testing.T) {
+func TestDataSentBeforeWatchWakesProgram(t *testing.T) {
 	p := start(t)
 	client := p.dial()
 	ask(t, client, "hello")
@@ -417,7 +417,7 @@ func TestThousandsOfConnections(t *testing.T) {
 	}
 }
 
-func TestWithoutRights(t *testing.T) {
+func TestWithoutPrivileges(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("this is how the others run")
 	}

@@ -36,11 +36,11 @@ type address struct {
 	forwards *forwards
 	beside   bool // it overlaps another address
 
-	mu    sync.Mutex                  // guards the fields below
-	all   map[launch.Family][]*socket // in the order of the kernel's SO_REUSEPORT array
-	front map[launch.Family]*socket
-	known []launch.Family // families that the last program bound; nil if unknown
-	heir  string          // overlapping address that takes over its clients; empty if none
+	mu              sync.Mutex                  // guards the fields below
+	all             map[launch.Family][]*socket // in the order of the kernel's SO_REUSEPORT array
+	front           map[launch.Family]*socket
+	known           []launch.Family // families that the last program bound; nil if unknown
+	fallbackAddress string          // overlapping address that takes over its clients; empty if none
 }
 
 // synTime is the maximum duration of a TCP handshake. After that, clients retransmit their SYN.
@@ -184,7 +184,7 @@ func (a *address) spread(family launch.Family) {
 	list := a.all[family]
 	var places []int
 	for i, s := range list {
-		if s.takes {
+		if s.getsConnections {
 			places = append(places, i)
 		}
 	}
@@ -198,12 +198,12 @@ func (a *address) spread(family launch.Family) {
 
 // take starts or stops steering new connections to the sockets of an instance. It is needed only
 // with several instances.
-func (a *address) take(sockets []*socket, takes bool) {
+func (a *address) take(sockets []*socket, getsConnections bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range sockets {
-		if s.takes != takes && (!takes || s.left == 0 && !s.released) {
-			s.takes = takes
+		if s.getsConnections != getsConnections && (!getsConnections || s.left == 0 && !s.released) {
+			s.getsConnections = getsConnections
 			a.spread(s.family)
 		}
 	}
@@ -220,7 +220,7 @@ func (a *address) divert(taken []*socket) {
 		if !slices.Contains(taken, old) { // already reserved for the next instance; no program would release it
 			continue
 		}
-		if a.heir != "" {
+		if a.fallbackAddress != "" {
 			old.left = now()
 			old.pause()
 		} else if !a.widen(old) && a.replace(old) != nil {
@@ -235,7 +235,7 @@ func (a *address) replace(old *socket) error {
 	if err != nil {
 		return err
 	}
-	old.left, old.takes = now(), false
+	old.left, old.getsConnections = now(), false
 	a.add(s)
 	a.spread(s.family)
 	return nil
@@ -274,7 +274,7 @@ func (a *address) abandon(unused []*socket) {
 	defer a.mu.Unlock()
 	for _, s := range unused {
 		switch {
-		case s.released, s.empties:
+		case s.released, s.beingEmptied:
 		case a.front[s.family] == nil && len(a.front) > 0:
 			a.drop(s)
 		default:
@@ -291,7 +291,7 @@ func (a *address) release() (listeners []Listener) {
 	for _, family := range slices.Sorted(maps.Keys(a.front)) {
 		s := a.front[family]
 		s.unpause()
-		s.released, s.takes = true, false
+		s.released, s.getsConnections = true, false
 		alone := true
 		for _, other := range a.all[family] {
 			if !other.released {
@@ -324,13 +324,13 @@ func (a *address) files() (files []syscall.Conn) {
 // empty starts a goroutine that forwards the connections that are queued on s or still in their
 // handshake, and then closes s. The goroutine is short-lived, and forwards.emptying tracks it.
 func (a *address) empty(s *socket) {
-	if s.empties { // started when the address was retired, before the program exited
+	if s.beingEmptied { // started when the address was retired, before the program exited
 		return
 	}
 	if s.left == 0 {
 		s.left = now()
 	}
-	s.empties = true
+	s.beingEmptied = true
 	if s.extra || a.front[s.family] == nil {
 		s.pause()
 	}
@@ -370,11 +370,11 @@ func (a *address) target() string {
 }
 
 func (a *address) lockedTarget() string {
-	if a.heir != "" {
-		return a.heir
+	if a.fallbackAddress != "" {
+		return a.fallbackAddress
 	}
 	ip := a.host.IP
-	if a.isAnywhere() {
+	if a.isWildcard() {
 		ip = net.IPv4(127, 0, 0, 1)
 		if len(a.front) == 1 && a.front[launch.IPv6Only] != nil {
 			ip = net.IPv6loopback
@@ -417,7 +417,7 @@ func (a *address) unlist(s *socket) {
 // a.mu.
 func (a *address) drains() bool {
 	for _, list := range a.all {
-		if slices.ContainsFunc(list, func(s *socket) bool { return s.left > 0 && !s.empties && !s.released }) {
+		if slices.ContainsFunc(list, func(s *socket) bool { return s.left > 0 && !s.beingEmptied && !s.released }) {
 			return true
 		}
 	}

@@ -104,7 +104,7 @@ func TestASocketIsEmptiedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.leaveTo("127.0.0.2:1")
+	a.setFallback("127.0.0.2:1")
 	if !a.retire() {
 		t.Error("it has an heir, and is not retired")
 	}
@@ -115,7 +115,7 @@ func TestASocketIsEmptiedOnce(t *testing.T) {
 	}
 }
 
-func TestWhereClientsGoFromAnAddress(t *testing.T) {
+func TestFallbackAddressOf(t *testing.T) {
 	t.Parallel()
 	ports := byPort(map[roost.ServiceID]string{"a": ":80", "b": "10.0.0.1:81", "c": "[::1]:82", "d": ownKey + "d 127.0.0.1:0", "e": ownKey + "e "})
 	for key, want := range map[string]string{
@@ -129,7 +129,7 @@ func TestWhereClientsGoFromAnAddress(t *testing.T) {
 		ownKey + "d 127.0.0.1:0": "",
 		ownKey + "f :0":          "",
 	} {
-		if got := heirOf(key, ports); got != want {
+		if got := fallbackAddressOf(key, ports); got != want {
 			t.Errorf("%s: %q, want %q", key, got, want)
 		}
 	}

@@ -22,18 +22,18 @@ type Client struct {
 	path         string
 }
 
-// helloTime is the timeout for Dial. It is long enough even while the supervisor is being upgraded.
-const helloTime = 10 * time.Second
+// dialTimeout is the timeout for Dial. It is long enough even while the supervisor is being upgraded.
+const dialTimeout = 10 * time.Second
 
 // Dial returns a client for the supervisor at the socket path. The error wraps ErrNotRunning if no
 // supervisor listens there.
 func Dial(path string) (*Client, error) {
 	c := &Client{path: path}
-	ctx, cancel := context.WithTimeout(context.Background(), helloTime)
+	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()
 	answer, err := c.call(ctx, request{Call: "version"}, nil)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return nil, fmt.Errorf("the supervisor at %s runs, but has not answered for %v", path, helloTime)
+		return nil, fmt.Errorf("the supervisor at %s is running, but did not respond within %v", path, dialTimeout)
 	} else if err != nil {
 		return nil, err
 	}
@@ -210,7 +210,7 @@ func (c *Client) open(ctx context.Context, q request, with []Listener) (*conn, r
 	}
 }
 
-var errNoAnswer = errors.New("the supervisor ended before it answered")
+var errNoAnswer = errors.New("the supervisor closed the connection without replying")
 
 func (c *Client) tryOpen(ctx context.Context, q request, with []Listener) (*conn, reply, error) {
 	var dialer net.Dialer

@@ -164,7 +164,7 @@ func TestOutput(t *testing.T) {
 	}
 }
 
-func TestOutputFilesTurnOver(t *testing.T) {
+func TestOutputFilesRotate(t *testing.T) {
 	t.Parallel()
 	o, err := newOutput(t.TempDir(), "shop")
 	if err != nil {
@@ -189,7 +189,7 @@ func TestOutputFilesTurnOver(t *testing.T) {
 }
 
 // A supervisor that was killed leaves programs. The next one ends them, and has the address.
-func TestASupervisorIsKilled(t *testing.T) {
+func TestNextSupervisorCleansUpAfterKilledOne(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	files, address := openShared(t, 1)
@@ -275,7 +275,7 @@ func (h *host) kill() {
 }
 
 // "roost run" may be killed.
-func TestWhatAClientGaveUpIsNotApplied(t *testing.T) {
+func TestApplyFromDisconnectedClientIsIgnored(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer()})
@@ -297,7 +297,7 @@ func TestWhatAClientGaveUpIsNotApplied(t *testing.T) {
 	h.untilState("running")
 }
 
-func TestASupervisorThatIsLeftAloneEnds(t *testing.T) {
+func TestSupervisorExitsWithoutBalancer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
@@ -365,13 +365,13 @@ func TestOtherUsersGetNoAnswer(t *testing.T) {
 	c := exec.Command("/proc/self/exe", "status", h.o.Socket)
 	c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	text, err := c.CombinedOutput()
-	if want := "false only root and the supervisor's own user may ask it: that is user 0, and you are 65534\n"; err != nil || string(text) != want {
+	if want := "false only root and the supervisor's own user may connect: it runs as user 0, and you are user 65534\n"; err != nil || string(text) != want {
 		t.Errorf("%q %v", text, err)
 	}
 }
 
 // What a balancer of another version sends is understood, or refused clearly. These lines never change.
-func TestOtherVersions(t *testing.T) {
+func TestProtocolIsCompatibleWithOtherVersions(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	nc, err := net.Dial("unix", h.o.Socket)
@@ -385,7 +385,7 @@ func TestOtherVersions(t *testing.T) {
 		want reply
 	}{
 		{`{"call":"version","colour":"red"}`, reply{Version: "v1"}},
-		{`{"call":"dance"}`, reply{Version: "v1", Error: `this supervisor, of version v1, does not know "dance"; let it take the new version`}},
+		{`{"call":"dance"}`, reply{Version: "v1", Error: `supervisor version v1 does not support "dance"; upgrade the supervisor`}},
 		{`{"call":"apply","services":[{"ID":"shop","Command":["true"],"Dir":"/","User":"","Environment":["A=1"],"Port":3000,"Min":0,"Max":1,` +
 			`"Freeze":1000000000,"Stop":2000000000,"Listeners":["127.0.0.1:0"],"Colour":"red"}]}`, reply{Version: "v1"}},
 	} {

@@ -138,7 +138,7 @@ func TestStatusNamesTheClientThatKeepsAServiceUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	reason := "a connection from " + c.LocalAddr().String() + " is open"
-	h.untilLogged("shop: does not stop: " + reason)
+	h.untilLogged("shop: not stopping: " + reason)
 	if all, err := h.Status(t.Context()); err != nil || all[0].KeptUpBy != reason || !strings.HasPrefix(all[0].WokenBy, "127.0.0.1:") {
 		t.Errorf("%+v, %v", all, err)
 	}

@@ -117,7 +117,7 @@ func (c *conn) receive(message any) error {
 			return json.Unmarshal(line, message)
 		}
 		if len(c.input) > maxLine {
-			return errors.New("a message is too long")
+			return errors.New("supervisor protocol: message too long")
 		}
 		if err := c.fill(); err != nil {
 			return err
@@ -144,7 +144,7 @@ func (c *conn) fill() error {
 			}
 		}
 		if len(c.files) > maxFiles {
-			return errors.New("too many descriptors")
+			return errors.New("supervisor protocol: too many descriptors")
 		}
 	}
 	c.input = append(c.input, text[:max(n, 0)]...)
@@ -157,7 +157,7 @@ func (c *conn) fill() error {
 // take returns the sockets that were attached to a message.
 func (c *conn) take(addresses []string) (listeners []Listener, err error) {
 	if len(addresses) > len(c.files) {
-		return nil, fmt.Errorf("%d sockets were announced, and %d came", len(addresses), len(c.files))
+		return nil, fmt.Errorf("supervisor protocol: expected %d sockets, received %d", len(addresses), len(c.files))
 	}
 	for i, a := range addresses {
 		listeners = append(listeners, Listener{Address: a, File: c.files[i]})

@@ -124,9 +124,9 @@ type agent struct {
 	saved     []launch.Saved    // set while the service is on hold
 }
 
-// runWords returns the number of words that precede the options of "docker run" or "podman run", or
+// runPrefixLen returns the number of words that precede the options of "docker run" or "podman run", or
 // 0 for any other command.
-func runWords(command []string) int {
+func runPrefixLen(command []string) int {
 	if len(command) == 0 || !slices.Contains([]string{"docker", "podman"}, path.Base(command[0])) {
 		return 0
 	}
@@ -156,7 +156,7 @@ func hasProfile(options []string) bool {
 
 // contain adjusts what for starting a container. It leaves other programs unchanged.
 func (i *instance) contain(p *program, what *launch.Program) error {
-	at := runWords(what.Command)
+	at := runPrefixLen(what.Command)
 	if at == 0 {
 		return nil
 	}
@@ -170,7 +170,7 @@ func (i *instance) contain(p *program, what *launch.Program) error {
 		return nil
 	}
 	if hasProfile(what.Command[at:]) {
-		return noContainer(what.Port, `its command chooses a seccomp profile; leave "--security-opt seccomp" out`)
+		return noContainer(what.Port, `the command sets its own seccomp profile; remove "--security-opt seccomp"`)
 	}
 	a := &agent{instance: i, program: p, what: *what}
 	dir := filepath.Dir(i.service.sup.o.Socket)
@@ -181,7 +181,7 @@ func (i *instance) contain(p *program, what *launch.Program) error {
 	h.Write([]byte(mark))
 	a.path = filepath.Join(dir, fmt.Sprintf("c-%08x", h.Sum32())) // socket paths must be short
 	if err := a.open(); err != nil {
-		return fmt.Errorf("prepare its container: %w", err)
+		return fmt.Errorf("prepare container: %w", err)
 	}
 	p.group.agent = a
 	a.begin()
@@ -249,7 +249,7 @@ func (a *agent) accept() {
 		if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) { // hold sets the deadline
 			return
 		} else if err != nil { // too many files are open
-			a.instance.warn("hear of its container", err)
+			a.instance.warn("failed to receive the container's state from the runtime", err)
 			<-time.After(time.Second)
 			continue
 		}
@@ -260,7 +260,7 @@ func (a *agent) accept() {
 		if errors.Is(err, io.EOF) { // an empty connection from catchUp
 			continue
 		} else if err != nil {
-			a.instance.warn("hear of its container", err)
+			a.instance.warn("failed to receive the container's state from the runtime", err)
 			continue
 		}
 		a.take(c, foreign)
@@ -321,12 +321,12 @@ func (a *agent) take(c launch.Container, foreign bool) {
 		case i.program != p:
 		case p.group.container.Load() != nil:
 			welcome = true
-		case p.told && !foreign: // the program was stopped in the meantime
+		case p.terminating && !foreign: // the program was stopped in the meantime
 			unix.Kill(c.PID, unix.SIGKILL)
 		default:
 			if err := p.join(c.PID, foreign); err != nil {
 				p.problem = err.Error()
-				i.warn("end it", p.group.Group.Signal(unix.SIGTERM)) // the command forwards the signal
+				i.warn("failed to stop the program", p.group.Group.Signal(unix.SIGTERM)) // the command forwards the signal
 				return
 			}
 			welcome = true
@@ -338,7 +338,7 @@ func (a *agent) take(c launch.Container, foreign bool) {
 	}
 	process, err := launch.Adopt(c.PID, c.Notifications, a.what)
 	if err != nil {
-		i.warn("serve its container", err)
+		i.warn("failed to intercept the container's system calls", err)
 		return
 	}
 	a.served = slices.DeleteFunc(a.served, func(p *launch.Process) bool {
@@ -355,11 +355,11 @@ func (a *agent) take(c launch.Container, foreign bool) {
 // join adds the container's processes to the program.
 func (p *program) join(init int, foreign bool) error {
 	if foreign {
-		return noContainer(p.group.agent.what.Port, "its container can't be seen from here, as if Roost were in one itself; run both on the host")
+		return noContainer(p.group.agent.what.Port, "the container's process is not visible, perhaps because Roost itself runs in a container; run both on the host")
 	}
 	container, err := group.Of(init)
 	if err != nil {
-		return noContainer(p.group.agent.what.Port, "its container runs as another user; run Roost as root, or Docker as the user of Roost")
+		return noContainer(p.group.agent.what.Port, "the container runs as another user; run Roost as root, or run Docker as the same user as Roost")
 	}
 	p.group.container.Store(container)
 	p.group.agent.instance.recordProgram(p)

@@ -205,7 +205,7 @@ var containers = map[string]func(*testing.T) []string{
 	"podman": func(t *testing.T) []string { return append(podman(t), "/server", "serve", "3000") },
 }
 
-func TestContainersAnswerWhatWaited(t *testing.T) {
+func TestContainersServeQueuedConnections(t *testing.T) {
 	t.Parallel()
 	for name, run := range containers {
 		t.Run(name, func(t *testing.T) {
@@ -272,7 +272,7 @@ func TestContainersFreezeAndWake(t *testing.T) {
 }
 
 // The engine's command is killed, or leaves its container, and nothing must go on with the old listener.
-func TestAContainerWithoutItsCommandEnds(t *testing.T) {
+func TestContainerStopsWhenItsCommandExits(t *testing.T) {
 	t.Parallel()
 	command := containers["docker"](t)
 	h := newHost(t)
@@ -366,17 +366,17 @@ func TestContainersThatCannotStart(t *testing.T) {
 		services = append(services, roost.Service{ID: id, Command: command})
 		words[id] = want
 	}
-	add("image", "ended with status 125 after TIME; its last words: pull access denied for my/app, .*", append(docker(t), "my/app")...)
-	add("program", `ended with status 1 after TIME; its last words: .*exec: .*/no/server.*no such file or directory.*`, append(docker(t), "--server", "/no/server", "shop")...)
+	add("image", "exited with status 125 after TIME; last output: pull access denied for my/app, .*", append(docker(t), "my/app")...)
+	add("program", `exited with status 1 after TIME; last output: .*exec: .*/no/server.*no such file or directory.*`, append(docker(t), "--server", "/no/server", "shop")...)
 	if _, err := exec.LookPath("docker"); err == nil {
-		add("daemon", "ended with status 125 after TIME; its last words: Cannot connect to the Docker daemon at unix:///no/docker.sock. Is the docker daemon running.",
+		add("daemon", "exited with status 125 after TIME; last output: Cannot connect to the Docker daemon at unix:///no/docker.sock. Is the docker daemon running.",
 			"docker", "--host", "unix:///no/docker.sock", "run", "--rm", "my/app")
 	}
 	if _, err := exec.LookPath("podman"); err == nil {
 		command := podman(t)
 		run := slices.Index(command, "run")
-		add("podman", "ended with status 125 after TIME; its last words: my/app: image not known", append(slices.Clone(command[:run+1]), "--pull", "never", "my/app")...)
-		add("detached", "ended with status 0 after TIME and left 1 processes; let its command stay in the foreground",
+		add("podman", "exited with status 125 after TIME; last output: my/app: image not known", append(slices.Clone(command[:run+1]), "--pull", "never", "my/app")...)
+		add("detached", "exited with status 0 after TIME and left 1 processes running; make its command stay in the foreground",
 			append(slices.Insert(slices.Clone(command), run+1, "--detach"), "/server", "serve", "4000")...)
 	}
 	h := newHost(t) // after docker and podman, so that it ends first
@@ -395,7 +395,7 @@ func TestContainersThatCannotStart(t *testing.T) {
 }
 
 // The runtime does not wait for us, so "run --detach" may have ended before we hear of its container.
-func TestAContainerIsFoundThatWeHearOfAfterItsCommandHasEnded(t *testing.T) {
+func TestContainerReportedAfterItsCommandExitsIsFound(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
@@ -416,13 +416,13 @@ func TestAContainerIsFoundThatWeHearOfAfterItsCommandHasEnded(t *testing.T) {
 	}
 	defer silent.Close()
 	defer time.AfterFunc(2*time.Second, func() { silent.Close() }).Stop()
-	s := h.until("ended", func(s Status) bool { return strings.HasPrefix(s.Problem, "ended") })
-	if !strings.HasSuffix(s.Problem, "left 1 processes; let its command stay in the foreground") {
+	s := h.until("ended", func(s Status) bool { return strings.HasPrefix(s.Problem, "exited") })
+	if !strings.HasSuffix(s.Problem, "left 1 processes running; make its command stay in the foreground") {
 		t.Errorf("%+v", s)
 	}
 }
 
-func TestACommandWithAProfileOfItsOwn(t *testing.T) {
+func TestCommandWithOwnSeccompProfile(t *testing.T) {
 	t.Parallel()
 	profile := filepath.Join(t.TempDir(), "profile.json")
 	write(t, profile, `{"defaultAction": "SCMP_ACT_ALLOW"}`)
@@ -432,13 +432,13 @@ func TestACommandWithAProfileOfItsOwn(t *testing.T) {
 	if err := h.Wake(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
-	want := `cannot hand over a listener: its command chooses a seccomp profile; leave "--security-opt seccomp" out, or add "--publish 127.0.0.1:3000:3000"`
+	want := `cannot hand over a listener: the command sets its own seccomp profile; remove "--security-opt seccomp", or add "--publish 127.0.0.1:3000:3000"`
 	if s := h.until("relayed", func(s Status) bool { return s.Relayed != "" }); s.Relayed != want {
 		t.Errorf("%+v", s)
 	}
 }
 
-func TestWhereOptionsOfARunBelong(t *testing.T) {
+func TestPositionOfContainerRunOptions(t *testing.T) {
 	t.Parallel()
 	for command, want := range map[string]int{
 		"docker run my/app":                                  2,
@@ -451,14 +451,14 @@ func TestWhereOptionsOfARunBelong(t *testing.T) {
 		"docker":                                             0,
 		"server run":                                         0,
 	} {
-		if got := runWords(strings.Fields(command)); got != want {
+		if got := runPrefixLen(strings.Fields(command)); got != want {
 			t.Errorf("%s: %d, want %d", command, got, want)
 		}
 	}
 }
 
 // Docker's own command reads the profile, and sends its text to the daemon, which isn't needed for that.
-func TestWhatDockerIsAsked(t *testing.T) {
+func TestDockerCreateRequest(t *testing.T) {
 	t.Parallel()
 	path, err := exec.LookPath("docker")
 	if err != nil {
@@ -492,7 +492,7 @@ func TestWhatDockerIsAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := h.until("refusing", func(s Status) bool { return s.Refusing })
-	if !strings.HasSuffix(s.Problem, `; its last words: Conflict. The container name "/shop" is already in use`) {
+	if !strings.HasSuffix(s.Problem, `; last output: Conflict. The container name "/shop" is already in use`) {
 		t.Errorf("%+v", s)
 	}
 	var create struct {
@@ -529,7 +529,7 @@ func TestWhatDockerIsAsked(t *testing.T) {
 }
 
 // The kernel keeps SIGTERM from a container's first process if that has no handler, as Python and node.js have none.
-func TestContainersEndWithoutAHandler(t *testing.T) {
+func TestContainersStopWithoutSIGTERMHandler(t *testing.T) {
 	t.Parallel()
 	python := command(t, "/usr/bin/python3", "-m", "http.server", "3000") // which containers see, too
 	nodePath := command(t, "/usr/bin/node")[0]
@@ -550,7 +550,7 @@ func TestContainersEndWithoutAHandler(t *testing.T) {
 			h.untilState("stopped")
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if log := strings.Join(h.logged, "\n"); strings.Contains(log, "so it was killed") {
+			if log := strings.Join(h.logged, "\n"); strings.Contains(log, "was killed because") {
 				t.Errorf("the container ran until the stop timeout:\n%s", log)
 			}
 		})
@@ -607,7 +607,7 @@ func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
 }
 
 // A runtime that comes while too many files are open is heard later. Else its container would wait for ever.
-func TestARuntimeIsHeardWhenFilesAreFreeAgain(t *testing.T) {
+func TestRuntimeIsAcceptedAfterDescriptorExhaustion(t *testing.T) {
 	dir, err := os.MkdirTemp("", "agent") // t.TempDir may be too long for a socket
 	if err != nil {
 		t.Fatal(err)

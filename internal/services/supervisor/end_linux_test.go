@@ -31,10 +31,10 @@ time.sleep(1000)`, database)
 	if saved, err := os.ReadFile(filepath.Join(dir, "saved")); string(saved) != "hello" {
 		t.Errorf("after SIGTERM the application got %q, %v", saved, err)
 	}
-	h.untilLogged("shop: still ran 3 s after SIGTERM")
+	h.untilLogged("shop: was killed because it was still running 3 s after SIGTERM")
 }
 
-func TestOrphansOfAProgramAreCollected(t *testing.T) {
+func TestOrphansOfAProgramAreReaped(t *testing.T) {
 	t.Parallel()
 	dir, h := t.TempDir(), newHost(t)
 	self, err := os.Executable()

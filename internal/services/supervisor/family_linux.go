@@ -23,8 +23,8 @@ import (
 //	IPv4 and IPv6   both sockets
 //	dual-stack      the dual-stack socket, or the IPv4 socket if remote clients are queued there
 
-// isAnywhere reports whether the address is a wildcard address.
-func (a *address) isAnywhere() bool { return a.host.IP == nil || a.host.IP.IsUnspecified() }
+// isWildcard reports whether the address is a wildcard address.
+func (a *address) isWildcard() bool { return a.host.IP == nil || a.host.IP.IsUnspecified() }
 
 // isDualStack reports whether a program with these families accepts IPv4 clients from an IPv6
 // socket.
@@ -44,7 +44,7 @@ func (a *address) expects(family launch.Family) bool {
 // opened, for example without IPv6 or without permission to reopen a privileged port. The caller
 // holds a.mu.
 func (a *address) openFamilies() {
-	if !a.isAnywhere() {
+	if !a.isWildcard() {
 		return
 	}
 	for _, family := range []launch.Family{launch.IPv6, launch.IPv4} {
@@ -97,7 +97,7 @@ func (a *address) closest(family launch.Family) (*socket, error) {
 func (a *address) listener(family launch.Family, hasIPv4 bool) (*socket, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.isAnywhere() || len(a.front) == 0 {
+	if !a.isWildcard() || len(a.front) == 0 {
 		return a.closest(family)
 	}
 	v4 := a.front[launch.IPv4]
@@ -184,11 +184,11 @@ func (a *address) settle(taken []*socket, asked []launch.Family) (narrowed bool)
 // socket, and reports whether it did. IPv4 clients reach the new socket only after the old ones are
 // closed, and retransmit until then. The caller holds a.mu.
 func (a *address) widen(old *socket) bool {
-	if old.family != launch.IPv4 || !a.isAnywhere() || !isDualStack(a.known) || a.front[launch.IPv6] == nil && a.openFront(launch.IPv6) == nil {
+	if old.family != launch.IPv4 || !a.isWildcard() || !isDualStack(a.known) || a.front[launch.IPv6] == nil && a.openFront(launch.IPv6) == nil {
 		return false
 	}
 	delete(a.front, launch.IPv4)
-	old.left, old.takes = now(), false
+	old.left, old.getsConnections = now(), false
 	for _, s := range a.all[launch.IPv4] {
 		if !s.released {
 			s.pause()
@@ -204,7 +204,7 @@ func (a *address) drop(s *socket) {
 	if a.front[s.family] == s {
 		delete(a.front, s.family)
 	}
-	s.empties = true
+	s.beingEmptied = true
 	s.pause()
 	var waiting []int
 	s.control(func(fd int) error {

@@ -40,13 +40,13 @@ type forward struct {
 	pending [2][]byte       // read from ends[i], not yet written to the other end
 	ended   [2]bool         // ends[i] has reached EOF or failed
 	own     netip.AddrPort  // key in forwards.own
-	turns   int             // how often the connection was forwarded before
+	hops    int             // how often the connection was forwarded before
 }
 
 const (
-	dialTime = 2 * time.Minute // dial timeout; the program's accept queue may be full
-	maxTurns = 20
-	turnTime = 50 * time.Millisecond // delay before forwarding a connection that looped back
+	dialTime       = 2 * time.Minute // dial timeout; the program's accept queue may be full
+	maxForwardHops = 20
+	loopbackDelay  = 50 * time.Millisecond // delay before forwarding a connection that looped back
 )
 
 var errReset = errors.New("the connection cannot be forwarded")
@@ -92,8 +92,8 @@ func (f *forwards) add(fd int, target func(client netip.AddrPort) string) error 
 		client.Close()
 		return errReset
 	}
-	if turns := f.turns(client); turns < maxTurns {
-		f.run(&forward{to: to, turns: turns, ends: [2]*net.TCPConn{client}})
+	if hops := f.hops(client); hops < maxForwardHops {
+		f.run(&forward{to: to, hops: hops, ends: [2]*net.TCPConn{client}})
 		return nil
 	}
 	return client.Close() // only the supervisor still listens there
@@ -117,9 +117,9 @@ func connOf(fd int) (*net.TCPConn, error) {
 	return c.(*net.TCPConn), nil
 }
 
-// turns returns how often a connection has already been forwarded. While sockets are being
+// hops returns how often a connection has already been forwarded. While sockets are being
 // replaced, a forwarded connection can loop back to the supervisor.
-func (f *forwards) turns(client *net.TCPConn) int {
+func (f *forwards) hops(client *net.TCPConn) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.own[addressOf(client.RemoteAddr())]
@@ -134,7 +134,7 @@ func (f *forwards) run(c *forward) {
 	f.all[c] = cancel
 	if c.ends[1] != nil {
 		c.own = addressOf(c.ends[1].LocalAddr())
-		f.own[c.own] = c.turns + 1
+		f.own[c.own] = c.hops + 1
 	}
 	f.mu.Unlock()
 	f.running.Add(1)
@@ -181,7 +181,7 @@ func (f *forwards) bind(c *forward, raw syscall.RawConn) error {
 			defer f.mu.Unlock()
 			delete(f.own, c.own) // left from an earlier dial
 			c.own = netip.AddrPortFrom(source, uint16(port))
-			f.own[c.own] = c.turns + 1
+			f.own[c.own] = c.hops + 1
 		}
 	})
 	return errors.Join(err, failed)
@@ -206,9 +206,9 @@ func (f *forwards) interrupt() (open []*forward) {
 // run forwards the connection. It returns true if ctx interrupted it before it finished.
 func (c *forward) run(ctx context.Context, f *forwards) bool {
 	if c.ends[1] == nil {
-		if c.turns > 0 {
+		if c.hops > 0 {
 			select {
-			case <-time.After(turnTime):
+			case <-time.After(loopbackDelay):
 			case <-ctx.Done():
 				return true
 			}
@@ -286,7 +286,7 @@ type savedForward struct {
 }
 
 func (c *forward) save(keep func(fd int)) savedForward {
-	s := savedForward{To: c.to, Ends: [2]int{-1, -1}, Pending: c.pending, Ended: c.ended, Turns: c.turns}
+	s := savedForward{To: c.to, Ends: [2]int{-1, -1}, Pending: c.pending, Ended: c.ended, Turns: c.hops}
 	for i, end := range c.ends {
 		if end == nil {
 			continue
@@ -300,7 +300,7 @@ func (c *forward) save(keep func(fd int)) savedForward {
 }
 
 func (f *forwards) resume(s savedForward) {
-	c := &forward{to: s.To, pending: s.Pending, ended: s.Ended, turns: s.Turns}
+	c := &forward{to: s.To, pending: s.Pending, ended: s.Ended, hops: s.Turns}
 	for i, fd := range s.Ends {
 		if fd < 0 {
 			continue

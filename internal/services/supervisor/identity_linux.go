@@ -32,7 +32,7 @@ func identity(s roost.Service) (*syscall.Credential, []string, error) {
 		}
 		gid, err := strconv.ParseUint(group, 10, 32)
 		if err != nil {
-			return nil, nil, fmt.Errorf("there is no group %q here", group)
+			return nil, nil, fmt.Errorf("there is no group %q on this host", group)
 		}
 		credential.Gid = uint32(gid)
 	} else if groups, err := who.GroupIds(); err == nil {
@@ -102,7 +102,7 @@ func lookUp(name string) (*user.User, error) {
 	}
 	if _, e := strconv.ParseUint(name, 10, 32); e != nil {
 		if _, unknown := errors.AsType[user.UnknownUserError](err); unknown {
-			return nil, fmt.Errorf("there is no user %q here", name)
+			return nil, fmt.Errorf("there is no user %q on this host", name)
 		}
 		return nil, err
 	}

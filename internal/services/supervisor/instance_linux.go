@@ -46,9 +46,9 @@ func (i *instance) step(e lifecycle.Event) {
 		}
 		e = answer
 	}
-	if p := i.program; p != nil && p.still {
-		p.still = false
-		i.warn("thaw it", p.group.Thaw())
+	if p := i.program; p != nil && p.brieflyFrozen {
+		p.brieflyFrozen = false
+		i.warn("failed to thaw the program", p.group.Thaw())
 	}
 	if before == lifecycle.Starting && i.machine.State == lifecycle.Running {
 		i.wakes.took = time.Since(i.wakes.last)
@@ -70,7 +70,7 @@ func (i *instance) act(a lifecycle.Action) lifecycle.Event {
 	case lifecycle.Thaw:
 		i.unwatch()
 		i.woken()
-		i.warn("thaw it", p.group.Thaw())
+		i.warn("failed to thaw the program", p.group.Thaw())
 		i.wakes.took = time.Since(i.wakes.last)
 	case lifecycle.Look:
 		return i.look()
@@ -86,13 +86,13 @@ func (i *instance) act(a lifecycle.Action) lifecycle.Event {
 		}
 	case lifecycle.End:
 		i.unwatch()
-		p.told, p.still = true, false
-		i.warn("end it", errors.Join(p.group.End(), p.group.Thaw()))
+		p.terminating, p.brieflyFrozen = true, false
+		i.warn("failed to stop the program", errors.Join(p.group.End(), p.group.Thaw()))
 		if p.group.awaitsContainer() {
 			return lifecycle.Unready{}
 		}
 	case lifecycle.Kill:
-		i.warn("kill it", p.group.Kill())
+		i.warn("failed to kill the program", p.group.Kill())
 	case lifecycle.Refuse:
 		i.retry = a.Retry
 	case lifecycle.Log:
@@ -117,7 +117,7 @@ func (i *instance) warn(operation string, err error) {
 
 func (i *instance) freeze() lifecycle.Event {
 	if i.machine.Relayed != "" {
-		return lifecycle.Unfrozen{Why: "the engine's connections could not wake it"}
+		return lifecycle.Unfrozen{Why: "connections forwarded by the balancer would not wake it"}
 	}
 	if name := watchdog(i.program); name != "" {
 		return lifecycle.Unfrozen{Why: name + ` kills workers that were frozen; set "freeze: off"`}
@@ -142,13 +142,13 @@ func (i *instance) look() lifecycle.Event {
 		// The program is stopped next, so the count must be exact. A running program could accept a
 		// connection between two kernel queries, so freeze it and count again. It stays frozen
 		// until it is sent SIGTERM or step returns.
-		i.program.still = i.program.group.Freeze() == nil
-		if i.program.still {
+		i.program.brieflyFrozen = i.program.group.Freeze() == nil
+		if i.program.brieflyFrozen {
 			seen, err = i.see()
 		}
 	}
 	if err != nil { // assume that the program is busy
-		i.warn("look at its connections", err)
+		i.warn("failed to inspect connections", err)
 		return lifecycle.Seen{Open: 1, Unanswered: 1, LastByte: now()}
 	}
 	return seen
@@ -216,7 +216,7 @@ func (i *instance) watch() lifecycle.Event {
 	case err != nil && i.program != nil:
 		return lifecycle.Unfrozen{Why: err.Error()}
 	case err != nil:
-		i.warn("wait for its connections", err)
+		i.warn("failed to watch for connections", err)
 		return lifecycle.Waiting{} // a needless start is better than a missed connection
 	}
 	i.watcher = w

@@ -126,7 +126,7 @@ func (h *host) untilReplaced(n int, old []int) (pids []int) {
 }
 
 // Whatever happens to several instances, each client is answered.
-func TestInstancesComeAndGo(t *testing.T) {
+func TestEveryClientIsServedWhileInstancesChange(t *testing.T) {
 	t.Parallel()
 	path, err := os.Executable()
 	if err != nil {
@@ -178,7 +178,7 @@ func TestInstancesComeAndGo(t *testing.T) {
 }
 
 // An instance dies. Clients that it has not accepted are answered by others, and it is replaced.
-func TestAnInstanceDies(t *testing.T) {
+func TestCrashedInstanceIsReplaced(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
@@ -195,7 +195,7 @@ func TestAnInstanceDies(t *testing.T) {
 }
 
 // A program that hangs keeps only the clients that had reached it.
-func TestAnInstanceHangs(t *testing.T) {
+func TestHungInstanceGetsNoNewClients(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 3, Max: 3})
@@ -234,7 +234,7 @@ func TestASecondInstanceCannotStart(t *testing.T) {
 	h.apply(roost.Service{Command: []string{"sh", "-c", "mkdir one && exec " + path + " serve 3000"}, Dir: t.TempDir(), Min: 2, Max: 2})
 	address := h.address()
 	h.until("troubled", func(s Status) bool {
-		return strings.HasPrefix(s.Problem, "another instance: ended with status 1 after ") && strings.Contains(s.Problem, "; its last words: mkdir: ")
+		return strings.HasPrefix(s.Problem, "another instance: exited with status 1 after ") && strings.Contains(s.Problem, "; last output: mkdir: ")
 	})
 	askTogether(t, 30, address)
 	if s := h.untilState("running"); s.Starts != 1 || s.Refusing {

@@ -79,7 +79,7 @@ func (h *host) cpu() time.Duration {
 	return all[0].CPU
 }
 
-func TestWhatSleepsTakesNoTime(t *testing.T) {
+func TestSleepingServiceUsesNoCPU(t *testing.T) {
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Freeze: 100 * time.Millisecond}, roost.Service{ID: "stopped", Command: goServer()})
 	askTogether(t, 1, h.address())
@@ -137,7 +137,7 @@ func knockCounting(t *testing.T, clients int, address string, asked *atomic.Int6
 	}
 }
 
-func TestStopsAndStartsUnderClientsThatKnockWithoutAPause(t *testing.T) {
+func TestStopAndStartUnderContinuousLoad(t *testing.T) {
 	t.Parallel()
 	stops := 300
 	if testing.Short() {
@@ -226,11 +226,11 @@ func TestKilledPrograms(t *testing.T) {
 		done()
 		h.until("started again", func(s Status) bool { return s.State == "running" && s.Starts == i+2 })
 	}
-	h.untilLogged("shop: was ended by SIGKILL after")
+	h.untilLogged("shop: was terminated by SIGKILL after")
 }
 
 // A service leaves the configuration, its program dies, and its address is nobody's. Who still waits there is not kept waiting.
-func TestNobodyIsLeftToAnswer(t *testing.T) {
+func TestQueuedClientsOfRemovedServiceAreNotLeftWaiting(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	files, address := openShared(t, 1)

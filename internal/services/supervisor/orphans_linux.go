@@ -47,7 +47,7 @@ func (i *instance) recordProgram(p *program) {
 	if err == nil {
 		err = os.WriteFile(i.runningPath(), text, 0o600)
 	}
-	i.warn("record its processes", err)
+	i.warn("failed to record the program's processes", err)
 }
 
 // endOrphans stops the programs left behind by a supervisor that was killed.
@@ -73,7 +73,7 @@ func (s *supervisor) endOrphans() {
 		os.Remove(file)
 	}
 	if len(pids) > 0 {
-		s.log(true, "a supervisor was killed; what it had started was ended, and starts again when it is needed")
+		s.log(true, "the previous supervisor was killed; its programs were stopped, and will restart on demand")
 	}
 }
 

@@ -201,7 +201,7 @@ func (o *output) follow(ctx context.Context, lines int, more bool, f func([]byte
 		select {
 		case text, ok = <-next:
 			if !ok {
-				return errors.New("too slow")
+				return errors.New("log reader is too slow")
 			}
 		case <-ctx.Done():
 			return ctx.Err()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOutputIsWrittenAgainAfterItCouldNotBe(t *testing.T) {
+func TestOutputResumesAfterWriteError(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	if err := os.Mkdir(dir, 0o700); err != nil {

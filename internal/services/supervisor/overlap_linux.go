@@ -32,9 +32,9 @@ func byPort(keys map[roost.ServiceID]string) map[string][]string {
 	return ports
 }
 
-// heirOf finds a service whose address overlaps key, and returns an address that reaches that
+// fallbackAddressOf finds a service whose address overlaps key, and returns an address that reaches that
 // service while both are open. It returns "" if there is no such service.
-func heirOf(key string, ports map[string][]string) string {
+func fallbackAddressOf(key string, ports map[string][]string) string {
 	host, port, _ := net.SplitHostPort(key)
 	for _, other := range ports[port] {
 		if other == key || !overlap(key, other) {
@@ -51,11 +51,11 @@ func heirOf(key string, ports map[string][]string) string {
 	return ""
 }
 
-// leaveTo sets the address that takes over this address's clients, or "" for none.
-func (a *address) leaveTo(heir string) {
+// setFallback sets the address that takes over this address's clients, or "" for none.
+func (a *address) setFallback(fallbackAddress string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.heir = heir
+	a.fallbackAddress = fallbackAddress
 }
 
 // retire closes an address that has an heir, and reports whether it had one. Queued clients are
@@ -63,7 +63,7 @@ func (a *address) leaveTo(heir string) {
 func (a *address) retire() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.heir == "" {
+	if a.fallbackAddress == "" {
 		return false
 	}
 	for family, s := range a.front {

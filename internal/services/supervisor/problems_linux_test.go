@@ -24,7 +24,7 @@ func TestProgramsThatCannotStart(t *testing.T) {
 	}
 	user, userProblem := "root", `only root can start a program as user root; run Roost as root, or leave "user" out`
 	if os.Geteuid() == 0 {
-		user, userProblem = "nobodyy", `there is no user "nobodyy" here`
+		user, userProblem = "nobodyy", `there is no user "nobodyy" on this host`
 	}
 	h, other := newHost(t), fmt.Sprint(porttest.FreePort(t))
 	var services []roost.Service
@@ -33,10 +33,10 @@ func TestProgramsThatCannotStart(t *testing.T) {
 		roost.Service
 		want string
 	}{
-		"module":    {roost.Service{Command: command(t, "node", "-e", "require('express')")}, `ended with status 1 after TIME; its last words: Cannot find module 'express'`},
-		"silent":    {roost.Service{Command: []string{"false"}}, `ended with status 1 after TIME, without a word`},
-		"killed":    {roost.Service{Command: []string{"sh", "-c", "kill -9 $$"}}, `was ended by SIGKILL after TIME, without a word`},
-		"forks":     {roost.Service{Command: []string{"sh", "-c", "sleep 1000 & sleep 1000 &"}}, `ended with status 0 after TIME and left 2 processes; let its command stay in the foreground`},
+		"module":    {roost.Service{Command: command(t, "node", "-e", "require('express')")}, `exited with status 1 after TIME; last output: Cannot find module 'express'`},
+		"silent":    {roost.Service{Command: []string{"false"}}, `exited with status 1 after TIME, with no output`},
+		"killed":    {roost.Service{Command: []string{"sh", "-c", "kill -9 $$"}}, `was terminated by SIGKILL after TIME, with no output`},
+		"forks":     {roost.Service{Command: []string{"sh", "-c", "sleep 1000 & sleep 1000 &"}}, `exited with status 0 after TIME and left 2 processes running; make its command stay in the foreground`},
 		"missing":   {roost.Service{Command: []string{"/no/server"}}, `command not found: /no/server`},
 		"forbidden": {roost.Service{Command: []string{"./plain"}, Dir: dir}, `not allowed: user [a-z0-9]+ may not execute DIR/plain; allow it with chmod \+x`},
 		"user":      {roost.Service{Command: []string{"true"}, User: user}, userProblem},
@@ -99,7 +99,7 @@ func TestTheEngineAnswersForAProgramThatCannotStart(t *testing.T) {
 	}
 }
 
-func TestAKernelWithoutNotifications(t *testing.T) {
+func TestKernelWithoutSeccompNotifications(t *testing.T) {
 	t.Setenv(oldKernel, "yes")
 	h := newHost(t)
 	port := porttest.FreePort(t)
@@ -108,7 +108,7 @@ func TestAKernelWithoutNotifications(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := h.untilState("running")
-	if want := "cannot hand over a listener: this kernel does not tell of what programs bind; it takes Linux 5.9 or later"; s.Relayed != want || s.Problem != "" {
+	if want := "cannot hand over a listener: this kernel cannot intercept bind calls; Linux 5.9 or later is required"; s.Relayed != want || s.Problem != "" {
 		t.Errorf("%+v", s)
 	}
 	if err := ask(fmt.Sprintf("127.0.0.1:%d", s.Port)); err != nil {
@@ -117,7 +117,7 @@ func TestAKernelWithoutNotifications(t *testing.T) {
 	h.untilState("stopped")
 }
 
-func TestWishesThatCannotBe(t *testing.T) {
+func TestApplyRejectsInvalidServices(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	used, err := net.Listen("tcp", "127.0.0.1:0")
@@ -127,13 +127,13 @@ func TestWishesThatCannotBe(t *testing.T) {
 	defer used.Close()
 	at := func(a ...string) []string { return a }
 	for want, services := range map[string][]roost.Service{
-		": it has no name": {{Port: 1}},
-		`a: "port" is missing: the one that its program binds`:               {{ID: "a"}},
-		"a: two services have this name":                                     {{ID: "a", Port: 1}, {ID: "a", Port: 1}},
-		"a: it can accept at one address, not at 2; reach it through a pool": {{ID: "a", Port: 1, Listeners: at(":1234", ":1235")}},
-		"b: service a accepts at 0.0.0.0:1234 already":                       {{ID: "a", Port: 1, Listeners: at(":1234")}, {ID: "b", Port: 1, Listeners: at("0.0.0.0:1234")}},
-		"a: listen on USED: address already in use":                          {{ID: "b", Port: 1}, {ID: "a", Port: 1, Listeners: at(used.Addr().String())}},
-		"a: listen on shop: address shop: missing port in address":           {{ID: "a", Port: 1, Listeners: at("shop")}},
+		": service has no name": {{Port: 1}},
+		`a: "port" is missing; set it to the port that the program binds`:            {{ID: "a"}},
+		"a: two services have this name":                                             {{ID: "a", Port: 1}, {ID: "a", Port: 1}},
+		"a: a service can have only one listener, not 2; route to it through a pool": {{ID: "a", Port: 1, Listeners: at(":1234", ":1235")}},
+		"b: service a already listens on 0.0.0.0:1234":                               {{ID: "a", Port: 1, Listeners: at(":1234")}, {ID: "b", Port: 1, Listeners: at("0.0.0.0:1234")}},
+		"a: listen on USED: address already in use":                                  {{ID: "b", Port: 1}, {ID: "a", Port: 1, Listeners: at(used.Addr().String())}},
+		"a: listen on shop: address shop: missing port in address":                   {{ID: "a", Port: 1, Listeners: at("shop")}},
 	} {
 		_, err := h.Apply(t.Context(), services, nil)
 		if got := strings.ReplaceAll(fmt.Sprint(err), used.Addr().String(), "USED"); got != want {

@@ -19,25 +19,25 @@ import (
 
 // program is one run of a service's command.
 type program struct {
-	number   int
-	address  *address
-	group    *processes
-	process  *launch.Process
-	ready    roost.Readiness           // as configured when the program started
-	hidePort bool                      // as in launch.Program
-	gate     *gate                     // nil if its accept calls are not intercepted
-	saved    launch.Saved              // set while the service is on hold
-	ended    chan struct{}             // closed when no process is left
-	taken    []*socket                 // sockets of address that it holds or is about to get
-	asked    map[*socket]launch.Family // family requested for each socket; empty after an upgrade
-	given    bool                      // it has received one of the sockets
-	listens  bool
-	told     bool          // SIGTERM was sent
-	used     time.Duration // CPU time at the last call of load
-	still    bool          // frozen until the current step returns
-	problem  string        // why it was killed during startup
-	again    bool          // the next start will avoid that problem
-	notice   string        // a limitation to show to operators while it runs
+	number        int
+	address       *address
+	group         *processes
+	process       *launch.Process
+	ready         roost.Readiness           // as configured when the program started
+	hidePort      bool                      // as in launch.Program
+	gate          *gate                     // nil if its accept calls are not intercepted
+	saved         launch.Saved              // set while the service is on hold
+	ended         chan struct{}             // closed when no process is left
+	taken         []*socket                 // sockets of address that it holds or is about to get
+	asked         map[*socket]launch.Family // family requested for each socket; empty after an upgrade
+	given         bool                      // it has received one of the sockets
+	listens       bool
+	terminating   bool          // SIGTERM was sent
+	used          time.Duration // CPU time at the last call of load
+	brieflyFrozen bool          // frozen until the current step returns
+	problem       string        // why it was killed during startup
+	again         bool          // the next start will avoid that problem
+	notice        string        // a limitation to show to operators while it runs
 }
 
 func (i *instance) start(a lifecycle.Start) lifecycle.Event {
@@ -59,7 +59,7 @@ func (i *instance) start(a lifecycle.Start) lifecycle.Event {
 		return lifecycle.Failed{Instance: a.Instance, Why: err.Error(), Relay: i == s.first && errors.Is(err, launch.ErrNoHandover)}
 	}
 	i.program = p
-	i.attend(p, a.Relayed)
+	i.monitorProgram(p, a.Relayed)
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 	if left, _ := p.group.Processes(); len(left) > 0 { // left over from a killed supervisor
 		p.group.Kill()
 		if !p.group.Wait(killTime) {
-			return fmt.Errorf("%d processes of an earlier instance can't be ended; they may wait for a disk", len(left))
+			return fmt.Errorf("cannot kill %d processes of an earlier instance; they may be blocked on disk I/O", len(left))
 		}
 	}
 	s.output.begin(credential)
@@ -93,7 +93,7 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 	if err != nil {
 		return err
 	}
-	i.warn("hold its processes together", p.group.Add(p.process.PID))
+	i.warn("failed to add the program to its control group", p.group.Add(p.process.PID))
 	i.recordProgram(p)
 	return nil
 }
@@ -117,7 +117,7 @@ func (i *instance) describe(p *program, relayed bool) launch.Program {
 	}
 	what.Raised = func() {
 		if container := p.group.container.Load(); container != nil {
-			i.warn("end its container", container.KillUnlessHandled())
+			i.warn("failed to stop the container", container.KillUnlessHandled())
 		}
 	}
 	if p.gate != nil {
@@ -126,7 +126,7 @@ func (i *instance) describe(p *program, relayed bool) launch.Program {
 	return what
 }
 
-var errEnding = errors.New("the program is told to end")
+var errEnding = errors.New("the program is being stopped")
 
 // listener is called when the program binds its port.
 func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
@@ -137,8 +137,8 @@ func (i *instance) listener(p *program, f launch.Family) (syscall.Conn, error) {
 		cluster := hasNodeWorkers(p)
 		s.learn(traits{Families: s.traits.Families, NodeCluster: cluster})
 		if cluster && !p.hidePort { // the filter of a running program cannot be changed
-			p.problem, p.again = "uses the cluster module of node.js, so it is started again with support for that", true
-			i.warn("kill it", p.group.Kill())
+			p.problem, p.again = "uses the cluster module of node.js; restarting it with cluster support", true
+			i.warn("failed to kill the program", p.group.Kill())
 			return nil, errEnding
 		}
 	}
@@ -185,17 +185,17 @@ func (i *instance) bound(p *program, b launch.Bind) {
 	case b.Problem != nil:
 		if !p.given && p.problem == "" {
 			p.problem = b.Problem.Error()
-			i.warn("kill it", p.group.Kill())
+			i.warn("failed to kill the program", p.group.Kill())
 		}
 	case b.Unused.IsValid():
-		i.log(false, fmt.Sprintf("gets no clients at its socket for %s; it is reached at %s alone", b.Unused, p.address))
+		i.log(false, fmt.Sprintf("receives no connections on its socket for %s; it is reachable only at %s", b.Unused, p.address))
 	case b.Listens && b.Given && p.listens:
 		i.settleSoon(p)
 	case !b.Listens || p.listens || !b.Given && b.Port == i.machine.Service.Port:
 	case !b.Given:
 		i.step(lifecycle.Listening{Instance: p.number, Port: b.Port})
-	case p.told: // it would accept connections and then exit
-		i.warn("kill it", p.group.Kill())
+	case p.terminating: // it would accept connections and then exit
+		i.warn("failed to kill the program", p.group.Kill())
 	default:
 		p.listens = true
 		if port := i.machine.Service.Port; i == i.service.first && port != p.address.port() && isApache(p) {
@@ -212,7 +212,7 @@ func (i *instance) listening(p *program) {
 	s := i.service
 	if port := i.machine.Service.Port; port != p.address.port() {
 		if err := s.sup.selfCalls.add(p, port); err != nil {
-			i.log(false, fmt.Sprintf("cannot call itself at localhost:%d, only at %s: %v", port, p.address, err))
+			i.log(false, fmt.Sprintf("cannot connect to itself at localhost:%d, only at %s: %v", port, p.address, err))
 		}
 	}
 	i.settleSoon(p)
@@ -223,7 +223,7 @@ func (i *instance) listening(p *program) {
 
 // settleSoon calls settle when the program has had time to bind its other family.
 func (i *instance) settleSoon(p *program) {
-	if i != i.service.first || !p.address.isAnywhere() {
+	if i != i.service.first || !p.address.isWildcard() {
 		return
 	}
 	wait := p.address.settleTime(p.taken)
@@ -252,7 +252,7 @@ func (i *instance) settle(p *program) {
 	narrowed := p.address.settle(open, families)
 	p.taken = open
 	if narrowed && p.notice == "" {
-		const text = "refuses IPv6 clients until its next start, because IPv4 clients were already waiting at its first one; restart it to serve both"
+		const text = "refuses IPv6 clients until its next start, because IPv4 clients were already waiting when it first started; restart it to serve both"
 		matters := hasGlobalIPv6()
 		if matters {
 			p.notice, s.changed = text, true
@@ -261,12 +261,12 @@ func (i *instance) settle(p *program) {
 	}
 }
 
-// attend starts goroutines that wait for the program to exit and, if it is relayed, to listen.
-func (i *instance) attend(p *program, relayed bool) {
+// monitorProgram starts goroutines that wait for the program to exit and, if it is relayed, to listen.
+func (i *instance) monitorProgram(p *program, relayed bool) {
 	i.service.running.Go(func() { i.await(p) })
 	if relayed {
 		port := i.machine.Service.Port
-		i.service.running.Go(func() { i.seek(p, port) })
+		i.service.running.Go(func() { i.awaitRelayedListen(p, port) })
 	}
 }
 
@@ -309,9 +309,9 @@ func (i *instance) ended(p *program, e lifecycle.Ended) {
 	i.queue.leave(p, i.program)
 }
 
-// seek waits until a relayed program, which does not have our listener, is listening. The kernel
+// awaitRelayedListen waits until a relayed program, which does not have our listener, is listening. The kernel
 // sends no notification for that, so seek polls with backoff.
-func (i *instance) seek(p *program, port uint16) {
+func (i *instance) awaitRelayedListen(p *program, port uint16) {
 	for pause := 10 * time.Millisecond; !listens(port); pause = min(2*pause, time.Second) {
 		select {
 		case <-time.After(pause):

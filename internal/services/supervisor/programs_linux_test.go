@@ -72,7 +72,7 @@ http {
 }
 
 // An address without a host is both families, for programs that bind them together, one by one, or only one of them.
-func TestBothFamilies(t *testing.T) {
+func TestWildcardAddressServesIPv4AndIPv6(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")

@@ -99,7 +99,7 @@ func (i *instance) awaitReady(p *program) {
 		if p.gate != nil {
 			probes, err := openProbeSocket()
 			if err != nil {
-				i.warn("skip its readiness checks", err)
+				i.warn("skipping readiness checks", err)
 				i.service.do(ready)
 				return
 			}
@@ -157,11 +157,11 @@ func (i *instance) checkUntilReady(ctx context.Context, p *program, of roost.Ser
 	report := func(why string) {
 		i.service.do(func() { i.step(lifecycle.NotReady{Instance: p.number, Why: why}) })
 	}
-	report("its checks have not finished")
+	report("readiness checks have not finished")
 	if !sleep(ctx, p.ready.Delay) {
 		return false
 	}
-	for begun := time.Now(); ; {
+	for began := time.Now(); ; {
 		once, cancel := context.WithTimeout(ctx, checkTime)
 		err := checkServer(once, p.ready, port)
 		if err == nil && len(p.ready.Command) > 0 {
@@ -172,7 +172,7 @@ func (i *instance) checkUntilReady(ctx context.Context, p *program, of roost.Ser
 			return true
 		}
 		report(err.Error())
-		if !sleep(ctx, min(max(time.Since(begun)/10, 10*time.Millisecond), 2*time.Second)) {
+		if !sleep(ctx, min(max(time.Since(began)/10, 10*time.Millisecond), 2*time.Second)) {
 			return false
 		}
 	}
@@ -192,7 +192,7 @@ func (i *instance) checkCommand(ctx context.Context, of roost.Service, command [
 	output := os.NewFile(uintptr(fd), "output")
 	defer output.Close()
 	var process *launch.Process
-	err = errors.New("the service is gone")
+	err = errors.New("the service was removed")
 	i.service.do(func() { // do excludes upgrades, during which the command would inherit our descriptors
 		process, err = launch.Start(launch.Program{Command: command, Dir: of.Dir, Credential: credential, Output: output,
 			Environment: with(environment, []string{fmt.Sprint("ROOST_PORT=", port)})})
@@ -203,7 +203,7 @@ func (i *instance) checkCommand(ctx context.Context, of roost.Service, command [
 	stop := context.AfterFunc(ctx, func() { unix.Kill(-process.PID, unix.SIGKILL) })
 	exit := process.Wait()
 	if !stop() {
-		return fmt.Errorf("%s did not end within %v", command[0], checkTime)
+		return fmt.Errorf("%s did not exit within %v", command[0], checkTime)
 	}
 	if exit.Status == 0 {
 		return nil

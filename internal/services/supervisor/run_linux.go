@@ -51,7 +51,7 @@ type supervisor struct {
 // Run runs the supervisor until ctx is done or a client requests shutdown. It returns when all
 // services have stopped.
 func Run(ctx context.Context, o Options) (err error) {
-	ready := begun()
+	ready := startupReporter()
 	defer func() { ready(err) }()
 	if o.Log == nil {
 		o.Log = slog.Default()
@@ -64,7 +64,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	s.forwards.log, s.selfCalls.forwards = s.log, &s.forwards
 	caller, err := s.resume()
 	if err != nil {
-		return fmt.Errorf("take over from the supervisor before: %w", err)
+		return fmt.Errorf("take over from the previous supervisor: %w", err)
 	}
 	if s.listener == nil {
 		if err := s.open(); err != nil {
@@ -90,7 +90,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	case <-ctx.Done():
 	case <-s.alone.C:
 		forgotten = true
-		s.log(true, "nobody has watched the services for "+o.Alone.String()+", so they end")
+		s.log(true, "no balancer has been connected for "+o.Alone.String()+"; stopping all services")
 	case <-s.over:
 	}
 	s.end()
@@ -174,7 +174,7 @@ func (s *supervisor) log(warn bool, text string) {
 	s.broadcast(Event{Log: &Log{Warn: warn, Text: text}})
 }
 
-func (s *supervisor) tell(status Status) {
+func (s *supervisor) publishStatus(status Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if status.State == lifecycle.Removed.String() {
@@ -300,11 +300,11 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 	defer s.calls.Unlock()
 	if s.ending {
 		closeAll(given)
-		return nil, errors.New("the supervisor ends")
+		return nil, errors.New("the supervisor is shutting down")
 	}
-	if hasGone(c) {
+	if hasDisconnected(c) {
 		closeAll(given)
-		return nil, errors.New("the client has gone")
+		return nil, errors.New("the client has disconnected")
 	}
 	keys, err := keysOf(wanted)
 	if err != nil {
@@ -350,7 +350,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 
 	ports := byPort(keys)
 	for key, a := range s.addresses {
-		a.leaveTo(heirOf(key, ports))
+		a.setFallback(fallbackAddressOf(key, ports))
 	}
 	var leaving []roost.ServiceID
 	for id, key := range s.keys {
@@ -381,7 +381,7 @@ func (s *supervisor) apply(c *conn, wanted []roost.Service, given []Listener) (r
 		})
 	}
 	for key, list := range files { // the engine is about to close these
-		if heirOf(key, ports) != "" {
+		if fallbackAddressOf(key, ports) != "" {
 			pauseFiles(list)
 		}
 	}
@@ -466,16 +466,16 @@ func keysOf(wanted []roost.Service) (map[roost.ServiceID]string, error) {
 		}
 		switch other, taken := owners[key]; {
 		case w.ID == "":
-			err = errors.New("it has no name")
+			err = errors.New("service has no name")
 		case keys[w.ID] != "":
 			err = errors.New("two services have this name")
 		case err != nil:
 		case w.Port == 0:
-			err = errors.New(`"port" is missing: the one that its program binds`)
+			err = errors.New(`"port" is missing; set it to the port that the program binds`)
 		case len(w.Listeners) > 1:
-			err = fmt.Errorf("it can accept at one address, not at %d; reach it through a pool", len(w.Listeners))
+			err = fmt.Errorf("a service can have only one listener, not %d; route to it through a pool", len(w.Listeners))
 		case taken:
-			err = fmt.Errorf("service %s accepts at %s already", other, w.Listeners[0])
+			err = fmt.Errorf("service %s already listens on %s", other, w.Listeners[0])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", w.ID, err)

@@ -20,9 +20,9 @@ import (
 const (
 	restTime    = 100 * time.Millisecond // idle time before a resting instance stops
 	backlogTime = 50 * time.Millisecond  // queueing time from which a new instance must share the queue
-	// lookShare limits measuring to 1/50 of the time. Without cgroups, each measurement scans all
+	// measureCostRatio limits measuring to 1/50 of the time. Without cgroups, each measurement scans all
 	// of /proc.
-	lookShare = 50
+	measureCostRatio = 50
 )
 
 // resize adjusts the number of instances that take connections.
@@ -40,28 +40,28 @@ func (s *service) resize() {
 		s.scale = lifecycle.Scale{}
 		return
 	}
-	begun := now()
+	began := now()
 	var loads []lifecycle.Load
 	for _, i := range active {
 		loads = append(loads, i.load())
 	}
-	took := now() - begun
-	why := s.scale.Step(begun, of, time.Duration(max(first.Listened-first.Started, 0)), loads)
+	took := now() - began
+	why := s.scale.Step(began, of, time.Duration(max(first.Listened-first.Started, 0)), loads)
 	want := s.scale.Want
 	if why != "" {
 		s.sup.log(false, fmt.Sprintf("%s: %s; instances: %d", s.id, why, want))
 	}
-	for n, takes := range lifecycle.Takes(loads) {
+	for n, getsConnections := range lifecycle.Takes(loads) {
 		if i := active[n]; n >= want {
 			i.rest(of.Freeze)
 		} else if i.machine.State == lifecycle.Running {
-			i.queue.admit(i.program, takes)
+			i.queue.admit(i.program, getsConnections)
 		}
 	}
 	for range want - len(active) {
 		s.more(hasChecks(of.Ready) || loads[0].Waiting > 0 && s.hasBacklog())
 	}
-	s.scale.Next = max(s.scale.Next, now()+lookShare*took)
+	s.scale.Next = max(s.scale.Next, now()+measureCostRatio*took)
 }
 
 // active returns the instances that take connections or soon will: the first instance, then the

@@ -22,7 +22,7 @@ func (s *supervisor) accept() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		} else if err != nil { // too many files are open
-			s.log(true, "accept a client of the supervisor: "+err.Error())
+			s.log(true, "failed to accept a connection on the supervisor's socket: "+err.Error())
 			time.Sleep(time.Second)
 			continue
 		}
@@ -83,7 +83,7 @@ func allowed(c *conn) error {
 		return failed
 	}
 	if own := os.Geteuid(); peer.Uid != 0 && int(peer.Uid) != own {
-		return fmt.Errorf("only root and the supervisor's own user may ask it: that is user %d, and you are %d", own, peer.Uid)
+		return fmt.Errorf("only root and the supervisor's own user may connect: it runs as user %d, and you are user %d", own, peer.Uid)
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 		<-s.over
 		s.forwards.emptying.Wait() // so that the ports are free for the next supervisor
 	default:
-		err = fmt.Errorf("this supervisor, of version %s, does not know %q; let it take the new version", s.o.Version, q.Call)
+		err = fmt.Errorf("supervisor version %s does not support %q; upgrade the supervisor", s.o.Version, q.Call)
 	}
 	closeAll(given)
 	if err != nil {
@@ -144,8 +144,8 @@ func (s *supervisor) answer(ctx context.Context, c *conn, q request) bool {
 	return c.send(a, with) == nil
 }
 
-// hasGone reports whether the client has closed its connection.
-func hasGone(c *conn) (gone bool) {
+// hasDisconnected reports whether the client has closed its connection.
+func hasDisconnected(c *conn) (gone bool) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return true

@@ -150,7 +150,7 @@ func (s *service) publish() {
 	}
 	old.Connections = m.Open // a change in Connections alone is not published
 	if s.status != old {
-		s.sup.tell(s.status)
+		s.sup.publishStatus(s.status)
 	}
 }
 

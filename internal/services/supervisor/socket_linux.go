@@ -14,14 +14,14 @@ import (
 
 // socket is a listening socket of an address.
 type socket struct {
-	file     *descriptor
-	family   launch.Family
-	left     int64 // when new connections were diverted from it; 0 if they were not
-	released bool  // handed to the engine; kept only for its position in the array
-	empties  bool  // no program holds it, and it is being emptied or closed
-	takes    bool  // it gets a share of new connections, instead of only the front socket
-	extra    bool  // a surplus socket from the engine; programs accept from only one
-	cookie   uint64
+	file            *descriptor
+	family          launch.Family
+	left            int64 // when new connections were diverted from it; 0 if they were not
+	released        bool  // handed to the engine; kept only for its position in the array
+	beingEmptied    bool  // no program holds it, and it is being emptied or closed
+	getsConnections bool  // it gets a share of new connections, instead of only the front socket
+	extra           bool  // a surplus socket from the engine; programs accept from only one
+	cookie          uint64
 }
 
 // openSocket opens a listening socket on host. With first, it fails if another process uses the
@@ -96,7 +96,7 @@ func adoptSocket(f *os.File) (*socket, error) {
 	s := &socket{file: file}
 	err = s.control(func(fd int) (err error) {
 		if listens, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ACCEPTCONN); err != nil || listens == 0 {
-			return errors.Join(err, errors.New("it does not listen"))
+			return errors.Join(err, errors.New("not a listening socket"))
 		}
 		switch domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); domain {
 		case unix.AF_INET:
@@ -107,7 +107,7 @@ func adoptSocket(f *os.File) (*socket, error) {
 				s.family = launch.IPv6Only
 			}
 		default:
-			return errors.New("it is not of TCP")
+			return errors.New("not a TCP socket")
 		}
 		s.cookie, err = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
 		if err != nil {

@@ -94,14 +94,14 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	case string(text) == ready, strings.Contains(string(text), ErrRunning.Error()):
 		return Dial(o.Socket)
 	case len(text) == 0:
-		text = []byte("it ended; see " + log.Name())
+		text = []byte("the process exited; see " + log.Name())
 	}
 	return nil, fmt.Errorf("start a supervisor: %w", errors.New(string(text)))
 }
 
-// begun returns a function that reports the result of startup to Start. Only its first call has an
+// startupReporter returns a function that reports the result of startup to Start. Only its first call has an
 // effect.
-func begun() func(error) {
+func startupReporter() func(error) {
 	fd, err := strconv.Atoi(os.Getenv(readyVariable))
 	if err != nil {
 		return func(error) {}

@@ -80,7 +80,7 @@ type Log struct {
 }
 
 var (
-	ErrNotRunning = errors.New("no supervisor runs")
+	ErrNotRunning = errors.New("no supervisor is running")
 	ErrRunning    = errors.New("a supervisor already runs")
 	ErrUnknown    = errors.New("no such service")
 )

@@ -41,7 +41,7 @@ func (s *service) learn(t traits) {
 	if err == nil {
 		err = os.WriteFile(traitsPath(s.sup.o.State, s.id), text, 0o600)
 	}
-	s.first.warn("record its traits", err)
+	s.first.warn("failed to save the program's detected traits", err)
 }
 
 // namesNode reports whether a command runs node.js directly. Detecting this in advance spares a

@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	stateVariable  = "ROOST_SUPERVISOR_STATE" // descriptor of a memfd that holds the saved state
-	askVariable    = "ROOST_SUPERVISOR_ASK"   // asks a binary whether it can resume this state format
-	stateFormat    = 3                        // incremented when older versions cannot resume the state
-	separateFormat = 2                        // sufficient if no program has a gate
-	aloneFormat    = 1                        // sufficient if no service has additional instances
-	yes            = "roost can take over\n"
-	askTime        = 10 * time.Second
+	stateVariable         = "ROOST_SUPERVISOR_STATE" // descriptor of a memfd that holds the saved state
+	takeoverCheckVariable = "ROOST_SUPERVISOR_ASK"   // asks a binary whether it can resume this state format
+	stateFormat           = 3                        // incremented when older versions cannot resume the state
+	separateFormat        = 2                        // sufficient if no program has a gate
+	singleInstanceFormat  = 1                        // sufficient if no service has additional instances
+	takeoverReply         = "roost can take over\n"
+	takeoverCheckTimeout  = 10 * time.Second
 )
 
 // state is the supervisor's state as passed across execve. Descriptors stay open under the same
@@ -109,10 +109,10 @@ func (s *supervisor) upgrade(c *conn, path string) error {
 		err = canTakeOver(path, now)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; the supervisor stays as it is", err)
+		return fmt.Errorf("%w; the supervisor was not upgraded", err)
 	}
 	if s.ending {
-		return errors.New("the supervisor ends")
+		return errors.New("the supervisor is shutting down")
 	}
 
 	var held []func()
@@ -128,7 +128,7 @@ func (s *supervisor) upgrade(c *conn, path string) error {
 	}
 	s.forwards.hurry.Store(true)
 	defer s.forwards.hurry.Store(false)
-	s.forwards.emptying.Wait() // takes at most a second
+	s.forwards.emptying.Wait() // getsConnections at most a second
 	s.forwards.gate.Lock()
 	forwards := s.forwards.interrupt()
 	var kept []int
@@ -164,7 +164,7 @@ func (s *supervisor) upgrade(c *conn, path string) error {
 
 // format returns the lowest state format that a binary must support to take over.
 func (s *supervisor) format() int {
-	format := aloneFormat
+	format := singleInstanceFormat
 	for _, v := range s.services {
 		v.do(func() {
 			if v.first.machine.Service.Max > 1 || len(v.others) > 0 {
@@ -181,13 +181,13 @@ func (s *supervisor) format() int {
 // canTakeOver runs the binary at path to check that it supports format. Executing an incompatible
 // binary would stop all services.
 func canTakeOver(path string, format int) error {
-	ctx, cancel := context.WithTimeout(context.Background(), askTime)
+	ctx, cancel := context.WithTimeout(context.Background(), takeoverCheckTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, path, os.Args[1:]...)
-	c.Env = with(os.Environ(), []string{askVariable + "=" + strconv.Itoa(format)})
+	c.Env = with(os.Environ(), []string{takeoverCheckVariable + "=" + strconv.Itoa(format)})
 	c.WaitDelay = time.Second
 	output, err := c.Output()
-	if err != nil || !strings.HasSuffix(string(output), yes) {
+	if err != nil || !strings.HasSuffix(string(output), takeoverReply) {
 		return fmt.Errorf("%s can't take over the services of this version (%v)", path, err)
 	}
 	return nil
@@ -195,11 +195,11 @@ func canTakeOver(path string, format int) error {
 
 // asked reports whether canTakeOver started this process, and if so writes the response.
 func asked() bool {
-	format, err := strconv.Atoi(os.Getenv(askVariable))
+	format, err := strconv.Atoi(os.Getenv(takeoverCheckVariable))
 	if err == nil && format <= stateFormat {
-		io.WriteString(os.Stdout, yes)
+		io.WriteString(os.Stdout, takeoverReply)
 	}
-	return os.Getenv(askVariable) != ""
+	return os.Getenv(takeoverCheckVariable) != ""
 }
 
 func (s *service) programs() (all []*program) {
@@ -263,7 +263,7 @@ func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
 		}
 		for _, list := range a.all {
 			for _, l := range list {
-				entry := savedSocket{FD: -1, Family: l.family, Left: l.left, Cookie: l.cookie, Front: a.front[l.family] == l, Released: l.released, Takes: l.takes}
+				entry := savedSocket{FD: -1, Family: l.family, Left: l.left, Cookie: l.cookie, Front: a.front[l.family] == l, Released: l.released, Takes: l.getsConnections}
 				if !l.released {
 					entry.FD = number(l.file)
 				}
@@ -281,10 +281,10 @@ func (s *supervisor) save(c *conn, forwards []*forward, keep func(int)) state {
 		to := savedService{ID: i.id, Address: place(i.service.address), Machine: i.machine, Shares: i.shares()}
 		if p := i.program; p != nil {
 			to.Program = &savedProgram{Number: p.number, Address: place(p.address), Process: p.saved, Group: p.group.Saved(),
-				Given: p.given, Listens: p.listens, Told: p.told, Problem: p.problem, Used: p.used, Ready: p.ready, HidePort: &p.hidePort,
+				Given: p.given, Listens: p.listens, Told: p.terminating, Problem: p.problem, Used: p.used, Ready: p.ready, HidePort: &p.hidePort,
 				Gated: p.gate != nil, GateOpen: p.gate != nil && p.gate.open.Load(), Again: p.again, Notice: p.notice}
 			for _, l := range p.taken {
-				if !l.released && !l.empties {
+				if !l.released && !l.beingEmptied {
 					to.Program.Taken = append(to.Program.Taken, number(l.file))
 				}
 			}
@@ -352,7 +352,7 @@ func (s *supervisor) resume() (*conn, error) {
 		a.host.Port = from.Port
 		a.known = slices.Sorted(maps.Keys(from.Known))
 		for _, f := range from.Sockets {
-			l := &socket{family: f.Family, left: f.Left, cookie: f.Cookie, released: f.Released, takes: f.Takes}
+			l := &socket{family: f.Family, left: f.Left, cookie: f.Cookie, released: f.Released, getsConnections: f.Takes}
 			if f.FD >= 0 {
 				unix.CloseOnExec(f.FD)
 				l.file = &descriptor{fd: f.FD}
@@ -385,7 +385,7 @@ func (s *supervisor) resume() (*conn, error) {
 		v.running.Go(v.run)
 		v.do(func() {
 			for _, i := range v.instances() {
-				i.goOn()
+				i.resumeWaits()
 			}
 			v.changed = true // the saved status may be incomplete or stale
 		})
@@ -439,7 +439,7 @@ func (i *instance) resume(from savedService, places []*address, taken map[int]*s
 	if f == nil {
 		return nil
 	}
-	p := &program{number: f.Number, address: places[f.Address], ended: make(chan struct{}), given: f.Given, listens: f.Listens, told: f.Told,
+	p := &program{number: f.Number, address: places[f.Address], ended: make(chan struct{}), given: f.Given, listens: f.Listens, terminating: f.Told,
 		problem: f.Problem, used: f.Used, ready: f.Ready, again: f.Again, notice: f.Notice, asked: map[*socket]launch.Family{}}
 	if f.HidePort != nil {
 		p.hidePort = *f.HidePort
@@ -465,12 +465,12 @@ func (i *instance) resume(from savedService, places []*address, taken map[int]*s
 		return err
 	}
 	i.program = p
-	i.attend(p, relayed && i.machine.State == lifecycle.Starting)
+	i.monitorProgram(p, relayed && i.machine.State == lifecycle.Starting)
 	return nil
 }
 
-// goOn restarts the background waits that the instance had before execve.
-func (i *instance) goOn() {
+// resumeWaits restarts the background waits that the instance had before execve.
+func (i *instance) resumeWaits() {
 	if p := i.program; p != nil && p.listens {
 		i.listening(p)
 	}

@@ -66,7 +66,7 @@ func TestANewVersionTakesOver(t *testing.T) {
 	}
 }
 
-func TestWhatCannotTakeOverDoesNot(t *testing.T) {
+func TestUpgradeToInvalidBinaryKeepsSupervisor(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer()})
@@ -76,7 +76,7 @@ func TestWhatCannotTakeOverDoesNot(t *testing.T) {
 	}
 	for _, path := range []string{"/bin/true", "/bin/false", "/no/roost", text} {
 		err := h.Upgrade(t.Context(), path)
-		if err == nil || !strings.HasSuffix(err.Error(), "; the supervisor stays as it is") {
+		if err == nil || !strings.HasSuffix(err.Error(), "; the supervisor was not upgraded") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
@@ -84,7 +84,7 @@ func TestWhatCannotTakeOverDoesNot(t *testing.T) {
 }
 
 // A connection that reached no program by itself goes on, too.
-func TestForwardedConnectionsOutliveTheProcess(t *testing.T) {
+func TestForwardedConnectionsSurviveUpgrade(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer(), Environment: h.marked("shop")})
@@ -120,7 +120,7 @@ func TestForwardedConnectionsOutliveTheProcess(t *testing.T) {
 }
 
 // A program no longer binds IPv6, and the process is replaced, or the program stops, before that is sure. No client may wait there for ever.
-func TestAFamilyIsGivenUp(t *testing.T) {
+func TestUnusedAddressFamilyIsClosedAfterUpgradeOrStop(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("takes seconds")
@@ -165,7 +165,7 @@ signal.pause()`)
 
 // The supervisor answers while it asks the new binary. A service with further instances comes meanwhile, so it has to ask again, and then the
 // last connection of a service that was removed ends. The next process must not keep that one, or it would never end.
-func TestServicesChangeWhileANewVersionIsAsked(t *testing.T) {
+func TestServicesChangeDuringTakeoverCheck(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.apply(roost.Service{Command: goServer()})
@@ -187,7 +187,7 @@ func TestServicesChangeWhileANewVersionIsAsked(t *testing.T) {
 	}
 	slow := filepath.Join(h.o.State, "slow")
 	asked, answers := newPipe(t, slow+".asked"), newPipe(t, slow+".answers")
-	write(t, slow, fmt.Sprintf("#!/bin/sh\nif [ -n \"$%s\" ]; then echo >%s.asked; read line <%[2]s.answers; fi\nexec %[3]s \"$@\"\n", askVariable, slow, binary))
+	write(t, slow, fmt.Sprintf("#!/bin/sh\nif [ -n \"$%s\" ]; then echo >%s.asked; read line <%[2]s.answers; fi\nexec %[3]s \"$@\"\n", takeoverCheckVariable, slow, binary))
 	if err := os.Chmod(slow, 0o700); err != nil {
 		t.Fatal(err)
 	}
