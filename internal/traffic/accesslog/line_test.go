@@ -105,7 +105,7 @@ func TestAMoveNamesTheNewNode(t *testing.T) {
 	}
 }
 
-func TestTheLongestLineKeepsToItsBound(t *testing.T) {
+func TestLongestLineFitsMaxLine(t *testing.T) {
 	bad := strings.Repeat("\x00", 1<<16)
 	r := &roost.Record{
 		Start: math.MaxInt64, Route: &roost.Route{Name: bad}, Pool: roost.PoolID(bad), Key: []byte(bad), Node: roost.NodeID(bad),

@@ -165,7 +165,7 @@ func (l *Log) Run(ctx context.Context) error {
 	case err := <-done:
 		return err
 	case <-late.C:
-		return fmt.Errorf("end the access log: its last lines were not taken within %v and are lost", endTimeout)
+		return fmt.Errorf("close the access log: the last lines could not be written within %v and are lost", endTimeout)
 	}
 }
 
@@ -255,9 +255,9 @@ func (l *Log) write(lines []byte) (lost uint64) {
 	if l.failing != (err != nil) {
 		l.failing = err != nil
 		if l.failing {
-			l.log.Error("access log cannot be written; its lines are lost", "err", err)
+			l.log.Error("failed to write the access log; dropping lines", "err", err)
 		} else {
-			l.log.Info("access log is written again", "lost", l.dropped.Load())
+			l.log.Info("access log writes have recovered", "lost", l.dropped.Load())
 		}
 	}
 	return uint64(bytes.Count(lines[n:], []byte{'\n'}))
@@ -270,11 +270,11 @@ func (l *Log) rotate() {
 	}
 	f, err := openFile(l.path)
 	if err != nil {
-		l.log.Error("access log stays in the old file", "err", err)
+		l.log.Error("failed to reopen the access log; still writing to the old file", "err", err)
 		return
 	}
 	if err := l.out.(*os.File).Close(); err != nil {
-		l.log.Error("close the old access log", "err", err)
+		l.log.Error("failed to close the old access log", "err", err)
 	}
 	l.out, l.torn = f, false
 	l.log.Info("access log reopened", "file", l.path)

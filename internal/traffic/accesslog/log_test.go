@@ -116,7 +116,7 @@ func pipe(t *testing.T) (path string, reader *os.File) {
 	return path, reader
 }
 
-func TestALineAppearsWithoutAnother(t *testing.T) {
+func TestSingleLineIsFlushed(t *testing.T) {
 	path, reader := pipe(t)
 	defer reader.Close() // so that Run can end if the test fails
 	l := openLog(t, path, make(journal, 1000))
@@ -134,7 +134,7 @@ func TestALineAppearsWithoutAnother(t *testing.T) {
 	}
 }
 
-func TestEveryLineOfManyWritersIsWhole(t *testing.T) {
+func TestConcurrentLinesAreNotInterleaved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "access.log")
 	l := openLog(t, path, make(journal, 1000))
 	stop := run(t, l)
@@ -168,7 +168,7 @@ func TestEveryLineOfManyWritersIsWhole(t *testing.T) {
 	}
 }
 
-func TestLinesThatNobodyTakesAreDroppedAndCounted(t *testing.T) {
+func TestBlockedLogDropsAndCountsLines(t *testing.T) {
 	path, reader := pipe(t)
 	defer reader.Close() // so that Run can end if the test fails
 	l := openLog(t, path, make(journal, 1000))
@@ -207,7 +207,7 @@ func (s stuck) Write(p []byte) (int, error) {
 	return 0, io.ErrClosedPipe
 }
 
-func TestALogThatNobodyReadsDoesNotKeepABalancerFromEnding(t *testing.T) {
+func TestBlockedLogDoesNotPreventShutdown(t *testing.T) {
 	for _, busy := range []bool{false, true} { // whether it hangs already when it is told to end
 		synctest.Test(t, func(t *testing.T) {
 			l := openLog(t, "stdout", make(journal, 1000))
@@ -232,7 +232,7 @@ func TestALogThatNobodyReadsDoesNotKeepABalancerFromEnding(t *testing.T) {
 
 // A reload goes over to another file: (1) a request has the old log in hand; (2) the new one takes its place; (3) the old one
 // is told to end; (4) the request writes its line.
-func TestALogGivesWayToAnotherWithoutLosingCount(t *testing.T) {
+func TestReplacingLogAccountsForEveryLine(t *testing.T) {
 	dir := t.TempDir()
 	j := make(journal, 1000)
 	var current atomic.Pointer[Log]
@@ -273,7 +273,7 @@ func TestALogGivesWayToAnotherWithoutLosingCount(t *testing.T) {
 	}
 }
 
-func TestAReopenedLogGoesOnInANewFile(t *testing.T) {
+func TestReopenedLogContinuesInNewFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "access.log")
 	j := make(journal, 1000)
 	l := openLog(t, path, j)
@@ -345,7 +345,7 @@ func TestAFullDiskLosesLinesAndIsSurvived(t *testing.T) {
 	l.Reopen()
 	j.wait(t, "access log reopened")
 	l.Write(full(), "web")
-	j.wait(t, "access log is written again")
+	j.wait(t, "access log writes have recovered")
 	stop()
 	if got := read(t, roomy); got.lines+got.dropped != 4 || got.dropped != int(l.Dropped()) || got.lines == 0 {
 		t.Errorf("%+v and %d dropped, want 4 in all", got, l.Dropped())
@@ -396,7 +396,7 @@ func TestATornLineDoesNotSpoilTheNext(t *testing.T) {
 	}
 }
 
-func TestALogThatIsOffCostsNothing(t *testing.T) {
+func TestDisabledLogCostsNothing(t *testing.T) {
 	for _, l := range []*Log{{}, openLog(t, "off", make(journal)), openLog(t, "", make(journal))} {
 		stop := run(t, l)
 		l.Write(full(), "web")
@@ -407,7 +407,7 @@ func TestALogThatIsOffCostsNothing(t *testing.T) {
 	}
 }
 
-func TestALogThatCannotBeOpenedSaysWhy(t *testing.T) {
+func TestOpenErrorIncludesCause(t *testing.T) {
 	dir := t.TempDir()
 	for where, want := range map[string]string{dir: "is a directory", dir + "/none/x": "no such file"} {
 		if _, err := Open(where, nil); err == nil || !strings.Contains(err.Error(), want) {

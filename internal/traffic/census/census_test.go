@@ -9,7 +9,7 @@ import (
 	"roost"
 )
 
-func TestLargeGroupsAndExceptionsAreNamed(t *testing.T) {
+func TestLargeGroupsAndExceptionsAreListedByKey(t *testing.T) {
 	const large, neighbour, moved = 1<<60 + 1, 1<<60 + 2, 77
 	table := &roost.Table{Pool: "fleet", SlotBits: roost.MinSlotBits}
 	for range table.Slots() / roost.PageSlots {
@@ -34,7 +34,7 @@ func TestLargeGroupsAndExceptionsAreNamed(t *testing.T) {
 	}
 }
 
-func TestSumsOverTablesOfTwoSizes(t *testing.T) {
+func TestSumCensusesMergesDifferentTableSizes(t *testing.T) {
 	parts := func() []roost.Census {
 		return []roost.Census{
 			{Pool: "a", Slots: []uint32{3, 0}, Ranges: roost.KeyRanges{0}, Keys: map[roost.KeyHash]uint32{1: 3}, Strays: 1, Split: []roost.KeyHash{2}},

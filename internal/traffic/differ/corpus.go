@@ -125,7 +125,7 @@ func Corpus(text string) (all []*Case, err error) {
 			continue
 		}
 		if c == nil {
-			return nil, fmt.Errorf("line %d: before the first case", n)
+			return nil, fmt.Errorf("line %d: text before the first case", n)
 		}
 		switch mark {
 		case ">", ">|":
@@ -172,14 +172,14 @@ func Corpus(text string) (all []*Case, err error) {
 			case "resets":
 				c.answer().After = Resets
 			default:
-				return nil, fmt.Errorf("line %d: %q is nothing that happens", n, word)
+				return nil, fmt.Errorf("line %d: unknown action %q", n, word)
 			}
 		case "!":
 			c.Differs = strings.TrimSpace(c.Differs + " " + rest)
 		case "=":
 			c.Want += rest + "\n"
 		default:
-			return nil, fmt.Errorf("line %d: begins with %q", n, mark)
+			return nil, fmt.Errorf("line %d: unknown prefix %q", n, mark)
 		}
 	}
 	finish()
@@ -265,7 +265,7 @@ func unquote(s string) (string, error) {
 				return "", fmt.Errorf("%q: %w", s, err)
 			}
 			if c > 0xff {
-				return "", fmt.Errorf("%q is no byte", c)
+				return "", fmt.Errorf("invalid byte escape %q", c)
 			}
 			out.WriteByte(byte(c))
 			s = rest

@@ -23,8 +23,8 @@ import (
 	"time"
 )
 
-// patience is the timeout for operations that normally take milliseconds.
-const patience = 5 * time.Second
+// ioTimeout is the timeout for operations that normally take milliseconds.
+const ioTimeout = 5 * time.Second
 
 // Meaning holds the messages that the two sides of a proxy parsed for one client connection.
 type Meaning struct {
@@ -39,12 +39,12 @@ type Meaning struct {
 // Run plays a case through the proxy at addr, which must forward to n.
 func Run(addr string, n *Node, c *Case) (Meaning, error) {
 	n.begin(c.Answers)
-	conn, err := net.DialTimeout("tcp", addr, patience)
+	conn, err := net.DialTimeout("tcp", addr, ioTimeout)
 	if err != nil {
-		return Meaning{}, fmt.Errorf("reach the proxy: %w", err)
+		return Meaning{}, fmt.Errorf("connect to the proxy: %w", err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(ioTimeout))
 	r := &receiver{methods: methodsOf(c.Sent())}
 	r.more = sync.NewCond(&r.mu)
 	over := make(chan struct{})
@@ -73,25 +73,25 @@ func Run(addr string, n *Node, c *Case) (Meaning, error) {
 	}
 	conn.(*net.TCPConn).CloseWrite()
 	<-over
-	got, said := n.end()
+	got, responded := n.end()
 	for i := range got {
 		for j, f := range got[i].Fields {
 			got[i].Fields[j] = strings.Replace(f, n.Addr, "node", 1)
 		}
 	}
-	m := Meaning{Sent: sent, Got: got, Said: said, Answers: r.answers(true), Reset: r.reset, Stuck: r.stuck}
+	m := Meaning{Sent: sent, Got: got, Said: responded, Answers: r.answers(true), Reset: r.reset, Stuck: r.stuck}
 	return m, nil
 }
 
 // fence waits until a single-threaded proxy has read all bytes sent to it so far. Such a proxy
 // reads input in order of arrival, so it is enough to wait for its response on a new connection.
 func fence(addr string) error {
-	conn, err := net.DialTimeout("tcp", addr, patience)
+	conn, err := net.DialTimeout("tcp", addr, ioTimeout)
 	if err != nil {
-		return fmt.Errorf("reach the proxy: %w", err)
+		return fmt.Errorf("connect to the proxy: %w", err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(ioTimeout))
 	io.WriteString(conn, "?\r\n\r\n") // invalid, so no proxy forwards it
 	conn.Read(make([]byte, 1))
 	return nil
@@ -210,7 +210,7 @@ func (m Meaning) Exact() string {
 	}
 	for i, a := range m.Answers {
 		switch {
-		case m.drowned(i):
+		case m.mayBeLostToReset(i):
 			fmt.Fprintf(&s, "client %s, perhaps cut\n", a.Start)
 		case a.Whole || a.Wrong != "":
 			fmt.Fprintf(&s, "client %s\n", a.exact())
@@ -222,10 +222,10 @@ func (m Meaning) Exact() string {
 	return s.String()
 }
 
-// drowned reports whether the close-delimited response i may end in a reset although it is
+// mayBeLostToReset reports whether the close-delimited response i may end in a reset although it is
 // complete. This happens if the client sent more data after a request that closes the connection,
 // because the kernel resets a closed socket that receives data.
-func (m Meaning) drowned(i int) bool {
+func (m Meaning) mayBeLostToReset(i int) bool {
 	final := 0
 	for _, a := range m.Answers[:i] {
 		if !a.interim() {
@@ -291,7 +291,7 @@ func (m Meaning) Amiss() string {
 	next := 0
 	for _, g := range m.Got {
 		if g.Wrong != "" {
-			return fmt.Sprintf("the node got what is ambiguous (%s): %q", g.Wrong, g.Start)
+			return fmt.Sprintf("the node received an ambiguous request (%s): %q", g.Wrong, g.Start)
 		}
 		if !g.Whole {
 			continue
@@ -302,24 +302,24 @@ func (m Meaning) Amiss() string {
 			at++
 		}
 		if at == len(asked) {
-			return fmt.Sprintf("the node understood %s %s, which the client did not ask for", g.asked(), quote(g.Body))
+			return fmt.Sprintf("the node parsed the request %s %s, which the client did not send", g.asked(), quote(g.Body))
 		}
 		next = at + 1
 	}
 	final := 0
 	for _, a := range m.Answers {
 		if a.Wrong != "" {
-			return fmt.Sprintf("the client got what is ambiguous (%s): %q", a.Wrong, a.Start)
+			return fmt.Sprintf("the client received an ambiguous response (%s): %q", a.Wrong, a.Start)
 		}
 		if !a.interim() {
 			final++
 		}
-		if a.Whole && a.Field("Node") != "" && a.Framing != "tunnel" && !a.interim() && !m.said(a) {
-			return fmt.Sprintf("the client took for whole what the node did not say: %s %s", a.Start, quote(a.Body))
+		if a.Whole && a.Field("Node") != "" && a.Framing != "tunnel" && !a.interim() && !m.responded(a) {
+			return fmt.Sprintf("the client received a complete response that the node did not send: %s %s", a.Start, quote(a.Body))
 		}
 	}
 	if final > len(m.Sent) {
-		return fmt.Sprintf("%d answers to %d requests", final, len(m.Sent))
+		return fmt.Sprintf("%d responses to %d requests", final, len(m.Sent))
 	}
 	if m.Stuck {
 		return "the connection did not end"
@@ -327,8 +327,8 @@ func (m Meaning) Amiss() string {
 	return ""
 }
 
-// said reports whether the node really sent a response that has its Node field.
-func (m Meaning) said(a Message) bool {
+// responded reports whether the node really sent a response that has its Node field.
+func (m Meaning) responded(a Message) bool {
 	return slices.ContainsFunc(m.Said, func(s Message) bool {
 		return s.Whole && s.Field("Node") == a.Field("Node") && s.Body == a.Body
 	})

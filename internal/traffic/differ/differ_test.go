@@ -42,7 +42,7 @@ func careless(t *testing.T, node string) string {
 	return ln.Addr().String()
 }
 
-func TestWhatACarelessProxyDoesIsSeen(t *testing.T) {
+func TestBugsOfCarelessProxyAreDetected(t *testing.T) {
 	n, err := Listen()
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestWhatACarelessProxyDoesIsSeen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, want := range []string{"", "ambiguous (a length beside a coding)", "took for whole", "3 answers to 2 requests"} {
+	for i, want := range []string{"", "ambiguous request (a length beside a coding)", "complete response that the node did not send", "3 responses to 2 requests"} {
 		m, err := Run(addr, n, cases[i])
 		if err != nil {
 			t.Fatal(err)
@@ -97,7 +97,7 @@ func TestWhatACarelessProxyDoesIsSeen(t *testing.T) {
 	}
 }
 
-func TestACorpusIsRewrittenWithItsMeanings(t *testing.T) {
+func TestCorpusIsRewrittenWithObservedResults(t *testing.T) {
 	const text = "# All.\n\n## one\n> GET / HTTP/1.1\n= old\n= older\n\n# More.\n\n## two\n>| \\{2*a\\r}\\x00\n! because\n"
 	const want = "# All.\n\n## one\n> GET / HTTP/1.1\n= new\n\n# More.\n\n## two\n>| \\{2*a\\r}\\x00\n! because\n= b\n= c\n"
 	if got := Rewrite(text, map[string]string{"one": "new\n", "two": "b\nc\n"}); got != want {

@@ -95,13 +95,13 @@ type Node struct {
 	Addr string
 	ln   net.Listener
 
-	mu      sync.Mutex // guards the fields below
-	answers []Answer
-	got     []*Message
-	said    []Answer            // the response to each request in got
-	conns   map[string]net.Conn // keyed by remote address
-	met     *sync.Cond          // signalled when a connection is added
-	all     sync.WaitGroup      // counts the connection goroutines
+	mu        sync.Mutex // guards the fields below
+	answers   []Answer
+	got       []*Message
+	responded []Answer            // the response to each request in got
+	conns     map[string]net.Conn // keyed by remote address
+	connAdded *sync.Cond          // signalled when a connection is added
+	all       sync.WaitGroup      // counts the connection goroutines
 }
 
 // Listen starts a node on a loopback address. The caller must close it.
@@ -111,7 +111,7 @@ func Listen() (*Node, error) {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
 	n := &Node{Addr: ln.Addr().String(), ln: ln, conns: map[string]net.Conn{}}
-	n.met = sync.NewCond(&n.mu)
+	n.connAdded = sync.NewCond(&n.mu)
 	go n.accept() // exits when the listener is closed
 	return n, nil
 }
@@ -132,7 +132,7 @@ func (n *Node) accept() {
 		n.conns[c.RemoteAddr().String()] = c
 		n.all.Add(1)
 		n.mu.Unlock()
-		n.met.Broadcast()
+		n.connAdded.Broadcast()
 		go n.serve(c)
 	}
 }
@@ -141,20 +141,20 @@ func (n *Node) accept() {
 // response.
 func (n *Node) begin(answers []Answer) {
 	n.mu.Lock()
-	n.answers, n.got, n.said = answers, nil, nil
+	n.answers, n.got, n.responded = answers, nil, nil
 	n.mu.Unlock()
 }
 
 // end closes all connections, and returns the requests received and the responses to them.
-func (n *Node) end() (got, said []Message) {
+func (n *Node) end() (got, responded []Message) {
 	// Dial once more to flush the accept queue, so that a pending connection is not attributed to
 	// the next case.
-	last, err := net.DialTimeout("tcp", n.Addr, patience)
+	last, err := net.DialTimeout("tcp", n.Addr, ioTimeout)
 	n.mu.Lock()
 	if err == nil {
 		defer last.Close()
 		for n.conns[last.LocalAddr().String()] == nil {
-			n.met.Wait()
+			n.connAdded.Wait()
 		}
 	}
 	for _, c := range n.conns {
@@ -166,14 +166,14 @@ func (n *Node) end() (got, said []Message) {
 	defer n.mu.Unlock()
 	for i, m := range n.got {
 		got = append(got, *m)
-		said = append(said, n.said[i].final(m.method()))
+		responded = append(responded, n.responded[i].final(m.method()))
 	}
-	return got, said
+	return got, responded
 }
 
-// heard records a request whose head has arrived, and returns its response with the request's
+// recordRequest records a request whose head has arrived, and returns its response with the request's
 // number filled in.
-func (n *Node) heard(m *Message) Answer {
+func (n *Node) recordRequest(m *Message) Answer {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.got = append(n.got, m)
@@ -183,7 +183,7 @@ func (n *Node) heard(m *Message) Answer {
 		a = n.answers[number-1]
 	}
 	a.Early, a.Text = strings.ReplaceAll(a.Early, "\\N", fmt.Sprint(number)), strings.ReplaceAll(a.Text, "\\N", fmt.Sprint(number))
-	n.said = append(n.said, a)
+	n.responded = append(n.responded, a)
 	return a
 }
 
@@ -213,7 +213,7 @@ func (n *Node) serve(c net.Conn) {
 			}
 			*m = now
 			if first {
-				a = n.heard(m)
+				a = n.recordRequest(m)
 			}
 			if m.Wrong != "" {
 				return

@@ -62,11 +62,11 @@ func ReadAnswer(t testing.TB, br *bufio.Reader, method string) (*http.Response, 
 	t.Helper()
 	res, err := http.ReadResponse(br, &http.Request{Method: method})
 	if err != nil {
-		t.Fatalf("reading the answer: %v", err)
+		t.Fatalf("reading the response: %v", err)
 	}
 	b, err := io.ReadAll(res.Body)
 	if err != nil {
-		t.Fatalf("reading the answer's body: %v (after %q)", err, b)
+		t.Fatalf("reading the response's body: %v (after %q)", err, b)
 	}
 	return res, string(b)
 }
@@ -84,7 +84,7 @@ func Ask(t testing.TB, c net.Conn, br *bufio.Reader) string {
 	}
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
-		t.Errorf("reading the answer's body: %v", err)
+		t.Errorf("reading the response's body: %v", err)
 	}
 	got := fmt.Sprint(res.StatusCode)
 	if res.StatusCode == 503 && !strings.Contains(string(body), "listener_retired") {

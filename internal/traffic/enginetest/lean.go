@@ -54,7 +54,7 @@ func leanProxy(t testing.TB, open Open, secure bool, protocol string) string {
 			if have += m; err != nil {
 				return
 			}
-			if asked(b[:have]) {
+			if isCompleteRequest(b[:have]) {
 				have = 0
 				c.Write(answer)
 			}
@@ -68,8 +68,8 @@ func leanProxy(t testing.TB, open Open, secure bool, protocol string) string {
 	return p.Addr
 }
 
-// asked reports whether b is a complete request. The body must not contain an empty line.
-func asked(b []byte) bool {
+// isCompleteRequest reports whether b is a complete request. The body must not contain an empty line.
+func isCompleteRequest(b []byte) bool {
 	end := []byte("\r\n\r\n")
 	if bytes.Contains(b, []byte("\r\nTransfer-Encoding: chunked\r\n")) {
 		end = []byte("\r\n0\r\n\r\n")

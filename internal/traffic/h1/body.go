@@ -303,7 +303,7 @@ func (b *Body) Raw() int64 {
 // Skip records that n of the bytes reported by Raw were forwarded.
 func (b *Body) Skip(n int64) {
 	if raw := b.Raw(); n < 0 || raw >= 0 && n > raw {
-		panic("h1: more bytes skipped than were payload")
+		panic("h1: Skip past the end of the payload")
 	}
 	switch b.Framing {
 	case ByLength:

@@ -154,7 +154,7 @@ func TestChunksAreDecodedOrRefusedForTheRightReason(t *testing.T) {
 	}
 }
 
-func TestSplitsOfBodiesChangeNothing(t *testing.T) {
+func TestBodyParsingIgnoresInputSplits(t *testing.T) {
 	for _, c := range bodies {
 		in := c.bytes()
 		whole := drain(Body{Framing: ByChunks}, in)
@@ -178,7 +178,7 @@ func TestSplitsOfBodiesChangeNothing(t *testing.T) {
 	}
 }
 
-func TestBytesBehindTheEndAreLeft(t *testing.T) {
+func TestBytesAfterBodyAreNotConsumed(t *testing.T) {
 	for _, c := range []struct {
 		body Body
 		text string
@@ -259,7 +259,7 @@ func TestFramingOfMessages(t *testing.T) {
 	}
 }
 
-func TestRawPayloadMayBeMovedUnseen(t *testing.T) {
+func TestRawPayloadCanBeSkipped(t *testing.T) {
 	b := Body{Framing: ByLength, left: 5}
 	b.Skip(2)
 	if ev, used, payload, err := b.Next([]byte("cdeX")); ev != Data || used != 3 || string(payload) != "cde" || err != nil || !b.Done() {
@@ -295,7 +295,7 @@ func TestSkippingMoreThanPayloadPanics(t *testing.T) {
 	}
 }
 
-func TestRestThatIsNotGivenAgainIsWaitedFor(t *testing.T) {
+func TestPartialTrailerLineNeedsMoreOnEmptyInput(t *testing.T) {
 	b := Body{Framing: ByChunks}
 	if ev, used, _, err := b.Next([]byte("0\r\nA: b")); ev != NeedMore || used != 3 || err != nil {
 		t.Fatal(ev, used, err)
@@ -329,7 +329,7 @@ func TestAppendedChunksAreReadBack(t *testing.T) {
 	AppendChunk(nil, 0)
 }
 
-func TestTrailersThatMayNotStandThere(t *testing.T) {
+func TestFieldsForbiddenInTrailers(t *testing.T) {
 	for _, name := range []string{
 		"Content-Length", "transfer-encoding", "Host", "Connection", "TE", "Trailer", "Upgrade", "Keep-Alive", "Via", "Forwarded",
 		"X-Forwarded-For", "Expect", "Max-Forwards", "Cookie", "Content-Type", "Date", "Retry-After", "Roost-Relay", "Early-Data",

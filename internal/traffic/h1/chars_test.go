@@ -6,7 +6,7 @@ import (
 )
 
 // What looks at eight bytes at once says the same as what looks at one.
-func TestBytesByEightsAreAsBytesByOnes(t *testing.T) {
+func TestWordwiseScanMatchesBytewiseScan(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 7))
 	const often = "abcXYZ-:\x00 \t\r\n~\x7f\x80\xff_9!"
 	for range 200_000 {

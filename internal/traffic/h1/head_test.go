@@ -84,7 +84,7 @@ func TestHeadsAreAcceptedOrRefusedForTheRightReason(t *testing.T) {
 }
 
 // Whoever reads half a message must know neither less nor more about it than whoever reads the same half in one piece.
-func TestSplitsChangeNothing(t *testing.T) {
+func TestHeadParsingIgnoresInputSplits(t *testing.T) {
 	each(func(k Kind, m message) {
 		in := m.bytes()
 		whole := parse(k, tight, in)
@@ -111,7 +111,7 @@ func TestSplitsChangeNothing(t *testing.T) {
 	})
 }
 
-func TestHeadsMeanWhatTheySay(t *testing.T) {
+func TestParsedHeadsHaveExpectedValues(t *testing.T) {
 	in := strings.ReplaceAll("¶OPTIONS https://Example.com:8443/a?b HTTP/1.4¶HOST: example.COM:8443¶Expect: 100-continue¶"+
 		"Connection: x-a, close, Keep-Alive, upgrade, te¶TE: Trailers¶Upgrade:\tfoo/2 , bar ¶Content-Length: 0042¶¶rest", "¶", "\r\n")
 	var p Parser
@@ -132,7 +132,7 @@ func TestHeadsMeanWhatTheySay(t *testing.T) {
 	}
 }
 
-func TestMethodsAreToldApart(t *testing.T) {
+func TestMethodsAreRecognized(t *testing.T) {
 	for name, want := range map[string]Method{
 		"GET": GET, "HEAD": HEAD, "POST": POST, "PUT": PUT, "DELETE": DELETE, "OPTIONS": OPTIONS, "TRACE": TRACE, "PATCH": PATCH,
 		"get": MethodOther, "GETS": MethodOther, "PURGE": MethodOther,
@@ -171,7 +171,7 @@ func TestFormsOfTheTarget(t *testing.T) {
 	}
 }
 
-func TestPersistence(t *testing.T) {
+func TestConnectionPersistence(t *testing.T) {
 	for in, want := range map[string]bool{
 		"HTTP/1.1 200¶¶":                                   true,
 		"HTTP/1.1 200¶Connection: close¶¶":                 false,
@@ -201,7 +201,7 @@ func TestPersistence(t *testing.T) {
 	}
 }
 
-func TestParserStaysWithItsAnswer(t *testing.T) {
+func TestParserRepeatsItsFinalResult(t *testing.T) {
 	p := Parser{Limits: tight}
 	var h Head
 	in := []byte("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -295,7 +295,7 @@ func TestEveryByteClass(t *testing.T) {
 	}
 }
 
-func TestEveryReasonIsMetAndSpeaksForItself(t *testing.T) {
+func TestEveryReasonIsCoveredAndDescribed(t *testing.T) {
 	met := map[Reason]bool{}
 	each(func(_ Kind, m message) { met[m.want] = true })
 	for _, m := range bodies {

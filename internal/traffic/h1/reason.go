@@ -86,20 +86,20 @@ var reasons = [endOfReasons]struct {
 	ErrMethodTooLong:      {"method_too_long", "method is longer than any known one", 501}, // RFC 9112, 3
 	ErrTargetInvalid:      {"target_invalid", "request target is not valid", 0},
 	ErrTargetForm:         {"target_form", "form of the request target does not fit the method", 0},
-	ErrTargetUserinfo:     {"target_userinfo", "request target holds user information", 0},
+	ErrTargetUserinfo:     {"target_userinfo", "request target contains user information", 0},
 	ErrRequestLineTooLong: {"request_line_too_long", "request line is too long", 414}, // RFC 9112, 3
 	ErrHTTP09:             {"http09", "request line has no version (HTTP/0.9)", 0},
-	ErrVersionInvalid:     {"version_invalid", "start line has no valid HTTP version where it must stand", 0},
+	ErrVersionInvalid:     {"version_invalid", "HTTP version in the start line is missing or invalid", 0},
 	ErrVersionUnsupported: {"version_unsupported", "major HTTP version is not 1", 505},
 	ErrStatusInvalid:      {"status_invalid", "status code is not three digits from 100 to 999", 0},
-	ErrReasonInvalid:      {"reason_invalid", "reason phrase holds a control character", 0},
+	ErrReasonInvalid:      {"reason_invalid", "reason phrase contains a control character", 0},
 
 	ErrHeadTooLarge:      {"head_too_large", "head is too large", 431}, // RFC 6585, 5
 	ErrTooManyFields:     {"too_many_fields", "too many field lines", 431},
 	ErrFieldColonMissing: {"field_colon_missing", "field line has no colon", 0},
 	ErrFieldNameInvalid:  {"field_name_invalid", "field name is not a token", 0},
 	ErrFieldNameSpace:    {"field_name_space", "white space between field name and colon", 0},
-	ErrFieldValueInvalid: {"field_value_invalid", "field value holds a control character", 0},
+	ErrFieldValueInvalid: {"field_value_invalid", "field value contains a control character", 0},
 
 	ErrHostMissing:               {"host_missing", "no Host field", 0},
 	ErrHostDuplicate:             {"host_duplicate", "more than one Host field", 0},
@@ -115,14 +115,14 @@ var reasons = [endOfReasons]struct {
 	ErrTransferCodingUnknown:     {"transfer_coding_unknown", "transfer coding other than chunked", 501}, // RFC 9112, 6.1
 	ErrContentForbidden:          {"content_forbidden", "message declares content that its method or status forbids", 0},
 	ErrConnectionInvalid:         {"connection_invalid", "Connection is not a list of tokens", 0},
-	ErrConnectionProtected:       {"connection_protected", "Connection lists a field that must not be dropped on the way", 0},
+	ErrConnectionProtected:       {"connection_protected", "Connection lists a field that a proxy must not drop", 0},
 	ErrConnectionTooMany:         {"connection_too_many", "Connection lists too many names", 0},
 	ErrUpgradeInvalid:            {"upgrade_invalid", "Upgrade is not a list of protocols", 0},
 	ErrUpgradeDuplicate:          {"upgrade_duplicate", "more than one Upgrade field", 0},
 	ErrExpectUnknown:             {"expect_unknown", "expectation other than 100-continue", 417}, // RFC 9110, 10.1.1
 
 	ErrChunkSizeInvalid:      {"chunk_size_invalid", "chunk size is not 1 to 16 hexadecimal digits", 0},
-	ErrChunkSizeTooLarge:     {"chunk_size_too_large", "chunk size is beyond 63 bits", 0},
+	ErrChunkSizeTooLarge:     {"chunk_size_too_large", "chunk size exceeds 63 bits", 0},
 	ErrChunkExtensionInvalid: {"chunk_extension_invalid", "chunk extension is malformed", 0},
 	ErrChunkExtensionTooLong: {"chunk_extension_too_long", "chunk extensions are too long", 0},
 	ErrChunkEndMissing:       {"chunk_end_missing", "chunk is not followed by an end of line", 0},

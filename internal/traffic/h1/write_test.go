@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestLinesThatAreCopiedTogetherAreAsIfEachWereWritten(t *testing.T) {
+func TestBulkCopiedLinesMatchLinesWrittenSingly(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 6))
 	kinds := []string{"A: b", "Long-Name: some value", "A:b", "A:  b", "A: b ", "A:\tb", "A:", "A: ", "A:  ", "Via: 1.1 x"}
 	for range 2000 {
@@ -40,7 +40,7 @@ func TestLinesThatAreCopiedTogetherAreAsIfEachWereWritten(t *testing.T) {
 	}
 }
 
-func TestEightBytesAtOnceAreAsOneByOne(t *testing.T) {
+func TestWordwiseOperationsMatchBytewise(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	for range 20_000 {
 		b := make([]byte, rnd.IntN(40))
@@ -65,7 +65,7 @@ func TestEightBytesAtOnceAreAsOneByOne(t *testing.T) {
 	}
 }
 
-func TestAHeadKnowsWhichFieldsItHas(t *testing.T) {
+func TestHeadRecordsWhichFieldsArePresent(t *testing.T) {
 	for id := Other + 1; id <= RoostRelay; id++ {
 		var p Parser
 		var h Head

@@ -122,7 +122,7 @@ func (f *Frame) Parse(b []byte) (int, error) {
 	case Settings:
 		rightStream, rightSize = f.Stream == 0, f.Size%settingSize == 0 && (f.Flags&Ack == 0 || f.Size == 0)
 	case PushPromise:
-		return 0, Error{ProtocolError, "nothing may be pushed"}
+		return 0, Error{ProtocolError, "server push is not allowed"}
 	case Ping:
 		rightStream, rightSize = f.Stream == 0, f.Size == 8
 	case GoAway:
@@ -134,9 +134,9 @@ func (f *Frame) Parse(b []byte) (int, error) {
 	}
 	switch {
 	case !rightStream:
-		return 0, Error{ProtocolError, "a frame of this type cannot be on this stream"}
+		return 0, Error{ProtocolError, "invalid stream ID for this frame type"}
 	case !rightSize:
-		return 0, Error{FrameSizeError, "a frame of this type cannot have this size"}
+		return 0, Error{FrameSizeError, "invalid size for this frame type"}
 	}
 	return HeaderSize + f.Size, f.unwrap()
 }
@@ -152,7 +152,7 @@ func (f *Frame) unwrap() error {
 	}
 	if f.Type == Priority || f.Type == Headers && f.Flags&hasPriority != 0 {
 		if len(p) < 5 {
-			return Error{FrameSizeError, "the priority is longer than its frame"}
+			return Error{FrameSizeError, "frame is too short for its priority fields"}
 		}
 		if Uint31(p) == f.Stream {
 			return Error{ProtocolError, "a stream depends on itself"}

@@ -41,7 +41,7 @@ var frameCases = map[string]struct {
 	"neither on nor off":       {AppendSettings(nil, Setting{EnablePush, 2}), ProtocolError, ""},
 }
 
-func TestFramesAreUnwrappedOrRefused(t *testing.T) {
+func TestFramesAreParsedOrRejected(t *testing.T) {
 	for name, tc := range frameCases {
 		var f Frame
 		n, err := f.Parse(tc.bytes)
@@ -54,7 +54,7 @@ func TestFramesAreUnwrappedOrRefused(t *testing.T) {
 	}
 }
 
-func TestFramesAreWrittenAsByTheTwin(t *testing.T) {
+func TestWrittenFramesMatchReferenceImplementation(t *testing.T) {
 	var want bytes.Buffer
 	twin := http2.NewFramer(&want, nil)
 	twin.WriteRSTStream(MaxStream, http2.ErrCodeRefusedStream)

@@ -44,7 +44,7 @@ func TestInvalidBlocksEndTheConnection(t *testing.T) {
 	}
 }
 
-func TestTheTableFollowsTheTwinInBoundedMemory(t *testing.T) {
+func TestHPACKTableMatchesReferenceInBoundedMemory(t *testing.T) {
 	var block bytes.Buffer
 	var table Table
 	rnd, twin := rand.New(rand.NewPCG(1, 1)), hpack.NewEncoder(&block)

@@ -77,7 +77,7 @@ func (r *Reader) Decode(t *Table, block []byte, limit int) error {
 			r.takeField(d.name, d.value)
 			r.tooLarge = len(r.fields)+len(r.cookies) > limit
 		case regular:
-			r.malformed = "a pseudo-header field comes after others"
+			r.malformed = "pseudo-header field after a regular field"
 		default:
 			r.takePseudo(d.name, d.value)
 		}
@@ -102,30 +102,30 @@ func (r *Reader) takePseudo(name, value []byte) {
 			return
 		}
 	}
-	r.malformed = "a pseudo-header field is unknown, or there twice"
+	r.malformed = "unknown or duplicate pseudo-header field"
 }
 
 func (r *Reader) takeField(name, value []byte) {
 	switch string(name) {
 	case "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade": // RFC 9113, 8.2.2
-		r.malformed = "a field is about the connection"
+		r.malformed = "connection-specific header field"
 	case "te":
 		if !bytes.EqualFold(value, []byte("trailers")) {
-			r.malformed = "TE is not trailers"
+			r.malformed = "TE has a value other than trailers"
 		}
 	case "cookie": // RFC 9113, 8.2.3
 		r.cookies = append(append(r.cookies, value...), "; "...)
 		return
 	case "host":
 		if r.hasHost {
-			r.malformed = "Host is there twice"
+			r.malformed = "duplicate Host field"
 		}
 		r.host, r.hasHost = append(r.host[:0], value...), true
 		return
 	case "content-length":
 		n, ok := decimal(value)
 		if !ok || r.length >= 0 && (n != r.length || r.has&(1<<status) == 0) { // as in HTTP/1.1, a response may repeat the value
-			r.malformed = "Content-Length is not one number"
+			r.malformed = "Content-Length is not a single number"
 		}
 		r.length = n
 		return
@@ -145,7 +145,7 @@ func (r *Reader) takeField(name, value []byte) {
 				r.fields[at+i] = c - 'a' + 'A'
 			}
 		case c <= ' ' || c >= 0x7f || c == ':' || 'A' <= c && c <= 'Z': // RFC 9113, 8.2.1
-			r.malformed = "the name of a field has a character that it cannot have"
+			r.malformed = "invalid character in a field name"
 		}
 	}
 }
@@ -174,11 +174,11 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 	case r.malformed != "":
 		return h, r.malformed
 	case r.hasHost && !bytes.EqualFold(host, r.host):
-		return h, Malformed("Host is not :authority")
+		return h, Malformed("Host differs from :authority")
 	case connect && r.has == 1<<method|1<<authority:
 		target, ended = host, true // rejected later, as in HTTP/1.1
 	case r.has&^(1<<authority|1<<protocol) != usual || connect != h.Tunnel:
-		return h, Malformed("the pseudo-header fields are not those of a request")
+		return h, Malformed("invalid pseudo-header fields for a request")
 	case len(verb) == 0 || bytes.IndexByte(verb, ' ') >= 0 || len(target) == 0 || target[0] != '/' && string(target) != "*":
 		return h, Malformed(":method or :path is not valid")
 	case ended && r.length > 0:
@@ -218,7 +218,7 @@ func (r *Reader) Response(s *Sender, ended bool, phrase func(int) string) (Head,
 	case r.malformed != "":
 		return h, r.malformed
 	case r.has != 1<<status || !ok || len(r.pseudo[status]) != 3 || code == 101 || h.Interim && ended:
-		return h, Malformed("the pseudo-header fields are not those of a response")
+		return h, Malformed("invalid pseudo-header fields for a response")
 	case h.Interim || code == 204:
 		h.Length, told = 0, -1
 	case s.IsHEAD || code == 304:

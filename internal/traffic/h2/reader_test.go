@@ -102,7 +102,7 @@ func (r *Reader) head(t *testing.T, fields string, ended bool) (Head, h1.Kind, e
 	return h, h1.Request, err
 }
 
-func TestABlockBecomesAHeadOrIsMalformed(t *testing.T) {
+func TestFieldBlockIsTranslatedOrRejected(t *testing.T) {
 	var r Reader // nothing of one block may show in the next
 	for _, tc := range headCases {
 		h, _, err := r.head(t, tc.fields, tc.ended)
@@ -112,7 +112,7 @@ func TestABlockBecomesAHeadOrIsMalformed(t *testing.T) {
 	}
 }
 
-func TestTrailersAreOnlyFields(t *testing.T) {
+func TestTrailersAllowOnlyRegularFields(t *testing.T) {
 	for fields, want := range map[string]string{
 		"a=b|content-length=5|host=g": "A: b\r\n", ":status=200": "", "a=b\r\n": "", "a=" + strings.Repeat("b", testLimit): "",
 	} {
@@ -126,7 +126,7 @@ func TestTrailersAreOnlyFields(t *testing.T) {
 	}
 }
 
-func TestASmallBlockMakesNoHugeHead(t *testing.T) {
+func TestSmallBlockCannotExpandToHugeHead(t *testing.T) {
 	for _, name := range []string{"a", "cookie"} {
 		h, _, err := new(Reader).head(t, get+strings.Repeat("|"+name+"="+strings.Repeat("v", 100), 1000), true)
 		if err != nil || len(h.Text) <= testLimit || len(h.Text) > 2*testLimit {

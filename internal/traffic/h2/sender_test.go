@@ -62,7 +62,7 @@ func send(t *testing.T, s Sender, room int, pieces ...string) string {
 	return got.String()
 }
 
-func TestAMessageIsTheSameWhereverTheWindowCutsIt(t *testing.T) {
+func TestMessageIsUnchangedByFlowControlSplits(t *testing.T) {
 	const ok, chunked = "HTTP/1.1 200 OK|", "Transfer-Encoding: chunked||"
 	for _, tc := range []struct {
 		sender     Sender

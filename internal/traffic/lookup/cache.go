@@ -67,16 +67,16 @@ func (c *cache) put(e *entry) {
 			at = i
 			break
 		}
-		if old.leavesBefore(set[at].Load()) {
+		if old.evictsBefore(set[at].Load()) {
 			at = i
 		}
 	}
 	set[at].Store(e)
 }
 
-// leavesBefore reports whether e should be evicted before other. Entries without a group go first,
+// evictsBefore reports whether e should be evicted before other. Entries without a group go first,
 // because clients can invent any number of unlisted values.
-func (e *entry) leavesBefore(other *entry) bool {
+func (e *entry) evictsBefore(other *entry) bool {
 	if (e.group == "") != (other.group == "") {
 		return e.group == ""
 	}

@@ -37,7 +37,7 @@ func newHTTPClient() *http.Client {
 
 func refuseForbidden(_, address string, _ syscall.RawConn) error {
 	if a, err := netip.ParseAddrPort(address); err == nil && roost.Forbidden(a.Addr()) {
-		return errors.New("link-local addresses are never dialled")
+		return errors.New("connections to link-local addresses are not allowed")
 	}
 	return nil
 }
@@ -83,12 +83,12 @@ func (c *Client) get(at *roost.Lookup, value string) (group string, err error) {
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return "", errors.New("the URL of the lookup is not valid")
+		return "", errors.New("invalid lookup URL")
 	}
 	req.Header.Set("Accept", "text/plain")
 	req.Header.Set("User-Agent", "roost")
 	if group, err = c.send(req); err != nil {
-		return "", fmt.Errorf("ask %s: %w", req.URL.Host, err)
+		return "", fmt.Errorf("lookup at %s: %w", req.URL.Host, err)
 	}
 	return group, nil
 }
@@ -104,11 +104,11 @@ func (c *Client) send(req *http.Request) (group string, err error) {
 	case res.StatusCode == http.StatusNotFound:
 		return "", nil
 	case res.StatusCode != http.StatusOK:
-		return "", fmt.Errorf("the answer is %d, not 200 or 404", res.StatusCode)
+		return "", fmt.Errorf("unexpected status %d; want 200 or 404", res.StatusCode)
 	case err != nil:
 		return "", err
 	case group == "" || len(body) > maxGroup || strings.ContainsFunc(group, unicode.IsControl):
-		return "", fmt.Errorf("the answer is not a group: one line of 1 to %d bytes", maxGroup)
+		return "", fmt.Errorf("response is not a group name; want one line of 1 to %d bytes", maxGroup)
 	}
 	return group, nil
 }

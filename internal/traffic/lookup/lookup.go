@@ -29,8 +29,8 @@ const (
 )
 
 var (
-	errBusy   = errors.New("too many lookups are under way")
-	errFailed = errors.New("the lookup of this value has just failed")
+	errBusy   = errors.New("too many lookups in progress")
+	errFailed = errors.New("the lookup of this value failed recently")
 )
 
 // Answer is the result of looking up a value.
@@ -145,6 +145,6 @@ func (c *Client) call(at *roost.Lookup, value string, key id) {
 		done(a)
 	}
 	if warn {
-		c.log.Warn("a lookup failed; earlier answers are used, and clients without one are refused", "error", err)
+		c.log.Warn("key lookup failed; using cached results, and refusing clients that have none", "error", err)
 	}
 }

@@ -38,7 +38,7 @@ func (f *fixture) resolve(value string) Answer {
 	return a
 }
 
-func TestAnAnswerOverTime(t *testing.T) {
+func TestResultIsCachedRefreshedAndExpired(t *testing.T) {
 	var says atomic.Value
 	f := start(t, func(w http.ResponseWriter, _ *http.Request) {
 		if status, ok := map[any]int{"fails": 500, "": 404}[says.Load()]; ok {
@@ -71,7 +71,7 @@ func TestAnAnswerOverTime(t *testing.T) {
 	}
 }
 
-func TestAnswersThatAreNone(t *testing.T) {
+func TestInvalidResponsesFailTheLookup(t *testing.T) {
 	elsewhere := start(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "wrong") })
 	f := start(t, func(w http.ResponseWriter, r *http.Request) {
 		if to := map[string]string{"/away": elsewhere.at.URL, "/loop": "/loop", "/near": "/good"}[r.URL.Path]; to != "" {
@@ -94,7 +94,7 @@ func TestAnswersThatAreNone(t *testing.T) {
 	}
 }
 
-func TestOneCallForABoundedNumberOfClients(t *testing.T) {
+func TestBoundedNumberOfClientsShareOneCall(t *testing.T) {
 	open := make(chan struct{})
 	f := start(t, func(w http.ResponseWriter, _ *http.Request) { <-open; io.WriteString(w, "acme") })
 	var served, refused int
@@ -119,7 +119,7 @@ func TestOneCallForABoundedNumberOfClients(t *testing.T) {
 	}
 }
 
-func TestValuesStayText(t *testing.T) {
+func TestValuesAreEscapedInURL(t *testing.T) {
 	for _, c := range [][3]string{
 		{"/g/{key}", "a/b c?#%+\n", "/g/a%2Fb%20c%3F%23%25%2B%0A"}, {"/g#x", "a&b=", "/g?key=a%26b%3D"}, {"/g?t=1", "{key}", "/g?t=1&key=%7Bkey%7D"},
 		{"/g?id={key}", "..", "/g?id=.."}, {"/g/{key}", "..", ""}, {"/g/{key}", "../x", ""}, {"/g/{key}", "", ""},
@@ -130,7 +130,7 @@ func TestValuesStayText(t *testing.T) {
 	}
 }
 
-func TestUnlistedValuesTakeOnePlaceOfAFullSet(t *testing.T) {
+func TestUnlistedValuesUseOneEntryOfFullCacheSet(t *testing.T) {
 	c := newCache(1)
 	for i := range uint64(100) {
 		e := &entry{id: id{i}, due: time.Duration(i)}

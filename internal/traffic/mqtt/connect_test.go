@@ -29,7 +29,7 @@ func valid() map[string]Connect {
 	}
 }
 
-func TestFieldsOfEachVersion(t *testing.T) {
+func TestConnectFieldsAreParsedInEachVersion(t *testing.T) {
 	for in, want := range valid() {
 		want.Size = len(in)
 		if got, v := ReadConnect(in + "\xc0\x00"); v != Complete || got != want {
@@ -46,7 +46,7 @@ func TestFieldsOfEachVersion(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoConnectIsNotWaitedFor(t *testing.T) {
+func TestNonConnectInputIsRejectedEarly(t *testing.T) {
 	for _, in := range []string{"G", "\x11", "\x10\x00", "\x10\xff\xff\xff\xff", "\x10\x7f\x00\x05", "\x10\x7f" + text("MQTT") + "\x06",
 		packet(text("MQTT")+"\x04\x80\x00\x00"+text("id")) + text("of the next packet"),
 		packet(text("MQTT") + "\x05\x00\x00\x00" + sized("\x7f") + text("id")),

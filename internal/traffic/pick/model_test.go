@@ -161,7 +161,7 @@ func model(p *roost.PoolView, k *roost.Key, t *roost.Tried) (roost.NodeRef, roos
 	return ref, why, roost.NotRefused
 }
 
-func TestBeginDoesWhatItsModelDoes(t *testing.T) {
+func TestBeginAgreesWithModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(100) {
 		rnd, ways := rand.New(rand.NewPCG(seed, 4)), rand.New(rand.NewPCG(seed, 5))

@@ -25,7 +25,7 @@ var replays = []roost.Replay{
 	heldPut: {Replayable: true},
 }
 
-func TestWhatFollowsAnOutcome(t *testing.T) {
+func TestNextStepForEachOutcome(t *testing.T) {
 	const done, again, fail = roost.StepDone, roost.StepRetry, roost.StepFail
 	busy := roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true, Sent: true}
 	for _, c := range []struct {
@@ -98,7 +98,7 @@ func TestWhatFollowsAnOutcome(t *testing.T) {
 	}
 }
 
-func TestWhatBrokeTwoNodesIsNotGivenToAThird(t *testing.T) {
+func TestRequestThatBrokeTwoNodesIsNotRetriedOnAThird(t *testing.T) {
 	p := pool(t, shared, 1, 1, 1, 1)
 	p.Settings.MaxTries = roost.MaxTries
 	var tried roost.Tried
@@ -117,7 +117,7 @@ func TestWhatBrokeTwoNodesIsNotGivenToAThird(t *testing.T) {
 	}
 }
 
-func TestWhatIsRepeatedIsUpToThePool(t *testing.T) {
+func TestPoolSettingsDecideWhichRequestsAreRetried(t *testing.T) {
 	busy := roost.Outcome{Stage: roost.StageHead, Status: 503, Busy: true, Sent: true}
 	late := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultTimeout, Sent: true}
 	for _, c := range []struct {
@@ -145,7 +145,7 @@ func TestWhatIsRepeatedIsUpToThePool(t *testing.T) {
 	}
 }
 
-func TestBusyAnswerIsPassedOnWhenThereIsNoElsewhere(t *testing.T) {
+func TestBusyResponseIsForwardedWithoutAnotherNode(t *testing.T) {
 	for name, change := range map[string]func(p *roost.PoolView){
 		"switched off":   func(p *roost.PoolView) { p.Settings.RetryOn503 = roost.RetryNone },
 		"one node":       func(p *roost.PoolView) { out(p, 0, 1) },
@@ -168,7 +168,7 @@ func TestBusyAnswerIsPassedOnWhenThereIsNoElsewhere(t *testing.T) {
 	}
 }
 
-func TestTriesEnd(t *testing.T) {
+func TestTriesAreLimitedByMaxTries(t *testing.T) {
 	refused := roost.Outcome{Stage: roost.StageConnect, Fault: roost.FaultRefused}
 	for setting, want := range map[int]int{0: 1, 1: 1, 2: 2, 3: 3, 4: 4, 100: roost.MaxTries} {
 		p := pool(t, shared, equal(20)...)
@@ -188,7 +188,7 @@ func TestTriesEnd(t *testing.T) {
 	}
 }
 
-func TestRetriesStayWithinTheirShare(t *testing.T) {
+func TestRetriesStayWithinBudget(t *testing.T) {
 	p := pool(t, shared, equal(20)...)
 	reset := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultReset, Sent: true}
 	const requests = 10_000
@@ -238,7 +238,7 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 	begin(t, p, k, &tried, o[0], roost.WhyRetry)
 }
 
-func TestFailedConnectionHoldsTheNode(t *testing.T) {
+func TestFailedConnectionPutsNodeOnHold(t *testing.T) {
 	p, k := pool(t, shared, equal(5)...), key("k")
 	o := order(p, k)
 	var tried roost.Tried
@@ -253,7 +253,7 @@ func TestFailedConnectionHoldsTheNode(t *testing.T) {
 	}
 }
 
-func TestTallies(t *testing.T) {
+func TestOutcomesUpdateNodeCounters(t *testing.T) {
 	type tally struct{ requests, connect, broken, errors uint64 }
 	for name, c := range map[string]struct {
 		o    roost.Outcome
@@ -298,7 +298,7 @@ func TestTallies(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotHeardGoesElsewhereOnlyWhenThereIsAnElsewhere(t *testing.T) {
+func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 	way := &roost.Way{Member: "lb2"}
 	unheard := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}
 	type change = func(p *roost.PoolView, at, other roost.NodeRef)
@@ -346,7 +346,7 @@ func TestWhatIsNotHeardGoesElsewhereOnlyWhenThereIsAnElsewhere(t *testing.T) {
 }
 
 // The last node of which a balancer did not know that it is out of reach is found out by a request: that goes to one which others reach.
-func TestANodeThatOthersReachComesBeforeAFailure(t *testing.T) {
+func TestRelayedNodeIsTriedBeforeFailing(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
 	out(p, o[0], o[1])
@@ -363,7 +363,7 @@ func TestANodeThatOthersReachComesBeforeAFailure(t *testing.T) {
 }
 
 // A balancer that is cut from all nodes may ask several before it knows: that must not use up what a request may try.
-func TestSilentMachinesCostNoTries(t *testing.T) {
+func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	p.Settings.MaxTries = 3
 	unheard := roost.Outcome{Stage: roost.StageHead, Fault: roost.FaultConnect, Sent: true}
@@ -384,7 +384,7 @@ func TestSilentMachinesCostNoTries(t *testing.T) {
 	}
 }
 
-func TestAnAttemptThatIsNotHeardSpeaksAgainstItsNode(t *testing.T) {
+func TestUnacknowledgedAttemptCountsAgainstNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		back int64
 		via  *roost.Way
@@ -406,7 +406,7 @@ func TestAnAttemptThatIsNotHeardSpeaksAgainstItsNode(t *testing.T) {
 }
 
 // A stream of events that ends because its client left, or because nothing comes any more, is no word of its node.
-func TestANodeIsHeardWhereItsAnswerIsWhole(t *testing.T) {
+func TestOnlyCompleteResponseCountsAsNodeActivity(t *testing.T) {
 	for name, c := range map[string]struct {
 		o     roost.Outcome
 		heard bool
@@ -510,7 +510,7 @@ func BenchmarkRequestOfManyKeys(b *testing.B) {
 	}
 }
 
-func TestWhatBeganBeforeANodeCameBackIsNotHeldAgainstIt(t *testing.T) {
+func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 	for name, o := range map[string]roost.Outcome{
 		"silent":  {Stage: roost.StageHead, Fault: roost.FaultTimeout},
 		"refused": {Fault: roost.FaultRefused},
@@ -533,7 +533,7 @@ func TestWhatBeganBeforeANodeCameBackIsNotHeldAgainstIt(t *testing.T) {
 }
 
 // Health is told whose requests failed: an error may be the fault of what was asked for.
-func TestErrorsAreNotedByKey(t *testing.T) {
+func TestErrorsAreRecordedByKey(t *testing.T) {
 	p := pool(t, shared, 1)
 	l := p.Nodes[0].Live
 	ask := func(k *roost.Key, o roost.Outcome) {

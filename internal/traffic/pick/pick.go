@@ -38,7 +38,7 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 	}
 	c := s.choose(k, rnd)
 	if c.refusal != roost.NotRefused {
-		countOut(p.Live, &a)
+		decrementInFlight(p.Live, &a)
 		return roost.Attempt{}, c.refusal
 	}
 	s.startAttempt(&a, c)
@@ -82,12 +82,12 @@ func Release(a *roost.Attempt) (wake bool) {
 	}
 	a.Ended = true
 	a.Live.InFlight.Add(-1)
-	countOut(a.Pool, a)
+	decrementInFlight(a.Pool, a)
 	return a.Pool.Waiting.Load() > 0
 }
 
-// countOut removes an attempt from the in-flight counts of its pool and its key.
-func countOut(p *roost.PoolLive, a *roost.Attempt) {
+// decrementInFlight removes an attempt from the in-flight counts of its pool and its key.
+func decrementInFlight(p *roost.PoolLive, a *roost.Attempt) {
 	p.InFlight.Add(-1)
 	if a.KeyCounter != nil {
 		keyload.Remove(a.KeyCounter, a.Key)

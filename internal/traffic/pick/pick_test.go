@@ -124,7 +124,7 @@ func TestTenCallsOfAnIdleFunctionReachOneNode(t *testing.T) {
 	}
 }
 
-func TestAttemptSaysWhereItGoes(t *testing.T) {
+func TestAttemptDescribesChosenNode(t *testing.T) {
 	p := pool(t, shared, equal(5)...)
 	stamped := *p.Table
 	stamped.Epoch = roost.Epoch{Term: 2, Seq: 9}
@@ -175,7 +175,7 @@ func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
 	}
 }
 
-func TestNoNodePassesTheBoundWhileOthersAreBelow(t *testing.T) {
+func TestNoNodeExceedsLimitWhileOthersAreBelow(t *testing.T) {
 	p := pool(t, shared, 1, 1, 2, 4)
 	for i := range 4000 {
 		var tried roost.Tried
@@ -231,7 +231,7 @@ func TestLimitFollowsTheFormula(t *testing.T) {
 	}
 }
 
-func TestPressedNodeIsSparedUntilTheReportFades(t *testing.T) {
+func TestNodeReportingPressureIsAvoidedUntilReportDecays(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Live.Report(roost.Load{Has: true, Pressure: 65535}, now)
@@ -279,7 +279,7 @@ func TestDeadHomeIsReplacedByTheNextAndNothingElseMoves(t *testing.T) {
 	}
 }
 
-func TestWithoutALivingHomeTheFirstSuccessorServes(t *testing.T) {
+func TestFirstSuccessorServesWithoutHealthyHome(t *testing.T) {
 	p, k := pool(t, shared, equal(10)...), key("k")
 	o := order(p, k)
 	kill(p, o[0], o[1])
@@ -291,7 +291,7 @@ func TestWithoutALivingHomeTheFirstSuccessorServes(t *testing.T) {
 	}
 }
 
-func TestNodeOnHoldIsPassedOver(t *testing.T) {
+func TestNodeOnHoldIsSkipped(t *testing.T) {
 	p, k := pool(t, shared, equal(3)...), key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Live.HoldUntil.Store(now + 1)
@@ -307,7 +307,7 @@ func TestNodeOnHoldIsPassedOver(t *testing.T) {
 	}
 }
 
-func TestWhenAllAreDeadTheyAreTriedAnyway(t *testing.T) {
+func TestPanicModeTriesUnhealthyNodes(t *testing.T) {
 	for _, agreed := range []bool{true, false} {
 		p, k := pool(t, shared, equal(5)...), key("k")
 		o := order(p, k)
@@ -414,7 +414,7 @@ func TestHardLimitHoldsInPanicToo(t *testing.T) {
 // owned is a pool whose keys have an owner.
 var owned = roost.Policy{Homes: 1, Owner: roost.Available, WalkFloor: roost.DefaultWalkFloor}
 
-func TestOwnedKeysGoToTheirOwnerAndNobodyElse(t *testing.T) {
+func TestExclusiveKeysGoOnlyToTheirOwner(t *testing.T) {
 	p, k := pool(t, owned, equal(5)...), key("group")
 	o := order(p, k)
 	load(p, o[0], 100_000) // however loaded,
@@ -456,7 +456,7 @@ func with(p *roost.PoolView, k *roost.Key, cause roost.Cause, homes ...roost.Nod
 	p.Table = &t
 }
 
-func TestExceptionsBeatTheSlot(t *testing.T) {
+func TestExceptionsOverrideTheSlot(t *testing.T) {
 	for cause, why := range map[roost.Cause]roost.Why{
 		roost.Pin:        roost.WhyPin,
 		roost.MovedGroup: roost.WhyMoved,
@@ -532,7 +532,7 @@ func TestSecondEndIsCountedAsABug(t *testing.T) {
 }
 
 // Many at once: what is counted in is counted out, and limits are passed by no more than choose at once.
-func TestCountersComeBackToZero(t *testing.T) {
+func TestInFlightCountersReturnToZero(t *testing.T) {
 	const workers, calls, hard = 8, 3000, 3
 	p := pool(t, shared, 1, 1, 2)
 	p.Settings.MaxInFlight = hard

@@ -19,9 +19,9 @@ type search struct {
 	key    keyload.Load // zero if the key is not counted
 	limits limits       // computed on first use
 
-	sawTaker bool          // some candidate accepts new requests
-	sawFull  bool          // some such candidate is at its hard limit
-	onHold   roost.NodeRef // first such candidate that is on hold
+	sawAvailable bool          // some candidate accepts new requests
+	sawFull      bool          // some such candidate is at its hard limit
+	onHold       roost.NodeRef // first such candidate that is on hold
 }
 
 // choice is either a node and the reason for choosing it, or a refusal.
@@ -62,7 +62,7 @@ func (s *search) available(ref roost.NodeRef) bool {
 	if !takesRequests(s.pool, ref) {
 		return false
 	}
-	s.sawTaker = true
+	s.sawAvailable = true
 	if s.wasTried(ref) {
 		return false
 	}
@@ -237,7 +237,7 @@ func (s *search) lastResort(k roost.KeyHash) choice {
 		return choice{node: ref, why: roost.WhySuccessor}
 	case s.onHold != roost.NoNode:
 		return choice{node: s.onHold, why: roost.WhyPanic}
-	case s.sawTaker:
+	case s.sawAvailable:
 		return choice{refusal: roost.RefusedTried}
 	case s.pool.Settings.NoTry:
 		return choice{refusal: roost.RefusedEmpty}

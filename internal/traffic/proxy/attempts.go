@@ -86,7 +86,7 @@ func (x *attempts) findKey(now int64) (reply LocalReply, ok bool) {
 	if ok {
 		x.useValue(value, index)
 	} else if rt.OnMissing == roost.MissingReject {
-		return LocalReply{400, "key_missing", "the request has no key that its route asks for"}, false
+		return LocalReply{400, "key_missing", "the request lacks the key that its route requires"}, false
 	}
 	return LocalReply{}, true
 }
@@ -236,7 +236,7 @@ func refusalReply(r roost.Refusal) LocalReply {
 	case roost.RefusedFull:
 		return LocalReply{503, "pool_full", "every node is at its limit of requests"}
 	case roost.RefusedOwner, roost.RefusedForNow:
-		return LocalReply{503, "owner_unreachable", "the only node that may serve this key is out of reach"}
+		return LocalReply{503, "owner_unreachable", "the only node that may serve this key is unreachable"}
 	}
 	return LocalReply{503, "pool_empty", "no node can take this request"}
 }
@@ -251,19 +251,19 @@ func faultReply(f roost.Fault) LocalReply {
 	case roost.FaultResolve:
 		return LocalReply{502, "node_unresolved", "the node's name did not resolve"}
 	case roost.FaultForbidden:
-		return LocalReply{502, "node_forbidden", "the node's address is one that is never dialled"}
+		return LocalReply{502, "node_forbidden", "connections to the node's address are not allowed"}
 	case roost.FaultTLS:
-		return LocalReply{502, "node_tls", "there is no TLS with the node"}
+		return LocalReply{502, "node_tls", "TLS handshake with the node failed"}
 	case roost.FaultRelay:
-		return LocalReply{502, "relay_unreachable", "the node is out of reach, and so it is through another balancer"}
+		return LocalReply{502, "relay_unreachable", "the node is unreachable, both directly and through another balancer"}
 	case roost.FaultReset:
-		return LocalReply{502, "node_reset", "the node broke the connection before it answered"}
+		return LocalReply{502, "node_reset", "the node closed or reset the connection before it responded"}
 	case roost.FaultTimeout:
-		return LocalReply{504, "node_timeout", "the node did not answer in time"}
+		return LocalReply{504, "node_timeout", "the node did not respond in time"}
 	case roost.FaultProtocol:
-		return LocalReply{502, "node_protocol", "the node's answer is not valid HTTP"}
+		return LocalReply{502, "node_protocol", "the node's response is not valid HTTP"}
 	case roost.FaultTooLarge:
-		return LocalReply{502, "node_head_too_large", "the head of the node's answer is over the limit"}
+		return LocalReply{502, "node_head_too_large", "the node's response head is too large"}
 	case roost.FaultLocal:
 		return LocalReply{503, "out_of_resources", "this balancer is out of resources"}
 	}

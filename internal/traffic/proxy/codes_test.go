@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestCodesNamesEveryCodeThatAReplyIsWrittenWith(t *testing.T) {
+func TestCodesListsEveryReplyCode(t *testing.T) {
 	codes := Codes()
 	found := 0
 	for _, dir := range []string{".", "../reactor"} {

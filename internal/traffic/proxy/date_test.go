@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestDatesAreAsTheStandardLibraryWritesThem(t *testing.T) {
+func TestDatesMatchStandardLibrary(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	for range 10_000 {
 		at := time.Unix(rnd.Int64N(9_000_000_000), rnd.Int64N(1e9)) // to the year 2255

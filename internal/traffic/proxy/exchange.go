@@ -60,20 +60,20 @@ type Exchange struct {
 
 // flags holds facts discovered while a request is processed.
 type flags struct {
-	trusted   bool // the peer's forwarding fields are trusted
-	upgrade   bool // the client requested an allowed upgrade protocol
-	grpc      bool
-	earlyData bool
-	continued bool // 100 (Continue) was forwarded
-	expect    bool // Expect: 100-continue is forwarded to the node
-	busy      bool // the node sent 503 with Retry-After, so it did not start on the request
-	slow      bool // FaultClientSlow was caused by the minimum rate (Pace), not a timeout
-	unacked   bool // the node's machine sends no ACKs, and this was counted against its health
-	narrowed  bool // after Switched, only Subprotocol is offered to nodes
-	declined  bool // after Switched, the node's response was incompatible with our 101
-	probed    bool // see AppendProbe
-	sentAhead bool // the first byte of the next status line was already sent to the client
-	noBody    bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
+	trusted        bool // the peer's forwarding fields are trusted
+	upgrade        bool // the client requested an allowed upgrade protocol
+	grpc           bool
+	earlyData      bool
+	continued      bool // 100 (Continue) was forwarded
+	expect         bool // Expect: 100-continue is forwarded to the node
+	busy           bool // the node sent 503 with Retry-After, so it did not start on the request
+	slow           bool // FaultClientSlow was caused by the minimum rate (Pace), not a timeout
+	unacked        bool // the node's machine sends no ACKs, and this was counted against its health
+	oneSubprotocol bool // after Switched, only Subprotocol is offered to nodes
+	declined       bool // after Switched, the node's response was incompatible with our 101
+	probed         bool // see AppendProbe
+	sentAhead      bool // the first byte of the next status line was already sent to the client
+	noBody         bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
 }
 
 // MaxInterim is the maximum number of 1xx responses in an exchange. Without a limit, a node could
@@ -120,7 +120,7 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 		x.Close = true // the following bytes may be meant for the tunnel
 		return LocalReply{501, "method_connect", "CONNECT is not supported: this is not a forward proxy"}, false
 	case limited && hops == 0 && h.Method == h1.TRACE:
-		return LocalReply{405, "method_trace", "TRACE is not answered here"}, false
+		return LocalReply{405, "method_trace", "TRACE is not allowed"}, false
 	case limited && hops == 0:
 		return LocalReply{200, "", ""}, false // OPTIONS, and this proxy is the final recipient
 	case x.listener.Settings.RedirectPort != 0 && !x.cameByHTTPS():
@@ -157,7 +157,7 @@ func (x *Exchange) RejectHead(s *roost.Snapshot, p *Peer, h *h1.Head, why h1.Rea
 func (x *Exchange) RejectTLS(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
-	return LocalReply{400, "tls_on_clear_text", "this listener takes clear text, and the client speaks TLS"}
+	return LocalReply{400, "tls_on_clear_text", "the client sent TLS to a clear-text listener"}
 }
 
 // RejectClearText returns the reply for a client that sends cleartext to a TLS listener. first
@@ -174,7 +174,7 @@ func (x *Exchange) RejectClearText(s *roost.Snapshot, p *Peer, first string, sta
 func (x *Exchange) RejectLate(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
 	x.Close = true
-	return LocalReply{408, "head_timeout", "the request head did not come in time"}
+	return LocalReply{408, "head_timeout", "timed out reading the request head"}
 }
 
 // RejectOverLimit returns the reply for a connection over the listener's limit.

@@ -33,9 +33,9 @@ func (x *Exchange) Failed() LocalReply {
 
 func lateBodyReply(slow bool) LocalReply {
 	if slow {
-		return LocalReply{408, "body_too_slow", "the request body comes too slowly"}
+		return LocalReply{408, "body_too_slow", "the request body was sent too slowly"}
 	}
-	return LocalReply{408, "body_timeout", "the request body did not come in time"}
+	return LocalReply{408, "body_timeout", "timed out reading the request body"}
 }
 
 func badBodyReply(reason h1.Reason) LocalReply {

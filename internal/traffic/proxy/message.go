@@ -35,7 +35,7 @@ const maxSearchCost = 8 << 20
 func (c *SearchCost) Add(n int) (reply LocalReply, ok bool) {
 	*c += SearchCost(n)
 	if *c > maxSearchCost {
-		return LocalReply{400, "too_many_pieces", "what comes before the key is sent in too many small pieces"}, false
+		return LocalReply{400, "too_many_pieces", "the data before the key was sent in too many small pieces"}, false
 	}
 	return LocalReply{}, true
 }
@@ -99,9 +99,9 @@ func (p *Peek) unwrapFrames(message, out, in []byte, end bool) (_, _ []byte) {
 	case p.frames.state == messageEnded:
 		p.final = true
 	case p.frames.state == framesInvalid:
-		p.fail(LocalReply{400, "websocket_invalid", "this is not a frame of a WebSocket client without extensions"})
+		p.fail(LocalReply{400, "websocket_invalid", "invalid WebSocket client frame, or one that uses an extension"})
 	case p.frames.state == clientCloses:
-		p.fail(LocalReply{101, "client_gone", "closed before the key"})
+		p.fail(LocalReply{101, "client_gone", "client closed before sending the key"})
 	case end:
 		p.fail(LocalReply{})
 	}
@@ -131,7 +131,7 @@ func (x *Exchange) FindMessageKey(p *Peek, message string, now int64) (PeekResul
 // fell below the minimum rate of its Pace.
 func (x *Exchange) MessageLate(slow bool) LocalReply {
 	if x.Switched {
-		return LocalReply{408, "peek_timeout", "the first message did not come in time"}
+		return LocalReply{408, "peek_timeout", "timed out waiting for the first message"}
 	}
 	return lateBodyReply(slow)
 }

@@ -27,7 +27,7 @@ func FuzzFramesInEverySplit(f *testing.F) {
 	})
 }
 
-func TestFramesThatNoClientMaySend(t *testing.T) {
+func TestInvalidWebSocketClientFramesAreRejected(t *testing.T) {
 	for _, in := range []string{"\x81\x00", "\xc1\x80", "\x83\x80", "\x80\x80", "\x09\x80", "\x89\xfe", "\x01\x80abcd\x81\x80"} {
 		var r frameReader
 		if r.read(nil, nil, []byte(in)); r.state != framesInvalid {
@@ -36,7 +36,7 @@ func TestFramesThatNoClientMaySend(t *testing.T) {
 	}
 }
 
-func TestSearchesAreBounded(t *testing.T) {
+func TestKeySearchCostIsBounded(t *testing.T) {
 	for _, c := range []struct {
 		size, piece int
 		want        bool
@@ -51,7 +51,7 @@ func TestSearchesAreBounded(t *testing.T) {
 	}
 }
 
-func TestTheKeyOfAFirstMessageTakesNoAllocation(t *testing.T) {
+func TestKeyFromFirstMessageAllocatesNothing(t *testing.T) {
 	w := newWorld(t)
 	w.snap.Listeners[0].Routes[0].Keys[0].Ops[0] = roost.KeyOp{From: roost.FromJSON, Name: "a"}
 	head := lines("GET / HTTP/1.1", "Host: h", "Connection: upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13",

@@ -27,7 +27,7 @@ type Pace struct {
 }
 
 // ErrTooSlow is the cause of a FaultClientSlow that a Pace detected.
-var ErrTooSlow = errors.New("client is slower than the least rate of bodies")
+var ErrTooSlow = errors.New("client is slower than the minimum body transfer rate")
 
 // Wait marks the start of a wait for the client, unless one is in progress. now is in nanoseconds
 // on any clock.

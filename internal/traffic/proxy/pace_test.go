@@ -23,7 +23,7 @@ func TestOneByteASecondIsTooSlow(t *testing.T) {
 	t.Error("a byte a second was never found")
 }
 
-func TestWhoeverKeepsTheRateIsNeverTooSlow(t *testing.T) {
+func TestClientAtMinimumRateIsNeverTooSlow(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	p := Pace{Rate: 240, Grace: 30 * time.Second}
 	at := 0.0
@@ -37,7 +37,7 @@ func TestWhoeverKeepsTheRateIsNeverTooSlow(t *testing.T) {
 	}
 }
 
-func TestTimeInWhichNobodyWaitsDoesNotCount(t *testing.T) {
+func TestPaceCountsOnlyTimeSpentWaiting(t *testing.T) {
 	p := Pace{Rate: 240, Grace: 30 * time.Second}
 	for i := range 100 {
 		at := float64(1000 * i)
@@ -48,7 +48,7 @@ func TestTimeInWhichNobodyWaitsDoesNotCount(t *testing.T) {
 	}
 }
 
-func TestAFastBeginningBuysNoMoreThanTheGrace(t *testing.T) {
+func TestPaceCreditIsCappedAtGrace(t *testing.T) {
 	p := Pace{Rate: 240, Grace: 30 * time.Second}
 	p.Wait(second(0))
 	if p.Moved(math.MaxInt64, second(1)) {
@@ -65,7 +65,7 @@ func TestAFastBeginningBuysNoMoreThanTheGrace(t *testing.T) {
 	}
 }
 
-func TestAClockThatGoesBackHarmsNobody(t *testing.T) {
+func TestPaceToleratesClockGoingBack(t *testing.T) {
 	p := Pace{Rate: 1, Grace: time.Second}
 	p.Wait(second(100))
 	if p.Moved(0, second(1)) {
@@ -77,7 +77,7 @@ func TestAClockThatGoesBackHarmsNobody(t *testing.T) {
 	}
 }
 
-func TestAnyPaceWillDoWithoutARate(t *testing.T) {
+func TestAnyPaceIsAllowedWithoutMinimumRate(t *testing.T) {
 	var p Pace
 	p.Wait(second(0))
 	if p.Moved(0, second(1e6)) {

@@ -29,7 +29,7 @@ func (p *Peer) ReadProxyHeader(set *roost.ListenerSettings, text string, final b
 		return 0, Ready, LocalReply{}
 	}
 	if p.Addr.IsValid() && !trusts(set, p.Addr) { // unix sockets rely on file permissions
-		return 0, Reject, LocalReply{403, "proxy_untrusted", "a PROXY header is not taken from this network"}
+		return 0, Reject, LocalReply{403, "proxy_untrusted", "PROXY headers are not accepted from this network"}
 	}
 	var h proxyproto.Header
 	whole, err := proxyproto.Parse(text, &h)
@@ -37,7 +37,7 @@ func (p *Peer) ReadProxyHeader(set *roost.ListenerSettings, text string, final b
 	case err == proxyproto.ErrChecksum:
 		return 0, Reject, LocalReply{400, "proxy_invalid", "the checksum of the PROXY header is wrong"}
 	case err != nil:
-		return 0, Reject, LocalReply{400, "proxy_invalid", "the connection does not begin with a PROXY header that can be read"}
+		return 0, Reject, LocalReply{400, "proxy_invalid", "the connection does not begin with a valid PROXY header"}
 	case !whole && final:
 		return 0, Reject, LocalReply{400, "proxy_invalid", "the connection ended inside its PROXY header"}
 	case !whole:

@@ -152,7 +152,7 @@ func TestTheClientIsTheLastAddressThatIsNotTrusted(t *testing.T) {
 	}
 }
 
-func TestWhatRoutesLookAtIsFound(t *testing.T) {
+func TestFieldsUsedByRoutesAreExtracted(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET /a/b?q HTTP/1.1", "Host: h", "X-TENANT: one", "x-tenant: two"))
 	r := &w.x.Request
@@ -165,7 +165,7 @@ func TestWhatRoutesLookAtIsFound(t *testing.T) {
 	}
 }
 
-func TestAnswersLoseWhatWasForUsAlone(t *testing.T) {
+func TestProxyOnlyFieldsAreStrippedFromResponses(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	turn, got := w.respond(lines("HTTP/1.1 200 Fine", "Date: now", "Connection: X-Hop, close", "X-Hop: 1", "Keep-Alive: timeout=5", "Content-Length: 3",
@@ -184,7 +184,7 @@ func TestAnswersLoseWhatWasForUsAlone(t *testing.T) {
 	}
 }
 
-func TestADateIsAddedWhereTheNodeSaysNone(t *testing.T) {
+func TestDateIsAddedWhenNodeOmitsIt(t *testing.T) {
 	w := newWorld(t)
 	w.set().Via = ""
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
@@ -193,7 +193,7 @@ func TestADateIsAddedWhereTheNodeSaysNone(t *testing.T) {
 	}
 }
 
-func TestRepliesByWhatTheClientAccepts(t *testing.T) {
+func TestReplyFormatFollowsAcceptHeader(t *testing.T) {
 	for _, c := range []struct{ accept, kind, body string }{
 		{"X: y", "application/json", `{"error":{"code":"no_route","message":"no route matches this request"}}` + "\n"},
 		{"Accept: */*", "application/json", `{"error":{"code":"no_route","message":"no route matches this request"}}` + "\n"},
@@ -339,7 +339,7 @@ func TestLoadReportsAreReadWithoutAllocating(t *testing.T) {
 	}
 }
 
-func TestALoadReportBehindAnAnswerIsTaken(t *testing.T) {
+func TestLoadReportInTrailerIsRead(t *testing.T) {
 	for _, version := range []string{"HTTP/1.0", "HTTP/1.1"} {
 		w := newWorld(t)
 		w.request(lines("GET / "+version, "Host: h"))

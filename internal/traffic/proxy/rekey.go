@@ -71,7 +71,7 @@ func (x *Exchange) SetKey(key string) {
 
 // KeySource returns the rule that produced the key, and the value that the rule looked up.
 func (r *Tunnel) KeySource() (KeyRule, string) {
-	return KeyRule{r.route, r.listener, r.program}, cmp.Or(r.words[r.keyEnd:r.valueEnd], r.Key())
+	return KeyRule{r.route, r.listener, r.program}, cmp.Or(r.packedStrings[r.keyEnd:r.valueEnd], r.Key())
 }
 
 // SetKey replaces the tunnel's key.
@@ -80,7 +80,7 @@ func (r *Tunnel) SetKey(key string) {
 	if value == key {
 		value = ""
 	}
-	rest, hostLen := r.words[r.valueEnd:], r.hostEnd-uint32(r.valueEnd)
-	r.words, r.keyEnd, r.valueEnd = key+value+rest, uint16(len(key)), uint16(len(key)+len(value))
+	rest, hostLen := r.packedStrings[r.valueEnd:], r.hostEnd-uint32(r.valueEnd)
+	r.packedStrings, r.keyEnd, r.valueEnd = key+value+rest, uint16(len(key)), uint16(len(key)+len(value))
 	r.hostEnd = uint32(r.valueEnd) + hostLen
 }

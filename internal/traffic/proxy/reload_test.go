@@ -48,7 +48,7 @@ func TestARefreshedExchangeHashesItsKeyAgain(t *testing.T) {
 	}
 }
 
-func TestANodeThatWasTriedIsKnownInALaterRoster(t *testing.T) {
+func TestTriedNodeIsTranslatedToNewRoster(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	w.x.End(roost.StageConnect, roost.FaultRefused, nil, noon)
@@ -58,7 +58,7 @@ func TestANodeThatWasTriedIsKnownInALaterRoster(t *testing.T) {
 	}
 }
 
-func TestANodeThatWasTriedAndIsGoneIsNobodyInALaterRoster(t *testing.T) {
+func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	w.x.End(roost.StageConnect, roost.FaultRefused, nil, noon)
@@ -76,7 +76,7 @@ func TestANodeThatWasTriedAndIsGoneIsNobodyInALaterRoster(t *testing.T) {
 	}
 }
 
-func TestAStaleConnectionIsStillForgivenAfterARefresh(t *testing.T) {
+func TestStaleConnectionIsStillRetriedAfterRefresh(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	w.x.Reused, w.x.Sent = true, true
@@ -89,7 +89,7 @@ func TestAStaleConnectionIsStillForgivenAfterARefresh(t *testing.T) {
 	}
 }
 
-func TestAnExchangeWhosePoolIsGoneGoesOnWithIt(t *testing.T) {
+func TestExchangeKeepsUsingRemovedPool(t *testing.T) {
 	w := newWorld(t)
 	text := lines("GET / HTTP/1.1", "Host: h")
 	parse(t, h1.Request, text, &w.req)
@@ -102,7 +102,7 @@ func TestAnExchangeWhosePoolIsGoneGoesOnWithIt(t *testing.T) {
 	}
 }
 
-func TestAListenerThatIsOutOfTheConfigurationAnswersAndCloses(t *testing.T) {
+func TestRemovedListenerRepliesAndCloses(t *testing.T) {
 	w := newWorld(t)
 	w.snap.Listeners[0].Retired = true
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
@@ -121,7 +121,7 @@ func TestAListenerThatIsOutOfTheConfigurationAnswersAndCloses(t *testing.T) {
 	}
 }
 
-func TestTheWaitInsideANodeIsRecordedAndStaysHere(t *testing.T) {
+func TestNodeWaitIsRecordedAndNotForwarded(t *testing.T) {
 	const chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n"
 	for name, c := range map[string]struct {
 		head, body string
@@ -149,7 +149,7 @@ func TestTheWaitInsideANodeIsRecordedAndStaysHere(t *testing.T) {
 	}
 }
 
-func TestAWaitOfAnEarlierAttemptIsNotTheLastOnes(t *testing.T) {
+func TestNodeWaitIsResetBetweenAttempts(t *testing.T) {
 	w := newWorld(t)
 	w.snap.Pools[0].Settings.RetryOn503 = roost.RetryAll
 	next := w.next()
@@ -167,7 +167,7 @@ func TestAWaitOfAnEarlierAttemptIsNotTheLastOnes(t *testing.T) {
 	}
 }
 
-func TestAStreamThatItsNodeResetIsAnAnswer(t *testing.T) {
+func TestNodeStreamResetCountsAsResponse(t *testing.T) {
 	for name, c := range map[string]struct {
 		status         uint16
 		step           roost.Step
@@ -191,7 +191,7 @@ func TestAStreamThatItsNodeResetIsAnAnswer(t *testing.T) {
 	}
 }
 
-func TestAnAnswerThatPassesHoldsNoTable(t *testing.T) {
+func TestStreamingResponseRetainsNoTable(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	w.respond(lines("HTTP/1.1 200 OK", "Content-Length: 5"))

@@ -33,13 +33,13 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 		case f.ID == h1.MaxForwards && (h.Method == h1.OPTIONS || h.Method == h1.TRACE):
 			dst = appendHops(lines.Flush(dst), f.Name.In(t), f.Value.In(t))
 		case f.ID == h1.Other && !x.flags.trusted && isForwardingField(f.Name.In(t)), namedInConnection(h, t, f):
-		case x.Switched && x.withdrawn(f.Name.In(t)):
+		case x.Switched && x.isRuledOutField(f.Name.In(t)):
 		default:
 			dst = lines.Append(dst, f)
 		}
 	}
 	dst = lines.Flush(dst)
-	if x.flags.narrowed {
+	if x.flags.oneSubprotocol {
 		dst = h1.AppendField(dst, "Sec-WebSocket-Protocol", x.Subprotocol)
 	}
 	if via := x.listener.Settings.Via; via != "" {

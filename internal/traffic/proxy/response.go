@@ -42,12 +42,12 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 		}
 	}
 	if x.Switched {
-		if action := x.switchAgain(h, text, now); action != Forward {
+		if action := x.handleNodeUpgrade(h, text, now); action != Forward {
 			return action
 		}
 	}
 	if h.Status == 101 {
-		if !x.flags.upgrade || x.Uploading || !x.askedFor(h.Upgrade.In(text)) {
+		if !x.flags.upgrade || x.Uploading || !x.upgradeRequested(h.Upgrade.In(text)) {
 			x.status = 0   // do not count this as a response
 			return Invalid // unrequested protocol, or incomplete request (RFC 9110, 7.8)
 		}
@@ -118,8 +118,8 @@ func (x *Exchange) interim(h *h1.Head) Action {
 	return Interim
 }
 
-// askedFor reports whether the client requested an upgrade to protocol and the listener allows it.
-func (x *Exchange) askedFor(protocol string) bool {
+// upgradeRequested reports whether the client requested an upgrade to protocol and the listener allows it.
+func (x *Exchange) upgradeRequested(protocol string) bool {
 	if !x.mayUpgrade(protocol) {
 		return false
 	}

@@ -41,7 +41,7 @@ func (x *TCPSession) Accept(s *roost.Snapshot, p *Peer, first string, final bool
 		case v == sniff.More && !final:
 			return NeedMore, LocalReply{}
 		case v == sniff.Malformed || v == sniff.More && first != "":
-			return Reject, LocalReply{400, "tls_hello_invalid", "the connection begins as TLS, but not with a ClientHello that a server would take"}
+			return Reject, LocalReply{400, "tls_hello_invalid", "the connection begins as TLS, but its ClientHello is invalid"}
 		}
 		r.SNI = h.SNI
 	}
@@ -65,7 +65,7 @@ func (x *TCPSession) RejectProxyHeader(s *roost.Snapshot, p *Peer, start int64) 
 // RejectLate starts a session whose first bytes timed out, and returns the reason for the record.
 func (x *TCPSession) RejectLate(s *roost.Snapshot, p *Peer, start int64) LocalReply {
 	x.reset(s, p, start)
-	return LocalReply{408, "peek_timeout", "the first bytes of the connection did not come in time"}
+	return LocalReply{408, "peek_timeout", "timed out waiting for the first bytes of the connection"}
 }
 
 // RejectOverLimit starts a session that is over the listener's limit, and returns the reason for

@@ -43,7 +43,7 @@ func (w *world) stream(first string) *TCPSession {
 	return x
 }
 
-func TestAStreamIsPlacedByWhatItsRouteLooksAtAndNoMore(t *testing.T) {
+func TestTCPSessionWaitsOnlyForBytesItsRouteNeeds(t *testing.T) {
 	for _, c := range []struct {
 		host  string
 		keys  []string
@@ -95,7 +95,7 @@ func TestAStreamIsPlacedByWhatItsRouteLooksAtAndNoMore(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatWasNotSentIsTriedAgain(t *testing.T) {
+func TestTCPSessionIsRetriedOnlyIfNothingWasSent(t *testing.T) {
 	for _, c := range []struct {
 		stage roost.Stage
 		fault roost.Fault
@@ -137,7 +137,7 @@ func TestOnlyWhatWasNotSentIsTriedAgain(t *testing.T) {
 	}
 }
 
-func TestATunnelIsSmallAndItsRecordIsThatOfTheStream(t *testing.T) {
+func TestTunnelIsSmallAndKeepsTCPSessionRecord(t *testing.T) {
 	if n := unsafe.Sizeof(Tunnel{}); n > 104 {
 		t.Errorf("%d bytes", n)
 	}
@@ -178,7 +178,7 @@ func TestATunnelOfAnUpgradeHasTheRecordOfItsExchange(t *testing.T) {
 	}
 }
 
-func TestAStreamAllocatesTheWordsOfItsRecordAndNothingElse(t *testing.T) {
+func TestTCPSessionAllocatesOnlyRecordStrings(t *testing.T) {
 	w := newWorld(t).raw("", "sni")
 	var x TCPSession
 	var relay Tunnel
@@ -198,7 +198,7 @@ func TestAStreamAllocatesTheWordsOfItsRecordAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestAPROXYHeaderIsTheSameHoweverItComes(t *testing.T) {
+func TestPROXYHeaderParsingIgnoresInputSplits(t *testing.T) {
 	in := proxyproto.Header{Src: netip.MustParseAddrPort("198.51.100.9:4242"), Dst: netip.MustParseAddrPort("203.0.113.1:443"), TLVs: "\x05\x00\x02id"}
 	trusted := &roost.ListenerSettings{ProxyProtocol: true, Trust: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}
 	from := Peer{Addr: netip.MustParseAddr("192.0.2.7"), Port: 99}
@@ -240,7 +240,7 @@ func TestAPROXYHeaderIsTheSameHoweverItComes(t *testing.T) {
 	}
 }
 
-func TestANodeIsToldOfTheClientsTLS(t *testing.T) {
+func TestNodeReceivesClientTLSDetails(t *testing.T) {
 	w := newWorld(t).raw("", "sni")
 	w.snap.Pools[0].Settings.SendProxy = 2
 	w.peer.Port = 4242

@@ -30,7 +30,7 @@ func (w *world) traced(random func() uint64, fields ...string) []string {
 	return slices.DeleteFunc(strings.Split(string(w.x.AppendRequest(nil)), "\r\n"), func(l string) bool { return !strings.HasPrefix(strings.ToLower(l), "trace") })
 }
 
-func TestWhatANodeGetsOfATrace(t *testing.T) {
+func TestTraceHeadersSentToNode(t *testing.T) {
 	const state, ours, anew = "tracestate: a=1", "traceparent: 00-" + aTrace + "-0000000000000007-0", "traceparent: 00-00000000000000070000000000000007-0000000000000007-01"
 	for _, c := range []struct {
 		name     string
@@ -64,7 +64,7 @@ func TestWhatANodeGetsOfATrace(t *testing.T) {
 	}
 }
 
-func TestTheShareOfRequestsIsSampled(t *testing.T) {
+func TestConfiguredShareOfRequestsIsSampled(t *testing.T) {
 	const requests, share = 20_000, 0.1
 	w, random, n := newWorld(t), rand.New(rand.NewPCG(1, 2)), 0
 	w.set().Trace, w.set().TraceSample = true, share

@@ -17,26 +17,26 @@ import (
 type Tunnel struct {
 	Live *roost.Live // the node's counters; nil if unused or finished
 
-	route     *roost.Route
-	words     string // concatenation of key, looked-up value (if different), host, method, target and relaying peer
-	node      roost.NodeID
-	start     int64
-	client    [16]byte // as netip.Addr.As16, which is a third smaller than a netip.Addr
-	hostEnd   uint32   // end of the host in words
-	nodeTime  micros
-	queued    micros
-	wait      micros
-	keyEnd    uint16 // at most roost.MaxKey
-	valueEnd  uint16
-	port      uint16 // the client's port
-	listener  roost.ListenerID
-	status    uint16
-	why       roost.Why
-	tries     uint8
-	methodLen uint8 // length of the method in words
-	viaLen    uint8
-	program   uint8 // see KeyRule.program
-	flags     tunnelFlags
+	route         *roost.Route
+	packedStrings string // concatenation of key, looked-up value (if different), host, method, target and relaying peer
+	node          roost.NodeID
+	start         int64
+	client        [16]byte // as netip.Addr.As16, which is a third smaller than a netip.Addr
+	hostEnd       uint32   // end of the host in packedStrings
+	nodeTime      micros
+	queued        micros
+	wait          micros
+	keyEnd        uint16 // at most roost.MaxKey
+	valueEnd      uint16
+	port          uint16 // the client's port
+	listener      roost.ListenerID
+	status        uint16
+	why           roost.Why
+	tries         uint8
+	methodLen     uint8 // length of the method in packedStrings
+	viaLen        uint8
+	program       uint8 // see KeyRule.program
+	flags         tunnelFlags
 }
 
 type tunnelFlags uint8
@@ -45,7 +45,7 @@ const (
 	tunnelSpilled tunnelFlags = 1 << iota
 	tunnelPanic
 	tunnelAddressed // client holds a valid address
-	tunnelTraced    // words ends with the trace ID
+	tunnelTraced    // packedStrings ends with the trace ID
 )
 
 func (f tunnelFlags) has(flag tunnelFlags) bool { return f&flag != 0 }
@@ -94,7 +94,7 @@ func (x *attempts) startTunnel(to *Tunnel) {
 	if bytes.Equal(value, r.Key) {
 		value = nil
 	}
-	to.words = string(r.Key) + string(value) + r.Host + method + r.Target + string(via) + string(trace)
+	to.packedStrings = string(r.Key) + string(value) + r.Host + method + r.Target + string(via) + string(trace)
 	to.methodLen, to.viaLen, to.program = uint8(len(method)), uint8(len(via)), x.program
 	to.keyEnd, to.valueEnd = uint16(len(r.Key)), uint16(len(r.Key)+len(value))
 	to.hostEnd = uint32(to.valueEnd) + uint32(len(r.Host))
@@ -102,7 +102,7 @@ func (x *attempts) startTunnel(to *Tunnel) {
 }
 
 // Key returns the tunnel's key, or "" if it has none.
-func (r *Tunnel) Key() string { return r.words[:r.keyEnd] }
+func (r *Tunnel) Key() string { return r.packedStrings[:r.keyEnd] }
 
 // Route returns the matched route, which may belong to an earlier configuration.
 func (r *Tunnel) Route() *roost.Route { return r.route }
@@ -124,16 +124,16 @@ func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
 func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 	var trace roost.TraceID
 	if r.flags.has(tunnelTraced) {
-		end := len(r.words) - len(trace)
-		copy(trace[:], r.words[end:])
-		r.words = r.words[:end]
+		end := len(r.packedStrings) - len(trace)
+		copy(trace[:], r.packedStrings[end:])
+		r.packedStrings = r.packedStrings[:end]
 	}
 	methodEnd := r.hostEnd + uint32(r.methodLen)
-	target, upgraded := len(r.words)-int(r.viaLen), r.methodLen > 0 // a raw connection has no method
+	target, upgraded := len(r.packedStrings)-int(r.viaLen), r.methodLen > 0 // a raw connection has no method
 	*rec = roost.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
-		Node: r.node, Via: roost.MemberID(r.words[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
+		Node: r.node, Via: roost.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
 		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
-		Host: r.words[r.valueEnd:r.hostEnd], Method: r.words[r.hostEnd:methodEnd], Target: r.words[methodEnd:target],
+		Host: r.packedStrings[r.valueEnd:r.hostEnd], Method: r.packedStrings[r.hostEnd:methodEnd], Target: r.packedStrings[methodEnd:target],
 		ClientPort: r.port, Status: r.status, BytesIn: in, BytesOut: out, Nanos: now - r.start, NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
 	rec.Proto = roost.ProtoTCP
 	if upgraded && r.status == 200 {
@@ -145,7 +145,7 @@ func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 		rec.Client = netip.AddrFrom16(r.client).Unmap()
 	}
 	if r.keyEnd > 0 {
-		rec.Key = []byte(r.words[:r.keyEnd])
+		rec.Key = []byte(r.packedStrings[:r.keyEnd])
 	}
 	r.Live.Conns.Add(-1)
 	*r = Tunnel{}

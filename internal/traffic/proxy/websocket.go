@@ -37,7 +37,7 @@ func fieldValue(h *h1.Head, text, name string) string {
 // OpensWebSocket reports whether the request is a valid upgrade to WebSocket that the listener
 // allows.
 func (x *Exchange) OpensWebSocket() bool {
-	return x.flags.upgrade && x.ReqBody.Body.Done() && x.head.Method == h1.GET && x.askedFor("websocket") &&
+	return x.flags.upgrade && x.ReqBody.Body.Done() && x.head.Method == h1.GET && x.upgradeRequested("websocket") &&
 		fieldValue(x.head, x.text, "sec-websocket-version") == "13" && len(fieldValue(x.head, x.text, keyField)) == keySize
 }
 
@@ -67,7 +67,7 @@ func (x *Exchange) chooseSubprotocol() (first string) {
 		}
 		for name, list := "", f.Value.In(x.text); list != ""; {
 			name, list = cutList(list)
-			if readsMQTT && namedAfter(name, "mqtt") || readsJSON && namedAfter(name, "json") {
+			if readsMQTT && hasPrefixOrSuffix(name, "mqtt") || readsJSON && hasPrefixOrSuffix(name, "json") {
 				return name
 			}
 			if first == "" {
@@ -78,26 +78,26 @@ func (x *Exchange) chooseSubprotocol() (first string) {
 	return first
 }
 
-func namedAfter(name, word string) bool {
+func hasPrefixOrSuffix(name, word string) bool {
 	return strings.HasPrefix(name, word) || strings.HasSuffix(name, word)
 }
 
-// withdrawn reports whether a field must not be forwarded because it offers options that our own
+// isRuledOutField reports whether a field must not be forwarded because it offers options that our own
 // 101 has ruled out.
-func (x *Exchange) withdrawn(name string) bool {
-	return equalFold(name, extensionsField) || x.flags.narrowed && equalFold(name, protocolField)
+func (x *Exchange) isRuledOutField(name string) bool {
+	return equalFold(name, extensionsField) || x.flags.oneSubprotocol && equalFold(name, protocolField)
 }
 
-// switchAgain handles the node's final response after our own 101. It returns Forward if the two
+// handleNodeUpgrade handles the node's final response after our own 101. It returns Forward if the two
 // are compatible.
 //
 // The node is first offered all subprotocols, because browsers put credentials in that list. If the
 // node selects a different subprotocol than we did, the request is repeated once with only ours.
 // Clients can provoke all of these cases, so none counts as a fault of the node.
-func (x *Exchange) switchAgain(h *h1.Head, text string, now int64) Action {
+func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now int64) Action {
 	protocol := fieldValue(h, text, protocolField)
 	upgraded := h.Status == 101 && equalFold(h.Upgrade.In(text), "websocket") && fieldValue(h, text, extensionsField) == ""
-	if upgraded && (protocol == x.Subprotocol || protocol == "" && !x.flags.narrowed) {
+	if upgraded && (protocol == x.Subprotocol || protocol == "" && !x.flags.oneSubprotocol) {
 		return Forward
 	}
 	if x.retryBusy(now) {
@@ -106,8 +106,8 @@ func (x *Exchange) switchAgain(h *h1.Head, text string, now int64) Action {
 	if !x.Attempt.Ended {
 		x.end(roost.StageDone, roost.NoFault, now)
 	}
-	if upgraded && !x.flags.narrowed && x.Subprotocol != "" {
-		x.flags.narrowed, x.tried, x.step = true, roost.Tried{}, roost.StepRetry
+	if upgraded && !x.flags.oneSubprotocol && x.Subprotocol != "" {
+		x.flags.oneSubprotocol, x.tried, x.step = true, roost.Tried{}, roost.StepRetry
 	} else {
 		x.flags.declined, x.step = true, roost.StepFail
 	}
@@ -117,9 +117,9 @@ func (x *Exchange) switchAgain(h *h1.Head, text string, now int64) Action {
 func (x *Exchange) declinedReply() LocalReply {
 	switch {
 	case x.status == 101:
-		return LocalReply{502, "upgrade_refused", "the node wants another subprotocol, or an extension"}
+		return LocalReply{502, "upgrade_refused", "the node selected another subprotocol or an extension"}
 	case x.status < 400:
-		return LocalReply{502, "upgrade_refused", "the node answered without an upgrade"}
+		return LocalReply{502, "upgrade_refused", "the node responded without an upgrade"}
 	}
 	return LocalReply{x.status, "upgrade_refused", "the node refused the WebSocket"}
 }

@@ -16,7 +16,7 @@ import (
 
 // A body is the same by pipe as by copy: of any length around what decides, with a length and without, up and down, with a
 // reader that is slow at first.
-func TestBodiesGoThroughPipesUnchanged(t *testing.T) {
+func TestSplicedBodiesAreUnchanged(t *testing.T) {
 	n := node(t, func(c *net.TCPConn, _ int) {
 		br := bufio.NewReader(c)
 		for {
@@ -57,7 +57,7 @@ func TestBodiesGoThroughPipesUnchanged(t *testing.T) {
 	}
 }
 
-func TestABodyThatBreaksOffInAPipeIsNotWhole(t *testing.T) {
+func TestTruncatedSplicedBodyDoesNotLookComplete(t *testing.T) {
 	const size, sent = 4 << 20, 3 << 20
 	p := startProxy(t, nil, node(t, func(c *net.TCPConn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
@@ -77,7 +77,7 @@ func TestABodyThatBreaksOffInAPipeIsNotWhole(t *testing.T) {
 	}
 }
 
-func TestAClientThatLeavesInTheMiddleOfABodyLeavesNothingBehind(t *testing.T) {
+func TestClientDisconnectInMidBodyLeaksNothing(t *testing.T) {
 	p := startProxy(t, nil, node(t, func(c *net.TCPConn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
 		fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", 64<<20)

@@ -11,7 +11,7 @@ import (
 	. "roost/internal/traffic/enginetest"
 )
 
-func (engine subject) TestARequestReachesItsNodeAndTheAnswerComesBack(t *testing.T) {
+func (engine subject) TestRequestAndResponseAreProxied(t *testing.T) {
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%s %s host=%s xff=%s via=%s", r.Method, r.URL, r.Host, r.Header.Get("X-Forwarded-For"), r.Header.Get("Via"))
 	})

@@ -44,7 +44,7 @@ func (engine subject) TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	}
 }
 
-func (engine subject) TestARequestInSinglesBytesIsTheSameRequest(t *testing.T) {
+func (engine subject) TestRequestSentByteByByteIsUnchanged(t *testing.T) {
 	n := record(t, CRLF("HTTP/1.1 200 OK", "Content-Length: 2")+"ok")
 	p := engine.start(t, func(s *Setup) { s.Listener.Via = ""; s.Listener.Forwarded = roost.ForwardOff }, n.addr)
 	c := p.Dial()
@@ -61,7 +61,7 @@ func (engine subject) TestARequestInSinglesBytesIsTheSameRequest(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAClientThatEndedItsSideStillGetsItsAnswer(t *testing.T) {
+func (engine subject) TestResponseReachesHalfClosedClient(t *testing.T) {
 	asked, go_ := make(chan bool, 1), make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
@@ -117,7 +117,7 @@ func (engine subject) TestATruncatedRequestNeverLooksCompleteToItsNode(t *testin
 	}
 }
 
-func (engine subject) TestAnExpectationIsTheNodesToAnswer(t *testing.T) {
+func (engine subject) TestExpectContinueIsLeftToTheNode(t *testing.T) {
 	read := func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) }
 	refuse := func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusForbidden) }
 	for name, h := range map[string]http.HandlerFunc{"reads": read, "refuses": refuse} {
@@ -140,7 +140,7 @@ func (engine subject) TestAnExpectationIsTheNodesToAnswer(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAnEarlyAnswerReachesAClientThatStillSends(t *testing.T) {
+func (engine subject) TestEarlyResponseReachesUploadingClient(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
 		io.WriteString(c, CRLF("HTTP/1.1 413 Content Too Large", "Content-Length: 3", "Connection: close")+"big")
@@ -200,7 +200,7 @@ func (engine subject) TestBothDirectionsStreamAtOnce(t *testing.T) {
 	}
 }
 
-func (engine subject) TestEventsAreNotHeldBack(t *testing.T) {
+func (engine subject) TestEventStreamsAreNotBuffered(t *testing.T) {
 	next := make(chan string)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -260,7 +260,7 @@ func (engine subject) TestASlowReaderSlowsTheNodeDown(t *testing.T) {
 	}
 }
 
-func (engine subject) TestLimitsAnswerPrecisely(t *testing.T) {
+func (engine subject) TestEachLimitHasItsOwnErrorReply(t *testing.T) {
 	t.Parallel()
 	echo := Node(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
 	stuck := RawNode(t, func(c net.Conn, _ int) { io.Copy(io.Discard, c) })
@@ -305,7 +305,7 @@ func (engine subject) TestLimitsAnswerPrecisely(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAStalledNodeInMidBodyBreaksTheAnswerOff(t *testing.T) {
+func (engine subject) TestNodeStallInMidBodyAbortsResponse(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
 		io.WriteString(c, CRLF("HTTP/1.1 200 OK", "Content-Length: 10")+"01234")
@@ -325,7 +325,7 @@ func (engine subject) TestAStalledNodeInMidBodyBreaksTheAnswerOff(t *testing.T) 
 	}
 }
 
-func (engine subject) TestAClientThatStopsReadingIsCutOff(t *testing.T) {
+func (engine subject) TestClientThatStopsReadingIsDisconnected(t *testing.T) {
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b := make([]byte, 1<<20)
 		for range 200 {
@@ -343,7 +343,7 @@ func (engine subject) TestAClientThatStopsReadingIsCutOff(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAnIdleConnectionIsClosedWithoutAWord(t *testing.T) {
+func (engine subject) TestIdleConnectionIsClosedWithoutReply(t *testing.T) {
 	t.Parallel()
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {})
 	p := engine.start(t, func(s *Setup) { s.Listener.IdleTimeout = 20 * time.Millisecond }, n)
@@ -354,7 +354,7 @@ func (engine subject) TestAnIdleConnectionIsClosedWithoutAWord(t *testing.T) {
 	Ended(t, br)
 }
 
-func (engine subject) TestAConnectionTooManyIsToldSo(t *testing.T) {
+func (engine subject) TestConnectionOverLimitGetsErrorReply(t *testing.T) {
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {})
 	p := engine.start(t, func(s *Setup) { s.Listener.MaxConns = 1 }, n)
 	_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
@@ -426,7 +426,7 @@ func (engine subject) TestALongBodyGoesBothWaysIntact(t *testing.T) {
 
 // A node that breaks while a body is on its way is no loss, as long as all of the body is still held: the rest goes to
 // another node, and no byte of the client is lost in between.
-func (engine subject) TestARequestGoesOnElsewhereInMidBody(t *testing.T) {
+func (engine subject) TestRequestIsRetriedOnAnotherNodeInMidBody(t *testing.T) {
 	cert := Cert(t)
 	bothWays(t, func(t *testing.T, secure bool) {
 		for _, chunked := range []bool{false, true} {
@@ -475,7 +475,7 @@ func (engine subject) TestARequestGoesOnElsewhereInMidBody(t *testing.T) {
 	})
 }
 
-func (engine subject) TestAClientThatResetsWhileTheNodeIsSilentIsGone(t *testing.T) {
+func (engine subject) TestClientResetIsDetectedWhileNodeIsSilent(t *testing.T) {
 	asked := make(chan struct{})
 	stuck := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
@@ -493,7 +493,7 @@ func (engine subject) TestAClientThatResetsWhileTheNodeIsSilentIsGone(t *testing
 }
 
 // All of it comes while the first connection to the node is dialled.
-func (engine subject) TestBodiesThatWaitTogetherForTheirNodeStayApart(t *testing.T) {
+func (engine subject) TestBodiesWaitingForOneDialAreNotMixedUp(t *testing.T) {
 	p := engine.start(t, func(s *Setup) { s.Pool.IdleConns = 0 }, Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		w.Write(b)

@@ -49,7 +49,7 @@ func (engine subject) TestABodyOverItsLimitIsNeverReadAsTheNextRequest(t *testin
 }
 
 // A busy node's 503 is tried elsewhere only with the whole body at hand.
-func (engine subject) TestABodyThatIsNotHeldIsNotSentAgainAfterABusyAnswer(t *testing.T) {
+func (engine subject) TestUnbufferedBodyIsNotRetriedAfterBusyResponse(t *testing.T) {
 	busy := record(t, CRLF("HTTP/1.1 503 Service Unavailable", "Retry-After: 1", "Content-Length: 0"))
 	other := record(t, CRLF("HTTP/1.1 200 OK", "Content-Length: 0"))
 	for _, size := range []int{10_000, 60_000, 70_000, 1 << 20} {
@@ -68,7 +68,7 @@ func (engine subject) TestABodyThatIsNotHeldIsNotSentAgainAfterABusyAnswer(t *te
 }
 
 // The node takes two windows of a body, and then refuses the stream.
-func (engine subject) TestABodyThatIsNotHeldIsNotSentAgainAfterARefusedStream(t *testing.T) {
+func (engine subject) TestUnbufferedBodyIsNotRetriedAfterRefusedStream(t *testing.T) {
 	refuses := RawNode(t, func(c net.Conn, _ int) {
 		io.ReadFull(c, make([]byte, len(http2.ClientPreface)))
 		f := http2.NewFramer(c, c)
@@ -176,7 +176,7 @@ func (engine subject) TestAnHTTP2ClientThatGivesNoWindowLosesItsStream(t *testin
 	}
 }
 
-func (engine subject) TestTargetsAndConnectionsThatLookAlmostRight(t *testing.T) {
+func (engine subject) TestEdgeCasesOfTargetsConnectAndUpgrade(t *testing.T) {
 	n := record(t, CRLF("HTTP/1.1 200 OK", "Content-Length: 0"))
 	p := engine.start(t, nil, n.addr)
 	_, br := p.Send(CRLF("GET http://h?q HTTP/1.1", "Host: h"))
@@ -195,7 +195,7 @@ func (engine subject) TestTargetsAndConnectionsThatLookAlmostRight(t *testing.T)
 	}
 }
 
-func (engine subject) TestAnAnswerWithoutFramingThatADrainCutsDoesNotLookComplete(t *testing.T) {
+func (engine subject) TestUnframedResponseAbortedByDrainDoesNotLookComplete(t *testing.T) {
 	hold := make(chan struct{})
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))

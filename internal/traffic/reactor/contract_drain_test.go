@@ -15,7 +15,7 @@ import (
 	. "roost/internal/traffic/enginetest"
 )
 
-func (engine subject) TestAListenerThatLeavesUnderLoadFailsNoAcceptedRequest(t *testing.T) {
+func (engine subject) TestListenerDrainUnderLoadFailsNoAcceptedRequest(t *testing.T) {
 	for name, leave := range map[string]func(p *proxy) error{
 		"drain": func(p *proxy) error { return p.Engine.Drain(Deadline(t, 10*time.Second)) },
 		"retire": func(p *proxy) error {
@@ -124,7 +124,7 @@ func (engine subject) TestADrainClosesIdleConnectionsAndWaitsForBusyOnes(t *test
 	}
 }
 
-func (engine subject) TestADrainsDeadlineCutsAndCounts(t *testing.T) {
+func (engine subject) TestDrainDeadlineAbortsAndCountsConnections(t *testing.T) {
 	began := make(chan bool, 3)
 	n := RawNode(t, func(c net.Conn, _ int) {
 		req, err := http.ReadRequest(bufio.NewReader(c))

@@ -118,7 +118,7 @@ func (engine subject) startPlain(t testing.TB, protocol roost.NodeProtocol, node
 	return engine.start(t, func(s *Setup) { s.Listener.Via, s.Listener.Forwarded, s.Pool.Protocol = "", roost.ForwardOff, protocol }, node)
 }
 
-func (engine subject) TestWhatIsRefusedOnOneWireIsRefusedOnTheOther(t *testing.T) {
+func (engine subject) TestHTTP1AndHTTP2RejectTheSameRequests(t *testing.T) {
 	for wire, protocol := range toNodes() {
 		node, took := witness(t)
 		p := engine.startPlain(t, protocol, node)
@@ -145,7 +145,7 @@ func (engine subject) TestWhatIsRefusedOnOneWireIsRefusedOnTheOther(t *testing.T
 }
 
 // HTTP/2 can have any bytes where HTTP/1.1 has its delimiters, and says the length of a body in two ways.
-func (engine subject) TestNoMessageReachesANodeAsTwo(t *testing.T) {
+func (engine subject) TestHTTP2RequestCannotSmuggleASecondRequest(t *testing.T) {
 	second := CRLF("GET /second HTTP/1.1", "Host: h")
 	head := func(more ...string) []string {
 		return append([]string{":method", "POST", ":scheme", "http", ":authority", "h", ":path", "/"}, more...)

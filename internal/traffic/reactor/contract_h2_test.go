@@ -44,7 +44,7 @@ func h2node(t testing.TB, h http.HandlerFunc) string {
 }
 
 // Every combination of what the client and the node speak carries the same exchange.
-func (engine subject) TestBothVersionsOnBothSides(t *testing.T) {
+func (engine subject) TestAllCombinationsOfClientAndNodeHTTPVersions(t *testing.T) {
 	echo := func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).EnableFullDuplex()
 		w.Header().Set("Trailer", "Sum")
@@ -233,7 +233,7 @@ func (engine subject) TestAResetStreamEndsTheRequestAtItsNode(t *testing.T) {
 	}
 }
 
-func (engine subject) TestABrokenAnswerResetsTheStream(t *testing.T) {
+func (engine subject) TestBrokenResponseResetsTheStream(t *testing.T) {
 	for _, raw := range []string{
 		CRLF("HTTP/1.1 200 OK", "Content-Length: 10") + "01234",
 		CRLF("HTTP/1.1 200 OK", "Transfer-Encoding: chunked") + "5\r\n01234\r\n",
@@ -250,7 +250,7 @@ func (engine subject) TestABrokenAnswerResetsTheStream(t *testing.T) {
 	}
 }
 
-func (engine subject) TestFaultsOfHTTP2NodesArePrecise(t *testing.T) {
+func (engine subject) TestHTTP2NodeFaultsAreClassified(t *testing.T) {
 	h1only := replies(t, CRLF("HTTP/1.1 400 Bad Request", "Connection: close"), true)
 	for addr, code := range map[string]string{refusing(t): "node_refused", h1only: "node_reset"} {
 		p := engine.start(t, func(s *Setup) { s.Pool.Protocol = roost.ProtocolH2C; s.Pool.MaxTries = 1 }, addr)
@@ -265,7 +265,7 @@ func (engine subject) TestFaultsOfHTTP2NodesArePrecise(t *testing.T) {
 }
 
 // What a node thinks of one request says nothing of the node, whatever a client sends: only a connection that breaks does.
-func (engine subject) TestAStreamThatANodeResetsIsNoBrokenConnection(t *testing.T) {
+func (engine subject) TestNodeStreamResetIsNotAConnectionFailure(t *testing.T) {
 	n := h2node(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/panics" {
 			panic(http.ErrAbortHandler)

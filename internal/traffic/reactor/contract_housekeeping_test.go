@@ -42,7 +42,7 @@ func Chatty(t testing.TB, over chan error) string {
 	})
 }
 
-func (engine subject) TestTunnelsToACutNodeEndInOrderAndOthersStay(t *testing.T) {
+func (engine subject) TestOnlyTunnelsToCutNodeCloseGracefully(t *testing.T) {
 	t.Parallel()
 	cert := Cert(t)
 	bothWays(t, func(t *testing.T, secure bool) {
@@ -96,7 +96,7 @@ func (engine subject) TestTunnelsToACutNodeEndInOrderAndOthersStay(t *testing.T)
 }
 
 // A client that takes nothing keeps us in a write to it. It is told, and then cut.
-func (engine subject) TestATunnelThatIsStuckIsCutAllTheSame(t *testing.T) {
+func (engine subject) TestStuckTunnelToCutNodeIsStillClosed(t *testing.T) {
 	t.Parallel()
 	stuck := make(chan bool)
 	n := RawNode(t, func(c net.Conn, _ int) {
@@ -125,7 +125,7 @@ func (engine subject) TestATunnelThatIsStuckIsCutAllTheSame(t *testing.T) {
 }
 
 // 1. A client asks for an upgrade; 2. its node is cut; 3. the node agrees.
-func (engine subject) TestATunnelThatOpensAfterTheCutEnds(t *testing.T) {
+func (engine subject) TestTunnelOpenedAfterNodeIsCutIsClosed(t *testing.T) {
 	t.Parallel()
 	asked, agree := make(chan bool), make(chan bool)
 	n := RawNode(t, func(c net.Conn, _ int) {
@@ -209,7 +209,7 @@ func (engine subject) TestANodeThatLeavesTheConfigurationKeepsItsTunnels(t *test
 }
 
 // While a hand-over waits for tunnels, which may be for days, the upkeep goes on and nothing spins.
-func (engine subject) TestHousekeepingGoesOnDuringADrain(t *testing.T) {
+func (engine subject) TestHousekeepingContinuesDuringDrain(t *testing.T) {
 	t.Parallel()
 	over := make(chan error, 1)
 	p := engine.start(t, nil, Chatty(t, over))

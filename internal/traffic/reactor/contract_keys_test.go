@@ -114,7 +114,7 @@ func (engine subject) TestKeysInBodies(t *testing.T) {
 	}
 }
 
-func (engine subject) TestKeysInPipelinedBodiesStayApart(t *testing.T) {
+func (engine subject) TestKeysInPipelinedBodiesAreNotMixedUp(t *testing.T) {
 	p := engine.startForAcme(t, "json:org", nil, mirrorsBodies(t))
 	c, br := p.Send(CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked"))
 	Drip(c, "9\r\n{\"org\":\"a\r\n5\r\ncme\"}\r\n", time.Millisecond)
@@ -126,7 +126,7 @@ func (engine subject) TestKeysInPipelinedBodiesStayApart(t *testing.T) {
 	}
 }
 
-func (engine subject) TestKeysThatNoBodyBrings(t *testing.T) {
+func (engine subject) TestKeysInInvalidOrLateBodiesAreRejected(t *testing.T) {
 	chunked := CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked")
 	for name, c := range map[string]struct {
 		send   string
@@ -232,7 +232,7 @@ func (engine subject) TestKeysOfRequestsAreLookedUp(t *testing.T) {
 	}
 }
 
-func (engine subject) TestKeysThatAreAwaitedDoNotDelayTheEnd(t *testing.T) {
+func (engine subject) TestKeysStillPendingDoNotDelayShutdown(t *testing.T) {
 	for _, raw := range []bool{false, true} {
 		d := newDirectory(t)
 		d.Timeout = time.Hour

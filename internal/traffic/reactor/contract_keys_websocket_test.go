@@ -113,7 +113,7 @@ func (engine subject) TestKeysInWebSocketsUnderTLSWithALookupAndARelay(t *testin
 	p.wantAcme(1)
 }
 
-func (engine subject) TestKeysInFragmentsWaitForAnOwnerInDoubt(t *testing.T) {
+func (engine subject) TestKeysInFragmentsWaitForSuspectOwner(t *testing.T) {
 	p := engine.startForAcme(t, "json:org", func(s *Setup) { useOwners(s, 0) }, Node(t, mirrorsMessages("v2")))
 	p.SetOwner(0, "acme")
 	c, br := p.openForKey()
@@ -135,7 +135,7 @@ func (engine subject) TestKeysInFragmentsWaitForAnOwnerInDoubt(t *testing.T) {
 	want("\x8a\x02hi\x81\x0e" + acmeMessage + "\x81\x04next")
 }
 
-func (engine subject) TestKeysInWebSocketsFailByCloseFrames(t *testing.T) {
+func (engine subject) TestKeysInWebSocketsReportErrorsInCloseFrames(t *testing.T) {
 	good, nobody := shortFrame(0x81, acmeMessage), refusing(t)
 	answers := func(lines ...string) string { return record(t, CRLF(lines...)).addr }
 	for _, c := range []struct {

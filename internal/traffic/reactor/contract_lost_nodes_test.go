@@ -58,7 +58,7 @@ func silent(t *testing.T, protocol roost.NodeProtocol) string {
 }
 
 // A machine that lost its power ends no connection. Who waits there is told, and can go where its key lives now.
-func (engine subject) TestWhatIsOpenToALostNodeEnds(t *testing.T) {
+func (engine subject) TestConnectionsToLostNodeAreClosed(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		send     string
@@ -105,7 +105,7 @@ func (engine subject) TestWhatIsOpenToALostNodeEnds(t *testing.T) {
 }
 
 // A node may be too busy for its probes, and still serve those that are connected.
-func (engine subject) TestANodeThatIsHeardKeepsItsConnections(t *testing.T) {
+func (engine subject) TestUnhealthyNodeThatStillSendsKeepsItsConnections(t *testing.T) {
 	t.Parallel()
 	p := engine.startRaw(t, "client_ip", "", nil, echo(t))
 	c, br := p.Send("x")
@@ -141,7 +141,7 @@ func (engine subject) TestAllStreamsToALostNodeEnd(t *testing.T) {
 }
 
 // What is moved unseen is a word of the node as well: others that wait there for theirs are not cut off.
-func (engine subject) TestANodeIsHeardWhileALongAnswerComes(t *testing.T) {
+func (engine subject) TestSplicedResponseCountsAsNodeActivity(t *testing.T) {
 	more := make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "1000001")
@@ -172,7 +172,7 @@ func (engine subject) TestANodeIsHeardWhileALongAnswerComes(t *testing.T) {
 }
 
 // So does an answer that has no announced end and was long: it is moved unseen.
-func (engine subject) TestALongAnswerOfALostNodeEnds(t *testing.T) {
+func (engine subject) TestSplicedResponseFromLostNodeIsAborted(t *testing.T) {
 	t.Parallel()
 	const size = 1 << 20
 	n := RawNode(t, func(c net.Conn, _ int) {
@@ -198,7 +198,7 @@ func (engine subject) TestALongAnswerOfALostNodeEnds(t *testing.T) {
 }
 
 // A node is not read while its client takes nothing, so that it cannot be heard.
-func (engine subject) TestASlowClientStillGetsWhatANodeSaid(t *testing.T) {
+func (engine subject) TestSlowClientStillGetsResponseOfUnhealthyNode(t *testing.T) {
 	t.Parallel()
 	const size = 32 << 20 // more than all buffers on the way
 	stalled := make(chan struct{})

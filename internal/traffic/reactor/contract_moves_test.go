@@ -140,7 +140,7 @@ func (f fleet) await(what string, holds func() bool) {
 	}
 }
 
-func (engine subject) TestGroupsFollowTablesAndDeaths(t *testing.T) {
+func (engine subject) TestGroupsMoveOnTableChangeAndNodeFailure(t *testing.T) {
 	engine.inFleets(t, nil, func(t *testing.T, f fleet) {
 		one, two, other := f.join("/a").isAt("A"), f.join("/a").isAt("A"), f.join("/b").isAt("A")
 		f.SetOwner(2, "/a")
@@ -155,7 +155,7 @@ func (engine subject) TestGroupsFollowTablesAndDeaths(t *testing.T) {
 	})
 }
 
-func (engine subject) TestGroupsLeaveOnlyTheDeadWhilePaused(t *testing.T) {
+func (engine subject) TestGroupsLeaveOnlyUnhealthyNodesWhilePaused(t *testing.T) {
 	engine.inFleets(t, func(s *Setup) { s.Pace.Paused = true }, func(t *testing.T, f fleet) {
 		f.SetOwner(2, "/b")
 		stray, orphan := f.join("/a").isAt("A"), f.join("/b").isAt("C")
@@ -174,7 +174,7 @@ func (engine subject) TestGroupsLeaveOnlyTheDeadWhilePaused(t *testing.T) {
 	})
 }
 
-func (engine subject) TestGroupsStayWithoutARate(t *testing.T) {
+func (engine subject) TestGroupsDoNotMoveWithoutMoveRate(t *testing.T) {
 	engine.inFleets(t, func(s *Setup) { useOwners(s, 0) }, func(t *testing.T, f fleet) {
 		old := f.join("/a").isAt("A")
 		f.SetOwner(1, "/a")
@@ -228,7 +228,7 @@ func (engine subject) TestGroupsAreRefusedInAMinority(t *testing.T) {
 	})
 }
 
-func (engine subject) TestGroupsComeAtTheRateAndGoWithADrain(t *testing.T) {
+func (engine subject) TestGroupsConnectAtMoveRateAndAreReleasedByDrain(t *testing.T) {
 	const clients, rate = 10, 40
 	engine.inFleets(t, func(s *Setup) { s.Pool.Moves.LimitsNew, s.Pace.Rate = true, rate }, func(t *testing.T, f fleet) {
 		began := time.Now()

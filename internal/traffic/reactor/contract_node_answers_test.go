@@ -31,7 +31,7 @@ func replies(t testing.TB, raw string, hangUp bool) string {
 	})
 }
 
-func (engine subject) TestANodeThatDiesAtAnyByteNeverLooksComplete(t *testing.T) {
+func (engine subject) TestResponseTruncatedAtAnyByteNeverLooksComplete(t *testing.T) {
 	for _, whole := range []string{
 		CRLF("HTTP/1.1 200 OK", "Content-Length: 10", "X: y") + "0123456789",
 		CRLF("HTTP/1.1 200 OK", "Transfer-Encoding: chunked") + "5\r\n01234\r\n5\r\n56789\r\n0\r\nSum: 1\r\n\r\n",
@@ -65,7 +65,7 @@ func (engine subject) TestANodeThatDiesAtAnyByteNeverLooksComplete(t *testing.T)
 	}
 }
 
-func (engine subject) TestABrokenCloseDelimitedAnswerIsReset(t *testing.T) {
+func (engine subject) TestBrokenCloseDelimitedResponseIsReset(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
 		io.WriteString(c, CRLF("HTTP/1.1 200 OK")+"partial")
@@ -84,7 +84,7 @@ func (engine subject) TestABrokenCloseDelimitedAnswerIsReset(t *testing.T) {
 	}
 }
 
-func (engine subject) TestACloseDelimitedAnswerStaysOne(t *testing.T) {
+func (engine subject) TestCloseDelimitedResponseStaysCloseDelimited(t *testing.T) {
 	n := replies(t, CRLF("HTTP/1.0 200 OK", "X: y")+"all of it", true)
 	p := engine.start(t, nil, n)
 	_, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
@@ -94,7 +94,7 @@ func (engine subject) TestACloseDelimitedAnswerStaysOne(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAnswersOfNodesAreJudgedAsStrictlyAsRequests(t *testing.T) {
+func (engine subject) TestResponsesAreValidatedAsStrictlyAsRequests(t *testing.T) {
 	for _, c := range []struct{ name, raw, code string }{
 		{"no HTTP", "hello\r\n\r\n", "node_protocol"},
 		{"HTTP/0.9", "<html>", "node_protocol"},
@@ -129,7 +129,7 @@ func (engine subject) TestAnswersOfNodesAreJudgedAsStrictlyAsRequests(t *testing
 
 // What a node writes badly, but without a doubt, goes on as if it had been written well. The request behind it shows that the
 // end was found, whether or not the node's connection could be used again.
-func (engine subject) TestAnswersThatAreOddButClear(t *testing.T) {
+func (engine subject) TestSloppyButUnambiguousResponsesAreForwarded(t *testing.T) {
 	for _, c := range []struct{ name, raw, head, body string }{
 		{"204 with a length", CRLF("HTTP/1.1 204 No Content", "Content-Length: 5"), "204 No Content", ""},
 		{"204 with a body", CRLF("HTTP/1.1 204 No Content", "Content-Length: 5") + "hello", "204 No Content", ""},
@@ -163,7 +163,7 @@ func (engine subject) TestAnswersThatAreOddButClear(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAnswersWithoutABody(t *testing.T) {
+func (engine subject) TestResponsesWithoutABody(t *testing.T) {
 	for _, c := range []struct{ method, raw, length string }{
 		{"HEAD", CRLF("HTTP/1.1 200 OK", "Content-Length: 1000"), "1000"},
 		{"HEAD", CRLF("HTTP/1.1 200 OK", "Transfer-Encoding: chunked"), ""},
@@ -242,7 +242,7 @@ func (engine subject) TestInterimResponsesArePassedOn(t *testing.T) {
 	}
 }
 
-func (engine subject) TestBytesBehindAnAnswerAreNeverTheNextAnswer(t *testing.T) {
+func (engine subject) TestBytesAfterResponseAreNeverTheNextResponse(t *testing.T) {
 	poison := CRLF("HTTP/1.1 200 OK", "Content-Length: 6") + "poison"
 	good := CRLF("HTTP/1.1 200 OK", "Content-Length: 4") + "good"
 	late := make(chan struct{})
@@ -281,7 +281,7 @@ func (engine subject) TestBytesBehindAnAnswerAreNeverTheNextAnswer(t *testing.T)
 	}
 }
 
-func (engine subject) TestAStaleConnectionIsNoError(t *testing.T) {
+func (engine subject) TestStaleConnectionCausesNoError(t *testing.T) {
 	closed := make(chan struct{}, 10)
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
@@ -331,7 +331,7 @@ func (engine subject) TestOnlyAnIdempotentRequestIsRepeatedWhenAReusedConnection
 	}
 }
 
-func (engine subject) TestABusyNodeIsPassedOver(t *testing.T) {
+func (engine subject) TestBusyNodeIsSkipped(t *testing.T) {
 	busy := replies(t, CRLF("HTTP/1.1 503 Service Unavailable", "Retry-After: 3", "Content-Length: 4")+"busy", false)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
 	p := engine.start(t, func(s *Setup) { s.Pool.RetryOn503 = roost.RetryAll }, busy, n)
@@ -348,7 +348,7 @@ func (engine subject) TestABusyNodeIsPassedOver(t *testing.T) {
 }
 
 // gRPC sends the report as a trailer, and does not announce it.
-func (engine subject) TestALoadReportOfGRPCIsTakenAndNotPassedOn(t *testing.T) {
+func (engine subject) TestGRPCLoadReportIsReadAndStripped(t *testing.T) {
 	n := h2node(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/grpc")
 		io.WriteString(w, "answer")
@@ -368,7 +368,7 @@ func (engine subject) TestALoadReportOfGRPCIsTakenAndNotPassedOn(t *testing.T) {
 	}
 }
 
-func (engine subject) TestLoadReportsAreTakenAndNotPassedOn(t *testing.T) {
+func (engine subject) TestLoadReportsAreReadAndStripped(t *testing.T) {
 	n := replies(t, CRLF("HTTP/1.1 200 OK", "Content-Length: 0", "endpoint-load-metrics: TEXT cpu_utilization=0.9", "XXX-FXLB-WAIT: 100ms",
 		"endpoint-load-metrics-bin: CQ=="), false)
 	p := engine.start(t, func(s *Setup) { s.Listener.DebugHeader = true }, n)

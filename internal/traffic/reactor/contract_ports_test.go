@@ -11,7 +11,7 @@ import (
 	. "roost/internal/traffic/enginetest"
 )
 
-func (engine subject) TestNamedPortsKeepTheirConnectionsApart(t *testing.T) {
+func (engine subject) TestNamedPortsDoNotShareConnections(t *testing.T) {
 	port := func(name string) string {
 		return Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, name+" "+r.RemoteAddr) })
 	}
@@ -41,7 +41,7 @@ func (engine subject) TestNamedPortsKeepTheirConnectionsApart(t *testing.T) {
 	}
 }
 
-func (engine subject) TestNamedPortsThatANodeLacksAreNotItsFault(t *testing.T) {
+func (engine subject) TestMissingNamedPortIsNotANodeFault(t *testing.T) {
 	for name, protocol := range toNodes() {
 		p := engine.start(t, func(s *Setup) {
 			s.Pool.Protocol, s.Routes = protocol, []*roost.Route{RouteBy(t, "path")}

@@ -14,7 +14,7 @@ import (
 	. "roost/internal/traffic/enginetest"
 )
 
-func (engine subject) TestRequestsBeyondAHardLimitWaitInLine(t *testing.T) {
+func (engine subject) TestRequestsOverHardLimitAreQueued(t *testing.T) {
 	var at, most atomic.Int64
 	release := make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
@@ -64,7 +64,7 @@ func (engine subject) TestRequestsBeyondAHardLimitWaitInLine(t *testing.T) {
 	}
 }
 
-func (engine subject) TestWhoWaitsInLineForTooLongIsToldSo(t *testing.T) {
+func (engine subject) TestQueueTimeoutGetsErrorReply(t *testing.T) {
 	release, began := make(chan bool), make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) { began <- true; <-release })
 	p := engine.start(t, func(s *Setup) { s.Pool.MaxInFlight = 1; s.Pool.QueueTimeout = 30 * time.Millisecond }, n)
@@ -83,7 +83,7 @@ func (engine subject) TestWhoWaitsInLineForTooLongIsToldSo(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAReloadLetsTheLineIn(t *testing.T) {
+func (engine subject) TestReloadAdmitsQueuedRequests(t *testing.T) {
 	release, began := make(chan bool), make(chan bool, 2)
 	slow := Node(t, func(w http.ResponseWriter, r *http.Request) { began <- true; <-release })
 	defer close(release)
@@ -116,7 +116,7 @@ func (engine subject) TestAReloadLetsTheLineIn(t *testing.T) {
 	c.Close()
 }
 
-func (engine subject) TestWhoBrokeOffInLineIsNotServed(t *testing.T) {
+func (engine subject) TestQueuedRequestOfDisconnectedClientIsDropped(t *testing.T) {
 	release, began := make(chan bool), make(chan string, 3)
 	n := Node(t, func(_ http.ResponseWriter, r *http.Request) { began <- r.URL.Path; <-release })
 	p := engine.start(t, func(s *Setup) { s.Pool.MaxInFlight = 1 }, n)
@@ -144,7 +144,7 @@ func (engine subject) TestWhoBrokeOffInLineIsNotServed(t *testing.T) {
 	}
 }
 
-func (engine subject) TestWhoWaitsInLineKeepsItsBody(t *testing.T) {
+func (engine subject) TestQueuedRequestKeepsItsBody(t *testing.T) {
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		w.Write(b)

@@ -77,7 +77,7 @@ func (p *proxy) wasMoved(to roost.NodeID) roost.Record {
 	return r
 }
 
-func (engine subject) TestTellingMQTTClients(t *testing.T) {
+func (engine subject) TestRedirectOfMQTTClients(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		how  *roost.Redirect
@@ -108,7 +108,7 @@ func (engine subject) TestTellingMQTTClients(t *testing.T) {
 	}
 }
 
-func (engine subject) TestTellingClientsOfANodeThatIsDown(t *testing.T) {
+func (engine subject) TestRedirectOfClientsOfDownNode(t *testing.T) {
 	t.Parallel()
 	node := echo(t)
 	p := engine.startTelling(t, "mqtt:client_id", &roost.Redirect{}, rawListener, node)
@@ -120,7 +120,7 @@ func (engine subject) TestTellingClientsOfANodeThatIsDown(t *testing.T) {
 	p.lastWords(client, useAnotherServer(false, publicAddr("b2", node)+" "+p.Addr), "n2")
 }
 
-func (engine subject) TestTellingUnderTLSAndThroughAnotherBalancer(t *testing.T) {
+func (engine subject) TestRedirectOverTLSAndRelay(t *testing.T) {
 	t.Parallel()
 	ca := pkitest.New(t, "ca")
 	conf := shows(ca.Issue(t, nil, "127.0.0.1"))
@@ -145,7 +145,7 @@ func (engine subject) TestTellingUnderTLSAndThroughAnotherBalancer(t *testing.T)
 	}
 }
 
-func (engine subject) TestTellingWebSockets(t *testing.T) {
+func (engine subject) TestRedirectOfWebSockets(t *testing.T) {
 	t.Parallel()
 	node := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		if ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}); err == nil {
@@ -210,7 +210,7 @@ func (engine subject) TestTellingWebSockets(t *testing.T) {
 	}
 }
 
-func (engine subject) TestTellingRequests(t *testing.T) {
+func (engine subject) TestRedirectOfHTTPRequests(t *testing.T) {
 	t.Parallel()
 	node, how := Node(t, func(http.ResponseWriter, *http.Request) {}), &roost.Redirect{AtStart: true}
 	p := engine.startTelling(t, "path", how, nil, node)
@@ -231,14 +231,14 @@ func (engine subject) TestTellingRequests(t *testing.T) {
 	}
 }
 
-func (engine subject) TestTellingByACallback(t *testing.T) {
+func (engine subject) TestRedirectByCallback(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		status        int
 		body, failure string
 	}{
 		"200": {200, "go\n", ""}, "202": {202, "", ""}, "204": {204, "", ""}, "307": {307, "no", "status 307"},
-		"long": {200, strings.Repeat("a", 16<<10+1), "more than"}, "late": {0, "", "deadline"},
+		"long": {200, strings.Repeat("a", 16<<10+1), "larger than"}, "late": {0, "", "deadline"},
 	} {
 		for _, when := range []string{"start", "move"} {
 			t.Run(name+" at "+when, func(t *testing.T) {

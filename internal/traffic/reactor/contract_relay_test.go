@@ -88,7 +88,7 @@ func (engine subject) TestANodeIsReachedThroughAnotherBalancer(t *testing.T) {
 	}
 }
 
-func (engine subject) TestARelayThatFailsIsNoFaultOfTheNode(t *testing.T) {
+func (engine subject) TestRelayFailureIsNotANodeFault(t *testing.T) {
 	second := Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "second") })
 	for _, owned := range []bool{false, true} {
 		p := engine.start(t, func(s *Setup) {
@@ -105,7 +105,7 @@ func (engine subject) TestARelayThatFailsIsNoFaultOfTheNode(t *testing.T) {
 		if !owned && (status != 200 || body != "second" || r.Via != "") {
 			t.Errorf("%d %s, record %+v", status, body, r)
 		}
-		if owned && (status != 502 || r.Reason != "relay_unreachable" || r.Fault != roost.FaultRelay || r.Cause != "through lb2: it has no such node") {
+		if owned && (status != 502 || r.Reason != "relay_unreachable" || r.Fault != roost.FaultRelay || r.Cause != "relay through lb2: it has no such node") {
 			t.Errorf("%d %s, record %+v", status, body, r)
 		}
 		if l := p.First.Pools[0].Nodes[0].Live; l.ConnectFail.Load() != 0 || l.HoldUntil.Load() != 0 {
@@ -129,7 +129,7 @@ func (n *narrow) Close() error {
 	return n.Conn.Close()
 }
 
-func (engine subject) TestManyRequestsShareFewWaysThroughAnotherBalancer(t *testing.T) {
+func (engine subject) TestManyRequestsShareFewRelayedConnections(t *testing.T) {
 	const most, clients = 4, 100
 	for name, c := range map[string]struct {
 		addr string
@@ -170,7 +170,7 @@ func (engine subject) TestManyRequestsShareFewWaysThroughAnotherBalancer(t *test
 }
 
 // A request that broke with its connection is asked again, body and all, by the way that was found meanwhile.
-func (engine subject) TestABodyIsSentAgainThroughAnotherBalancer(t *testing.T) {
+func (engine subject) TestBodyIsResentThroughRelay(t *testing.T) {
 	node := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%s %s", r.Method, b)
@@ -205,7 +205,7 @@ func (engine subject) TestABodyIsSentAgainThroughAnotherBalancer(t *testing.T) {
 }
 
 // Nobody else may serve the key, and for a moment nobody knows what becomes of it.
-func (engine subject) TestAKeyWaitsWhileItsOwnerIsInDoubt(t *testing.T) {
+func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 	t.Parallel()
 	node := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
@@ -243,7 +243,7 @@ func (engine subject) TestAKeyWaitsWhileItsOwnerIsInDoubt(t *testing.T) {
 	}
 }
 
-func (engine subject) TestBytesGoThroughAnotherBalancer(t *testing.T) {
+func (engine subject) TestRawConnectionIsRelayed(t *testing.T) {
 	node := echo(t)
 	p := engine.startRaw(t, "bytes[0:2]", "", func(s *Setup) {
 		s.Relay = func(ctx context.Context, _ *roost.Way) (net.Conn, error) {
@@ -262,7 +262,7 @@ func (engine subject) TestBytesGoThroughAnotherBalancer(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAResetGoesThroughAnotherBalancerAsAReset(t *testing.T) {
+func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 	for _, side := range []string{"client", "node"} {
 		near, node := Pair(t)
 		node.SetDeadline(time.Now().Add(20 * time.Second))
@@ -292,7 +292,7 @@ func (engine subject) TestAResetGoesThroughAnotherBalancerAsAReset(t *testing.T)
 	}
 }
 
-func (engine subject) TestAWayThatComesAfterItsClientLeftIsClosed(t *testing.T) {
+func (engine subject) TestRelayedConnectionOpenedAfterClientLeftIsClosed(t *testing.T) {
 	near, node := Pair(t)
 	node.SetDeadline(time.Now().Add(20 * time.Second))
 	step := make(chan bool)

@@ -72,7 +72,7 @@ var reloads = []struct {
 // An exchange crosses a reload at any of its steps. In each of these interleavings (1) the exchange has come to its step,
 // (2) a snapshot is published that takes away or changes something of what it uses, (3) it goes on, and is answered as if
 // nothing had happened; (4) the next request on its connection meets what is new.
-func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
+func (engine subject) TestExchangeSurvivesReload(t *testing.T) {
 	t.Parallel()
 	get := func(path string) string { return CRLF("GET "+path+" HTTP/1.1", "Host: h") }
 	steps := []struct {
@@ -200,7 +200,7 @@ func (engine subject) TestAnExchangeGoesOnOverAReload(t *testing.T) {
 }
 
 // The same for streams, by either protocol to the node.
-func (engine subject) TestAStreamGoesOnOverAReload(t *testing.T) {
+func (engine subject) TestStreamSurvivesReload(t *testing.T) {
 	t.Parallel()
 	for _, back := range []roost.NodeProtocol{roost.ProtocolHTTP1, roost.ProtocolH2C} {
 		for _, reload := range reloads {
@@ -265,7 +265,7 @@ func (engine subject) TestAStreamGoesOnOverAReload(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAKeepAliveClientSeesNothingOfAHundredReloads(t *testing.T) {
+func (engine subject) TestKeepAliveClientIsUnaffectedByReloads(t *testing.T) {
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		w.Write(b)
@@ -325,7 +325,7 @@ func (engine subject) TestAKeepAliveClientSeesNothingOfAHundredReloads(t *testin
 }
 
 // A tunnel, or an answer that takes days, holds nothing of the snapshot under which it began.
-func (engine subject) TestOldSnapshotsAreFreedWhileWhatBeganUnderThemLives(t *testing.T) {
+func (engine subject) TestLongConnectionsDoNotRetainOldSnapshots(t *testing.T) {
 	n := &Halting{At: make(chan bool), On: make(chan bool)}
 	addr := Node(t, n.ServeHTTP)
 	p := engine.start(t, nil, addr)

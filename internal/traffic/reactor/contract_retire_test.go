@@ -43,7 +43,7 @@ func ListenOn(t testing.TB, network string) net.Listener {
 	return ln
 }
 
-func (engine subject) TestARetiredListenerFinishesWhatItHasAndNothingElseEnds(t *testing.T) {
+func (engine subject) TestRetiredListenerFinishesItsRequestsAndAffectsNoOther(t *testing.T) {
 	t.Parallel()
 	cert := Cert(t)
 	for name, kind := range map[string]struct {
@@ -169,7 +169,7 @@ func (engine subject) TestStreamsOfARetiredListenerAreAnswered(t *testing.T) {
 
 // Before a balancer ends, its clients are told to leave connections, and new ones are still accepted. No request may fail meanwhile.
 // This test only guards against failures and hangs. TestYoungSessionGetsNoGoAway checks the rule that keeps clients from backing off.
-func (engine subject) TestHTTP2ClientsAreServedWhileConnectionsEnd(t *testing.T) {
+func (engine subject) TestHTTP2RequestsSucceedDuringGracefulShutdown(t *testing.T) {
 	t.Parallel()
 	p := engine.start(t, nil, Node(t, func(_ http.ResponseWriter, r *http.Request) {}))
 	next := Successor(p.Snap.Load())
@@ -192,7 +192,7 @@ func (engine subject) TestHTTP2ClientsAreServedWhileConnectionsEnd(t *testing.T)
 	clients.Wait()
 }
 
-func (engine subject) TestAListenerThatBrokeIsNotTakenForARetiredOne(t *testing.T) {
+func (engine subject) TestServeOnClosedListenerReturnsError(t *testing.T) {
 	p := engine.start(t, nil)
 	ln := ListenOn(t, "tcp")
 	ln.Close()
@@ -215,7 +215,7 @@ func (engine subject) TestAnEngineThatDrainsServesNothingNew(t *testing.T) {
 
 // One listener keeps its socket while TLS is switched on, given another certificate, and switched off. Connections that
 // stand keep what they began with.
-func (engine subject) TestTLSOfAListenerChangesFromConnectionToConnection(t *testing.T) {
+func (engine subject) TestListenerTLSChangeAppliesToNewConnections(t *testing.T) {
 	first, second := Cert(t), Cert(t)
 	var conf atomic.Pointer[tls.Config]
 	p := engine.start(t, nil, Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("X-Forwarded-Proto")) }))
@@ -261,7 +261,7 @@ func (engine subject) TestTLSOfAListenerChangesFromConnectionToConnection(t *tes
 
 // Two engines, as two processes do, hold the same listening socket. The first one hands over under load: no client sees
 // anything of it, neither those that are connected nor those that come.
-func (engine subject) TestAHandOverUnderLoadFailsNobody(t *testing.T) {
+func (engine subject) TestHandOverUnderLoadFailsNoRequest(t *testing.T) {
 	n := &Halting{}
 	addr := Node(t, n.ServeHTTP)
 	var shared net.Listener
@@ -353,7 +353,7 @@ func (engine subject) TestAHandOverUnderLoadFailsNobody(t *testing.T) {
 	t.Logf("%d requests", answered.Load())
 }
 
-func (engine subject) TestAHandOverLeavesTheQueueToTheOtherProcess(t *testing.T) {
+func (engine subject) TestHandOverLeavesAcceptQueueToTheOtherProcess(t *testing.T) {
 	p := engine.start(t, nil, Node(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "hello") }))
 	ln := ListenOn(t, "tcp")
 	file, err := ln.(*net.TCPListener).File()
@@ -383,7 +383,7 @@ func (engine subject) TestAHandOverLeavesTheQueueToTheOtherProcess(t *testing.T)
 }
 
 // A drain under way may be given a shorter deadline by another one, as when a process that has handed over is told to end.
-func (engine subject) TestOfTwoDrainsTheFirstDeadlineCuts(t *testing.T) {
+func (engine subject) TestEarlierDeadlineOfTwoDrainsApplies(t *testing.T) {
 	n := &Halting{}
 	p := engine.start(t, nil, Node(t, n.ServeHTTP))
 	_, tunnel := p.Send(CRLF("GET /tunnel HTTP/1.1", "Host: h", "Connection: Upgrade", "Upgrade: websocket"))

@@ -42,7 +42,7 @@ func toNodes() map[string]roost.NodeProtocol {
 	return map[string]roost.NodeProtocol{"HTTP/1.1": roost.ProtocolHTTP1, "HTTP/2": roost.ProtocolH2C}
 }
 
-func (engine subject) TestWorkThatIsLateIsNotBegunAnew(t *testing.T) {
+func (engine subject) TestTimedOutRequestIsNotRetried(t *testing.T) {
 	t.Parallel()
 	for name, protocol := range toNodes() {
 		t.Run(name, func(t *testing.T) {
@@ -61,7 +61,7 @@ func (engine subject) TestWorkThatIsLateIsNotBegunAnew(t *testing.T) {
 }
 
 // Programs close their connections when they have waited for long enough. Nobody hears what is done for them after that.
-func (engine subject) TestNothingIsBegunAnewForAClientThatLeft(t *testing.T) {
+func (engine subject) TestNoRetryAfterClientDisconnects(t *testing.T) {
 	t.Parallel()
 	cert := Cert(t)
 	for name, protocol := range toNodes() {
@@ -132,7 +132,7 @@ func (engine subject) TestNothingIsBegunAnewForAClientThatLeft(t *testing.T) {
 }
 
 // A client that ended its side may still wait for its answer. Where nothing was begun it is served like any other.
-func (engine subject) TestAClientThatEndedItsSideIsServedByTheNextNode(t *testing.T) {
+func (engine subject) TestHalfClosedClientIsServedByTheNextNode(t *testing.T) {
 	n := Node(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") })
 	p := engine.start(t, nil, refusing(t), n)
 	c, br := p.Send(CRLF("GET / HTTP/1.1", "Host: h"))
@@ -143,7 +143,7 @@ func (engine subject) TestAClientThatEndedItsSideIsServedByTheNextNode(t *testin
 }
 
 // A request that nodes fall over is not given to all of them.
-func (engine subject) TestWhatBrokeTwoNodesIsNotGivenToAThird(t *testing.T) {
+func (engine subject) TestRequestThatBrokeTwoNodesIsNotRetriedOnAThird(t *testing.T) {
 	var fell atomic.Int64
 	var nodes []string
 	for range 4 {

@@ -64,7 +64,7 @@ func echo(t *testing.T) string {
 	return RawNode(t, func(c net.Conn, _ int) { io.Copy(struct{ io.Writer }{c}, c) })
 }
 
-func (engine subject) TestBytesGoBothWaysUntilBothSidesEnd(t *testing.T) {
+func (engine subject) TestRawConnectionForwardsUntilBothSidesClose(t *testing.T) {
 	p := engine.startRaw(t, "client_ip", "", nil, echo(t))
 	c := p.Dial()
 	for _, want := range []string{"hello", strings.Repeat("x", 300_000)} {
@@ -89,7 +89,7 @@ func (engine subject) TestBytesGoBothWaysUntilBothSidesEnd(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAServerMaySpeakFirst(t *testing.T) {
+func (engine subject) TestNodeMaySendFirst(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, _ int) {
 		io.WriteString(c, "220 ready\r\n")
 		c.(*net.TCPConn).CloseWrite()
@@ -104,7 +104,7 @@ func (engine subject) TestAServerMaySpeakFirst(t *testing.T) {
 	p.Wait(1)
 }
 
-func (engine subject) TestTLSPassesThroughByTheNameAskedFor(t *testing.T) {
+func (engine subject) TestTLSPassthroughIsRoutedBySNI(t *testing.T) {
 	cert := Cert(t)
 	n := RawNode(t, func(c net.Conn, _ int) {
 		s := tls.Server(c, &tls.Config{Certificates: []tls.Certificate{cert}})
@@ -137,7 +137,7 @@ func sniOf(c *tls.Conn) string {
 	return c.ConnectionState().ServerName
 }
 
-func (engine subject) TestTLSThatEndsHereGivesItsNameAndClearBytes(t *testing.T) {
+func (engine subject) TestTerminatedTLSYieldsSNIAndPlaintext(t *testing.T) {
 	cert := Cert(t)
 	p := engine.startRaw(t, "sni", "", func(s *Setup) { s.TLS = &tls.Config{Certificates: []tls.Certificate{cert}} }, echo(t))
 	c := tls.Client(p.Dial(), &tls.Config{ServerName: "a.example", InsecureSkipVerify: true})
@@ -151,7 +151,7 @@ func (engine subject) TestTLSThatEndsHereGivesItsNameAndClearBytes(t *testing.T)
 	}
 }
 
-func (engine subject) TestKeysAreMadeOfFirstBytesHoweverTheyCome(t *testing.T) {
+func (engine subject) TestKeysFromFirstBytesIgnoreSegmentation(t *testing.T) {
 	for _, c := range []struct{ key, send, want string }{
 		{"bytes[1:4]", "0123456789", "123"},
 		{`bytes_until:\r\n`, "room 7\r\nhello", "room 7"},
@@ -174,7 +174,7 @@ func (engine subject) TestKeysAreMadeOfFirstBytesHoweverTheyCome(t *testing.T) {
 	}
 }
 
-func (engine subject) TestWhatCannotBePlacedIsClosedWithAReason(t *testing.T) {
+func (engine subject) TestUnroutableConnectionIsClosedWithAReason(t *testing.T) {
 	t.Parallel()
 	short := func(s *Setup) { s.Listener.HeadTimeout = 50 * time.Millisecond }
 	for _, c := range []struct {
@@ -214,7 +214,7 @@ func (engine subject) TestWhatCannotBePlacedIsClosedWithAReason(t *testing.T) {
 	}
 }
 
-func (engine subject) TestADeadNodeIsLeftForTheNextAndNothingIsLost(t *testing.T) {
+func (engine subject) TestRawConnectionFailsOverWithoutDataLoss(t *testing.T) {
 	p := engine.startRaw(t, "bytes[0:4]", "", nil, refusing(t), echo(t))
 	c, br := p.Send("key and more")
 	c.CloseWrite()
@@ -232,7 +232,7 @@ func (engine subject) TestADeadNodeIsLeftForTheNextAndNothingIsLost(t *testing.T
 	}
 }
 
-func (engine subject) TestANodeThatBreaksOffResetsNobodysOtherConnection(t *testing.T) {
+func (engine subject) TestNodeResetDoesNotAffectOtherConnections(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, n int) {
 		if n == 1 {
 			io.ReadFull(c, make([]byte, 4))
@@ -262,7 +262,7 @@ func trusting(s *Setup) {
 	s.Listener.ProxyProtocol, s.Listener.Trust = true, []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 }
 
-func (engine subject) TestAProxyHeaderTellsOfTheClientAndGoesOn(t *testing.T) {
+func (engine subject) TestProxyHeaderSetsClientAndIsForwarded(t *testing.T) {
 	heads := make(chan proxyproto.Header, 1)
 	n := RawNode(t, func(c net.Conn, _ int) {
 		b := make([]byte, 4096)
@@ -317,7 +317,7 @@ func (engine subject) TestAProxyHeaderTellsOfTheClientAndGoesOn(t *testing.T) {
 	}
 }
 
-func (engine subject) TestProxyHeadersAreTakenFromTrustedNetworksAlone(t *testing.T) {
+func (engine subject) TestProxyHeadersAreAcceptedOnlyFromTrustedNetworks(t *testing.T) {
 	const ask = "GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("X-Forwarded-For")) })
 	for _, c := range []struct {
@@ -347,7 +347,7 @@ func (engine subject) TestProxyHeadersAreTakenFromTrustedNetworksAlone(t *testin
 	}
 }
 
-func (engine subject) TestAProxyHeaderStandsInFrontOfTLS(t *testing.T) {
+func (engine subject) TestProxyHeaderPrecedesTLS(t *testing.T) {
 	cert := Cert(t)
 	p := engine.startRaw(t, "client_ip", "", func(s *Setup) {
 		trusting(s)
@@ -365,7 +365,7 @@ func (engine subject) TestAProxyHeaderStandsInFrontOfTLS(t *testing.T) {
 	}
 }
 
-func (engine subject) TestHTTPNodesHearOfEachClientOnItsOwnConnection(t *testing.T) {
+func (engine subject) TestProxyHeaderToHTTPNodeUsesOneConnectionPerClient(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, conn int) {
 		br := bufio.NewReader(c)
 		head, _ := br.ReadString('\n')
@@ -420,7 +420,7 @@ func (engine subject) TestRawConnectionsToACutNodeEnd(t *testing.T) {
 	}
 }
 
-func (engine subject) TestARetiredListenerLetsRawConnectionsLiveAndEndsThoseThatSaidNothing(t *testing.T) {
+func (engine subject) TestRetiredListenerClosesOnlyRawConnectionsThatSentNothing(t *testing.T) {
 	t.Parallel()
 	p := engine.startRaw(t, "bytes[0:1]", "", nil, echo(t))
 	c, br := p.Send("x")

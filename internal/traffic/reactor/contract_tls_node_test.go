@@ -85,11 +85,11 @@ func (engine subject) TestNodesUnderTLSAreVerifiedAndSessionsResume(t *testing.T
 	}
 }
 
-func (engine subject) TestAConnectionUnderTLSIsUsedAgain(t *testing.T) {
+func (engine subject) TestTLSNodeConnectionIsReused(t *testing.T) {
 	ca := pkitest.New(t, "ca")
-	var shaken atomic.Int32
+	var handshakesDone atomic.Int32
 	conf := shows(ca.Issue(t, nil, "127.0.0.1"))
-	conf.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { shaken.Add(1); return nil, nil }
+	conf.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { handshakesDone.Add(1); return nil, nil }
 	big := strings.Repeat("0123456789abcdef", 1<<16) // 1 MiB, which is spliced where that can be
 	p := engine.start(t, func(s *Setup) { s.Pool.TLS = trust(ca, 1) }, secureNode(t, conf, func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
@@ -106,12 +106,12 @@ func (engine subject) TestAConnectionUnderTLSIsUsedAgain(t *testing.T) {
 			t.Fatalf("%d, %d bytes", res.StatusCode, len(body))
 		}
 	}
-	if n := shaken.Load(); n != 1 {
+	if n := handshakesDone.Load(); n != 1 {
 		t.Errorf("%d handshakes for three requests", n)
 	}
 }
 
-func (engine subject) TestANodeWithoutGoodTLSIsLeftForTheNext(t *testing.T) {
+func (engine subject) TestNodeTLSFailureIsRetriedOnNextNode(t *testing.T) {
 	t.Parallel()
 	ca := pkitest.New(t, "ca")
 	hello := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }
@@ -123,10 +123,10 @@ func (engine subject) TestANodeWithoutGoodTLSIsLeftForTheNext(t *testing.T) {
 		"its certificate is for app.internal, not for 127.0.0.1":          secureNode(t, shows(ca.Issue(t, nil, "app.internal")), hello),
 		"the certificate of 127.0.0.1 is valid only from":                 secureNode(t, shows(ca.Issue(t, old, "127.0.0.1")), hello),
 		`its certificate is signed by an unknown authority, "CN=another"`: secureNode(t, shows(pkitest.New(t, "another").Issue(t, nil, "127.0.0.1")), hello),
-		"it does not speak TLS":                                           Node(t, hello),
-		"it closed the connection in the handshake":                       RawNode(t, func(c net.Conn, _ int) { c.Read(make([]byte, 10_000)) }),
-		"it refused ours: ":                                               secureNode(t, mutual, hello),
-		"no handshake within the connect timeout":                         RawNode(t, func(c net.Conn, _ int) { io.Copy(io.Discard, c) }),
+		"the response is not TLS":                                         Node(t, hello),
+		"node closed the connection during the TLS handshake":             RawNode(t, func(c net.Conn, _ int) { c.Read(make([]byte, 10_000)) }),
+		"node rejected the TLS handshake: ":                               secureNode(t, mutual, hello),
+		"exceeded the connect timeout":                                    RawNode(t, func(c net.Conn, _ int) { io.Copy(io.Discard, c) }),
 	} {
 		under := func(s *Setup) {
 			s.Pool.TLS = trust(ca, 1)
@@ -155,7 +155,7 @@ func (engine subject) TestANodeWithoutGoodTLSIsLeftForTheNext(t *testing.T) {
 	}
 }
 
-func (engine subject) TestANodeSeesOurCertificateOrSaysThatItWantsOne(t *testing.T) {
+func (engine subject) TestClientCertificateIsSentToNodeOrReportedMissing(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	conf := shows(ca.Issue(t, nil, "127.0.0.1"))
 	conf.ClientAuth, conf.ClientCAs = tls.RequireAndVerifyClientCert, ca.Pool()
@@ -163,7 +163,7 @@ func (engine subject) TestANodeSeesOurCertificateOrSaysThatItWantsOne(t *testing
 		io.WriteString(w, r.TLS.PeerCertificates[0].Subject.CommonName)
 	})
 	p := engine.start(t, func(s *Setup) { s.Pool.TLS = trust(ca, 1) }, node)
-	if status, body := p.ask(); status != 502 || !strings.Contains(body, "node_tls") || !strings.Contains(p.Wait(1).Cause, "it refused ours: certificate required") {
+	if status, body := p.ask(); status != 502 || !strings.Contains(body, "node_tls") || !strings.Contains(p.Wait(1).Cause, "node rejected the TLS handshake: certificate required") {
 		t.Errorf("without a certificate: %d %s, %s", status, body, p.Wait(1).Cause)
 	}
 	own := ca.Issue(t, nil, "balancer")
@@ -176,7 +176,7 @@ func (engine subject) TestANodeSeesOurCertificateOrSaysThatItWantsOne(t *testing
 	}
 }
 
-func (engine subject) TestAChangedTLSOfNodesGoesForIdleConnectionsToo(t *testing.T) {
+func (engine subject) TestNodeTLSChangeAppliesToIdleConnections(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	node := secureNode(t, shows(ca.Issue(t, nil, "127.0.0.1")), func(w http.ResponseWriter, _ *http.Request) {})
 	for _, protocol := range []roost.NodeProtocol{roost.ProtocolHTTP1, roost.ProtocolH2C} {
@@ -194,7 +194,7 @@ func (engine subject) TestAChangedTLSOfNodesGoesForIdleConnectionsToo(t *testing
 	}
 }
 
-func (engine subject) TestATunnelUnderTLSEndsInOrder(t *testing.T) {
+func (engine subject) TestTLSTunnelClosesGracefully(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	node := secureNode(t, shows(ca.Issue(t, nil, "127.0.0.1")), func(w http.ResponseWriter, r *http.Request) {
 		c, br, err := http.NewResponseController(w).Hijack()

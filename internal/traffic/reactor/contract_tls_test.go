@@ -14,7 +14,7 @@ import (
 	. "roost/internal/traffic/enginetest"
 )
 
-func (engine subject) TestClearTextOnATLSPortIsToldSo(t *testing.T) {
+func (engine subject) TestClearTextOnTLSPortGetsErrorReply(t *testing.T) {
 	n := Node(t, func(http.ResponseWriter, *http.Request) { t.Error("the node was asked") })
 	cert := Cert(t)
 	p := engine.start(t, func(s *Setup) { s.TLS = &tls.Config{Certificates: []tls.Certificate{cert}} }, n)
@@ -41,7 +41,7 @@ func (engine subject) TestClearTextOnATLSPortIsToldSo(t *testing.T) {
 }
 
 // The client shows its certificate, and then resumes the session.
-func (engine subject) TestANodeHearsOfItsClientsTLS(t *testing.T) {
+func (engine subject) TestNodeReceivesClientTLSDetails(t *testing.T) {
 	heard := make(chan string, 1)
 	n := RawNode(t, func(c net.Conn, _ int) {
 		b := make([]byte, proxyproto.MaxHeader)

@@ -97,7 +97,7 @@ func (engine subject) TestBytesReadAheadOfATunnelAreNotLost(t *testing.T) {
 	}
 }
 
-func (engine subject) TestATunnelsSidesEndOneByOne(t *testing.T) {
+func (engine subject) TestTunnelPropagatesHalfClose(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, _ int) {
 		br := bufio.NewReader(c)
 		http.ReadRequest(br)
@@ -115,7 +115,7 @@ func (engine subject) TestATunnelsSidesEndOneByOne(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAHalfEndedTunnelDoesNotLastForEver(t *testing.T) {
+func (engine subject) TestHalfClosedTunnelTimesOut(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
 		io.WriteString(c, CRLF("HTTP/1.1 101 Switching Protocols", "Connection: upgrade", "Upgrade: websocket"))
@@ -133,7 +133,7 @@ func (engine subject) TestAHalfEndedTunnelDoesNotLastForEver(t *testing.T) {
 
 // Docker's exec and attach are a POST with a body that asks for an upgrade. The body may end long after the node has answered:
 // what is behind it is the tunnel's, and not a byte sooner.
-func (engine subject) TestARequestWithABodySwitchesProtocolsBehindIt(t *testing.T) {
+func (engine subject) TestUpgradeTakesEffectAfterRequestBody(t *testing.T) {
 	for _, c := range []struct{ name, framing, body, late, want string }{
 		{"a length", "Content-Length: 16", `{"Detach":false}`, "", `{"Detach":false}`},
 		{"a length, late", "Content-Length: 16", `{"Detach"`, ":false}", `{"Detach":false}`},
@@ -178,7 +178,7 @@ func (engine subject) TestARequestWithABodySwitchesProtocolsBehindIt(t *testing.
 	}
 }
 
-func (engine subject) TestA101ThatWasNotAskedForEndsAnUploadAtOnce(t *testing.T) {
+func (engine subject) TestUnrequested101AbortsUpload(t *testing.T) {
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
 		io.WriteString(c, CRLF("HTTP/1.1 101 Switching Protocols", "Connection: upgrade", "Upgrade: websocket"))
@@ -191,7 +191,7 @@ func (engine subject) TestA101ThatWasNotAskedForEndsAnUploadAtOnce(t *testing.T)
 	}
 }
 
-func (engine subject) TestA101IsReadWhateverElseItSays(t *testing.T) {
+func (engine subject) Test101IsAcceptedRegardlessOfOtherFields(t *testing.T) {
 	for _, raw := range []string{
 		CRLF("HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: websocket", "Transfer-Encoding: chunked"),
 		CRLF("HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: websocket", "Content-Length: 5"),
@@ -215,7 +215,7 @@ func (engine subject) TestA101IsReadWhateverElseItSays(t *testing.T) {
 	}
 }
 
-func (engine subject) TestARefusedUpgradeIsAnOrdinaryAnswer(t *testing.T) {
+func (engine subject) TestRefusedUpgradeIsAnOrdinaryResponse(t *testing.T) {
 	n := replies(t, CRLF("HTTP/1.1 426 Upgrade Required", "Connection: upgrade", "Upgrade: websocket", "Content-Length: 2")+"no", false)
 	p := engine.start(t, nil, n)
 	_, br := p.Send(Upgrade + Upgrade)
@@ -227,7 +227,7 @@ func (engine subject) TestARefusedUpgradeIsAnOrdinaryAnswer(t *testing.T) {
 	}
 }
 
-func (engine subject) TestAnUpgradeToSomethingElseIsRefused(t *testing.T) {
+func (engine subject) TestUpgradeToAnotherProtocolIsRefused(t *testing.T) {
 	n := replies(t, CRLF("HTTP/1.1 101 Switching Protocols", "Connection: upgrade", "Upgrade: h2c"), false)
 	p := engine.start(t, nil, n)
 	_, br := p.Send(Upgrade)
@@ -236,7 +236,7 @@ func (engine subject) TestAnUpgradeToSomethingElseIsRefused(t *testing.T) {
 	}
 }
 
-func (engine subject) TestASideOfATunnelThatBreaksBreaksTheOther(t *testing.T) {
+func (engine subject) TestTunnelPropagatesReset(t *testing.T) {
 	switched := CRLF("HTTP/1.1 101 Switching Protocols", "Connection: upgrade", "Upgrade: websocket")
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))

@@ -67,9 +67,9 @@ type dialing struct {
 const minDialTime = 2 * time.Second
 
 var (
-	errConnectSlow = errors.New("no connection in time")
-	errForbidden   = errors.New("address is link-local or of a metadata service")
-	errNoAddress   = errors.New("the node's name has no address")
+	errConnectTimeout = errors.New("connect timed out")
+	errForbidden      = errors.New("address is link-local or belongs to a metadata service")
+	errNoAddress      = errors.New("node's host name resolved to no address")
 )
 
 // dial connects to the node of the exchange's attempt. It continues in dialDone or dialFailed.
@@ -130,9 +130,9 @@ func (l *loop) continueDial(d *dialing) {
 	case d.http2 && d.err != nil && conns.dial != d: // the shared dial that d waited for has failed
 		l.dialFailed(d, d.fault, d.err)
 	case d.deadline != 0 && l.mono >= d.deadline && d.attempt.Via != nil:
-		l.dialFailed(d, roost.FaultRelay, cmp.Or(d.err, errConnectSlow))
+		l.dialFailed(d, roost.FaultRelay, cmp.Or(d.err, errConnectTimeout))
 	case d.deadline != 0 && l.mono >= d.deadline:
-		l.dialFailed(d, roost.FaultConnect, errConnectSlow)
+		l.dialFailed(d, roost.FaultConnect, errConnectTimeout)
 	case d.http2 && conns.dial != nil && conns.dial != d:
 		l.wait(d, waitsSession)
 	default:
@@ -160,7 +160,7 @@ func (l *loop) dialAddress(d *dialing, addr string) {
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		l.dialFailed(d, roost.FaultResolve, fmt.Errorf("address of the node: %w", err))
+		l.dialFailed(d, roost.FaultResolve, fmt.Errorf("invalid node address: %w", err))
 		return
 	}
 	l.resolve(d, host, port)
@@ -206,7 +206,7 @@ func (l *loop) dialNext(d *dialing) {
 			continue
 		}
 		if d.deadline != 0 && l.mono >= d.deadline {
-			d.addError(roost.FaultConnect, errConnectSlow)
+			d.addError(roost.FaultConnect, errConnectTimeout)
 			break
 		}
 		d.target = target{addr: netip.AddrPortFrom(ip, addr.Port()), shared: d.http2}
@@ -282,7 +282,7 @@ func (l *loop) connectDone(node *conn, events uint32) {
 func (l *loop) addrFailed(d *dialing, errno syscall.Errno) {
 	err := fmt.Errorf("connect: %w", errno)
 	if outOfPorts(errno) {
-		err = fmt.Errorf("%w (no local port is free, or a source is no address of this machine)", err)
+		err = fmt.Errorf("%w (no local port is free, or a source address does not belong to this machine)", err)
 	}
 	d.addError(connectFault(errno), err)
 	if node := *d.node; node != nil {

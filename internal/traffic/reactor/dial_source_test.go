@@ -37,7 +37,7 @@ func withFewPorts(t *testing.T) {
 	}
 }
 
-func TestSourcesMultiplyLocalPorts(t *testing.T) {
+func TestSourceAddressesMultiplyLocalPorts(t *testing.T) {
 	ip := netip.MustParseAddr
 	foreign := ip("192.0.2.1")
 	sources := []netip.Addr{ip("127.0.0.2"), ip("::1"), foreign, ip("127.0.0.3")}
@@ -91,7 +91,7 @@ func TestSourcesMultiplyLocalPorts(t *testing.T) {
 	}
 }
 
-func TestSourcesAreWhatNodesSee(t *testing.T) {
+func TestNodesSeeConfiguredSourceAddresses(t *testing.T) {
 	p := startProxy(t, func(s *setup) {
 		serveTCP(s)
 		s.pool.Source = &[]netip.Addr{netip.MustParseAddr("127.0.0.2")}

@@ -11,9 +11,9 @@ import (
 // handshake or upgrade. Once the balancers agree that the owner is unhealthy, the connection is
 // sent to the successor without waiting for its timeout.
 
-var errDead = errors.New("the balancers agree that the node is unhealthy")
+var errNodeUnhealthy = errors.New("the balancers agree that the node is unhealthy")
 
-func (l *loop) leaveDeadOwners(snapshot *roost.Snapshot) {
+func (l *loop) redialFromDeadOwners(snapshot *roost.Snapshot) {
 	l.ownerDials = slices.DeleteFunc(l.ownerDials, pendingDial.isOver)
 	dead := awaitedDead(snapshot)
 	if dead == nil {
@@ -55,12 +55,12 @@ func awaitedDead(snapshot *roost.Snapshot) (dead map[*roost.Live]*roost.PoolView
 
 func (l *loop) redial(d *dialing) {
 	defer l.recoverPanic(d.client)
-	l.dialFailed(d, roost.FaultConnect, errDead)
+	l.dialFailed(d, roost.FaultConnect, errNodeUnhealthy)
 }
 
 func (l *loop) resendUpgrade(ex *exchange) {
 	defer l.recoverPanic(ex.client)
 	if ex.upload.sent && !ex.inResponseBody && !ex.client.writeBlocked() {
-		l.failAttempt(ex, roost.StageHead, roost.FaultConnect, errDead)
+		l.failAttempt(ex, roost.StageHead, roost.FaultConnect, errNodeUnhealthy)
 	}
 }

@@ -109,7 +109,7 @@ func TestEachAddressOfANameIsTried(t *testing.T) {
 	}
 }
 
-func TestANameThatDoesNotResolveIsToldAndNotKept(t *testing.T) {
+func TestDNSFailureIsReportedAndNotCached(t *testing.T) {
 	s := newTestLoop(t, func(set *setup) { set.pool.MaxTries = 1 }, slowName+":80")
 	entry := &dnsEntry{}
 	s.loop.dnsCache[slowName] = entry
@@ -120,7 +120,7 @@ func TestANameThatDoesNotResolveIsToldAndNotKept(t *testing.T) {
 	}
 }
 
-func TestANameIsAskedOnceForManyDials(t *testing.T) {
+func TestConcurrentDialsShareOneDNSLookup(t *testing.T) {
 	s := newTestLoop(t, nil)
 	answers := 0
 	lookUp := func() *dnsEntry {
@@ -142,7 +142,7 @@ func TestANameIsAskedOnceForManyDials(t *testing.T) {
 	}
 }
 
-func TestOldAndColdConnectionsAreNotUsed(t *testing.T) {
+func TestOldOrLongIdleConnectionsAreNotReused(t *testing.T) {
 	for name, c := range map[string]struct {
 		field, request string
 		pause          time.Duration
@@ -167,7 +167,7 @@ func TestOldAndColdConnectionsAreNotUsed(t *testing.T) {
 	}
 }
 
-func TestIdleConnectionsHaveALimitAndGoWithTheirNode(t *testing.T) {
+func TestIdleConnectionsAreLimitedAndClosedWithTheirNode(t *testing.T) {
 	s := newTestLoop(t, func(set *setup) { set.pool.IdleConns, set.pool.IdleTimeout = 3, time.Hour }, oneNode)
 	s.clients(5, getRequest)
 	for _, n := range s.dialled {
@@ -182,7 +182,7 @@ func TestIdleConnectionsHaveALimitAndGoWithTheirNode(t *testing.T) {
 	}
 }
 
-func TestWhatCameOnAnIdleConnectionInTheSameTurnIsNoResponse(t *testing.T) {
+func TestDataOnIdleConnectionInSameTurnIsNotAResponse(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
 	c := s.client(1<<20, getRequest)
 	for i := range 20 { // the kernel shuffles the events
@@ -272,7 +272,7 @@ func TestASilentNodeIsSentNoPings(t *testing.T) {
 }
 
 // Without pings, TCP must find a machine that is gone, whether or not something is on its way there.
-func TestSessionsWithNodesEndWhenTheirMachineIsSilent(t *testing.T) {
+func TestNodeSessionsEndWhenHostIsUnreachable(t *testing.T) {
 	addr := enginetest.Node(t, func(http.ResponseWriter, *http.Request) {})
 	for _, via := range []*roost.Way{nil, {Member: "lb2"}} {
 		p := enginetest.Start(t, open, func(s *enginetest.Setup) {

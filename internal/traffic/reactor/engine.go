@@ -180,13 +180,13 @@ func (e *Engine) Serve(ctx context.Context, source net.Listener, id roost.Listen
 	case <-ctx.Done():
 		ln.drain(1, true)
 		<-ln.socketsClosed
-		ln.cut()
+		ln.abortConns()
 	}
 	ln.release()
 	select {
 	case <-ln.empty:
 	case <-ctx.Done():
-		ln.cut()
+		ln.abortConns()
 		<-ln.empty
 	}
 	e.mu.Lock()
@@ -245,17 +245,17 @@ func (e *Engine) shutdown(ctx context.Context, grace time.Duration, handOver boo
 		limit = min(limit, time.Until(deadline))
 	}
 	e.planRelease(limit, !handOver)
-	cut := 0
+	aborted := 0
 	for _, ln := range listeners {
 		select {
 		case <-ln.empty:
 			continue
 		case <-ctx.Done():
 		}
-		cut += ln.cut()
+		aborted += ln.abortConns()
 	}
-	if cut > 0 {
-		return fmt.Errorf("%d connections cut off", cut)
+	if aborted > 0 {
+		return fmt.Errorf("%d connections aborted", aborted)
 	}
 	return nil
 }
@@ -285,8 +285,8 @@ func (e *Engine) Loops() []roost.LoopStats {
 	for i, l := range e.loops {
 		s := &l.stats
 		all[i] = roost.LoopStats{Turns: s.turns.Load(), LongestTurn: time.Duration(s.longest.Swap(0)), Connections: l.clientCount.Load(),
-			Accepted: s.accepted.Load(), Given: s.given.Load(), Resting: s.resting.Load(),
-			Shaken: s.shaken.Load(), Unshaken: s.unshaken.Load(), Shaking: s.shaking.Load()}
+			Accepted: s.accepted.Load(), Given: s.handedOff.Load(), Resting: s.idleNodeConns.Load(),
+			Shaken: s.handshakesDone.Load(), Unshaken: s.handshakesFailed.Load(), Shaking: s.handshakesPending.Load()}
 	}
 	return all
 }

@@ -28,12 +28,12 @@ const (
 
 // abuses holds each kind's metric label and the text sent to the client. It is read-only.
 var abuses = [abuseKinds]struct{ name, text string }{
-	resets:         {"rapid_resets", "too many streams are reset at once"},
+	resets:         {"rapid_resets", "too many rapid stream resets"},
 	continuations:  {"continuation_flood", "a field block is too large, or has too many CONTINUATION frames"},
 	settingsFrames: {"settings_flood", "too many SETTINGS frames"},
 	pings:          {"ping_flood", "too many PING frames"},
 	emptyFrames:    {"empty_frames", "too many frames without content or effect"},
-	tinyWindows:    {"tiny_windows", "windows are opened by too few bytes at a time"},
+	tinyWindows:    {"tiny_windows", "too many tiny flow-control window updates"},
 	headerTable:    {name: "header_table"},
 	otherAbuse:     {name: "protocol_error"},
 }
@@ -64,7 +64,7 @@ type waste struct {
 	emptyAt int64 // when the bucket will be empty
 }
 
-func (w *waste) forgive(frames int64) { w.emptyAt -= frames * int64(wasteEvery) }
+func (w *waste) refundWaste(frames int64) { w.emptyAt -= frames * int64(wasteEvery) }
 
 // wasted charges a useless frame to the session. It returns an error if the limit is exceeded.
 func (l *loop) wasted(s *session, kind abuse) error { return l.charge(s, kind, wasteEvery) }

@@ -70,7 +70,7 @@ func TestEachMisbehaviourGetsItsGoAwayAndItsCounter(t *testing.T) {
 	}
 }
 
-func TestOrdinaryClientsAreNotTakenForAbusive(t *testing.T) {
+func TestOrdinaryClientsAreNotFlaggedAsAbusive(t *testing.T) {
 	for name, act := range map[string]func(*sessionLoop, *framePeer){
 		"leaves a full page every two seconds": func(s *sessionLoop, c *framePeer) {
 			for range 10 {
@@ -139,7 +139,7 @@ func TestAStreamOverTheLimitIsRefused(t *testing.T) {
 	}
 }
 
-func TestAFieldBlockMustComeInTime(t *testing.T) {
+func TestIncompleteFieldBlockTimesOut(t *testing.T) {
 	s := newSessionLoop(t, nil)
 	c := s.connect()
 	c.call("/keeps-the-session")
@@ -148,12 +148,12 @@ func TestAFieldBlockMustComeInTime(t *testing.T) {
 		c.WriteContinuation(3, false, []byte{0x82})
 		s.pass(time.Second)
 	}
-	if len(c.goAways) != 1 || !strings.Contains(c.goAways[0].Text, "in time") {
+	if len(c.goAways) != 1 || !strings.Contains(c.goAways[0].Text, "timed out") {
 		t.Error(c.goAways)
 	}
 }
 
-func TestAClientThatAsksAndNeverReadsIsBoundedAndCut(t *testing.T) {
+func TestClientThatNeverReadsIsBoundedAndDisconnected(t *testing.T) {
 	s := newSessionLoop(t, nil)
 	c := s.connect()
 	c.stopped, c.fd.window = true, 0

@@ -131,7 +131,7 @@ func TestContentLengthAndTrailersBothReachAnHTTP2Client(t *testing.T) {
 	}
 }
 
-func TestUnusedSessionIsNoAbuse(t *testing.T) {
+func TestUnusedSessionIsNotAbuse(t *testing.T) {
 	for first, want := range map[string]uint64{"": 0, h2.Preface[:5]: 1} {
 		s := newSessionLoop(t, func(set *setup) { set.listener.HTTP2Only, set.listener.IdleTimeout = true, time.Minute })
 		c := s.client(1<<20, first)

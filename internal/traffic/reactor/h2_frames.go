@@ -16,9 +16,9 @@ const maxBlock = 256 << 10
 func protocolError(text string) error { return h2.Error{Code: h2.ProtocolError, Text: text} }
 
 var (
-	errWindowTooLarge error = h2.Error{Code: h2.FlowControlError, Text: "a window is larger than 2 GiB"}
+	errWindowTooLarge error = h2.Error{Code: h2.FlowControlError, Text: "flow-control window exceeds 2 GiB"}
 	errNotHTTP2             = protocolError("the first frame is not SETTINGS; perhaps this is not HTTP/2")
-	errPriorityUpdate       = protocolError("PRIORITY_UPDATE is only for a client's own streams") // RFC 9218, 7.1
+	errPriorityUpdate       = protocolError("PRIORITY_UPDATE is only valid from a client, for its own streams") // RFC 9218, 7.1
 )
 
 // handleFrames handles the complete frames in b and returns the incomplete remainder.
@@ -50,11 +50,11 @@ func (l *loop) handleFrames(s *session, b []byte) ([]byte, error) {
 
 func (l *loop) handleFrame(s *session, f *h2.Frame) error {
 	if (s.block != nil) != (f.Type == h2.Continuation) || s.block != nil && f.Stream != s.blockStream {
-		return protocolError("a field block is interrupted, or CONTINUATION continues nothing")
+		return protocolError("interrupted field block or unexpected CONTINUATION frame")
 	}
 	needsStream := f.Type == h2.Data || f.Type == h2.RSTStream || f.Type == h2.WindowUpdate && f.Stream != 0
 	if needsStream && (f.Stream > s.lastStream || f.Stream%2 == 0) {
-		return protocolError("a frame is on a stream that was never opened")
+		return protocolError("frame on a stream that was never opened")
 	}
 	switch f.Type {
 	case h2.Data:
@@ -75,7 +75,7 @@ func (l *loop) handleFrame(s *session, f *h2.Frame) error {
 		return l.wasted(s, pings)
 	case h2.GoAway:
 		if s.conn.toNode { // a client that sends GOAWAY just stops opening streams
-			l.nodeGoesAway(s, h2.Uint31(f.Payload))
+			l.onNodeGoAway(s, h2.Uint31(f.Payload))
 		}
 	case h2.PriorityUpdate:
 		if s.conn.toNode || h2.Uint31(f.Payload)%2 == 0 {
@@ -103,9 +103,9 @@ func (l *loop) onData(s *session, f *h2.Frame) error {
 	}
 	switch {
 	case st == nil || st.ended:
-		return l.refuseStream(s, f.Stream, h2.StreamClosed, h2.Malformed("DATA comes after the end of its stream"))
+		return l.refuseStream(s, f.Stream, h2.StreamClosed, h2.Malformed("DATA frame after the end of the stream"))
 	case int32(f.Size) > st.recvWindow:
-		return l.refuseStream(s, f.Stream, h2.FlowControlError, h2.Malformed("DATA is beyond the window"))
+		return l.refuseStream(s, f.Stream, h2.FlowControlError, h2.Malformed("DATA frame exceeds the flow-control window"))
 	case !st.hasHead || st.length >= 0 && (n > st.length || ends && n < st.length):
 		return l.refuseStream(s, f.Stream, h2.ProtocolError, errWrongLength)
 	}
@@ -131,7 +131,7 @@ func (l *loop) openSessionWindow(s *session) {
 	}
 }
 
-const errWrongLength = h2.Malformed("the body is not as long as its head says")
+const errWrongLength = h2.Malformed("body length does not match Content-Length")
 
 func (l *loop) onHeaders(s *session, f *h2.Frame) error {
 	limit := maxNodeHead
@@ -159,15 +159,15 @@ func (l *loop) onHeaders(s *session, f *h2.Frame) error {
 	}
 	switch st, _ := s.find(f.Stream); {
 	case f.Stream%2 == 0 || f.Stream > s.lastStream && s.conn.toNode:
-		return protocolError("only clients open streams, with odd numbers")
+		return protocolError("only clients may open streams, and only with odd IDs")
 	case f.Stream > s.lastStream:
 		return l.onRequest(s, f.Stream)
 	case st == nil && f.Stream <= s.lastReset:
 		return l.wasted(s, emptyFrames)
 	case st == nil:
-		return h2.Error{Code: h2.StreamClosed, Text: "HEADERS are on a stream that is closed"}
+		return h2.Error{Code: h2.StreamClosed, Text: "HEADERS frame on a closed stream"}
 	case st.ended:
-		return l.refuseStream(s, f.Stream, h2.StreamClosed, h2.Malformed("HEADERS come after the end of their stream"))
+		return l.refuseStream(s, f.Stream, h2.StreamClosed, h2.Malformed("HEADERS frame after the end of the stream"))
 	case !st.hasHead:
 		return l.onResponse(st)
 	case st.length > 0:
@@ -265,9 +265,9 @@ func (l *loop) onWindowUpdate(s *session, f *h2.Frame) error {
 	}
 	switch st.sendWindow += increment; {
 	case increment == 0 && f.Stream == 0:
-		return protocolError("a window grows by nothing")
+		return protocolError("WINDOW_UPDATE with an increment of 0")
 	case increment == 0:
-		return l.refuseStream(s, f.Stream, h2.ProtocolError, h2.Malformed("a window grows by nothing"))
+		return l.refuseStream(s, f.Stream, h2.ProtocolError, h2.Malformed("WINDOW_UPDATE with an increment of 0"))
 	case st.sendWindow > h2.MaxWindow && f.Stream == 0:
 		return errWindowTooLarge
 	case st.sendWindow > h2.MaxWindow:

@@ -25,7 +25,7 @@ func (p *framePeer) callWithin(path, timeout string) *peerStream {
 	return p.request("POST", path, "content-type", "application/grpc", "te", "trailers", "grpc-timeout", timeout).finish(nil)
 }
 
-func TestNodeResetAtDeadlineIsTheClientsCancel(t *testing.T) {
+func TestNodeResetAtDeadlineCountsAsClientCancel(t *testing.T) {
 	s := newSessionLoop(t, nil)
 	c := s.connect()
 	late := c.callWithin("/late", "100m")
@@ -125,7 +125,7 @@ func TestClientChoicesDoNotCountAgainstNode(t *testing.T) {
 	}
 }
 
-func TestShortDeadlinesAreNoRapidResets(t *testing.T) {
+func TestShortDeadlinesDoNotCountAsRapidResets(t *testing.T) {
 	t.Parallel()
 	skipIfRaced(t)
 	for name, tc := range map[string]struct {

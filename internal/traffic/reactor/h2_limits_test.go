@@ -108,7 +108,7 @@ func TestStreamsLeaveDescriptorsForOtherClients(t *testing.T) {
 	}
 }
 
-func TestIdleConnectionsGiveWayWhenDescriptorsAreScarce(t *testing.T) {
+func TestIdleConnectionsAreClosedWhenDescriptorsAreScarce(t *testing.T) {
 	s := newTestLoop(t, func(set *setup) { set.pool.IdleConns = 100 }, oneNode)
 	s.loop.engine.descriptors.setLimit(100, 1)
 	for range 30 {

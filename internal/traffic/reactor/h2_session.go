@@ -237,11 +237,11 @@ func (l *loop) flushSession(s *session) {
 	case len(s.streams) > 0 || s.lastTaken == h2.MaxStream:
 		l.armSession(s)
 	case c.toNode:
-		l.closeSession(s, errCut)
+		l.closeSession(s, errAborted)
 	case c.writeBlocked():
 		l.armSession(s) // continues in flushed
 	default:
-		l.endSession(s, errCut)
+		l.endSession(s, errAborted)
 		c.idleSince = coarsely(l.mono) // see discardInput
 		l.startLinger(c)
 	}
@@ -278,14 +278,14 @@ func (l *loop) sessionTimeout(s *session) {
 		l.endSession(s, syscall.ETIMEDOUT)
 		l.abort(c)
 	case len(s.streams) == 0 && s.idleTimeout > 0 && l.mono >= s.idleSince+int64(s.idleTimeout):
-		l.takeNoMore(s)
+		l.stopNewStreams(s)
 	case !c.toNode:
 		l.clientSessionTimeout(s)
 	}
 }
 
-// takeNoMore stops the session from taking new streams, so that it ends with its last stream.
-func (l *loop) takeNoMore(s *session) {
+// stopNewStreams stops the session from taking new streams, so that it ends with its last stream.
+func (l *loop) stopNewStreams(s *session) {
 	if s.conn == nil || s.lastTaken != h2.MaxStream {
 		return
 	}

@@ -13,11 +13,11 @@ import (
 
 // This file handles HTTP/2 sessions with clients.
 //
-//	serveSession            the client sent the preface or negotiated h2 with ALPN
-//	onRequest               the client opens a stream; continues in readHead (http_client.go)
-//	askToLeave              the listener is draining
-//	warnClient              send the first GOAWAY, which refuses no streams
-//	clientSessionTimeout    send the final GOAWAY after a grace period, or time out a head
+//	serveSession           the client sent the preface or negotiated h2 with ALPN
+//	onRequest              the client opens a stream; continues in readHead (http_client.go)
+//	startGracefulShutdown  the listener is draining
+//	sendFirstGoAway        send the first GOAWAY, which refuses no streams
+//	clientSessionTimeout   send the final GOAWAY after a grace period, or time out a head
 
 // defaultStreamLimit is the maximum number of concurrent streams per session if the listener sets
 // no limit.
@@ -33,17 +33,17 @@ func streamLimit(s *roost.ListenerSettings) int32 {
 //
 // A request that the client has assigned to the connection but not yet sent is lost if the client
 // cannot reassign it. No such request exists while all of the client's requests are awaiting
-// responses, so the GOAWAY is delayed until such a moment, for at most maxWarnDelay.
+// responses, so the GOAWAY is delayed until such a moment, for at most maxGoAwayDelay.
 const (
-	minSessionAge = 250 * time.Millisecond
-	maxWarnDelay  = 250 * time.Millisecond
+	minSessionAge  = 250 * time.Millisecond
+	maxGoAwayDelay = 250 * time.Millisecond
 )
 
 // leaving tracks the graceful shutdown of a session.
 type leaving struct {
-	from        int64 // earliest time for the first GOAWAY; 0 if not shutting down
-	warnedAt    int64
-	mostStreams int // peak number of concurrent streams
+	from          int64 // earliest time for the first GOAWAY; 0 if not shutting down
+	firstGoAwayAt int64
+	peakStreams   int // peak number of concurrent streams
 }
 
 // serveSession starts a client session. input holds the bytes already received from the client.
@@ -58,7 +58,7 @@ func (l *loop) serveSession(c *conn, input []byte) {
 	s.streamLimit = streamLimit(settings)
 	s.needsPreface, s.idleTimeout, s.sendTimeout = true, settings.IdleTimeout, settings.SendTimeout
 	if c.listener.draining() {
-		l.askToLeave(s)
+		l.startGracefulShutdown(s)
 	}
 	l.handleInput(s, input)
 }
@@ -92,7 +92,7 @@ func (l *loop) onRequest(s *session, id uint32) error {
 
 	switch view := l.engine.opts.Snapshot.Load().Listener(s.conn.listener.id); {
 	case view.Retired || view.Name == "":
-		l.askToLeave(s)
+		l.startGracefulShutdown(s)
 	default: // a reload may have changed the settings
 		s.idleTimeout, s.sendTimeout = view.Settings.IdleTimeout, view.Settings.SendTimeout
 		if limit := streamLimit(&view.Settings); limit != s.streamLimit {
@@ -100,10 +100,10 @@ func (l *loop) onRequest(s *session, id uint32) error {
 			out.b, s.streamLimit = h2.AppendSettings(out.b, h2.Setting{ID: h2.MaxConcurrentStreams, Value: uint32(limit)}), limit
 		}
 	}
-	if len(s.streams) >= s.leave.mostStreams {
-		s.leave.mostStreams = len(s.streams)
+	if len(s.streams) >= s.leave.peakStreams {
+		s.leave.peakStreams = len(s.streams)
 		if s.leave.from != 0 && l.mono >= s.leave.from {
-			l.warnClient(s)
+			l.sendFirstGoAway(s)
 		}
 	}
 	return nil
@@ -119,19 +119,19 @@ func (l *loop) refuseRequest(s *session, id uint32) error {
 	return l.refuseStream(s, id, h2.RefusedStream, nil)
 }
 
-// askToLeave starts the graceful shutdown of a session (RFC 9113, 6.8). Requests that the client
+// startGracefulShutdown starts the graceful shutdown of a session (RFC 9113, 6.8). Requests that the client
 // sends before it receives the GOAWAY are still served.
-func (l *loop) askToLeave(s *session) {
+func (l *loop) startGracefulShutdown(s *session) {
 	if s.leave.from == 0 {
 		s.leave.from = max(l.mono, s.began+int64(minSessionAge))
 		l.markDirty(s)
 	}
 }
 
-func (l *loop) warnClient(s *session) {
-	if s.leave.warnedAt == 0 && s.lastTaken == h2.MaxStream {
+func (l *loop) sendFirstGoAway(s *session) {
+	if s.leave.firstGoAwayAt == 0 && s.lastTaken == h2.MaxStream {
 		out := l.framesOf(s, controlRoom)
-		out.b, s.leave.warnedAt = h2.AppendGoAway(out.b, h2.MaxStream, h2.Error{}), l.mono
+		out.b, s.leave.firstGoAwayAt = h2.AppendGoAway(out.b, h2.MaxStream, h2.Error{}), l.mono
 	}
 }
 
@@ -154,10 +154,10 @@ func (s *session) leaveDeadline() int64 {
 	switch {
 	case s.leave.from == 0 || s.lastTaken != h2.MaxStream:
 		return never
-	case s.leave.warnedAt == 0:
-		return s.leave.from + int64(maxWarnDelay)
+	case s.leave.firstGoAwayAt == 0:
+		return s.leave.from + int64(maxGoAwayDelay)
 	}
-	return s.leave.warnedAt + max(int64(idleGrace), s.conn.listener.grace.Load())
+	return s.leave.firstGoAwayAt + max(int64(idleGrace), s.conn.listener.grace.Load())
 }
 
 func (l *loop) clientSessionTimeout(s *session) {
@@ -165,11 +165,11 @@ func (l *loop) clientSessionTimeout(s *session) {
 	case l.mono >= l.headDeadline(s) && s.needsPreface && s.conn.input == nil: // browsers open spare connections
 		l.closeSession(s, syscall.ETIMEDOUT)
 	case l.mono >= l.headDeadline(s):
-		l.failSession(s, h2.Error{Code: h2.EnhanceYourCalm, Text: "the preface or a field block did not come in time"})
+		l.failSession(s, h2.Error{Code: h2.EnhanceYourCalm, Text: "timed out waiting for the preface or a field block"})
 	case l.mono < s.leaveDeadline():
-	case s.leave.warnedAt == 0:
-		l.warnClient(s)
+	case s.leave.firstGoAwayAt == 0:
+		l.sendFirstGoAway(s)
 	default:
-		l.takeNoMore(s)
+		l.stopNewStreams(s)
 	}
 }

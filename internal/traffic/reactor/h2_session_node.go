@@ -19,7 +19,7 @@ import (
 //	getStream           open a stream on a session that has room
 //	startNodeSession    no session had room, and one request dialed for all (dial_waiters.go)
 //	onResponse          a head has arrived; continues in readResponse (http_response.go)
-//	nodeGoesAway        the node accepts no more streams
+//	onNodeGoAway        the node accepts no more streams
 //	resendRefused       resend a request that the node has not processed
 //	putStream           the response is complete
 
@@ -53,7 +53,7 @@ func (l *loop) getStream(conns *idleConns) *conn {
 		switch {
 		case s.err != nil || s.conn.hup || limit == 0 || s.lastStream > h2.MaxStream/2 || l.mono-s.began > int64(maxConnAge),
 			len(s.streams) == 0 && l.mono >= s.idleSince+int64(s.idleTimeout): // its timer may be late
-			l.takeNoMore(s) // which removes it from the list
+			l.stopNewStreams(s) // which removes it from the list
 			i--
 		case len(s.streams) < min(limit, maxNodeStreams) && !l.stalled(s):
 			return l.openNodeStream(s)
@@ -78,7 +78,7 @@ func (l *loop) startNodeSession(c *conn, settings *roost.PoolSettings) *conn {
 	first := l.openNodeStream(s)
 	c.idleConns.sessions = append(c.idleConns.sessions, s)
 	if c.idleConns.closed {
-		l.takeNoMore(s)
+		l.stopNewStreams(s)
 	}
 	return first
 }
@@ -101,7 +101,7 @@ func (l *loop) onResponse(st *stream) error {
 	head, err := l.blocks.Response(&st.sender, st.session.blockEnds, http.StatusText)
 	st.heads++
 	if st.heads > proxy.MaxInterim+1 { // flow control does not limit unread heads
-		err = h2.Malformed("there are too many interim responses")
+		err = h2.Malformed("too many interim responses")
 	}
 	if err != nil {
 		return l.refuseStream(st.session, st.sender.Stream, h2.ProtocolError, err)
@@ -113,10 +113,10 @@ func (l *loop) onResponse(st *stream) error {
 	return nil
 }
 
-// nodeGoesAway handles a node's GOAWAY. Streams with IDs above last are ended, and the others
+// onNodeGoAway handles a node's GOAWAY. Streams with IDs above last are ended, and the others
 // continue.
-func (l *loop) nodeGoesAway(s *session, last uint32) {
-	l.takeNoMore(s)
+func (l *loop) onNodeGoAway(s *session, last uint32) {
+	l.stopNewStreams(s)
 	for n := len(s.streams); n > 0 && s.streams[n-1].sender.Stream > last; n-- {
 		s.lastReset = s.lastStream
 		l.breakStream(s.streams[n-1], errGoneAway)

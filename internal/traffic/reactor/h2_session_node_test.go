@@ -28,7 +28,7 @@ func TestANodeGetsAnotherSessionWhenItsStreamsAreUsedUp(t *testing.T) {
 		for _, n := range s.nodes {
 			open := 0
 			for _, st := range n.streams {
-				if !st.began && !st.gaveUp {
+				if !st.began && !st.closedWithoutData {
 					open++
 					st.respond(st.body)
 				}
@@ -64,7 +64,7 @@ func TestRequestsShareOneDialAndItsFailure(t *testing.T) {
 	}
 }
 
-func TestWhatANodeLeavesOutOfItsGoAwayIsSentAgain(t *testing.T) {
+func TestStreamsUnprocessedAtGoAwayAreResent(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	c := s.connect()
 	taken, left := c.request("POST", "/taken").finish(nil), c.request("POST", "/left")
@@ -121,7 +121,7 @@ func TestAPostIsSentAgainOnlyIfItsNodeDidNotStartIt(t *testing.T) {
 	}
 }
 
-func TestANodeThatAlwaysGoesAwayIsGivenUp(t *testing.T) {
+func TestResendsAfterGoAwayAreLimited(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	st := s.connect().request("GET", "/")
 	for range maxResends + 3 {
@@ -130,7 +130,7 @@ func TestANodeThatAlwaysGoesAwayIsGivenUp(t *testing.T) {
 	s.expect(st, "502", nil)
 }
 
-func TestAWholeResponseOutlivesItsStreamAndItsSession(t *testing.T) {
+func TestCompleteResponseOutlivesItsStreamAndSession(t *testing.T) {
 	s, body := newSessionLoop(t, h2Nodes), numbered(100_000)
 	st := s.connect(windowOf(1000)).request("POST", "/")
 	node := s.atNode("/").respond(body)
@@ -146,7 +146,7 @@ func TestAWholeResponseOutlivesItsStreamAndItsSession(t *testing.T) {
 	}
 }
 
-func TestAnUploadGoesOnWhenRepliesToItsNodeWereInItsWay(t *testing.T) {
+func TestUploadResumesAfterControlFramesBlockedIt(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	st := s.connect().request("POST", "/")
 	node := s.atNode("/")
@@ -193,7 +193,7 @@ func TestWebSocketReachesAnHTTP2PoolInHTTP1(t *testing.T) {
 	}
 }
 
-func TestWaitingForSessionsThatConnectIsNoConnectTimeout(t *testing.T) {
+func TestWaitForConnectingSessionsIsNotAConnectTimeout(t *testing.T) {
 	s := newSessionLoop(t, func(set *setup) { h2Nodes(set); set.pool.HeadTimeout = time.Hour })
 	s.nodeSettings = []http2.Setting{{ID: http2.SettingMaxConcurrentStreams, Val: 1}}
 	c := s.connect()

@@ -146,11 +146,11 @@ type peerStream struct {
 	ended bool
 	reset string // the code, if the loop has reset it
 
-	unsent   []byte
-	ends     bool // after unsent
-	trailers []string
-	began    bool
-	gaveUp   bool
+	unsent            []byte
+	ends              bool // after unsent
+	trailers          []string
+	began             bool
+	closedWithoutData bool
 }
 
 func windowOf(n int) http2.Setting {
@@ -213,7 +213,7 @@ func (st *peerStream) respond(body []byte) *peerStream {
 }
 
 func (st *peerStream) giveUp(code http2.ErrCode) {
-	st.gaveUp = true
+	st.closedWithoutData = true
 	st.peer.WriteRSTStream(st.id, code)
 }
 
@@ -246,7 +246,7 @@ func (p *framePeer) step(read, write int) bool {
 	}
 	p.giveBack(0, &p.peerWindows)
 	for _, st := range p.streams {
-		if st.reset == "" && !st.gaveUp {
+		if st.reset == "" && !st.closedWithoutData {
 			p.giveBack(st.id, &st.peerWindows)
 			st.sendBody()
 		}

@@ -84,7 +84,7 @@ func (r *randomSessions) oneIn(n int) bool { return r.rnd.IntN(n) == 0 }
 
 func (r *randomSessions) run() {
 	const calls = 16
-	waits := func(c *randomCall) bool { return !c.ended && c.reset == "" && !c.gaveUp && !c.peer.stopped }
+	waits := func(c *randomCall) bool { return !c.ended && c.reset == "" && !c.closedWithoutData && !c.peer.stopped }
 	for turn := 0; len(r.calls) < calls || slices.ContainsFunc(r.calls, waits); turn++ {
 		if turn == 50_000 {
 			r.t.Fatalf("hangs: %v", r.calls[slices.IndexFunc(r.calls, waits)])
@@ -147,7 +147,7 @@ func (r *randomSessions) act() {
 	}
 	for _, n := range r.nodes {
 		for _, st := range n.streams {
-			if last, leaves := r.leaving[n]; st.heads != nil && !st.began && !st.gaveUp && !n.stopped && (!leaves || st.id <= last) && (st.ended || r.oneIn(100)) {
+			if last, leaves := r.leaving[n]; st.heads != nil && !st.began && !st.closedWithoutData && !n.stopped && (!leaves || st.id <= last) && (st.ended || r.oneIn(100)) {
 				r.serveStream(st)
 			}
 		}

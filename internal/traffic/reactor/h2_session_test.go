@@ -24,7 +24,7 @@ func (p *framePeer) call(path string) *peerStream {
 	return p.request("POST", path, "content-type", "application/grpc", "te", "trailers")
 }
 
-func TestAnUploadThatItsNodeDoesNotReadStopsNoOtherStream(t *testing.T) {
+func TestUnreadUploadDoesNotBlockOtherStreams(t *testing.T) {
 	s, body := newSessionLoop(t, nil), numbered(2<<20)
 	c := s.connect()
 	s.nodeWindow = 1000
@@ -45,7 +45,7 @@ func TestAnUploadThatItsNodeDoesNotReadStopsNoOtherStream(t *testing.T) {
 }
 
 // Go's server, for one, gives back the window of its connection only as handlers read.
-func TestAnUploadThatFillsTheWindowOfANodesSessionStopsNoLaterOne(t *testing.T) {
+func TestUploadFillingNodeSessionWindowDoesNotBlockLaterOnes(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	c := s.connect()
 	stuck := c.request("POST", "/stuck")
@@ -58,7 +58,7 @@ func TestAnUploadThatFillsTheWindowOfANodesSessionStopsNoLaterOne(t *testing.T) 
 	}
 }
 
-func TestAnOddPathOrALargeHeadIsAnsweredAndTheSessionGoesOn(t *testing.T) {
+func TestSessionSurvivesInvalidPathOrLargeHead(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	c := s.connect()
 	for _, size := range []int{33 << 10, 200 << 10} {
@@ -89,7 +89,7 @@ func TestBothSidesOfACallMayBeSilent(t *testing.T) {
 	}
 }
 
-func TestASlowStreamHoldsOneWindowAndStopsNoOther(t *testing.T) {
+func TestSlowStreamBuffersOneWindowAndBlocksNoOther(t *testing.T) {
 	s, body := newSessionLoop(t, h2Nodes), numbered(1<<20)
 	c := s.connect(windowOf(20_000))
 	slow, never, fast := c.request("GET", "/slow"), c.request("GET", "/never"), c.request("GET", "/fast")
@@ -108,7 +108,7 @@ func TestASlowStreamHoldsOneWindowAndStopsNoOther(t *testing.T) {
 	}
 }
 
-func TestTheLeastRateIsThatOfTheSessionsSocket(t *testing.T) {
+func TestMinimumRateAppliesToSessionSocket(t *testing.T) {
 	body := numbered(600_000)
 	for rate, served := range map[int]bool{0: false, 2000: false, 8000: true} {
 		s := newSessionLoop(t, func(set *setup) { set.listener.MinBodyRate = 5000 })
@@ -128,7 +128,7 @@ func TestTheLeastRateIsThatOfTheSessionsSocket(t *testing.T) {
 	}
 }
 
-func TestWindowsGrowToTheirLimitWhileTheyHoldStreamsBack(t *testing.T) {
+func TestWindowsGrowToTheirLimitWhileTheyThrottleStreams(t *testing.T) {
 	t.Parallel()
 	skipIfRaced(t)
 	const roundTrip = 100 * time.Millisecond
@@ -206,7 +206,7 @@ func TestPrioritiesDecideWhoGetsTheWindow(t *testing.T) {
 	}
 }
 
-func TestAWebSocketIsAStream(t *testing.T) {
+func TestWebSocketRunsOverHTTP2Stream(t *testing.T) {
 	const key = "dGhlIHNhbXBsZSBub25jZQ=="
 	for _, own := range [][]string{nil, {"sec-websocket-key", key}} {
 		s, body := newSessionLoop(t, nil), numbered(300_000)
@@ -253,7 +253,7 @@ func TestAWebSocketThatBreaksOnOneSideIsResetOnTheOther(t *testing.T) {
 	}
 }
 
-func TestNothingOfAWebSocketReachesANodeThatDoesNotUpgrade(t *testing.T) {
+func TestWebSocketDataIsNotSentToNodeThatRefusesUpgrade(t *testing.T) {
 	s := newSessionLoop(t, nil)
 	ws := s.connect().request("CONNECT", "/", ":protocol", "websocket", "content-length", "0")
 	ws.unsent = []byte(getRequest)
@@ -279,7 +279,7 @@ func TestInterimResponsesAndTrailersPassBetweenStreams(t *testing.T) {
 	}
 }
 
-func TestABodyOfAnotherLengthThanItsHeadSaysDoesNotEnd(t *testing.T) {
+func TestBodyWithWrongContentLengthNeverCompletes(t *testing.T) {
 	for _, length := range []string{"3", "5"} {
 		for _, trailers := range [][]string{nil, {"sum", "1"}} {
 			s := newSessionLoop(t, h2Nodes)
@@ -296,7 +296,7 @@ func TestABodyOfAnotherLengthThanItsHeadSaysDoesNotEnd(t *testing.T) {
 	}
 }
 
-func TestAClientThatIsAskedToLeaveIsServedUntilItHasHeard(t *testing.T) {
+func TestClientIsServedUntilItReceivesGoAway(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	c := s.connect()
 	s.listener.drain(time.Second, false)
@@ -369,7 +369,7 @@ func TestYoungSessionGetsNoGoAway(t *testing.T) {
 		}
 		s.pass(100 * time.Millisecond)
 	}
-	s.pass(maxWarnDelay + 2*slotTime)
+	s.pass(maxGoAwayDelay + 2*slotTime)
 	if len(c.goAways) == 0 {
 		t.Error("no GOAWAY after minSessionAge and maxWarnDelay")
 	}

@@ -260,7 +260,7 @@ func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 		s.lastData = l.mono
 	}
 	if sent >= tinyWrite || len(a)+len(b) == 0 {
-		s.waste.forgive(wastePerWrite)
+		s.waste.refundWaste(wastePerWrite)
 	}
 	if len(frames.b) >= flushFrom {
 		l.sendFrames(s)
@@ -323,10 +323,10 @@ func (l *loop) closeStream(c *conn) {
 			l.sendReset(s, id, h2.Cancel)
 		case st.sender.Done(): // the client need not send the rest (RFC 9113, 8.1)
 			l.sendReset(s, id, h2.NoError)
-			s.waste.forgive(1) // the client's END_STREAM may be in transit
+			s.waste.refundWaste(1) // the client's END_STREAM may be in transit
 		default:
 			l.sendReset(s, id, h2.Code(st.resetCode))
-			s.waste.forgive(1) // the client's own reset may be in transit
+			s.waste.refundWaste(1) // the client's own reset may be in transit
 		}
 		l.removeStream(st)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // A silent call of gRPC is two streams, and the exchange between them. Client and node keep nothing for it.
-func TestWhatASilentCallHolds(t *testing.T) {
+func TestMemoryOfIdleGRPCCall(t *testing.T) {
 	const sessions, calls = 16, 16 * defaultStreamLimit
 	send := func(c net.Conn, s h2.Sender, head string) {
 		var out h2.Output

@@ -304,7 +304,7 @@ func (l *loop) endAttempt(ex *exchange, stage roost.Stage, fault roost.Fault, er
 		l.untrackResponse(ex, fault, err)
 		ex.node, node.exchange = nil, nil
 		if node.isStream() && (err == errUnacked || fault == roost.FaultTimeout && l.unacked(node, true)) {
-			l.takeNoMore(node.stream.session) // TCP's next retransmission may be a long way off
+			l.stopNewStreams(node.stream.session) // TCP's next retransmission may be a long way off
 		}
 		switch {
 		case node.isStream() && stage == roost.StageDone:

@@ -34,7 +34,7 @@ func (l *loop) causedByClient(ex *exchange, fault roost.Fault, err error) bool {
 		return node.stream.session.lastReset > 0
 	// A subscription may send no head until its first message. But a node that has not even sent
 	// SETTINGS is hung.
-	case err == errNoHead:
+	case err == errHeadTimeout:
 		return ex.GRPC() && node.isStream() && node.stream.session.hasSettings
 	case fault == roost.FaultReset && ex.Sent && !u.complete && !u.stopped && !node.writeBlocked() && l.mono-u.lastProgress >= int64(clientPause):
 		return true

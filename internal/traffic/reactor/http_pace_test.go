@@ -46,7 +46,7 @@ func (s *testLoop) endsAfter(d time.Duration, meanwhile func()) roost.Record {
 	return s.last()
 }
 
-func TestAHeadOrAPrefaceThatDripsHasTheTimeOfOne(t *testing.T) {
+func TestTricklingDoesNotExtendHeadOrPrefaceTimeout(t *testing.T) {
 	for _, text := range []string{getRequest, http2.ClientPreface} {
 		s := newTestLoop(t, leastRate, oneNode)
 		if r := s.endsAfter(paceGrace, s.client(1<<20, "").drip(text)); r.Status != 408 || r.Reason != "head_timeout" {
@@ -60,14 +60,14 @@ func TestAHeadOrAPrefaceThatDripsHasTheTimeOfOne(t *testing.T) {
 	}
 }
 
-func TestTheTimeOfAResponseBeginsWithTheEndOfTheRequest(t *testing.T) {
+func TestResponseTimeoutStartsAtEndOfRequest(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
 	if r := s.endsAfter(24*time.Second+paceGrace, s.client(1<<20, smallPut).drip(strings.Repeat(".", 25))); r.Fault != roost.FaultTimeout {
 		t.Errorf("%+v", r)
 	}
 }
 
-func TestARequestBodyThatDripsIsTooSlow(t *testing.T) {
+func TestTricklingRequestBodyIsTooSlow(t *testing.T) {
 	for _, head := range []string{smallPut, chunkedPut} {
 		s := newTestLoop(t, leastRate, oneNode)
 		if r := s.endsAfter(paceGrace, s.client(1<<20, head).drip(strings.Repeat(oneChunk, 4))); r.Reason != "body_too_slow" || r.Status != 408 || r.Fault != roost.FaultClientSlow {
@@ -76,7 +76,7 @@ func TestARequestBodyThatDripsIsTooSlow(t *testing.T) {
 	}
 }
 
-func TestARequestBodyThatItsNodeHoldsBackIsNotTooSlow(t *testing.T) {
+func TestRequestBodyThrottledByNodeIsNotTooSlow(t *testing.T) {
 	s := newTestLoop(t, leastRate, oneNode)
 	s.nodeWindow = 3
 	c := s.client(1<<20, chunkedPut)
@@ -86,7 +86,7 @@ func TestARequestBodyThatItsNodeHoldsBackIsNotTooSlow(t *testing.T) {
 	}
 }
 
-func TestAReaderMustKeepTheLeastRate(t *testing.T) {
+func TestClientMustReadAtMinimumRate(t *testing.T) {
 	for rate, cause := range map[int]string{1: proxy.ErrTooSlow.Error(), 250: ""} {
 		s := newTestLoop(t, leastRate, oneNode)
 		c := s.client(250, getRequest)
@@ -115,7 +115,7 @@ func (s *testLoop) passChunks(from, to *fakeFD, pause time.Duration) {
 	}
 }
 
-func TestEventsMayBeRare(t *testing.T) {
+func TestSparseEventStreamIsNotTooSlow(t *testing.T) {
 	s := newTestLoop(t, func(set *setup) { leastRate(set); set.pool.BodyTimeout = time.Hour }, oneNode)
 	c := s.client(1<<20, getRequest)
 	s.node(0).receive([]byte(chunkedHead))
@@ -133,13 +133,13 @@ func TestWhileBothSidesStreamOneMayBeSilent(t *testing.T) {
 	}
 }
 
-func TestATunnelThatWasSilentStillHasTimeAfterOneSideEnded(t *testing.T) {
+func TestIdleTunnelGetsFullTimeoutAfterHalfClose(t *testing.T) {
 	s := newTestLoop(t, serveTCP, oneNode)
 	c := s.client(1<<20, "hello")
 	s.run(time.Hour, nil)
 	c.receiveEOF()
 	s.passChunks(s.node(0), c, paceGrace-time.Second)
-	if r := s.endsAfter(paceGrace, nil); r.Cause != causeSilent {
+	if r := s.endsAfter(paceGrace, nil); r.Cause != causeHalfClosedTimeout {
 		t.Errorf("%+v", r)
 	}
 }

@@ -20,9 +20,9 @@ import (
 //	endAttempt             the response is complete or truncated (http_exchange.go)
 
 var (
-	errNoResponse = errors.New("the node closed the connection without an answer")
-	errHalfHead   = errors.New("the node closed the connection inside its response head")
-	errUnexpected = errors.New("the node sent an interim response or an upgrade that was not asked for")
+	errNoResponse        = errors.New("the node closed the connection without a response")
+	errTruncatedHead     = errors.New("the node closed the connection in the middle of the response head")
+	errUnexpectedInterim = errors.New("the node sent an unexpected interim response or upgrade")
 )
 
 // readResponse reads and forwards the node's response.
@@ -80,7 +80,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		case errno == errEnd && len(b) == 0:
 			return l.failAttempt(ex, roost.StageHead, roost.FaultReset, errNoResponse)
 		case errno == errEnd:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultReset, errHalfHead)
+			return l.failAttempt(ex, roost.StageHead, roost.FaultReset, errTruncatedHead)
 		case errno != 0:
 			return l.failAttempt(ex, roost.StageHead, roost.FaultReset, errno)
 		default:
@@ -116,7 +116,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		case proxy.Skip:
 			l.awaitHead(ex)
 		case proxy.Invalid:
-			return l.failAttempt(ex, roost.StageHead, roost.FaultProtocol, errUnexpected)
+			return l.failAttempt(ex, roost.StageHead, roost.FaultProtocol, errUnexpectedInterim)
 		case proxy.Retry:
 			return l.endAttempt(ex, roost.StageHead, roost.NoFault, nil, l.discardResponse(ex, rest, errno))
 		case proxy.Drop:

@@ -120,7 +120,7 @@ func (ex *exchange) sendingRequest() bool {
 	return !ex.upload.stopped && (!ex.upload.complete || ex.node.writeBlocked())
 }
 
-var errBodySlow = errors.New("no more of the request body in time")
+var errRequestBodyTimeout = errors.New("timed out reading the request body")
 
 // upload forwards the request body data that the client has sent. gone is true if the client's
 // connection is broken.
@@ -199,7 +199,7 @@ func (l *loop) uploadTimeout(ex *exchange) {
 		l.arm(ex.client, ex.limits.body)
 		return
 	}
-	l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errBodySlow)
+	l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errRequestBodyTimeout)
 }
 
 // stopUpload handles a node that accepts no more of the request. The node may have responded before
@@ -232,7 +232,7 @@ func (l *loop) probeClient(c *conn) {
 	}
 }
 
-var errGone = errors.New("the client closed or reset the connection")
+var errClientGone = errors.New("the client closed or reset the connection")
 
 // clientGone ends an exchange whose client's connection broke.
 func (l *loop) clientGone(ex *exchange) {
@@ -248,6 +248,6 @@ func (l *loop) clientGone(ex *exchange) {
 		l.endDial(&ex.dialing)
 		l.sendLocalReply(ex, proxy.LocalReply{})
 	default:
-		l.failAttempt(ex, roost.StageHead, roost.FaultClientGone, errGone)
+		l.failAttempt(ex, roost.StageHead, roost.FaultClientGone, errClientGone)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // A loop that waits holds its place in the scheduler, and a system call is no safepoint: without the one behind an
 // interrupted wait the first collection would last as long as the wait.
-func TestACollectionDoesNotWaitForALoopThatWaits(t *testing.T) {
+func TestWaitingLoopDoesNotBlockGC(t *testing.T) {
 	const long, patience = 30 * time.Second, 10 * time.Second
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	for _, hold := range []bool{true, false} {

@@ -23,7 +23,7 @@ const (
 func openKernel(log *slog.Logger) (kernel, error) {
 	k, err := openEpoll()
 	if err == nil && k.ring == nil {
-		log.Info("io_uring is not available to this process: small requests cost some more CPU")
+		log.Info("io_uring is not available to this process; small requests use slightly more CPU")
 	}
 	return k, err
 }

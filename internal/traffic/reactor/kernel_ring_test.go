@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestManyWritesAndReadsByOneCall(t *testing.T) {
+func TestRingBatchesWritesAndReadsInOneSyscall(t *testing.T) {
 	for _, ringed := range []bool{true, false} {
 		t.Run(fmt.Sprint("ring ", ringed), func(t *testing.T) {
 			s, err := openEpoll()

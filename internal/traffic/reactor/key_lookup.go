@@ -30,8 +30,8 @@ func (l *loop) cachedGroup(at *roost.Lookup, key []byte) (lookup.Answer, bool) {
 	return l.engine.lookupClient().Cached(at, unsafeString(key))
 }
 
-// askGroup starts a lookup and calls done in a later turn, if c is still open then.
-func (l *loop) askGroup(c *conn, at *roost.Lookup, key []byte, done func(*conn, lookup.Answer)) {
+// startGroupLookup starts a lookup and calls done in a later turn, if c is still open then.
+func (l *loop) startGroupLookup(c *conn, at *roost.Lookup, key []byte, done func(*conn, lookup.Answer)) {
 	t := c.token()
 	l.arm(c, 0)
 	l.engine.lookupClient().Ask(at, unsafeString(key), func(a lookup.Answer) {
@@ -50,7 +50,7 @@ func (l *loop) lookUpTCP(t *tunnel) {
 		l.tcpLookedUp(t, a)
 		return
 	}
-	l.askGroup(t.client, tcp.Lookup, tcp.Key.Bytes, func(_ *conn, a lookup.Answer) {
+	l.startGroupLookup(t.client, tcp.Lookup, tcp.Key.Bytes, func(_ *conn, a lookup.Answer) {
 		tcp.Refresh(l.engine.opts.Snapshot.Load())
 		l.tcpLookedUp(t, a)
 	})
@@ -71,7 +71,7 @@ func (l *loop) lookUpExchange(ex *exchange, input []byte) {
 	}
 	l.saveInput(ex.client, input)
 	ex.keyWait = awaitsLookup
-	l.askGroup(ex.client, ex.Lookup, ex.Key.Bytes, func(c *conn, a lookup.Answer) {
+	l.startGroupLookup(ex.client, ex.Lookup, ex.Key.Bytes, func(c *conn, a lookup.Answer) {
 		// If the exchange ended early, the connection has accepted no further request.
 		if ex := c.exchange; ex != nil && ex.keyWait == awaitsLookup {
 			ex.keyWait = keyKnown

@@ -176,7 +176,7 @@ func (ln *listener) acceptOne() error {
 // which last is 0.
 func (ln *listener) nextPause(last time.Duration, err error) time.Duration {
 	if last == 0 {
-		ln.engine.opts.Log.Warn("cannot accept connections for the moment", "listener", ln.source.Addr().String(), "error", err)
+		ln.engine.opts.Log.Warn("failed to accept connections; retrying", "listener", ln.source.Addr().String(), "error", err)
 	}
 	return min(max(2*last, minAcceptPause), maxAcceptPause)
 }
@@ -213,7 +213,7 @@ func (l *loop) addSocket(ln *listener, fd int32) {
 	}
 	l.sockets[s.index] = s
 	if errno := l.kernel.listen(fd, token{index: int32(tokenListen - s.index)}); errno != 0 {
-		l.engine.opts.Log.Error("cannot watch a listener", "listener", ln.source.Addr().String(), "error", errno)
+		l.engine.opts.Log.Error("failed to add a listener to the event loop", "listener", ln.source.Addr().String(), "error", errno)
 		l.closeSocket(s)
 		return
 	}
@@ -285,7 +285,7 @@ func (l *loop) admit(ln *listener, fd int32, from netip.AddrPort) {
 		l.adopt(ln, fd, from, false)
 		return
 	}
-	l.stats.given.Add(1)
+	l.stats.handedOff.Add(1)
 	if !to.post(func(l *loop) { l.adopt(ln, fd, from, false) }) {
 		l.kernel.close(fd)
 		ln.connClosed(true)
@@ -315,7 +315,7 @@ func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool
 	l.clientCount.Add(1)
 	l.engine.descriptors.open.Add(1)
 	if errno := l.kernel.watch(fd, c.token()); errno != 0 {
-		l.engine.opts.Log.Warn("cannot watch a connection", "error", errno)
+		l.engine.opts.Log.Warn("failed to add a connection to the event loop", "error", errno)
 		l.close(c)
 		return
 	}
@@ -368,7 +368,7 @@ func (l *loop) drainListener(ln *listener, atOnce bool) {
 	}
 	l.slab.all(func(c *conn) {
 		if c.listener == ln && c.state == multiplexing {
-			l.askToLeave(c.stream.session)
+			l.startGracefulShutdown(c.stream.session)
 		} else if c.listener == ln && (c.state == awaitingRequest || c.state == peeking && c.input == nil) {
 			l.arm(c, time.Duration(ln.grace.Load()))
 		}
@@ -432,8 +432,8 @@ func (ln *listener) release() {
 	}
 }
 
-// cut aborts the listener's connections and returns their number.
-func (ln *listener) cut() int {
+// abortConns aborts the listener's connections and returns their number.
+func (ln *listener) abortConns() int {
 	var wg sync.WaitGroup
 	var n atomic.Int64
 	for _, l := range ln.engine.loops {
@@ -442,7 +442,7 @@ func (ln *listener) cut() int {
 			defer wg.Done()
 			l.slab.all(func(c *conn) {
 				if c.listener == ln && !c.isStream() {
-					l.cut(c)
+					l.forceAbort(c)
 					n.Add(1)
 				}
 			})

@@ -14,7 +14,7 @@ import (
 )
 
 // Far more are refused, and stay, than may linger. Each asks at once, as clients do, and reads.
-func TestEveryoneWhoIsRefusedIsTold(t *testing.T) {
+func TestEveryRefusedClientGetsAReply(t *testing.T) {
 	p := startProxy(t, func(s *setup) { s.listener.MaxConns = 1 }, node(t, func(c *net.TCPConn, _ int) {
 		for br := bufio.NewReader(c); ; {
 			if _, err := http.ReadRequest(br); err != nil {

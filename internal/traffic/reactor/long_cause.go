@@ -10,7 +10,7 @@ func closerOf(c *conn) roost.Closer {
 	case c.toNode:
 		return roost.ClosedByNode
 	// The proxy reset the HTTP/2 stream.
-	case c.isStream() && (c.stream.err == errCut || refusalOf(c.stream.err).Status != 0):
+	case c.isStream() && (c.stream.err == errAborted || refusalOf(c.stream.err).Status != 0):
 		return roost.ClosedByRoost
 	}
 	return roost.ClosedByClient

@@ -127,7 +127,7 @@ func TestRecordHasTheSideThatClosedFirst(t *testing.T) {
 	}{
 		"client resets": {"client", func(_ ownerLoop, c, _ *fakeFD) { c.receiveReset() }},
 		"node resets":   {"node", func(_ ownerLoop, _, n *fakeFD) { n.receiveReset() }},
-		"cut":           {"roost", func(s ownerLoop, c, _ *fakeFD) { s.loop.cut(s.conn(c)) }},
+		"aborted":       {"roost", func(s ownerLoop, c, _ *fakeFD) { s.loop.forceAbort(s.conn(c)) }},
 		"node closes": {"node", func(s ownerLoop, c, n *fakeFD) {
 			n.receiveEOF()
 			s.turns(3)

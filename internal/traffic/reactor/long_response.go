@@ -136,7 +136,7 @@ func (l *loop) untrackResponse(ex *exchange, fault roost.Fault, err error) {
 		switch {
 		case fault == roost.NoFault || fault == roost.FaultReset:
 			by = roost.ClosedByNode
-		case fault == roost.FaultClientGone && err != errCut:
+		case fault == roost.FaultClientGone && err != errAborted:
 			by = closerOf(ex.client)
 		}
 		ex.Record.ClosedBy = cmp.Or(ex.Record.ClosedBy, by)

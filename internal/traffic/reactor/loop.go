@@ -130,9 +130,9 @@ type loop struct {
 
 // counters holds the statistics that Engine.Loops reports. The names match roost.LoopStats.
 type counters struct {
-	turns, longest, accepted, given atomic.Int64
-	resting                         atomic.Int64
-	shaken, unshaken, shaking       atomic.Int64
+	turns, longest, accepted, assigned                  atomic.Int64
+	idleNodeConns                                       atomic.Int64
+	handshakesDone, handshakesFailed, handshakesPending atomic.Int64
 }
 
 const (
@@ -147,9 +147,9 @@ const (
 	readBudget = 4
 	// maxWait is the maximum duration of a wait in the kernel.
 	maxWait = 100 * time.Millisecond
-	// holdFor is how long after its last event a loop keeps its Go processor (P) while waiting. See
+	// keepProcessorFor is how long after its last event a loop keeps its Go processor (P) while waiting. See
 	// kernel.wait.
-	holdFor = 100 * time.Millisecond
+	keepProcessorFor = 100 * time.Millisecond
 	// readBufSize fits a 64 KiB body and its head. writeBufSize also fits the outgoing head that
 	// precedes them.
 	readBufSize  = 128 << 10
@@ -197,7 +197,7 @@ func (l *loop) turn() {
 		wait = 0
 	}
 	l.wakeAt = never
-	n, errno := l.kernel.wait(l.events[:], wait, l.mono-l.lastEvent < int64(holdFor))
+	n, errno := l.kernel.wait(l.events[:], wait, l.mono-l.lastEvent < int64(keepProcessorFor))
 	if errno != 0 && errno != syscall.EINTR {
 		l.engine.opts.Log.Error("waiting for events failed", "error", errno)
 	}
@@ -397,14 +397,14 @@ func (l *loop) recoverPanic(c *conn) {
 	}
 	l.batching = false
 	l.engine.Panics.Add(1)
-	l.engine.opts.Log.Error("a bug ended a connection", "panic", p, "stack", string(debug.Stack()))
+	l.engine.opts.Log.Error("recovered from a panic; connection aborted", "panic", p, "stack", string(debug.Stack()))
 	switch {
 	case c.toNode && c.exchange != nil:
 		c = c.exchange.client
 	case c.toNode && c.tunnel != nil:
 		c = c.tunnel.client
 	}
-	l.cut(c)
+	l.forceAbort(c)
 }
 
 // post schedules f to run on the loop. It is safe to call from any goroutine. It returns false if
@@ -451,14 +451,14 @@ func (l *loop) closeAll() {
 	l.ended = true
 	l.mu.Unlock()
 	l.runInbox() // callers may be waiting for their posted functions to run
-	l.slab.all(func(c *conn) { l.cut(c) })
+	l.slab.all(func(c *conn) { l.forceAbort(c) })
 	l.pipes.close(l)
 	for _, s := range l.sockets {
 		if s != nil {
 			l.kernel.close(s.fd)
 		}
 	}
-	l.stats.resting.Store(l.idleCount)
+	l.stats.idleNodeConns.Store(l.idleCount)
 	l.kernel.release()
 }
 

@@ -17,7 +17,7 @@ import (
 //	clientTooSlow    the client reads the response below the listener's minimum rate
 //	writeFailed      the connection broke
 //	timedOut         the deadline set by arm has expired
-//	cut              abort the connection, whatever its state
+//	forceAbort       abort the connection, whatever its state
 //	housekeeping     periodic work on queues, idle connections and removed nodes
 
 // flushed resumes the work that was waiting for c's output to drain. It returns false if c has been
@@ -115,7 +115,7 @@ func (l *loop) writeFailed(c *conn, errno syscall.Errno) {
 	case c.state == handshaking:
 		l.handshakeBroke(c, errno)
 	case c.state == tunneling && c.tunnel.session != nil:
-		l.tcpFailed(c.tunnel, roost.StageConnect, roost.FaultClientGone, errLeft)
+		l.tcpFailed(c.tunnel, roost.StageConnect, roost.FaultClientGone, errClientLeft)
 	case c.state == tunneling:
 		l.tunnelBroke(c.tunnel, c, errno)
 	case c.toNode && c.inOutbox: // no part of the request was sent
@@ -134,10 +134,10 @@ func (l *loop) writeFailed(c *conn, errno syscall.Errno) {
 }
 
 var (
-	errNoHead       = errors.New("no response head in time")
-	errUnacked      = errors.New("the node's machine acknowledges nothing that is sent to it")
-	errResponseSlow = errors.New("no more of the response body in time")
-	errReadSlow     = errors.New("the client did not take the answer in time")
+	errHeadTimeout         = errors.New("timed out waiting for the response head")
+	errUnacked             = errors.New("the node's host does not acknowledge TCP data")
+	errResponseBodyTimeout = errors.New("timed out reading the response body")
+	errClientWriteTimeout  = errors.New("timed out writing the response to the client")
 )
 
 func (l *loop) timedOut(c *conn) {
@@ -176,15 +176,15 @@ func (l *loop) clientTimeout(ex *exchange) {
 		l.dequeue(ex)
 		l.sendLocalReply(ex, ex.Refused(roost.RefusedFull))
 	case ex.dialing.resolving:
-		l.dialFailed(&ex.dialing, roost.FaultResolve, errConnectSlow)
-	case ex.client.writeBlocked() && l.waitsItsTurn(ex.client, ex.limits.send):
+		l.dialFailed(&ex.dialing, roost.FaultResolve, errConnectTimeout)
+	case ex.client.writeBlocked() && l.blockedByOtherStreams(ex.client, ex.limits.send):
 		l.arm(ex.client, ex.limits.send)
 	case ex.client.writeBlocked():
 		if ex.ending || ex.dialing.waits == waitsOwner {
 			l.clientGone(ex)
 			return
 		}
-		l.failAttempt(ex, roost.StageBody, roost.FaultClientSlow, errReadSlow)
+		l.failAttempt(ex, roost.StageBody, roost.FaultClientSlow, errClientWriteTimeout)
 	case ex.inResponseBody && silence < ex.limits.body:
 		l.arm(ex.client, ex.limits.body-silence) // in bidirectional streaming, one side may be idle
 	case !ex.upload.complete:
@@ -206,28 +206,28 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	case ex.inResponseBody && uploads: // in bidirectional streaming, one side may be idle
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 	case ex.inResponseBody:
-		l.failAttempt(ex, roost.StageBody, roost.FaultTimeout, errResponseSlow)
+		l.failAttempt(ex, roost.StageBody, roost.FaultTimeout, errResponseBodyTimeout)
 	case !u.sent:
 		l.awaitHead(ex) // the request body has its own timeouts
 	case l.mono < ex.headDeadline:
 		l.retryIfUnacked(ex, false)
 	default:
-		l.failAttempt(ex, roost.StageHead, roost.FaultTimeout, errNoHead)
+		l.failAttempt(ex, roost.StageHead, roost.FaultTimeout, errHeadTimeout)
 	}
 }
 
-// cut aborts a client connection together with its exchange or tunnel, or aborts an idle node
-// connection.
-func (l *loop) cut(c *conn) {
+// forceAbort resets a client connection together with its exchange or tunnel, or resets an idle
+// node connection.
+func (l *loop) forceAbort(c *conn) {
 	if !c.closed && c.state == multiplexing {
-		l.endSession(c.stream.session, errCut)
+		l.endSession(c.stream.session, errAborted)
 		l.abort(c)
 	}
 	if c.closed || c.toNode && c.state != idle {
 		return // an active node connection is closed with its client
 	}
 	if c.tunnel != nil {
-		l.cutTunnel(c)
+		l.abortTunnel(c)
 		return
 	}
 	if ex := c.exchange; ex != nil {
@@ -235,13 +235,13 @@ func (l *loop) cut(c *conn) {
 			l.dequeue(ex)
 		}
 		if node := ex.node; node != nil {
-			l.untrackResponse(ex, roost.FaultClientGone, errCut)
+			l.untrackResponse(ex, roost.FaultClientGone, errAborted)
 			ex.node, node.exchange = nil, nil
 			l.close(node)
 		}
 		if ex.snapshot == nil { // otherwise there is nothing to record yet
 			ex.Attempt.Ended = ex.Attempt.Ended || ex.Attempt.Live == nil
-			ex.End(roost.StageBody, roost.FaultClientGone, errCut, l.now)
+			ex.End(roost.StageBody, roost.FaultClientGone, errAborted, l.now)
 			if ex.Record.Status == 0 {
 				ex.AppendReply(nil, proxy.LocalReply{}, l.now)
 			}
@@ -253,7 +253,7 @@ func (l *loop) cut(c *conn) {
 	l.abort(c)
 }
 
-var errCut = errors.New("cut off")
+var errAborted = errors.New("aborted by the balancer")
 
 // housekeeping runs periodic tasks, each at its own interval.
 func (l *loop) housekeeping() {
@@ -261,7 +261,7 @@ func (l *loop) housekeeping() {
 		return
 	}
 	l.lastHousekeeping = l.mono
-	l.stats.resting.Store(l.idleCount)
+	l.stats.idleNodeConns.Store(l.idleCount)
 	l.recheckStreamMemory()
 	l.runWaiters(true)
 	for pool := range l.queues {

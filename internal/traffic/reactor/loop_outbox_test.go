@@ -36,7 +36,7 @@ func pair(t *testing.T) (s *testLoop, clients, nodes [2]*fakeFD) {
 	return s, clients, nodes
 }
 
-func TestWhatComesInOneTurnGoesOutByOneCall(t *testing.T) {
+func TestWritesOfOneTurnAreBatchedInOneSyscall(t *testing.T) {
 	s, clients, nodes := pair(t)
 	for _, c := range clients {
 		c.receive([]byte(getRequest))
@@ -90,7 +90,7 @@ func TestARequestThatDidNotLeaveTheOutboxIsSentAgain(t *testing.T) {
 }
 
 // What was read for a client before its turn is not lost when it is more than was asked for at once.
-func TestWhatWasReadEarlyIsReadWholeAndInOrder(t *testing.T) {
+func TestPrefetchedInputIsReadCompletelyAndInOrder(t *testing.T) {
 	s, clients, nodes := pair(t)
 	var b strings.Builder
 	for b.Len() < 3*prefetchSize {
@@ -155,7 +155,7 @@ func (m *kernelHook) sendAll(all []ioOp) {
 
 // One side is read twice in a turn, and the other has an event of its own in between, which also tells that it takes
 // something.
-func TestWhatWaitsInTheOutboxIsSentOnce(t *testing.T) {
+func TestOutboxDataIsSentOnce(t *testing.T) {
 	for seed := range uint64(8) {
 		s := newTestLoop(t, serveTCP, oneNode)
 		c := s.client(1<<20, "hello ")
@@ -201,7 +201,7 @@ func TestARequestOnAConnectionThatHasEndedIsSentOnAnother(t *testing.T) {
 }
 
 // TLS writes of its own accord, and so may block a client whose answer was read early.
-func TestAnAnswerThatWasReadEarlyComesToAClientThatIsBlockedMeanwhile(t *testing.T) {
+func TestPrefetchedResponseReachesClientThatBecameBlocked(t *testing.T) {
 	s, clients, nodes := pair(t)
 	for _, c := range clients {
 		c.receive([]byte(getRequest))
@@ -225,7 +225,7 @@ func TestAnAnswerThatWasReadEarlyComesToAClientThatIsBlockedMeanwhile(t *testing
 	}
 }
 
-func TestASmallAnswerDoesNotWaitForLargeOnes(t *testing.T) {
+func TestSmallResponseDoesNotWaitForLargeOnes(t *testing.T) {
 	t.Parallel()
 	s := newTestLoop(t, func(set *setup) { set.pool.IdleConns, set.pool.HeadTimeout = 100, time.Hour }, oneNode)
 	s.nodeWindow = 1 << 30

@@ -14,7 +14,7 @@ import (
 	"roost/internal/traffic/enginetest"
 )
 
-func TestABugEndsTheConnectionThatMetItAndNoOther(t *testing.T) {
+func TestPanicAbortsOnlyItsConnection(t *testing.T) {
 	n := &enginetest.Halting{}
 	p := enginetest.Start(t, open, func(s *enginetest.Setup) { s.Pool.IdleConns = 0 }, enginetest.Node(t, n.ServeHTTP))
 	e := p.Engine.(*testEngine)
@@ -40,7 +40,7 @@ func TestABugEndsTheConnectionThatMetItAndNoOther(t *testing.T) {
 }
 
 // A raw connection is placed, and its node dialled, as it is accepted; a name's answer, and a handshake's, come by themselves.
-func TestABugEndsNoMoreWhereverItIsMet(t *testing.T) {
+func TestPanicInAcceptDNSOrHandshakeAbortsOnlyItsConnection(t *testing.T) {
 	echoes := enginetest.RawNode(t, func(c net.Conn, _ int) { io.Copy(c, c) })
 	_, port, _ := net.SplitHostPort(echoes)
 	cert := enginetest.Cert(t)

@@ -81,5 +81,5 @@ func (l *loop) checkPrefetched() {
 func (l *loop) endUnread(c *conn) {
 	defer l.recoverPanic(c)
 	c.prefetched = 0
-	panic("what was read for a connection was not taken")
+	panic("prefetched input of a connection was not consumed")
 }

@@ -25,7 +25,7 @@ import (
 )
 
 // Many clients come and go, in order and not, some in the middle of what they say; nothing of them is left.
-func TestTenThousandClientsLeaveNothingBehind(t *testing.T) {
+func TestTenThousandClientsLeakNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("10,000 handshakes take seconds")
 	}

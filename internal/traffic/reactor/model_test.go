@@ -38,7 +38,7 @@ var (
 //   - What goes through a tunnel arrives unchanged, and complete if the connection ends in order.
 //   - A node gets whole requests, or sees that they were cut short.
 //   - Every connection ends in bounded time, and leaves nothing behind: no descriptor, buffer, pipe or count.
-func TestTheLoopOnAKernelThatDoesWhatItLikes(t *testing.T) {
+func TestLoopOnRandomizedFakeKernel(t *testing.T) {
 	t.Parallel()
 	if *seed != 0 {
 		model(t, *seed, true)

@@ -79,14 +79,14 @@ func (r *redirector) follow(t *tunnel, from *conn, b []byte) (end int) {
 		first = append(first, b[:min(len(b), redirect.MaxFirst-len(first))]...)
 		r.first[t] = first
 		if f.Introduced() || len(first) == redirect.MaxFirst {
-			r.endFirst(t, first)
+			r.stopCollectingFirstBytes(t, first)
 		}
 	}
 	return end
 }
 
-// endFirst stops collecting a client's first bytes and keeps only the data that a move will need.
-func (r *redirector) endFirst(t *tunnel, first []byte) {
+// stopCollectingFirstBytes stops collecting a client's first bytes and keeps only the data that a move will need.
+func (r *redirector) stopCollectingFirstBytes(t *tunnel, first []byte) {
 	t.flags &^= keepsFirst
 	if limit := packetLimit(t.protocol, first); limit > 0 && limit < redirect.MaxReference {
 		r.limits[t] = limit

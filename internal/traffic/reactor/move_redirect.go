@@ -25,7 +25,7 @@ import (
 // redirectHost is the part of the loop that a redirector uses: its clock and timers, and writing to
 // and closing connections.
 type redirectHost interface {
-	askHost
+	callbackHost
 	arm(c *conn, d time.Duration)
 	socketAddr(c *conn) netip.AddrPort
 	write(c *conn, a, b []byte) syscall.Errno
@@ -42,15 +42,15 @@ type redirector struct {
 	host     redirectHost
 	snapshot *atomic.Pointer[roost.Snapshot]
 
-	partial map[*tunnel]redirect.Partial // parser state of tunnels that are mid-message
-	first   map[*tunnel][]byte           // clients' first bytes, for callbacks
-	limits  map[*tunnel]uint32           // packet size limits of MQTT clients, if small
-	moves   map[*tunnel]*move
-	asker   asker
+	partial        map[*tunnel]redirect.Partial // parser state of tunnels that are mid-message
+	first          map[*tunnel][]byte           // clients' first bytes, for callbacks
+	limits         map[*tunnel]uint32           // packet size limits of MQTT clients, if small
+	moves          map[*tunnel]*move
+	callbackCaller callbackCaller
 }
 
 func newRedirector(host redirectHost, e *Engine) redirector {
-	return redirector{host: host, snapshot: e.opts.Snapshot, asker: asker{host: host, engine: e}}
+	return redirector{host: host, snapshot: e.opts.Snapshot, callbackCaller: callbackCaller{host: host, engine: e}}
 }
 
 func (r *redirector) prepare() {
@@ -78,8 +78,8 @@ type movePhase uint8
 
 const (
 	settling movePhase = iota
-	asking
-	nodeTells // the callback answered that the node will redirect the client
+	awaitingCallback
+	nodeRedirecting // the callback answered that the node will redirect the client
 	dismissed
 )
 
@@ -88,21 +88,21 @@ const (
 	// probably arrived.
 	moveTick = 50 * time.Millisecond
 	// A move waits for a pause until quietWait, then for both sides to be between messages until
-	// bothWait, and then for only the node to be between messages until moveDeadline.
-	quietWait, bothWait, moveDeadline = 400 * time.Millisecond, 700 * time.Millisecond, time.Second
+	// bothSidesWait, and then for only the node to be between messages until moveDeadline.
+	quietWait, bothSidesWait, moveDeadline = 400 * time.Millisecond, 700 * time.Millisecond, time.Second
 	// leaveWait is how long a dismissed client may keep sending. It then has the same time again to
 	// finish its last message.
 	leaveWait = 500 * time.Millisecond
 	// flushWait is how long a side that still has unsent output may take after the dismissal.
 	flushWait = 5 * time.Second
-	// nodeTellsWait is how long a client may stay connected while its node is expected to redirect
+	// nodeRedirectWait is how long a client may stay connected while its node is expected to redirect
 	// it.
-	nodeTellsWait = 10 * time.Second
+	nodeRedirectWait = 10 * time.Second
 )
 
 const (
-	causeMidMessage = "connection was moved in the middle of a message"
-	causeStayed     = "client did not leave within 10 s of the node's redirect"
+	causeMidMessage      = "connection was moved in the middle of a message"
+	causeRedirectIgnored = "client did not leave within 10 s of the node's redirect"
 )
 
 // moveTunnel starts moving a tunnel because another node owns its key. to is NoNode for a tunnel
@@ -123,9 +123,9 @@ func (r *redirector) moveTunnel(t *tunnel, pool *roost.PoolView, to roost.NodeRe
 	case how.Ask == "":
 		m.notice, m.text = notice, how.Text
 	default:
-		m.phase = asking
+		m.phase = awaitingCallback
 		question := notice.Question(t.protocol, pool.ID, t.Node(), r.first[t])
-		r.asker.ask(how, question, t.client, func(a redirect.Answer, failure string) { r.moveAnswered(t, a, failure) })
+		r.callbackCaller.ask(how, question, t.client, func(a redirect.Answer, failure string) { r.moveAnswered(t, a, failure) })
 		return
 	}
 	if m.nodeDead {
@@ -176,14 +176,14 @@ func (r *redirector) noticeFor(c *conn, how *roost.Redirect, key string, pool *r
 
 func (r *redirector) moveAnswered(t *tunnel, a redirect.Answer, failure string) {
 	m := r.moves[t]
-	if m.phase != asking { // the node was cut meanwhile
+	if m.phase != awaitingCallback { // the node was cut meanwhile
 		return
 	}
 	m.phase, m.since, m.message, m.cause = settling, r.host.clock(), a.Message, failure
 	if m.nodeDead {
 		r.dismissNow(t)
 	} else if a.NodeTells {
-		m.phase = nodeTells
+		m.phase = nodeRedirecting
 	}
 }
 
@@ -191,7 +191,7 @@ func (r *redirector) moveAnswered(t *tunnel, a redirect.Answer, failure string) 
 // tunnel should survive another eviction round because its callback has not answered yet.
 func (r *redirector) awaitCallback(t *tunnel) bool {
 	m := r.moves[t]
-	if m == nil || m.phase != asking || m.nodeDead {
+	if m == nil || m.phase != awaitingCallback || m.nodeDead {
 		return false
 	}
 	m.nodeDead = true
@@ -205,9 +205,9 @@ func (r *redirector) continueMove(t *tunnel) {
 	m.bytes = t.bytesIn + t.bytesOut
 	r.host.arm(t.client, moveTick)
 	switch m.phase {
-	case nodeTells:
-		if waited >= nodeTellsWait {
-			m.phase, m.since, m.cause = settling, r.host.clock(), causeStayed
+	case nodeRedirecting:
+		if waited >= nodeRedirectWait {
+			m.phase, m.since, m.cause = settling, r.host.clock(), causeRedirectIgnored
 		}
 	case settling:
 		between := f.Between(redirect.Node) && !t.node.hasUnread()
@@ -217,7 +217,7 @@ func (r *redirector) continueMove(t *tunnel) {
 	case dismissed:
 		switch {
 		case waited >= flushWait && blocked:
-			r.host.endTunnel(t, true, causeSlow, r.host.abort)
+			r.host.endTunnel(t, true, causeWriteTimeout, r.host.abort)
 		case m.nodeDead && t.client.eof && !t.client.writeBlocked():
 			r.host.endTunnel(t, false, "", r.host.abort)
 		case waited >= 2*leaveWait && !blocked:
@@ -241,7 +241,7 @@ func (r *redirector) mustStop(t *tunnel, from *conn) bool {
 	if !from.toNode {
 		return m.phase == dismissed && waited >= leaveWait
 	}
-	return m.phase == settling && (waited >= bothWait || waited >= quietWait && f.Between(redirect.Client))
+	return m.phase == settling && (waited >= bothSidesWait || waited >= quietWait && f.Between(redirect.Client))
 }
 
 func (r *redirector) stopAfter(t *tunnel, to *conn, last []byte) syscall.Errno {
@@ -278,14 +278,14 @@ func (r *redirector) dismiss(t *tunnel) (errno syscall.Errno) {
 	m := r.moves[t]
 	m.phase, m.since = dismissed, r.host.clock()
 	t.closedBy(roost.ClosedByRoost)
-	words := t.protocol.Close(m.message)
+	redirectMsg := t.protocol.Close(m.message)
 	if m.notice != nil {
 		m.notice.MaxPacket = r.limits[t]
-		words, _ = m.notice.Words(t.protocol, m.text)
+		redirectMsg, _ = m.notice.Words(t.protocol, m.text)
 	}
-	if len(words) > 0 && !t.client.writeClosed {
-		t.bytesOut += int64(len(words))
-		errno = r.host.write(t.client, words, nil)
+	if len(redirectMsg) > 0 && !t.client.writeClosed {
+		t.bytesOut += int64(len(redirectMsg))
+		errno = r.host.write(t.client, redirectMsg, nil)
 	}
 	r.host.closeWrite(t.client)
 	return errno
@@ -299,7 +299,7 @@ func (r *redirector) endMove(t *tunnel, record *roost.Record) {
 	}
 	m := r.moves[t]
 	delete(r.moves, t)
-	if m.phase >= nodeTells && !t.client.writeBlocked() {
+	if m.phase >= nodeRedirecting && !t.client.writeBlocked() {
 		record.Aborted, record.Cause = false, ""
 		if m.phase == dismissed {
 			r.host.close(t.client) // a reset could overtake the final message

@@ -14,41 +14,41 @@ import (
 	"roost/internal/traffic/redirect"
 )
 
-// askHost is the part of the loop that an asker uses.
-type askHost interface {
+// callbackHost is the part of the loop that a callbackCaller uses.
+type callbackHost interface {
 	clock() int64
 	deliver(to token, f func(open bool))
 }
 
-// asker calls the user's redirect callbacks for one loop, on separate goroutines.
-type asker struct {
-	host      askHost
-	engine    *Engine
-	client    *http.Client
-	calls     int
-	quietTill int64 // failures are not logged before this time
+// callbackCaller calls the user's redirect callbacks for one loop, on separate goroutines.
+type callbackCaller struct {
+	host       callbackHost
+	engine     *Engine
+	client     *http.Client
+	calls      int
+	nextWarnAt int64 // failures are not logged before this time
 }
 
 const (
-	askTimeout = 2 * time.Second
-	// maxAsks is the maximum number of concurrent calls per loop. They share maxAskConns
+	callbackTimeout = 2 * time.Second
+	// maxCallbacks is the maximum number of concurrent calls per loop. They share maxCallbackConns
 	// connections to each callback.
-	maxAsks, maxAskConns = 1024, 32
-	askWarnEvery         = 10 * time.Second
+	maxCallbacks, maxCallbackConns = 1024, 32
+	callbackWarnEvery              = 10 * time.Second
 )
 
-var errTooManyAsks = errors.New("too many calls are under way")
+var errTooManyCallbacks = errors.New("too many calls in progress")
 
 // ask calls the callback and then runs done on the loop, unless the client's connection has closed.
 // If the call fails, the answer is zero and failure holds text for the access log.
-func (a *asker) ask(how *roost.Redirect, question []byte, client *conn, done func(answer redirect.Answer, failure string)) {
+func (a *callbackCaller) ask(how *roost.Redirect, question []byte, client *conn, done func(answer redirect.Answer, failure string)) {
 	e, asked := a.engine, client.token()
-	if a.calls == maxAsks {
-		done(redirect.Answer{}, a.failure(errTooManyAsks))
+	if a.calls == maxCallbacks {
+		done(redirect.Answer{}, a.failure(errTooManyCallbacks))
 		return
 	}
 	if a.client == nil {
-		a.client = e.newAskClient()
+		a.client = e.newCallbackClient()
 	}
 	a.calls++
 	e.background.Go(func() {
@@ -62,10 +62,10 @@ func (a *asker) ask(how *roost.Redirect, question []byte, client *conn, done fun
 	})
 }
 
-func (e *Engine) newAskClient() *http.Client {
+func (e *Engine) newCallbackClient() *http.Client {
 	dialer := dialerFor(&roost.PoolSettings{}, 0) // refuses addresses for which roost.Forbidden is true
 	dialer.Timeout = 5 * time.Second
-	transport := &http.Transport{MaxConnsPerHost: maxAskConns, MaxIdleConnsPerHost: maxAskConns, IdleConnTimeout: 30 * time.Second,
+	transport := &http.Transport{MaxConnsPerHost: maxCallbackConns, MaxIdleConnsPerHost: maxCallbackConns, IdleConnTimeout: 30 * time.Second,
 		DialContext: dialer.DialContext, TLSHandshakeTimeout: 5 * time.Second,
 		MaxResponseHeaderBytes: maxNodeHead, DisableCompression: true}
 	e.background.Go(func() {
@@ -77,8 +77,8 @@ func (e *Engine) newAskClient() *http.Client {
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-func (a *asker) call(ctx context.Context, how *roost.Redirect, question []byte) (redirect.Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(how.Timeout, askTimeout))
+func (a *callbackCaller) call(ctx context.Context, how *roost.Redirect, question []byte) (redirect.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(how.Timeout, callbackTimeout))
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, how.Ask, bytes.NewReader(question))
 	if err != nil {
@@ -100,8 +100,8 @@ func (a *asker) call(ctx context.Context, how *roost.Redirect, question []byte) 
 }
 
 // failure returns the text of err for the access log, and logs a warning at most once per
-// askWarnEvery.
-func (a *asker) failure(err error) string {
+// callbackWarnEvery.
+func (a *callbackCaller) failure(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -109,9 +109,9 @@ func (a *asker) failure(err error) string {
 	if withURL := (*url.Error)(nil); errors.As(err, &withURL) {
 		err = withURL.Err
 	}
-	if now := a.host.clock(); now >= a.quietTill {
-		a.quietTill = now + int64(askWarnEvery)
-		a.engine.opts.Log.Warn("the callback of redirect_to_node failed, and clients are not told their nodes", "error", err)
+	if now := a.host.clock(); now >= a.nextWarnAt {
+		a.nextWarnAt = now + int64(callbackWarnEvery)
+		a.engine.opts.Log.Warn("redirect_to_node callback failed; clients are not redirected to their nodes", "error", err)
 	}
 	return "redirect callback failed: " + err.Error()
 }

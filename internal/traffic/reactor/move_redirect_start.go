@@ -12,14 +12,15 @@ import (
 // A route can redirect each new client to its node. The attempt that chose the node lasts until the
 // client is either redirected or proxied as usual.
 //
-//	redirectTCP, redirectExchange    a node has been chosen
-//	readIntroduction, introduced     wait for the first message of a raw TCP connection
-//	chooseWords                      build the redirect, using the user's callback if any
-//	tellTCP, tellExchange            write the redirect and close
+//	redirectTCP, redirectExchange          a node has been chosen
+//	readFirstMessage                       wait for the first message of a raw TCP connection
+//	redirectAfterFirstMessage              that message has arrived, or the wait has timed out
+//	buildRedirect                          build the redirect, using the user's callback if any
+//	sendTCPRedirect, sendExchangeRedirect  write the redirect and close
 
-// introductionWait is how long a client has to reveal its protocol. The client may be waiting for
+// protocolDetectWait is how long a client has to reveal its protocol. The client may be waiting for
 // the server to send first.
-const introductionWait = time.Second
+const protocolDetectWait = time.Second
 
 // redirectTCP redirects a new TCP client if its route requires it. It reports whether it has taken
 // over the client.
@@ -30,10 +31,10 @@ func (l *loop) redirectTCP(t *tunnel) bool {
 	}
 	t.flags |= awaitsFirst
 	if how.Text != "" {
-		l.introduced(t)
+		l.redirectAfterFirstMessage(t)
 	} else {
-		l.arm(t.client, introductionWait)
-		l.readIntroduction(t)
+		l.arm(t.client, protocolDetectWait)
+		l.readFirstMessage(t)
 	}
 	return true
 }
@@ -44,9 +45,9 @@ func framingAfter(p redirect.Protocol, first []byte) *redirect.Framing {
 	return f
 }
 
-// readIntroduction reads the client's first message. It never grows the input buffer, because the
+// readFirstMessage reads the client's first message. It never grows the input buffer, because the
 // TCP session points into it.
-func (l *loop) readIntroduction(t *tunnel) {
+func (l *loop) readFirstMessage(t *tunnel) {
 	c := t.client
 	if c.input == nil {
 		c.input = l.buffers.get(redirect.MaxFirst)
@@ -57,23 +58,23 @@ func (l *loop) readIntroduction(t *tunnel) {
 			return
 		}
 		if errno != 0 {
-			l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errLeft)
+			l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errClientLeft)
 			return
 		}
 		in.b, c.eof = in.b[:len(in.b)+n], n == 0
 	}
-	l.introduced(t)
+	l.redirectAfterFirstMessage(t)
 }
 
-func (l *loop) introduced(t *tunnel) {
+func (l *loop) redirectAfterFirstMessage(t *tunnel) {
 	tcp := t.session
 	t.flags &^= awaitsFirst
 	l.arm(t.client, 0)
 	notice := l.redirects.startNotice(t.client, &tcp.Record, tcp.Pool, tcp.Attempt.Node)
-	l.redirects.chooseWords(&tcp.dialing, &tcp.Record, notice, redirect.Protocol{}, l.input(t.client), func(words []byte, tell bool) {
+	l.redirects.buildRedirect(&tcp.dialing, &tcp.Record, notice, redirect.Protocol{}, l.input(t.client), func(redirectMsg []byte, tell bool) {
 		tcp.Carried = !tell
 		if tell {
-			l.tellTCP(t, words)
+			l.sendTCPRedirect(t, redirectMsg)
 		} else if !l.throttleTCP(t) {
 			l.startDial(&tcp.dialing)
 		}
@@ -95,10 +96,10 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	l.saveInput(ex.client, input)
 	if !inFrames {
 		ex.Close = ex.Close || !ex.ReqBody.Body.Done()
-		l.tellExchange(ex, ex.AppendNodeRedirect(l.writeBuf[:0], notice.To.Address, l.now))
+		l.sendExchangeRedirect(ex, ex.AppendNodeRedirect(l.writeBuf[:0], notice.To.Address, l.now))
 		return true
 	}
-	l.redirects.chooseWords(ex.ownDial(), &ex.Record, notice, redirect.WebSocket(), l.input(ex.client), func(words []byte, tell bool) {
+	l.redirects.buildRedirect(ex.ownDial(), &ex.Record, notice, redirect.WebSocket(), l.input(ex.client), func(redirectMsg []byte, tell bool) {
 		ex.Carried = !tell
 		if !tell {
 			l.connectNode(ex, l.input(ex.client))
@@ -108,12 +109,12 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 		if !ex.Switched {
 			out = ex.AppendSwitch(out, l.now)
 		}
-		ex.Close, ex.Record.Upgraded, ex.Record.BytesOut = true, true, int64(len(words))
+		ex.Close, ex.Record.Upgraded, ex.Record.BytesOut = true, true, int64(len(redirectMsg))
 		ex.Record.Status = 101
 		if ex.peer.HTTP2 {
 			ex.Record.Status = 200 // the status that an HTTP/2 client receives
 		}
-		l.tellExchange(ex, append(out, words...))
+		l.sendExchangeRedirect(ex, append(out, redirectMsg...))
 	})
 	return true
 }
@@ -126,10 +127,10 @@ func (r *redirector) startNotice(c *conn, record *roost.Record, pool *roost.Pool
 	return notice
 }
 
-// chooseWords builds the redirect message and passes it to done, unless the attempt ends first. If
+// buildRedirect builds the redirect message and passes it to done, unless the attempt ends first. If
 // tell is false, the client must be proxied instead.
-func (r *redirector) chooseWords(d *dialing, record *roost.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
-	done func(words []byte, tell bool)) {
+func (r *redirector) buildRedirect(d *dialing, record *roost.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
+	done func(redirectMsg []byte, tell bool)) {
 	how, pending := record.Route.Redirect, pendingDial{d, d.id}
 	switch p = framingAfter(p, first).Protocol; {
 	case notice == nil:
@@ -138,7 +139,7 @@ func (r *redirector) chooseWords(d *dialing, record *roost.Record, notice *redir
 		notice.MaxPacket = packetLimit(p, first)
 		done(notice.Words(p, how.Text))
 	default:
-		r.asker.ask(how, notice.Question(p, record.Pool, "", first), d.client, func(a redirect.Answer, failure string) {
+		r.callbackCaller.ask(how, notice.Question(p, record.Pool, "", first), d.client, func(a redirect.Answer, failure string) {
 			if !pending.isOver() {
 				done(p.Close(a.Message), failure == "" && !a.NodeTells)
 			}
@@ -146,13 +147,13 @@ func (r *redirector) chooseWords(d *dialing, record *roost.Record, notice *redir
 	}
 }
 
-func (l *loop) tellTCP(t *tunnel, words []byte) {
+func (l *loop) sendTCPRedirect(t *tunnel, redirectMsg []byte) {
 	tcp, c, pool := t.session, t.client, t.session.Attempt.Pool
 	pool.NoteUse(tcp.Attempt.Key) // this client will not appear in any census
 	tcp.Abandon()
 	r := tcp.Finish(proxy.LocalReply{}, l.now)
-	r.Reason, r.Moved, r.MovedTo, r.BytesIn, r.BytesOut = "", true, r.Node, int64(len(l.input(c))), int64(len(words))
-	r.Aborted = len(words) > 0 && l.write(c, words, nil) != 0
+	r.Reason, r.Moved, r.MovedTo, r.BytesIn, r.BytesOut = "", true, r.Node, int64(len(l.input(c))), int64(len(redirectMsg))
+	r.Aborted = len(redirectMsg) > 0 && l.write(c, redirectMsg, nil) != 0
 	l.engine.opts.Record(r)
 	l.freeTCPSession(tcp)
 	c.tunnel = nil
@@ -162,7 +163,7 @@ func (l *loop) tellTCP(t *tunnel, words []byte) {
 	}
 }
 
-func (l *loop) tellExchange(ex *exchange, out []byte) {
+func (l *loop) sendExchangeRedirect(ex *exchange, out []byte) {
 	pool := ex.Attempt.Pool
 	pool.NoteUse(ex.Attempt.Key) // this client will not appear in any census
 	ex.Abandon()

@@ -78,7 +78,7 @@ func TestAMoveWaitsForTheEndOfAMessage(t *testing.T) {
 	}
 }
 
-func TestWhatADismissedClientStillSendsArrives(t *testing.T) {
+func TestDataSentAfterRedirectStillReachesNode(t *testing.T) {
 	m := newMover(t, "a\n", "")
 	m.move()
 	m.run(300*time.Millisecond, nil)
@@ -93,7 +93,7 @@ func TestWhatADismissedClientStillSendsArrives(t *testing.T) {
 	}
 }
 
-func TestSidesThatNeverPauseAreCutBetweenMessages(t *testing.T) {
+func TestBusyTunnelIsMovedBetweenMessages(t *testing.T) {
 	m := newMover(t, "ab\na", "ab\na")
 	m.move()
 	for i := 0; i < 200 && !m.c.closed; i++ {
@@ -108,7 +108,7 @@ func TestSidesThatNeverPauseAreCutBetweenMessages(t *testing.T) {
 	m.endsAs(false, "")
 }
 
-func TestHalfAMessageEndsInAReset(t *testing.T) {
+func TestMoveInMidMessageResetsTunnel(t *testing.T) {
 	m := newMover(t, "a\n", "b\nha")
 	m.move()
 	if m.run(1200*time.Millisecond, nil); !m.c.closed {
@@ -124,14 +124,14 @@ func TestHalfAMessageEndsInAReset(t *testing.T) {
 	}
 }
 
-func TestASlowClientHasTimeForItsLastBytes(t *testing.T) {
+func TestMoveLetsSlowClientReadRemainingData(t *testing.T) {
 	for _, takes := range []bool{true, false} {
 		m := newMover(t, "a\n", "")
 		m.c.window = 2
 		m.n.receive([]byte("long\n"))
 		m.move()
 		if m.run(3*time.Second, nil); !takes {
-			m.endsAs(true, causeSlow)
+			m.endsAs(true, causeWriteTimeout)
 			continue
 		}
 		m.c.window, m.c.changed = 100, true
@@ -140,7 +140,7 @@ func TestASlowClientHasTimeForItsLastBytes(t *testing.T) {
 	}
 }
 
-func TestNobodyWaitsAtANodeThatIsDeadOrCut(t *testing.T) {
+func TestMoveFromUnhealthyOrCutNodeIsImmediate(t *testing.T) {
 	for _, dead := range []bool{true, false} {
 		m := newMover(t, "a\n", "")
 		if dead {
@@ -154,35 +154,35 @@ func TestNobodyWaitsAtANodeThatIsDeadOrCut(t *testing.T) {
 	}
 }
 
-func TestAClientThatItsNodeWasToTellMayNotStay(t *testing.T) {
+func TestClientThatIgnoresNodeRedirectIsClosed(t *testing.T) {
 	m := newMover(t, "a\n", "")
-	m.loop.redirects.startMove(m.tunnel(), roost.MovedByRebalance).phase = asking
+	m.loop.redirects.startMove(m.tunnel(), roost.MovedByRebalance).phase = awaitingCallback
 	m.loop.redirects.moveAnswered(m.tunnel(), redirect.Answer{NodeTells: true}, "")
-	m.run(nodeTellsWait-time.Second, nil)
+	m.run(nodeRedirectWait-time.Second, nil)
 	m.n.receive([]byte("please go\n"))
-	m.endsAs(false, causeStayed)
+	m.endsAs(false, causeRedirectIgnored)
 	m.has("please go\n")
 }
 
-func TestAReloadChangesTheWordsAndCallsHaveALimit(t *testing.T) {
+func TestMoveUsesReloadedRedirectAndLimitsCallbacks(t *testing.T) {
 	m := newMover(t, "a\n", "")
 	routes := m.snap.Load().Listeners[0].Routes
 	next := *routes[0]
 	next.Redirect, routes[0] = &roost.Redirect{Ask: "never called"}, &next
-	m.loop.redirects.asker.calls = maxAsks
+	m.loop.redirects.callbackCaller.calls = maxCallbacks
 	m.move()
-	m.endsAs(false, "redirect callback failed: "+errTooManyAsks.Error())
+	m.endsAs(false, "redirect callback failed: "+errTooManyCallbacks.Error())
 	m.has("")
 }
 
-func TestAReleasedClientIsToldNoNode(t *testing.T) {
+func TestReleasedClientGetsNoNodeAddress(t *testing.T) {
 	m := newMover(t, "\x00", "\x01")
 	m.loop.redirects.releaseTunnel(m.tunnel())
 	m.endsAs(false, "")
 	m.has("\x01")
 }
 
-func TestANewClientHasASecondToShowWhatItSpeaks(t *testing.T) {
+func TestProtocolDetectionWaitsOneSecond(t *testing.T) {
 	s := newTestLoop(t, serveTCP, oneNode)
 	s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{AtStart: true}
 	slow, silent, gone := s.client(100, ""), s.client(100, ""), s.client(100, "\x10")
@@ -201,7 +201,7 @@ func TestANewClientHasASecondToShowWhatItSpeaks(t *testing.T) {
 	}
 }
 
-func TestAWebSocketOverHTTP2IsTold(t *testing.T) {
+func TestWebSocketOverHTTP2IsRedirected(t *testing.T) {
 	for _, atStart := range []bool{false, true} {
 		s := newSessionLoop(t, nil)
 		s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{Text: "go", AtStart: atStart}
@@ -219,7 +219,7 @@ func TestAWebSocketOverHTTP2IsTold(t *testing.T) {
 	}
 }
 
-func TestAnIdleRelayThatMayMoveIsSmall(t *testing.T) {
+func TestIdleMovableTunnelIsSmall(t *testing.T) {
 	const connect = "\x10\x0d\x00\x04MQTT\x04\x02\x00\x3c\x00\x01a"
 	b := &rawSockets{t: t}
 	t.Cleanup(b.close)
@@ -259,7 +259,7 @@ func TestAServerReferenceFitsTheClientsLargestPacket(t *testing.T) {
 	}
 }
 
-func TestTheProtocolOfAnUpgradeIsTheOneThatTheNodeTook(t *testing.T) {
+func TestUpgradeUsesProtocolSelectedByNode(t *testing.T) {
 	s := newStormLoop(t, nil, roost.MoveSettings{Rate: 1})
 	c := s.client(1000, strings.Replace(deviceHello, "websocket", "other, websocket", 1))
 	s.node(0).receive([]byte("HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"))
@@ -291,7 +291,7 @@ func newKeyedLoop(t *testing.T) stormLoop {
 	}, roost.MoveSettings{Rate: 1})
 }
 
-func TestACallbackHasOneRoundWhenTheNodeIsCut(t *testing.T) {
+func TestCutNodeWaitsOneEvictionRoundForCallback(t *testing.T) {
 	for _, want := range []string{"go\n", ""} {
 		s := newKeyedLoop(t)
 		s.snap.Load().Listeners[0].Routes[0].Redirect = &roost.Redirect{Ask: s.silentService(), Timeout: time.Hour}
@@ -307,7 +307,7 @@ func TestACallbackHasOneRoundWhenTheNodeIsCut(t *testing.T) {
 }
 
 // Its CONNECT would take the session from the device's next connection.
-func TestAClientThatBreaksDuringALookupGetsToNoNode(t *testing.T) {
+func TestClientThatResetsDuringLookupReachesNoNode(t *testing.T) {
 	s := newKeyedLoop(t)
 	s.snap.Load().Listeners[0].Routes[0].Keys[0].Lookup = &roost.Lookup{URL: s.silentService(), Timeout: time.Hour}
 	c := s.client(100, "a\n")

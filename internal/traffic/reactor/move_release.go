@@ -44,7 +44,7 @@ func (e *Engine) ReleaseWithin(limit time.Duration) { e.planRelease(limit, true)
 
 func (e *Engine) planRelease(limit time.Duration, atOnce bool) {
 	span := max(limit/2, limit-releaseMargin, 0)
-	e.warnOfHaste(limit, span, atOnce)
+	e.warnOfFastRelease(limit, span, atOnce)
 	for _, l := range e.loops {
 		l.post(func(l *loop) {
 			r := &l.ending
@@ -58,7 +58,7 @@ func (e *Engine) planRelease(limit time.Duration, atOnce bool) {
 	}
 }
 
-func (e *Engine) warnOfHaste(limit, span time.Duration, atOnce bool) {
+func (e *Engine) warnOfFastRelease(limit, span time.Duration, atOnce bool) {
 	snapshot := e.opts.Snapshot.Load()
 	if snapshot == nil {
 		return
@@ -74,7 +74,7 @@ func (e *Engine) warnOfHaste(limit, span time.Duration, atOnce bool) {
 		}
 		if longest > span {
 			enough := (before + longest + releaseMargin + time.Second).Truncate(time.Second)
-			e.opts.Log.Warn("connections are sent away faster than moves.rate; "+flag+" "+enough.String()+" would have kept it", "pool", string(pool.ID))
+			e.opts.Log.Warn("closing connections faster than moves.rate to meet the drain deadline; "+flag+" "+enough.String()+" would have kept to the rate", "pool", string(pool.ID))
 		}
 	}
 }

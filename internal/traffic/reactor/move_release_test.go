@@ -11,7 +11,7 @@ import (
 	"roost"
 )
 
-func TestReleaseIsEvenAndInTime(t *testing.T) {
+func TestReleaseIsEvenlyPacedAndMeetsDeadline(t *testing.T) {
 	const second = time.Second
 	for name, c := range map[string]struct {
 		clients, rate int

@@ -11,7 +11,7 @@ import (
 	"roost/internal/plan/place"
 )
 
-func TestAFullQueueKeepsTheFirstKeys(t *testing.T) {
+func TestFullStrayQueueKeepsTheFirstKeys(t *testing.T) {
 	q, rnd := newStrayQueue(&roost.PoolView{Table: &roost.Table{}}), rand.New(rand.NewPCG(1, 1))
 	var want, got []int
 	for range 5 * maxQueuedStrays {

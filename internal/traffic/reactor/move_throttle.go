@@ -29,8 +29,8 @@ const (
 // throttleHost is the part of the loop that a throttle uses. Both methods take the dial out of its
 // backlog.
 type throttleHost interface {
-	runWaiter(*dialing) // chooses a node again
-	turnAway(*dialing)  // closes the client
+	runWaiter(*dialing)      // chooses a node again
+	closeThrottled(*dialing) // closes the client
 }
 
 // throttle limits the rate of one loop's new long connections to each node. Times are those of the
@@ -88,7 +88,7 @@ func byAge(p pacer, d *dialing, now int64) pacer {
 func (th *throttle) join(d *dialing, rate int, now int64) {
 	live := d.attempt.Live
 	if th.waiting == maxParkedTunnels {
-		th.host.turnAway(d)
+		th.host.closeThrottled(d)
 		return
 	}
 	b := th.backlogs[live]
@@ -136,7 +136,7 @@ func (th *throttle) run(now, admitUntil int64) {
 				break
 			}
 			if now >= deadline {
-				th.host.turnAway(d)
+				th.host.closeThrottled(d)
 			} else {
 				th.host.runWaiter(d)
 			}
@@ -203,8 +203,8 @@ func (l *loop) throttleExchange(ex *exchange, input []byte) bool {
 }
 
 func (l *loop) joinBacklog(d *dialing, rate int) {
-	if l.gaveUp(d) {
-		l.turnAway(d)
+	if l.closedWithoutData(d) {
+		l.closeThrottled(d)
 		return
 	}
 	l.throttle.join(d, rate, l.mono)
@@ -214,16 +214,16 @@ func (l *loop) joinBacklog(d *dialing, rate int) {
 // Otherwise clients that have already left could use up the whole rate.
 func (l *loop) dropIfClosed(c *conn, gone bool) bool {
 	d := dialingOf(c)
-	if d == nil || d.backlog == nil || !gone && !l.gaveUp(d) {
+	if d == nil || d.backlog == nil || !gone && !l.closedWithoutData(d) {
 		return false
 	}
-	l.turnAway(d)
+	l.closeThrottled(d)
 	return true
 }
 
-// gaveUp reports whether a client has closed its side without leaving data for its node. Some
+// closedWithoutData reports whether a client has closed its side without leaving data for its node. Some
 // devices send a reading and close immediately, and their data must be delivered.
-func (l *loop) gaveUp(d *dialing) bool {
+func (l *loop) closedWithoutData(d *dialing) bool {
 	c := d.client
 	if !c.hup && !c.eof {
 		return false
@@ -246,9 +246,9 @@ func hasPayload(first []byte) bool {
 	return len(first) > 0 && (connect.Version == 0 || len(first) > connect.Size)
 }
 
-// turnAway closes a throttled client without a reply, because some clients never reconnect after an
+// closeThrottled closes a throttled client without a reply, because some clients never reconnect after an
 // error.
-func (l *loop) turnAway(d *dialing) {
+func (l *loop) closeThrottled(d *dialing) {
 	defer l.recoverPanic(d.client)
 	l.endDial(d)
 	why := proxy.LocalReply{Status: 503, Code: "rate_limited"}

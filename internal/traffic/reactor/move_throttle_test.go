@@ -63,7 +63,7 @@ func busiestSecond(times []time.Time) (most int) {
 	return most
 }
 
-func TestStormIsServedAtTheRate(t *testing.T) {
+func TestStormIsAdmittedAtMoveRate(t *testing.T) {
 	t.Parallel()
 	for _, rate := range []int{1, 7, 40, 500} {
 		inStorms(t, rate, func(t *testing.T, s stormLoop) {
@@ -79,7 +79,7 @@ func TestStormIsServedAtTheRate(t *testing.T) {
 	}
 }
 
-func TestStormKeepsItsOrderAndForgetsWhoLeft(t *testing.T) {
+func TestStormKeepsOrderAndDropsDisconnectedClients(t *testing.T) {
 	inStorms(t, 1, func(t *testing.T, s stormLoop) {
 		var all []*fakeFD
 		for i := range 7 {
@@ -119,7 +119,7 @@ func TestRateDeliversTheDataOfClientsThatCloseAtOnce(t *testing.T) {
 	}
 }
 
-func TestStormClosesWhoWaitsForTooLongWithoutAWord(t *testing.T) {
+func TestStormClosesTimedOutClientsWithoutReply(t *testing.T) {
 	inStorms(t, 2, func(t *testing.T, s stormLoop) {
 		all := s.clients(30, deviceHello)
 		if s.run(maxThrottleWait-300*time.Millisecond, nil); len(s.records) != 0 {
@@ -135,7 +135,7 @@ func TestStormClosesWhoWaitsForTooLongWithoutAWord(t *testing.T) {
 	})
 }
 
-func TestStormGoesToTheOwnerAsOfThen(t *testing.T) {
+func TestStormUsesOwnerAtTimeOfAdmission(t *testing.T) {
 	inStorms(t, 20, func(t *testing.T, s stormLoop) {
 		s.clients(60, deviceHello)
 		before := len(s.dialled)
@@ -147,7 +147,7 @@ func TestStormGoesToTheOwnerAsOfThen(t *testing.T) {
 	})
 }
 
-func TestStormLimitsNeitherRequestsNorPoolsThatDoNotAsk(t *testing.T) {
+func TestStormThrottleSkipsRequestsAndUnthrottledPools(t *testing.T) {
 	for first, limits := range map[string]bool{getRequest: true, deviceHello: false} {
 		s := newStormLoop(t, nil, roost.MoveSettings{Rate: 1, LimitsNew: limits})
 		if s.clients(20, first); len(s.dialled) != 20 {
@@ -168,7 +168,7 @@ func TestStormOfThousandsWaitsForTheSuccessor(t *testing.T) {
 	})
 }
 
-func TestStormLeavesASilentOwnerWhenItIsDead(t *testing.T) {
+func TestStormLeavesUnresponsiveOwnerOnceUnhealthy(t *testing.T) {
 	inStorms(t, 0, func(t *testing.T, s stormLoop) {
 		s.dialsHang = true
 		s.clients(200, deviceHello)

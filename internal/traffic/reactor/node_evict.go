@@ -21,7 +21,7 @@ const (
 	maxEvictions = 1000
 )
 
-var errLost = errors.New("node is unhealthy and has stopped sending")
+var errNodeLost = errors.New("node is unhealthy and has stopped sending")
 
 // evict closes long connections gracefully if their node was cut, and aborts them if it is lost.
 // Other requests to a cut node are left to finish. evict runs periodically, because such a request
@@ -68,7 +68,7 @@ func (l *loop) evict(snapshot *roost.Snapshot) {
 func (l *loop) evictOne(t *tunnel, pool *roost.PoolView, lost bool) {
 	defer l.recoverPanic(t.client)
 	if lost {
-		l.endTunnel(t, true, errLost.Error(), l.abort)
+		l.endTunnel(t, true, errNodeLost.Error(), l.abort)
 		return
 	}
 	// The client may have to be redirected to its next node.
@@ -108,7 +108,7 @@ func nextOwner(node *conn, pool *roost.PoolView) roost.NodeRef {
 func (l *loop) failIfLost(ex *exchange) {
 	if ex.inResponseBody && ex.node != nil && !ex.client.writeBlocked() && ex.Attempt.Live.IsLost() {
 		defer l.recoverPanic(ex.client)
-		l.failAttempt(ex, roost.StageBody, roost.FaultTimeout, errLost)
+		l.failAttempt(ex, roost.StageBody, roost.FaultTimeout, errNodeLost)
 	}
 }
 

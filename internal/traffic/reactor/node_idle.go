@@ -26,8 +26,8 @@ type idleConns struct {
 	connectedAt int64      // when the latest session was established
 
 	// Relayed connections only.
-	lastPut int64
-	yields  bool // close the next returned connection to free capacity on the peer
+	lastPut           int64
+	closeNextReturned bool // close the next returned connection to free capacity on the peer
 }
 
 // idleByNode maps a node to its idle connections, with one entry per port used.
@@ -92,8 +92,8 @@ func (l *loop) putIdle(node *conn, settings *roost.PoolSettings) {
 	if conns.via != "" {
 		conns.lastPut, l.waitersDue = l.mono, true
 	}
-	if left <= 0 || len(conns.list)*len(l.engine.loops) >= settings.IdleConns || conns.closed || conns.yields {
-		conns.yields = false
+	if left <= 0 || len(conns.list)*len(l.engine.loops) >= settings.IdleConns || conns.closed || conns.closeNextReturned {
+		conns.closeNextReturned = false
 		l.close(node)
 		return
 	}
@@ -150,7 +150,7 @@ func (conns *idleConns) remove(l *loop, node *conn) {
 func (l *loop) closeIdle(conns *idleConns) {
 	conns.closed = true
 	for len(conns.sessions) > 0 {
-		l.takeNoMore(conns.sessions[0])
+		l.stopNewStreams(conns.sessions[0])
 	}
 	for len(conns.list) > 0 {
 		l.close(conns.list[len(conns.list)-1])

@@ -103,7 +103,7 @@ func (l *loop) checkClient(ex *exchange) {
 // retryUnreachable checks the requests that are waiting on newly unreachable nodes, so that each
 // does not have to detect the failure separately.
 func (l *loop) retryUnreachable(snapshot *roost.Snapshot) {
-	l.leaveDeadOwners(snapshot)
+	l.redialFromDeadOwners(snapshot)
 	if snapshot != l.lastSnapshot {
 		if l.lastSnapshot != nil && newlyUnreachable(l.lastSnapshot, snapshot) {
 			l.retryUntil = l.mono + int64(retryWindow)

@@ -18,10 +18,10 @@ import (
 // wait to reuse them. If none are returned, because responses are slow or the node closes after
 // each one, connections are dialed on demand.
 //
-//	dialRelayed    wait, or
-//	askRelay       start a goroutine that connects through the peer
-//	relayDone      continue with a socket pair (relay_bridge.go), or wait if the peer is full
-//	makeRoom       close an idle connection through that peer
+//	dialRelayed     wait, or
+//	startRelayDial  start a goroutine that connects through the peer
+//	relayDone       continue with a socket pair (relay_bridge.go), or wait if the peer is full
+//	makeRoom        close an idle connection through that peer
 const (
 	// maxRelayDials is the maximum number of concurrent dials through one peer. It is divided among
 	// the loops, and each gets at least one.
@@ -47,37 +47,37 @@ type relayPeer struct {
 	dials      int   // dials in progress
 	nextGrowth int64 // earliest time to dial while connections are being reused
 	fullUntil  int64 // the peer counts as full until then, and is probed by single dials
-	nextAsk    int64 // earliest time of the next such probe
+	nextProbe  int64 // earliest time of the next such probe
 
-	ask func(*relayPeer, pendingDial) // askRelay
+	ask func(*relayPeer, pendingDial) // startRelayDial
 }
 
-var errAlone = errors.New("there is no other balancer")
+var errNoPeer = errors.New("no other balancer to relay through")
 
 func (l *loop) dialRelayed(d *dialing) {
 	member := d.attempt.Via.Member
 	p := l.relayPeers[member]
 	if p == nil {
-		p = &relayPeer{ask: l.askRelay}
+		p = &relayPeer{ask: l.startRelayDial}
 		l.relayPeers[member] = p // never removed; there are few member names
 	}
-	loops, reused := len(l.engine.loops), l.givenBack(d)
+	loops, reused := len(l.engine.loops), l.recentlyReturned(d)
 	busy := p.dials >= max(1, maxRelayDials/loops)
-	full := l.mono < min(p.fullUntil, p.nextAsk)
+	full := l.mono < min(p.fullUntil, p.nextProbe)
 	if busy || full || reused && l.mono < max(p.nextGrowth, d.began+int64(relayRetry)) {
 		l.wait(d, waitsRelay)
 		return
 	}
 	p.dials++
-	p.nextAsk = l.mono + int64(loops)*int64(relayRetry)
+	p.nextProbe = l.mono + int64(loops)*int64(relayRetry)
 	if reused {
-		p.nextGrowth = p.nextAsk
+		p.nextGrowth = p.nextProbe
 	}
 	p.ask(p, pendingDial{d, d.id})
 }
 
-// askRelay starts a goroutine that connects through the peer and then runs the bridge.
-func (l *loop) askRelay(p *relayPeer, pending pendingDial) {
+// startRelayDial starts a goroutine that connects through the peer and then runs the bridge.
+func (l *loop) startRelayDial(p *relayPeer, pending pendingDial) {
 	way, limit := *pending.dialing.attempt.Via, time.Duration(pending.dialing.deadline-l.mono)
 	way.Port = pending.dialing.attempt.Port
 	l.engine.background.Go(func() {
@@ -95,7 +95,7 @@ func (l *loop) askRelay(p *relayPeer, pending pendingDial) {
 
 func (e *Engine) connectRelay(way *roost.Way, limit time.Duration) (*bridge, error) {
 	if e.opts.Relay == nil {
-		return nil, errAlone
+		return nil, errNoPeer
 	}
 	ctx, cancel := context.WithTimeout(e.ctx, limit)
 	defer cancel()
@@ -106,8 +106,8 @@ func (e *Engine) connectRelay(way *roost.Way, limit time.Duration) (*bridge, err
 	return newBridge(far)
 }
 
-// givenBack reports whether a connection that the dial could use was recently returned to the pool.
-func (l *loop) givenBack(d *dialing) bool {
+// recentlyReturned reports whether a connection that the dial could use was recently returned to the pool.
+func (l *loop) recentlyReturned(d *dialing) bool {
 	return d.reuses() && !d.http2 && !d.attempt.Fresh && d.conns.lastPut != 0 && l.mono-d.conns.lastPut < int64(relayReuse)
 }
 
@@ -118,7 +118,7 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 	if full {
 		p.fullUntil = l.mono + int64(relayTimeout)
 	} else if err == nil {
-		p.nextAsk = 0 // the peer may have room for more
+		p.nextProbe = 0 // the peer may have room for more
 	}
 	if pending.isOver() {
 		if b != nil {
@@ -139,15 +139,15 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 		return
 	}
 	member := d.attempt.Via.Member
-	d.fault, d.err = roost.FaultRelay, fmt.Errorf("through %s: %w", member, err)
+	d.fault, d.err = roost.FaultRelay, fmt.Errorf("relay through %s: %w", member, err)
 	if !full {
 		l.dialFailed(d, d.fault, d.err)
 		return
 	}
 	switch {
-	case l.givenBack(d):
+	case l.recentlyReturned(d):
 	case l.makeRoom(member):
-		p.nextAsk = 0
+		p.nextProbe = 0
 	default:
 		for _, other := range l.engine.loops {
 			if other != l {
@@ -173,9 +173,9 @@ func (l *loop) makeRoom(member roost.MemberID) bool {
 	if most == nil {
 		return false
 	}
-	most.yields = len(most.list) == 0
-	if !most.yields {
+	most.closeNextReturned = len(most.list) == 0
+	if !most.closeNextReturned {
 		l.close(most.list[0])
 	}
-	return !most.yields
+	return !most.closeNextReturned
 }

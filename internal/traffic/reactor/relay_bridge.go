@@ -50,7 +50,7 @@ func (b *bridge) run(ctx context.Context) {
 	defer b.near.Close()
 	defer b.far.Close()
 	// Close the raw connection first. By then TLS has either sent close_notify or must not send it.
-	defer b.bare().Close()
+	defer b.rawConn().Close()
 	defer context.AfterFunc(ctx, func() { b.abort(); b.near.Close() })()
 	var up sync.WaitGroup
 	up.Go(b.send)
@@ -91,15 +91,15 @@ func (b *bridge) release() {
 
 // abort makes the connection close with a reset. Unlike Close, it does not wait for the goroutines.
 func (b *bridge) abort() {
-	if tcp, ok := b.bare().(*net.TCPConn); ok {
+	if tcp, ok := b.rawConn().(*net.TCPConn); ok {
 		tcp.SetLinger(0)
 	}
 	b.aborted.Store(true)
 	b.far.SetDeadline(time.Now())
 }
 
-// bare returns the connection below TLS.
-func (b *bridge) bare() net.Conn {
+// rawConn returns the connection below TLS.
+func (b *bridge) rawConn() net.Conn {
 	for c := b.far; ; {
 		above, ok := c.(interface{ NetConn() net.Conn })
 		if !ok {
@@ -116,7 +116,7 @@ func (b *bridge) unacked(suspect bool) (unacked bool) {
 
 // control calls f with the descriptor of the socket to the peer, if that socket is open.
 func (b *bridge) control(f func(fd int)) {
-	if c, ok := b.bare().(syscall.Conn); ok {
+	if c, ok := b.rawConn().(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {
 			raw.Control(func(fd uintptr) { f(int(fd)) })
 		}

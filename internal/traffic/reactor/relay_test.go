@@ -107,7 +107,7 @@ func (m *relaySite) pass(d time.Duration) {
 	}
 }
 
-func TestWhoIsCutOffIsServedThroughAnotherBalancer(t *testing.T) {
+func TestUnreachableNodeIsServedThroughRelay(t *testing.T) {
 	t.Parallel()
 	const ms, closes = time.Millisecond, "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
 	for name, c := range map[string]struct {
@@ -149,7 +149,7 @@ func TestWhoIsCutOffIsServedThroughAnotherBalancer(t *testing.T) {
 	}
 }
 
-func TestRoomIsMadeAtAnotherBalancer(t *testing.T) {
+func TestIdleRelayedConnectionIsClosedToFreePeerCapacity(t *testing.T) {
 	for node, name := range []string{"for a new connection to the same node", "for another node"} {
 		m := newRelaySite(t, 10, 100*time.Millisecond)
 		for range 10 {
@@ -167,7 +167,7 @@ func TestRoomIsMadeAtAnotherBalancer(t *testing.T) {
 	}
 }
 
-func TestABalancerWithoutRoomIsNotStormed(t *testing.T) {
+func TestFullRelayPeerIsNotFloodedWithDials(t *testing.T) {
 	m := newRelaySite(t, 0, 0)
 	for range 600 {
 		m.pass(5 * time.Millisecond)

@@ -75,9 +75,9 @@ func (c *testEngine) Stop(t testing.TB) {
 		if len(l.bridges) != 0 || l.parked != 0 || l.parkedTunnels != 0 || len(l.throttle.backlogs) != 0 {
 			t.Errorf("loop %d is left with %d bridges, and %d that wait for owners", l.id, len(l.bridges), l.parked)
 		}
-		if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 || l.wheel.n != 0 || len(l.queues) != 0 || l.stats.resting.Load() != 0 || l.clientCount.Load() != 0 {
+		if l.slab.used != 0 || l.buffers.lent != 0 || l.pipes.open != 0 || l.wheel.n != 0 || len(l.queues) != 0 || l.stats.idleNodeConns.Load() != 0 || l.clientCount.Load() != 0 {
 			t.Errorf("loop %d is left with %d connections, %d buffers, %d pipes, %d deadlines, %d lines, %d idle to nodes, %d of clients",
-				l.id, l.slab.used, l.buffers.lent, l.pipes.open, l.wheel.n, len(l.queues), l.stats.resting.Load(), l.clientCount.Load())
+				l.id, l.slab.used, l.buffers.lent, l.pipes.open, l.wheel.n, len(l.queues), l.stats.idleNodeConns.Load(), l.clientCount.Load())
 		}
 	}
 }

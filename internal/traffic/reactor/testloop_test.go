@@ -122,7 +122,7 @@ func (s *testLoop) end() {
 	l := s.loop
 	s.listener.drain(time.Millisecond, true)
 	s.turns(2)
-	l.slab.all(func(c *conn) { l.cut(c) })
+	l.slab.all(func(c *conn) { l.forceAbort(c) })
 	l.slab.recycle()
 	if n := l.engine.Panics.Load(); n > 0 {
 		s.t.Errorf("%d panics", n)
@@ -167,7 +167,7 @@ const (
 )
 
 // A client may finish its upload while a response waits for it. Its timeout for the response must go on.
-func TestAClientThatUploadsAndDoesNotReadItsAnswerIsCutOff(t *testing.T) {
+func TestUploaderThatDoesNotReadResponseTimesOut(t *testing.T) {
 	for _, whole := range []bool{false, true} {
 		s := newTestLoop(t, nil, oneNode)
 		c := s.client(1000, "POST /k HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\nx")
@@ -193,7 +193,7 @@ func TestAClientThatUploadsAndDoesNotReadItsAnswerIsCutOff(t *testing.T) {
 }
 
 // The end of the connection is the end of the response, so it must not look like one in order.
-func TestAnAnswerWithoutFramingThatIsNotTakenEndsInAReset(t *testing.T) {
+func TestUnreadUnframedResponseEndsInReset(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
 	c := s.client(300, "GET /k HTTP/1.0\r\n\r\n")
 	s.node(0).receive([]byte("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n800\r\n" + strings.Repeat("a", 0x800) + "\r\n0\r\n\r\n"))
@@ -204,7 +204,7 @@ func TestAnAnswerWithoutFramingThatIsNotTakenEndsInAReset(t *testing.T) {
 }
 
 // A client that does not even take an interim response is slow, and not its node.
-func TestAClientThatTakesNoInterimResponseIsNotItsNodesFault(t *testing.T) {
+func TestUnreadInterimResponseIsNotANodeFault(t *testing.T) {
 	s := newTestLoop(t, func(set *setup) { set.listener.SendTimeout = 8 * time.Second }, oneNode)
 	c := s.client(1, getRequest)
 	s.node(0).receive([]byte("HTTP/1.1 103 Early Hints\r\n\r\n"))
@@ -217,7 +217,7 @@ func TestAClientThatTakesNoInterimResponseIsNotItsNodesFault(t *testing.T) {
 func (s *testLoop) live() *roost.Live { return s.snap.Load().Pools[0].Nodes[0].Live }
 
 // Exchanges are reused, and a late answer must not go to the next request.
-func TestALateAnswerOfTheResolverIsForgottenWithItsExchange(t *testing.T) {
+func TestLateDNSResultDoesNotReachReusedExchange(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
 	warm := s.client(1<<20, getRequest) // leaves an idle connection to the node
 	s.node(0).receive([]byte("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"))
@@ -243,7 +243,7 @@ func TestALateAnswerOfTheResolverIsForgottenWithItsExchange(t *testing.T) {
 }
 
 // A side that sends, but takes nothing, is not busy but stuck.
-func TestATunnelEndsWhenASideSendsAndTakesNothing(t *testing.T) {
+func TestTunnelEndsWhenASideSendsButNeverReads(t *testing.T) {
 	s := newTestLoop(t, serveTCP, oneNode)
 	c := s.client(100, "hello")
 	n := s.node(0)
@@ -259,7 +259,7 @@ func TestATunnelEndsWhenASideSendsAndTakesNothing(t *testing.T) {
 	}
 }
 
-func TestAListenerComesBackWhenWhatLackedIsThere(t *testing.T) {
+func TestListenerResumesAfterResourceShortage(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
 	s.kernel.failNext = 4 // to accept, and to listen again
 	c := s.client(1<<20, getRequest)
@@ -270,7 +270,7 @@ func TestAListenerComesBackWhenWhatLackedIsThere(t *testing.T) {
 }
 
 // Clients in the kernel's queue believe that they are connected, however many there are, and however late we are.
-func TestAListenerThatLeavesAcceptsAllThatIsQueued(t *testing.T) {
+func TestDrainingListenerAcceptsAllQueuedConnections(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
 	for range 20 * acceptBatch {
 		s.socket.queue = append(s.socket.queue, &fakeFD{window: 1 << 20, in: []byte(getRequest)})
@@ -285,7 +285,7 @@ func TestAListenerThatLeavesAcceptsAllThatIsQueued(t *testing.T) {
 }
 
 // While a request is queued, a reload may change its nodes to TLS or HTTP/2. It must not go to them in clear text.
-func TestWhoWaitsInLineSpeaksWhatAReloadAsksFor(t *testing.T) {
+func TestQueuedRequestUsesReloadedNodeProtocol(t *testing.T) {
 	second := make(chan string, roost.MaxTries)
 	busy, free := make(chan bool), make(chan bool)
 	addr := node(t, func(c *net.TCPConn, n int) {
@@ -368,7 +368,7 @@ func TestAClientMayBeBlockedBeforeItHasANode(t *testing.T) {
 }
 
 // While a client is slow its node isn't read, so the node can't be blamed for silence.
-func TestANodeIsNotSilentWhileItsHalfEndedClientIsSlow(t *testing.T) {
+func TestNodeDoesNotTimeOutWhileHalfClosedClientIsSlow(t *testing.T) {
 	s := newTestLoop(t, func(set *setup) {
 		serveTCP(set)
 		set.pool.BodyTimeout = 2 * time.Second
@@ -398,13 +398,13 @@ func TestANodeIsNotSilentWhileItsHalfEndedClientIsSlow(t *testing.T) {
 	s.run(4*time.Second, nil)
 	c.takeOutput(1 << 20)
 	s.run(4*time.Second, nil)
-	if r := s.last(); !r.Aborted || r.Cause != causeSilent {
+	if r := s.last(); !r.Aborted || r.Cause != causeHalfClosedTimeout {
 		t.Errorf("%+v", r)
 	}
 }
 
 // A node may respond 102 before it takes any of the body. Its socket is full by then, and it has the time of a body.
-func TestANodeMayTakeABodyLateAfterItSaidSo(t *testing.T) {
+func TestNodeMayReadBodyLateAfterInterimResponse(t *testing.T) {
 	const size = 50_000
 	s := newTestLoop(t, nil, oneNode)
 	s.nodeWindow = 1000

@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	errNotTLS              = errors.New("the client does not speak TLS")
-	errTooManyHandshakes   = errors.New("too many handshakes are under way")
+	errNotTLS              = errors.New("the client sent data that is not TLS")
+	errTooManyHandshakes   = errors.New("too many handshakes in progress")
 	errHandshakeUnfinished = errors.New("the client closed the connection, or was too slow")
 )
 
@@ -25,7 +25,7 @@ type handshakeLog struct {
 
 // handshakeFailed counts and logs the failure of a client's handshake.
 func (l *loop) handshakeFailed(client netip.AddrPort, err error) {
-	l.stats.unshaken.Add(1)
+	l.stats.handshakesFailed.Add(1)
 	log, bound := l.engine.opts.Log, &l.engine.handshakeLog
 	if bound.period.due(l.mono) {
 		bound.failed.Store(0)

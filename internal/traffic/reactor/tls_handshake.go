@@ -110,7 +110,7 @@ func (l *loop) rejectClearText(c *conn, b []byte) {
 		l.refuseHandshake(c, errNotTLS)
 		return
 	}
-	l.stats.unshaken.Add(1)
+	l.stats.handshakesFailed.Add(1)
 	ex := l.newExchange(c)
 	l.rejectRequest(ex, ex.RejectClearText(ex.snapshot, &ex.peer, unsafeString(b), ex.start))
 }
@@ -125,7 +125,7 @@ func (l *loop) queueHandshake(c *conn) {
 	default:
 		l.refuseHandshake(c, errTooManyHandshakes)
 	}
-	l.stats.shaking.Store(int64(l.handshakes + len(l.handshakeQueue)))
+	l.stats.handshakesPending.Store(int64(l.handshakes + len(l.handshakeQueue)))
 }
 
 func (l *loop) startQueuedHandshakes() {
@@ -136,7 +136,7 @@ func (l *loop) startQueuedHandshakes() {
 			l.startHandshake(c, false)
 		}
 	}
-	l.stats.shaking.Store(int64(l.handshakes + len(l.handshakeQueue)))
+	l.stats.handshakesPending.Store(int64(l.handshakes + len(l.handshakeQueue)))
 }
 
 // startHandshake starts a handshake with the records in c.input. If last is true, the input is
@@ -182,7 +182,7 @@ func (h *handshake) compute() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			h.engine.Panics.Add(1)
-			h.engine.opts.Log.Error("a bug ended a connection", "panic", p, "stack", string(debug.Stack()))
+			h.engine.opts.Log.Error("recovered from a panic; connection aborted", "panic", p, "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
@@ -320,7 +320,7 @@ func (l *loop) countHandshake(h *handshake, err error) {
 		l.handshakeFailed(h.client, err)
 		return
 	}
-	l.stats.shaken.Add(1)
+	l.stats.handshakesDone.Add(1)
 }
 
 func (l *loop) handshakeBroke(c *conn, errno syscall.Errno) {
@@ -355,7 +355,7 @@ func (l *loop) handshakeDone(c *conn) {
 
 func (l *loop) handshakeTimeout(c *conn) {
 	if c.toNode {
-		l.dialFailed(dialingOf(c), roost.FaultTLS, errHandshakeSlow)
+		l.dialFailed(dialingOf(c), roost.FaultTLS, errHandshakeTimeout)
 		return
 	}
 	if c.tls == nil {

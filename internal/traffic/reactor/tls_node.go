@@ -19,8 +19,8 @@ import (
 // is part of the dial.
 
 var (
-	errHandshakeSlow = errors.New("TLS with the node: no handshake within the connect timeout")
-	errNoHTTP2       = errors.New("TLS with the node: it does not speak HTTP/2")
+	errHandshakeTimeout = errors.New("TLS handshake with the node exceeded the connect timeout")
+	errNoHTTP2          = errors.New("node did not negotiate HTTP/2 in the TLS handshake")
 )
 
 func (l *loop) startNodeTLS(d *dialing) {

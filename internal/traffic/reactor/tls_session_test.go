@@ -178,7 +178,7 @@ func TestAKeyUpdateIsAnsweredAtOnce(t *testing.T) {
 	answer(t, bufio.NewReader(f))
 }
 
-func TestARecordThatWasTamperedWithEndsTheConnectionWithAnAlert(t *testing.T) {
+func TestTamperedRecordEndsConnectionWithAlert(t *testing.T) {
 	d := openTLS(t, echo, nil)
 	f := d.forge()
 	bad := f.record(dataRecord, get)
@@ -202,7 +202,7 @@ func TestARequestBeforeACloseNotifyIsAnswered(t *testing.T) {
 	}
 }
 
-func TestACloseNotifyComesBeforeTheEnd(t *testing.T) {
+func TestCloseNotifyIsSentBeforeClose(t *testing.T) {
 	for name, x := range map[string]struct {
 		ask    string
 		answer http.HandlerFunc
@@ -237,7 +237,7 @@ func flood(n int, breaks bool) http.HandlerFunc {
 }
 
 // An end of one side is not that of the other: a tunnel's node still talks.
-func TestATunnelThroughTLSEndsSideBySide(t *testing.T) {
+func TestTLSTunnelPropagatesHalfClose(t *testing.T) {
 	d := openTLS(t, func(w http.ResponseWriter, r *http.Request) {
 		c, br, err := http.NewResponseController(w).Hijack()
 		if err != nil {
@@ -262,7 +262,7 @@ func TestATunnelThroughTLSEndsSideBySide(t *testing.T) {
 }
 
 // openssl's client can be told to ask for what ours cannot. It takes one command from each read of what is typed.
-func TestOpenSSLGetsNewKeysAndNoRenegotiation(t *testing.T) {
+func TestOpenSSLClientGetsKeyUpdateButNoRenegotiation(t *testing.T) {
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {
 		t.Skip("no openssl here")
@@ -311,7 +311,7 @@ func TestOpenSSLGetsNewKeysAndNoRenegotiation(t *testing.T) {
 }
 
 // What comes out of TLS is relayed as bytes, by the name that the client asked for.
-func TestRawConnectionsEndTheirTLSHere(t *testing.T) {
+func TestTLSIsTerminatedForRawConnections(t *testing.T) {
 	echoes := node(t, func(c *net.TCPConn, _ int) {
 		b, _ := io.ReadAll(c)
 		io.WriteString(c, "heard "+string(b))
@@ -344,7 +344,7 @@ func (k *narrow) accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 }
 
 // Each KeyUpdate asks for another as an answer. Who sends on and on and takes no answer is not read any more.
-func TestAFloodOfKeyUpdatesIsHeldBack(t *testing.T) {
+func TestKeyUpdateFloodGetsBackpressure(t *testing.T) {
 	t.Parallel()
 	sink := node(t, func(c *net.TCPConn, _ int) { io.Copy(io.Discard, c) })
 	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
@@ -375,7 +375,7 @@ func TestAFloodOfKeyUpdatesIsHeldBack(t *testing.T) {
 	}
 }
 
-func TestAFloodOfRecordsWithoutMeaningEnds(t *testing.T) {
+func TestFloodOfUselessRecordsClosesConnection(t *testing.T) {
 	d := openTLS(t, echo, nil)
 	f := d.forge()
 	var all []byte
@@ -389,7 +389,7 @@ func TestAFloodOfRecordsWithoutMeaningEnds(t *testing.T) {
 }
 
 // A request's records, wherever the stream is cut into segments.
-func TestEverySplitOfTheRecordsGivesTheSameAnswer(t *testing.T) {
+func TestEverySplitOfTLSRecordsGivesTheSameResponse(t *testing.T) {
 	d := openTLS(t, echo, nil)
 	f := d.forge()
 	br := bufio.NewReader(f)
@@ -409,7 +409,7 @@ func TestEverySplitOfTheRecordsGivesTheSameAnswer(t *testing.T) {
 	}
 }
 
-func TestRecordsKeepToTheListenersSize(t *testing.T) {
+func TestTLSRecordsRespectListenerRecordSize(t *testing.T) {
 	const size, overhead = 1500, 100
 	node := func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, 1<<20)) }
 	d := openTLS(t, node, func(d *tlsProxy, _ *roost.Snapshot) { d.set.MaxRecord = size })

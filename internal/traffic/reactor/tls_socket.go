@@ -27,7 +27,7 @@ type tlsSocket struct {
 // after it.
 type wouldBlock struct{}
 
-func (wouldBlock) Error() string   { return "nothing to read for now" }
+func (wouldBlock) Error() string   { return "read would block" }
 func (wouldBlock) Timeout() bool   { return false }
 func (wouldBlock) Temporary() bool { return true }
 

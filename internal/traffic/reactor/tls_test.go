@@ -206,7 +206,7 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s %s", r.Header.Get("X-Forwarded-Proto"), body)
 }
 
-func TestRequestsComeOverEveryVersionAndKeyOfTLS(t *testing.T) {
+func TestRequestsWorkWithEveryTLSVersionAndKeyType(t *testing.T) {
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
@@ -257,7 +257,7 @@ func TestHandshakesAndRecordsMayComeByteByByte(t *testing.T) {
 	}
 }
 
-func TestWhatTheClientIsIsToldByItsCertificate(t *testing.T) {
+func TestClientIdentityComesFromItsCertificate(t *testing.T) {
 	cert, authorities := certificate(t, p256(t), func(c *x509.Certificate) { c.Subject = pkix.Name{CommonName: "device-7"} })
 	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) {
 		d.conf.ClientAuth, d.conf.ClientCAs = tls.VerifyClientCertIfGiven, authorities
@@ -285,7 +285,7 @@ func TestWhatTheClientIsIsToldByItsCertificate(t *testing.T) {
 	}
 }
 
-func TestHTTP2KnowsOfItsTLS(t *testing.T) {
+func TestHTTP2StreamsInheritTLSState(t *testing.T) {
 	d := openTLS(t, echo, nil)
 	conf := d.client()
 	conf.NextProtos = nil
@@ -341,7 +341,7 @@ func TestPipelinedRequestsGoToNodesOfBothVersions(t *testing.T) {
 
 }
 
-func TestLargeBodiesComeThroughWhole(t *testing.T) {
+func TestLargeBodiesArriveIntactOverTLS(t *testing.T) {
 	const size = 8 << 20
 	body := make([]byte, size)
 	rand.Read(body)
@@ -377,7 +377,7 @@ func TestLargeBodiesComeThroughWhole(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoClientHelloIsRefused(t *testing.T) {
+func TestInvalidClientHelloIsRefused(t *testing.T) {
 	d := openTLS(t, echo, nil)
 	for _, x := range []struct {
 		name, sent string
@@ -407,7 +407,7 @@ func TestWhatIsNoClientHelloIsRefused(t *testing.T) {
 	}
 }
 
-func TestAHandshakeHasItsTime(t *testing.T) {
+func TestHandshakeTimesOut(t *testing.T) {
 	d := openTLS(t, echo, func(d *tlsProxy, s *roost.Snapshot) { d.set.HeadTimeout = 50 * time.Millisecond })
 	half := d.dial() // half a ClientHello
 	stall := d.dial()
@@ -425,7 +425,7 @@ func TestAHandshakeHasItsTime(t *testing.T) {
 	}
 }
 
-func TestAHandshakeWaitsInLineWhenTooManyAreUnderWay(t *testing.T) {
+func TestHandshakesOverLimitAreQueued(t *testing.T) {
 	d := openTLS(t, echo, nil)
 	l := d.e.loops[0]
 	on := func(f func(l *loop)) {

@@ -21,7 +21,7 @@ import (
 //	tunnelTimeout     a deadline has expired
 //	shutdownTunnel    the node was cut (node_evict.go): half-close both sides
 //	moveTunnel        the key has a new owner (move_redirect.go)
-//	cutTunnel         abort the tunnel
+//	abortTunnel       reset both connections at once
 //	endTunnel         close both connections and record the tunnel
 
 // tunnel is the state of a tunnel. It may stay open for weeks and has no idle timeout; TCP
@@ -130,9 +130,9 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 	t := c.tunnel
 	if t.session != nil {
 		if gone {
-			l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errLeft)
+			l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errClientLeft)
 		} else if t.is(awaitsFirst) {
-			l.readIntroduction(t)
+			l.readFirstMessage(t)
 		}
 		return // reading starts once the node is connected
 	}
@@ -296,9 +296,9 @@ func (l *loop) endIfDone(t *tunnel) bool {
 }
 
 const (
-	causeCut    = "the node was taken out of service"
-	causeSilent = "half-closed connection timed out"
-	causeSlow   = "write timed out: peer is not reading"
+	causeCut               = "the node was taken out of service"
+	causeHalfClosedTimeout = "half-closed connection timed out"
+	causeWriteTimeout      = "write timed out: peer is not reading"
 )
 
 // tunnelBroke ends the tunnel because the connection c broke.
@@ -315,24 +315,24 @@ func (l *loop) tunnelTimeout(c *conn) {
 	t := c.tunnel
 	switch {
 	case t.is(awaitsFirst):
-		l.introduced(t)
+		l.redirectAfterFirstMessage(t)
 	// The client has not read the TLS layer's output.
 	case t.session != nil && !t.session.dialing.resolving:
-		l.tcpFailed(t, roost.StageConnect, roost.FaultClientSlow, errReadSlow)
+		l.tcpFailed(t, roost.StageConnect, roost.FaultClientSlow, errClientWriteTimeout)
 	case t.session != nil:
-		l.tcpFailed(t, roost.StageConnect, roost.FaultResolve, errConnectSlow)
+		l.tcpFailed(t, roost.StageConnect, roost.FaultResolve, errConnectTimeout)
 	case t.endingSince != 0:
 		l.endTunnel(t, true, causeCut, l.abort)
 	case t.is(moving):
 		l.redirects.continueMove(t)
-	case c.writeBlocked() && l.waitsItsTurn(c, time.Duration(t.sendTimeout.nanos())):
+	case c.writeBlocked() && l.blockedByOtherStreams(c, time.Duration(t.sendTimeout.nanos())):
 		l.setTunnelTimeout(t, c)
 	case c.writeBlocked():
-		l.endTunnel(t, true, causeSlow, l.abort)
+		l.endTunnel(t, true, causeWriteTimeout, l.abort)
 	case t.endedByNode():
 		l.endTunnel(t, false, "", l.close)
 	default:
-		l.endTunnel(t, true, causeSilent, l.abort)
+		l.endTunnel(t, true, causeHalfClosedTimeout, l.abort)
 	}
 }
 
@@ -356,16 +356,17 @@ func (l *loop) shutdownTunnel(t *tunnel) {
 	}
 }
 
-func (l *loop) cutTunnel(c *conn) {
+// abortTunnel resets a tunnel at once. Tunnels to a cut node close gracefully; see shutdownTunnel.
+func (l *loop) abortTunnel(c *conn) {
 	t := c.tunnel
 	switch tcp := t.session; {
 	case tcp == nil:
-		l.endTunnel(t, true, errCut.Error(), l.abort)
+		l.endTunnel(t, true, errAborted.Error(), l.abort)
 	// The session is waiting, or a panic occurred between two attempts.
 	case tcp.Attempt.Live == nil || tcp.Attempt.Ended:
 		l.rejectTCP(c, tcp, proxy.LocalReply{})
 	default:
-		l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errCut)
+		l.tcpFailed(t, roost.StageConnect, roost.FaultClientGone, errAborted)
 	}
 }
 

@@ -165,7 +165,7 @@ func (l *loop) tcpFailed(t *tunnel, stage roost.Stage, fault roost.Fault, err er
 	}
 }
 
-var errLeft = errors.New("the client left before its node was reached")
+var errClientLeft = errors.New("the client disconnected before the node was connected")
 
 // localAddr returns the address that the client connected to, if the pool sends a PROXY header.
 // Otherwise it returns the zero value.

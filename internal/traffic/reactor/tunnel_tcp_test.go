@@ -37,7 +37,7 @@ func echoes(t testing.TB, greeting string) string {
 	})
 }
 
-func TestAStreamNeedsNoByteOfItsClient(t *testing.T) {
+func TestRawConnectionIsProxiedBeforeClientSends(t *testing.T) {
 	p := startProxy(t, serveTCP, echoes(t, "220 hello\r\n"))
 	c, br := p.dial("")
 	if s, err := br.ReadString('\n'); s != "220 hello\r\n" {
@@ -72,7 +72,7 @@ func TestTheFirstBytesGiveTheKey(t *testing.T) {
 	}
 }
 
-func TestATLSClientsNameGivesTheKeyAndTLSPassesThrough(t *testing.T) {
+func TestSNIIsTheKeyInTLSPassthrough(t *testing.T) {
 	srv := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.TLS.ServerName) }))
 	defer srv.Close()
 	p := startProxy(t, func(s *setup) {
@@ -96,7 +96,7 @@ func TestATLSClientsNameGivesTheKeyAndTLSPassesThrough(t *testing.T) {
 	}
 }
 
-func TestAStreamUnderTLSIsJudgedByItsPlaintext(t *testing.T) {
+func TestRawTLSConnectionIsRoutedByPlaintext(t *testing.T) {
 	cert, ca := certificate(t, p256(t), nil)
 	for _, bySNI := range []bool{true, false} {
 		p := startProxy(t, func(s *setup) {
@@ -141,7 +141,7 @@ func (s slowly) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-func TestAClientThatIsNotToBeServedIsReset(t *testing.T) {
+func TestRejectedRawClientIsReset(t *testing.T) {
 	for _, c := range []struct {
 		why    string
 		change func(*setup)
@@ -188,7 +188,7 @@ func (r *testProxy) refused(says string) {
 
 var everywhere = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 
-func TestAListenerOfStreamsHasALimitOfConnections(t *testing.T) {
+func TestTCPListenerLimitsConnections(t *testing.T) {
 	p := startProxy(t, func(s *setup) { serveTCP(s); s.listener.MaxConns = 1 }, echoes(t, "hi"))
 	_, br := p.dial("")
 	br.ReadByte() // it stands
@@ -220,7 +220,7 @@ func silence(t testing.TB) string {
 	}
 }
 
-func TestAStreamTriesAnotherNodeWhenOneIsNotThere(t *testing.T) {
+func TestRawConnectionTriesNextNodeAfterDialFailure(t *testing.T) {
 	p := startProxy(t, func(s *setup) { serveTCP(s); s.pool.ConnectTimeout = 100 * time.Millisecond }, porttest.Free(t), silence(t), echoes(t, ""))
 	c, br := p.dial("once")
 	c.CloseWrite()
@@ -247,7 +247,7 @@ func TestANodesNameIsResolved(t *testing.T) {
 	}
 }
 
-func TestAClientThatLeavesWhileItsNodeIsDialledLeavesNothingBehind(t *testing.T) {
+func TestClientDisconnectDuringDialLeaksNothing(t *testing.T) {
 	p := startProxy(t, serveTCP, silence(t))
 	c, _ := p.dial("x")
 	for p.live().InFlight.Load() == 0 { // the attempt has begun
@@ -268,7 +268,7 @@ func TestAClientThatLeavesWhileItsNodeIsDialledLeavesNothingBehind(t *testing.T)
 	}
 }
 
-func TestAPROXYHeaderSaysWhoTheClientIs(t *testing.T) {
+func TestPROXYHeaderSetsClientAddress(t *testing.T) {
 	for _, version := range []uint8{0, 1, 2} {
 		heard := make(chan string, 1)
 		p := startProxy(t, func(s *setup) {
@@ -336,7 +336,7 @@ func TestHTTPWithPROXYHeaders(t *testing.T) {
 	}
 }
 
-func TestWithoutAPROXYHeaderTheNodeIsToldOfTheSocket(t *testing.T) {
+func TestNodeGetsSocketAddressWithoutIncomingPROXYHeader(t *testing.T) {
 	heard := make(chan []byte, 1)
 	p := startProxy(t, func(s *setup) { serveTCP(s); s.pool.SendProxy = 1 }, node(t, func(c *net.TCPConn, _ int) {
 		b, _ := io.ReadAll(c)

@@ -37,7 +37,7 @@ func TestBytesReadAheadOfATunnelAreNotLost(t *testing.T) {
 	}
 }
 
-func TestTheSidesOfATunnelEndOneByOne(t *testing.T) {
+func TestTunnelSidesCloseIndependently(t *testing.T) {
 	p := startProxy(t, nil, upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) {
 		b, _ := io.ReadAll(br) // until the client has ended its side
 		io.WriteString(c, "you said "+string(b))
@@ -70,7 +70,7 @@ func TestTheSidesOfATunnelEndOneByOne(t *testing.T) {
 	}
 }
 
-func TestASideThatBreaksBreaksTheOther(t *testing.T) {
+func TestBrokenTunnelSideResetsTheOther(t *testing.T) {
 	p := startProxy(t, nil, upgradingNode(t, "half of it", func(c *net.TCPConn, br *bufio.Reader) { c.SetLinger(0) }))
 	_, br := p.tunnel("")
 	if b, err := io.ReadAll(br); !errors.Is(err, syscall.ECONNRESET) || string(b) != "half of it" {
@@ -96,7 +96,7 @@ func TestASideThatBreaksBreaksTheOther(t *testing.T) {
 	}
 }
 
-func TestAResetIsSeenBehindAnEnd(t *testing.T) {
+func TestResetAfterHalfCloseIsDetected(t *testing.T) {
 	p := startProxy(t, nil, upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) {
 		br.ReadByte()
 		io.ReadAll(br) // its end came
@@ -109,7 +109,7 @@ func TestAResetIsSeenBehindAnEnd(t *testing.T) {
 	p.wait(1)
 }
 
-func TestAHalfEndedTunnelDoesNotLastForEver(t *testing.T) {
+func TestHalfClosedTunnelTimesOut(t *testing.T) {
 	p := startProxy(t, func(s *setup) { s.pool.BodyTimeout = 30 * time.Millisecond },
 		upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) {
 			c.CloseWrite()
@@ -117,16 +117,16 @@ func TestAHalfEndedTunnelDoesNotLastForEver(t *testing.T) {
 		}))
 	_, br := p.tunnel("")
 	io.Copy(io.Discard, br) // and then says nothing, without ending its side
-	if r := p.wait(1); !r.Aborted || r.Cause != causeSilent {
+	if r := p.wait(1); !r.Aborted || r.Cause != causeHalfClosedTimeout {
 		t.Errorf("%+v", r)
 	}
 }
 
-func TestASideThatTakesNothingEndsItsTunnel(t *testing.T) {
+func TestTunnelEndsWhenASideStopsReading(t *testing.T) {
 	p := startProxy(t, func(s *setup) { s.listener.SendTimeout = 100 * time.Millisecond },
 		upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) { io.Copy(c, zeros{}) }))
 	p.tunnel("")
-	if r := p.wait(1); !r.Aborted || r.Cause != causeSlow || r.BytesOut == 0 {
+	if r := p.wait(1); !r.Aborted || r.Cause != causeWriteTimeout || r.BytesOut == 0 {
 		t.Errorf("%+v", r)
 	}
 }
@@ -159,7 +159,7 @@ func TestTunnelsToANodeThatIsCutEnd(t *testing.T) {
 	}
 }
 
-func TestATunnelLivesUntilItIsCutOff(t *testing.T) {
+func TestTunnelSurvivesRetireUntilShutdownAbortsIt(t *testing.T) {
 	p := startProxy(t, nil, upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) { io.Copy(c, br) }))
 	c, br := p.tunnel("")
 	p.engine.Retire(0)
@@ -177,7 +177,7 @@ func TestATunnelLivesUntilItIsCutOff(t *testing.T) {
 }
 
 // What goes through is what came, in whatever pieces, at whatever pace, and however much of it is under way at a time.
-func TestATunnelIsTheSameAsAWire(t *testing.T) {
+func TestTunnelForwardsBytesUnchanged(t *testing.T) {
 	for seed := range uint64(8) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		size := 1 << (10 + rnd.IntN(13))
@@ -227,7 +227,7 @@ func TestATunnelAllocatesNothing(t *testing.T) {
 }
 
 // Many connections come and go, ended by either side, in order and not; nothing of them is left.
-func TestTenThousandTunnelsLeaveNothingBehind(t *testing.T) {
+func TestTenThousandTunnelsLeakNothing(t *testing.T) {
 	echoes(t, "") // the runtime has its own descriptors now
 	before := descriptors(t)
 	t.Run("10000", comeAndGo)

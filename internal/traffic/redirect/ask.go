@@ -52,11 +52,11 @@ type Answer struct {
 func ReadAnswer(status int, body []byte) (Answer, error) {
 	switch {
 	case status == 200 && len(body) > MaxAnswer:
-		return Answer{}, fmt.Errorf("its answer has more than %d bytes", MaxAnswer)
+		return Answer{}, fmt.Errorf("response is larger than %d bytes", MaxAnswer)
 	case status == 200:
 		return Answer{Message: body}, nil
 	case status == 202, status == 204:
 		return Answer{NodeTells: status == 202}, nil
 	}
-	return Answer{}, fmt.Errorf("status %d, and not 200, 202 or 204", status)
+	return Answer{}, fmt.Errorf("unexpected status %d; want 200, 202 or 204", status)
 }

@@ -30,7 +30,7 @@ func after(p Protocol, client, node string) Protocol {
 	return f.Protocol
 }
 
-func TestMessagesEndWhereTheyEnd(t *testing.T) {
+func TestFramingFindsMessageBoundaries(t *testing.T) {
 	x := func(n int) string { return strings.Repeat("\n", n) }
 	for i, c := range []struct {
 		start    Protocol
@@ -75,7 +75,7 @@ func TestMessagesEndWhereTheyEnd(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotUnderstoodIsNotFollowed(t *testing.T) {
+func TestUnknownProtocolIsTreatedAsOpaque(t *testing.T) {
 	for _, first := range []string{"\x16\x03\x01\n", "\x10\x00", "\x10\x20\x00\x04MQTX", "\x10\x02\x00\x04", connect5 + "\x30\xff\xff\xff\xff"} {
 		var f Framing
 		if f.Scan(Client, []byte(first)); f.Follows(Client) || f.Framed(Client) || !f.Introduced() {

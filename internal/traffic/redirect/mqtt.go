@@ -53,7 +53,7 @@ func (f *Framing) scanPackets(s Side, b []byte, mask uint32) (end int) {
 		}
 		i += n
 		if ended := p.header == 0 && p.left == 0; !ok || ended && f.kinds[s] == maybeMQTT {
-			f.giveUpPackets(s)
+			f.stopParsingPackets(s)
 		} else if ended {
 			end = i
 		}
@@ -83,12 +83,12 @@ func (f *Framing) matchName(p *packet, c byte) bool {
 	return true
 }
 
-func (f *Framing) giveUpPackets(s Side) { f.kinds[s], f.Partial[s].packet = opaque, packet{} }
+func (f *Framing) stopParsingPackets(s Side) { f.kinds[s], f.Partial[s].packet = opaque, packet{} }
 
 func maskAfter(mask uint32, n int) uint32 { return bits.RotateLeft32(mask, -8*(n%4)) }
 
-// referTo returns a CONNACK or DISCONNECT that refers the client to other servers (MQTT 5.0, 4.11).
-func referTo(first byte, servers string) []byte {
+// serverReferencePacket returns a CONNACK or DISCONNECT that refers the client to other servers (MQTT 5.0, 4.11).
+func serverReferencePacket(first byte, servers string) []byte {
 	var body []byte
 	if first == connack {
 		body = append(body, 0) // Session Present is 0

@@ -77,7 +77,7 @@ func (f *Framing) scanFrames(s Side, b []byte) (end int) {
 		case len(data) > 0:
 			f.scanPackets(s, data, mask)
 		case w.first&extended != 0:
-			f.giveUpPackets(s)
+			f.stopParsingPackets(s)
 		case w.first&opcode == opClose && s == Node:
 			f.flags |= dismissed
 		}

@@ -57,10 +57,10 @@ func (n *Notice) Words(p Protocol, text string) (words []byte, ok bool) {
 	case text != "":
 		return p.Close(n.fill(text)), true
 	case p.kinds[Node] == mqtt5 && n.AtStart:
-		return n.refer(p, connack, servers)
+		return n.mqttRedirect(p, connack, servers)
 	// A DISCONNECT must not precede the CONNACK (MQTT 5.0, 3.14).
 	case p.kinds[Node] == mqtt5 && p.flags&accepted != 0:
-		return n.refer(p, disconnect, servers)
+		return n.mqttRedirect(p, disconnect, servers)
 	case !p.webSocket() || p.mqtt() || p.flags&dismissed != 0 || len(n.To.Address) > maxCloseReason:
 		return p.Close(nil), false
 	case len(servers) > maxCloseReason:
@@ -72,11 +72,11 @@ func (n *Notice) Words(p Protocol, text string) (words []byte, ok bool) {
 // MaxReference exceeds the size of any MQTT packet that refers to two hosts.
 const MaxReference = 1 << 10
 
-// refer builds an MQTT redirect. It omits the balancer's address if the packet would exceed the
+// mqttRedirect builds an MQTT redirect. It omits the balancer's address if the packet would exceed the
 // client's maximum size (MQTT 5.0, 3.1.2.11.4).
-func (n *Notice) refer(p Protocol, first byte, servers string) (words []byte, ok bool) {
+func (n *Notice) mqttRedirect(p Protocol, first byte, servers string) (words []byte, ok bool) {
 	for _, names := range [...]string{servers, n.To.Address} {
-		if b := referTo(first, names); n.MaxPacket == 0 || uint32(len(b)) <= n.MaxPacket {
+		if b := serverReferencePacket(first, names); n.MaxPacket == 0 || uint32(len(b)) <= n.MaxPacket {
 			return p.Close(b), true
 		}
 	}

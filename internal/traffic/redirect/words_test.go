@@ -13,7 +13,7 @@ func notice() *Notice {
 	return &Notice{Key: "acme", To: Target{"b2", "b", 1, "b:1"}, Balancer: "lb:2"}
 }
 
-func TestEachProtocolHasItsWords(t *testing.T) {
+func TestRedirectMessageOfEachProtocol(t *testing.T) {
 	const reference, closed = "\x9c\x0b\x1c\x00\x08b:1 lb:2", "\x88\x02\x03\xf4"
 	for i, c := range []struct {
 		p          Protocol
@@ -42,7 +42,7 @@ func TestEachProtocolHasItsWords(t *testing.T) {
 	}
 }
 
-func TestACloseFrameHasWholeAddresses(t *testing.T) {
+func TestCloseFrameNeverTruncatesAddresses(t *testing.T) {
 	for size, want := range map[int]int{118: 123, 119: 119, 123: 123, 124: 0} {
 		n := notice()
 		n.To.Address = strings.Repeat("a", size)
@@ -52,7 +52,7 @@ func TestACloseFrameHasWholeAddresses(t *testing.T) {
 	}
 }
 
-func TestTargets(t *testing.T) {
+func TestTargetOfUsesPublicHostAndNamedPort(t *testing.T) {
 	for _, c := range [][4]string{ // address, public host, port, target
 		{"10.0.0.1:80", "", "", "10.0.0.1:80"}, {"[fd00::1]:80", "", "mqtt", "[fd00::1]:1883"}, {"10.0.0.1:80", "b.test", "mqtt", "b.test:1883"},
 		{"10.0.0.1:80", "fd00::2", "", "[fd00::2]:80"}, {"10.0.0.1:80", "", "other", ""}, {"unix:/a:1", "b", "", ""}, {"a:1", "b\r\nc", "", ""},
@@ -64,7 +64,7 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-func TestTheQuestionHasTheFirstMessageWithoutItsFrame(t *testing.T) {
+func TestCallbackRequestHasUnframedFirstMessage(t *testing.T) {
 	const want = `{"when":"move","protocol":"websocket","pool":"p","key":"acme","first_bytes":"SGVsbG8=","from":"b1",` +
 		`"targets":[{"name":"b2","host":"b","port":1,"address":"b:1"}],"balancer":"lb:2"}`
 	if got := notice().Question(WebSocket(), "p", "b1", []byte(hello)); string(got) != want {

@@ -18,7 +18,7 @@ func Bind(rt *roost.Route, want []string) (*roost.Route, []string, error) {
 			return i
 		}
 		if len(want) == roost.MaxWant {
-			err = fmt.Errorf("field %q is one too many: the routes of one listener can look at %d", name, roost.MaxWant)
+			err = fmt.Errorf("cannot use field %q: the routes of one listener can use at most %d header fields", name, roost.MaxWant)
 			return 0
 		}
 		want = append(want, name)

@@ -110,7 +110,7 @@ func TestEverySourceYieldsItsPartOfTheRequest(t *testing.T) {
 	}
 }
 
-func TestWithoutAVerifiedCertificateItsNamesAreNoKey(t *testing.T) {
+func TestUnverifiedCertificateYieldsNoKey(t *testing.T) {
 	for _, name := range []string{"cn", "o", "ou", "dns", "uri", "email", "spiffe"} {
 		rt, want := keyed(t, roost.Match{Text: "/"}, "cert:"+name, "", "")
 		for _, names := range []*roost.CertNames{nil, {}} {
@@ -175,7 +175,7 @@ func TestTheFirstKeyPresentWins(t *testing.T) {
 	}
 }
 
-func TestARequestWithoutKeyMayHaveItsClientAsKey(t *testing.T) {
+func TestMissingKeyMayFallBackToClientAddress(t *testing.T) {
 	rt, _ := compile(t, roost.Match{}, "query:no")
 	r := request("GET", "", "/", nil)
 	Match(&roost.ListenerView{Routes: []*roost.Route{rt}}, r)
@@ -198,7 +198,7 @@ func TestARequestWithoutKeyMayHaveItsClientAsKey(t *testing.T) {
 	}
 }
 
-func TestKeysAreCutAtTheirLimitAndScratchOfThatSizeNeverGrows(t *testing.T) {
+func TestKeysAreTruncatedAndScratchBufferNeverGrows(t *testing.T) {
 	long := strings.Repeat("x", roost.MaxKey)
 	for _, text := range []string{"path", "query:q", "{path}{query:q}{client_ip}{method}{jwt:c}", "{path}{path}{path}", "jwt:c"} {
 		rt, want := compile(t, roost.Match{}, text)
@@ -212,34 +212,34 @@ func TestKeysAreCutAtTheirLimitAndScratchOfThatSizeNeverGrows(t *testing.T) {
 	}
 }
 
-func TestBadKeysAreRefusedWithThePlaceOfTheFault(t *testing.T) {
+func TestInvalidKeysAreRejectedWithErrorOffset(t *testing.T) {
 	for text, want := range map[string]struct {
 		off int
 		msg string
 	}{
-		"":                  {0, "nothing is named"},
-		"{}":                {1, "nothing is named"},
+		"":                  {0, "missing name"},
+		"{}":                {1, "missing name"},
 		"pth":               {0, `"pth" is not a part of a request`},
 		"{app}/{fun}":       {7, `"fun" is not a capture`},
 		"app":               {0, `app is a capture; write "{app}"`},
 		"{fn...}":           {3, "write {fn}"},
 		"{app":              {0, "never closed"},
 		"a{{{app":           {3, "never closed"},
-		"{app}}":            {5, "closes nothing"},
+		"{app}}":            {5, "unmatched closing brace"},
 		"plain":             {0, "not a part of a request"},
 		"{{plain}}":         {0, "same key"},
-		"path:x":            {4, "nothing follows path"},
-		"client_ip:":        {9, "nothing follows client_ip"},
-		"path[x]":           {5, `"x" is not the number`},
-		"path[64]":          {5, "not the number"},
+		"path:x":            {4, "unexpected text after path"},
+		"client_ip:":        {9, "unexpected text after client_ip"},
+		"path[x]":           {5, `"x" is not a segment index`},
+		"path[64]":          {5, "not a segment index"},
 		"path[0":            {4, "never closed"},
-		"path[0]x":          {7, "nothing follows"},
+		"path[0]x":          {7, "unexpected text after"},
 		"header:":           {7, "a name is missing"},
 		"header":            {6, "a name is missing"},
-		"header:X Org":      {8, "cannot stand in the name of a header"},
+		"header:X Org":      {8, "is not allowed in a header name"},
 		"header:Host":       {7, "write host"},
-		"x{header:h\u00fc}": {10, "cannot stand"},
-		"cookie:a;b":        {8, "cannot stand in the name of a cookie"},
+		"x{header:h\u00fc}": {10, "is not allowed"},
+		"cookie:a;b":        {8, "is not allowed in a cookie name"},
 		"{query:}":          {7, "a name is missing"},
 		"jwt:":              {4, "a name is missing"},
 		"{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}{method}": {128, "at most 16 parts"},
@@ -260,10 +260,10 @@ func TestBadKeysAreRefusedWithThePlaceOfTheFault(t *testing.T) {
 	_, err = ParseRegexp(strings.Repeat("a", MaxText+1))
 	wantFault(t, "a...", err, MaxText, "at most")
 	_, err = ParseField("a b")
-	wantFault(t, "a b", err, 1, "cannot stand")
+	wantFault(t, "a b", err, 1, "is not allowed")
 }
 
-func TestUnknownWordsComeWithThoseThatAreKnown(t *testing.T) {
+func TestUnknownWordErrorListsKnownWords(t *testing.T) {
 	_, err := ParseKey("{ap}", Scope{Captures: []string{"app"}})
 	se := err.(*SyntaxError)
 	if se.Got != "ap" || se.Known[0] != "app" || len(se.Known) < 5 {
@@ -271,7 +271,7 @@ func TestUnknownWordsComeWithThoseThatAreKnown(t *testing.T) {
 	}
 }
 
-func TestFieldsOfOneListenerShareItsSlots(t *testing.T) {
+func TestRoutesOfOneListenerShareFieldSlots(t *testing.T) {
 	a, want := compile(t, roost.Match{Fields: []roost.FieldMatch{{Name: "x-a"}}}, "{header:X-B}{cookie:c}", "jwt:x")
 	if got := strings.Join(want, " "); got != "x-a x-b cookie authorization" {
 		t.Errorf("slots: %s", got)
@@ -290,12 +290,12 @@ func TestFieldsOfOneListenerShareItsSlots(t *testing.T) {
 	for i := range roost.MaxWant {
 		full = append(full, fmt.Sprintf("x-%d", i))
 	}
-	if _, _, err := Bind(a, full); err == nil || !strings.Contains(err.Error(), "one too many") {
+	if _, _, err := Bind(a, full); err == nil || !strings.Contains(err.Error(), "cannot use field") {
 		t.Errorf("a 17th field: %v", err)
 	}
 }
 
-func TestAProgramOnAnUncheckedTokenSaysSo(t *testing.T) {
+func TestKeyProgramReportsUnverifiedToken(t *testing.T) {
 	for text, want := range map[string]bool{"path": false, "jwt:a": true, "{path}{jwt:a}": true} {
 		p, err := ParseKey(text, Scope{})
 		if err != nil || p.Unverified() != want {

@@ -11,7 +11,7 @@ import (
 )
 
 // The index finds what a look at all routes finds, the captures included, whatever the routes are made of.
-func TestTheIndexFindsTheRouteThatAWalkFinds(t *testing.T) {
+func TestHostIndexAgreesWithLinearScan(t *testing.T) {
 	label := rapid.SampledFrom([]string{"a", "b", "c", "xn--a", "1"})
 	name := rapid.Map(rapid.SliceOfN(label, 1, 10), func(l []string) string { return strings.Join(l, ".") })
 	common := rapid.SampledFrom([]string{"a", "b.a", "c.b.a", "::1", "10.0.0.1"})
@@ -60,7 +60,7 @@ func TestTheIndexFindsTheRouteThatAWalkFinds(t *testing.T) {
 }
 
 // Patterns that ParseHost never returns, and more names with stars inside each other than an index takes, are compared.
-func TestWhatTheIndexCannotHoldIsStillFound(t *testing.T) {
+func TestUnindexableHostsStillMatch(t *testing.T) {
 	var nested roost.Match
 	for i := range 2 * maxNested {
 		nested.Hosts = append(nested.Hosts, "*."+strings.Repeat("a.", i)+"a")

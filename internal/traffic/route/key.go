@@ -75,7 +75,7 @@ type Scope struct {
 func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 	p := roost.KeyProgram{Text: text}
 	if len(text) > MaxText {
-		return p, errorAt(MaxText, "a key's text has at most %d bytes", MaxText)
+		return p, errorAt(MaxText, "a key expression can have at most %d bytes", MaxText)
 	}
 	if !strings.ContainsAny(text, "{}") {
 		op, err := sc.source(text, 0, false)
@@ -102,7 +102,7 @@ func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 			continue
 		}
 		if c == '}' {
-			return p, errorAt(i, "this brace closes nothing; write }} for a brace in the key")
+			return p, errorAt(i, "unmatched closing brace; write }} for a brace in the key")
 		}
 		name, _, ok := strings.Cut(text[i+1:], "}")
 		if !ok {
@@ -121,7 +121,7 @@ func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 	}
 	flush()
 	if parts == 0 {
-		return p, errorAt(0, "this names no part of the request, so every request would have the same key")
+		return p, errorAt(0, "the key uses no part of the request, so every request would have the same key")
 	}
 	return p, nil
 }
@@ -190,7 +190,7 @@ func (sc Scope) source(text string, off int, braces bool) (roost.KeyOp, error) {
 		return op, sc.unknownSource(text, off, braces)
 	}
 	if has {
-		return op, errorAt(off+len(word), "nothing follows %s", word)
+		return op, errorAt(off+len(word), "unexpected text after %s", word)
 	}
 	return op, nil
 }
@@ -198,10 +198,10 @@ func (sc Scope) source(text string, off int, braces bool) (roost.KeyOp, error) {
 func (sc Scope) unknownSource(text string, off int, braces bool) error {
 	known := sources()
 	if name, ok := strings.CutSuffix(text, "..."); ok && slices.Contains(sc.Captures, name) {
-		return errorAt(off+len(name), "the dots belong to the match; write {%s}", name)
+		return errorAt(off+len(name), "the dots are only used in the path pattern; write {%s}", name)
 	}
 	if text == "" {
-		return errorAt(off, "nothing is named here; a key is one of %s, or a template of these and captures in braces", strings.Join(known, ", "))
+		return errorAt(off, "missing name; a key is one of %s, or a template of these and captures in braces", strings.Join(known, ", "))
 	}
 	kind := "a part of a request"
 	if braces && len(sc.Captures) > 0 {
@@ -220,9 +220,9 @@ func parseIndex(text string, off int) (roost.KeyOp, error) {
 	case !ok:
 		return roost.KeyOp{}, errorAt(off+open-1, "this bracket is never closed")
 	case tail != "":
-		return roost.KeyOp{}, errorAt(off+open+len(digits)+1, "nothing follows path[...]")
+		return roost.KeyOp{}, errorAt(off+open+len(digits)+1, "unexpected text after path[...]")
 	case err != nil || n < -maxSegment || n > maxSegment:
-		return roost.KeyOp{}, errorAt(off+open, "%q is not the number of a segment; path[0] is the first, path[-1] the last, %d the limit", digits, maxSegment)
+		return roost.KeyOp{}, errorAt(off+open, "%q is not a segment index; path[0] is the first, path[-1] the last, and the limit is %d", digits, maxSegment)
 	}
 	return roost.KeyOp{From: roost.FromSegment, Index: n}, nil
 }
@@ -235,9 +235,9 @@ func checkCertName(arg string, off int) error {
 	}
 	known := "cert:" + strings.Join(names, ", cert:")
 	if arg == "" {
-		return errorAt(off, "nothing says which name in the certificate; write one of %s", known)
+		return errorAt(off, "missing certificate field; write one of %s", known)
 	}
-	return &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not a name in a certificate; there is %s", arg, known), Got: arg, Known: names}
+	return &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not a certificate field; use one of %s", arg, known), Got: arg, Known: names}
 }
 
 func checkName(word, arg string, off int) error {
@@ -252,7 +252,7 @@ func checkToken(word, arg string, off int) error {
 	for i := range len(arg) {
 		if c := arg[i]; !unreserved(c) && strings.IndexByte("!#$%&'*+^`|", c) < 0 {
 			r, _ := utf8.DecodeRuneInString(arg[i:])
-			return errorAt(off+i, "%q cannot stand in the name of a %s", r, word)
+			return errorAt(off+i, "%q is not allowed in a %s name", r, word)
 		}
 	}
 	return checkName(word, arg, off)
@@ -264,7 +264,7 @@ func ParseField(name string) (string, error) { return parseField(name, 0) }
 
 func parseField(name string, off int) (string, error) {
 	if equalFold(name, "host") {
-		return "", errorAt(off, "HTTP/2 has no Host field; write host, which is there in every version")
+		return "", errorAt(off, "HTTP/2 has no Host field; write host, which works in every HTTP version")
 	}
 	return strings.ToLower(name), checkToken("header", name, off)
 }
@@ -277,7 +277,7 @@ func ParseToken(text string) (*roost.KeyOp, error) {
 		return nil, err
 	}
 	if op.From != roost.FromField && op.From != roost.FromCookie && op.From != roost.FromQuery {
-		return nil, errorAt(0, "a token is in header:NAME, cookie:NAME or query:NAME")
+		return nil, errorAt(0, "a token must come from header:NAME, cookie:NAME or query:NAME")
 	}
 	if op.From == roost.FromField {
 		op.Name = "" // the field's whole value is the token

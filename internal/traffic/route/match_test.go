@@ -78,7 +78,7 @@ func TestPathsAreComparedInNormalForm(t *testing.T) {
 	}
 }
 
-func TestPathsThatSomeNodeReadsAsDottedAreFound(t *testing.T) {
+func TestDisguisedDotSegmentsAreDetected(t *testing.T) {
 	for path, want := range map[string]bool{
 		"/":             false,
 		"/a.b/c..":      false,
@@ -106,7 +106,7 @@ func TestPathsThatSomeNodeReadsAsDottedAreFound(t *testing.T) {
 	}
 }
 
-func TestHostnameIsWithoutPortAndBrackets(t *testing.T) {
+func TestHostnameStripsPortAndBrackets(t *testing.T) {
 	for host, want := range map[string]string{
 		"":                "",
 		"example.com":     "example.com",
@@ -125,7 +125,7 @@ func TestHostnameIsWithoutPortAndBrackets(t *testing.T) {
 	}
 }
 
-func TestPatternsTakeWholeSegments(t *testing.T) {
+func TestPatternsMatchWholeSegments(t *testing.T) {
 	for _, c := range []struct {
 		pattern, path string
 		captures      string // joined by |; "no" when nothing matches
@@ -356,7 +356,7 @@ func takesAll(a, b *roost.Route) bool {
 	return all || taken("")
 }
 
-func TestARouteBehindOneThatCoversItIsNeverReached(t *testing.T) {
+func TestShadowedRouteIsNeverReached(t *testing.T) {
 	segment := rapid.SampledFrom([]string{"a", "b", "", "{c}"})
 	draw := func(t *rapid.T, name string) roost.Match {
 		var m roost.Match
@@ -403,7 +403,7 @@ func TestARouteBehindOneThatCoversItIsNeverReached(t *testing.T) {
 	})
 }
 
-func TestCoversIsNotBlind(t *testing.T) {
+func TestCoversDetectsShadowedPatterns(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
 		want bool
@@ -421,7 +421,7 @@ func TestCoversIsNotBlind(t *testing.T) {
 	}
 }
 
-func TestBadPatternsAreRefusedWithThePlaceOfTheFault(t *testing.T) {
+func TestInvalidPatternsAreRejectedWithErrorOffset(t *testing.T) {
 	for text, want := range map[string]struct {
 		off int
 		msg string
@@ -429,20 +429,20 @@ func TestBadPatternsAreRefusedWithThePlaceOfTheFault(t *testing.T) {
 		"":                                     {0, "begins with a slash"},
 		"r/x":                                  {0, "begins with a slash"},
 		"/r/{app":                              {3, "never closed"},
-		"/r/{}/x":                              {4, `"" is not a name`},
-		"/r/{a b}":                             {4, `"a b" is not a name`},
-		"/r/{1a}":                              {4, "is not a name"},
+		"/r/{}/x":                              {4, `"" is not a valid capture name`},
+		"/r/{a b}":                             {4, `"a b" is not a valid capture name`},
+		"/r/{1a}":                              {4, "is not a valid capture name"},
 		"/r/{app}x":                            {8, "whole segment"},
 		"/r/x{app}":                            {4, "whole segment"},
 		"/r/a}":                                {4, "whole segment"},
-		"/r/{a...}/x":                          {3, "takes the rest"},
-		"/r/{a}/{a}":                           {8, "{a} is there twice"},
+		"/r/{a...}/x":                          {3, "matches the rest"},
+		"/r/{a}/{a}":                           {8, "{a} appears twice"},
 		"/r/{host}":                            {4, "another name"},
 		"/r/{path...}":                         {4, "another name"},
-		"*":                                    {0, "all paths are /*"},
-		"*.php":                                {0, "endings cannot be matched"},
-		"^/api":                                {0, "no regular expression"},
-		"~* /api":                              {0, "no regular expression"},
+		"*":                                    {0, "write /* for all paths"},
+		"*.php":                                {0, "cannot match suffixes"},
+		"^/api":                                {0, "not a regular expression"},
+		"~* /api":                              {0, "not a regular expression"},
 		"/api*":                                {4, "as in /api/*"},
 		"/x/*.php":                             {3, "as in /api/*"},
 		"/a/*/b":                               {3, "write {name}"},
@@ -479,13 +479,13 @@ func TestBadPatternsAreRefusedWithThePlaceOfTheFault(t *testing.T) {
 		"_":           {0, "leave this out"},
 		".a.b":        {0, "write *.a.b"},
 		"http://a.b/": {0, "write a.b"},
-		"a.*.b":       {2, "stands only in front"},
+		"a.*.b":       {2, "only allowed at the start"},
 		"a.b:80":      {3, "port"},
 		"a..b":        {2, "empty"},
 		".a":          {0, "write *.a"},
 		"b\u00fccher": {1, "Punycode"},
-		"a b":         {1, "cannot stand"},
-		"[::1]:80":    {0, "cannot stand"},
+		"a b":         {1, "is not allowed"},
+		"[::1]:80":    {0, "is not allowed"},
 	} {
 		_, err := ParseHost(text)
 		wantFault(t, text, err, want.off, want.msg)

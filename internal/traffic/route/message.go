@@ -25,19 +25,19 @@ func parseMQTT(arg string, off int) (roost.KeyOp, error) {
 	op := roost.KeyOp{From: roost.FromMQTT, Index: slices.Index(fields, strings.ReplaceAll(strings.ToLower(field), "-", "_")), Name: name}
 	switch {
 	case op.Index < 0:
-		msg := fmt.Sprintf("%q is not a field of MQTT's CONNECT; there is mqtt:%s:NAME", field, strings.Join(fields, ", mqtt:"))
+		msg := fmt.Sprintf("%q is not a field of MQTT's CONNECT; use one of mqtt:%s:NAME", field, strings.Join(fields, ", mqtt:"))
 		return op, &SyntaxError{Off: off, Msg: msg, Got: field, Known: fields}
 	case op.Index == mqttUserProperty:
 		return op, checkName("mqtt:user_property", name, off+len(arg))
 	case named:
-		return op, errorAt(off+len(field), "nothing follows mqtt:%s", field)
+		return op, errorAt(off+len(field), "unexpected text after mqtt:%s", field)
 	}
 	return op, nil
 }
 
 func parseJSON(arg string, off int) (roost.KeyOp, error) {
 	if strings.HasPrefix(arg, "$.") || strings.HasPrefix(arg, ".") {
-		return roost.KeyOp{}, errorAt(off, "a path begins with the name of a member; write for example json:params.org")
+		return roost.KeyOp{}, errorAt(off, "a JSON path must begin with a member name; write for example json:params.org")
 	}
 	return roost.KeyOp{From: roost.FromJSON, Name: arg}, checkName("json", arg, off)
 }

@@ -73,7 +73,7 @@ func groupOfConnect(t testing.TB, groups map[string]string, want string) func() 
 	}
 }
 
-func TestTheGroupOfAConnectTakesNoAllocation(t *testing.T) {
+func TestGroupFromMQTTConnectAllocatesNothing(t *testing.T) {
 	for want, groups := range map[string]map[string]string{"acme": {"Acme": "acme"}, "Acme": {"x": "y"}} {
 		if n := testing.AllocsPerRun(100, groupOfConnect(t, groups, want)); n > 0 {
 			t.Errorf("%v allocations", n)

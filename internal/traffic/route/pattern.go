@@ -36,7 +36,7 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 		return nil, missingSlash(text)
 	}
 	if i := strings.Index(text, ",/"); i >= 0 {
-		return nil, errorAt(i, "one path pattern stands here; write a route for each")
+		return nil, errorAt(i, "only one path pattern is allowed here; write a route for each")
 	}
 	if len(text) > MaxText {
 		return nil, errorAt(MaxText, "a path pattern has at most %d bytes", MaxText)
@@ -51,10 +51,10 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 			return nil, err
 		}
 		if seg.Rest && seg.Name == "" && more {
-			return nil, errorAt(off, "* takes all below, so nothing can follow it; write {name} for one segment")
+			return nil, errorAt(off, "* matches all paths below, so nothing can follow it; write {name} for one segment")
 		}
 		if seg.Rest && more {
-			return nil, errorAt(off, "{%s...} takes the rest of the path, so nothing can follow it", seg.Name)
+			return nil, errorAt(off, "{%s...} matches the rest of the path, so nothing can follow it", seg.Name)
 		}
 		seg.Capture = -1
 		if seg.Name != "" {
@@ -75,11 +75,11 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 func missingSlash(text string) error {
 	switch {
 	case text == "*" || text == "**":
-		return errorAt(0, "a path pattern begins with a slash; all paths are /*")
+		return errorAt(0, "a path pattern begins with a slash; write /* for all paths")
 	case strings.HasPrefix(text, "*"):
-		return errorAt(0, "a path pattern begins with a slash, and endings cannot be matched: it compares whole segments")
+		return errorAt(0, "a path pattern begins with a slash, and cannot match suffixes: it compares whole segments")
 	case strings.HasPrefix(text, "^") || strings.HasPrefix(text, "~"):
-		return errorAt(0, "a path pattern begins with a slash and is no regular expression; {name} is one segment, and /* all below")
+		return errorAt(0, "a path pattern begins with a slash and is not a regular expression; {name} matches one segment, and /* all paths below")
 	}
 	if text != "" && strings.IndexByte("/.:(", text[len(text)-1]) < 0 && !strings.ContainsAny(text, "`(: ") {
 		return errorAt(0, "a path pattern begins with a slash; write /%s", text)
@@ -99,9 +99,9 @@ func parseSegment(part string, off int, before []roost.Segment) (seg roost.Segme
 		part = "{" + name + "}"
 	case strings.HasPrefix(part, "{"):
 	case foreignSyntax.MatchString(part):
-		return seg, errorAt(off, "%q means nothing in a path pattern; write {name} for one segment, or {name...} for the rest", part)
+		return seg, errorAt(off, "%q is not valid in a path pattern; write {name} for one segment, or {name...} for the rest", part)
 	case strings.Contains(part, "*"):
-		return seg, errorAt(off+strings.IndexByte(part, '*'), "* stands for no part of a segment; write it alone and last, as in /api/*, for /api and all below, or {name} for one segment")
+		return seg, errorAt(off+strings.IndexByte(part, '*'), "* cannot match part of a segment; write it as the last segment, as in /api/* for /api and all paths below, or write {name} for one segment")
 	}
 	name, ok := strings.CutPrefix(part, "{")
 	if !ok {
@@ -113,21 +113,21 @@ func parseSegment(part string, off int, before []roost.Segment) (seg roost.Segme
 	case !ok:
 		return seg, errorAt(off, "this brace is never closed in its segment")
 	case rest != "":
-		return seg, errorAt(off+len(part)-len(rest), "a capture is a whole segment; put a slash here, or capture all of it and cut it with a regex")
+		return seg, errorAt(off+len(part)-len(rest), "a capture must be a whole segment; put a slash here, or capture the segment and extract a part with a regex")
 	}
 	seg.Name, seg.Rest = strings.CutSuffix(name, "...")
 	if !isName(seg.Name) {
 		if bare, _, _ := strings.Cut(strings.Trim(seg.Name, "*+?"), ":"); bare != seg.Name && isName(bare) {
-			return seg, errorAt(off+1, "%q is not a name for a capture, which takes any segment; write {%s}, or {%s...} for the rest", seg.Name, bare, bare)
+			return seg, errorAt(off+1, "%q is not a valid capture name, and a capture always matches any segment; write {%s}, or {%s...} for the rest", seg.Name, bare, bare)
 		}
-		return seg, errorAt(off+1, "%q is not a name for a capture; use letters, digits and _", seg.Name)
+		return seg, errorAt(off+1, "%q is not a valid capture name; use letters, digits and _", seg.Name)
 	}
 	if isSource(seg.Name) {
-		return seg, errorAt(off+1, "%s is what keys call another part of a request; give the capture another name", seg.Name)
+		return seg, errorAt(off+1, "%s is reserved for another part of a request in keys; give the capture another name", seg.Name)
 	}
 	for i := range before {
 		if before[i].Name == seg.Name {
-			return seg, errorAt(off+1, "{%s} is there twice", seg.Name)
+			return seg, errorAt(off+1, "{%s} appears twice", seg.Name)
 		}
 	}
 	return seg, nil
@@ -138,11 +138,11 @@ func parseLiteral(part string, off int) (string, error) {
 	for i := range len(part) {
 		switch c := part[i]; {
 		case c == '{' || c == '}':
-			return "", errorAt(off+i, "a capture is a whole segment, as in /a/{name}/b")
+			return "", errorAt(off+i, "a capture must be a whole segment, as in /a/{name}/b")
 		case c == '?' || c == '#':
 			return "", errorAt(off+i, "a path ends before %q; queries are not matched, but a key can be taken from one", c)
 		case c <= ' ' || c == 0x7f:
-			return "", errorAt(off+i, "a path has no spaces and no control characters; write %%%02X", c)
+			return "", errorAt(off+i, "a path cannot contain spaces or control characters; write %%%02X", c)
 		case c >= 0x80: // clients send such bytes percent-encoded
 			fmt.Fprintf(&b, "%%%02X", c)
 		case c == '%':
@@ -182,13 +182,13 @@ func ParseHost(text string) (string, error) {
 	name := strings.ToLower(text)
 	if _, rest, ok := strings.Cut(name, "://"); ok {
 		host, _, _ := strings.Cut(rest, "/")
-		return "", errorAt(0, "a host has no scheme; write %s", host)
+		return "", errorAt(0, "a host must not include a scheme; write %s", host)
 	}
 	if name == "*" || name == "_" {
-		return "", errorAt(0, "a star stands only in front of a name, as in *.example.com; for any host leave this out")
+		return "", errorAt(0, "* is only allowed before a name, as in *.example.com; to match any host, leave this out")
 	}
 	if strings.HasPrefix(name, ".") && len(name) > 1 && name[1] != '.' {
-		return "", errorAt(0, "write *%s for the names below it, and another route for %s itself", name, name[1:])
+		return "", errorAt(0, "write *%s for the subdomains, and another route for %s itself", name, name[1:])
 	}
 	if a, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil && a.Zone() == "" {
 		return a.String(), nil
@@ -207,13 +207,13 @@ func ParseHost(text string) (string, error) {
 		case c == ':':
 			return "", errorAt(i, "the port of a host is not compared; leave it out")
 		case c == '*':
-			return "", errorAt(i, "a star stands only in front, as in *.example.com")
+			return "", errorAt(i, "* is only allowed at the start, as in *.example.com")
 		case c == '.' && (i == star || name[i-1] == '.'):
-			return "", errorAt(i, "a part of this name is empty")
+			return "", errorAt(i, "this host name has an empty label")
 		case c >= 0x80:
 			return "", errorAt(i, "write the name as clients send it, in Punycode (xn--...)")
 		case c != '-' && c != '.' && c != '_' && (c < 'a' || c > 'z') && (c < '0' || c > '9'):
-			return "", errorAt(i, "%q cannot stand in a host", c)
+			return "", errorAt(i, "%q is not allowed in a host", c)
 		}
 	}
 	return name, nil

@@ -77,11 +77,11 @@ func parseRange(text string, off int) (roost.KeyOp, error) {
 	case !closed:
 		return roost.KeyOp{}, errorAt(off+open-1, "this bracket is never closed")
 	case tail != "":
-		return roost.KeyOp{}, errorAt(off+open+len(inner)+1, "nothing follows bytes[...]")
+		return roost.KeyOp{}, errorAt(off+open+len(inner)+1, "unexpected text after bytes[...]")
 	case !colon || err1 != nil || err2 != nil:
 		return roost.KeyOp{}, errorAt(off+open, "%q is not a range of bytes; bytes[0:8] are the first eight", inner)
 	case from >= to || to > roost.MaxFirst:
-		return roost.KeyOp{}, errorAt(off+open, "a range of bytes ends behind its beginning, at %d at most", roost.MaxFirst)
+		return roost.KeyOp{}, errorAt(off+open, "a byte range must end after its start, and at %d at most", roost.MaxFirst)
 	}
 	return roost.KeyOp{From: roost.FromBytes, Index: int(from), End: int(to)}, nil
 }
@@ -111,7 +111,7 @@ func parseDelimiter(arg string, off int) (roost.KeyOp, error) {
 			}
 		}
 		if !ok {
-			return roost.KeyOp{}, errorAt(off+i, `a backslash begins \r, \n, \t, \0, \\ or \xHH`)
+			return roost.KeyOp{}, errorAt(off+i, `a backslash must begin \r, \n, \t, \0, \\ or \xHH`)
 		}
 		b = append(b, c)
 		i += n
@@ -133,7 +133,7 @@ func parseTLV(arg string, off int) (roost.KeyOp, error) {
 	}
 	n, err := strconv.ParseUint(arg, 0, 8)
 	if err != nil || n == 0 {
-		return roost.KeyOp{}, &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not the type of a TLV; there are %s, and numbers from 1 to 0xFF", arg, strings.Join(names, ", ")), Got: arg, Known: names}
+		return roost.KeyOp{}, &SyntaxError{Off: off, Msg: fmt.Sprintf("%q is not a TLV type; use one of %s, or a number from 1 to 0xFF", arg, strings.Join(names, ", ")), Got: arg, Known: names}
 	}
 	return roost.KeyOp{From: roost.FromProxyTLV, Index: int(n)}, nil
 }

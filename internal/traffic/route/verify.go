@@ -58,7 +58,7 @@ func NewKeys(keys []VerifyKey) (*Keys, error) {
 		if k.Alg != "" {
 			m := findMethod(methods, k.Alg)
 			if m == nil {
-				return nil, fmt.Errorf("algorithm %q is not one of a %T", k.Alg, k.Material)
+				return nil, fmt.Errorf("algorithm %q cannot be used with a key of type %T", k.Alg, k.Material)
 			}
 			methods = []jwt.SigningMethod{m}
 		}
@@ -101,13 +101,13 @@ func methods(k any) ([]jwt.SigningMethod, error) {
 		case 521:
 			return []jwt.SigningMethod{jwt.SigningMethodES512}, nil
 		}
-		return nil, fmt.Errorf("no algorithm signs with curve %s", k.Curve.Params().Name)
+		return nil, fmt.Errorf("no signature algorithm for curve %s", k.Curve.Params().Name)
 	case ed25519.PublicKey:
 		return []jwt.SigningMethod{jwt.SigningMethodEdDSA}, nil
 	case []byte, [][]byte:
 		return []jwt.SigningMethod{jwt.SigningMethodHS256, jwt.SigningMethodHS384, jwt.SigningMethodHS512}, nil
 	}
-	return nil, fmt.Errorf("a %T is not a key for signatures", k)
+	return nil, fmt.Errorf("key of type %T cannot verify signatures", k)
 }
 
 func findMethod(methods []jwt.SigningMethod, alg string) jwt.SigningMethod {

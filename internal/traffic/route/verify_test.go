@@ -124,7 +124,7 @@ func TestEveryAlgorithmIsVerifiedByItsOwnTypeOfKeyOnly(t *testing.T) {
 	}
 }
 
-func TestAPublicKeyIsNeverAnHMACSecretAndNoneIsNoAlgorithm(t *testing.T) {
+func TestPublicKeyAsHMACSecretAndAlgNoneAreRejected(t *testing.T) {
 	is := newIssuer(t)
 	der, err := x509.MarshalPKIXPublicKey(&is.rsa.PublicKey)
 	if err != nil {
@@ -172,7 +172,7 @@ func TestATokenIsCheckedWithTheKeyItNames(t *testing.T) {
 	}
 }
 
-func TestTimesOfATokenCountWithAMinuteOfLeeway(t *testing.T) {
+func TestTokenTimesHaveOneMinuteOfLeeway(t *testing.T) {
 	is := newIssuer(t)
 	ks, err := NewKeys([]VerifyKey{{Material: is.hmac}})
 	if err != nil {
@@ -200,7 +200,7 @@ func TestTimesOfATokenCountWithAMinuteOfLeeway(t *testing.T) {
 	}
 }
 
-func TestAKeyOfAForgedTokenIsNoKey(t *testing.T) {
+func TestForgedTokenYieldsNoKey(t *testing.T) {
 	is := newIssuer(t)
 	ks, err := NewKeys([]VerifyKey{{Material: is.ed.Public()}})
 	if err != nil {
@@ -229,12 +229,12 @@ func TestKeysThatCannotVerifyAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, keys := range map[string][]VerifyKey{
-		"0 keys":                  nil,
-		"17 keys":                 make([]VerifyKey, 17),
-		"a string is not a key":   {{Material: "secret"}},
-		"signs with curve P-224":  {{Material: &p224.PublicKey}},
-		`"RS256" is not one of`:   {{Material: []byte("x"), Alg: "RS256"}},
-		`"none" is not one of a `: {{Material: []byte("x"), Alg: "none"}},
+		"0 keys":                                    nil,
+		"17 keys":                                   make([]VerifyKey, 17),
+		"type string cannot verify signatures":      {{Material: "secret"}},
+		"no signature algorithm for curve P-224":    {{Material: &p224.PublicKey}},
+		`"RS256" is not one of`:                     {{Material: []byte("x"), Alg: "RS256"}},
+		`"none" cannot be used with a key of type `: {{Material: []byte("x"), Alg: "none"}},
 	} {
 		if _, err := NewKeys(keys); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

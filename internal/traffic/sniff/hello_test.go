@@ -62,7 +62,7 @@ func split(b string, sizes ...int) string {
 	return out + record(message)
 }
 
-func TestAClientHelloTellsHostAndProtocols(t *testing.T) {
+func TestClientHelloYieldsSNIAndALPN(t *testing.T) {
 	for _, conf := range []*tls.Config{
 		{ServerName: "a.example.com", NextProtos: []string{"mqtt", "h2"}},
 		{ServerName: "a.example.com", NextProtos: []string{"mqtt", "h2"}, MaxVersion: tls.VersionTLS12},
@@ -82,7 +82,7 @@ func TestAClientHelloTellsHostAndProtocols(t *testing.T) {
 	}
 }
 
-func TestEveryHelloHasItsVerdict(t *testing.T) {
+func TestClientHellosAreClassified(t *testing.T) {
 	grease := ext(0x0a0a, "") + ext(0xdada, "\x00")
 	whole := build(grease, sni("a.example"), ext(0xfe0d, strings.Repeat("e", 200)), ext(16, be16(3)+"\x02h2"))
 	for _, c := range []struct {
@@ -121,7 +121,7 @@ func TestEveryHelloHasItsVerdict(t *testing.T) {
 	}
 }
 
-func TestAHelloInManyRecordsIsReadAndTooManyAreNot(t *testing.T) {
+func TestFragmentedHelloIsReadUpToRecordLimit(t *testing.T) {
 	b := build(sni("a.example"))
 	ones := slices.Repeat([]int{1}, maxRecords-1)
 	var h Hello
@@ -143,7 +143,7 @@ func TestAHelloInManyRecordsIsReadAndTooManyAreNot(t *testing.T) {
 	}
 }
 
-func TestTheLargestHelloFitsIntoWhatIsHeld(t *testing.T) {
+func TestLargestHelloFitsInPeekBuffer(t *testing.T) {
 	b := build(ext(21, strings.Repeat("\x00", maxMessage-4-2-32-1-6-2-2-4)))
 	if len(b) != recordHead+maxMessage {
 		t.Fatal(len(b))

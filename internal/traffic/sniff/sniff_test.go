@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPrefaceIsKnownByItsPrefixes(t *testing.T) {
+func TestPrefaceIsRecognizedByItsPrefixes(t *testing.T) {
 	for n := range preface {
 		if match, more := Preface([]byte(preface[:n])); match || !more {
 			t.Errorf("%q: match %v, more %v", preface[:n], match, more)
@@ -61,7 +61,7 @@ func FuzzPreface(f *testing.F) {
 	})
 }
 
-func TestRequestsBeginWithALetterAndRecordsDoNot(t *testing.T) {
+func TestFirstByteDistinguishesHTTPFromTLS(t *testing.T) {
 	for b, want := range map[string]bool{"GET /": true, "get": true, "PRI * HTTP/2.0": true, "\x16\x03\x01": false, "\x80\x2e": false, "": false, "@": false, "[": false, "`": false, "{": false} {
 		if Letter(b) != want {
 			t.Errorf("%q: %v", b, !want)

@@ -127,9 +127,9 @@ func (e *Exporter) flush(ctx context.Context) {
 	}
 	switch {
 	case err != nil && !e.failing:
-		e.o.Log.Warn("spans are dropped: the collector does not take them", "error", err)
+		e.o.Log.Warn("failed to export spans to the collector; dropping them", "error", err)
 	case err == nil && e.failing:
-		e.o.Log.Info("the collector takes spans again")
+		e.o.Log.Info("span export to the collector has recovered")
 	}
 	e.failing = err != nil
 	if e.failing || rejected > spans {

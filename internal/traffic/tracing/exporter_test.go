@@ -87,7 +87,7 @@ func TestEachSpanIsSentOrCounted(t *testing.T) {
 	}
 }
 
-func TestASilentCollectorHoldsUpNeitherRequestsNorTheEnd(t *testing.T) {
+func TestHungCollectorBlocksNeitherRequestsNorShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var e *Exporter
 		e = exporter(func(r *http.Request) (*http.Response, error) {
@@ -107,7 +107,7 @@ func TestASilentCollectorHoldsUpNeitherRequestsNorTheEnd(t *testing.T) {
 	})
 }
 
-func TestWhatIsQueuedAtTheEndIsSent(t *testing.T) {
+func TestQueuedSpansAreFlushedOnShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := exporter(func(*http.Request) (*http.Response, error) { return respond(200, "") }, io.Discard)
 		add(e, 3)

@@ -33,7 +33,7 @@ type statusError struct {
 }
 
 func (e *statusError) Error() string {
-	return fmt.Sprintf("it responds with %d %s", e.status, http.StatusText(e.status))
+	return fmt.Sprintf("collector responded with %d %s", e.status, http.StatusText(e.status))
 }
 
 // retryable reports whether the status is among the "Retryable Response Codes" of the OTLP

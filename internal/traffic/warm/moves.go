@@ -32,7 +32,7 @@ type tally struct {
 
 // move makes the visited node the key's home, and determines the cause of the move.
 func (p *pool) move(h *history, v *visit, since int64, now second) keyMove {
-	m := keyMove{key: v.key, cause: p.whyOut(h.home, since), node: h.home, from: h.home, to: v.node, seen: h.seenHome}
+	m := keyMove{key: v.key, cause: p.unavailableCause(h.home, since), node: h.home, from: h.home, to: v.node, seen: h.seenHome}
 	back, wasOut := p.returns[v.node]
 	switch ex := p.view.Table.Exception(v.key); {
 	case m.cause != "":
@@ -64,7 +64,7 @@ func (t *Tracker) addMove(p *pool, k keyMove, now int64) {
 		}
 		t.moves = append(t.moves, m)
 	}
-	weight := float32(p.sample.Load().standsFor(k.key))
+	weight := float32(p.sample.Load().keysRepresented(k.key))
 	m.last, m.from, m.to = now, addKeys(m.from, k.from, weight), addKeys(m.to, k.to, weight)
 }
 

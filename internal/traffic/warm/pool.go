@@ -71,7 +71,7 @@ func (p *pool) setLimit(limit uint64) {
 // count records a visit that occurred after since. If the visit shows that the key has a new home,
 // count returns the move.
 func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) {
-	weight := p.sample.Load().standsFor(v.key)
+	weight := p.sample.Load().keysRepresented(v.key)
 	if weight == 0 {
 		return m, false
 	}
@@ -79,12 +79,12 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 	known := h.seen.warm(now)
 	if !known {
 		if h = (history{home: v.node}); v.why != roost.WhyHome {
-			h.home = p.firstTaker(v, since)
+			h.home = p.preferredNode(v, since)
 		}
 	}
 	last := h.seenHome
 	if v.node != h.home {
-		last, moved = p.others[here].seen, v.node == p.firstTaker(v, since)
+		last, moved = p.others[here].seen, v.node == p.preferredNode(v, since)
 	}
 	switch {
 	case v.why == roost.WhyNone:
@@ -92,7 +92,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 		p.counts.First += weight
 	case last.warm(now), v.why == roost.WhyHot:
 		p.counts.Home += weight
-	case v.why == roost.WhyRetry || p.whyOut(h.home, since) != "":
+	case v.why == roost.WhyRetry || p.unavailableCause(h.home, since) != "":
 		p.counts.Gone += weight
 	case moved:
 		p.counts.Moved += weight
@@ -114,13 +114,13 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 	return m, moved
 }
 
-// firstTaker returns the node that the visit's key goes to when no node is busy.
-func (p *pool) firstTaker(v *visit, since int64) roost.NodeRef {
+// preferredNode returns the node that the visit's key goes to when no node is busy.
+func (p *pool) preferredNode(v *visit, since int64) roost.NodeRef {
 	for w := p.view.Table.Walk(v.key); ; {
 		switch ref, _ := w.Next(); {
 		case ref == roost.NoNode:
 			return v.node
-		case p.whyOut(ref, since) == "":
+		case p.unavailableCause(ref, since) == "":
 			return ref
 		case p.view.Table.Policy.Owner != roost.Shared: // an owner keeps its keys until the table changes
 			if owner := p.view.Table.Owner(p.view.Liveness, v.key); owner != roost.NoNode {
@@ -131,8 +131,8 @@ func (p *pool) firstTaker(v *visit, since int64) roost.NodeRef {
 	}
 }
 
-// whyOut returns the reason why a node takes no requests, or "" if it does take them.
-func (p *pool) whyOut(ref roost.NodeRef, since int64) Cause {
+// unavailableCause returns the reason why a node takes no requests, or "" if it does take them.
+func (p *pool) unavailableCause(ref roost.NodeRef, since int64) Cause {
 	n, listed := &p.view.Nodes[ref], &p.view.Table.Roster[ref]
 	switch {
 	case listed.Share == 0:

@@ -91,7 +91,7 @@ func (t *Tracker) Keys(id roost.PoolID) iter.Seq2[roost.KeyHash, float64] {
 	return func(yield func(roost.KeyHash, float64) bool) {
 		p := cmp.Or(t.byID[id], t.unknown)
 		for key := range p.keys {
-			if weight := p.sample.Load().standsFor(key); weight > 0 && !yield(key, weight) {
+			if weight := p.sample.Load().keysRepresented(key); weight > 0 && !yield(key, weight) {
 				return
 			}
 		}
@@ -109,7 +109,7 @@ func (t *Tracker) Report(view *roost.PoolView, now int64) Report {
 		return view.Nodes[ref].Verdict == roost.Dead || view.Liveness.IsDead(ref)
 	}
 	for key, h := range p.keys {
-		weight, home, moved := s.standsFor(key), &r.Nodes[h.home], h.moved.within(time.Hour, at)
+		weight, home, moved := s.keysRepresented(key), &r.Nodes[h.home], h.moved.within(time.Hour, at)
 		r.Keys += weight
 		if moved {
 			r.Nodes[h.from].Left += weight
@@ -127,7 +127,7 @@ func (t *Tracker) Report(view *roost.PoolView, now int64) Report {
 	}
 	for other, stay := range p.others {
 		if !stay.left && !unhealthy(other.node) {
-			r.Nodes[other.node].Warm += s.standsFor(other.key)
+			r.Nodes[other.node].Warm += s.keysRepresented(other.key)
 		}
 	}
 	r.Busiest = p.busiest.report(time.Duration(t.collectedAt - t.rankedAt).Seconds())

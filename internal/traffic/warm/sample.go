@@ -44,7 +44,9 @@ func (s *sample) weightOf(key roost.KeyHash) uint64 {
 	return 0
 }
 
-func (s *sample) standsFor(key roost.KeyHash) float64 { return float64(s.weightOf(key)) / weightOne }
+func (s *sample) keysRepresented(key roost.KeyHash) float64 {
+	return float64(s.weightOf(key)) / weightOne
+}
 
 // find returns the key's slot in s.busiest, which is empty if the key is absent.
 func (s *sample) find(key roost.KeyHash) *roost.KeyHash {

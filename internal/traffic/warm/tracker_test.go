@@ -23,7 +23,7 @@ func many() int {
 	return 1_000_000
 }
 
-func TestTheShareWhenANodeIsKilled(t *testing.T) {
+func TestCameHomeShareIsAccurateAfterNodeFailure(t *testing.T) {
 	for _, keys := range []int{10, 1000, many()} {
 		for _, load := range []string{"even", "one key a third", "Zipf"} {
 			t.Run(fmt.Sprint(keys, " keys, ", load), func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestAKeyIsWarmForTenMinutes(t *testing.T) {
 	w.wantCounts(warm.Counts{Home: 20, First: 30})
 }
 
-func TestAKeyThatOverflowsIsAtHomeOnBothNodes(t *testing.T) {
+func TestOverflowingKeyIsWarmOnBothNodes(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	first := w.request(1)
 	w.pool().Nodes[first].Live.InFlight.Store(100)
@@ -99,7 +99,7 @@ func TestRequestsToTheHomesOfAHotKeyComeHome(t *testing.T) {
 	w.wantCounts(warm.Counts{First: 1, Home: 1})
 }
 
-func TestWhatNoNodeServedDoesNotCount(t *testing.T) {
+func TestUnservedRequestsAreNotCounted(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	a, r := w.attempt(1)
 	r.Reason = "node_unreachable"
@@ -108,7 +108,7 @@ func TestWhatNoNodeServedDoesNotCount(t *testing.T) {
 	w.wantCounts(warm.Counts{})
 }
 
-func TestWhoTookWhoseKeys(t *testing.T) {
+func TestKeyMovesRecordOldAndNewNode(t *testing.T) {
 	const keys = 400
 	for cause, c := range map[warm.Cause]struct {
 		node roost.NodeID
@@ -195,7 +195,7 @@ func TestKeysReturnWithTheirNode(t *testing.T) {
 	}
 }
 
-func TestASampleLastsAsLongAsThereAreManyKeys(t *testing.T) {
+func TestSamplingAppliesOnlyWhilePoolHasManyKeys(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	w.addPools(1)
 	w.route.Pool = 1
@@ -209,7 +209,7 @@ func TestASampleLastsAsLongAsThereAreManyKeys(t *testing.T) {
 	w.wantCounts(warm.Counts{First: 100})
 }
 
-func TestATableOfAnotherClusterBeginsAnew(t *testing.T) {
+func TestTableOfAnotherClusterResetsTracking(t *testing.T) {
 	w := newWorld(t, 5, 0)
 	w.round(100)
 	w.kill(4)
@@ -227,7 +227,7 @@ func TestATableOfAnotherClusterBeginsAnew(t *testing.T) {
 	}
 }
 
-func TestTheBusiestKeysAreThoseThatTakeTheMostTime(t *testing.T) {
+func TestBusiestKeysAreRankedByTime(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	for i := range 200_000 { // 20,000 a second
 		key := 10 + i
@@ -265,7 +265,7 @@ func TestKeysThatMayBeSecretsAreMarked(t *testing.T) {
 	}
 }
 
-func TestLoopsObserveWhileItCollects(t *testing.T) {
+func TestObserveRunsConcurrentlyWithCollect(t *testing.T) {
 	const loops, keys, rounds = 4, 100, 20 // fewer than the queue holds
 	w := newWorld(t, 3, 0)
 	var attempts [keys]roost.Attempt
@@ -287,7 +287,7 @@ func TestLoopsObserveWhileItCollects(t *testing.T) {
 	w.wantCounts(warm.Counts{First: keys, Home: loops*keys*rounds - keys})
 }
 
-func TestObserveNeitherAllocatesNorWaitsForRoom(t *testing.T) {
+func TestObserveNeitherAllocatesNorBlocks(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	w.round(10)
 	w.collect()
@@ -306,7 +306,7 @@ func TestObserveNeitherAllocatesNorWaitsForRoom(t *testing.T) {
 	}
 }
 
-func TestMemory(t *testing.T) {
+func TestTrackerMemoryIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("millions of requests")
 	}
