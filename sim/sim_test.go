@@ -82,7 +82,7 @@ func play(run history, from, n uint64) []Result {
 	return results
 }
 
-func TestOneSeedIsOneHistory(t *testing.T) {
+func TestSameSeedIsDeterministic(t *testing.T) {
 	testDigests(t, Run)
 	testDigests(t, RunGroups)
 }

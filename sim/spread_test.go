@@ -9,9 +9,9 @@ import (
 	"roost/internal/plan/place"
 )
 
-// TestATableIsEverywhereSoon measures, on a network of 1 ms there and back that loses one packet in a hundred, how long it takes
+// TestNewTableReachesAllBalancersQuickly measures, on a network of 1 ms there and back that loses one packet in a hundred, how long it takes
 // from a leader's decision until balancers serve by it.
-func TestATableIsEverywhereSoon(t *testing.T) {
+func TestNewTableReachesAllBalancersQuickly(t *testing.T) {
 	const balancers, changes = 50, 40
 	if testing.Short() {
 		t.Skip("50 balancers take seconds")

@@ -17,9 +17,9 @@ const maxTerm = 1 << 62
 func (b Bid) Check(store string) error {
 	switch {
 	case b.By == (roost.Incarnation{}) || b.For <= 0:
-		return fmt.Errorf("%s: lead: a bid needs an incarnation and a time, not %s and %v", store, b.By, b.For)
+		return fmt.Errorf("%s: acquire lease: a bid needs an incarnation and a duration, not %s and %v", store, b.By, b.For)
 	case b.Above > maxTerm:
-		return fmt.Errorf("%s: lead: no term above %d can be stored: raise the era", store, b.Above)
+		return fmt.Errorf("%s: acquire lease: no term above %d can be stored: raise the era", store, b.Above)
 	}
 	return nil
 }
@@ -55,18 +55,18 @@ func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables m
 		return p, fmt.Errorf("%s: %w", store, err)
 	}
 	if l != last || l.Holder == (roost.Incarnation{}) && l.Term > 0 { // the latter is a released lease
-		return p, &Error{Fenced, store, fmt.Errorf("publish table version %s by the lease of %s in term %d: the last one is that of %s in term %d",
+		return p, &Error{Fenced, store, fmt.Errorf("publish table version %s with the lease of %s in term %d: the latest lease belongs to %s in term %d",
 			m.Epoch, l.Holder, l.Term, last.Holder, last.Term)}
 	}
 	had := map[roost.Digest]bool{}
 	if before != nil {
 		if order := m.Epoch.Compare(before.Epoch); order == 0 {
 			if now, err := EncodeManifest(before); err != nil || string(now) != string(encoded) {
-				return p, &Error{Conflict, store, errors.Join(fmt.Errorf("publish table version %s: another manifest of that version is in force", m.Epoch), err)}
+				return p, &Error{Conflict, store, errors.Join(fmt.Errorf("publish table version %s: a different manifest with that version is already published", m.Epoch), err)}
 			}
 			return p, nil
 		} else if order < 0 {
-			return p, &Error{Conflict, store, fmt.Errorf("publish table version %s: %s is in force", m.Epoch, before.Epoch)}
+			return p, &Error{Conflict, store, fmt.Errorf("publish table version %s: version %s is already published", m.Epoch, before.Epoch)}
 		}
 		for _, d := range before.Tables {
 			had[d] = true
@@ -77,7 +77,7 @@ func Publishing(store string, last, l Lease, before, m *roost.Manifest, tables m
 		if _, given := tables[d]; given && !had[d] && !want[d] {
 			p.New = append(p.New, d)
 		} else if !given && !had[d] {
-			return Publication{}, &Error{Conflict, store, fmt.Errorf("publish table version %s: the table %s of pool %q is neither there nor given", m.Epoch, d, pool)}
+			return Publication{}, &Error{Conflict, store, fmt.Errorf("publish table version %s: the table %s of pool %q is neither stored nor supplied", m.Epoch, d, pool)}
 		}
 		want[d] = true
 	}

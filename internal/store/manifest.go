@@ -57,7 +57,7 @@ func DecodeManifest(store string, encoded []byte) (*roost.Manifest, error) {
 
 func (v *manifestValue) check() error {
 	if v.Epoch == (epochValue{}) {
-		return errors.New("it has no epoch")
+		return errors.New("missing table version")
 	}
 	for _, id := range slices.Concat(v.Voters, v.Silent) {
 		if err := checkName(string(id)); err != nil {

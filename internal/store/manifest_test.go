@@ -10,7 +10,7 @@ import (
 )
 
 // Balancers of several versions read it: these bytes stay.
-func TestManifestLooksTheSameForEver(t *testing.T) {
+func TestManifestEncodingIsStable(t *testing.T) {
 	m := &roost.Manifest{
 		Epoch:  roost.Epoch{Era: 1, Term: 1<<64 - 1, Seq: 3, Leader: roost.Incarnation{0xab, 15: 1}},
 		Voters: []roost.MemberID{"lb2", "lb1"},
@@ -43,7 +43,7 @@ func TestManifestsAndMembersAreStoredWhole(t *testing.T) {
 	}
 }
 
-func TestManifestsThatAreNotUnderstoodAreErrors(t *testing.T) {
+func TestInvalidManifestsAreRejected(t *testing.T) {
 	const leader = `"leader":"ab000000000000000000000000000001"`
 	for text, want := range map[string]Kind{
 		`{"epoch":{` + leader + `},"relays":{}}`:                  Newer,
@@ -64,7 +64,7 @@ func TestManifestsThatAreNotUnderstoodAreErrors(t *testing.T) {
 }
 
 // While a cluster is upgraded, members of both versions must find each other.
-func TestMembersOfNewerVersionsAreUnderstood(t *testing.T) {
+func TestMembersOfNewerVersionsDecode(t *testing.T) {
 	m := roost.Member{ID: "lb", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer, Addr: "lb:7946", Version: "1.0"}
 	text, err := EncodeMember(m)
 	if err != nil {

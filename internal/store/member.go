@@ -21,7 +21,7 @@ type memberValue struct {
 func EncodeMember(m roost.Member) (string, error) {
 	text, err := json.Marshal(memberValue{m.Incarnation, m.Roles, m.Addr, m.Version})
 	if err == nil && m.ID == "" {
-		err = errors.New("it has no id")
+		err = errors.New("missing id")
 	}
 	for _, s := range []string{string(m.ID), m.Addr, m.Version} {
 		if err == nil {
@@ -41,7 +41,7 @@ func DecodeMember(store string, id roost.MemberID, text string) (roost.Member, e
 	var v memberValue
 	err := json.Unmarshal([]byte(text), &v)
 	if err == nil && !strings.HasPrefix(text, "{") {
-		err = errors.New("its value is no object")
+		err = errors.New("value is not a JSON object")
 	}
 	if err != nil {
 		return roost.Member{}, &Error{Corrupt, store, fmt.Errorf("read member %q: %w", id, err)}

@@ -188,7 +188,7 @@ func (m *memory) do(ctx context.Context, f func() error) error {
 		return fmt.Errorf("%s: %w", memoryName, err)
 	}
 	if m.closed {
-		return &Error{Unavailable, memoryName, errors.New("it is closed")}
+		return &Error{Unavailable, memoryName, errors.New("store is closed")}
 	}
 	return f()
 }

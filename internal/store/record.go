@@ -101,7 +101,7 @@ func Encode(e *roost.Edits) ([]Record, error) {
 	for pool, edits := range e.Pools {
 		for _, n := range edits.Nodes {
 			if len(n.Sources)+len(n.Holds) > 0 {
-				return nil, fmt.Errorf("encode node %q of pool %q: it has sources or holds, which are kept elsewhere", n.ID, pool)
+				return nil, fmt.Errorf("encode node %q of pool %q: sources and holds must not be set, because they are stored separately", n.ID, pool)
 			}
 			texts := slices.AppendSeq([]string{n.Addr, n.Zone, string(n.Host), n.Public}, maps.Keys(n.Ports))
 			enc.add(Key{"node", pool, string(n.ID)}, nodeValue{n.Addr, n.Zone, n.Weight, n.Host, n.Sleeps, n.Ports, n.Public}, texts...)
@@ -134,7 +134,7 @@ func Encode(e *roost.Edits) ([]Record, error) {
 	}
 	for k, s := range e.Marks {
 		if !isEdit(k.Kind) {
-			return nil, fmt.Errorf("encode mark of %s: its kind is unknown", Key(k))
+			return nil, fmt.Errorf("encode mark of %s: unknown record kind", Key(k))
 		}
 		enc.add(Key{markOf + k.Kind, k.Pool, k.Name}, markValue{s.Wall, s.Count, s.By}, string(s.By))
 	}
@@ -146,7 +146,7 @@ func Encode(e *roost.Edits) ([]Record, error) {
 	})
 	for i := 1; i < len(enc.records); i++ {
 		if k := enc.records[i].Key; k == enc.records[i-1].Key {
-			return nil, fmt.Errorf("encode %s: it is there twice", k)
+			return nil, fmt.Errorf("encode %s: duplicate record", k)
 		}
 	}
 	return enc.records, enc.err
@@ -184,9 +184,9 @@ func (r *Record) check() error {
 	}
 	switch {
 	case len(r.Value) > MaxValue:
-		return fmt.Errorf("it has %d bytes, at most %d can be stored", len(r.Value), MaxValue)
+		return fmt.Errorf("value has %d bytes, at most %d can be stored", len(r.Value), MaxValue)
 	case !utf8.ValidString(r.Value):
-		return errors.New("its value is not text")
+		return errors.New("value is not valid text")
 	}
 	return nil
 }
@@ -194,9 +194,9 @@ func (r *Record) check() error {
 func checkName(s string) error {
 	switch {
 	case len(s) > MaxName:
-		return fmt.Errorf("its name has %d bytes, at most %d can be stored", len(s), MaxName)
+		return fmt.Errorf("name has %d bytes, at most %d can be stored", len(s), MaxName)
 	case !utf8.ValidString(s) || strings.ContainsRune(s, 0):
-		return fmt.Errorf("its name %q is not text", s)
+		return fmt.Errorf("name %q is not valid text", s)
 	}
 	return nil
 }
@@ -215,7 +215,7 @@ func Decode(name string, rev uint64, records []Record) (*roost.Edits, error) {
 	for _, r := range records {
 		kind, err := r.decodeInto(e)
 		if err == nil && seen[r.Key] {
-			kind, err = Corrupt, errors.New("it is there twice")
+			kind, err = Corrupt, errors.New("duplicate record")
 		}
 		if err != nil {
 			return nil, &Error{kind, name, fmt.Errorf("read %s: %w", r.Key, err)}
@@ -244,7 +244,7 @@ func (r *Record) decodeInto(e *roost.Edits) (Kind, error) {
 		var v metValue
 		kind, err := r.checkAndDecode(&v)
 		if err == nil && v.Wall == 0 {
-			return Corrupt, errors.New("it says never")
+			return Corrupt, errors.New("timestamp is zero")
 		}
 		e.Met = v.Wall
 		return kind, err
@@ -268,7 +268,7 @@ func (r *Record) decode(p *roost.PoolEdits) (Kind, error) {
 	)
 	value, known := map[string]any{"node": &node, "weight": &weight, "hold": &hold, "pin": &pin, "homes": &homes}[r.Kind]
 	if !known {
-		return Newer, errors.New("its kind is unknown")
+		return Newer, errors.New("unknown record kind")
 	}
 	if kind, err := r.checkAndDecode(value); err != nil {
 		return kind, err
@@ -291,17 +291,17 @@ func (r *Record) decode(p *roost.PoolEdits) (Kind, error) {
 		case "down":
 			h.Kind = roost.Down
 		default:
-			return Newer, fmt.Errorf("a hold that is %q is unknown", hold.Kind)
+			return Newer, fmt.Errorf("unknown hold kind %q", hold.Kind)
 		}
 		setNode(&p.Holds, id, h)
 	case "pin":
 		if r.Name != pinName(pin.Key) {
-			return Corrupt, fmt.Errorf("its name is not that of its key %q", pin.Key)
+			return Corrupt, fmt.Errorf("record name does not match the pin's key %q", pin.Key)
 		}
 		p.Pins = append(p.Pins, roost.PinIntent{Key: pin.Key, Nodes: append([]roost.NodeID(nil), pin.Nodes...), Homes: pin.Homes})
 	case "homes":
 		if homes.Homes == 0 || r.Name != "" {
-			return Corrupt, errors.New("its number is none, or it has a name")
+			return Corrupt, errors.New("invalid homes record: count is 0 or name is set")
 		}
 		p.Homes = homes.Homes
 	}
@@ -326,7 +326,7 @@ func (r *Record) checkAndDecode(v any) (Kind, error) {
 // classifies the error.
 func decodeStrict(text string, v any) (Kind, error) {
 	if !strings.HasPrefix(text, "{") {
-		return Corrupt, errors.New("its value is no object")
+		return Corrupt, errors.New("value is not a JSON object")
 	}
 	d := json.NewDecoder(strings.NewReader(text))
 	d.DisallowUnknownFields()
@@ -339,7 +339,7 @@ func decodeStrict(text string, v any) (Kind, error) {
 		return Corrupt, err
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return Corrupt, errors.New("there is more than its value")
+		return Corrupt, errors.New("trailing data after the value")
 	}
 	return "", nil
 }
@@ -353,7 +353,7 @@ type Delta struct {
 
 // Moved returns the error for a save to a store that is at revision at instead of d.From.
 func (d *Delta) Moved(store string, at uint64) error {
-	return &Error{Conflict, store, fmt.Errorf("save change %d after %d: it is at %d", d.To, d.From, at)}
+	return &Error{Conflict, store, fmt.Errorf("save change %d after %d: the store is at change %d", d.To, d.From, at)}
 }
 
 // Between is like [Diff], but sets only From and To. It is for stores that do not need the changed
@@ -364,7 +364,7 @@ func Between(prev, next *roost.Edits) (Delta, error) {
 		d.From = prev.Rev
 	}
 	if d.To <= d.From || d.To > 1<<63-1 { // database integers are signed
-		return d, fmt.Errorf("save change %d after %d: it must be higher, and below 2^63", d.To, d.From)
+		return d, fmt.Errorf("save change %d after %d: the new number must be higher, and below 2^63", d.To, d.From)
 	}
 	return d, nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // What is stored is read by later versions: these bytes stay.
-func TestRecordsLookTheSameForEver(t *testing.T) {
+func TestRecordEncodingIsStable(t *testing.T) {
 	e := &roost.Edits{Rev: 7, Pools: map[roost.PoolID]roost.PoolEdits{
 		"fn": {
 			Nodes: []roost.Node{
@@ -65,7 +65,7 @@ weight fn b {"weight":500}
 }
 
 // No field of what operators change may be forgotten by the records.
-func TestRecordsKnowEveryField(t *testing.T) {
+func TestRecordsCoverEveryField(t *testing.T) {
 	for _, c := range []struct {
 		of     any
 		fields int
@@ -76,7 +76,7 @@ func TestRecordsKnowEveryField(t *testing.T) {
 	}
 }
 
-func TestRecordsThatAreNotUnderstoodAreErrors(t *testing.T) {
+func TestInvalidRecordsAreRejected(t *testing.T) {
 	ok := Record{Key{"weight", "p", "n"}, `{"weight":1}`}
 	for _, c := range []struct {
 		records []Record
@@ -89,17 +89,17 @@ func TestRecordsThatAreNotUnderstoodAreErrors(t *testing.T) {
 		{[]Record{{Key{"mark_ban", "p", "n"}, `{"wall":1}`}}, Newer, "mark_ban"},
 		{[]Record{{Key{"mark_node", "p", "n"}, `{"wall":1,"until":5}`}}, Newer, "until"},
 		{[]Record{{Key{"met", "p", ""}, `{"wall":1}`}}, Newer, "met"},
-		{[]Record{{Key{Kind: "met"}, `{"wall":0}`}}, Corrupt, "never"},
-		{[]Record{ok, ok}, Corrupt, "twice"},
+		{[]Record{{Key{Kind: "met"}, `{"wall":0}`}}, Corrupt, "timestamp is zero"},
+		{[]Record{ok, ok}, Corrupt, "duplicate record"},
 		{[]Record{{ok.Key, `{"weight":-1}`}}, Corrupt, "weight"},
-		{[]Record{{ok.Key, ``}}, Corrupt, "no object"},
-		{[]Record{{ok.Key, `null`}}, Corrupt, "no object"},
-		{[]Record{{ok.Key, `{"weight":1} 2`}}, Corrupt, "more than"},
-		{[]Record{{ok.Key, "{\"weight\":1}\xff"}}, Corrupt, "not text"},
+		{[]Record{{ok.Key, ``}}, Corrupt, "not a JSON object"},
+		{[]Record{{ok.Key, `null`}}, Corrupt, "not a JSON object"},
+		{[]Record{{ok.Key, `{"weight":1} 2`}}, Corrupt, "trailing data"},
+		{[]Record{{ok.Key, "{\"weight\":1}\xff"}}, Corrupt, "not valid text"},
 		{[]Record{{Key{"pin", "p", "n"}, `{"key":"k","homes":1}`}}, Corrupt, `"k"`},
-		{[]Record{{Key{"homes", "p", ""}, `{}`}}, Corrupt, "none"},
-		{[]Record{{Key{"homes", "p", "n"}, `{"homes":1}`}}, Corrupt, "none"},
-		{[]Record{{Key{"weight", "p\x00", "n"}, ok.Value}}, Corrupt, "not text"},
+		{[]Record{{Key{"homes", "p", ""}, `{}`}}, Corrupt, "invalid homes record"},
+		{[]Record{{Key{"homes", "p", "n"}, `{"homes":1}`}}, Corrupt, "invalid homes record"},
+		{[]Record{{Key{"weight", "p\x00", "n"}, ok.Value}}, Corrupt, "not valid text"},
 		{[]Record{{Key{"weight", "p", strings.Repeat("n", MaxName+1)}, ok.Value}}, Corrupt, "513 bytes"},
 	} {
 		_, err := Decode("store x", 1, c.records)

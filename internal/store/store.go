@@ -123,23 +123,23 @@ const (
 func (k Kind) Error() string {
 	switch k {
 	case Locked:
-		return "another process holds it locked: wait for that process, or end it"
+		return "locked by another process: wait for that process, or stop it"
 	case Full:
-		return "there is no room to write: free some, no restart is needed"
+		return "no space left: free some space; no restart is needed"
 	case Corrupt:
-		return "it is damaged, or was never made by roost: restore a backup, or move it away to start with a new one"
+		return "damaged, or not created by roost: restore a backup, or move it away to start with a new store"
 	case Newer:
-		return "a newer version of roost wrote it: run that version, or restore a backup from before it"
+		return "written by a newer version of roost: run that version, or restore a backup from before the upgrade"
 	case ReadOnly:
-		return "it may not be written: make it writable for the user that roost runs as, a file and its directory, or name the server that takes writes"
+		return "read-only: give the user that roost runs as write access (for a file, also to its directory), or use the server that accepts writes"
 	case Conflict:
-		return "somebody else changed it meanwhile: look again, and repeat the change"
+		return "modified concurrently: check the current state, and repeat the change"
 	case Held:
 		return "another balancer leads"
 	case Fenced:
-		return "another balancer leads by now: nothing was published"
+		return "another balancer has taken over as leader: nothing was published"
 	}
-	return "it cannot be used"
+	return "unavailable"
 }
 
 // Error is a failure of a store.

@@ -32,8 +32,8 @@ import (
 const (
 	// MaxSize is the maximum size of an object in bytes.
 	MaxSize = 1 << 20
-	// callLimit is the timeout for a whole Read or Update, including all its requests.
-	callLimit = 15 * time.Second
+	// callTimeout is the timeout for a whole Read or Update, including all its requests.
+	callTimeout = 15 * time.Second
 	// maxAttempts is the maximum number of attempts that Update makes when it conflicts with other
 	// writers. The maximum backoff grows by conflictPause with each attempt.
 	maxAttempts   = 10
@@ -58,9 +58,9 @@ type Object struct {
 func New(at roost.BucketObject) (*Object, error) {
 	endpoint, err := url.Parse(cmp.Or(at.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || len(endpoint.Path) > 1 {
-		return nil, fmt.Errorf("%s: the endpoint ($AWS_ENDPOINT_URL_S3 or $AWS_ENDPOINT_URL) is not like https://host:port", at)
+		return nil, fmt.Errorf("%s: the endpoint ($AWS_ENDPOINT_URL_S3 or $AWS_ENDPOINT_URL) must have the form https://host:port", at)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, DisableCompression: true, TLSHandshakeTimeout: callLimit}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, DisableCompression: true, TLSHandshakeTimeout: callTimeout}
 	options := minio.Options{Creds: credentials.New(&chain{}), Secure: endpoint.Scheme == "https",
 		Region: at.Region, Transport: transport, MaxRetries: 2} // the retry goes to the region named in the first response
 	o := &Object{at: at, options: options}
@@ -78,7 +78,7 @@ func New(at roost.BucketObject) (*Object, error) {
 
 // Read returns the object's contents, or nil and no error if the object does not exist.
 func (o *Object) Read(ctx context.Context) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	body, _, err := o.get(ctx)
 	return body, o.explain("read", err)
@@ -89,7 +89,7 @@ func (o *Object) Read(ctx context.Context) ([]byte, error) {
 // change returns the same bytes or an error. The write may have succeeded even if Update returns an
 // error.
 func (o *Object) Update(ctx context.Context, change func(old []byte) ([]byte, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	refused := "" // ETag used in the last rejected write
 	for attempt := 1; ; attempt++ {
@@ -122,7 +122,7 @@ func (o *Object) Update(ctx context.Context, change func(old []byte) ([]byte, er
 
 // Public reports whether the object can be read without credentials.
 func (o *Object) Public(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	options := o.options
 	options.Creds = credentials.NewStatic("", "", "", credentials.SignatureAnonymous)
@@ -171,7 +171,7 @@ func (o *Object) unchanged(exists bool, etag string) (options minio.PutObjectOpt
 	return options
 }
 
-var errTooLarge = fmt.Errorf("it is larger than %d bytes", MaxSize)
+var errTooLarge = fmt.Errorf("object is larger than %d bytes", MaxSize)
 
 func (o *Object) put(ctx context.Context, body []byte, options minio.PutObjectOptions) error {
 	if len(body) > MaxSize {
@@ -197,11 +197,11 @@ func (o *Object) explain(verb string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		err = fmt.Errorf("%s does not answer: %w", o.client.Load().EndpointURL().Host, context.DeadlineExceeded)
+		err = fmt.Errorf("no response from %s: %w", o.client.Load().EndpointURL().Host, context.DeadlineExceeded)
 	case r.Code == minio.AccessDenied && verb == "read":
-		err = errors.New("access is denied: it takes s3:GetObject, and s3:ListBucket while there is no such object")
+		err = errors.New("access is denied: s3:GetObject is required, and s3:ListBucket until the object exists")
 	case r.Code == minio.AccessDenied:
-		err = errors.New("access is denied: it takes s3:PutObject")
+		err = errors.New("access is denied: s3:PutObject is required")
 	case r.StatusCode != 0:
 		err = fmt.Errorf("status %d: %.200q", r.StatusCode, r.Error())
 	}

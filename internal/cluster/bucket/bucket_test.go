@@ -30,7 +30,7 @@ func open(t *testing.T, at roost.BucketObject) *bucket.Object {
 
 func addX(old []byte) ([]byte, error) { return []byte(string(old) + "x"), nil }
 
-func TestAnUpdateBeginsAgainWhenAnotherCameFirst(t *testing.T) {
+func TestUpdateRetriesOnConflict(t *testing.T) {
 	s := buckettest.New(t)
 	o := open(t, s.At("a/b c"))
 	if got, err := o.Read(t.Context()); got != nil || err != nil {
@@ -63,7 +63,7 @@ func TestNothingIsWrittenWithoutAChange(t *testing.T) {
 	}
 }
 
-func TestAStoreThatRefusesConditionsIsWrittenWithout(t *testing.T) {
+func TestFallsBackToUnconditionalWrites(t *testing.T) {
 	s := buckettest.New(t)
 	s.Set(buckettest.Faults{RefuseConditions: true})
 	if err := open(t, s.At("k")).Update(t.Context(), addX); err != nil || string(s.Get("k")) != "x" {
@@ -109,7 +109,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	s.Set(buckettest.Faults{Silent: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := open(t, s.At("k")).Read(ctx); !strings.Contains(fmt.Sprint(err), "does not answer") {
+	if _, err := open(t, s.At("k")).Read(ctx); !strings.Contains(fmt.Sprint(err), "no response from") {
 		t.Errorf("a silent store: %v", err)
 	}
 }

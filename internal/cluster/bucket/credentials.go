@@ -13,9 +13,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// roleLimit is the timeout for fetching a role's credentials. Outside a cloud the request is never
+// roleTimeout is the timeout for fetching a role's credentials. Outside a cloud the request is never
 // answered.
-const roleLimit = 3 * time.Second
+const roleTimeout = 3 * time.Second
 
 // chain looks for credentials in the same places as AWS's tools. minio's own chain discards all
 // errors and continues with unsigned requests, and it ignores both environment variables for the
@@ -44,7 +44,7 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 		if _, isFile := p.(*credentials.FileAWSCredentials); isFile && err != nil && !errors.Is(err, fs.ErrNotExist) {
 			why += "; the profile in ~/.aws can't be used" // err may quote a line with a secret
 		} else if !isFile && err != nil {
-			why += fmt.Sprintf("; asking for a role: %v", err)
+			why += fmt.Sprintf("; get role credentials: %v", err)
 		}
 	}
 	return credentials.Value{}, errors.New("no credentials: set $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, or give the machine a role" + why)
@@ -62,7 +62,7 @@ func providers() []credentials.Provider {
 // metadata service is disabled.
 func machineRole() credentials.Provider {
 	transport := &http.Transport{DisableKeepAlives: true}
-	role := &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: roleLimit}}
+	role := &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: roleTimeout}}
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
 		transport.Proxy = http.ProxyFromEnvironment // the other credential services are link-local

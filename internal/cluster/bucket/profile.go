@@ -80,7 +80,7 @@ func (r *assumedRole) RetrieveWithCredContext(cc *credentials.CredContext) (cred
 	if strings.HasPrefix(region, "cn-") {
 		endpoint += ".cn"
 	}
-	r.Client = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}, Timeout: callLimit}
+	r.Client = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}, Timeout: callTimeout}
 	r.STSEndpoint = cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL"), endpoint)
 	r.Options = credentials.STSAssumeRoleOptions{AccessKey: source.AccessKeyID, SecretKey: source.SecretAccessKey, SessionToken: source.SessionToken,
 		Location: region, RoleARN: r.settings["role_arn"], RoleSessionName: cmp.Or(r.settings["role_session_name"], "roost"), ExternalID: r.settings["external_id"]}

@@ -18,9 +18,9 @@ const (
 	// MaxAsk is the maximum size of a request or response in bytes. It fits all tables of a large
 	// cluster.
 	MaxAsk = 8 << 20
-	// askTime is the longest wait for a response. It allows one stream for the request and one for
+	// requestTimeout is the longest wait for a response. It allows one stream for the request and one for
 	// the response.
-	askTime = 2 * streamTime
+	requestTimeout = 2 * streamTimeout
 	// answerers is the number of requests handled concurrently. maxQuestions is the number that may
 	// be queued, enough for one from each of 50 members.
 	answerers    = 4
@@ -29,7 +29,7 @@ const (
 
 var (
 	// ErrUnknown is returned for a member that is unknown or unreachable.
-	ErrUnknown = errors.New("no such member is heard")
+	ErrUnknown = errors.New("member is unknown or unreachable")
 	// ErrRefused is returned when a member responds with an error. The member's error text is
 	// appended.
 	ErrRefused = errors.New("refused")
@@ -60,15 +60,15 @@ func (c *Cluster) Ask(ctx context.Context, to roost.MemberID, body []byte) ([]by
 
 func (c *Cluster) ask(ctx context.Context, to roost.MemberID, what purpose, body []byte) ([]byte, error) {
 	if len(body) > MaxAsk {
-		return nil, fmt.Errorf("ask %s: %w: a question has at most %d bytes, not %d", to, ErrTooLarge, MaxAsk, len(body))
+		return nil, fmt.Errorf("request to %s: %w: the limit is %d bytes, got %d", to, ErrTooLarge, MaxAsk, len(body))
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	c.mu.Lock()
 	p := c.current()[to]
 	if p.peer == nil || !p.heard {
 		c.mu.Unlock()
-		return nil, fmt.Errorf("ask %s: %w", to, ErrUnknown)
+		return nil, fmt.Errorf("request to %s: %w", to, ErrUnknown)
 	}
 	c.lastQuestion++
 	number, node, incarnation := c.lastQuestion, p.node, p.member.Incarnation
@@ -87,16 +87,16 @@ func (c *Cluster) ask(ctx context.Context, to roost.MemberID, what purpose, body
 			failed <- err
 		}
 	}) {
-		return nil, fmt.Errorf("ask %s: %w", to, ErrNoMember)
+		return nil, fmt.Errorf("request to %s: %w", to, ErrNoMember)
 	}
 	select {
 	case <-ctx.Done():
-		return nil, fmt.Errorf("ask %s: no answer: %w", to, ctx.Err())
+		return nil, fmt.Errorf("request to %s: no response: %w", to, ctx.Err())
 	case err := <-failed:
-		return nil, fmt.Errorf("ask %s: %w", to, err)
+		return nil, fmt.Errorf("request to %s: %w", to, err)
 	case a := <-a.answer:
 		if a.refused {
-			return nil, fmt.Errorf("ask %s: %w: %s", to, ErrRefused, a.body)
+			return nil, fmt.Errorf("request to %s: %w: %s", to, ErrRefused, a.body)
 		}
 		return a.body, nil
 	}
@@ -244,11 +244,11 @@ func (c *Cluster) reply(ctx context.Context, q question) {
 	}
 	list, node, from := c.list, p.node, p.member.ID
 	c.mu.Unlock()
-	limited, cancel := context.WithTimeout(ctx, askTime) // the sender times out by then
+	limited, cancel := context.WithTimeout(ctx, requestTimeout) // the sender times out by then
 	defer cancel()
 	body, err := c.handleQuestion(limited, from, q)
 	if err == nil && len(body) > MaxAsk {
-		err = fmt.Errorf("%w: the answer has %d bytes, of at most %d", ErrTooLarge, len(body), MaxAsk)
+		err = fmt.Errorf("%w: the response has %d bytes, and the limit is %d", ErrTooLarge, len(body), MaxAsk)
 	}
 	a := answer{from: c.self.member.Incarnation, number: q.number, body: body}
 	if err != nil {
@@ -269,7 +269,7 @@ func (c *Cluster) handleQuestion(ctx context.Context, from roost.MemberID, q que
 	switch q.purpose {
 	case toProcess:
 		if c.opts.Answer == nil {
-			return nil, errors.New("this member answers no questions")
+			return nil, errors.New("this member does not handle requests")
 		}
 		return c.opts.Answer(ctx, from, q.body)
 	case toAddKey, toUseKey, toRemoveKey:
@@ -277,7 +277,7 @@ func (c *Cluster) handleQuestion(ctx context.Context, from roost.MemberID, q que
 	case toForget:
 		return nil, c.forget(roost.MemberID(q.body))
 	}
-	return nil, errors.New("this member does not know such questions; it may be older")
+	return nil, errors.New("this member does not support the request type; it may be an older version")
 }
 
 // receiveGoodbye marks a member as having left, without waiting for memberlist to spread the news.
@@ -294,7 +294,7 @@ func (c *Cluster) receiveGoodbye(b []byte) {
 
 // goodbye notifies all peers that this process is leaving. From now on every packet carries the
 // leave message, so it pings each peer until the peer responds. It returns false if no peer
-// responded within leaveTime.
+// responded within leaveTimeout.
 func (c *Cluster) goodbye(list *memberlist.Memberlist) bool {
 	c.leaving.Store(true)
 	c.mu.Lock()
@@ -307,7 +307,7 @@ func (c *Cluster) goodbye(list *memberlist.Memberlist) bool {
 	c.mu.Unlock()
 	took := make(chan bool, len(to))
 	for _, p := range to {
-		go func() { took <- c.goodbyeTo(list, p) }() // ends within leaveTime; awaited below
+		go func() { took <- c.goodbyeTo(list, p) }() // ends within leaveTimeout; awaited below
 	}
 	heard := len(to) == 0
 	for range to {
@@ -317,7 +317,7 @@ func (c *Cluster) goodbye(list *memberlist.Memberlist) bool {
 }
 
 func (c *Cluster) goodbyeTo(list *memberlist.Memberlist, p *peer) bool {
-	for range leaveTime / probeTime {
+	for range leaveTimeout / probeTimeout {
 		c.mu.Lock()
 		node, gone := p.node, p.left || !p.heard
 		c.mu.Unlock()
@@ -344,7 +344,7 @@ func (c *Cluster) forget(id roost.MemberID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current()[id].peer != nil {
-		return fmt.Errorf("forget %s: it is heard", id)
+		return fmt.Errorf("forget %s: member is still reachable", id)
 	}
 	for incarnation, p := range c.peers {
 		if p.member.ID == id && !p.heard {

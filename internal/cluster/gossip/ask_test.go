@@ -55,13 +55,13 @@ func TestAMemberAnswersQuestions(t *testing.T) {
 			want     error
 			text     string
 		}{
-			{t.Context(), "b", "no", gossip.ErrRefused, "ask b: refused: not today"},
-			{t.Context(), "b", "much", gossip.ErrRefused, "ask b: refused: too large: the answer has 8388609 bytes, of at most 8388608"},
+			{t.Context(), "b", "no", gossip.ErrRefused, "request to b: refused: not today"},
+			{t.Context(), "b", "much", gossip.ErrRefused, "request to b: refused: too large: the response has 8388609 bytes, and the limit is 8388608"},
 			{t.Context(), "b", large + large, gossip.ErrTooLarge, ""},
-			{t.Context(), "c", "who", gossip.ErrUnknown, "ask c: no such member is heard"},
-			{t.Context(), "a", "who", gossip.ErrUnknown, "ask a: no such member is heard"},
-			{t.Context(), "mute", "who", gossip.ErrRefused, "ask mute: refused: this member answers no questions"},
-			{short, "b", "wait", context.DeadlineExceeded, "ask b: no answer: context deadline exceeded"},
+			{t.Context(), "c", "who", gossip.ErrUnknown, "request to c: member is unknown or unreachable"},
+			{t.Context(), "a", "who", gossip.ErrUnknown, "request to a: member is unknown or unreachable"},
+			{t.Context(), "mute", "who", gossip.ErrRefused, "request to mute: refused: this member does not handle requests"},
+			{short, "b", "wait", context.DeadlineExceeded, "request to b: no response: context deadline exceeded"},
 		} {
 			_, err := a.Ask(c.ctx, c.to, []byte(c.question))
 			if !errors.Is(err, c.want) || c.text != "" && err.Error() != c.text {
@@ -159,7 +159,7 @@ func TestQuestionsAreAnsweredTogetherWithinLimits(t *testing.T) {
 	})
 }
 
-func TestKeysRotateWithoutLosingAnybody(t *testing.T) {
+func TestKeyRotationLosesNoMember(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(10, lan)
 		all := group(t, n, 3)
@@ -192,7 +192,7 @@ func TestKeysRotateWithoutLosingAnybody(t *testing.T) {
 		// One that was away has the old key only. Nobody uses another key that not all have.
 		old := start(t, n, "old", "10.0.0.9", seeds("10.0.0.1:7946"))
 		eventually(t, time.Second, "it runs", func() bool { return old.names() == "old" })
-		if _, err := old.Join(t.Context(), []string{"10.0.0.2:7946"}); err == nil || !strings.Contains(err.Error(), "another key") {
+		if _, err := old.Join(t.Context(), []string{"10.0.0.2:7946"}); err == nil || !strings.Contains(err.Error(), "different gossip key") {
 			t.Errorf("join with an old key: %v", err)
 		}
 		n.Split([]string{"10.0.0.3"}, []string{"10.0.0.1", "10.0.0.2"})
@@ -225,8 +225,8 @@ func TestStrangersAreRefusedCountedAndLoggedOnce(t *testing.T) {
 		}
 		text := lines()
 		for _, want := range []string{
-			"from=10.0.0.2 why=\"it has another key\"", "from=10.0.0.3 why=\"it is of another cluster\"",
-			"from=10.0.0.1 why=\"it speaks another version of the protocol, roost7 and not roost1\"",
+			"from=10.0.0.2 why=\"peer uses a different gossip key\"", "from=10.0.0.3 why=\"peer belongs to another cluster\"",
+			"from=10.0.0.1 why=\"peer uses protocol version roost7, not roost1\"",
 		} {
 			if strings.Count(text, want) != 1 {
 				t.Errorf("%d times %s in\n%s", strings.Count(text, want), want, text)
@@ -235,7 +235,7 @@ func TestStrangersAreRefusedCountedAndLoggedOnce(t *testing.T) {
 	})
 }
 
-func TestStrangersThatSayNothingKeepNoMemberOut(t *testing.T) {
+func TestIdleForeignConnectionsDoNotBlockMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(12, gossiptest.Link{Delay: 500 * time.Microsecond})
 		a, b := start(t, n, "a", "10.0.0.1", answering), start(t, n, "b", "10.0.0.2", answering)
@@ -258,7 +258,7 @@ func TestStrangersThatSayNothingKeepNoMemberOut(t *testing.T) {
 	})
 }
 
-func TestAForgottenMemberIsTriedNoMore(t *testing.T) {
+func TestForgottenMemberIsNotRetried(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(12, lan)
 		all := group(t, n, 3)
@@ -280,7 +280,7 @@ func TestAForgottenMemberIsTriedNoMore(t *testing.T) {
 	})
 }
 
-func TestTooMuchIsRefusedAtTell(t *testing.T) {
+func TestTellRejectsOversizedTopics(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(13, lan)
 		all := group(t, n, 2)

@@ -159,10 +159,10 @@ func New(o Options) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster's keys: %w", err)
 	}
-	network := o.Network.orReal()
+	network := o.Network.orDefault()
 	packets, streams, err := network.open(o.Bind)
 	if err != nil {
-		return nil, fmt.Errorf("listen for the cluster: %w", err)
+		return nil, fmt.Errorf("listen for gossip: %w", err)
 	}
 	advertise, err := advertised(&o, streams.Addr())
 	if err != nil {
@@ -171,7 +171,7 @@ func New(o Options) (*Cluster, error) {
 		return nil, err
 	}
 	if advertise.Addr().IsLoopback() && Elsewhere(o.Others) {
-		c.log.Error("members on other machines cannot reach this one, since it tells them a loopback address: correct gossip.advertise, or gossip.listen",
+		c.log.Error("members on other machines cannot reach this one, because it advertises a loopback address: correct gossip.advertise, or gossip.listen",
 			"address", advertise)
 	}
 	c.transport = newTransport(network, packets, streams, advertise)
@@ -191,7 +191,7 @@ func advertised(o *Options, bound net.Addr) (netip.AddrPort, error) {
 	if option == "" {
 		ip := at.Addr()
 		if ip.IsUnspecified() {
-			if ip, err = ownAddress(o.toReach(), sendsFrom, net.InterfaceAddrs); err != nil {
+			if ip, err = ownAddress(o.reachableFrom(), sendsFrom, net.InterfaceAddrs); err != nil {
 				return at, err
 			}
 		}
@@ -242,7 +242,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	// delivers the same news.
 	list.Leave(time.Nanosecond)
 	if !c.goodbye(list) {
-		c.log.Info("left the cluster without a goodbye: nobody took it")
+		c.log.Info("no peer acknowledged the leave message")
 	}
 	c.mu.Lock()
 	c.list = nil // makes spawn fail from now on

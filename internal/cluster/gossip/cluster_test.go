@@ -145,7 +145,7 @@ func bubble(t *testing.T, f func(t *testing.T)) {
 	})
 }
 
-func TestAllMembersHearEachOtherAndAllTopics(t *testing.T) {
+func TestAllMembersSeeEachOtherAndAllTopics(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(1, lan)
 		all := group(t, n, 5)

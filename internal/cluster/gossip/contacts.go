@@ -16,11 +16,11 @@ const (
 	// An unreachable address is retried after 1% of the time for which it has been unreachable,
 	// clamped to these bounds. A ten-minute partition thus heals within ten seconds, and a
 	// decommissioned machine costs two packets a minute.
-	againMin = time.Second
-	againMax = 30 * time.Second
-	// tellAfter is how long a seed may be unreachable before that is logged. It gives other members
+	minRetryDelay = time.Second
+	maxRetryDelay = 30 * time.Second
+	// warnAfter is how long a seed may be unreachable before that is logged. It gives other members
 	// time to start.
-	tellAfter = 15 * time.Second
+	warnAfter = 15 * time.Second
 )
 
 // contacts holds the addresses of current, former and potential members. memberlist forgets a
@@ -68,7 +68,7 @@ func (cs contacts) missed(now time.Time, address string) {
 			return
 		}
 	}
-	c.heard, c.alias, c.since, c.next = false, false, now, now.Add(againMin)
+	c.heard, c.alias, c.since, c.next = false, false, now, now.Add(minRetryDelay)
 }
 
 // due returns up to n addresses to try now, most overdue first, and schedules their next attempts.
@@ -83,21 +83,21 @@ func (cs contacts) due(now time.Time, n int, luck func() float64) (addresses []s
 	addresses = addresses[:min(n, len(addresses))]
 	for _, a := range addresses {
 		c := cs[a]
-		wait := min(max(now.Sub(c.since)/100, againMin), againMax)
+		wait := min(max(now.Sub(c.since)/100, minRetryDelay), maxRetryDelay)
 		c.next = now.Add(time.Duration((0.75 + luck()/2) * float64(wait)))
 	}
 	return addresses
 }
 
 // tried records whether a member responded at an address. It returns true, only once, for a seed
-// that has not responded for tellAfter.
+// that has not responded for warnAfter.
 func (cs contacts) tried(now time.Time, address string, ok bool) bool {
 	c := cs[address]
 	if c == nil || c.heard {
 		return false
 	}
 	c.alias = ok
-	if ok || c.reported || c.id != "" || now.Sub(c.since) < tellAfter {
+	if ok || c.reported || c.id != "" || now.Sub(c.since) < warnAfter {
 		return false
 	}
 	c.reported = true

@@ -27,7 +27,7 @@ import (
 // here are not valid elsewhere.
 const protocol = "roost-stream/1"
 
-var errCertificate = errors.New("its certificate does not follow from a key of this cluster")
+var errCertificate = errors.New("peer's certificate is not derived from a key of this cluster")
 
 // credentials are derived from the cluster keys. They are cached because a network partition causes
 // many streams to be opened at once.
@@ -111,7 +111,7 @@ func (c *Cluster) tlsConfig(to roost.MemberID) (*tls.Config, error) {
 		VerifyConnection: func(state tls.ConnectionState) error {
 			id, err := c.verifyMember(&state)
 			if err == nil && to != "" && id != to {
-				err = fmt.Errorf("it is %s", id)
+				err = fmt.Errorf("connected to the wrong member, %s", id)
 			}
 			return err
 		},

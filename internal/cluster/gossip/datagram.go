@@ -60,7 +60,7 @@ func readDatagram(b []byte) (datagram, error) {
 // afterwards.
 func (c *Cluster) Broadcast(topic string, body []byte) error {
 	if size := len(topic) + len(body); size > maxPacket {
-		return fmt.Errorf("broadcast %q: %w: %d bytes, and a packet has %d", topic, ErrTooLarge, size, maxPacket)
+		return fmt.Errorf("broadcast %q: %w: %d bytes, but a packet holds %d", topic, ErrTooLarge, size, maxPacket)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -100,7 +100,7 @@ func TestACrashIsNoticedSoonAndAGoodbyeAtOnce(t *testing.T) {
 }
 
 // The load's figures: 95 of 100 members have news within 200 ms, 999 of 1,000 within 1 s, at 1 ms there and back and 1 % loss.
-func TestNewsReachesFiftyMembersSoon(t *testing.T) {
+func TestUpdatesReachFiftyMembersQuickly(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes ten seconds")
 	}
@@ -199,7 +199,7 @@ func TestReplayedPacketsChangeNothing(t *testing.T) {
 	})
 }
 
-func TestARestartedMemberIsHeardAtOnce(t *testing.T) {
+func TestRestartedMemberRejoinsAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(6, gossiptest.Link{Delay: lan.Delay}) // nothing is lost: one packet in a hundred would be later than at once
 		all := group(t, n, 3)
@@ -234,7 +234,7 @@ func TestARestartedMemberIsHeardAtOnce(t *testing.T) {
 }
 
 // The only balancer is restarted and remembers nobody: its agents have to come back by themselves.
-func TestAnAgentIsHeardAgainSoonAfterAnOrderlyRestart(t *testing.T) {
+func TestAgentRejoinsSoonAfterBalancerRestart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(16, gossiptest.Link{Delay: lan.Delay})
 		lb := start(t, n, "lb", "10.0.0.1", nil)
@@ -292,7 +292,7 @@ func TestTheFirstOfTwoProcessesKeepsTheirName(t *testing.T) {
 		if says := all[0].says(); says[second+" lists"] != "nodes" {
 			t.Errorf("the second one is not heard: %v", says)
 		}
-		if _, err := all[0].Ask(t.Context(), second, nil); err == nil || !strings.Contains(err.Error(), "answers no questions") {
+		if _, err := all[0].Ask(t.Context(), second, nil); err == nil || !strings.Contains(err.Error(), "does not handle requests") {
 			t.Errorf("it is asked: %v", err)
 		}
 
@@ -306,7 +306,7 @@ func TestTheFirstOfTwoProcessesKeepsTheirName(t *testing.T) {
 	})
 }
 
-func TestAMemberEndsSoonAlsoWhenOthersAreSilent(t *testing.T) {
+func TestShutdownIsQuickWhenPeersAreUnreachable(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(14, lan)
 		all := group(t, n, 3)
@@ -328,7 +328,7 @@ func TestAMemberEndsSoonAlsoWhenOthersAreSilent(t *testing.T) {
 }
 
 // A member says why it goes, and is gone before who listens has time for it.
-func TestTheLastThingAMemberSaysIsToldBeforeItIsGone(t *testing.T) {
+func TestLastUpdateIsDeliveredBeforeLeaveEvent(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(18, gossiptest.Link{Delay: lan.Delay})
 		names := make(chan string, 1) // of the members when it was told
@@ -363,7 +363,7 @@ func TestTheLastThingAMemberSaysIsToldBeforeItIsGone(t *testing.T) {
 	})
 }
 
-func TestAMemberSaysWhetherItsGoodbyeWasTaken(t *testing.T) {
+func TestMemberReportsWhetherLeaveWasAcknowledged(t *testing.T) {
 	for _, count := range []int{1, 2, 5, 12} {
 		for _, cut := range []bool{false, true} {
 			bubble(t, func(t *testing.T) {
@@ -382,7 +382,7 @@ func TestAMemberSaysWhetherItsGoodbyeWasTaken(t *testing.T) {
 				began := time.Now()
 				last.stop()
 				took := time.Since(began)
-				if alone := strings.Contains(text(), "nobody took it"); alone != (cut && count > 1) {
+				if alone := strings.Contains(text(), "no peer acknowledged"); alone != (cut && count > 1) {
 					t.Errorf("%d members, cut off %v: it says that nobody took its goodbye: %v", count, cut, alone)
 				}
 				if !cut && took > time.Second/2 {
@@ -396,7 +396,7 @@ func TestAMemberSaysWhetherItsGoodbyeWasTaken(t *testing.T) {
 	}
 }
 
-func TestWhatAMemberSaysIsToldAgainWhenItIsBack(t *testing.T) {
+func TestTopicsAreRedeliveredWhenMemberReturns(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(15, lan)
 		all := group(t, n, 2)

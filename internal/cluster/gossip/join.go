@@ -97,7 +97,7 @@ func (c *Cluster) joinLoop(ctx context.Context) {
 		c.mu.Unlock()
 		timer.Reset(max(next.Sub(now), joinPause))
 		for _, k := range duplicates {
-			c.log.Error("two processes are the same member: the one that started last does not lead; give it another name with gossip.member",
+			c.log.Error("two processes have the same member name: the one that started last cannot lead; give it another name with gossip.member",
 				"member", k.member.ID, "other", k.member.Addr, "last", k.as.NameTaken)
 		}
 		for _, address := range due {
@@ -135,7 +135,7 @@ func (c *Cluster) tried(address string, err error) {
 	tell := c.contacts.tried(time.Now(), address, err == nil)
 	c.mu.Unlock()
 	if tell {
-		c.log.Warn("no member answers there; it is tried again and again", "addr", address, "err", explain(err))
+		c.log.Warn("failed to join the cluster at this address; retrying", "addr", address, "err", explain(err))
 	}
 }
 
@@ -176,7 +176,7 @@ func (c *Cluster) Join(ctx context.Context, addresses []string) (int, error) {
 }
 
 // ErrNoMember is returned when Run has not started or has finished.
-var ErrNoMember = errors.New("this process is no member now")
+var ErrNoMember = errors.New("gossip is not running")
 
 // Known returns the addresses of all members seen so far, reachable ones first. Pass them as
 // Options.Known at the next start.

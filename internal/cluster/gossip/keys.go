@@ -107,7 +107,7 @@ func (c *Cluster) removeKey(key []byte) error {
 	keys := c.keys.GetKeys()
 	at := slices.IndexFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 	if at == 0 {
-		return errors.New("the key is in use: use another one first")
+		return errors.New("the key is in use: switch to another key first")
 	}
 	if at < 0 {
 		return nil

@@ -61,17 +61,17 @@ func (l *logFilter) refusal(line string) string {
 	case strings.Contains(line, "could decrypt the message"), strings.Contains(line, "Decrypt packet failed"),
 		strings.Contains(line, "remote state is not encrypted"):
 		l.key.Add(1)
-		return "it has another key"
+		return "peer uses a different gossip key"
 	case strings.Contains(line, "unacceptable label"):
 		_, theirs, _ := strings.Cut(line, "unacceptable label \"")
 		ours, _, _ := strings.Cut(l.label, "-")
 		version, _, _ := strings.Cut(theirs, "-")
 		if strings.HasPrefix(version, "roost") && version != ours {
 			l.protocol.Add(1)
-			return fmt.Sprintf("it speaks another version of the protocol, %.16s and not %s", version, ours)
+			return fmt.Sprintf("peer uses protocol version %.16s, not %s", version, ours)
 		}
 		l.cluster.Add(1)
-		return "it is of another cluster"
+		return "peer belongs to another cluster"
 	}
 	return ""
 }
@@ -106,7 +106,7 @@ func (l *logFilter) run(ctx context.Context) {
 			}
 			if !logged[from+why] && len(logged) < maxSources {
 				logged[from+why] = true
-				l.log.Warn("refused a member of a cluster; further ones from there are only counted", "from", from, "why", why)
+				l.log.Warn("refused a gossip peer; further refusals of this address are only counted", "from", from, "why", why)
 			}
 		}
 	}
@@ -117,9 +117,9 @@ func (l *logFilter) run(ctx context.Context) {
 func explain(err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "could decrypt the message"):
-		return fmt.Errorf("it has another key: %w", err)
+		return fmt.Errorf("peer uses a different gossip key: %w", err)
 	case errors.Is(err, io.EOF), strings.Contains(text, "EOF"), strings.Contains(text, "reset by peer"):
-		return fmt.Errorf("it closed the connection, as members of another cluster, or with another protocol, do: %w", err)
+		return fmt.Errorf("peer closed the connection; it may belong to another cluster or use another protocol version: %w", err)
 	}
 	return err
 }
@@ -136,9 +136,9 @@ func (c *Cluster) logChange(before, now []roost.Member) {
 		switch {
 		case m.ID == c.self.member.ID:
 		case !ok:
-			c.log.Info("a member is heard", "member", m.ID, "addr", m.Addr, "roles", m.Roles, "version", m.Version)
+			c.log.Info("member is reachable", "member", m.ID, "addr", m.Addr, "roles", m.Roles, "version", m.Version)
 		case old.Incarnation != m.Incarnation:
-			c.log.Info("a member was restarted", "member", m.ID, "addr", m.Addr, "version", m.Version)
+			c.log.Info("member restarted", "member", m.ID, "addr", m.Addr, "version", m.Version)
 		}
 	}
 	for _, m := range was {
@@ -147,9 +147,9 @@ func (c *Cluster) logChange(before, now []roost.Member) {
 		left := p != nil && p.left
 		c.mu.Unlock()
 		if left {
-			c.log.Info("a member left", "member", m.ID)
+			c.log.Info("member left", "member", m.ID)
 		} else {
-			c.log.Warn("a member is not heard any more", "member", m.ID, "addr", m.Addr)
+			c.log.Warn("member is unreachable", "member", m.ID, "addr", m.Addr)
 		}
 	}
 }

@@ -19,7 +19,7 @@ const (
 	kindDatagram = 6 // for one balancer, sent once and not stored
 )
 
-var errShort = errors.New("the message is cut short")
+var errShort = errors.New("truncated message")
 
 // entry is the value of one topic of one incarnation.
 type entry struct {

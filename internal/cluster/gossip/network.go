@@ -19,7 +19,7 @@ type Network struct {
 	Dial         func(ctx context.Context, address string) (net.Conn, error)
 }
 
-func (n Network) orReal() Network {
+func (n Network) orDefault() Network {
 	if n.ListenPacket == nil {
 		n.ListenPacket = func(address string) (net.PacketConn, error) { return net.ListenPacket("udp", address) }
 	}
@@ -61,7 +61,7 @@ func (n Network) open(address string) (net.PacketConn, net.Listener, error) {
 
 // ErrNoAddress is returned if this machine has no address that members on other machines could
 // reach. The error may be temporary, for example while the network is still coming up.
-var ErrNoAddress = errors.New("this machine has no address but loopback, at which members on other machines cannot reach it; name one with gossip.advertise")
+var ErrNoAddress = errors.New("this machine has only a loopback address, which members on other machines cannot reach; set an address with gossip.advertise")
 
 // Elsewhere reports whether any of addresses, each a host with or without port, may be on another
 // machine.
@@ -83,12 +83,12 @@ func CheckAddress(o *Options) error {
 	if ip, _ := netip.ParseAddr(host); err != nil || o.Advertise != "" || host != "" && !ip.IsUnspecified() {
 		return err
 	}
-	_, err = ownAddress(o.toReach(), sendsFrom, net.InterfaceAddrs)
+	_, err = ownAddress(o.reachableFrom(), sendsFrom, net.InterfaceAddrs)
 	return err
 }
 
-// toReach returns the addresses from which this member must be reachable.
-func (o *Options) toReach() []string {
+// reachableFrom returns the addresses from which this member must be reachable.
+func (o *Options) reachableFrom() []string {
 	if o.OthersUnknown {
 		return append(slices.Clone(o.Others), "192.0.2.1") // placeholder for a remote host (RFC 5737)
 	}
@@ -106,7 +106,7 @@ func BehindNAT(o *Options) netip.Addr {
 	if !advertised.IsValid() || advertised.IsLoopback() || sendsFrom(advertised.String()) == advertised {
 		return netip.Addr{}
 	}
-	own, _ := ownAddress(o.toReach(), sendsFrom, net.InterfaceAddrs)
+	own, _ := ownAddress(o.reachableFrom(), sendsFrom, net.InterfaceAddrs)
 	return own
 }
 
@@ -129,7 +129,7 @@ func ownAddress(others []string, sendsFrom func(far string) netip.Addr, list fun
 	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	all, err := list()
 	if err != nil && apart {
-		return loopback, fmt.Errorf("%w; its interfaces cannot be listed, for which a systemd unit needs AF_NETLINK: %w", ErrNoAddress, err)
+		return loopback, fmt.Errorf("%w; cannot list network interfaces (a systemd unit needs AF_NETLINK for that): %w", ErrNoAddress, err)
 	}
 	var public netip.Addr
 	for _, a := range all {

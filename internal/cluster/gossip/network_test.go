@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTheAddressThatOthersAreTold(t *testing.T) {
+func TestAdvertisedAddress(t *testing.T) {
 	interfaces := func(prefixes ...string) func() ([]net.Addr, error) {
 		return func() (all []net.Addr, err error) {
 			for _, p := range append([]string{"127.0.0.1/8", "::1/128"}, prefixes...) {
@@ -33,8 +33,8 @@ func TestTheAddressThatOthersAreTold(t *testing.T) {
 		{"no default route", "", interfaces("fe80::1/64", "203.0.113.7/24", "10.0.0.5/8"), "10.0.0.5", "10.0.0.5"},
 		{"a public address alone", "", interfaces("fe80::1/64", "203.0.113.7/24"), "203.0.113.7", "203.0.113.7"},
 		{"IPv6 alone", "", interfaces("fe80::1/64", "fd00::5/64"), "fd00::5", "fd00::5"},
-		{"no network yet", "", interfaces("fe80::1/64"), "no address but loopback", "127.0.0.1"},
-		{"interfaces cannot be listed", "", forbidden, "no address but loopback", "127.0.0.1"},
+		{"no network yet", "", interfaces("fe80::1/64"), "only a loopback address", "127.0.0.1"},
+		{"interfaces cannot be listed", "", forbidden, "only a loopback address", "127.0.0.1"},
 	} {
 		for other, want := range map[string]string{"10.0.0.9:7946": c.apart, "127.0.0.1:7946": c.here} {
 			from := func(far string) netip.Addr {
@@ -65,7 +65,7 @@ func TestRouteToTheSeedsWinsOverTheDefaultRoute(t *testing.T) {
 	}
 }
 
-func TestWhoMayBeOnAnotherMachine(t *testing.T) {
+func TestDetectsPossiblyRemoteAddresses(t *testing.T) {
 	for address, want := range map[string]bool{"127.0.0.1:7946": false, "[::1]:7946": false, "localhost:7946": false, "localhost": false, "db": true, "10.0.0.2:7946": true, "lb2:7946": true} {
 		if got := Elsewhere([]string{"127.0.0.1:1", address}); got != want {
 			t.Errorf("%s: %v", address, got)

@@ -49,11 +49,11 @@ func (c nodeMeta) after(d nodeMeta) bool {
 func (c nodeMeta) check() error {
 	switch {
 	case c.member.ID == "" || len(c.member.ID) > maxID:
-		return fmt.Errorf("a member's name has 1 to %d bytes, not %d", maxID, len(c.member.ID))
+		return fmt.Errorf("a member's name must have 1 to %d bytes, not %d", maxID, len(c.member.ID))
 	case strings.ContainsFunc(string(c.member.ID), func(r rune) bool { return r <= ' ' || r == 0x7f || r == '@' || r == '�' }):
-		return fmt.Errorf("a member's name has no spaces, control characters or @: %q", c.member.ID)
+		return fmt.Errorf("a member's name must not contain spaces, control characters or @: %q", c.member.ID)
 	case len(c.member.Version) > maxVersion:
-		return fmt.Errorf("a version has at most %d bytes, not %d", maxVersion, len(c.member.Version))
+		return fmt.Errorf("a version must have at most %d bytes, not %d", maxVersion, len(c.member.Version))
 	case c.member.Incarnation == roost.Incarnation{}:
 		return errors.New("a member needs an incarnation")
 	}

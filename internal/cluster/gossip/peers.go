@@ -70,10 +70,10 @@ func (d delegate) NodeMeta(int) []byte { return d.c.self.encode() }
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	k, err := readNodeMeta(n.Meta)
 	if err != nil {
-		return fmt.Errorf("read the card of %q: %w", n.Name, err)
+		return fmt.Errorf("read the metadata of member %q: %w", n.Name, err)
 	}
 	if k.nodeName() != n.Name {
-		return errors.New("the card is another member's")
+		return errors.New("metadata belongs to another member")
 	}
 	return nil
 }
@@ -298,7 +298,7 @@ func sorted(current map[roost.MemberID]namedPeer) []roost.Member {
 // for longer than duplicateAfter, each only once. Called periodically with mu held.
 func (c *Cluster) cleanUp(now time.Time) (duplicates []namedPeer) {
 	// The senders of these requests have timed out.
-	c.earlyQuestions = slices.DeleteFunc(c.earlyQuestions, func(e earlyQuestion) bool { return now.Sub(e.came) > askTime })
+	c.earlyQuestions = slices.DeleteFunc(c.earlyQuestions, func(e earlyQuestion) bool { return now.Sub(e.came) > requestTimeout })
 	var gone []*peer
 	c.stats.Duplicates = 0
 	for id, k := range c.current() {

@@ -74,7 +74,7 @@ func process(t testing.TB, name, seed string, roles roost.Roles) *exec.Cmd {
 	return cmd
 }
 
-func TestRealProcessesFindMissAndHearEachOther(t *testing.T) {
+func TestRealProcessesJoinDetectFailuresAndExchangeTopics(t *testing.T) {
 	before := runtime.NumGoroutine()
 	a := start(t, nil, "a", "", nil)
 	b := start(t, nil, "b", "", seeds(a.Self().Addr))

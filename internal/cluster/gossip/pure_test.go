@@ -20,7 +20,7 @@ import (
 func life(n int) roost.Incarnation { return roost.Incarnation{byte(n), 1} }
 
 // Whatever order entries come in, and however often, boards end alike; and each knows by a digest what another lacks.
-func TestBoardsThatGetTheSameInAnyOrderAreAlike(t *testing.T) {
+func TestTopicStoresConvergeInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		twin := map[key]entry{} // the highest version of each
 		var all []entry
@@ -75,7 +75,7 @@ func TestBoardsThatGetTheSameInAnyOrderAreAlike(t *testing.T) {
 	})
 }
 
-func TestAWindowLetsEachNumberInOnce(t *testing.T) {
+func TestReplayWindowAcceptsEachNumberOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var w window
 		seen := map[uint64]bool{}
@@ -95,7 +95,7 @@ func TestAWindowLetsEachNumberInOnce(t *testing.T) {
 	})
 }
 
-func TestContactsAreTriedForEverButNotTooOften(t *testing.T) {
+func TestContactsAreRetriedIndefinitelyWithBackoff(t *testing.T) {
 	now := time.Unix(1, 0)
 	half := func() float64 { return 0.5 }
 	cs := contacts{}
@@ -107,19 +107,19 @@ func TestContactsAreTriedForEverButNotTooOften(t *testing.T) {
 	for at := time.Duration(0); at < 2*time.Hour; at += 100 * time.Millisecond {
 		for _, a := range cs.due(now.Add(at), 8, half) {
 			tries[a] = append(tries[a], at)
-			if cs.tried(now.Add(at), a, false) != (a == "seed" && at == tellAfter) {
+			if cs.tried(now.Add(at), a, false) != (a == "seed" && at == warnAfter) {
 				t.Errorf("told of %s at %v", a, at)
 			}
 		}
 	}
-	for a, first := range map[string]time.Duration{"seed": 0, "a": againMin} {
+	for a, first := range map[string]time.Duration{"seed": 0, "a": minRetryDelay} {
 		at := tries[a]
 		if at[0] != first {
 			t.Errorf("%s is tried first after %v", a, at[0])
 		}
 		for i := range at[1:] {
-			gap, limit := at[i+1]-at[i], max(at[i]/100, againMin)+100*time.Millisecond
-			if gap > min(limit, againMax) || gap < againMin {
+			gap, limit := at[i+1]-at[i], max(at[i]/100, minRetryDelay)+100*time.Millisecond
+			if gap > min(limit, maxRetryDelay) || gap < minRetryDelay {
 				t.Errorf("%s: %v after it was missing for %v", a, gap, at[i])
 			}
 		}
@@ -155,7 +155,7 @@ func other(n int) *memberlist.Node {
 }
 
 // The old life of a member that crashed is found dead after the new one is heard, at the same address.
-func TestWhoCrashedAndIsBackAtItsAddressIsLookedForNoMore(t *testing.T) {
+func TestMemberRestartedAtSameAddressIsNotRetried(t *testing.T) {
 	c := alone(t)
 	d := delegate{c}
 	d.NotifyJoin(other(2))
@@ -171,7 +171,7 @@ func TestWhoCrashedAndIsBackAtItsAddressIsLookedForNoMore(t *testing.T) {
 }
 
 // Questions of who is not heard wait within a limit, and not for ever; recorded ones are refused.
-func TestQuestionsOfWhoIsNotHeardYetWait(t *testing.T) {
+func TestRequestsFromUnknownMembersAreQueued(t *testing.T) {
 	c := alone(t)
 	d := delegate{c}
 	for i := range 2 * maxQuestions {
@@ -186,13 +186,13 @@ func TestQuestionsOfWhoIsNotHeardYetWait(t *testing.T) {
 	if len(c.earlyQuestions) != maxQuestions/2 || len(c.questions) != maxQuestions/2 {
 		t.Errorf("after one of two is heard, %d wait and %d are to be answered", len(c.earlyQuestions), len(c.questions))
 	}
-	c.cleanUp(time.Now().Add(askTime + time.Second))
+	c.cleanUp(time.Now().Add(requestTimeout + time.Second))
 	if len(c.earlyQuestions) != 0 {
 		t.Errorf("%d wait for ever", len(c.earlyQuestions))
 	}
 }
 
-func TestWhatIsKnownOfWhoWasNeverHeardIsForgotten(t *testing.T) {
+func TestTopicsOfUnknownMembersExpire(t *testing.T) {
 	c := alone(t)
 	for i := range maxGone + 10 {
 		e := entry{key{roost.Incarnation{2, byte(i), byte(i >> 8)}, "topic"}, 1, []byte("body")}
@@ -204,7 +204,7 @@ func TestWhatIsKnownOfWhoWasNeverHeardIsForgotten(t *testing.T) {
 	}
 }
 
-func TestCardsFitMemberlistAndNameWhatTheyAre(t *testing.T) {
+func TestNodeMetaFitsMemberlistAndIsValidated(t *testing.T) {
 	c := nodeMeta{roost.Member{ID: roost.MemberID(strings.Repeat("i", maxID)), Incarnation: life(1), Roles: roost.Balancer | roost.Agent,
 		Version: strings.Repeat("v", maxVersion)}, 12345}
 	b := c.encode()

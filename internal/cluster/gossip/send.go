@@ -15,11 +15,11 @@ const (
 	// 1,400 bytes.
 	maxPacket = 1200
 	// maxSends is the maximum number of streams that sendLoop has open at once. A hung member
-	// occupies a slot for streamTime, and is declared dead before many slots are blocked.
+	// occupies a slot for streamTimeout, and is declared dead before many slots are blocked.
 	maxSends = 16
 	// maxBatch is the maximum number of bytes sent in one stream. The rest goes in the next.
 	maxBatch = 8 << 20
-	// maxProbes is the maximum number of pings sent to a new member. Each takes up to probeTime.
+	// maxProbes is the maximum number of pings sent to a new member. Each takes up to probeTimeout.
 	maxProbes = 3
 )
 
@@ -36,7 +36,7 @@ func (c *Cluster) Tell(topic string, body []byte) error {
 		return nil
 	}
 	if _, err := c.topics.put(entry{k, c.lastVersion + 1, body}); err != nil {
-		return fmt.Errorf("tell %q: %w", topic, err)
+		return fmt.Errorf("publish topic %q: %w", topic, err)
 	}
 	c.lastVersion++
 	c.unsent[topic] = struct{}{}

@@ -45,7 +45,7 @@ func (c *Cluster) open(ctx context.Context, to roost.MemberID, address string) (
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, streamTime)
+	ctx, cancel := context.WithTimeout(ctx, streamTimeout)
 	defer cancel()
 	conn, err := c.transport.dialFastest(ctx, address)
 	if err != nil {
@@ -68,7 +68,7 @@ func (c *Cluster) acceptStream(conn net.Conn) (handOver func()) {
 	}
 	conf, err := c.tlsConfig("")
 	if err != nil {
-		c.log.Error("streams of other members cannot be taken", "error", err)
+		c.log.Error("cannot accept streams from other members", "error", err)
 		return nil
 	}
 	secure := tls.Server(strictEOFConn{conn}, conf)

@@ -67,7 +67,7 @@ func TestAStreamCarriesBytesBothWaysAndOutlivesItsMembers(t *testing.T) {
 	})
 }
 
-func TestAStreamThatIsBrokenOffDoesNotLookComplete(t *testing.T) {
+func TestAbortedStreamDoesNotLookLikeEOF(t *testing.T) {
 	streams := make(chan opened, 1)
 	b := start(t, nil, "b", "", taking(streams))
 	a := start(t, nil, "a", "", seeds(b.Self().Addr))
@@ -124,7 +124,7 @@ func TestStreamsOfStrangersAreRefused(t *testing.T) {
 	}
 
 	// A member of another cluster, one with another key, and the wrong one at an address.
-	if _, err := a.OpenAt(t.Context(), "mute", b.Self().Addr); err == nil || !strings.Contains(err.Error(), "it is b") {
+	if _, err := a.OpenAt(t.Context(), "mute", b.Self().Addr); err == nil || !strings.Contains(err.Error(), "wrong member, b") {
 		t.Errorf("another member answered: %v", err)
 	}
 	if _, err := a.Open(t.Context(), "mute"); err == nil {

@@ -52,14 +52,14 @@ func (b *topicStore) put(e entry) (news bool, err error) {
 	grows := len(e.body) - len(old.body)
 	switch {
 	case !known && len(of.topics) >= MaxTopics:
-		return false, fmt.Errorf("%w: a member has at most %d topics", ErrTooLarge, MaxTopics)
+		return false, fmt.Errorf("%w: a member can have at most %d topics", ErrTooLarge, MaxTopics)
 	case len(e.topic) > maxTopic:
-		return false, fmt.Errorf("%w: a topic's name has at most %d bytes", ErrTooLarge, maxTopic)
+		return false, fmt.Errorf("%w: a topic name can have at most %d bytes", ErrTooLarge, maxTopic)
 	case grows > 0 && of.size+grows > MaxTold:
-		return false, fmt.Errorf("%w: a member says at most %d bytes on all topics together, this would make %d",
+		return false, fmt.Errorf("%w: a member's topics are limited to %d bytes in total, and this would make %d",
 			ErrTooLarge, MaxTold, of.size+grows)
 	case grows > 0 && b.size+grows > maxAllTopics:
-		return false, fmt.Errorf("%w: all members together say more than %d bytes", ErrTooLarge, maxAllTopics)
+		return false, fmt.Errorf("%w: the topics of all members exceed %d bytes", ErrTooLarge, maxAllTopics)
 	}
 	if b.members == nil {
 		b.members = map[roost.Incarnation]*memberTopics{}

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// dialTime is the dial timeout. It is short because, after a partition heals, a pending dial
+	// dialTimeout is the dial timeout. It is short because, after a partition heals, a pending dial
 	// may still be in the kernel's retransmission backoff while a new one would succeed
 	// immediately.
-	dialTime = 2 * time.Second
-	// dialAgain is the delay before a slow dial is raced against another, up to maxDials in total.
+	dialTimeout = 2 * time.Second
+	// redialAfter is the delay before a slow dial is raced against another, up to maxDials in total.
 	// The kernel retransmits a lost SYN only after a second, which is too long to delay a new
 	// table. With 1% packet loss and fifty members, two dials in a row fail too often.
-	dialAgain = 100 * time.Millisecond
-	maxDials  = 4
-	// streamTime is the maximum lifetime of a stream. It allows 8 MiB at 1 MB/s.
-	streamTime = 8 * time.Second
+	redialAfter = 100 * time.Millisecond
+	maxDials    = 4
+	// streamTimeout is the maximum lifetime of a stream. It allows 8 MiB at 1 MB/s.
+	streamTimeout = 8 * time.Second
 	// maxStreams is the maximum number of incoming streams: one from each of 50 members, plus room
 	// for their responses.
 	maxStreams = 128
@@ -119,7 +119,7 @@ func (t *transport) acceptStreams() {
 	}
 }
 
-// stream is a connection that Shutdown closes and whose lifetime is limited to streamTime. The
+// stream is a connection that Shutdown closes and whose lifetime is limited to streamTimeout. The
 // limit is needed because memberlist sets no deadline for some of its writes.
 type stream struct {
 	net.Conn
@@ -146,7 +146,7 @@ func (t *transport) track(c net.Conn, in bool) (*stream, error) {
 		t.in++
 	}
 	t.open[s] = struct{}{}
-	c.SetDeadline(time.Now().Add(streamTime))
+	c.SetDeadline(time.Now().Add(streamTimeout))
 	return s, nil
 }
 
@@ -222,7 +222,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 }
 
 func (t *transport) DialTimeout(address string, limit time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(t.life, min(limit, dialTime))
+	ctx, cancel := context.WithTimeout(t.life, min(limit, dialTimeout))
 	defer cancel()
 	c, err := t.dialFastest(ctx, address)
 	if err != nil {
@@ -246,7 +246,7 @@ func (t *transport) dialFastest(ctx context.Context, address string) (net.Conn, 
 		c, err := t.dial(ctx, address)
 		results <- result{c, err}
 	}
-	again := time.NewTicker(dialAgain)
+	again := time.NewTicker(redialAfter)
 	defer again.Stop()
 	go dial()
 	var first result

@@ -23,19 +23,19 @@ const (
 	// probeEvery is roughly how often each member is probed by one of the others. All members
 	// detect a crash within 2.5 to 3.5 s, or 4 s with 50 members.
 	probeEvery = 500 * time.Millisecond
-	// probeTime is the timeout of a direct probe, after which other members probe indirectly.
+	// probeTimeout is the timeout of a direct probe, after which other members probe indirectly.
 	// Within one site a probe takes 1 ms.
-	probeTime = 200 * time.Millisecond
+	probeTimeout = 200 * time.Millisecond
 	// suspicion is the time that a suspected member has to refute the suspicion, in multiples of
 	// probeEvery. It is longer in large clusters.
 	suspicion = 3
 	// gossipEvery is the interval for gossiping updates that may not have arrived directly. An
 	// update reaches 50 members within a second.
 	gossipEvery = 500 * time.Millisecond
-	// agentSlower is the factor by which an agent's intervals are longer, because an agent shares a
+	// agentSlowdown is the factor by which an agent's intervals are longer, because an agent shares a
 	// small machine with the nodes that it announces. Agents outnumber balancers, so together they
 	// still detect a crash as quickly.
-	agentSlower = 4
+	agentSlowdown = 4
 	// compareEvery is the interval at which a member syncs its full state with another.
 	compareEvery = 10 * time.Second
 	// compareSoon sets the delay of the two extra syncs after a membership change. Each waits
@@ -46,9 +46,9 @@ const (
 	// 50 members, one in 400 of those that missed the packet also misses the rumor, and gets the
 	// topic in the next state sync.
 	rumorMult = 3
-	// leaveTime is the timeout for delivering the leave message. Without that message, peers notice
+	// leaveTimeout is the timeout for delivering the leave message. Without that message, peers notice
 	// the departure 2 to 3 s later.
-	leaveTime = time.Second
+	leaveTimeout = time.Second
 )
 
 func (c *Cluster) config() *memberlist.Config {
@@ -61,13 +61,13 @@ func (c *Cluster) config() *memberlist.Config {
 	conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = true, true
 	// LZW would run again for each receiver, and large payloads are already compact.
 	conf.EnableCompression = false
-	conf.TCPTimeout = streamTime
-	conf.ProbeInterval, conf.ProbeTimeout = probeEvery, probeTime
+	conf.TCPTimeout = streamTimeout
+	conf.ProbeInterval, conf.ProbeTimeout = probeEvery, probeTimeout
 	conf.SuspicionMult, conf.SuspicionMaxTimeoutMult = suspicion, 3
 	conf.GossipInterval = gossipEvery
 	conf.PushPullInterval = compareEvery
 	if c.self.member.Roles == roost.Agent {
-		conf.ProbeInterval, conf.GossipInterval = agentSlower*probeEvery, agentSlower*gossipEvery
+		conf.ProbeInterval, conf.GossipInterval = agentSlowdown*probeEvery, agentSlowdown*gossipEvery
 	}
 	d := delegate{c}
 	conf.Delegate, conf.Events, conf.Alive, conf.Ping = d, d, d, d

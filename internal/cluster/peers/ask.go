@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	// startPatience is the longest that startup waits for the cluster's current tables. Without
+	// startTimeout is the longest that startup waits for the cluster's current tables. Without
 	// them a balancer would place keys on its own and have to move them once the tables arrive.
-	startPatience = 3 * time.Second
+	startTimeout = 3 * time.Second
 	// startCheckEvery is the polling interval of that wait.
 	startCheckEvery = 20 * time.Millisecond
-	// askLimit is the timeout for a request. Fetching the largest cluster's tables takes a second.
-	askLimit = 5 * time.Second
+	// requestTimeout is the timeout for a request. Fetching the largest cluster's tables takes a second.
+	requestTimeout = 5 * time.Second
 	// fetchers is the number of concurrent table fetches, so that an unresponsive balancer does not
 	// block fetches from others.
 	fetchers = 3
@@ -33,12 +33,12 @@ const (
 )
 
 // WaitForTables waits until this balancer has the latest tables in effect on its peers, for at most
-// startPatience.
+// startTimeout.
 func (p *Peers) WaitForTables(ctx context.Context) {
 	if p.Cluster() == nil {
 		return // no gossip, or the process being replaced has saved its state
 	}
-	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	tick := time.NewTicker(startCheckEvery)
 	defer tick.Stop()
@@ -83,7 +83,7 @@ func (p *Peers) fetchTables(ctx context.Context) {
 			return
 		case from := <-p.fetches:
 			if err := p.fetchFrom(ctx, from); err != nil && ctx.Err() == nil {
-				p.o.Log.Info("another balancer's tables could not be had; it is asked again", "member", string(from), "error", err)
+				p.o.Log.Info("failed to fetch a peer's tables; retrying", "member", string(from), "error", err)
 			}
 		}
 	}
@@ -104,7 +104,7 @@ func (p *Peers) fetchFrom(ctx context.Context, from roost.MemberID) error {
 	}
 	missing := missingPools(a.Manifest, have)
 	if len(missing) != len(a.Tables) {
-		return fmt.Errorf("it sent %d tables, and %d are new", len(a.Tables), len(missing))
+		return fmt.Errorf("peer sent %d tables, expected %d", len(a.Tables), len(missing))
 	}
 	var tables []*roost.Table
 	for i, sent := range a.Tables {
@@ -125,7 +125,7 @@ func (p *Peers) decode(sent wire.EncodedTable, have roost.Digest) (*roost.Table,
 	}
 	old := p.o.Tables.Get(have)
 	if old == nil {
-		return nil, errors.New("the one that it follows has just changed")
+		return nil, errors.New("base table of the delta is no longer cached")
 	}
 	return place.Patch(old.Table, sent.Bytes)
 }
@@ -141,7 +141,7 @@ func missingPools(m *roost.Manifest, have map[roost.PoolID]roost.Digest) (ids []
 }
 
 // ErrUnusable marks a peer's edits as unusable in a way that fetching them again would not fix.
-var ErrUnusable = errors.New("they cannot be taken")
+var ErrUnusable = errors.New("unusable edits")
 
 // compareEdits records the digest of another balancer's edits, and triggers a fetch if it differs
 // from ours.
@@ -194,10 +194,10 @@ func (p *Peers) fetchEdits(ctx context.Context) {
 					reported.Delete(id)
 				case errors.Is(err, ErrUnusable):
 					if was, known := reported.Swap(id, err.Error()); !known || was != err.Error() {
-						p.o.Log.Error("what was changed on another balancer is not in force here", "member", string(id), "error", err)
+						p.o.Log.Error("failed to apply a peer's edits", "member", string(id), "error", err)
 					}
 				case ctx.Err() == nil:
-					p.o.Log.Debug("another balancer's changes could not be had; it is asked again", "member", string(id), "error", err)
+					p.o.Log.Debug("failed to fetch a peer's edits; retrying", "member", string(id), "error", err)
 				}
 				asked.Delete(d)
 				for _, now := range p.differing() {
@@ -230,7 +230,7 @@ func (p *Peers) mergeFrom(ctx context.Context, id roost.MemberID) error {
 }
 
 func (p *Peers) ask(ctx context.Context, whom roost.MemberID, q wire.Question) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return p.Cluster().Ask(ctx, whom, q.Encode())
 }
@@ -246,7 +246,7 @@ func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte
 	case q.Edits:
 		e := p.o.Edits()
 		if e == nil {
-			return nil, errors.New("this balancer has just started: ask again")
+			return nil, errors.New("this balancer has just started: try again")
 		}
 		return replica.Encode(e)
 	case q.Keys:
@@ -256,7 +256,7 @@ func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte
 	case q.Forget != "":
 		return nil, p.control.Handle(ctx, control.MemberForgotten{Member: q.Forget})
 	}
-	return nil, errors.New("this version does not know what is asked")
+	return nil, errors.New("request type is not supported by this version")
 }
 
 // announcedBy returns the parts of the services that come from one agent.
@@ -276,13 +276,13 @@ func announcedBy(agent roost.MemberID, all []roost.AnnouncedStatus) (own []roost
 func (p *Peers) answerTables(have map[roost.PoolID]roost.Digest) ([]byte, error) {
 	m := p.o.Tables.InForce()
 	if m == nil {
-		return nil, errors.New("nothing is in force here yet")
+		return nil, errors.New("no tables are installed yet")
 	}
 	a := wire.Answer{Manifest: m}
 	for _, id := range missingPools(m, have) {
 		t := p.o.Tables.Get(m.Tables[id])
 		if t == nil {
-			return nil, errors.New("what was in force has just changed: ask again")
+			return nil, errors.New("the tables have just changed: try again")
 		}
 		// Patch rejects a delta if the number of slots has changed.
 		if old := p.o.Tables.Get(have[id]); old != nil && old.Table.SlotBits == t.Table.SlotBits {

@@ -63,7 +63,7 @@ func (p *Peers) Save(ctx context.Context) {
 		panic(err) // these types always marshal
 	}
 	if err := atomicfile.Replace(filepath.Join(p.o.Config.State, listingsName), text); err != nil {
-		p.o.Log.Warn("what others list cannot be kept for the next start", "error", err)
+		p.o.Log.Warn("failed to save peers' node lists for the next start", "error", err)
 	}
 }
 
@@ -79,7 +79,7 @@ func (p *Peers) saveAddresses() {
 		return
 	}
 	if err := atomicfile.Replace(filepath.Join(dir, addressesName), []byte(strings.Join(known, "\n")+"\n")); err != nil {
-		p.o.Log.Warn("addresses of other balancers cannot be kept", "error", err)
+		p.o.Log.Warn("failed to save peers' addresses", "error", err)
 	}
 }
 
@@ -102,7 +102,7 @@ func (p *Peers) SavedPeers() (all []control.SavedPeer) {
 		return nil
 	}
 	if err := json.Unmarshal(text, &all); err != nil {
-		p.o.Log.Warn("what others listed before cannot be read; they say it again", "error", err)
+		p.o.Log.Warn("failed to read peers' saved node lists; peers will send them again", "error", err)
 		return nil
 	}
 	return all

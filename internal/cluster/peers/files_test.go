@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestKeysThatMembersAgreedOnOutliveTheProcessUntilOthersAreConfigured(t *testing.T) {
+func TestRotatedKeysPersistUntilConfiguredKeysChange(t *testing.T) {
 	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 	configured := [][]byte{key(1)}
 	f := keyFile{t.TempDir(), keysID(configured)}

@@ -16,13 +16,13 @@ import (
 	"roost/internal/plan/wire"
 )
 
-var errAlone = &roost.ChangeError{Code: roost.CodeBadChange, Text: "this balancer is alone: start it with --gossip"}
+var errNoCluster = &roost.ChangeError{Code: roost.CodeBadChange, Text: "this balancer is not in a cluster: start it with --gossip"}
 
 // Join tries to join members at the given addresses and returns the number of successful joins.
 func (p *Peers) Join(ctx context.Context, addresses []string) (int, error) {
 	cluster := p.Cluster()
 	if cluster == nil {
-		return 0, errAlone
+		return 0, errNoCluster
 	}
 	return cluster.Join(ctx, addresses)
 }
@@ -31,7 +31,7 @@ func (p *Peers) Join(ctx context.Context, addresses []string) (int, error) {
 func (p *Peers) Forget(ctx context.Context, id roost.MemberID) error {
 	cluster := p.Cluster()
 	if cluster == nil {
-		return errAlone
+		return errNoCluster
 	}
 	if !slices.ContainsFunc(p.control.Status().Members.Members, func(m roost.MemberStatus) bool { return m.ID == id }) {
 		return &roost.ChangeError{Code: roost.CodeNoMember, Text: fmt.Sprintf("there is no member %q", id)}
@@ -41,7 +41,7 @@ func (p *Peers) Forget(ctx context.Context, id roost.MemberID) error {
 	}
 	p.askAll(ctx, wire.Question{Forget: id}) // unreachable balancers get this from the manifest
 	if _, err := cluster.Forget(ctx, id); err != nil {
-		p.o.Log.Info("gossip does not forget a member", "member", string(id), "error", err)
+		p.o.Log.Info("failed to remove a member from gossip", "member", string(id), "error", err)
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (p *Peers) fingerprints() (all []string) {
 // Keyring reports which gossip keys the members have.
 func (p *Peers) Keyring(ctx context.Context) (api.Keyring, error) {
 	if p.Cluster() == nil {
-		return api.Keyring{}, errAlone
+		return api.Keyring{}, errNoCluster
 	}
 	answers, missed := p.askAll(ctx, wire.Question{Keys: true})
 	ring := api.Keyring{Members: 1 + len(answers) + len(missed), Missed: missed}
@@ -133,7 +133,7 @@ func (p *Peers) Keyring(ctx context.Context) (api.Keyring, error) {
 func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring, error) {
 	cluster := p.Cluster()
 	if cluster == nil {
-		return api.Keyring{}, errAlone
+		return api.Keyring{}, errNoCluster
 	}
 	change, print := cluster.AddKey, ""
 	var key []byte
@@ -141,14 +141,14 @@ func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring
 	case c.Add != "":
 		var err error
 		if key, err = base64.StdEncoding.DecodeString(c.Add); err != nil || len(key) != 32 {
-			return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "a key is 32 bytes in base64, as 'roost keygen' prints it"}
+			return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "a key must be 32 bytes in base64, as printed by 'roost keygen'"}
 		}
 	case c.Use != "":
 		change, print = cluster.UseKey, c.Use
 	case c.Remove != "":
 		change, print = cluster.RemoveKey, c.Remove
 	default:
-		return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "say which key to add, use or remove"}
+		return api.Keyring{}, &roost.ChangeError{Code: roost.CodeBadChange, Text: "specify a key to add, use or remove"}
 	}
 	for _, k := range cluster.Keys() {
 		if print != "" && roost.Secret(k).Fingerprint() == print {

@@ -34,9 +34,9 @@ const (
 	// bindEvery is the interval at which a new process retries binding the gossip port during an
 	// upgrade.
 	bindEvery = 100 * time.Millisecond
-	// bindPatience is how long binding may fail before an error is logged. The new process starts
+	// bindTimeout is how long binding may fail before an error is logged. The new process starts
 	// within a second or two, and the old one takes a second to leave.
-	bindPatience = 10 * time.Second
+	bindTimeout = 10 * time.Second
 )
 
 // Options configures Peers.
@@ -105,13 +105,13 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 	p.gossip = gossip.Options{Self: p.o.Self, Cluster: p.o.Config.Cluster, Bind: g.Listen, Advertise: g.Advertise, Others: others(p.o.Config),
 		Keys: file.read(configured), Log: p.o.Log, Seeds: p.seeds, Known: p.savedAddresses(),
 		Members:  func(all []roost.Member) { p.membersChanged(ctx, all) },
-		Told:     func(from roost.Member, topic string, body []byte) { p.told(ctx, from, topic, body) },
+		Told:     func(from roost.Member, topic string, body []byte) { p.receiveTopic(ctx, from, topic, body) },
 		Datagram: func(from roost.Incarnation, topic string, body []byte) { p.receiveLoad(ctx, from, topic, body) },
 		Answer:   p.answer,
 		Stream:   p.o.Stream,
 		Rekeyed: func(keys [][]byte) {
 			if err := file.write(keys); err != nil {
-				p.o.Log.Warn("the keys of gossip cannot be kept: put the new ones into the configuration", "error", err)
+				p.o.Log.Warn("failed to save the gossip keys: put the new keys into the configuration", "error", err)
 			}
 		}}
 	p.finder = seeds.Attach(&p.gossip, g.Seeds, p.o.Config.State)
@@ -121,7 +121,7 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 	}
 	err := bind()
 	if errors.Is(err, gossip.ErrNoAddress) { // for example early in boot; Run retries
-		p.o.Log.Error("this balancer hears no others yet", "error", err)
+		p.o.Log.Error("cannot start gossip yet", "error", err)
 		return nil
 	}
 	return err
@@ -147,7 +147,7 @@ func (p *Peers) seeds(ctx context.Context) []string {
 	// The store holds one address per name. Read it before writing ours, which would overwrite the
 	// address of another balancer with the same name.
 	for _, m := range []roost.Member{{ID: "self"}, self} { // the first call writes no address
-		ctx, cancel := context.WithTimeout(ctx, askLimit)
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		members, err := p.o.Store.Greet(ctx, m)
 		cancel()
 		if err != nil {
@@ -180,7 +180,7 @@ func (p *Peers) bind() error {
 
 func (p *Peers) send(cluster *gossip.Cluster, topic string, body []byte) {
 	if err := cluster.Tell(topic, body); err != nil {
-		p.o.Log.Error("other balancers do not hear all", "error", err)
+		p.o.Log.Error("failed to publish gossip update", "error", err)
 	}
 }
 
@@ -207,14 +207,14 @@ func (p *Peers) Reach() (host string, known bool) {
 
 // Run runs gossip until ctx is done.
 func (p *Peers) Run(ctx context.Context) error {
-	worry := time.Now().Add(bindPatience)
+	worry := time.Now().Add(bindTimeout)
 	for p.Cluster() == nil {
 		err := p.bind()
 		if err == nil {
 			break
 		}
 		if !worry.IsZero() && time.Now().After(worry) {
-			p.o.Log.Error("this balancer hears no others: gossip cannot begin; it is tried on and on", "error", err)
+			p.o.Log.Error("cannot start gossip; retrying", "error", err)
 			worry = time.Time{} // log only once
 		}
 		select {
@@ -276,14 +276,14 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 	p.handle(ctx, control.MembersChanged{Members: all})
 }
 
-// told handles a topic that another member has published.
-func (p *Peers) told(ctx context.Context, from roost.Member, topic string, body []byte) {
+// receiveTopic handles a topic that another member has published.
+func (p *Peers) receiveTopic(ctx context.Context, from roost.Member, topic string, body []byte) {
 	if body == nil {
 		return // the member is leaving
 	}
 	say, err := wire.Decode(topic, body)
 	if err != nil {
-		p.o.Log.Warn("what a balancer says is not understood", "member", string(from.ID), "error", err)
+		p.o.Log.Warn("failed to decode a peer's message", "member", string(from.ID), "error", err)
 		return
 	}
 	if say == nil {
@@ -301,6 +301,6 @@ func (p *Peers) told(ctx context.Context, from roost.Member, topic string, body 
 
 func (p *Peers) handle(ctx context.Context, e control.Event) {
 	if err := p.control.Handle(ctx, e); err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrEnded) {
-		p.o.Log.Error("what other balancers say cannot be used", "error", err)
+		p.o.Log.Error("failed to apply an update from peers", "error", err)
 	}
 }

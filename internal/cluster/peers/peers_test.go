@@ -117,7 +117,7 @@ func (n *network) awaitMembers(p *Peers, count int) {
 	n.await("all are heard", func() bool { return len(p.control.Status().Members.Members) == count })
 }
 
-func TestWhoAsksAStartingBalancerForItsEditsIsToldToAskAgain(t *testing.T) {
+func TestStartingBalancerRefusesEditRequests(t *testing.T) {
 	var inForce *roost.Edits
 	p := New(Options{Edits: func() *roost.Edits { return inForce }})
 	if body, err := p.answer(t.Context(), "b", wire.Question{Edits: true}.Encode()); err == nil {
@@ -129,7 +129,7 @@ func TestWhoAsksAStartingBalancerForItsEditsIsToldToAskAgain(t *testing.T) {
 	}
 }
 
-func TestAProcessThatWasReplacedWritesNoFilesOfItsSuccessor(t *testing.T) {
+func TestReplacedProcessDoesNotOverwriteSuccessorsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		replaced := make(chan struct{})
 		p := New(Options{Replaced: replaced})
@@ -147,7 +147,7 @@ func TestAProcessThatWasReplacedWritesNoFilesOfItsSuccessor(t *testing.T) {
 }
 
 // When a whole cluster ends, the others have left by the time this balancer ends. What they list was written before that.
-func TestTheEndDoesNotReplaceWhatOthersListed(t *testing.T) {
+func TestShutdownKeepsSavedPeerLists(t *testing.T) {
 	n := newNetwork(t)
 	dir := t.TempDir()
 	p := n.peer('a', func(o *Options) { o.Config.State = dir })
@@ -161,24 +161,24 @@ func TestTheEndDoesNotReplaceWhatOthersListed(t *testing.T) {
 	}
 }
 
-func TestGossipThatCannotBeginIsToldOnce(t *testing.T) {
+func TestGossipStartFailureIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &lines{}
 		p := New(Options{Log: slog.New(slog.NewTextHandler(log, nil))}) // without a name
-		ctx, cancel := context.WithTimeout(t.Context(), bindPatience/2)
+		ctx, cancel := context.WithTimeout(t.Context(), bindTimeout/2)
 		defer cancel()
 		if p.Run(ctx); log.String() != "" {
 			t.Errorf("an alarm while the process before may have the port: %s", log)
 		}
-		ctx, cancel = context.WithTimeout(t.Context(), 3*bindPatience)
+		ctx, cancel = context.WithTimeout(t.Context(), 3*bindTimeout)
 		defer cancel()
-		if p.Run(ctx); strings.Count(log.String(), "hears no others") != 1 {
+		if p.Run(ctx); strings.Count(log.String(), "cannot start gossip") != 1 {
 			t.Errorf("the log: %q", log)
 		}
 	})
 }
 
-func TestAgentsAreNotAskedWhatOnlyBalancersKnow(t *testing.T) {
+func TestAgentsGetNoBalancerOnlyRequests(t *testing.T) {
 	n := newNetwork(t)
 	lb := n.peer('a', nil)
 	agent := n.member('b', gossip.Options{Self: roost.Member{Roles: roost.Agent}})
@@ -189,7 +189,7 @@ func TestAgentsAreNotAskedWhatOnlyBalancersKnow(t *testing.T) {
 	}
 }
 
-func TestChangesThatCannotBeTakenAreToldOnce(t *testing.T) {
+func TestUnusableEditsAreLoggedOnce(t *testing.T) {
 	t.Parallel() // it waits for questions that are two seconds apart
 	n := newNetwork(t)
 	asked := make(chan struct{})
@@ -212,12 +212,12 @@ func TestChangesThatCannotBeTakenAreToldOnce(t *testing.T) {
 		<-asked
 		p.wakeFetch()
 	}
-	if told := strings.Count(n.log.String(), "of a newer version"); told != 1 {
+	if told := strings.Count(n.log.String(), "or newer version"); told != 1 {
 		t.Errorf("told %d times", told)
 	}
 }
 
-func TestABalancerThatDoesNotAnswerKeepsNoOtherFromBeingAsked(t *testing.T) {
+func TestUnresponsivePeerDoesNotBlockOtherFetches(t *testing.T) {
 	n := newNetwork(t)
 	answers := func(asked chan struct{}) gossip.Options {
 		return gossip.Options{Self: roost.Member{Roles: roost.Balancer}, Answer: func(ctx context.Context, _ roost.MemberID, _ []byte) ([]byte, error) {
@@ -240,7 +240,7 @@ func TestABalancerThatDoesNotAnswerKeepsNoOtherFromBeingAsked(t *testing.T) {
 	}
 }
 
-func TestOthersAreWhereTheConfigurationSaysSo(t *testing.T) {
+func TestPeerAddressesComeFromJoinAndStoreSettings(t *testing.T) {
 	for _, c := range []struct{ join, store, want string }{
 		{"", "/var/lib/roost/roost.db", ""},
 		{"127.0.0.1:7946 lb2:7946", "memory", "127.0.0.1:7946 lb2:7946"},
@@ -255,7 +255,7 @@ func TestOthersAreWhereTheConfigurationSaysSo(t *testing.T) {
 	}
 }
 
-func TestWhoHasTheNameOfThisBalancerIsFoundInTheStore(t *testing.T) {
+func TestDuplicateNameIsFoundThroughTheStore(t *testing.T) {
 	s := store.NewMemory()
 	if _, err := s.Greet(t.Context(), roost.Member{ID: "a", Addr: "10.0.0.5:7946"}); err != nil {
 		t.Fatal(err)
@@ -269,7 +269,7 @@ func TestWhoHasTheNameOfThisBalancerIsFoundInTheStore(t *testing.T) {
 	}
 }
 
-func TestFilesAboutOthersOutliveTheProcess(t *testing.T) {
+func TestPeerFilesSurviveRestart(t *testing.T) {
 	n := newNetwork(t)
 	dir := t.TempDir()
 	keeps := func(o *Options) { o.Config.State = dir }
@@ -297,7 +297,7 @@ func TestFilesAboutOthersOutliveTheProcess(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, listingsName), []byte("[{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := next.SavedPeers(); got != nil || !strings.Contains(n.log.String(), "cannot be read; they say it again") {
+	if got := next.SavedPeers(); got != nil || !strings.Contains(n.log.String(), "failed to read peers' saved node lists") {
 		t.Errorf("of a damaged file: %+v", got)
 	}
 }

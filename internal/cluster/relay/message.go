@@ -55,7 +55,7 @@ func readRequest(r io.Reader) (req ConnectRequest, err error) {
 	if b[0] == version {
 		count--
 	} else if b[0] != versionWithPort {
-		return req, fmt.Errorf("version %d of the protocol, not %d or %d", b[0], version, versionWithPort)
+		return req, fmt.Errorf("unsupported relay protocol version %d, want %d or %d", b[0], version, versionWithPort)
 	}
 	for i := range count {
 		if _, err := io.ReadFull(r, b[:2]); err != nil {
@@ -63,7 +63,7 @@ func readRequest(r io.Reader) (req ConnectRequest, err error) {
 		}
 		n := int(b[0])<<8 | int(b[1])
 		if n == 0 || n > maxName {
-			return req, fmt.Errorf("a name of %d bytes", n)
+			return req, fmt.Errorf("invalid name length: %d bytes", n)
 		}
 		if _, err := io.ReadFull(r, b[:n]); err != nil {
 			return req, err
@@ -73,6 +73,10 @@ func readRequest(r io.Reader) (req ConnectRequest, err error) {
 	return ConnectRequest{roost.PoolID(names[0]), roost.NodeID(names[1]), names[2]}, nil
 }
 
+// overloadedOnWire encodes errOverloaded in a response. Other releases compare this text, so it
+// must not change.
+const overloadedOnWire = "it carries as much for others as it may"
+
 // encodeAnswer encodes the response to a request: a zero byte if the node is connected, otherwise
 // the error text with a one-byte length prefix.
 func encodeAnswer(err error) []byte {
@@ -80,6 +84,9 @@ func encodeAnswer(err error) []byte {
 		return []byte{0}
 	}
 	words := err.Error()
+	if err == errOverloaded {
+		words = overloadedOnWire
+	}
 	if words == "" {
 		words = "no"
 	}
@@ -92,7 +99,7 @@ func encodeAnswer(err error) []byte {
 // its relay limit.
 func Connect(ctx context.Context, stream net.Conn, req ConnectRequest) error {
 	if max(len(req.Pool), len(req.Node), len(req.Port)) > maxName {
-		return errors.New("the names of pool, node and port are too long to be asked for")
+		return errors.New("pool, node or port name is too long for a relay request")
 	}
 	stop := context.AfterFunc(ctx, func() { stream.SetDeadline(time.Unix(1, 0)) })
 	err := req.roundTrip(stream)
@@ -109,7 +116,7 @@ func (req ConnectRequest) roundTrip(stream net.Conn) error {
 	var b [maxReason]byte
 	if _, err := io.ReadFull(stream, b[:1]); err != nil {
 		if req.Port != "" {
-			return fmt.Errorf("no answer, as from a release without named ports: %w", err)
+			return fmt.Errorf("no response; the peer may be a release without named ports: %w", err)
 		}
 		return err
 	}
@@ -120,7 +127,7 @@ func (req ConnectRequest) roundTrip(stream net.Conn) error {
 	if _, err := io.ReadFull(stream, b[:n]); err != nil {
 		return err
 	}
-	if words := string(b[:n]); words != errOverloaded.Error() {
+	if words := string(b[:n]); words != overloadedOnWire {
 		return errors.New(words)
 	}
 	return errOverloaded

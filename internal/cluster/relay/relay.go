@@ -36,8 +36,8 @@ const (
 	// and cannot share connections. Such connections take two descriptors each and may use at most
 	// a quarter of all descriptors.
 	maxOwned, descriptorsPerOwned = 10_000, 8
-	// askTime is the timeout for reading the request, which is sent as soon as the stream opens.
-	askTime = 2 * time.Second
+	// requestTimeout is the timeout for reading the request, which is sent as soon as the stream opens.
+	requestTimeout = 2 * time.Second
 	// bufferSize is the size of the copy buffer for each direction. It is small because a relayed
 	// connection may be idle for days.
 	bufferSize = 16 << 10
@@ -81,15 +81,15 @@ func New(o Options) *Relay {
 
 var (
 	errOverloaded error = overloaded{}
-	errUnknown          = errors.New("it has no such node")
-	errNoPort           = errors.New("the node has no such port there")
+	errUnknown          = errors.New("the relaying balancer has no such node")
+	errNoPort           = errors.New("the node has no such port on the relaying balancer")
 	errClosed           = errors.New("the node is down")
 )
 
 // overloaded is the temporary error returned when the relay limit is reached.
 type overloaded struct{}
 
-func (overloaded) Error() string { return "it carries as much for others as it may" }
+func (overloaded) Error() string { return "relay connection limit reached" }
 func (overloaded) Unwrap() error { return syscall.EAGAIN }
 
 // Take serves a stream that another balancer opened, and closes it when done. It does not block.
@@ -116,17 +116,17 @@ func (r *Relay) Take(from roost.MemberID, stream net.Conn) {
 }
 
 func (r *Relay) serve(from roost.MemberID, stream net.Conn, crowded bool) {
-	stream.SetDeadline(time.Now().Add(askTime))
+	stream.SetDeadline(time.Now().Add(requestTimeout))
 	req, err := readRequest(stream)
 	if err != nil {
 		r.refused.Add(1)
-		r.opts.Log.Debug("what a balancer asks to be relayed is not understood", "member", string(from), "error", err)
+		r.opts.Log.Debug("failed to read a relay request", "member", string(from), "error", err)
 		return
 	}
 	if err := r.forward(stream, req, crowded); err != nil {
 		r.refused.Add(1)
-		r.opts.Log.Debug("not relayed", "member", string(from), "pool", string(req.Pool), "node", string(req.Node), "error", err)
-		stream.SetDeadline(time.Now().Add(askTime))
+		r.opts.Log.Debug("relay request failed", "member", string(from), "pool", string(req.Pool), "node", string(req.Node), "error", err)
+		stream.SetDeadline(time.Now().Add(requestTimeout))
 		stream.Write(encodeAnswer(err)) // if this fails, closing the stream signals the error
 	}
 }
@@ -299,5 +299,5 @@ func (r *Relay) Drain(ctx context.Context) error {
 	cut, _, _ := r.Counts()
 	r.cancel()
 	<-r.empty
-	return fmt.Errorf("%d relays cut off", cut)
+	return fmt.Errorf("%d relayed connections cut off", cut)
 }

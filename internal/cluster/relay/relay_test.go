@@ -88,7 +88,7 @@ func (h *house) ask(pool roost.PoolID, node roost.NodeID) (net.Conn, error) {
 	return near, Connect(h.t.Context(), near, ConnectRequest{pool, node, ""})
 }
 
-func TestBytesGoBothWaysAndEachEndIsPassedOn(t *testing.T) {
+func TestRelayForwardsDataAndHalfCloseBothWays(t *testing.T) {
 	h := open(t)
 	c, err := h.ask("fn", "n")
 	if err != nil {
@@ -110,7 +110,7 @@ func TestBytesGoBothWaysAndEachEndIsPassedOn(t *testing.T) {
 	}
 }
 
-func TestWhatIsBrokenOffDoesNotLookComplete(t *testing.T) {
+func TestAbortedRelayDoesNotLookLikeEOF(t *testing.T) {
 	h := open(t)
 	for _, ends := range []func(c, node net.Conn) (other net.Conn){
 		func(c, node net.Conn) net.Conn { abort(node); return c },
@@ -126,7 +126,7 @@ func TestWhatIsBrokenOffDoesNotLookComplete(t *testing.T) {
 	}
 }
 
-func TestANodeThatHangsKeepsNoPlaceForWhoGaveUp(t *testing.T) {
+func TestAbandonedRelayToHangingNodeIsReleased(t *testing.T) {
 	h := open(t)
 	h.snap.Load().Pools[1].Settings.BodyTimeout = 50 * time.Millisecond
 	c, err := h.ask("fn", "n")
@@ -146,19 +146,19 @@ func TestANodeThatHangsKeepsNoPlaceForWhoGaveUp(t *testing.T) {
 	}
 }
 
-func TestQuestionsThatAreRefusedSayWhy(t *testing.T) {
+func TestRefusedRequestsIncludeAReason(t *testing.T) {
 	h := open(t)
 	for _, c := range []struct {
 		pool roost.PoolID
 		node roost.NodeID
 		want string
 	}{
-		{"fn", "m", "it has no such node"},
-		{"none", "n", "it has no such node"},
-		{"fn", "10.0.0.1:80", "it has no such node"}, // an address is no name
-		{"fn", "nowhere", "it has no such node"},
+		{"fn", "m", "the relaying balancer has no such node"},
+		{"none", "n", "the relaying balancer has no such node"},
+		{"fn", "10.0.0.1:80", "the relaying balancer has no such node"}, // an address is no name
+		{"fn", "nowhere", "the relaying balancer has no such node"},
 		{"fn", "down", "the node is down"},
-		{"fn", roost.NodeID(strings.Repeat("n", maxName+1)), "the names of pool, node and port are too long to be asked for"},
+		{"fn", roost.NodeID(strings.Repeat("n", maxName+1)), "pool, node or port name is too long for a relay request"},
 	} {
 		if _, err := h.ask(c.pool, c.node); err == nil || err.Error() != c.want {
 			t.Errorf("%s of %s: %v", c.node, c.pool, err)
@@ -213,7 +213,7 @@ func TestRelaysAreBounded(t *testing.T) {
 	}
 }
 
-func TestAnEndWaitsForRelaysAndTakesNoMore(t *testing.T) {
+func TestDrainWaitsForRelaysAndRefusesNewOnes(t *testing.T) {
 	h := open(t)
 	c, err := h.ask("fn", "n")
 	if err != nil {
@@ -243,7 +243,7 @@ func TestAnEndWaitsForRelaysAndTakesNoMore(t *testing.T) {
 	}
 }
 
-func TestAnEndThatIsOverCutsRelaysOff(t *testing.T) {
+func TestDrainDeadlineAbortsRelays(t *testing.T) {
 	h := open(t)
 	c, err := h.ask("fn", "n")
 	if err != nil {
@@ -251,7 +251,7 @@ func TestAnEndThatIsOverCutsRelaysOff(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if err := h.Drain(ctx); err == nil || err.Error() != "1 relays cut off" {
+	if err := h.Drain(ctx); err == nil || err.Error() != "1 relayed connections cut off" {
 		t.Errorf("%v", err)
 	}
 	if _, err := io.ReadAll(c); err == nil {
@@ -278,7 +278,7 @@ func FuzzQuestion(f *testing.F) {
 	})
 }
 
-func TestAPortIsAskedForByItsName(t *testing.T) {
+func TestRelayToNamedPort(t *testing.T) {
 	for port, want := range map[string]string{"": "\x01\x00\x02fn\x00\x01n", "web": "\x02\x00\x02fn\x00\x01n\x00\x03web"} {
 		if got := (ConnectRequest{"fn", "n", port}).append(nil); string(got) != want {
 			t.Errorf("%q", got)
@@ -298,7 +298,7 @@ func TestAPortIsAskedForByItsName(t *testing.T) {
 	}
 }
 
-func TestPoolsWithOwnersHavePlacesOfTheirOwn(t *testing.T) {
+func TestPoolsWithOwnersHaveASeparateLimit(t *testing.T) {
 	const places = 20
 	h := open(t)
 	h.opts.Descriptors = places * descriptorsPerOwned

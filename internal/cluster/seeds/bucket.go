@@ -56,7 +56,7 @@ func (b *bucketSource) ask(ctx context.Context, c *gossip.Cluster, heard []strin
 	if a.err == nil {
 		a.notes = b.checkKeys(ctx, c.Keys(), found.Ring)
 	} else if b.hasKeys && !ring.Agreed() {
-		a.err = fmt.Errorf("this member has no key yet, and hears nobody: %w", a.err)
+		a.err = fmt.Errorf("this member has no gossip key yet, so it cannot join the cluster: %w", a.err)
 	}
 	return a
 }
@@ -102,12 +102,12 @@ func (b *bucketSource) checkKeys(ctx context.Context, own [][]byte, found seedli
 		return nil
 	}
 	if !b.hasKeys && !slices.ContainsFunc(own, func(k []byte) bool { return bytes.Equal(k, found.Keys[0]) }) {
-		notes = append(notes, "this member was given another key than the object has, so it does not hear members that take theirs from there; if there are none, delete the object")
+		notes = append(notes, "this member's configured key differs from the object's, so it cannot reach members that use the object's key; if there are none, delete the object")
 	}
 	if b.writes && !b.private {
 		b.private = !b.object.Public(ctx)
 		if !b.private {
-			notes = append(notes, "the object has the key of the cluster, and can be read without credentials: make it private, then change the key with 'roost keyring'")
+			notes = append(notes, "the object contains the cluster's key and can be read without credentials: make it private, then change the key with 'roost keyring'")
 		}
 	}
 	return notes

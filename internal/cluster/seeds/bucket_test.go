@@ -89,7 +89,7 @@ func TestTwoFirstBalancersAndAnAgentEndWithOneKey(t *testing.T) {
 	}
 }
 
-func TestARotationOutlivesAnOutageAndReachesWhoWasAway(t *testing.T) {
+func TestKeyRotationSurvivesOutageAndReachesAbsentMembers(t *testing.T) {
 	s, from := newBucket(t)
 	dirA, dirB := t.TempDir(), t.TempDir()
 	start(t, "b", dirB, nil, from).answered(t).stop()
@@ -113,7 +113,7 @@ func TestARotationOutlivesAnOutageAndReachesWhoWasAway(t *testing.T) {
 	}
 }
 
-func TestAMemberStartsByItsCopyWhileTheBucketIsSilent(t *testing.T) {
+func TestMemberStartsFromLocalCopyWhileBucketIsDown(t *testing.T) {
 	s, from := newBucket(t)
 	dir := filepath.Join(t.TempDir(), "state")
 	lb := start(t, "lb", "", nil, from).answered(t)
@@ -128,7 +128,7 @@ func TestAMemberStartsByItsCopyWhileTheBucketIsSilent(t *testing.T) {
 	}
 }
 
-func TestANewcomerThatFindsTheObjectDeletedGivesWay(t *testing.T) {
+func TestNewMemberYieldsToClusterAfterObjectIsDeleted(t *testing.T) {
 	s, from := newBucket(t)
 	dir := t.TempDir()
 	start(t, "old", dir, nil, from).answered(t).stop()
@@ -167,15 +167,15 @@ func TestAConfiguredKeyStaysOutOfTheBucket(t *testing.T) {
 		m.hears(t, a)
 	}
 	other := start(t, "d", "", keys(2), from)
-	other.reports(t, "another key")
+	other.reports(t, "key differs from the object's")
 	other.has(t, keys(2))
 }
 
-func TestWhatIsWrongWithABucketIsReported(t *testing.T) {
+func TestBucketProblemsAreReported(t *testing.T) {
 	s, from := newBucket(t)
 	s.Put("roost", []byte("a report"))
 	a := start(t, "a", "", nil, from)
-	a.reports(t, "not Roost's")
+	a.reports(t, "not written by Roost")
 	if s.Writes.Load() != 0 {
 		t.Error("another's object was overwritten")
 	}

@@ -79,7 +79,7 @@ func (l *localCopy) update(found seedlist.Object, force bool) seedlist.Ring {
 		l.updateKeys(member, found.Ring, force)
 	}
 	if err := l.save(); err != nil {
-		l.log.Warn("what the bucket says cannot be kept, so the next start needs the bucket", "error", err)
+		l.log.Warn("failed to save a local copy of the bucket object; the next start will need the bucket", "error", err)
 	}
 	return l.state.Ring
 }

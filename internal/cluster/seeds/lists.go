@@ -19,8 +19,8 @@ import (
 const (
 	// maxList is the maximum size of a seed file or of a command's output, in bytes.
 	maxList = 64 << 10
-	// askLimit is the timeout for a command or DNS lookup. Cloud CLIs take several seconds.
-	askLimit = 30 * time.Second
+	// lookupTimeout is the timeout for a command or DNS lookup. Cloud CLIs take several seconds.
+	lookupTimeout = 30 * time.Second
 )
 
 func readFile(name string) answer {
@@ -30,7 +30,7 @@ func readFile(name string) answer {
 	}
 	defer file.Close()
 	if info, err := file.Stat(); err == nil && !info.Mode().IsRegular() {
-		return answer{err: errors.New("it is not a regular file")}
+		return answer{err: errors.New("not a regular file")}
 	}
 	text, err := io.ReadAll(io.LimitReader(file, maxList+1))
 	if err != nil {
@@ -40,7 +40,7 @@ func readFile(name string) answer {
 }
 
 func runCommand(ctx context.Context, command []string, dir string) answer {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var stdout, stderr output
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
@@ -55,7 +55,7 @@ func runCommand(ctx context.Context, command []string, dir string) answer {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay):
 		return parse(stdout)
 	case ctx.Err() != nil:
-		err = fmt.Errorf("it did not end within %v", askLimit)
+		err = fmt.Errorf("command did not finish within %v", lookupTimeout)
 	case len(said) > 0:
 		err = fmt.Errorf("%w: %.200q", err, said[bytes.LastIndexByte(said, '\n')+1:])
 	}
@@ -79,7 +79,7 @@ func parse(text []byte) (a answer) {
 }
 
 func lookUpSRV(ctx context.Context, resolver *net.Resolver, name string) (a answer) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var records []*net.SRV
 	_, records, a.err = resolver.LookupSRV(ctx, "", "", name)

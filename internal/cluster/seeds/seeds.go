@@ -108,7 +108,7 @@ func (f *Finder) add(o *gossip.Options, conf roost.SeedSource, stateDir string) 
 			f.keys, o.Keys = b.copy, b.copy.state.Ring.Keys
 			o.Rekeyed = func([][]byte) {
 				b.copy.ring() // save the keys now, even if the bucket is slow
-				s.askSoon()
+				s.refreshSoon()
 			}
 		}
 	}
@@ -184,13 +184,13 @@ func (f *Finder) record(s *source, a answer) {
 	f.mu.Unlock()
 	switch {
 	case a.err != nil && was.FailingSince == nil:
-		f.log.Warn("a source of seeds fails; it is asked again and again", "source", was.Source, "error", a.err)
+		f.log.Warn("seed source failed; retrying", "source", was.Source, "error", a.err)
 	case a.err == nil && (was.FailingSince != nil || was.Answered == nil):
-		f.log.Info("a source of seeds answers", "source", was.Source, "seeds", len(a.addresses))
+		f.log.Info("seed source responded", "source", was.Source, "seeds", len(a.addresses))
 	}
 	for _, note := range a.notes {
 		if !slices.Contains(was.Notes, note) {
-			f.log.Warn("a source of seeds needs attention", "source", was.Source, "why", note)
+			f.log.Warn("seed source needs attention", "source", was.Source, "why", note)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func (f *Finder) membersChanged(self roost.Incarnation, all []roost.Member) {
 	defer f.mu.Unlock()
 	if len(balancers) == 0 && len(f.balancers) > 0 {
 		for _, s := range f.sources {
-			s.askSoon()
+			s.refreshSoon()
 		}
 	}
 	f.balancers = balancers
@@ -232,7 +232,7 @@ func (f *Finder) heard() []string {
 	return f.balancers
 }
 
-func (s *source) askSoon() {
+func (s *source) refreshSoon() {
 	select {
 	case s.wake <- struct{}{}:
 	default:

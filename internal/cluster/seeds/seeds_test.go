@@ -89,7 +89,7 @@ func (m *member) answered(t *testing.T) *member {
 	return m
 }
 
-func TestAFileThatComesLaterIsReadBesideACommandThatHangs(t *testing.T) {
+func TestHangingCommandDoesNotBlockLateFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "seeds")
 	lb := start(t, "lb", "", keys(1))
 	agent := start(t, "agent", "", keys(1), roost.SeedSource{Command: []string{"sh", "-c", "sleep 600; true"}},
@@ -102,7 +102,7 @@ func TestAFileThatComesLaterIsReadBesideACommandThatHangs(t *testing.T) {
 	}
 }
 
-func TestSourcesAreAskedEveryMinuteAndSoonerWhileTheyFail(t *testing.T) {
+func TestSourcesArePolledEveryMinuteAndSoonerOnFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		var asked []time.Time
@@ -134,7 +134,7 @@ func TestSourcesAreAskedEveryMinuteAndSoonerWhileTheyFail(t *testing.T) {
 	})
 }
 
-func TestWhatCommandsAndFilesAnswer(t *testing.T) {
+func TestCommandAndFileSources(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "large"), make([]byte, maxList+1), 0o600))
 	run := func(script string) answer { return runCommand(t.Context(), []string{"sh", "-c", script}, dir) }

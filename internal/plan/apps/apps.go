@@ -181,15 +181,15 @@ func (d *decision) problem(o offer) string {
 	case o.Mistake != "":
 		return o.Mistake
 	case len(o.Domains) == 0 || len(o.Domains) > MaxDomains:
-		return fmt.Sprintf("it has %d domains; a service has 1 to %d", len(o.Domains), MaxDomains)
+		return fmt.Sprintf("the service has %d domains; must be 1 to %d", len(o.Domains), MaxDomains)
 	case o.Weight < 1 || o.Weight > roost.MaxWeight:
-		return fmt.Sprintf("it weighs %d thousandths; it can be 1 to %d", o.Weight, roost.MaxWeight)
+		return fmt.Sprintf("weight is %d thousandths; must be 1 to %d", o.Weight, roost.MaxWeight)
 	case roost.Forbidden(ip):
-		return o.Addr + " is a link-local or metadata address, where machines keep credentials"
+		return o.Addr + " is a link-local or metadata address, which could expose credentials"
 	case err != nil || addr.String() != o.Addr || addr.Port() == 0 || ip.Is4In6() || ip.Zone() != "" || !ip.IsGlobalUnicast() && !ip.IsLoopback():
-		return fmt.Sprintf("%.60q is not the IP address of a machine with a port", o.Addr)
+		return fmt.Sprintf("%.60q is not a unicast IP address with a port", o.Addr)
 	case ip.IsLoopback() && !agent.Addr().IsLoopback():
-		return o.Addr + " would be each balancer's own machine"
+		return o.Addr + " is a loopback address, which would point at each balancer's own machine"
 	}
 	return d.checker.Check(o.Announcement)
 }
@@ -205,7 +205,7 @@ func (d *decision) admit(g group) (app Application, ok bool) {
 	raw := app.Protocol == "tcp"
 	for _, domain := range g[0].allowed {
 		if owner, taken := d.owners[ownedName{domain, raw}]; taken {
-			leaveOut(domain, fmt.Sprintf("service %s has this name, and is served", owner))
+			leaveOut(domain, fmt.Sprintf("this name is already used by service %s", owner))
 			continue
 		}
 		app.Domains = append(app.Domains, domain)

@@ -40,10 +40,10 @@ func (d *decision) joins(o offer, winner group) bool {
 	isServed := func(domain string) bool { _, found := slices.BinarySearch(w.allowed, domain); return found }
 	switch lacks := slices.IndexFunc(w.allowed, func(domain string) bool { return d.rules.forbids(o, domain) != "" }); {
 	case o.Protocol != w.Protocol:
-		d.leaveOut(o, name, "speaks "+o.Protocol+"; "+winner.say(w.Protocol))
+		d.leaveOut(o, name, "uses protocol "+o.Protocol+"; "+winner.precedenceClause(w.Protocol))
 		return false
 	case !slices.ContainsFunc(o.allowed, isServed):
-		d.leaveOut(o, name, "is "+enumerate(o.allowed)+"; "+winner.say(enumerate(w.allowed)))
+		d.leaveOut(o, name, "announces "+enumerate(o.allowed)+"; "+winner.precedenceClause(enumerate(w.allowed)))
 		return false
 	case lacks >= 0:
 		d.leaveOut(o, name, "lacks the token for "+w.allowed[lacks]+", which is a name of this service")
@@ -55,7 +55,7 @@ func (d *decision) joins(o offer, winner group) bool {
 		}
 	}
 	if o.Key != w.Key {
-		d.leaveOut(o, name, fmt.Sprintf("its key is not used; %s", winner.say(cmp.Or(w.Key, "nothing of a key"))))
+		d.leaveOut(o, name, fmt.Sprintf("its key is not used; %s", winner.precedenceClause(cmp.Or(w.Key, "no key"))))
 	}
 	return true
 }
@@ -75,17 +75,17 @@ func (g group) votes() (n int) {
 	return n
 }
 
-// say returns a clause stating that the winning agents announce the given value.
-func (g group) say(what string) string {
+// precedenceClause returns a clause stating that the winning agents announce the given value.
+func (g group) precedenceClause(what string) string {
 	var members []string
 	for _, o := range g {
 		members = append(members, string(o.from.Member.ID))
 	}
 	slices.Sort(members)
 	if members = slices.Compact(members); len(members) == 1 {
-		return fmt.Sprintf("%s says %s, and is served", members[0], what)
+		return fmt.Sprintf("%s announces %s and takes precedence", members[0], what)
 	}
-	return fmt.Sprintf("%s say %s, and are served", enumerate(members), what)
+	return fmt.Sprintf("%s announce %s and take precedence", enumerate(members), what)
 }
 
 // enumerate formats a list in English, abbreviating it if it has more than three items.

@@ -69,14 +69,14 @@ func (r *Rules) forbids(o offer, domain string) string {
 	case len(o.Signature) == 0:
 		return "this name needs a token, and the service has none"
 	default:
-		return "the service's token is not the one for this name"
+		return "the service's token is not valid for this name"
 	}
 	// A wildcard also needs the tokens of the domains that it covers: *.example.com would get the
 	// requests for pay.example.com while that is not announced.
 	if suffix, wild := strings.CutPrefix(domain, "*"); wild {
 		for _, inside := range r.guarded {
 			if strings.HasSuffix(inside, suffix) && !r.signed(o, r.byDomain[inside]) {
-				return "it includes " + inside + ", which needs a token of its own"
+				return "this wildcard covers " + inside + ", which needs a token of its own"
 			}
 		}
 	}

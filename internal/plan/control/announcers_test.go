@@ -9,7 +9,7 @@ import (
 	"roost/internal/traffic/pick"
 )
 
-func TestHowLongAnnouncementsCount(t *testing.T) {
+func TestAnnouncementExpiry(t *testing.T) {
 	self, other := roost.Member{ID: "lb", Roles: roost.Balancer, Incarnation: roost.Incarnation{1}}, roost.Member{ID: "other", Roles: roost.Agent, Incarnation: roost.Incarnation{2}}
 	app := roost.Member{ID: "app", Roles: roost.Agent, Incarnation: roost.Incarnation{3}}
 	restarted := app

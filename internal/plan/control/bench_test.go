@@ -17,7 +17,7 @@ func thousand(b *testing.B) (*World, int64) {
 	}
 	w := NewWorld(newOrigin(1))
 	w.Step(0, Configured{cfg})
-	return w, int64(gentleGap)
+	return w, int64(routineGap)
 }
 
 func BenchmarkTickOf1000Nodes(b *testing.B) {
@@ -41,7 +41,7 @@ func BenchmarkDeathAndReturnOf1000Nodes(b *testing.B) {
 	w, now := thousand(b)
 	e := Probed{roost.ProbeResult{Pool: "fn", Node: "n7", Addr: "10.0.0.7:80", Reason: "connect: connection refused"}}
 	for b.Loop() {
-		now += int64(gentleGap)
+		now += int64(routineGap)
 		e.OK = !e.OK
 		w.Step(now, e)
 	}

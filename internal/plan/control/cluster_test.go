@@ -201,7 +201,7 @@ func TestBalancersBootedAtOnceWithDifferentNodesEndWithOneTable(t *testing.T) {
 	}
 }
 
-func TestTheSideOfTheMajorityWinsAndItsKeysDoNotMove(t *testing.T) {
+func TestMajorityPartitionWinsAndItsKeysDoNotMove(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c", "d", "e")
 	all := []string{"n1", "n2", "n3", "n4"}
 	c.configure(map[roost.MemberID][]string{"a": all, "b": all, "c": all, "d": all, "e": all})
@@ -243,7 +243,7 @@ func TestTheSideOfTheMajorityWinsAndItsKeysDoNotMove(t *testing.T) {
 	}
 }
 
-func TestWhoLosesTheOthersOneByOneDoesNotDecideForThem(t *testing.T) {
+func TestBalancerLosingPeersOneByOneGainsNoMajority(t *testing.T) {
 	all := []string{"n1", "n2", "n3", "n4"}
 	for _, lost := range []roost.MemberID{"a", "b", "c"} { // one of them leads
 		c := newTestCluster(t, "a", "b", "c")
@@ -268,7 +268,7 @@ func TestWhoLosesTheOthersOneByOneDoesNotDecideForThem(t *testing.T) {
 	}
 }
 
-func TestADeathIsAgreedOn(t *testing.T) {
+func TestBalancersAgreeOnNodeFailure(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c")
 	all := []string{"n1", "n2", "n3", "n4"}
 	c.configure(map[roost.MemberID][]string{"a": all, "b": all, "c": all})
@@ -328,7 +328,7 @@ func TestADeathIsAgreedOn(t *testing.T) {
 	}
 }
 
-func TestWhoTakesTheLeaseOfAStoreIsKnownByAnEpochOfItsOwn(t *testing.T) {
+func TestNewLeaseHolderPublishesItsOwnEpoch(t *testing.T) {
 	self := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}
 	w := NewWorld(Origin{Self: self, Store: roost.StoreID{1}})
 	w.Step(1, MembersChanged{[]roost.Member{self}})
@@ -349,7 +349,7 @@ func TestWhoTakesTheLeaseOfAStoreIsKnownByAnEpochOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestADeadlinePassesWhileWhatOthersListCannotBeBuilt(t *testing.T) {
+func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
 	a, b := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}, roost.Member{ID: "b", Incarnation: roost.Incarnation{2}, Roles: roost.Balancer}
 	lists := func(ids ...roost.NodeID) Event {
 		l := PoolList{ID: "fn"}
@@ -383,7 +383,7 @@ func TestADeadlinePassesWhileWhatOthersListCannotBeBuilt(t *testing.T) {
 	}
 }
 
-func TestAnAgentThatLeavesHasNoStoreToShare(t *testing.T) {
+func TestLeavingAgentIsNoStoreMismatch(t *testing.T) {
 	a := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}
 	ag := roost.Member{ID: "ag", Incarnation: roost.Incarnation{2}, Roles: roost.Agent}
 	w := NewWorld(Origin{Self: a, Store: roost.StoreID{1}})
@@ -397,7 +397,7 @@ func TestAnAgentThatLeavesHasNoStoreToShare(t *testing.T) {
 
 // What a silent balancer or agent listed stands for ten minutes, and not longer: whatever else there is to look at meanwhile, and
 // whoever leads afterwards.
-func TestWhatSilentMembersListedEnds(t *testing.T) {
+func TestNodeListsOfSilentMembersExpire(t *testing.T) {
 	for _, of := range []struct {
 		role   roost.Roles
 		others []roost.MemberID
@@ -437,7 +437,7 @@ func TestWhatSilentMembersListedEnds(t *testing.T) {
 	}
 }
 
-func TestDoubtsEndWithTheirNodes(t *testing.T) {
+func TestSuspicionsAreClearedWhenNodesAreRemoved(t *testing.T) {
 	c := newTestCluster(t, "a", "b")
 	c.gossip()
 	c.configure(map[roost.MemberID][]string{"a": {"n0", "n1"}, "b": {"n0", "n1"}})
@@ -462,7 +462,7 @@ func TestDoubtsEndWithTheirNodes(t *testing.T) {
 	}
 }
 
-func TestAnAgentThatLeavesIsNoFault(t *testing.T) {
+func TestLeavingAgentIsNotAFailure(t *testing.T) {
 	self := roost.Member{ID: "a", Incarnation: roost.Incarnation{1}, Roles: roost.Balancer}
 	agent := roost.Member{ID: "b", Incarnation: roost.Incarnation{2}, Roles: roost.Agent}
 	w := NewWorld(Origin{Self: self, Store: roost.StoreID{1}})
@@ -478,7 +478,7 @@ func TestAnAgentThatLeavesIsNoFault(t *testing.T) {
 	}
 }
 
-func TestWhoTakesNoChangesDoesNotLead(t *testing.T) {
+func TestReadOnlyBalancerDoesNotLead(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c")
 	for _, id := range c.ids() {
 		c.step(id, Configured{twoNodes(1)})
@@ -516,8 +516,8 @@ func TestWhoTakesNoChangesDoesNotLead(t *testing.T) {
 	}
 }
 
-// TestWhatASilentVoterListsFits restarts two balancers after the third fell silent, so that neither knows what that one lists.
-func TestWhatASilentVoterListsFits(t *testing.T) {
+// TestSilentVotersNodesStayInTableAfterRestart restarts two balancers after the third fell silent, so that neither knows what that one lists.
+func TestSilentVotersNodesStayInTableAfterRestart(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "c")
 	c.configure(map[roost.MemberID][]string{"a": {"n1", "n2"}, "b": {"n1", "n2"}, "c": {"n1", "n2", "n3"}})
 	c.gossip()
@@ -545,9 +545,9 @@ func TestWhatASilentVoterListsFits(t *testing.T) {
 	}
 }
 
-// TestAChangeIsShownWhateverElseDiffers has the file of one balancer say something else of a pool, as while files are reloaded one after the
-// other, and another change that is not in force yet.
-func TestAChangeIsShownWhateverElseDiffers(t *testing.T) {
+// One balancer configures the pool differently, as during a rolling reload, and another change is
+// still pending.
+func TestPreviewWorksWhileConfigurationsDiffer(t *testing.T) {
 	c := newTestCluster(t, "a", "b")
 	for _, id := range c.ids() {
 		c.step(id, Configured{twoNodes(1)})

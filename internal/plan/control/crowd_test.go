@@ -50,7 +50,7 @@ func lose(w *World, now int64) (told int) {
 	return told
 }
 
-func TestAThousandDeathsAreToldTogether(t *testing.T) {
+func TestThousandNodeFailuresAreReportedTogether(t *testing.T) {
 	w, now, _ := crowd(t)
 	if told := lose(w, now); told != 1 {
 		t.Errorf("told %d times at once", told)
@@ -63,7 +63,7 @@ func TestAThousandDeathsAreToldTogether(t *testing.T) {
 	t.Error("the others do not hear of them with the next tick")
 }
 
-func TestWhatFiftyBalancersMissIsFoldedInOnce(t *testing.T) {
+func TestFailureReportsOfFiftyBalancersAreMergedOnce(t *testing.T) {
 	w, now, others := crowd(t)
 	w.Step(now, MembersChanged{others[:49]})
 	turns := 0
@@ -80,7 +80,7 @@ func TestWhatFiftyBalancersMissIsFoldedInOnce(t *testing.T) {
 }
 
 // Balancers with another store, or without the pool, say nothing of its nodes: whoever left probes to them would never miss one.
-func TestNodesAreNotLeftToThoseWhoSayNothingOfThem(t *testing.T) {
+func TestProbesAreNotLeftToPeersThatDoNotReport(t *testing.T) {
 	for _, say := range []any{State{Store: roost.StoreID{1}}, Lists{}} {
 		w, now, others := crowd(t)
 		before, after := len(w.probeTargets()), 0

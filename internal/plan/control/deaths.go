@@ -72,9 +72,9 @@ func (n *node) reach(p *pool) Reach {
 	switch {
 	case !n.listed || n.health.Verdict == roost.Unproven || n.health.Verdict == roost.Ailing:
 		return Unknown
-	case n.health.Verdict == roost.Dead && !n.deadByAnswers && n.refuses:
+	case n.health.Verdict == roost.Dead && !n.deadByResponses && n.refuses:
 		return Refused
-	case n.health.Verdict == roost.Dead && !n.deadByAnswers:
+	case n.health.Verdict == roost.Dead && !n.deadByResponses:
 		return Silent
 	case p.healthSettings(n).Kind == roost.HealthNone:
 		return Unknown // without probes the current state is unknown

@@ -87,10 +87,10 @@ func (w *World) leaseChanged(now int64, e LeaseChanged) {
 	c := &w.cluster
 	c.leaseTerm, c.storeEpoch, c.maxTerm, c.proposed, w.facts = e.Term, e.Epoch, max(c.maxTerm, e.Term, e.Epoch.Term), nil, nil
 	if c.storeBehind() {
-		w.log(slog.LevelError, "the store is behind what is in force: a backup was restored. Tables stay as they are and are stored anew",
+		w.log(slog.LevelError, "the store is behind the tables in use: a backup was restored; keeping the current tables and storing them again",
 			slog.String("epoch", c.manifest.Epoch.String()), slog.String("store", e.Epoch.String()))
 	}
-	w.rebuildSame(now)
+	w.rebuildWithSameInputs(now)
 }
 
 // hasMajority reports whether a majority of voters is reachable, so that this side of a partition

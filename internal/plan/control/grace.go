@@ -88,12 +88,12 @@ func (w *World) keepsGroups(now int64, p *pool, n *node, serving, refused bool) 
 		f.kept = roost.UnhealthyInGrace
 	}
 	if f.kept != was {
-		w.logKept(p, n)
+		w.logGraceState(p, n)
 	}
 	return f.kept != ""
 }
 
-func (w *World) logKept(p *pool, n *node) {
+func (w *World) logGraceState(p *pool, n *node) {
 	attrs, grace := n.logAttrs(p), p.conf.Settings.Moves.Grace
 	switch {
 	case n.failure.kept == roost.UnhealthyServing:

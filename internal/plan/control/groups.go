@@ -38,15 +38,15 @@ func (s RebalanceState) String() string {
 }
 
 const (
-	// tellPerSlot is the delay per slot between Groups messages. It limits the traffic to each peer
-	// to about 50 KB a second, however large the tables are.
-	tellPerSlot = 60 * time.Microsecond
+	// sendIntervalPerSlot is the delay per slot between Groups messages. It limits the traffic to
+	// each peer to about 50 KB a second, however large the tables are.
+	sendIntervalPerSlot = 60 * time.Microsecond
 	// rangesAsSlots is the size of the longest list of key ranges, expressed in slots.
 	rangesAsSlots = 4096
 )
 
-// tellGroups sends this balancer's Groups if they have changed.
-func (w *World) tellGroups(now int64) {
+// sendGroups sends this balancer's Groups if they have changed.
+func (w *World) sendGroups(now int64) {
 	c := &w.cluster
 	if c.self.ID == "" || now < w.nextGroups {
 		return
@@ -78,7 +78,7 @@ func (w *World) tellGroups(now int64) {
 	}
 	own.groups, w.groupsGap = g, 0
 	for i := range g.Pools {
-		w.groupsGap += time.Duration(len(g.Pools[i].Slots)+min(len(g.Pools[i].Ranges), rangesAsSlots)) * tellPerSlot
+		w.groupsGap += time.Duration(len(g.Pools[i].Slots)+min(len(g.Pools[i].Ranges), rangesAsSlots)) * sendIntervalPerSlot
 	}
 	w.nextGroups = now + int64(w.groupsGap)
 	w.do(Tell{g})

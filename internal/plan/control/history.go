@@ -44,7 +44,7 @@ func (w *World) Histories(now int64) (all []moves.History) {
 	return all
 }
 
-func (w *World) tellHistories(now int64) {
+func (w *World) sendHistories(now int64) {
 	c := &w.cluster
 	var h Histories
 	for _, id := range c.balancers {

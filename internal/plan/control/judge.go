@@ -32,7 +32,7 @@ func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 	n.refuses = r.Refused
 	n.memory = r.Memory
 	n.trackSilence(r, now)
-	n.deadByAnswers = n.deadByAnswers && r.OK
+	n.deadByResponses = n.deadByResponses && r.OK
 	w.applyHealth(now, p, n, &before)
 }
 
@@ -55,13 +55,13 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 	before, settings := n.health, p.healthSettings(n)
 	passive, doubled := n.readPassive()
 	if doubled {
-		w.log(slog.LevelError, "attempts were ended twice: a bug in the data path", n.logAttrs(p)...)
+		w.log(slog.LevelError, "request attempts were counted as finished twice: this is a bug in the data path", n.logAttrs(p)...)
 	}
 	if passive != (health.Passive{}) {
 		trouble := passive.ConnectFail+passive.Broken > 0
 		silent := p.adjustPassive(&passive, settings)
 		n.health.RequestsEnded(settings, now, passive)
-		n.deadByAnswers = !silent && (n.deadByAnswers || before.Verdict != roost.Dead)
+		n.deadByResponses = !silent && (n.deadByResponses || before.Verdict != roost.Dead)
 		if trouble && before.Verdict != roost.Dead && settings.Kind != roost.HealthNone {
 			w.do(Urge{p.conf.ID, n.conf.ID})
 		}
@@ -147,7 +147,7 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	switch { // report the most severe failure
 	case passive.ConnectFail > 0:
 	case passive.Broken > 0:
-		passive.LastReason = "connections broke before an answer"
+		passive.LastReason = "connections broke before a response"
 	case passive.Errors > 0:
 		passive.LastReason = "status 500 or more"
 	}
@@ -173,7 +173,7 @@ func (p *pool) adjustPassive(passive *health.Passive, settings *roost.HealthSett
 	}
 	probed := settings.Kind != roost.HealthNone
 	silent = passive.ConnectFail > 0 || passive.Broken > 0 && !probed
-	if !silent && p.countDeadByAnswers() >= p.maxDeadByAnswers() {
+	if !silent && p.countDeadByResponses() >= p.maxDeadByResponses() {
 		passive.Errors, passive.Broken, passive.Failing = 0, 0, 0
 	}
 	for _, n := range p.nodes {
@@ -182,21 +182,21 @@ func (p *pool) adjustPassive(passive *health.Passive, settings *roost.HealthSett
 	return silent
 }
 
-// countDeadByAnswers returns the number of nodes ejected only for bad responses.
-func (p *pool) countDeadByAnswers() int {
+// countDeadByResponses returns the number of nodes ejected only for bad responses.
+func (p *pool) countDeadByResponses() int {
 	n := 0
 	for _, o := range p.nodes {
-		if o.listed && o.health.Verdict == roost.Dead && o.deadByAnswers {
+		if o.listed && o.health.Verdict == roost.Dead && o.deadByResponses {
 			n++
 		}
 	}
 	return n
 }
 
-// maxDeadByAnswers returns how many nodes may be ejected only for bad responses: a third, and at
+// maxDeadByResponses returns how many nodes may be ejected only for bad responses: a third, and at
 // least one. Without a limit, a function that always fails would eject its home, then the next one,
 // and so the whole pool.
-func (p *pool) maxDeadByAnswers() int {
+func (p *pool) maxDeadByResponses() int {
 	listed := 0
 	for _, o := range p.nodes {
 		if o.listed {

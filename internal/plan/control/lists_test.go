@@ -8,7 +8,8 @@ import (
 	"roost"
 )
 
-// TestNodesOfAgentsStayWhileABalancerIsRestarted has it serve, and lead, before it hears the agent again; or never, as its machine crashed.
+// The restarted balancer serves and leads before the agent is reachable again. If the agent's machine
+// crashed, it never is.
 func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 	agent := roost.Member{ID: "agent", Incarnation: roost.Incarnation{99}, Roles: roost.Agent, Addr: "agent:7946"}
 	lists := Lists{Listings: []roost.Listing{{Source: roost.Source{Kind: "agent", From: "agent"}, Pool: "fn", Nodes: []roost.Node{
@@ -81,8 +82,8 @@ func speaks(weight uint32, holds ...roost.Hold) Lists {
 		{ID: "n2", Addr: "n2:80", Weight: weight, Holds: holds}}}}}
 }
 
-// TestWhatWasWrittenDownLongAgoMovesNothing has a balancer start alone, with what others listed before: all machines were off.
-func TestWhatWasWrittenDownLongAgoMovesNothing(t *testing.T) {
+// After all machines were off, a balancer starts alone with its peers' saved node lists.
+func TestOldSavedPeerListsMoveNoKeys(t *testing.T) {
 	for _, off := range []time.Duration{time.Second, 11 * time.Minute} {
 		c := newTestCluster(t, "a", "b")
 		nodes := map[roost.MemberID][]string{"a": {"n1"}, "b": {"n1"}}
@@ -115,8 +116,8 @@ func TestWhatWasWrittenDownLongAgoMovesNothing(t *testing.T) {
 	}
 }
 
-// TestWhoLeftWhileABalancerWasRestartedIsNotWaitedFor is an agent that had said so.
-func TestWhoLeftWhileABalancerWasRestartedIsNotWaitedFor(t *testing.T) {
+// The agent had announced that it was leaving.
+func TestAgentThatLeftDuringRestartIsNotAwaited(t *testing.T) {
 	c := newTestCluster(t, "a")
 	nodes := map[roost.MemberID][]string{"a": {"n1"}}
 	c.configure(nodes)
@@ -138,8 +139,8 @@ func TestWhoLeftWhileABalancerWasRestartedIsNotWaitedFor(t *testing.T) {
 	}
 }
 
-// TestWhoStartsTakesTheChangesOfAClosedLeaderFirst is one that was off when somebody changed something.
-func TestWhoStartsTakesTheChangesOfAClosedLeaderFirst(t *testing.T) {
+// The starting balancer was off when the edit was made, and the leader is read-only and draining.
+func TestStartingBalancerFetchesLeadersEditsFirst(t *testing.T) {
 	c := newTestCluster(t, "a", "b")
 	for _, id := range c.ids() {
 		c.step(id, Configured{twoNodes(1)})

@@ -26,7 +26,7 @@ const (
 )
 
 // ErrEnded is returned by methods that wait for the loop once Run has returned.
-var ErrEnded = errors.New("control has ended")
+var ErrEnded = errors.New("control loop has stopped")
 
 // Options configures a Loop.
 type Options struct {
@@ -124,7 +124,7 @@ func (l *Loop) Run(ctx context.Context) error {
 			}
 			l.perform(w.Step(l.now(), t))
 			if d := l.dropped.Load(); d != dropped {
-				l.opts.Log.Warn("control was too busy for some health check results", "dropped", d-dropped)
+				l.opts.Log.Warn("dropped health check results: the control loop is too busy", "dropped", d-dropped)
 				dropped = d
 			}
 		}
@@ -199,7 +199,7 @@ func (l *Loop) await(ctx context.Context, m message) error {
 	select {
 	case l.inbox <- m:
 	case <-ctx.Done():
-		return fmt.Errorf("wait for control: %w", context.Cause(ctx))
+		return fmt.Errorf("wait for the control loop: %w", context.Cause(ctx))
 	case <-l.done:
 		return ErrEnded
 	}
@@ -207,7 +207,7 @@ func (l *Loop) await(ctx context.Context, m message) error {
 	case err := <-answer:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("wait for control: %w", context.Cause(ctx))
+		return fmt.Errorf("wait for the control loop: %w", context.Cause(ctx))
 	case <-l.done:
 	}
 	select {

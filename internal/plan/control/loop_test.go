@@ -105,7 +105,7 @@ func TestConfigureReturnsAfterTheSnapshotWasPublished(t *testing.T) {
 	})
 }
 
-func TestEditsAndListingsAreInForceWhenTheirCallReturns(t *testing.T) {
+func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
@@ -142,7 +142,7 @@ func TestEditsAndListingsAreInForceWhenTheirCallReturns(t *testing.T) {
 	})
 }
 
-func TestListenersAreToldBeforeTheirSnapshotAndTablesAreKeptAfterTheirs(t *testing.T) {
+func TestListenersUpdateBeforeSnapshotAndTablesSaveAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := twoNodes(1)
 		cfg.Listeners = []roost.Listener{{Name: "web", Address: ":8080"}}
@@ -173,7 +173,7 @@ func TestListenersAreToldBeforeTheirSnapshotAndTablesAreKeptAfterTheirs(t *testi
 	})
 }
 
-func TestAStatusBelongsToItsCaller(t *testing.T) {
+func TestStatusReturnsACopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
@@ -191,7 +191,7 @@ func TestAStatusBelongsToItsCaller(t *testing.T) {
 	})
 }
 
-func TestABadConfigurationIsReturnedAndTheOldOneStands(t *testing.T) {
+func TestInvalidConfigurationIsRejectedAndOldOneKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
@@ -212,7 +212,7 @@ func TestABadConfigurationIsReturnedAndTheOldOneStands(t *testing.T) {
 	})
 }
 
-func TestWhatRequestsMetIsAVerdictWithinATick(t *testing.T) {
+func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
@@ -301,7 +301,7 @@ func TestConfigureEndsWithItsContextAndWithTheLoop(t *testing.T) {
 }
 
 // The race detector looks on: the loop may still answer somebody who has gone.
-func TestWhoGivesUpWaitingForAnAnswerDoesNotReadIt(t *testing.T) {
+func TestCanceledCallerDoesNotRaceWithTheReply(t *testing.T) {
 	r := newRig(Origin{})
 	r.run(t.Context())
 	gone, leave := context.WithCancel(t.Context())
@@ -314,7 +314,7 @@ func TestWhoGivesUpWaitingForAnAnswerDoesNotReadIt(t *testing.T) {
 	r.end(t)
 }
 
-func TestManyMayConfigureProbeAndAskAtOnce(t *testing.T) {
+func TestConcurrentConfigureProbeAndStatus(t *testing.T) {
 	r := newRig(newOrigin(1))
 	r.run(t.Context())
 	var all sync.WaitGroup

@@ -221,12 +221,12 @@ func (w *World) receive(now int64, m *roost.Manifest, tables []*roost.Table) {
 	}
 	if len(all) != len(m.Tables) {
 		// The local tables changed after the fetch was sent. The fetch will be retried.
-		w.log(slog.LevelDebug, "a manifest came without all its tables, and is left", slog.String("epoch", m.Epoch.String()))
+		w.log(slog.LevelDebug, "ignoring a manifest with missing tables", slog.String("epoch", m.Epoch.String()))
 		return
 	}
 	w.install(m, all)
 	c.fetches, c.nextFetch = 0, 0
-	w.rebuildSame(now)
+	w.rebuildWithSameInputs(now)
 	w.fetchNewer(now)
 }
 

@@ -53,7 +53,7 @@ type clusterState struct {
 	editsDigest roost.Digest      // see State.Edits
 	suspects    map[nodeKey]int64 // nodes that some balancer cannot reach, and since when
 	timer       int64             // next deadline for runTimers
-	calmAt      int64             // end of the settling time after a partition heals
+	settledAt   int64             // end of the settling time after a partition heals
 	isolatedAt  int64             // when this balancer last had no reachable peer
 	hasSeeds    bool              // see Origin.HasSeeds
 	wantsStrict bool              // the configuration has a pool with strict owners
@@ -136,7 +136,7 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 			if !p.heard {
 				p.lost = p.member.Incarnation
 			} else if p.lost == p.member.Incarnation && p.member.Roles&roost.Balancer != 0 {
-				c.calmAt = now + int64(calmTime)
+				c.settledAt = now + int64(settleTime)
 			}
 			c.setTimer(now + int64(voterSilence))
 		}
@@ -146,7 +146,7 @@ func (w *World) updateMembers(now int64, members []roost.Member) {
 	}
 	w.fetchNewer(now) // state received before a peer was reachable counts now
 	w.recheckNodes(now, func(nodeKey) bool { return true })
-	w.rebuildSame(now)
+	w.rebuildWithSameInputs(now)
 }
 
 // updatePeer records a message from a peer. The message may arrive before gossip lists the peer, in
@@ -173,7 +173,7 @@ func (w *World) updatePeer(now int64, e PeerMessage) {
 		w.updateState(now, p, say)
 	case Lists:
 		p.lists, p.listsSaved = &say, false
-		w.rebuildSame(now)
+		w.rebuildWithSameInputs(now)
 	case Announcements:
 		p.announced, p.announcedBy = say.Services, e.From.Incarnation
 		w.reportAnnouncers(now)
@@ -200,8 +200,8 @@ func (w *World) updateState(now int64, p *peer, s State) {
 	}
 	if s.Store != c.store {
 		if prev == (State{}) || prev.Store != s.Store {
-			w.log(slog.LevelError, "balancers of one cluster must share one store: no tables are taken from this one", slog.String("member", string(p.member.ID)))
-			w.rebuildSame(now) // take over the probes assigned to that peer
+			w.log(slog.LevelError, "balancers of one cluster must share one store: ignoring the tables of this peer", slog.String("member", string(p.member.ID)))
+			w.rebuildWithSameInputs(now) // take over the probes assigned to that peer
 		}
 		return
 	}
@@ -212,7 +212,7 @@ func (w *World) updateState(now int64, p *peer, s State) {
 	w.fetchNewer(now)
 	synced := s.Edits != prev.Edits && now-p.since < int64(syncTimeout)
 	if synced || s.Condition != prev.Condition || !confirmed && c.majorityConfirmed() {
-		w.rebuildSame(now)
+		w.rebuildWithSameInputs(now)
 	}
 }
 
@@ -224,7 +224,7 @@ func (w *World) forgetMember(now int64, id roost.MemberID) {
 	voter := c.manifest != nil && slices.Contains(c.manifest.Voters, id)
 	switch {
 	case p != nil && p.heard:
-		w.do(Refuse{fmt.Errorf("%s is heard: end it first", id)})
+		w.do(Refuse{fmt.Errorf("%s is still reachable: stop it first", id)})
 		return
 	case p == nil && !voter:
 		return
@@ -233,8 +233,8 @@ func (w *World) forgetMember(now int64, id roost.MemberID) {
 		c.peers[id] = p
 	}
 	p.forgotten = true
-	w.log(slog.LevelInfo, "balancer is removed from the cluster", slog.String("member", string(id)))
-	w.rebuildSame(now)
+	w.log(slog.LevelInfo, "balancer removed from the cluster", slog.String("member", string(id)))
+	w.rebuildWithSameInputs(now)
 }
 
 // willNotReturn reports whether an unreachable member is gone for good, because an operator removed
@@ -252,10 +252,10 @@ func (c *clusterState) knownMembers() []roost.MemberID {
 	return ids
 }
 
-// tellPeers publishes the messages that have changed since they were last sent. The first node
+// sendToPeers publishes the messages that have changed since they were last sent. The first node
 // report is sent immediately and further ones with the next tick, so that a thousand node failures
 // cause only a few messages.
-func (w *World) tellPeers(now int64, tick bool) {
+func (w *World) sendToPeers(now int64, tick bool) {
 	c := &w.cluster
 	if c.self.ID == "" {
 		return
@@ -284,7 +284,7 @@ func (w *World) tellPeers(now int64, tick bool) {
 	}
 	if w.historiesPending {
 		w.historiesPending = false
-		w.tellHistories(now)
+		w.sendHistories(now)
 	}
 	if w.reportsPending && (tick || now-w.reportedAt >= int64(tickEvery)) {
 		w.reportsPending, w.reportedAt = false, now
@@ -316,5 +316,5 @@ func (w *World) runTimers(now int64) {
 	}
 	w.fetchNewer(now)
 	w.recheckNodes(now, c.isSuspect)
-	w.rebuildSame(now)
+	w.rebuildWithSameInputs(now)
 }

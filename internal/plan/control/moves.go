@@ -55,18 +55,18 @@ func (w *World) moveGroups(now int64) {
 			w.logLargeMoves(p)
 			w.followRebalance(now, p)
 			changed = w.takeStep(now, p) || changed
-			w.showGroups(p, &census)
+			w.updateGroupStatus(p, &census)
 		}
 	}
 	if changed {
-		w.rebuildSame(now)
+		w.rebuildWithSameInputs(now)
 		for _, p := range w.pools {
 			if p.mover != nil {
 				p.mover.next = nil
 			}
 		}
 	}
-	w.tellGroups(now)
+	w.sendGroups(now)
 }
 
 // observeGroups passes the pool's state under table t to the planner. t need not be p's current
@@ -107,7 +107,7 @@ func (w *World) followRebalance(now int64, p *pool) {
 			m.rebalance = r
 		}
 	}
-	if now < w.cluster.calmAt || !w.decidesForAll() {
+	if now < w.cluster.settledAt || !w.isAuthoritative() {
 		return // the census may be incomplete
 	}
 	cause := ""
@@ -125,8 +125,8 @@ func (w *World) followRebalance(now int64, p *pool) {
 	}
 }
 
-// decidesForAll reports whether the decisions of this side of a partition will prevail.
-func (w *World) decidesForAll() bool {
+// isAuthoritative reports whether the decisions of this side of a partition will prevail.
+func (w *World) isAuthoritative() bool {
 	return w.cluster.self.ID == "" || w.cluster.hasStore() || w.cluster.hasMajority()
 }
 
@@ -134,14 +134,14 @@ func (w *World) decidesForAll() bool {
 // concurrent automatic changes on other balancers.
 const operatorRevs = 1 << 16
 
-func (w *World) askRebalance(now int64, e RebalanceAsked) {
+func (w *World) requestRebalance(now int64, e RebalanceAsked) {
 	p := w.poolOf(e.Pool)
 	switch {
 	case p == nil:
 		w.do(Refuse{&roost.ChangeError{Code: roost.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", e.Pool)}})
 		return
 	case p.mover == nil:
-		w.do(Refuse{&roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("connections of pool %q do not move: that needs an owner, and moves enabled", e.Pool)}})
+		w.do(Refuse{&roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("cannot rebalance pool %q: it needs the owner setting, with moves enabled", e.Pool)}})
 		return
 	}
 	census, state := w.observeGroups(now, p, p.table), Running
@@ -151,10 +151,10 @@ func (w *World) askRebalance(now int64, e RebalanceAsked) {
 	w.followRebalance(now, p)
 	p.mover.rebalance.Rev += operatorRevs
 	w.setRebalance(p, state, "operator")
-	w.showGroups(p, &census)
+	w.updateGroupStatus(p, &census)
 	w.updateFacts()
 	w.nextGroups = 0
-	w.tellGroups(now)
+	w.sendGroups(now)
 }
 
 func (w *World) setRebalance(p *pool, to RebalanceState, cause string) {
@@ -171,7 +171,7 @@ func (w *World) takeStep(now int64, p *pool) bool {
 	}
 	step, even := m.Keep(p.table), false
 	if now-m.pausedAt >= int64(moves.StepEvery/2) { // engines have had time to carry out the last step
-		all := w.decidesForAll()
+		all := w.isAuthoritative()
 		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running})
 	}
 	if even {
@@ -250,8 +250,8 @@ func (m *mover) keepGroups(built *roost.Table) *roost.Table {
 	return place.Move(built, step.Slots, step.Keys)
 }
 
-// showGroups updates the pool's status and logs nodes that have become full.
-func (w *World) showGroups(p *pool, census *roost.Census) {
+// updateGroupStatus updates the pool's status and logs nodes that have become full.
+func (w *World) updateGroupStatus(p *pool, census *roost.Census) {
 	m := p.mover
 	s := &roost.MovesStatus{Rebalance: m.rebalance.State.String(), Strays: census.Strays, SplitGroups: len(census.Split), Waiting: census.Waiting, Nodes: m.Loads()}
 	s.Connections, s.WhenIdle = m.Counted(), p.conf.Settings.Moves.WhenIdle

@@ -122,7 +122,7 @@ func TestADrainKeepsItsPaceOverAnUpgrade(t *testing.T) {
 	}
 }
 
-func TestAMinorityRefusesStrictKeysAndMovesWaitForCalm(t *testing.T) {
+func TestMinorityRefusesStrictKeysAndMovesWaitToSettle(t *testing.T) {
 	c := newFleet(t, roost.Strict, "lb1", "lb2", "lb3")
 	view := func(id roost.MemberID) *roost.PoolView { return &c.balancers[id].snap.Pools[0] }
 	c.expectErrors, c.split = true, func(a, b roost.MemberID) bool { return a == "lb1" || b == "lb1" }
@@ -141,7 +141,7 @@ func TestAMinorityRefusesStrictKeysAndMovesWaitForCalm(t *testing.T) {
 	}
 }
 
-func TestAProbeKnowsMemoryBetterThanAnAgent(t *testing.T) {
+func TestProbedMemoryOverridesAgentReport(t *testing.T) {
 	c := newFleet(t, roost.Available, "lb1", "lb2")
 	cfg := fleetConfig(roost.Available, "ab")
 	cfg.Pools[0].Health.Kind = roost.HealthHTTP

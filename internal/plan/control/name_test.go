@@ -28,7 +28,7 @@ func newNamesakes(t *testing.T, others ...roost.MemberID) *testCluster {
 	return c
 }
 
-func TestWhoHasTheNameOfAnotherServesAndDoesNotLead(t *testing.T) {
+func TestBalancerWithDuplicateNameServesButDoesNotLead(t *testing.T) {
 	for _, others := range [][]roost.MemberID{nil, {"a"}, {"a", "z"}} {
 		c := newNamesakes(t, others...)
 		apart := func(a, b roost.MemberID) bool { return (a == "second") != (b == "second") }
@@ -89,7 +89,7 @@ func TestWhoHasTheNameOfAnotherServesAndDoesNotLead(t *testing.T) {
 }
 
 // An agent on the machine of a balancer that is gone may have its name. It does not vote.
-func TestAnAgentIsNoVoterByItsName(t *testing.T) {
+func TestAgentWithAVotersNameDoesNotVote(t *testing.T) {
 	c := newTestCluster(t, "a", "b", "z")
 	c.gossip()
 	c.configure(map[roost.MemberID][]string{"a": {"n1"}, "b": {"n1"}, "z": {"n1"}})

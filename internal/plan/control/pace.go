@@ -11,9 +11,9 @@ const (
 	// tableWait is how long moves pause for a balancer that lacks the current table. That balancer
 	// would send reconnecting clients back to their old node.
 	tableWait = 2 * time.Second
-	// calmTime is how long moves pause after a lost balancer becomes reachable again. It lets
+	// settleTime is how long moves pause after a lost balancer becomes reachable again. It lets
 	// tables and node health settle, and the network may fail again.
-	calmTime = 5 * time.Second
+	settleTime = 5 * time.Second
 	// Balancers without long connections share 1/standbyPart of the move rate until they report
 	// their first connections.
 	standbyPart = 20
@@ -33,7 +33,7 @@ func (w *World) pace(now int64, p *pool) roost.Pace {
 	if rate == 0 {
 		return roost.Pace{}
 	}
-	self, paused := c.peers[c.self.ID], now < c.calmAt
+	self, paused := c.peers[c.self.ID], now < c.settledAt
 	busy, standby := 0, 0
 	count := func(b *peer) {
 		if b.groups.has(p.conf.ID) {

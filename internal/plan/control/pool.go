@@ -35,24 +35,24 @@ type pool struct {
 
 // node holds the control state of one node in a pool.
 type node struct {
-	conf          roost.Node
-	sources       []string    // kinds of conf.Sources
-	hold          *roost.Held // the hold that determines the admin state
-	ref           roost.NodeRef
-	listed        bool // false if no source lists the node any more
-	live          *roost.Live
-	counters      counters // last values read from live
-	health        health.Node
-	deadByAnswers bool                     // unhealthy because of bad responses, not silence
-	refuses       bool                     // the last probe failed, but the machine responded
-	silence       struct{ from, to int64 } // times of the first and last consecutive unanswered probes; from is 0 if none
-	lastReach     Reach                    // last Reach seen by applyHealth
-	serving       bool                     // see NodeReport.Serving
-	failure       failure
-	dead          bool // dead for all balancers, so its keys have moved
-	ports         *roost.NodePorts
-	memory        float64    // memory use reported by the last probe
-	via           *roost.Way // relay through a peer; nil if there is none
+	conf            roost.Node
+	sources         []string    // kinds of conf.Sources
+	hold            *roost.Held // the hold that determines the admin state
+	ref             roost.NodeRef
+	listed          bool // false if no source lists the node any more
+	live            *roost.Live
+	counters        counters // last values read from live
+	health          health.Node
+	deadByResponses bool                     // unhealthy because of bad responses, not silence
+	refuses         bool                     // the last probe failed, but the machine responded
+	silence         struct{ from, to int64 } // times of the first and last consecutive unanswered probes; from is 0 if none
+	lastReach       Reach                    // last Reach seen by applyHealth
+	serving         bool                     // see NodeReport.Serving
+	failure         failure
+	dead            bool // dead for all balancers, so its keys have moved
+	ports           *roost.NodePorts
+	memory          float64    // memory use reported by the last probe
+	via             *roost.Way // relay through a peer; nil if there is none
 }
 
 // reusePool removes and returns the pool with the given ID from old or removedPools, or creates it.
@@ -99,7 +99,7 @@ func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table,
 	}
 	for _, note := range notes {
 		if !slices.Contains(p.notes, note) {
-			w.log(slog.LevelWarn, "a setting of a pool cannot be applied", slog.String("pool", string(conf.ID)), slog.String("note", note))
+			w.log(slog.LevelWarn, "cannot apply a pool setting", slog.String("pool", string(conf.ID)), slog.String("note", note))
 		}
 	}
 	p.notes = notes
@@ -173,7 +173,7 @@ func (w *World) updateNode(now int64, p *pool, n *node, c *roost.Node) {
 // reset clears n's health state, because the node is now a different process.
 func (n *node) reset(now int64) {
 	n.health = health.Node{Since: now}
-	n.deadByAnswers, n.refuses, n.serving, n.failure = false, false, false, failure{}
+	n.deadByResponses, n.refuses, n.serving, n.failure = false, false, false, failure{}
 	n.silence.from = 0
 	n.live.Lost.Store(0)
 	n.counters = readCounters(n.live)

@@ -53,7 +53,7 @@ func checkConfig(cfg *roost.Config) error {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		if name, taken := ids[l.ID]; taken {
-			errs = append(errs, fmt.Errorf("listener %s: its id %d is that of listener %s", l.Name, l.ID, name))
+			errs = append(errs, fmt.Errorf("listener %s: id %d is already used by listener %s", l.Name, l.ID, name))
 		}
 		ids[l.ID] = l.Name
 		for _, r := range l.Routes {
@@ -80,7 +80,7 @@ func (w *World) applyEdits(now int64, e *roost.Edits) {
 	}
 	if err := w.rebuild(now, w.cfg, e, w.listings); err != nil {
 		w.cluster.editsDigest = before
-		w.do(Refuse{fmt.Errorf("apply the changes made by operators: %w", err)})
+		w.do(Refuse{fmt.Errorf("apply edits: %w", err)})
 		return
 	}
 	// The code that accepted the change logs its content and author.
@@ -99,7 +99,7 @@ func (w *World) applyListing(now int64, l roost.Listing) {
 		return
 	}
 	if err := w.rebuild(now, w.cfg, w.edits, listings); err != nil {
-		w.do(Refuse{fmt.Errorf("apply what %s lists in pool %q: %w", l.Source.Kind, l.Pool, err)})
+		w.do(Refuse{fmt.Errorf("apply the node list from %s to pool %q: %w", l.Source.Kind, l.Pool, err)})
 		return
 	}
 	w.log(slog.LevelInfo, "listing applied", slog.String("source", l.Source.Kind), slog.String("pool", string(l.Pool)),
@@ -128,15 +128,15 @@ func replaceListings(all []roost.Listing, news ...roost.Listing) (next []roost.L
 	return next, was
 }
 
-// rebuildSame rebuilds with the current configuration, edits and listings after some other change,
+// rebuildWithSameInputs rebuilds with the current configuration, edits and listings after some other change,
 // such as a member leaving.
-func (w *World) rebuildSame(now int64) {
+func (w *World) rebuildWithSameInputs(now int64) {
 	w.reportAnnouncers(now)
 	if w.cfg == nil {
 		return
 	}
 	if err := w.rebuild(now, w.cfg, w.edits, w.listings); err != nil {
-		w.log(slog.LevelError, "tables stay as they are", slog.Any("error", err))
+		w.log(slog.LevelError, "failed to rebuild tables; keeping the current ones", slog.Any("error", err))
 	}
 }
 
@@ -211,5 +211,5 @@ func (w *World) endDrains(now int64) {
 		return
 	}
 	w.nextDrainEnd = never // the next successful rebuild sets it again
-	w.rebuildSame(now)
+	w.rebuildWithSameInputs(now)
 }

@@ -28,7 +28,7 @@ func steps(t *testing.T, w *World, events ...Event) (snap *roost.Snapshot, log [
 	return snap, log
 }
 
-func TestARetiredListenerKeepsWhatItHadAndSnapshotsBeforeKeepTheirs(t *testing.T) {
+func TestRetiredListenerAndOldSnapshotsKeepTheirSettings(t *testing.T) {
 	cfg := twoNodes(1)
 	cfg.Listeners = []roost.Listener{{ID: 1, Name: "web", Settings: roost.ListenerSettings{MaxConns: 7}, Want: []string{"x-key"},
 		Routes: []*roost.Route{{Name: "r", PoolID: "fn"}, {Name: "s", PoolID: "other", Pool: 1}}, ByHost: &roost.HostIndex{}}}
@@ -56,7 +56,7 @@ func TestARetiredListenerKeepsWhatItHadAndSnapshotsBeforeKeepTheirs(t *testing.T
 	}
 }
 
-func TestARetiredListenerFollowsTheOneThatItsAddressWentTo(t *testing.T) {
+func TestRetiredListenerFollowsSuccessorOnItsAddress(t *testing.T) {
 	for _, x := range []struct {
 		was, now string
 		follows  bool
@@ -84,7 +84,7 @@ func TestARetiredListenerFollowsTheOneThatItsAddressWentTo(t *testing.T) {
 	}
 }
 
-func TestWhateverATableRestsOnIsSeenToChange(t *testing.T) {
+func TestChangeToAnyTableInputIsDetected(t *testing.T) {
 	for name, change := range map[string]func(*roost.Intent){
 		"a name":              func(in *roost.Intent) { in.Nodes[1].ID = "z" },
 		"a weight":            func(in *roost.Intent) { in.Nodes[1].Weight = 5 },
@@ -131,7 +131,7 @@ func restored(t *roost.Table) Origin {
 	return o
 }
 
-func TestARestoredTableIsFollowedInItsEra(t *testing.T) {
+func TestRestoredTableIsBuiltOnInItsEra(t *testing.T) {
 	first, _ := steps(t, NewWorld(newOrigin(1)), Configured{twoNodes(1)})
 	before := *first.Pools[0].Table
 	before.Epoch = roost.Epoch{Era: 3, Term: 9, Seq: 1}
@@ -153,7 +153,7 @@ func TestARestoredTableIsFollowedInItsEra(t *testing.T) {
 }
 
 // A table remembers every name that it ever had, and one day that is all it can.
-func TestARestoredTableThatCannotBeFollowedIsLeft(t *testing.T) {
+func TestUnusableRestoredTableIsDiscarded(t *testing.T) {
 	first, _ := steps(t, NewWorld(newOrigin(1)), Configured{twoNodes(1)})
 	full := *first.Pools[0].Table
 	full.Roster = slices.Clone(full.Roster)
@@ -166,12 +166,12 @@ func TestARestoredTableThatCannotBeFollowedIsLeft(t *testing.T) {
 	if p := snap.Pools[0]; len(p.Nodes) != 2 || p.Table.Epoch.Compare(full.Epoch) <= 0 {
 		t.Errorf("%+v", p)
 	}
-	if len(log) == 0 || !strings.Contains(log[0], "cannot be followed") {
+	if len(log) == 0 || !strings.Contains(log[0], "cannot build on the restored table") {
 		t.Errorf("log: %q", log)
 	}
 }
 
-func TestSourcesOfOneKindDoNotSpeakForEachOther(t *testing.T) {
+func TestSourcesOfOneKindAreIndependent(t *testing.T) {
 	c := roost.Node{ID: "c", Addr: "10.0.0.3:80", Weight: roost.WeightOne}
 	from := func(member roost.MemberID, nodes ...roost.Node) Event {
 		return Listed{roost.Listing{Source: roost.Source{Kind: "agent", From: member}, Pool: "fn", Nodes: nodes}}
@@ -191,7 +191,7 @@ func TestSourcesOfOneKindDoNotSpeakForEachOther(t *testing.T) {
 	}
 }
 
-func TestAssembleNumbersListenersByTheirPlace(t *testing.T) {
+func TestAssembleNumbersListenersByPosition(t *testing.T) {
 	cfg := twoNodes(1)
 	cfg.Listeners = []roost.Listener{{Name: "one", ID: 5}, {Name: "two", ID: 5}}
 	snap, err := Assemble(cfg)

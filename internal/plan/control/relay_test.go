@@ -6,7 +6,7 @@ import (
 	"roost"
 )
 
-func TestANodeThatOthersReachIsReachedThroughOneOfThem(t *testing.T) {
+func TestUnreachableNodeIsRelayedThroughAPeer(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
 	start := func(use roost.RelayUse, nodes ...string) *testCluster {
 		c := newTestCluster(t, "a", "b", "c")

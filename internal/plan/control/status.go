@@ -84,7 +84,7 @@ func (p *pool) newFacts(overridden intent.Beaten) *poolFacts {
 		}
 		if !n.listed {
 			s.Sources, s.Held = []string{}, nil
-			s.Reason = "removed, with requests or connections still there"
+			s.Reason = "removed, but still has open requests or connections"
 		}
 		f.status.Nodes[i], f.nodes[i], f.removed[i] = s, n.live, !n.listed
 	}

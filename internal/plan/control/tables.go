@@ -40,7 +40,7 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 		}
 		made, err := base.plan(&pools[i])
 		if err != nil && base.prev != nil && w.restored[base.prev.Digest] {
-			w.log(slog.LevelWarn, "the restored table cannot be followed: keys are placed anew", slog.String("pool", string(id)), slog.Any("error", err))
+			w.log(slog.LevelWarn, "cannot build on the restored table; placing keys from scratch", slog.String("pool", string(id)), slog.Any("error", err))
 			made.table, err = place.Build(nil, base.input(id, &made.intent))
 		}
 		switch {
@@ -49,7 +49,7 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 		case i < own:
 			errs = append(errs, err) // err names the pool
 		default:
-			w.log(slog.LevelError, "the table of a pool that other balancers have cannot be built", slog.Any("error", err))
+			w.log(slog.LevelError, "failed to build the table of a pool that is configured on other balancers", slog.Any("error", err))
 		}
 	}
 	return plans, errors.Join(errs...)

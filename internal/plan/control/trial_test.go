@@ -60,7 +60,7 @@ func servedBy(p *roost.PoolView, k roost.KeyHash) roost.NodeID {
 	return a.ID
 }
 
-func TestAPreviewNamesExactlyWhatThenChanges(t *testing.T) {
+func TestPreviewMatchesTheAppliedChange(t *testing.T) {
 	effective := map[string]int{}
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -197,7 +197,7 @@ func TestAPreviewOfADrainInSteps(t *testing.T) {
 	c.preview("lb1", roost.AddNode{Pool: "fn", Node: numberedNode(1)}, "stay until 'roost rebalance start'")
 }
 
-func TestAPreviewSaysWhatThisBalancerCannotKnow(t *testing.T) {
+func TestPreviewReportsItsUncertainty(t *testing.T) {
 	c := newTestCluster(t, "lb1", "lb2", "lb3")
 	c.gossip()
 	other := twoNodes(2)

@@ -19,9 +19,9 @@ const (
 	// produce at most 50 snapshots a second.
 	urgentGap = 20 * time.Millisecond
 
-	// gentleGap is the minimum interval between views of a pool for changes that only shift weight,
+	// routineGap is the minimum interval between views of a pool for changes that only shift weight,
 	// such as slow start. Four steps a second are smooth enough for ramps that last seconds.
-	gentleGap = 250 * time.Millisecond
+	routineGap = 250 * time.Millisecond
 )
 
 // World holds the entire control state. It is not safe for concurrent use.
@@ -119,15 +119,15 @@ func (w *World) Step(now int64, e Event) []Action {
 		w.forgetMember(now, e.Member)
 	case Counted:
 		w.census = e.Pools
-		w.tellGroups(now)
+		w.sendGroups(now)
 	case RebalanceAsked:
-		w.askRebalance(now, e)
+		w.requestRebalance(now, e)
 	case Leaving:
 		w.cluster.leaving = true
 	case Tick:
 		if w.cluster.condition != e.Condition {
 			w.cluster.condition, w.facts = e.Condition, nil
-			w.rebuildSame(now)
+			w.rebuildWithSameInputs(now)
 		}
 		w.judgeNodes(now)
 		w.measureLoads(now)
@@ -139,7 +139,7 @@ func (w *World) Step(now int64, e Event) []Action {
 	}
 	w.keepManifest()
 	_, tick := e.(Tick)
-	w.tellPeers(now, tick)
+	w.sendToPeers(now, tick)
 	return append(w.actions, w.logs...)
 }
 
@@ -163,7 +163,7 @@ func (w *World) publishDue(now int64) {
 		if p.conf.Intent.Policy.Owner != roost.Shared || p.table.Policy.Owner != roost.Shared {
 			w.checkPace(now, p)
 		}
-		if p.urgent && now-w.publishedAt >= int64(urgentGap) || p.stale && now-p.viewedAt >= int64(gentleGap) {
+		if p.urgent && now-w.publishedAt >= int64(urgentGap) || p.stale && now-p.viewedAt >= int64(routineGap) {
 			w.updateView(now, p)
 			due = true
 		}
@@ -183,7 +183,7 @@ func (w *World) updateView(now int64, p *pool) {
 		w.log(slog.LevelWarn, "started without state: keys with strict owners are refused until another balancer is reached. To start the first one alone, leave out gossip.join and gossip.seeds",
 			slog.String("pool", string(p.conf.ID)))
 	} else if p.view.Minority && !minority {
-		w.log(slog.LevelError, "this side has neither majority nor lease: keys with strict owners are refused", slog.String("pool", string(p.conf.ID)))
+		w.log(slog.LevelError, "this balancer has neither a majority nor the lease: keys with strict owners are refused", slog.String("pool", string(p.conf.ID)))
 	} else if minority && !p.view.Minority {
 		w.log(slog.LevelInfo, "keys with strict owners are served again", slog.String("pool", string(p.conf.ID)))
 	}

@@ -472,7 +472,7 @@ func (l *history) settle(t *rapid.T) {
 	}
 }
 
-func TestATickAndAProbeWithoutNewsAllocateNothing(t *testing.T) {
+func TestIdleTickAndProbeDoNotAllocate(t *testing.T) {
 	w := NewWorld(newOrigin(1))
 	now := int64(0)
 	w.Step(now, Configured{twoNodes(1)})

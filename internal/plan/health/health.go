@@ -49,9 +49,9 @@ const (
 	// maxDoublings caps the backoff of repeated ejections: 10 s grows to 5 min, by which time an
 	// operator will be looking.
 	maxDoublings = 5
-	// calmPeriods is how long a node must stay in service, in multiples of cfg.Eject, for the
+	// backoffResetPeriods is how long a node must stay in service, in multiples of cfg.Eject, for the
 	// backoff to reset.
-	calmPeriods = 10
+	backoffResetPeriods = 10
 	// servedSpan is how long a key with a good response counts in its node's favor, at least; it
 	// may count twice as long. The span is long enough to include functions that are called only
 	// every few minutes.
@@ -85,7 +85,7 @@ func (n *Node) Probed(cfg *roost.HealthSettings, now int64, p Probe) (changed bo
 		case roost.Unproven, roost.Ailing:
 			n.setVerdict(roost.Well, "", now)
 		case roost.Dead:
-			n.comeBack(cfg, now)
+			n.endEjection(cfg, now)
 		}
 		return n.changed(cfg, now)
 	}
@@ -184,16 +184,16 @@ func (n *Node) Tick(cfg *roost.HealthSettings, now int64) (changed bool) {
 	}
 	switch {
 	case n.Verdict == roost.Dead:
-		n.comeBack(cfg, now)
-	case n.ejections > 0 && now-n.returnedAt >= calmPeriods*int64(cfg.Eject):
+		n.endEjection(cfg, now)
+	case n.ejections > 0 && now-n.returnedAt >= backoffResetPeriods*int64(cfg.Eject):
 		n.ejections = 0
 	}
 	return n.changed(cfg, now)
 }
 
-// comeBack returns a dead node to service once its ejection has ended and enough probes have
+// endEjection returns a dead node to service once its ejection has ended and enough probes have
 // succeeded. A node without probes returns on probation.
-func (n *Node) comeBack(cfg *roost.HealthSettings, now int64) {
+func (n *Node) endEjection(cfg *roost.HealthSettings, now int64) {
 	if now < n.ejectedUntil {
 		return
 	}
@@ -202,7 +202,7 @@ func (n *Node) comeBack(cfg *roost.HealthSettings, now int64) {
 	case n.passes >= max(1, cfg.Rise):
 		n.setVerdict(roost.Well, "", now)
 	case cfg.Kind == roost.HealthNone:
-		n.setVerdict(roost.Unproven, "on trial after: "+n.Reason, now)
+		n.setVerdict(roost.Unproven, "on probation after: "+n.Reason, now)
 	default:
 		return
 	}

@@ -167,7 +167,7 @@ func event(n *health.Node, cfg *roost.HealthSettings, line string) (string, erro
 const start = 1_790_000_000_000_000_000
 
 // Histories at random, against what must hold whatever happens.
-func TestEveryHistoryKeepsThePromises(t *testing.T) {
+func TestRandomEventsKeepInvariants(t *testing.T) {
 	for seed := range uint64(3000) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		cfg := roost.HealthSettings{

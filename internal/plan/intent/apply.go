@@ -118,7 +118,7 @@ func (a *applier) noNode(id roost.NodeID) error {
 
 func (a *applier) addNode(n roost.Node) (bool, error) {
 	if a.pool.Announced {
-		return false, refuse(roost.CodeBadChange, "pool %s is an announced service: only its agents bring nodes", quoted(string(a.pool.ID)))
+		return false, refuse(roost.CodeBadChange, "pool %s is an announced service: only its agents can add nodes", quoted(string(a.pool.ID)))
 	}
 	n.Sources, n.Holds, n.Ports = nil, nil, addPorts(nil, n.Ports)
 	n.Public = strings.ToLower(strings.Trim(n.Public, "[]"))
@@ -142,7 +142,7 @@ func (a *applier) addNode(n roost.Node) (bool, error) {
 		return false, a.nodeExists(have, &n, sourceName(have))
 	}
 	if i := slices.IndexFunc(a.pool.Intent.Nodes, func(o roost.Node) bool { return o.Addr == n.Addr }); i >= 0 {
-		return false, refuse(roost.CodeNodeExists, "%s is node %s of pool %s already; a node has one name", n.Addr,
+		return false, refuse(roost.CodeNodeExists, "address %s is already used by node %s of pool %s; a node can have only one name", n.Addr,
 			quoted(string(a.pool.Intent.Nodes[i].ID)), quoted(string(a.pool.ID)))
 	}
 	if len(a.pool.Intent.Nodes) >= roost.MaxNodes || len(a.edits.Nodes) >= roost.MaxNodes {
@@ -159,15 +159,15 @@ func sameNode(a, b *roost.Node) bool {
 }
 
 // nodeExists returns the error for adding a node that already exists with different settings.
-func (a *applier) nodeExists(have, wish *roost.Node, who string) error {
+func (a *applier) nodeExists(have, requested *roost.Node, who string) error {
 	id := quoted(string(have.ID))
 	switch {
-	case have.Addr != wish.Addr:
-		return refuse(roost.CodeNodeExists, "node %s is there already, at %s, as %s lists it; give the new one another name, or take that one out first", id, have.Addr, who)
-	case have.Weight != wish.Weight:
-		return refuse(roost.CodeNodeExists, "node %s is there already, with another weight, as %s lists it; to change that: roost nodes weight%s %s WEIGHT", id, who, a.flag, have.ID)
+	case have.Addr != requested.Addr:
+		return refuse(roost.CodeNodeExists, "node %s already exists at %s, listed by %s; use another name, or remove the existing node first", id, have.Addr, who)
+	case have.Weight != requested.Weight:
+		return refuse(roost.CodeNodeExists, "node %s already exists with another weight, listed by %s; to change the weight: roost nodes weight%s %s WEIGHT", id, who, a.flag, have.ID)
 	}
-	return refuse(roost.CodeNodeExists, "node %s is there already, with other properties, as %s lists it; take that one out first", id, who)
+	return refuse(roost.CodeNodeExists, "node %s already exists with other properties, listed by %s; remove the existing node first", id, who)
 }
 
 // findNode returns the index of a node in a sorted slice, or its insertion point, and whether it
@@ -185,7 +185,7 @@ func (a *applier) removeNode(id roost.NodeID) (bool, error) {
 	if !found {
 		return false, a.noNode(id)
 	}
-	if a.lastOpen(id) {
+	if a.isLastAvailable(id) {
 		return false, refuse(roost.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; drain it first, with --force",
 			quoted(string(id)), quoted(string(a.pool.ID)))
 	}
@@ -210,7 +210,7 @@ func (a *applier) setWeight(id roost.NodeID, weight uint32) (bool, error) {
 	was, set := a.edits.Weights[id]
 	switch {
 	case weight > roost.MaxWeight:
-		return false, refuse(roost.CodeBadChange, "a weight is at most %d", roost.MaxWeight/roost.WeightOne)
+		return false, refuse(roost.CodeBadChange, "weight must be at most %d", roost.MaxWeight/roost.WeightOne)
 	case a.node(id) == nil && (weight > 0 || !set):
 		return false, a.noNode(id)
 	case weight == was:
@@ -228,16 +228,16 @@ func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, erro
 	was, held := a.edits.Holds[id]
 	switch {
 	case h.Kind != roost.Draining && h.Kind != roost.Down:
-		return false, refuse(roost.CodeBadChange, "a hold drains a node or takes it down, this does neither")
+		return false, refuse(roost.CodeBadChange, "invalid hold: it must either drain the node or take it down")
 	case h.Kind == roost.Down && h.Deadline != 0:
-		return false, refuse(roost.CodeBadChange, "a node that is taken down has no deadline: what is open there is ended at once; to let it finish until then: roost nodes drain%s %s", a.flag, id)
+		return false, refuse(roost.CodeBadChange, "cannot take a node down with a deadline: its connections are closed at once; to give them until the deadline: roost nodes drain%s %s", a.flag, id)
 	case h.Deadline < 0 || h.Deadline > MaxDeadline:
-		return false, refuse(roost.CodeBadChange, "a drain's deadline is above zero and at most a year; without one, what is open may stay for ever")
+		return false, refuse(roost.CodeBadChange, "a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely")
 	case a.node(id) == nil:
 		return false, a.noNode(id)
 	case held && was.Kind == h.Kind && was.Deadline == h.Deadline:
 		return false, nil // keep the existing hold, so that a repeated request does not extend the deadline
-	case !force && a.lastOpen(id):
+	case !force && a.isLastAvailable(id):
 		return false, refuse(roost.CodeLastNode, "node %s is the last available node of pool %s: without it every request there fails; use --force to do it anyway",
 			quoted(string(id)), quoted(string(a.pool.ID)))
 	}
@@ -245,8 +245,8 @@ func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, erro
 	return true, nil
 }
 
-// lastOpen reports whether a node is the only one in its pool whose holds allow new requests.
-func (a *applier) lastOpen(id roost.NodeID) bool {
+// isLastAvailable reports whether a node is the only one in its pool whose holds allow new requests.
+func (a *applier) isLastAvailable(id roost.NodeID) bool {
 	open := func(n *roost.Node) bool { return roost.DutyOf(n.Holds) < roost.DutyDraining }
 	for i := range a.pool.Intent.Nodes {
 		if n := &a.pool.Intent.Nodes[i]; n.ID != id && open(n) {
@@ -282,7 +282,7 @@ func (a *applier) setPin(p roost.PinIntent) (bool, error) {
 	case found && comparePins(a.edits.Pins[i], p) == 0:
 		return false, nil
 	case !found && len(a.edits.Pins) >= MaxPins:
-		return false, refuse(roost.CodeBadChange, "pool %s has %d pins, which is the limit; what needs more is another pool", quoted(string(a.pool.ID)), MaxPins)
+		return false, refuse(roost.CodeBadChange, "pool %s has %d pins, which is the limit; use another pool for more", quoted(string(a.pool.ID)), MaxPins)
 	}
 	p.Nodes = slices.Clone(p.Nodes)
 	pins := slices.Clone(a.edits.Pins)
@@ -303,7 +303,7 @@ func (a *applier) removePin(key string) (bool, error) {
 	i, found := a.findPin(key)
 	if !found {
 		if slices.ContainsFunc(a.conf.Intent.Pins, func(p roost.PinIntent) bool { return p.Key == key }) {
-			return false, refuse(roost.CodeListedByFile, "the configuration pins key %s of pool %s; take the pin out there, or override it with another: roost keys pin%s KEY NODE...",
+			return false, refuse(roost.CodeListedByFile, "the configuration pins key %s of pool %s; remove the pin there, or override it with another: roost keys pin%s KEY NODE...",
 				quoted(key), quoted(string(a.pool.ID)), a.flag)
 		}
 		return false, refuse(roost.CodeNoPin, "pool %s has no pin of key %s; to see them: roost keys ls%s", quoted(string(a.pool.ID)), quoted(key), a.flag)
@@ -314,7 +314,7 @@ func (a *applier) removePin(key string) (bool, error) {
 
 func (a *applier) setHomes(homes uint8) (bool, error) {
 	if homes > roost.MaxHomes {
-		return false, refuse(roost.CodeBadChange, "a key has 1 to %d homes; one that needs more can be pinned: roost keys pin%s", roost.MaxHomes, a.flag)
+		return false, refuse(roost.CodeBadChange, "the number of homes must be 1 to %d; to give one key more, pin it: roost keys pin%s", roost.MaxHomes, a.flag)
 	}
 	changed := homes != a.edits.Homes
 	a.edits.Homes = homes

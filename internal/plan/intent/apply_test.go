@@ -86,8 +86,8 @@ func textOfEdits(e *roost.Edits) string {
 	return strings.Join(lines, "\n")
 }
 
-// lastOpen reports whether a node of the pool is the only one that no hold closes.
-func lastOpen(p *modelPool, id roost.NodeID) bool {
+// isLastAvailable reports whether a node of the pool is the only one that no hold closes.
+func isLastAvailable(p *modelPool, id roost.NodeID) bool {
 	var open []roost.NodeID
 	for _, n := range p.nodes {
 		if n.open() {
@@ -142,7 +142,7 @@ func (m *model) change(c roost.Change) string {
 		if _, there := e.nodes[c.Node]; !there {
 			return roost.CodeNoNode
 		}
-		if lastOpen(modelOf(conf, e.value(), m.listed, 0), c.Node) {
+		if isLastAvailable(modelOf(conf, e.value(), m.listed, 0), c.Node) {
 			return roost.CodeLastNode
 		}
 		delete(e.nodes, c.Node)
@@ -176,7 +176,7 @@ func (m *model) change(c roost.Change) string {
 		case p.node(c.Node) == nil:
 			return roost.CodeNoNode
 		case was.Kind == c.Hold.Kind && was.Deadline == c.Hold.Deadline:
-		case lastOpen(p, c.Node) && !c.Force:
+		case isLastAvailable(p, c.Node) && !c.Force:
 			return roost.CodeLastNode
 		default:
 			e.holds[c.Node] = c.Hold
@@ -258,7 +258,7 @@ func drawChange(t *rapid.T, cfg *roost.Config) roost.Change {
 	return roost.SetHomes{Pool: pool, Homes: rapid.Uint8Range(0, roost.MaxHomes+1).Draw(t, "homes")}
 }
 
-func TestAnySequenceOfChangesGoesAsItsModelDoes(t *testing.T) {
+func TestRandomChangesMatchModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{drawConfig(t), drawListed(t), map[roost.PoolID]*edited{}}
 		var e *roost.Edits
@@ -323,7 +323,7 @@ func change(t *rapid.T, m *model, e *roost.Edits, c roost.Change) *roost.Edits {
 	return next
 }
 
-func TestARefusalSaysWhatToDo(t *testing.T) {
+func TestRefusalsIncludeARemedy(t *testing.T) {
 	cfg := one("a=10.0.0.1:80", "b=10.0.0.2:80")
 	cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "theirs", Homes: 1}}
 	several := *cfg
@@ -347,25 +347,25 @@ func TestARefusalSaysWhatToDo(t *testing.T) {
 		{cfg, nil, roost.RemoveNode{Pool: "fn", Node: "x"}, roost.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
 		{one(), alone, roost.RemoveNode{Pool: "fn", Node: "c"}, roost.CodeLastNode, `node "c" is the last available node of pool "fn": without it every request there fails; drain it first, with --force`},
 		{cfg, drained, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down}}, roost.CodeLastNode, `node "a" is the last available node of pool "fn": without it every request there fails; use --force to do it anyway`},
-		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a"}, roost.CodeBadChange, `a hold drains a node or takes it down, this does neither`},
-		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down, Deadline: 1}}, roost.CodeBadChange, `a node that is taken down has no deadline: what is open there is ended at once; to let it finish until then: roost nodes drain a`},
-		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Draining, Deadline: MaxDeadline + 1}}, roost.CodeBadChange, `a drain's deadline is above zero and at most a year; without one, what is open may stay for ever`},
-		{cfg, nil, roost.SetWeight{Pool: "fn", Node: "a", Weight: roost.MaxWeight + 1}, roost.CodeBadChange, `a weight is at most 1000`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("a=10.0.0.9:80")}, roost.CodeNodeExists, `node "a" is there already, at 10.0.0.1:80, as the configuration lists it; give the new one another name, or take that one out first`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: heavy}, roost.CodeNodeExists, `node "a" is there already, with another weight, as the configuration lists it; to change that: roost nodes weight a WEIGHT`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: zoned}, roost.CodeNodeExists, `node "a" is there already, with other properties, as the configuration lists it; take that one out first`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("c=10.0.0.1:80")}, roost.CodeNodeExists, `10.0.0.1:80 is node "a" of pool "fn" already; a node has one name`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("c=169.254.169.254:80")}, roost.CodeBadChange, `node "c" cannot be added: address "169.254.169.254:80" is a link-local or metadata address, where machines keep credentials`},
-		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("-=10.0.0.3:80")}, roost.CodeBadChange, `node "-" cannot be added: a name has 1 to 63 characters: letters and digits, and - _ . behind the first`},
+		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a"}, roost.CodeBadChange, `invalid hold: it must either drain the node or take it down`},
+		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Down, Deadline: 1}}, roost.CodeBadChange, `cannot take a node down with a deadline: its connections are closed at once; to give them until the deadline: roost nodes drain a`},
+		{cfg, nil, roost.SetHold{Pool: "fn", Node: "a", Hold: roost.Hold{Kind: roost.Draining, Deadline: MaxDeadline + 1}}, roost.CodeBadChange, `a drain's deadline must be above zero and at most a year; without one, connections may stay open indefinitely`},
+		{cfg, nil, roost.SetWeight{Pool: "fn", Node: "a", Weight: roost.MaxWeight + 1}, roost.CodeBadChange, `weight must be at most 1000`},
+		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("a=10.0.0.9:80")}, roost.CodeNodeExists, `node "a" already exists at 10.0.0.1:80, listed by the configuration; use another name, or remove the existing node first`},
+		{cfg, nil, roost.AddNode{Pool: "fn", Node: heavy}, roost.CodeNodeExists, `node "a" already exists with another weight, listed by the configuration; to change the weight: roost nodes weight a WEIGHT`},
+		{cfg, nil, roost.AddNode{Pool: "fn", Node: zoned}, roost.CodeNodeExists, `node "a" already exists with other properties, listed by the configuration; remove the existing node first`},
+		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("c=10.0.0.1:80")}, roost.CodeNodeExists, `address 10.0.0.1:80 is already used by node "a" of pool "fn"; a node can have only one name`},
+		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("c=169.254.169.254:80")}, roost.CodeBadChange, `node "c" cannot be added: address "169.254.169.254:80" is a link-local or metadata address, which could expose credentials`},
+		{cfg, nil, roost.AddNode{Pool: "fn", Node: node("-=10.0.0.3:80")}, roost.CodeBadChange, `node "-" cannot be added: a name must have 1 to 63 characters: letters, digits and, except at the start, - _ .`},
 		{cfg, nil, roost.AddNode{Pool: "fn"}, roost.CodeBadChange, `node "" cannot be added: it has no name`},
 		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"x"}}}, roost.CodeNoNode, `pool "fn" has no node "x"; to see them: roost nodes ls`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"a", "a"}}}, roost.CodeBadChange, `key "k" cannot be pinned: it names node "a" twice`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Homes: 65}}, roost.CodeBadChange, `key "k" cannot be pinned: it asks for more than 64 homes`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k"}}, roost.CodeBadChange, `key "k" cannot be pinned: it has neither nodes nor a number of homes; give one`},
-		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "\xff", Homes: 1}}, roost.CodeBadChange, `key "\xff" cannot be pinned: its key is not text in UTF-8, so it could neither be stored nor shown`},
+		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Nodes: []roost.NodeID{"a", "a"}}}, roost.CodeBadChange, `key "k" cannot be pinned: node "a" is listed twice`},
+		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k", Homes: 65}}, roost.CodeBadChange, `key "k" cannot be pinned: a pin can have at most 64 homes`},
+		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "k"}}, roost.CodeBadChange, `key "k" cannot be pinned: nodes or a number of homes is required`},
+		{cfg, nil, roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "\xff", Homes: 1}}, roost.CodeBadChange, `key "\xff" cannot be pinned: the key is not valid UTF-8, so it cannot be stored or displayed`},
 		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "k"}, roost.CodeNoPin, `pool "fn" has no pin of key "k"; to see them: roost keys ls`},
-		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "theirs"}, roost.CodeListedByFile, `the configuration pins key "theirs" of pool "fn"; take the pin out there, or override it with another: roost keys pin KEY NODE...`},
-		{cfg, nil, roost.SetHomes{Pool: "fn", Homes: 5}, roost.CodeBadChange, `a key has 1 to 4 homes; one that needs more can be pinned: roost keys pin`},
+		{cfg, nil, roost.RemovePin{Pool: "fn", Key: "theirs"}, roost.CodeListedByFile, `the configuration pins key "theirs" of pool "fn"; remove the pin there, or override it with another: roost keys pin KEY NODE...`},
+		{cfg, nil, roost.SetHomes{Pool: "fn", Homes: 5}, roost.CodeBadChange, `the number of homes must be 1 to 4; to give one key more, pin it: roost keys pin`},
 	} {
 		next, err := Apply(c.cfg, c.e, nil, c.change)
 		if next != nil || codeOf(err) != c.code || err.Error() != c.text {
@@ -374,7 +374,7 @@ func TestARefusalSaysWhatToDo(t *testing.T) {
 	}
 }
 
-func TestARemovedNodeTakesItsWeightAndHoldAlongAndLeavesPins(t *testing.T) {
+func TestRemovingNodeDropsWeightAndHoldButKeepsPins(t *testing.T) {
 	cfg := one("a=10.0.0.1:80")
 	e := (*roost.Edits)(nil)
 	for _, c := range []roost.Change{
@@ -400,7 +400,7 @@ func TestARemovedNodeTakesItsWeightAndHoldAlongAndLeavesPins(t *testing.T) {
 	}
 }
 
-func TestWhatIsGivenToApplyStaysItsCallers(t *testing.T) {
+func TestApplyDoesNotAliasItsArguments(t *testing.T) {
 	cfg := one("a=10.0.0.1:80")
 	n := listing("api", "c=10.0.0.3:80").Nodes[0]
 	n.Sources, n.Holds = []roost.Source{{Kind: "file"}}, []roost.Hold{{Kind: roost.Down}}
@@ -424,7 +424,7 @@ func TestEditsHaveLimits(t *testing.T) {
 		p.Pins = append(p.Pins, roost.PinIntent{Key: fmt.Sprintf("k%05d", i), Homes: 1})
 	}
 	pin := roost.SetPin{Pool: "fn", Pin: roost.PinIntent{Key: "one more", Homes: 1}}
-	if _, err := Apply(cfg, edits(p), nil, pin); codeOf(err) != roost.CodeBadChange || err.Error() != `pool "fn" has 10000 pins, which is the limit; what needs more is another pool` {
+	if _, err := Apply(cfg, edits(p), nil, pin); codeOf(err) != roost.CodeBadChange || err.Error() != `pool "fn" has 10000 pins, which is the limit; use another pool for more` {
 		t.Errorf("a pin more than the most: %v", err)
 	}
 	pin.Pin.Key, pin.Pin.Homes = "k00007", 2

@@ -126,7 +126,7 @@ func merge(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int6
 	m.mergePins(conf.Intent.Pins, e.Pins)
 	switch {
 	case e.Homes > roost.MaxHomes:
-		m.notes.add("%d homes are asked for; at most %d can be, so the configuration's %d are used", e.Homes, roost.MaxHomes, conf.Intent.Policy.Homes)
+		m.notes.add("%d homes were requested, but the maximum is %d; using the configured %d", e.Homes, roost.MaxHomes, conf.Intent.Policy.Homes)
 	case e.Homes > 0:
 		m.pool.Intent.Policy.Homes = e.Homes
 	}
@@ -249,13 +249,13 @@ func (m *merger) mergeNodes(offers []listedNode) {
 		if j, ok := m.indexOf[o.ID]; ok {
 			n := &nodes[j]
 			if n.Addr != o.Addr {
-				m.notes.add("node %s is at %s, as %s lists it; %s lists it at %s, which is left out", quoted(string(o.ID)), n.Addr, sourceName(n), sourceName(&o.Node), o.Addr)
+				m.notes.add("node %s is at %s according to %s; %s lists it at %s, which is ignored", quoted(string(o.ID)), n.Addr, sourceName(n), sourceName(&o.Node), o.Addr)
 			}
 			n.Sources, n.Holds = addSources(n.Sources, o.Sources), append(n.Holds, o.Holds...)
 			continue
 		}
 		if j, ok := byAddr[o.Addr]; ok {
-			m.notes.add("node %s is left out, which %s lists: its address %s is that of node %s, which %s lists", quoted(string(o.ID)), sourceName(&o.Node), o.Addr,
+			m.notes.add("node %s from %s is left out: its address %s is already used by node %s from %s", quoted(string(o.ID)), sourceName(&o.Node), o.Addr,
 				quoted(string(nodes[j].ID)), sourceName(&nodes[j]))
 			continue
 		}
@@ -282,7 +282,7 @@ func (m *merger) leaveOut(o *listedNode, problem string) bool {
 	if problem == "" || o.inConfig {
 		return false
 	}
-	m.notes.add("node %s is left out, which %s lists: %s", quoted(string(o.ID)), sourceName(&o.Node), problem)
+	m.notes.add("node %s from %s is left out: %s", quoted(string(o.ID)), sourceName(&o.Node), problem)
 	return true
 }
 
@@ -319,7 +319,7 @@ func (m *merger) applyWeights(weights map[roost.NodeID]uint32) {
 		case n == nil:
 			m.notes.add("a weight for node %s is not applied: the node is not in the pool now", quoted(string(id)))
 		case w < 1 || w > roost.MaxWeight:
-			m.notes.add("a weight for node %s is left out: %d thousandths; it can be 1 to %d", quoted(string(id)), w, roost.MaxWeight)
+			m.notes.add("a weight for node %s is left out: %d thousandths; must be 1 to %d", quoted(string(id)), w, roost.MaxWeight)
 		default:
 			n.Weight = w
 		}
@@ -333,7 +333,7 @@ func (m *merger) applyHolds(holds map[roost.NodeID]roost.Hold, now int64) {
 		case n == nil:
 			m.notes.add("a hold on node %s is not applied: the node is not in the pool now", quoted(string(id)))
 		case h.Kind != roost.Draining && h.Kind != roost.Down:
-			m.notes.add("a hold on node %s is left out: it neither drains it nor takes it down", quoted(string(id)))
+			m.notes.add("a hold on node %s is left out: its kind is neither drain nor down", quoted(string(id)))
 		default:
 			n.Holds = append(n.Holds, h)
 		}
@@ -364,7 +364,7 @@ func (m *merger) mergePins(configured, edited []roost.PinIntent) {
 		taken := map[string]bool{}
 		for _, p := range slices.SortedFunc(slices.Values(from), comparePins) {
 			if taken[p.Key] {
-				m.notes.add("a second pin of key %s is left out, which %s", quoted(p.Key), by)
+				m.notes.add("a second pin of key %s from %s is left out", quoted(p.Key), by)
 				continue
 			}
 			if p, ok := m.usablePin(p); ok {
@@ -372,8 +372,8 @@ func (m *merger) mergePins(configured, edited []roost.PinIntent) {
 			}
 		}
 	}
-	take(configured, "the configuration has")
-	take(edited, "the API has")
+	take(configured, "the configuration")
+	take(edited, "the API")
 	m.pool.Intent.Pins = slices.SortedFunc(maps.Values(pins), comparePins)
 }
 
@@ -396,7 +396,7 @@ func (m *merger) usablePin(p roost.PinIntent) (roost.PinIntent, bool) {
 		return p, false
 	default:
 		i := slices.IndexFunc(p.Nodes, func(id roost.NodeID) bool { return m.node(id) == nil })
-		m.notes.add("the pin of key %s does without %d of its nodes, which are not in the pool now, such as %s", quoted(p.Key), gone, quoted(string(p.Nodes[i])))
+		m.notes.add("the pin of key %s skips %d of its nodes, which are not in the pool now, such as %s", quoted(p.Key), gone, quoted(string(p.Nodes[i])))
 	}
 	p.Nodes = known
 	return p, true

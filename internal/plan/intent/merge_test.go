@@ -16,7 +16,7 @@ import (
 	"roost/internal/plan/place"
 )
 
-func TestMergeSaysWhatItsTwinSaysAndTablesCanBeBuiltOfIt(t *testing.T) {
+func TestMergeMatchesModelAndYieldsBuildableTables(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg, e, listed, now := drawConfig(t), drawEdits(t), drawListed(t), rapid.Int64Range(0, 20).Draw(t, "now")
 		before := fmt.Sprint(cfg, e, listed)
@@ -43,7 +43,7 @@ func build(prev *roost.Table, p *roost.Pool) (*roost.Table, error) {
 	return place.Build(prev, place.Input{Pool: p.ID, Hash: place.HashFor("test"), Policy: p.Intent.Policy, Nodes: p.Intent.Nodes, Pins: p.Intent.Pins})
 }
 
-func TestTheOrderOfWhatIsMergedDoesNotMatter(t *testing.T) {
+func TestMergeIsOrderIndependent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg, e, listed := drawConfig(t), drawEdits(t), drawListed(t)
 		// The same source may list a name twice, in one listing or in two.
@@ -111,7 +111,7 @@ func edits(p roost.PoolEdits) *roost.Edits {
 	return &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": p}}
 }
 
-func TestNotesSayWhatIsLeftOutAndWhy(t *testing.T) {
+func TestNotesExplainIgnoredEntries(t *testing.T) {
 	cfg := one("a=10.0.0.1:80", "b=10.0.0.2:80")
 	cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "k", Homes: 1}}
 	e := edits(roost.PoolEdits{
@@ -130,23 +130,23 @@ func TestNotesSayWhatIsLeftOutAndWhy(t *testing.T) {
 	})
 	pools, notes := Merge(cfg, e, []roost.Listing{listing("lb_nodes", "10.0.0.2:80=10.0.0.2:80"), listing("agent", "b=10.0.0.22:80"), listing("consul", "b=nowhere")}, 0)
 	want := []string{
-		`node "bad name" is left out, which the API lists: a name has 1 to 63 characters: letters and digits, and - _ . behind the first`,
-		`node "c" is left out, which the API lists: address "169.254.169.254:80" is a link-local or metadata address, where machines keep credentials`,
-		`node "d" is left out, which the API lists: it weighs 0 thousandths; it can be 1 to 1000000`,
-		`node "e" is left out, which the API lists: zone "my zone" is not a name, of 1 to 63 letters and digits, and - _ . behind the first`,
-		`node "b" is left out, which consul lists: address "nowhere" does not end with a port, as in 10.0.0.11:8080`,
-		`node "a" is at 10.0.0.9:80, as the API lists it; the configuration lists it at 10.0.0.1:80, which is left out`,
-		`node "10.0.0.2:80" is left out, which the table lb_nodes lists: its address 10.0.0.2:80 is that of node "b", which the configuration lists`,
-		`node "b" is at 10.0.0.2:80, as the configuration lists it; its agent lists it at 10.0.0.22:80, which is left out`,
-		`a weight for node "b" is left out: 1000001 thousandths; it can be 1 to 1000000`,
+		`node "bad name" from the API is left out: a name must have 1 to 63 characters: letters, digits and, except at the start, - _ .`,
+		`node "c" from the API is left out: address "169.254.169.254:80" is a link-local or metadata address, which could expose credentials`,
+		`node "d" from the API is left out: weight is 0 thousandths; must be 1 to 1000000`,
+		`node "e" from the API is left out: zone "my zone" is not a valid name: use 1 to 63 letters, digits and, except at the start, - _ .`,
+		`node "b" from consul is left out: address "nowhere" does not end with a port, as in 10.0.0.11:8080`,
+		`node "a" is at 10.0.0.9:80 according to the API; the configuration lists it at 10.0.0.1:80, which is ignored`,
+		`node "10.0.0.2:80" from the table lb_nodes is left out: its address 10.0.0.2:80 is already used by node "b" from the configuration`,
+		`node "b" is at 10.0.0.2:80 according to the configuration; its agent lists it at 10.0.0.22:80, which is ignored`,
+		`a weight for node "b" is left out: 1000001 thousandths; must be 1 to 1000000`,
 		`a weight for node "gone" is not applied: the node is not in the pool now`,
-		`a hold on node "b" is left out: it neither drains it nor takes it down`,
+		`a hold on node "b" is left out: its kind is neither drain nor down`,
 		`a hold on node "gone" is not applied: the node is not in the pool now`,
 		`the pin of key "k" is not applied: none of its nodes is in the pool now`,
-		`the pin of key "l" does without 1 of its nodes, which are not in the pool now, such as "gone"`,
-		`the pin of key "m" is left out: it has both nodes and a number of homes; give one`,
-		`the pin of key "` + strings.Repeat("x", 80) + `"... is left out: a key has 1 to 4096 bytes, this has 5000`,
-		`9 homes are asked for; at most 4 can be, so the configuration's 2 are used`,
+		`the pin of key "l" skips 1 of its nodes, which are not in the pool now, such as "gone"`,
+		`the pin of key "m" is left out: set either nodes or a number of homes, not both`,
+		`the pin of key "` + strings.Repeat("x", 80) + `"... is left out: a key must have 1 to 4096 bytes, not 5000`,
+		`9 homes were requested, but the maximum is 4; using the configured 2`,
 	}
 	if got := notes["fn"]; !slices.Equal(got, want) {
 		t.Errorf("notes\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -156,7 +156,7 @@ func TestNotesSayWhatIsLeftOutAndWhy(t *testing.T) {
 	}
 }
 
-func TestTheStrongestSourceHasTheSay(t *testing.T) {
+func TestStrongestSourceWins(t *testing.T) {
 	kinds := []string{"api", "file", "lb_nodes", "agent", "dns", "other"}
 	for i, stronger := range kinds {
 		for _, weaker := range kinds[i+1:] {
@@ -192,7 +192,7 @@ func TestTheStrongestSourceHasTheSay(t *testing.T) {
 	}
 }
 
-func TestADrainIsDownFromItsDeadlineOn(t *testing.T) {
+func TestDrainBecomesDownAtItsDeadline(t *testing.T) {
 	hold := roost.Hold{Kind: roost.Draining, Cause: "operator", Since: roost.Stamp{Wall: uint64(time.Hour)}, Deadline: time.Minute}
 	for now, want := range map[int64]roost.HoldKind{
 		0:                                  roost.Draining,
@@ -226,7 +226,7 @@ func TestHoldsOfOtherCausesStayBesideTheOperators(t *testing.T) {
 	}
 }
 
-func TestASourceIsToldOnce(t *testing.T) {
+func TestSourceIsListedOnce(t *testing.T) {
 	l := listing("agent", "a=10.0.0.1:80", "a=10.0.0.1:80")
 	l.Source.From, l.Source.Rev = "m1", 7
 	older, other := l, l
@@ -238,7 +238,7 @@ func TestASourceIsToldOnce(t *testing.T) {
 	}
 }
 
-func TestAPoolOfWhichNothingIsSaidIsTheConfigurations(t *testing.T) {
+func TestPoolWithoutEditsMatchesConfiguration(t *testing.T) {
 	cfg := one("b=10.0.0.2:80", "a=10.0.0.1:80")
 	pools, notes := Merge(cfg, edits(roost.PoolEdits{}), []roost.Listing{{Pool: "other", Nodes: listing("dns", "c=10.0.0.3:80").Nodes}}, 0)
 	if len(notes) > 0 || &pools[0].Intent.Nodes[0] != &cfg.Pools[0].Intent.Nodes[0] {
@@ -259,7 +259,7 @@ func TestMoreNodesThanAPoolCanHoldAreLeftOutWithTheWeakestFirst(t *testing.T) {
 	}
 }
 
-func TestNotesEndSomewhere(t *testing.T) {
+func TestNotesAreLimited(t *testing.T) {
 	l := listing("lb_nodes")
 	for i := range 1000 {
 		l.Nodes = append(l.Nodes, roost.Node{ID: "x", Addr: fmt.Sprint(i), Weight: roost.WeightOne})
@@ -270,7 +270,7 @@ func TestNotesEndSomewhere(t *testing.T) {
 	}
 }
 
-func TestAddressesAreTakenInTheirShortestFormOnly(t *testing.T) {
+func TestAddressesMustBeCanonical(t *testing.T) {
 	for addr, want := range map[string]bool{
 		"10.0.0.1:80": true, "a:1": true, "a.b-c_d.e:65535": true, "[2001:db8::1]:80": true, "127.0.0.1:80": true, "localhost:80": true, "unix:/a": true,
 		"": false, ":80": false, "a": false, "a:": false, "a:0": false, "a:65536": false, "a:+1": false, "a:080": false, "A:80": false, "a b:80": false,
@@ -290,7 +290,7 @@ func TestAddressesAreTakenInTheirShortestFormOnly(t *testing.T) {
 	}
 }
 
-func TestWhatAnotherBalancersConfigurationListsIsLookedAtToo(t *testing.T) {
+func TestPeerConfiguredNodesAreValidated(t *testing.T) {
 	good, bad := roost.Node{ID: "a", Addr: "10.0.0.1:80", Weight: roost.WeightOne}, roost.Node{ID: "b", Addr: "10.0.0.2:80"} // a later version may take no weight
 	cfg := &roost.Config{Pools: []roost.Pool{{ID: "fn", Intent: roost.Intent{Nodes: []roost.Node{good}}}}}
 	pools, notes := Merge(cfg, nil, []roost.Listing{{Source: roost.Source{Kind: "file", From: "lb2"}, Pool: "fn", Nodes: []roost.Node{bad}}}, 0)
@@ -299,7 +299,7 @@ func TestWhatAnotherBalancersConfigurationListsIsLookedAtToo(t *testing.T) {
 	}
 }
 
-func TestWhatEditsBeatIsWhatTheStrongestSourceSays(t *testing.T) {
+func TestOverriddenValuesComeFromStrongestSource(t *testing.T) {
 	cfg := one("a=10.0.0.1:80", "b=10.0.0.2:80", "c=10.0.0.3:80")
 	cfg.Pools[0].Intent.Pins = []roost.PinIntent{{Key: "j", Homes: 1}, {Key: "k", Homes: 1}, {Key: "l", Homes: 1}}
 	cfg.Pools = append(cfg.Pools, roost.Pool{ID: "other"})
@@ -319,7 +319,7 @@ func TestWhatEditsBeatIsWhatTheStrongestSourceSays(t *testing.T) {
 }
 
 // Balancers ask sources by themselves, and one of them may have asked long ago.
-func TestTheLatestAnswerSaysWhereANodeIs(t *testing.T) {
+func TestLatestListingDeterminesNodeAddress(t *testing.T) {
 	from := func(balancer roost.MemberID, rev uint64, nodes ...string) roost.Listing {
 		l := listing("srv:api.internal", nodes...)
 		l.Source.From, l.Source.Rev = balancer, rev

@@ -68,7 +68,7 @@ func TestSourcesShareThePortsOfANode(t *testing.T) {
 		l.Nodes[0].Ports, l.Nodes[0].Public = p, public
 		return l
 	}
-	const lacks = `node "a" is left out, which the configuration lists: it has no port "web", which a route or the health check of its pool uses`
+	const lacks = `node "a" from the configuration is left out: it has no port "web", which a route or the health check of its pool uses`
 	old := offer("file", "a=h:1", "", nil)
 	cfg := one()
 	cfg.Pools[0].UsedPorts = []string{"web"}
@@ -78,7 +78,7 @@ func TestSourcesShareThePortsOfANode(t *testing.T) {
 		"a h:1 map[web:80]":               {offer("file", "a=h:1", "", ports{"web": 81}), offer("file", "a=h:1", "", ports{"web": 80})},
 		"a h:1 map[mqtt:3 web:80] q":      {offer("file", "a=h:1", "q", ports{"mqtt": 3}), offer("agent", "a=h:1", "p", ports{"mqtt": 2, "web": 80})},
 		"a other:1 map[web:80]; " + lacks: {old, offer("agent", "a=other:1", "", ports{"web": 80})},
-		`node "a" is left out, which its agent lists: port "x" is 0; it can be 1 to 65535; ` + lacks: {
+		`node "a" from its agent is left out: port "x" is 0; it can be 1 to 65535; ` + lacks: {
 			old, offer("agent", "a=h:1", "", ports{"web": 80, "x": 0})},
 	} {
 		before := fmt.Sprint(listed)

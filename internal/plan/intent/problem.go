@@ -29,11 +29,11 @@ func nodeProblem(n *roost.Node, linkLocal bool) string {
 	case n.ID == "":
 		return "it has no name"
 	case !namedByAddress(n) && !roost.IsName(string(n.ID)):
-		return fmt.Sprintf("a name has 1 to %d characters: letters and digits, and - _ . behind the first", roost.MaxName)
+		return fmt.Sprintf("a name must have 1 to %d characters: letters, digits and, except at the start, - _ .", roost.MaxName)
 	case n.Zone != "" && !roost.IsName(n.Zone):
-		return fmt.Sprintf("zone %s is not a name, of 1 to %d letters and digits, and - _ . behind the first", quoted(n.Zone), roost.MaxName)
+		return fmt.Sprintf("zone %s is not a valid name: use 1 to %d letters, digits and, except at the start, - _ .", quoted(n.Zone), roost.MaxName)
 	case n.Weight < 1 || n.Weight > roost.MaxWeight:
-		return fmt.Sprintf("it weighs %d thousandths; it can be 1 to %d", n.Weight, roost.MaxWeight)
+		return fmt.Sprintf("weight is %d thousandths; must be 1 to %d", n.Weight, roost.MaxWeight)
 	}
 	if why := portsProblem(n); why != "" {
 		return why
@@ -68,9 +68,9 @@ func addressProblem(addr string, linkLocal bool) string {
 	case bracketed != ip.Is6() || ip.Is4In6() || ip.String() != inner || bracketed && host != "["+inner+"]":
 		return "is not in its shortest form"
 	case ip.IsUnspecified() || ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		return "is not that of one machine"
+		return "is not a unicast address"
 	case roost.Forbidden(ip) && !linkLocal:
-		return "is a link-local or metadata address, where machines keep credentials"
+		return "is a link-local or metadata address, which could expose credentials"
 	}
 	return ""
 }
@@ -79,19 +79,19 @@ func addressProblem(addr string, linkLocal bool) string {
 func pinProblem(p *roost.PinIntent) string {
 	switch {
 	case p.Key == "" || len(p.Key) > roost.MaxKey:
-		return fmt.Sprintf("a key has 1 to %d bytes, this has %d", roost.MaxKey, len(p.Key))
+		return fmt.Sprintf("a key must have 1 to %d bytes, not %d", roost.MaxKey, len(p.Key))
 	case !utf8.ValidString(p.Key):
-		return "its key is not text in UTF-8, so it could neither be stored nor shown"
+		return "the key is not valid UTF-8, so it cannot be stored or displayed"
 	case len(p.Nodes) > 0 && p.Homes > 0:
-		return "it has both nodes and a number of homes; give one"
+		return "set either nodes or a number of homes, not both"
 	case len(p.Nodes) == 0 && p.Homes == 0:
-		return "it has neither nodes nor a number of homes; give one"
+		return "nodes or a number of homes is required"
 	case len(p.Nodes) > maxPinHomes || p.Homes > maxPinHomes:
-		return fmt.Sprintf("it asks for more than %d homes", maxPinHomes)
+		return fmt.Sprintf("a pin can have at most %d homes", maxPinHomes)
 	}
 	for i, id := range p.Nodes {
 		if slices.Contains(p.Nodes[:i], id) {
-			return fmt.Sprintf("it names node %s twice", quoted(string(id)))
+			return fmt.Sprintf("node %s is listed twice", quoted(string(id)))
 		}
 	}
 	return ""

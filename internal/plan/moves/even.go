@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// A rebalance starts when a node deviates from its share by startOff, and ends when all nodes
-	// are within endOff.
-	startOff = 0.10
-	endOff   = 0.05
-	// minOff is the minimum deviation, in connections, for a routine rebalance.
-	minOff = 100
+	// A rebalance starts when a node deviates from its share by startDeviation, and ends when all nodes
+	// are within endDeviation.
+	startDeviation = 0.10
+	endDeviation   = 0.05
+	// minDeviation is the minimum deviation, in connections, for a routine rebalance.
+	minDeviation = 100
 )
 
 // setShares divides the connections among the open nodes by weight. If a node's largest group or
@@ -58,7 +58,7 @@ func (p *Planner) Arrived() (some bool) {
 	for _, n := range p.nodes {
 		if n.arrived && n.open() && p.steady(n) {
 			n.arrived, n.recheck = false, displaced
-			some = some || math.Abs(n.excess()) > startOff*n.share || p.needsSleepers() == n
+			some = some || math.Abs(n.excess()) > startDeviation*n.share || p.needsSleepers() == n
 		}
 	}
 	return some && !p.pool.Settings.WhenIdle
@@ -66,10 +66,12 @@ func (p *Planner) Arrived() (some bool) {
 
 // Uneven reports whether the nodes are uneven enough for a routine rebalance.
 func (p *Planner) Uneven() bool {
-	if p.pool.Settings.WhenIdle || p.displacedAt != 0 && p.now-p.displacedAt < int64(outageRest) {
+	if p.pool.Settings.WhenIdle || p.displacedAt != 0 && p.now-p.displacedAt < int64(outageCooldown) {
 		return false
 	}
-	return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.open() && math.Abs(n.excess()) > max(minOff, startOff*n.share) })
+	return slices.ContainsFunc(p.nodes, func(n *node) bool {
+		return n.open() && math.Abs(n.excess()) > max(minDeviation, startDeviation*n.share)
+	})
 }
 
 // evenOut moves groups from nodes above their share to those below. It reports whether there was
@@ -101,7 +103,7 @@ func (p *Planner) evenOut() (even bool) {
 // index. It returns nil if there is none.
 func (p *Planner) donor(to *node) (best *node, unit int) {
 	for _, n := range p.nodes {
-		off := n.excess() > endOff*n.share || -to.excess() > endOff*to.share
+		off := n.excess() > endDeviation*n.share || -to.excess() > endDeviation*to.share
 		if !n.open() || n.excess() <= 0 || !off || best != nil && n.excess() <= best.excess() {
 			continue
 		}
@@ -127,7 +129,7 @@ func (p *Planner) bestUnit(from, to *node) int {
 		}
 		// Ignore the cooldown for a node far below its share, as after a second join within a
 		// minute.
-		if p.now >= u.restUntil || !u.shed && float64(to.load) < to.share/2 {
+		if p.now >= u.cooldownUntil || !u.shed && float64(to.load) < to.share/2 {
 			best = i
 		}
 	}

@@ -42,7 +42,7 @@ func (p *Planner) relieve(from *node) {
 	urgent := from.Memory > urgentAbove
 	for i := 0; i < len(from.units) && from.owed > 0 && (urgent || !p.capped()); {
 		u := from.units[i]
-		if !urgent && u.shed && p.now < u.restUntil {
+		if !urgent && u.shed && p.now < u.cooldownUntil {
 			i++
 			continue
 		}

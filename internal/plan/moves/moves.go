@@ -75,14 +75,14 @@ type Planner struct {
 
 type node struct {
 	Node
-	ref     roost.NodeRef
-	weight  uint32
-	serves  bool // the node can own keys
-	short   bool // the node is short of memory
-	wellAt  int64
-	arrived bool // joined or changed its weight; cleared by Arrived
-	recheck bool // arrived while groups were displaced; check its share again when they return
-	back    bool // has just started serving or stopped draining
+	ref       roost.NodeRef
+	weight    uint32
+	serves    bool // the node can own keys
+	short     bool // the node is short of memory
+	healthyAt int64
+	arrived   bool // joined or changed its weight; cleared by Arrived
+	recheck   bool // arrived while groups were displaced; check its share again when they return
+	back      bool // has just started serving or stopped draining
 
 	outage      Cause // why the node cannot keep groups, now or within tableLag
 	outageAt    int64
@@ -113,7 +113,7 @@ func (n *node) open() bool { return n.serves && !n.Draining && !n.short && n.Unh
 // full reports whether the node works, but has no room for more groups.
 func (n *node) full() bool { return n.short || n.Unhealthy == roost.UnhealthyServing }
 
-func (p *Planner) steady(n *node) bool { return p.now-n.wellAt >= int64(steadyAfter) }
+func (p *Planner) steady(n *node) bool { return p.now-n.healthyAt >= int64(steadyAfter) }
 
 // Observe updates the planner with the state of the pool at now, in Unix nanoseconds.
 func (p *Planner) Observe(now int64, pool Pool) {
@@ -133,13 +133,13 @@ func (p *Planner) observeNodes() {
 	for i, r := range p.pool.Table.Roster {
 		n := known[r.ID]
 		if n == nil {
-			n = &node{wellAt: p.now}
+			n = &node{healthyAt: p.now}
 		}
 		wasThere, weight := n.serves && !n.Draining, n.weight
 		n.Node, n.ref, n.weight = p.pool.Nodes[i], roost.NodeRef(i), r.Share
 		n.serves = r.Share > 0 && !r.Closed && !p.pool.Dead.IsDead(n.ref)
 		if !n.serves || n.Doubted || n.Draining {
-			n.wellAt = p.now
+			n.healthyAt = p.now
 		}
 		p.observeMemory(n)
 		p.observeOutage(n)

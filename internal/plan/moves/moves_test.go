@@ -126,7 +126,7 @@ func (f *fleet) movedOnce() {
 	}
 }
 
-func TestAFifthNodeGetsAFifth(t *testing.T) {
+func TestFifthNodeGetsAFifthOfConnections(t *testing.T) {
 	for seed := range uint64(10) {
 		f := newFleet(t, seed, 4, times(300, 20)...)
 		f.join(1)
@@ -168,7 +168,7 @@ func TestADrainKeepsTheRateAndLeavesPins(t *testing.T) {
 	}
 }
 
-func TestALargeGroupGoesAlone(t *testing.T) {
+func TestLargeGroupMovesAlone(t *testing.T) {
 	f := newFleet(t, 1, 1)
 	const a, b, small = 1<<60 + 1<<48, 1<<60 + 2<<48, 1<<60 + 3<<48 // of one slot
 	f.groups = map[roost.KeyHash]int{a: 900, b: 1000, small: 5}
@@ -190,7 +190,7 @@ func TestALargeGroupGoesAlone(t *testing.T) {
 	}
 }
 
-func TestOthersAreEvenBesideAGiant(t *testing.T) {
+func TestOtherNodesStayEvenBesideAHugeGroup(t *testing.T) {
 	f := newFleet(t, 1, 3, append(times(90, 10), 50_000)...)
 	f.join(1)
 	f.run(10 * time.Second)
@@ -199,7 +199,7 @@ func TestOthersAreEvenBesideAGiant(t *testing.T) {
 	}
 }
 
-func TestAMinuteHasItsLimit(t *testing.T) {
+func TestMovesPerMinuteAreLimited(t *testing.T) {
 	f := newFleet(t, 1, 1, times(400, 20)...)
 	f.join(1)
 	if f.run(time.Minute); f.loads()[1] > 2060 || !f.scope.Even {
@@ -216,7 +216,7 @@ func TestStepsWaitForEarlierOnes(t *testing.T) {
 	f.run(StepEvery)
 	first := len(f.moves)
 	f.Census.Waiting = 501
-	if f.run(maxHoldUp - StepEvery); len(f.moves) != first {
+	if f.run(maxStepDelay - StepEvery); len(f.moves) != first {
 		t.Errorf("%d groups moved meanwhile", len(f.moves)-first)
 	}
 	if f.run(StepEvery); len(f.moves) == first {

@@ -11,9 +11,9 @@ const (
 	// returnWithin is how long displaced groups remain eligible to return to their node. After
 	// that, most of their state is on the new node.
 	returnWithin = 24 * time.Hour
-	// outageRest is how long routine rebalances pause after a failure or drain, because nodes are
+	// outageCooldown is how long routine rebalances pause after a failure or drain, because nodes are
 	// uneven during a rolling restart.
-	outageRest = 10 * time.Minute
+	outageCooldown = 10 * time.Minute
 	// tableLag is how long after a drain or failure has ended its last step may still arrive.
 	tableLag = 2 * time.Second
 )
@@ -87,8 +87,8 @@ func (p *Planner) mayReturn(u *unit) bool {
 	return p.inRoster(u.home) && u.home != u.owner && p.now-u.home.displacedAt < int64(returnWithin) && !p.pinned(u) && !p.pool.Settings.WhenIdle
 }
 
-// homeTakes reports whether a unit is displaced and its home can take it back.
-func (p *Planner) homeTakes(u *unit) bool {
+// canReturnHome reports whether a unit is displaced and its home can take it back.
+func (p *Planner) canReturnHome(u *unit) bool {
 	return u.home != nil && u.home.open() && !u.home.Doubted && p.fits(u, u.owner, u.home)
 }
 
@@ -97,13 +97,13 @@ func (p *Planner) homeTakes(u *unit) bool {
 func (p *Planner) returnGroups() (pending bool) {
 	for _, from := range p.nodes {
 		for _, u := range from.sleepers {
-			if p.homeTakes(u) && p.steady(u.home) {
+			if p.canReturnHome(u) && p.steady(u.home) {
 				p.assign(u, u.home)
 			}
 		}
 		for i := len(from.units) - 1; i >= 0; i-- {
 			u := from.units[i]
-			if !p.homeTakes(u) {
+			if !p.canReturnHome(u) {
 				continue
 			}
 			pending = true

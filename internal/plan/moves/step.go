@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// restTime is the cooldown of a group after an optional move.
-	restTime = time.Minute
+	// moveCooldown is the cooldown of a group after an optional move.
+	moveCooldown = time.Minute
 	// minPerMinute is the floor of the per-minute limit on moved connections. A small fleet needs
 	// no such protection.
 	minPerMinute = 1000
-	// maxHoldUp is the longest that a step waits for the connections of earlier steps to move.
+	// maxStepDelay is the longest that a step waits for the connections of earlier steps to move.
 	// Without a limit, unrelated connections could delay steps forever.
-	maxHoldUp = 5 * time.Second
+	maxStepDelay = 5 * time.Second
 )
 
 // Scope selects the kinds of move that a step may make in addition to drains.
@@ -44,7 +44,7 @@ func (p *Planner) Next(scope Scope) (step Step, even bool) {
 		return p.step, scope.Even
 	}
 	rate, passed := p.pool.Settings.Rate, time.Duration(p.now-p.lastAt)
-	if c := &p.pool.Census; c.Strays+c.Waiting > rate*max(1, p.receivers()) && passed < maxHoldUp {
+	if c := &p.pool.Census; c.Strays+c.Waiting > rate*max(1, p.receivers()) && passed < maxStepDelay {
 		return p.step, false
 	}
 	p.lastAt = p.now
@@ -79,7 +79,7 @@ func (p *Planner) receivers() (count int) {
 func (p *Planner) drain(from *node) {
 	for i := len(from.units) - 1; i >= 0; i-- {
 		to := p.leastLoaded(func(n *node) bool { return n.open() && !n.Doubted && p.fits(from.units[i], from, n) })
-		if p.homeTakes(from.units[i]) {
+		if p.canReturnHome(from.units[i]) {
 			to = from.units[i].home
 		}
 		if to == nil {

@@ -34,10 +34,10 @@ type unit struct {
 	home       *node // node that it left in a failure or drain, and will return to
 	lender     *node // for an empty slot, the node that gets it back once it has room
 
-	seenAt      int64 // when it last had connections in the census
-	usedAt      int64 // when it was last in use, including connections too brief for the census
-	movingUntil int64 // until then, counts are ignored because it is still moving
-	restUntil   int64 // end of the cooldown after an optional move
+	seenAt        int64 // when it last had connections in the census
+	usedAt        int64 // when it was last in use, including connections too brief for the census
+	movingUntil   int64 // until then, counts are ignored because it is still moving
+	cooldownUntil int64 // end of the cooldown after an optional move
 
 	name     string // key of a large group, if this balancer has its connections
 	lastSize int    // last nonzero size of a large group
@@ -74,7 +74,7 @@ func (p *Planner) followTable(last *roost.Table) {
 	for slot := range uint32(t.Slots()) {
 		first, _ := rescale(slot, t.SlotBits, last.SlotBits)
 		was := &old[first]
-		p.slots[slot] = unit{owner: was.owner, home: was.home, lender: was.lender, shed: was.shed, restUntil: was.restUntil}
+		p.slots[slot] = unit{owner: was.owner, home: was.home, lender: was.lender, shed: was.shed, cooldownUntil: was.cooldownUntil}
 		if was.occupied() {
 			p.used = append(p.used, slot) // observeSizes drops the parts that have no group
 		}
@@ -202,7 +202,7 @@ func (p *Planner) assignUnits() {
 		n.arrived = n.arrived || n.back && n.away == 0 && n.groups == n.pins || returned && n.recheck
 		for _, units := range [...][]*unit{n.units, n.sleepers} {
 			for _, u := range units {
-				if p.homeTakes(u) {
+				if p.canReturnHome(u) {
 					u.home.returning++
 				}
 			}
@@ -224,7 +224,7 @@ func (p *Planner) observeOwner(u *unit, owner *node) {
 		}
 		u.shed = from.short
 		if !cause.forced() {
-			u.restUntil = p.now + int64(restTime)
+			u.cooldownUntil = p.now + int64(moveCooldown)
 		}
 	}
 	if u.home != nil && !p.mayReturn(u) {

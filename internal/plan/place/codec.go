@@ -135,7 +135,7 @@ func Decode(b []byte) (*roost.Table, error) {
 		return nil, fmt.Errorf("decode table: %w", err)
 	}
 	if sum := digest(t); sum != t.Digest {
-		return nil, fmt.Errorf("decode table: it has checksum %s and says %s: who wrote it places keys by other rules", sum, t.Digest)
+		return nil, fmt.Errorf("decode table: computed checksum %s does not match stored checksum %s: the writer uses a different placement algorithm", sum, t.Digest)
 	}
 	return t, nil
 }
@@ -191,16 +191,16 @@ func decodeRows(t *roost.Table, refs, guesses []byte) error {
 			case at == explicit:
 				ref, ok := packed.take(g.refBits)
 				if !ok {
-					return fmt.Errorf("row of slot %d: entry %d is cut off", slot, i)
+					return fmt.Errorf("row of slot %d: entry %d is truncated", slot, i)
 				}
 				row[i] = roost.NodeRef(ref)
 			default:
-				return fmt.Errorf("row of slot %d: entry %d is guess %d of %d", slot, i, at, len(list))
+				return fmt.Errorf("row of slot %d: entry %d has index %d, but there are only %d candidates", slot, i, at, len(list))
 			}
 		}
 	}
 	if n, err := inflate.Read(make([]byte, 1)); n > 0 || err != io.EOF || rest.Len() > 0 || !packed.empty() {
-		return errors.New("there is more than its rows need")
+		return errors.New("trailing data after the last row")
 	}
 	return nil
 }

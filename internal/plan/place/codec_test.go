@@ -115,12 +115,12 @@ func histories(t *testing.T, visit func(prev, next *roost.Table) *roost.Table) {
 	}
 }
 
-func TestEveryTableComesBackAsItWas(t *testing.T) {
+func TestTableEncodingRoundTrip(t *testing.T) {
 	histories(t, func(_, next *roost.Table) *roost.Table { return comesBack(t, next) })
 }
 
 // A table that came back is built upon as the one it was made from: what is guessed does not depend on this process.
-func TestHistoryGoesOnFromADecodedTable(t *testing.T) {
+func TestBuildOnDecodedTableMatchesOriginal(t *testing.T) {
 	a := follow(t, follow(t, nil, names(0, 60)), names(10, 70))
 	b := comesBack(t, a)
 	for _, ns := range [][]roost.Node{names(10, 140), names(0, 100), names(0, 150)} {
@@ -156,7 +156,7 @@ func TestThousandNodesTakeHalfAMegabyte(t *testing.T) {
 	}
 }
 
-func TestTooManyNodesToRankComeBackToo(t *testing.T) {
+func TestRoundTripWithTooManyNodesToRank(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a first table of 1,100 nodes takes half a second")
 	}
@@ -169,7 +169,7 @@ func TestTooManyNodesToRankComeBackToo(t *testing.T) {
 }
 
 // What was written by earlier versions must be read for ever, whatever Build makes by then.
-func TestStoredTablesAreReadForEver(t *testing.T) {
+func TestTablesOfEarlierVersionsDecode(t *testing.T) {
 	for name, want := range map[string]struct{ digest, epoch, pins string }{
 		"empty": {"81def65acbcf", roost.Epoch{}.String(), ""},
 		"split": {"af6e9600b654", roost.Epoch{Era: 1, Term: 2, Seq: 3, Leader: roost.Incarnation{4}}.String(), "k"}, // grown from 60 nodes to 70
@@ -195,7 +195,7 @@ func TestStoredTablesAreReadForEver(t *testing.T) {
 	}
 }
 
-func TestDamageIsAnError(t *testing.T) {
+func TestDecodeRejectsCorruptData(t *testing.T) {
 	whole := Encode(follow(t, nil, names(0, 3)))
 	for n := range whole {
 		if _, err := Decode(whole[:n]); err == nil {
@@ -208,9 +208,9 @@ func TestDamageIsAnError(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ text, want string }{
-		{"", "none, or one of a newer version"},
+		{"", "unknown format or newer version"},
 		{"roost table v2\x00" + strings.Repeat("x", 99), "newer version"},
-		{magic + "short", "cut off"},
+		{magic + "short", "truncated"},
 		{magic + strings.Repeat("x", 99), "checksum"},
 	} {
 		if _, err := Decode([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
@@ -226,29 +226,29 @@ func body(t *roost.Table) []byte {
 }
 
 // Tables that no balancer could route by are refused although every checksum is right.
-func TestTablesThatCannotBeAreErrors(t *testing.T) {
+func TestDecodeRejectsInvalidTables(t *testing.T) {
 	for want, change := range map[string]func(*roost.Table){
-		"homes is":                  func(t *roost.Table) { t.Policy.Homes = roost.MaxHomes + 1 },
-		"no home":                   func(t *roost.Table) { t.Policy.Homes = 0 },
-		"owner is":                  func(t *roost.Table) { t.Policy.Owner = 9 },
-		"hold time is":              func(t *roost.Table) { t.Policy.HoldFor = -1 },
-		"hash algorithm is 7":       func(t *roost.Table) { t.Hash.Algo = 7 },
-		"hash algorithm 0":          func(t *roost.Table) { t.Hash.Algo = 0 },
-		"share is":                  func(t *roost.Table) { t.Roster[1].Share = roost.MaxWeight + 1 },
-		"there twice":               func(t *roost.Table) { t.Roster[2].ID = t.Roster[1].ID },
-		"has no name":               func(t *roost.Table) { t.Roster[2].ID = "" },
-		"entry 0 cannot be":         func(t *roost.Table) { t.Pages[3].Rows[9][0] = 77 },
-		"slot 0: entry 1 cannot be": func(t *roost.Table) { t.Pages[0].Rows[0][1] = t.Pages[0].Rows[0][0] },
-		"slot 1: entry 2 cannot be": func(t *roost.Table) { t.Pages[0].Rows[1][2] = roost.NoNode },
-		"slot 2: entry 0 cannot be": func(t *roost.Table) { t.Pages[0].Rows[2][0] = 3 }, // removed
-		"no cause":                  func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Key: 4}}) },
+		"homes is":                   func(t *roost.Table) { t.Policy.Homes = roost.MaxHomes + 1 },
+		"number of homes is 0":       func(t *roost.Table) { t.Policy.Homes = 0 },
+		"owner is":                   func(t *roost.Table) { t.Policy.Owner = 9 },
+		"hold time is":               func(t *roost.Table) { t.Policy.HoldFor = -1 },
+		"hash algorithm is 7":        func(t *roost.Table) { t.Hash.Algo = 7 },
+		"hash algorithm 0":           func(t *roost.Table) { t.Hash.Algo = 0 },
+		"share is":                   func(t *roost.Table) { t.Roster[1].Share = roost.MaxWeight + 1 },
+		"duplicate node name":        func(t *roost.Table) { t.Roster[2].ID = t.Roster[1].ID },
+		`node name ""`:               func(t *roost.Table) { t.Roster[2].ID = "" },
+		"entry 0 is invalid":         func(t *roost.Table) { t.Pages[3].Rows[9][0] = 77 },
+		"slot 0: entry 1 is invalid": func(t *roost.Table) { t.Pages[0].Rows[0][1] = t.Pages[0].Rows[0][0] },
+		"slot 1: entry 2 is invalid": func(t *roost.Table) { t.Pages[0].Rows[1][2] = roost.NoNode },
+		"slot 2: entry 0 is invalid": func(t *roost.Table) { t.Pages[0].Rows[2][0] = 3 }, // removed
+		"no cause":                   func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Key: 4}}) },
 		"out of order": func(t *roost.Table) {
 			t.Pages[0].SetExceptions([]roost.Exception{{Key: 4, Cause: 1}, {Key: 4, Cause: 1}})
 		},
 		"node 4 is unknown": func(t *roost.Table) {
 			t.Pages[0].SetExceptions([]roost.Exception{{Cause: 1, Homes: []roost.NodeRef{4}}})
 		},
-		"node 2 is unknown or there twice": func(t *roost.Table) {
+		"node 2 is unknown or listed twice": func(t *roost.Table) {
 			t.Pages[0].SetExceptions([]roost.Exception{{Cause: 1, Homes: []roost.NodeRef{2, 2}}})
 		},
 		"cause is 5": func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Cause: 5}}) },
@@ -265,7 +265,7 @@ func TestTablesThatCannotBeAreErrors(t *testing.T) {
 	if _, err := Decode(Encode(tb)); err == nil || !strings.Contains(err.Error(), "checksum") {
 		t.Errorf("with another digest: %v", err)
 	}
-	if _, err := decode(append(body(tb), 0)); err == nil || !strings.Contains(err.Error(), "more than") {
+	if _, err := decode(append(body(tb), 0)); err == nil || !strings.Contains(err.Error(), "trailing data") {
 		t.Errorf("with a byte more: %v", err)
 	}
 }

@@ -147,7 +147,7 @@ func Patch(old *roost.Table, delta []byte) (*roost.Table, error) {
 		return nil, fmt.Errorf("patch table: %w", err)
 	}
 	if sum := digest(t); sum != t.Digest {
-		return nil, fmt.Errorf("patch table: it has checksum %s and should have %s: who wrote the changes places keys by other rules", sum, t.Digest)
+		return nil, fmt.Errorf("patch table: checksum is %s, want %s: the delta's writer uses a different placement algorithm", sum, t.Digest)
 	}
 	return t, nil
 }
@@ -159,12 +159,12 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 	var from roost.Digest
 	d.copy(from[:])
 	if d.err == nil && from != old.Digest {
-		return nil, fmt.Errorf("the changes are to table %s, not %s", from, old.Digest)
+		return nil, fmt.Errorf("delta applies to table %s, not %s", from, old.Digest)
 	}
 	d.copy(t.Digest[:])
 	d.head(t)
 	if d.err == nil && t.Pool != old.Pool {
-		return nil, fmt.Errorf("the changes lead from pool %q to %q", old.Pool, t.Pool)
+		return nil, fmt.Errorf("delta changes the pool from %q to %q", old.Pool, t.Pool)
 	}
 	t.Roster = d.roster(old.Roster)
 	t.SlotBits = d.slotBits()
@@ -195,7 +195,7 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 			continue
 		}
 		if i := slices.IndexFunc(ex.Homes, func(ref roost.NodeRef) bool { return int(ref) >= len(t.Roster) }); i >= 0 {
-			return nil, fmt.Errorf("the exception of key %x has home %d of %d nodes", uint64(ex.Key), ex.Homes[i], len(t.Roster))
+			return nil, fmt.Errorf("exception for key %x refers to node %d, but there are only %d nodes", uint64(ex.Key), ex.Homes[i], len(t.Roster))
 		}
 		exceptions = append(exceptions, ex)
 	}
@@ -213,7 +213,7 @@ func (d *decoder) roster(old []roost.RosterNode) []roost.RosterNode {
 	for range d.count("changed nodes") {
 		ref := d.num()
 		if ref >= uint64(n) {
-			d.fail("node %d of %d cannot change", ref, n)
+			d.fail("invalid index %d of a changed node (%d nodes)", ref, n)
 			return nil
 		}
 		roster[ref] = d.node()
@@ -255,10 +255,10 @@ func patchRows(old, t *roost.Table, own func(page uint32) *roost.Page, deflated 
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("rows behind slot %d: %w", slot, err)
+			return fmt.Errorf("rows after slot %d: %w", slot, err)
 		}
 		if passed >= uint64(t.Slots()) || slot+passed >= uint64(t.Slots()) {
-			return fmt.Errorf("a row changed behind the last of %d slots", t.Slots())
+			return fmt.Errorf("changed row is beyond the last of %d slots", t.Slots())
 		}
 		slot += passed
 		if err := patchRow(inflate, *rowBefore(old, t, uint32(slot)), &own(uint32(slot >> roost.PageBits)).Rows[slot%roost.PageSlots]); err != nil {
@@ -273,7 +273,7 @@ func patchRow(from *bufio.Reader, was roost.Row, row *roost.Row) error {
 		var err error
 		places[i], err = from.ReadByte()
 		if err != nil {
-			return fmt.Errorf("it is cut off: %w", err)
+			return fmt.Errorf("truncated data: %w", err)
 		}
 	}
 	left := was[:]
@@ -286,11 +286,11 @@ func patchRow(from *bufio.Reader, was roost.Row, row *roost.Row) error {
 			high, _ := from.ReadByte() // the next read repeats any error
 			low, err := from.ReadByte()
 			if err != nil {
-				return fmt.Errorf("it is cut off: %w", err)
+				return fmt.Errorf("truncated data: %w", err)
 			}
 			row[i] = roost.NodeRef(high)<<8 | roost.NodeRef(low)
 		default:
-			return fmt.Errorf("entry %d is number %d of %d that are left", i, at, len(left))
+			return fmt.Errorf("entry %d has index %d, but only %d candidates remain", i, at, len(left))
 		}
 	}
 	return nil

@@ -30,7 +30,7 @@ func patched(t testing.TB, old, next *roost.Table) *roost.Table {
 	return got
 }
 
-func TestChangesLeadFromAnyTableOfAHistoryToAnyOther(t *testing.T) {
+func TestDeltaRoundTripBetweenAnyTwoTables(t *testing.T) {
 	var first *roost.Table
 	histories(t, func(prev, next *roost.Table) *roost.Table {
 		if prev == nil {
@@ -78,7 +78,7 @@ func TestAChangeAmongThousandNodesTakesFewBytes(t *testing.T) {
 	}
 }
 
-func TestDamagedChangesAreErrors(t *testing.T) {
+func TestPatchRejectsCorruptDeltas(t *testing.T) {
 	old := follow(t, nil, names(0, 3))
 	next := follow(t, old, names(1, 4))
 	whole := Delta(old, next)
@@ -94,7 +94,7 @@ func TestDamagedChangesAreErrors(t *testing.T) {
 	}
 }
 
-func TestChangesThatCannotBeAreErrors(t *testing.T) {
+func TestPatchRejectsInvalidDeltas(t *testing.T) {
 	old := follow(t, nil, names(0, 4))
 	pinned := *old
 	page := *old.Pages[0]
@@ -106,22 +106,22 @@ func TestChangesThatCannotBeAreErrors(t *testing.T) {
 		from   *roost.Table
 		change func(*roost.Table)
 	}{
-		{"from pool", old, func(t *roost.Table) { t.Pool = "q" }},
+		{"changes the pool", old, func(t *roost.Table) { t.Pool = "q" }},
 		{"hash algorithm 0", old, func(t *roost.Table) { t.Hash.Algo = 0 }},
-		{"no home", old, func(t *roost.Table) { t.Policy.Homes = 0 }},
-		{"there twice", old, func(t *roost.Table) { t.Roster[2].ID = t.Roster[1].ID }},
-		{"has no name", old, func(t *roost.Table) { t.Roster[2].ID = "" }},
+		{"number of homes is 0", old, func(t *roost.Table) { t.Policy.Homes = 0 }},
+		{"duplicate node name", old, func(t *roost.Table) { t.Roster[2].ID = t.Roster[1].ID }},
+		{`node name ""`, old, func(t *roost.Table) { t.Roster[2].ID = "" }},
 		{"slot bits is", old, func(t *roost.Table) { t.SlotBits = roost.MaxSlotBits + 1 }},
 		{"13 slot bits are too many for 4 nodes", old, func(t *roost.Table) {
 			t.SlotBits++
 			t.Pages = append(t.Pages, t.Pages...)
 		}},
-		{"entry 0 cannot be", old, func(t *roost.Table) { t.Roster[1].Share = 0 }}, // it still has slots
-		{"slot 0: entry 2 cannot be", old, func(t *roost.Table) { t.Roster = t.Roster[:3] }},
-		{"slot 9: entry 1 cannot be", old, func(t *roost.Table) { t.Pages[0].Rows[9][1] = t.Pages[0].Rows[9][0] }},
-		{"slot 9: entry 2 cannot be", old, func(t *roost.Table) { t.Pages[0].Rows[9][2] = 77 }},
+		{"entry 0 is invalid", old, func(t *roost.Table) { t.Roster[1].Share = 0 }}, // it still has slots
+		{"slot 0: entry 2 is invalid", old, func(t *roost.Table) { t.Roster = t.Roster[:3] }},
+		{"slot 9: entry 1 is invalid", old, func(t *roost.Table) { t.Pages[0].Rows[9][1] = t.Pages[0].Rows[9][0] }},
+		{"slot 9: entry 2 is invalid", old, func(t *roost.Table) { t.Pages[0].Rows[9][2] = 77 }},
 		{"no cause", old, func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Key: 5}}) }},
-		{"has home 3 of 3 nodes", &pinned, func(t *roost.Table) {
+		{"refers to node 3, but there are only 3 nodes", &pinned, func(t *roost.Table) {
 			t.Roster = t.Roster[:3]
 			for _, p := range t.Pages {
 				for i := range p.Rows {

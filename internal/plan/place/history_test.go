@@ -89,7 +89,7 @@ func randomHistory(t testing.TB, seed uint64, most int) string {
 }
 
 // Balancers of several releases run together. The digests were written by the first of them.
-func TestHistoriesAreTheSameForEver(t *testing.T) {
+func TestTableSequencesAreStableAcrossReleases(t *testing.T) {
 	var got strings.Builder
 	for seed := range uint64(20) {
 		got.WriteString(randomHistory(t, seed, 200))

@@ -37,7 +37,7 @@ func rowOf(t *roost.Table, slot uint32) roost.Row {
 	return row
 }
 
-func TestBestNodesAreThoseOfSorting(t *testing.T) {
+func TestBestNodesMatchFullSort(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 1))
 	for round := range 25 {
 		in := Input{Pool: "p", Hash: HashFor(fmt.Sprint(round)), Policy: roost.Policy{Homes: 1}}
@@ -107,7 +107,7 @@ func TestLogarithmNeverRises(t *testing.T) {
 	}
 }
 
-func TestBarNeverDropsWhoWouldPass(t *testing.T) {
+func TestThresholdNeverDropsQualifyingNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	k := ranking{weighted: true, roster: []roost.RosterNode{{ID: "a"}, {ID: "b"}}}
 	dropped := 0
@@ -145,7 +145,7 @@ func TestStridesVisitEveryNodeOnce(t *testing.T) {
 }
 
 // Random histories, checked after each step against what Build promises.
-func TestEveryHistoryKeepsThePromises(t *testing.T) {
+func TestRandomChangesKeepBuildInvariants(t *testing.T) {
 	histories, steps := 6, 25
 	for seed := range uint64(histories) {
 		rnd := rand.New(rand.NewPCG(seed, 5))
@@ -332,7 +332,7 @@ func promises(prev, next *roost.Table, in Input, rnd *rand.Rand) error {
 }
 
 // While slots are never split, rows follow from homes alone, whatever the history.
-func TestRowsAreHomesThenRank(t *testing.T) {
+func TestRowsListHomesThenRankedNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 6))
 	in := Input{Pool: "p", Hash: HashFor("rows"), Policy: roost.Policy{Homes: 3}}
 	for i := range 40 {

@@ -8,7 +8,7 @@ import (
 	"roost"
 )
 
-func TestAMovedTableIsSentAndKept(t *testing.T) {
+func TestTableWithMovesCanBeSentAndRebuilt(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, nodes := range []int{2, roost.RowLen, 20} {
 		in := Input{Pool: "fleet", Hash: HashFor("test"), Policy: roost.Policy{Homes: 3, Owner: roost.Strict}}

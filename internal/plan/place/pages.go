@@ -43,7 +43,7 @@ func placeExceptions(t, prev *roost.Table, pins []roost.PinIntent) error {
 			return fmt.Errorf("pin %q: %w", pin.Key, err)
 		}
 		if other := placed[ex.Key]; other.Cause == roost.Pin {
-			return fmt.Errorf("pin %q: there is one for it already (%q)", pin.Key, other.Name)
+			return fmt.Errorf("pin %q: duplicate of pin %q", pin.Key, other.Name)
 		}
 		placed[ex.Key] = ex
 	}
@@ -65,11 +65,11 @@ func pinException(t *roost.Table, refs map[roost.NodeID]roost.NodeRef, pin roost
 	ex := roost.Exception{Key: key, Cause: roost.Pin, Name: pin.Key}
 	switch {
 	case pin.Key == "":
-		return ex, fmt.Errorf("it has no key")
+		return ex, fmt.Errorf("key is empty")
 	case len(pin.Nodes) > 0 && pin.Homes > 0:
-		return ex, fmt.Errorf("it has both nodes and a number of homes: give one")
+		return ex, fmt.Errorf("set either nodes or a number of homes, not both")
 	case len(pin.Nodes) == 0 && pin.Homes == 0:
-		return ex, fmt.Errorf("it has neither nodes nor a number of homes: give one")
+		return ex, fmt.Errorf("nodes or a number of homes is required")
 	}
 	for _, id := range pin.Nodes {
 		ref, ok := refs[id]
@@ -77,7 +77,7 @@ func pinException(t *roost.Table, refs map[roost.NodeID]roost.NodeRef, pin roost
 			return ex, fmt.Errorf("the pool has no node %q", id)
 		}
 		if slices.Contains(ex.Homes, ref) {
-			return ex, fmt.Errorf("it names node %q twice", id)
+			return ex, fmt.Errorf("node %q is listed twice", id)
 		}
 		ex.Homes = append(ex.Homes, ref)
 	}
@@ -150,7 +150,7 @@ func checkRows(t *roost.Table) error {
 		row := t.Row(slot)
 		for i, ref := range row {
 			if i < nodes && (int(ref) >= len(live) || !live[ref] || slices.Contains(row[:i], ref)) || i >= nodes && ref != roost.NoNode {
-				return fmt.Errorf("row of slot %d: entry %d cannot be", slot, i)
+				return fmt.Errorf("row of slot %d: entry %d is invalid", slot, i)
 			}
 		}
 	}

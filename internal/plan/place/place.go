@@ -71,7 +71,7 @@ func HashFor(cluster string) roost.Hash {
 // than one pass over the slots if few nodes change, and about as much as a first table if most do.
 func Build(prev *roost.Table, in Input) (*roost.Table, error) {
 	if prev != nil && prev.Pool != in.Pool {
-		return nil, fmt.Errorf("build table of pool %q: the table before is of pool %q", in.Pool, prev.Pool)
+		return nil, fmt.Errorf("build table of pool %q: the previous table belongs to pool %q", in.Pool, prev.Pool)
 	}
 	t, err := build(prev, &in)
 	if err != nil {
@@ -134,7 +134,7 @@ func check(in *Input) error {
 		return fmt.Errorf("hash algorithm %d is unknown", in.Hash.Algo)
 	}
 	if h := in.Policy.Homes; h < 1 || h > roost.MaxHomes {
-		return fmt.Errorf("%d homes: give 1 to %d", h, roost.MaxHomes)
+		return fmt.Errorf("invalid number of homes %d: must be 1 to %d", h, roost.MaxHomes)
 	}
 	return nil
 }
@@ -158,12 +158,12 @@ func buildRoster(prev *roost.Table, nodes []roost.Node) (roster []roost.RosterNo
 		case i > 0 && nodes[i-1].ID == n.ID:
 			return nil, nil, fmt.Errorf("node %q is listed twice", n.ID)
 		case n.Weight < 1 || n.Weight > roost.MaxWeight:
-			return nil, nil, fmt.Errorf("node %q weighs %d thousandths: give 1 to %d", n.ID, n.Weight, roost.MaxWeight)
+			return nil, nil, fmt.Errorf("node %q has a weight of %d thousandths: must be 1 to %d", n.ID, n.Weight, roost.MaxWeight)
 		}
 		ref, ok := refs[n.ID]
 		if !ok {
 			if ref = len(roster); ref == roost.MaxNodes {
-				return nil, nil, fmt.Errorf("node %q is one too many: a pool has names for %d, removed ones included",
+				return nil, nil, fmt.Errorf("cannot add node %q: a pool holds at most %d node names, including removed nodes",
 					n.ID, roost.MaxNodes)
 			}
 			roster = append(roster, roost.RosterNode{})

@@ -94,7 +94,7 @@ func TestKeysSpreadEvenlyOverTenNodes(t *testing.T) {
 	}
 }
 
-func TestWeightsComeOut(t *testing.T) {
+func TestSharesMatchWeights(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(2026, 12))
 	var worst float64
 	for range 100 {
@@ -136,7 +136,7 @@ func TestLaterHomesAreEvenToo(t *testing.T) {
 }
 
 // The same input gives the same table on every platform and in every release: a difference moves keys in every cluster.
-func TestTablesAreTheSameForEver(t *testing.T) {
+func TestTablesAreStableAcrossReleases(t *testing.T) {
 	weighted := many(7)
 	for i := range weighted {
 		weighted[i].Weight = uint32(i+1) * 700
@@ -194,7 +194,7 @@ func TestDefaultHashComesFromTheClustersName(t *testing.T) {
 // printf 'roost hash key v1\0roost' | sha256sum | cut -c1-32
 const hashOfRoost = "80a840b046c4b8e0db5f6784485f70d3"
 
-func TestOrderOfTheInputHasNoMeaning(t *testing.T) {
+func TestInputOrderDoesNotMatter(t *testing.T) {
 	in := input(many(30))
 	in.Pins = []roost.PinIntent{{Key: "a", Homes: 1}, {Key: "b", Homes: 2}, {Key: "c", Homes: 3}}
 	want := build(t, nil, in)
@@ -245,7 +245,7 @@ func TestReplacementMovesOnlyWhatTheOldNodeHeld(t *testing.T) {
 	}
 }
 
-func TestReturningNodeGetsBackWhatItHad(t *testing.T) {
+func TestReturningNodeGetsItsSlotsBack(t *testing.T) {
 	for n, least := range map[int]int{3: 95, 10: 90, 64: 65} { // of 100; from nodes above their share only
 		before := build(t, nil, input(many(n)))
 		gone := build(t, before, input(many(n)[1:]))
@@ -312,7 +312,7 @@ func TestWeightMovesOnlyTheExcess(t *testing.T) {
 	}
 }
 
-func TestDrainingMovesNoSlotAndItsEndNeither(t *testing.T) {
+func TestStartingOrEndingADrainMovesNoSlot(t *testing.T) {
 	ns := many(5)
 	before := build(t, nil, input(ns))
 	for _, kind := range []roost.HoldKind{roost.Draining, roost.Down} {
@@ -336,7 +336,7 @@ func TestDrainingMovesNoSlotAndItsEndNeither(t *testing.T) {
 	}
 }
 
-func TestNodeThatComesDrainingTakesSlotsWhenThatEnds(t *testing.T) {
+func TestNodeAddedDrainingGetsSlotsAfterTheDrain(t *testing.T) {
 	before := build(t, nil, input(many(5)))
 	ns := many(6)
 	ns[5].Holds = []roost.Hold{{Kind: roost.Draining}}
@@ -435,7 +435,7 @@ func TestOtherExceptionsOutliveABuildButNotAPin(t *testing.T) {
 	}
 }
 
-func TestNewHashIsANewFirstTableOnTheSameRoster(t *testing.T) {
+func TestNewHashRebuildsTableAndKeepsRoster(t *testing.T) {
 	prev := build(t, nil, input([]roost.Node{many(3)[2]}))
 	prev = build(t, prev, input(many(3)))
 	in := input(many(3))
@@ -515,27 +515,27 @@ func TestEachPartOfTheInputShowsInTheDigest(t *testing.T) {
 	}
 }
 
-func TestBadInputIsNamed(t *testing.T) {
+func TestBuildErrorsNameTheBadInput(t *testing.T) {
 	prev := build(t, nil, input(many(3)))
 	for want, change := range map[string]func(in *place.Input){
-		`the table before is of pool "p"`:    func(in *place.Input) { in.Pool = "q" },
-		`hash algorithm 9 is unknown`:        func(in *place.Input) { in.Hash.Algo = 9 },
-		`0 homes: give 1 to 4`:               func(in *place.Input) { in.Policy.Homes = 0 },
-		`5 homes: give 1 to 4`:               func(in *place.Input) { in.Policy.Homes = 5 },
-		`node "node-1" is listed twice`:      func(in *place.Input) { in.Nodes[2].ID = "node-1" },
-		`a node at "node-2" has no id`:       func(in *place.Input) { in.Nodes[2].ID = "" },
-		`node "node-2" weighs 0 thousandths`: func(in *place.Input) { in.Nodes[2].Weight = 0 },
-		`node "node-2" weighs 1000001`:       func(in *place.Input) { in.Nodes[2].Weight = roost.MaxWeight + 1 },
-		`pin "k": the pool has no node "x"`:  func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"x"}}} },
-		`pin "k": it names node "node-1" twice`: func(in *place.Input) {
+		`the previous table belongs to pool "p"`:      func(in *place.Input) { in.Pool = "q" },
+		`hash algorithm 9 is unknown`:                 func(in *place.Input) { in.Hash.Algo = 9 },
+		`homes 0: must be 1 to 4`:                     func(in *place.Input) { in.Policy.Homes = 0 },
+		`homes 5: must be 1 to 4`:                     func(in *place.Input) { in.Policy.Homes = 5 },
+		`node "node-1" is listed twice`:               func(in *place.Input) { in.Nodes[2].ID = "node-1" },
+		`a node at "node-2" has no id`:                func(in *place.Input) { in.Nodes[2].ID = "" },
+		`node "node-2" has a weight of 0 thousandths`: func(in *place.Input) { in.Nodes[2].Weight = 0 },
+		`node "node-2" has a weight of 1000001`:       func(in *place.Input) { in.Nodes[2].Weight = roost.MaxWeight + 1 },
+		`pin "k": the pool has no node "x"`:           func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"x"}}} },
+		`pin "k": node "node-1" is listed twice`: func(in *place.Input) {
 			in.Pins = []roost.PinIntent{{Key: "k", Nodes: []roost.NodeID{"node-1", "node-1"}}}
 		},
-		`pin "": it has no key`:   func(in *place.Input) { in.Pins = []roost.PinIntent{{Homes: 1}} },
-		`pin "k": it has neither`: func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k"}} },
-		`pin "k": it has both`: func(in *place.Input) {
+		`pin "": key is empty`:                            func(in *place.Input) { in.Pins = []roost.PinIntent{{Homes: 1}} },
+		`pin "k": nodes or a number of homes is required`: func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k"}} },
+		`pin "k": set either nodes or a number of homes, not both`: func(in *place.Input) {
 			in.Pins = []roost.PinIntent{{Key: "k", Homes: 1, Nodes: []roost.NodeID{"node-1"}}}
 		},
-		`pin "k": there is one for it already`: func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k", Homes: 1}, {Key: "k", Homes: 2}} },
+		`pin "k": duplicate of pin`: func(in *place.Input) { in.Pins = []roost.PinIntent{{Key: "k", Homes: 1}, {Key: "k", Homes: 2}} },
 	} {
 		in := input(many(3))
 		change(&in)
@@ -545,14 +545,14 @@ func TestBadInputIsNamed(t *testing.T) {
 	}
 }
 
-func TestRosterThatIsFullOfNamesRefusesAnother(t *testing.T) {
+func TestFullRosterRejectsNewNode(t *testing.T) {
 	prev := build(t, nil, input(many(3)))
 	grown := *prev
 	grown.Roster = slices.Clone(prev.Roster)
 	for i := len(grown.Roster); i < roost.MaxNodes; i++ {
 		grown.Roster = append(grown.Roster, roost.RosterNode{ID: roost.NodeID(fmt.Sprintf("old-%d", i))})
 	}
-	if _, err := place.Build(&grown, input(many(4))); err == nil || !strings.Contains(err.Error(), `node "node-3" is one too many`) {
+	if _, err := place.Build(&grown, input(many(4))); err == nil || !strings.Contains(err.Error(), `cannot add node "node-3"`) {
 		t.Errorf("error %v", err)
 	}
 	again := build(t, &grown, input(append(many(3), nodes("old-60000")...)))
@@ -593,7 +593,7 @@ func BenchmarkNothingNewAmong1000(b *testing.B) {
 }
 
 // A node whose share is hardly a slot is given it at once, or the next table would move one although nothing changed.
-func TestATableFollowsItselfWhateverTheWeights(t *testing.T) {
+func TestRebuildWithSameInputIsStableForAnyWeights(t *testing.T) {
 	for _, weights := range [][]uint32{{1, 1, 3000}, {2, 3000, 1, 3000}, {roost.MaxWeight, 1}, {roost.MaxWeight, 300, 1000}} {
 		in := input(many(len(weights)))
 		for i, w := range weights {

@@ -69,14 +69,14 @@ func (w *writer) seal() []byte {
 func unseal(magic string, b []byte) ([]byte, error) {
 	body, ok := bytes.CutPrefix(b, []byte(magic))
 	if !ok {
-		return nil, errors.New("it is none, or one of a newer version")
+		return nil, errors.New("unknown format or newer version")
 	}
 	if len(body) < sha256.Size {
-		return nil, errors.New("it is cut off")
+		return nil, errors.New("truncated data")
 	}
 	end := len(b) - sha256.Size
 	if sum := sha256.Sum256(b[:end]); !bytes.Equal(sum[:], b[end:]) {
-		return nil, errors.New("it is damaged: its checksum is wrong")
+		return nil, errors.New("corrupt data: checksum mismatch")
 	}
 	return body[:len(body)-sha256.Size], nil
 }
@@ -98,7 +98,7 @@ func (d *decoder) fail(format string, args ...any) {
 func (d *decoder) num() uint64 {
 	v, n := binary.Uvarint(d.b)
 	if n <= 0 {
-		d.fail("it is cut off")
+		d.fail("truncated data")
 		return 0
 	}
 	d.b = d.b[n:]
@@ -108,7 +108,7 @@ func (d *decoder) num() uint64 {
 func (d *decoder) upTo(what string, most uint64) uint64 {
 	v := d.num()
 	if v > most {
-		d.fail("%s is %d, at most %d is known", what, v, most)
+		d.fail("%s is %d, but the maximum is %d", what, v, most)
 		return 0
 	}
 	return v
@@ -122,7 +122,7 @@ func (d *decoder) count(what string) int {
 
 func (d *decoder) take(n uint64) []byte {
 	if n > uint64(len(d.b)) {
-		d.fail("it is cut off")
+		d.fail("truncated data")
 		return nil
 	}
 	out := d.b[:n]
@@ -152,7 +152,7 @@ func (d *decoder) head(t *roost.Table) {
 	case t.Hash.Algo != roost.SipHash13:
 		d.fail("hash algorithm %d is unknown", t.Hash.Algo)
 	case t.Policy.Homes == 0:
-		d.fail("keys have no home")
+		d.fail("number of homes is 0")
 	}
 }
 
@@ -167,13 +167,13 @@ func (d *decoder) node() roost.RosterNode {
 // for NodeRefs.
 func (d *decoder) checkNames(roster []roost.RosterNode) {
 	if len(roster) > roost.MaxNodes {
-		d.fail("%d nodes, at most %d can be", len(roster), roost.MaxNodes)
+		d.fail("%d nodes, but the maximum is %d", len(roster), roost.MaxNodes)
 	}
 	known := make(map[roost.NodeID]bool, len(roster))
 	for i := range roster {
 		id := roster[i].ID
 		if id == "" || known[id] {
-			d.fail("node %q has no name or is there twice", id)
+			d.fail("empty or duplicate node name %q", id)
 		}
 		known[id] = true
 	}
@@ -182,7 +182,7 @@ func (d *decoder) checkNames(roster []roost.RosterNode) {
 func (d *decoder) slotBits() uint8 {
 	n := uint8(d.upTo("slot bits", roost.MaxSlotBits))
 	if n < roost.MinSlotBits {
-		d.fail("%d slot bits, %d is the least", n, roost.MinSlotBits)
+		d.fail("%d slot bits, but the minimum is %d", n, roost.MinSlotBits)
 	}
 	return n
 }
@@ -203,7 +203,7 @@ func (d *decoder) exceptions(nodes int) (out []roost.Exception) {
 		for range d.count("homes") {
 			ref := roost.NodeRef(d.upTo("home", roost.MaxNodes))
 			if int(ref) >= nodes || last[ref] == i+1 {
-				d.fail("exception %d: node %d is unknown or there twice", i, ref)
+				d.fail("exception %d: node %d is unknown or listed twice", i, ref)
 				return nil
 			}
 			last[ref] = i + 1

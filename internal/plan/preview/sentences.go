@@ -16,23 +16,23 @@ func (c *comparison) sentences() []string {
 	var lines []string
 	switch {
 	case c.Next == c.Edits:
-		return []string{"Nothing changes: it is so already."}
+		return []string{"Nothing changes: this is already the current state."}
 	case c.key != "":
-		lines = []string{c.sayKey()}
+		lines = []string{c.describeKey()}
 	case c.drainsInSteps():
-		lines = c.saySteps()
+		lines = c.describeSteps()
 	default:
-		lines = []string{c.sayMoved(), c.sayWhere(), c.sayStranded(), c.sayPins()}
+		lines = []string{c.describeMoved(), c.describeDestinations(), c.describeStranded(), c.describePins()}
 	}
-	lines = append(lines, c.sayUnhealthy(), strings.TrimSpace(c.sayOthers()+" "+c.sayOpen()), c.sayRebalance(), c.sayDoubt())
+	lines = append(lines, c.describeUnhealthy(), strings.TrimSpace(c.describeOthers()+" "+c.describeOpen()), c.describeRebalance(), c.describeUncertainty())
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
-func (c *comparison) sayKey() string {
+func (c *comparison) describeKey() string {
 	k := c.keyHash()
 	switch from, to := firstHome(&c.Before, k), firstHome(&c.After, k); {
 	case to == roost.NoNode || unhealthy(&c.After, to):
-		return fmt.Sprintf("%q has no healthy home then.", c.key)
+		return fmt.Sprintf("%q is left without a healthy home.", c.key)
 	case from == roost.NoNode:
 		return fmt.Sprintf("%q goes to %s.", c.key, c.name(to))
 	case from != to:
@@ -44,7 +44,7 @@ func (c *comparison) sayKey() string {
 	}
 }
 
-func (c *comparison) saySteps() []string {
+func (c *comparison) describeSteps() []string {
 	node, conns, groups := c.name(c.node), 0, 0
 	for _, n := range c.Loads {
 		if n.ID == node {
@@ -64,7 +64,7 @@ func (c *comparison) saySteps() []string {
 
 func (c *comparison) movesAny() bool { return c.slots.moved+c.exceptions.moved > 0 }
 
-func (c *comparison) sayMoved() string {
+func (c *comparison) describeMoved() string {
 	keys, slots := c.keys.moved-c.keys.stranded, c.slots.moved-c.slots.stranded
 	moved := c.subject(keys, slots, "gets", "get") + " a new home."
 	switch {
@@ -78,11 +78,11 @@ func (c *comparison) sayMoved() string {
 		}
 		return fmt.Sprintf("%s %s next request %s cold.", moved, whose, cold)
 	case slots > 0 && c.About:
-		return moved + " No key of the sample is in them."
+		return moved + " No sampled key is in those slots."
 	case slots > 0:
-		return moved + " No key in them is in use here."
+		return moved + " No key in those slots is in use on this balancer."
 	case c.exceptions.moved > c.exceptions.stranded:
-		return human.Plural(int(c.exceptions.moved-c.exceptions.stranded), "key that is placed apart from its slot gets", "keys that are placed apart from their slots get") + " a new home."
+		return human.Plural(int(c.exceptions.moved-c.exceptions.stranded), "individually placed key gets", "individually placed keys get") + " a new home."
 	case c.movesAny():
 		return ""
 	case c.InSteps:
@@ -93,7 +93,7 @@ func (c *comparison) sayMoved() string {
 	return "No key moves."
 }
 
-func (c *comparison) sayWhere() string {
+func (c *comparison) describeDestinations() string {
 	var nodes []string
 	named := 0.0
 	for i, to := range c.To {
@@ -122,24 +122,24 @@ func (c *comparison) sayWhere() string {
 	return "They go to " + list(nodes) + "."
 }
 
-func (c *comparison) sayStranded() string {
+func (c *comparison) describeStranded() string {
 	if c.keys.stranded+c.slots.stranded == 0 {
 		return ""
 	}
 	return c.subject(c.keys.stranded, c.slots.stranded, "is", "are") + " left without a healthy home."
 }
 
-// sayPins reports only the number of pinned keys, because the text is displayed and a key may be a
+// describePins reports only the number of pinned keys, because the text is displayed and a key may be a
 // session cookie.
-func (c *comparison) sayPins() string {
+func (c *comparison) describePins() string {
 	if len(c.Pins) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("The homes of %s change.", human.Plural(len(c.Pins), "pinned key", "pinned keys"))
 }
 
-// sayUnhealthy explains why a node will not receive the keys that the change assigns to it.
-func (c *comparison) sayUnhealthy() string {
+// describeUnhealthy explains why a node will not receive the keys that the change assigns to it.
+func (c *comparison) describeUnhealthy() string {
 	ref := c.node
 	if ex := c.After.Table.Exception(c.keyHash()); c.key != "" && ex != nil && len(ex.Homes) > 0 {
 		ref = ex.Homes[0]
@@ -156,7 +156,7 @@ func (c *comparison) sayUnhealthy() string {
 	return ""
 }
 
-func (c *comparison) sayOthers() string {
+func (c *comparison) describeOthers() string {
 	switch {
 	case c.keys.others+c.slots.others > 0:
 		return c.subject(c.keys.others, c.slots.others, "moves", "move") + " between other nodes."
@@ -170,23 +170,23 @@ func (c *comparison) sayOthers() string {
 	return ""
 }
 
-// sayOpen describes the effect on open requests and connections.
-func (c *comparison) sayOpen() string {
+// describeOpen describes the effect on open requests and connections.
+func (c *comparison) describeOpen() string {
 	hold, held := c.Change.(roost.SetHold)
 	switch {
 	case held && hold.Hold.Kind == roost.Down:
-		return "Open requests end where they are; long connections there are closed."
+		return "Open requests finish where they are; long connections there are closed."
 	case held && hold.Hold.Deadline > 0:
 		return fmt.Sprintf("Long connections that are still there after %v are closed.", hold.Hold.Deadline)
 	case c.movesAny() && c.hasGroups() && !c.startsRebalance() && !c.After.Settings.Moves.WhenIdle:
 		return "Long connections follow their keys."
 	case held || c.movesAny():
-		return "Open requests end where they are."
+		return "Open requests finish where they are."
 	}
 	return ""
 }
 
-func (c *comparison) sayRebalance() string {
+func (c *comparison) describeRebalance() string {
 	switch {
 	case !c.startsRebalance():
 		return ""
@@ -198,12 +198,12 @@ func (c *comparison) sayRebalance() string {
 	return "Then a rebalance evens out the nodes: groups with long connections move in steps."
 }
 
-func (c *comparison) sayDoubt() string {
+func (c *comparison) describeUncertainty() string {
 	switch {
 	case c.Foreign:
-		return "This balancer does not serve the pool, and knows neither its health nor its connections: ask one that does."
+		return "This balancer does not serve the pool, so it has no health or connection data for it: use a balancer that does."
 	case c.Differs:
-		return "The outcome may differ: the balancer that leads has other settings for the pool, or has not caught up."
+		return "The outcome may differ: the leader has other settings for the pool, or has not caught up."
 	}
 	return ""
 }

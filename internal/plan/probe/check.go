@@ -63,7 +63,7 @@ func (p *Prober) check(ctx context.Context, t *roost.Target) (memory float64, er
 		return 0, nil
 	}
 	if t.Settings.Kind == roost.HealthMQTT {
-		if err := askBroker(c); err != nil {
+		if err := checkMQTT(c); err != nil {
 			return 0, explain(ctx, t, "MQTT CONNECT", err)
 		}
 		return 0, nil
@@ -115,12 +115,12 @@ func (p *Prober) get(ctx context.Context, c net.Conn, t *roost.Target) (memory f
 	}
 	req := (&http.Request{Method: http.MethodGet, URL: u, Host: host(t), Close: true,
 		Header: http.Header{"User-Agent": {p.userAgent}, "Accept": {"*/*"}}}).WithContext(ctx)
-	if asksGRPC(t) {
+	if usesGRPC(t) {
 		makeHealthCall(req)
 	}
 	what := req.Method + " " + t.Settings.Path
 	send := sendHTTP1
-	if speaksHTTP2(c, t) {
+	if usesHTTP2(c, t) {
 		send = sendHTTP2
 	}
 	res, err := send(c, req)
@@ -185,7 +185,7 @@ func checkVersion(body []byte, minVersion string) error {
 	}
 	needed, ok := parseVersion(minVersion)
 	if !ok {
-		return fmt.Errorf("the least version %q is not a semantic version", minVersion)
+		return fmt.Errorf("minimum version %q is not a semantic version", minVersion)
 	}
 	if version.compare(needed) < 0 {
 		return fmt.Errorf("version %s, expected at least %s", answer.Version, minVersion)

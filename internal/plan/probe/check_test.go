@@ -46,7 +46,7 @@ func want(t *testing.T, got, want string) {
 	}
 }
 
-func TestAnswersAreJudgedByStatusAndVersion(t *testing.T) {
+func TestProbeChecksStatusAndVersion(t *testing.T) {
 	ok := [][2]int{{200, 299}}
 	for _, c := range []struct {
 		name   string
@@ -71,7 +71,7 @@ func TestAnswersAreJudgedByStatusAndVersion(t *testing.T) {
 		{"a version that is none", 200, `{"version":"latest"}`, nil, "0.0.235", `GET /version: version "latest" is not a semantic version`},
 		{"both, and the status is wrong", 500, `{"version":"0.0.235"}`, ok, "0.0.235", "GET /version: status 500, expected 200-299"},
 		{"both, and both are right", 200, `{"version":"0.0.236","other":[1]}`, ok, "0.0.235", "well"},
-		{"a least version that is none", 200, `{"version":"0.0.236"}`, nil, "new", `GET /version: the least version "new" is not a semantic version`},
+		{"a least version that is none", 200, `{"version":"0.0.236"}`, nil, "new", `GET /version: minimum version "new" is not a semantic version`},
 		{"JSON over the limit", 200, `{"x":"` + strings.Repeat("x", maxBody) + `","version":"1.0.0"}`, nil, "1.0.0", `GET /version: the body is not JSON with a "version"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestAnswersAreJudgedByStatusAndVersion(t *testing.T) {
 	}
 }
 
-func TestAProbeSaysWhoAsksAndClosesItsConnection(t *testing.T) {
+func TestProbeSendsUserAgentAndClosesConnection(t *testing.T) {
 	got := make(chan *http.Request, 2)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { got <- r }))
 	defer s.Close()
@@ -112,7 +112,7 @@ func TestAProbeSaysWhoAsksAndClosesItsConnection(t *testing.T) {
 	}
 }
 
-func TestAPathThatIsNoneIsSaid(t *testing.T) {
+func TestInvalidPathIsReported(t *testing.T) {
 	s := httptest.NewServer(http.NotFoundHandler())
 	defer s.Close()
 	tg := httpTarget(s.Listener.Addr().String())
@@ -164,7 +164,7 @@ func resets(c net.Conn) {
 	c.Close()
 }
 
-func TestNodesThatMisbehaveAreToldApart(t *testing.T) {
+func TestMisbehavingNodesGetDistinctReasons(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		serve   func(net.Conn)
@@ -195,7 +195,7 @@ func TestNodesThatMisbehaveAreToldApart(t *testing.T) {
 	}
 }
 
-func TestConnectingIsJudged(t *testing.T) {
+func TestConnectProbe(t *testing.T) {
 	gone := porttest.Free(t)
 	tcp := roost.Target{Settings: roost.HealthSettings{Kind: roost.HealthTCP, Timeout: patience}}
 
@@ -212,7 +212,7 @@ func TestConnectingIsJudged(t *testing.T) {
 	want(t, reason(t, tcp), "connect: fd00:ec2::254 is a link-local or metadata address, which is not dialled")
 }
 
-func TestUnixSocketsAreNodes(t *testing.T) {
+func TestUnixSocketsAreProbed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "n.sock")
 	tg := httpTarget("unix:" + path)
 	want(t, reason(t, tg), "connect: no such file or directory")
@@ -241,7 +241,7 @@ func TestIPv6NodesAreProbed(t *testing.T) {
 	want(t, reason(t, httpTarget(ln.Addr().String())), "well")
 }
 
-func TestErrorsOfTheNetworkReadAsSentences(t *testing.T) {
+func TestNetworkErrorsAreReadable(t *testing.T) {
 	tg := httpTarget("n:80")
 	for _, c := range []struct {
 		err  error
@@ -255,7 +255,7 @@ func TestErrorsOfTheNetworkReadAsSentences(t *testing.T) {
 	}
 }
 
-func TestTheShortageOfThisMachineIsNotTheNodesFault(t *testing.T) {
+func TestLocalResourceErrorsAreNotNodeFailures(t *testing.T) {
 	if err := explain(context.Background(), &roost.Target{}, "connect", &net.OpError{Err: syscall.EMFILE}); !isLocal(err) {
 		t.Errorf("%v is taken for the node's fault", err)
 	}

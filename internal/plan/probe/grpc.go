@@ -17,8 +17,8 @@ import (
 // https://github.com/grpc/grpc/blob/master/doc/health-checking.md.
 const healthPath = "/grpc.health.v1.Health/Check"
 
-// asksGRPC reports whether a target is probed with gRPC, which always uses HTTP/2.
-func asksGRPC(t *roost.Target) bool {
+// usesGRPC reports whether a target is probed with gRPC, which always uses HTTP/2.
+func usesGRPC(t *roost.Target) bool {
 	path, _, _ := strings.Cut(t.Settings.Path, "?")
 	return t.Settings.Kind == roost.HealthHTTP && path == healthPath
 }
@@ -52,18 +52,18 @@ func checkHealthAnswer(req *http.Request, res *http.Response, body []byte) error
 	case !called:
 		return nil
 	case status == "":
-		return errors.New("the answer is not gRPC's")
+		return errors.New("not a gRPC response")
 	case status == "12":
-		return errors.New("the server does not have gRPC's health service (grpc-status 12)")
+		return errors.New("the server does not implement the gRPC health service (grpc-status 12)")
 	case status == "5":
-		return errors.New("the server does not know this service (grpc-status 5)")
+		return errors.New("unknown service (grpc-status 5)")
 	case status != "0":
 		return fmt.Errorf("grpc-status %s: %s", status, message)
 	}
 	// After the 5-byte message prefix, a HealthCheckResponse has the status as field 1. The value 1
 	// is SERVING, and 0 is omitted.
 	if len(body) < 5 || !bytes.Equal(body[5:], []byte{1 << 3, 1}) {
-		return errors.New("the server says that it is not serving")
+		return errors.New("the server reports that it is not serving")
 	}
 	return nil
 }

@@ -33,20 +33,20 @@ func grpcServer(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Grpc-Status", "0")
 }
 
-func TestGRPCServersAreAskedByTheirOwnHealthService(t *testing.T) {
+func TestGRPCProbeUsesHealthService(t *testing.T) {
 	grpc := serveHTTP(t, nil, nil, grpcServer, onlyHTTP2)
 	older := serveHTTP(t, nil, nil, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Grpc-Status", "12") }, onlyHTTP2)
 	web := serveHTTP(t, nil, nil, func(w http.ResponseWriter, _ *http.Request) {}, onlyHTTP2)
 	const path = "/grpc.health.v1.Health/Check"
 	for _, c := range []struct{ addr, path, want string }{
 		{grpc, path, "well"},
-		{grpc, path + "?service=sick", "POST " + path + "?service=sick: the server says that it is not serving"},
-		{grpc, path + "?service=%3f", "POST " + path + "?service=%3f: the server says that it is not serving"},
-		{grpc, path + "?service=other", "POST " + path + "?service=other: the server does not know this service (grpc-status 5)"},
+		{grpc, path + "?service=sick", "POST " + path + "?service=sick: the server reports that it is not serving"},
+		{grpc, path + "?service=%3f", "POST " + path + "?service=%3f: the server reports that it is not serving"},
+		{grpc, path + "?service=other", "POST " + path + "?service=other: unknown service (grpc-status 5)"},
 		{grpc, "/healthz", "GET /healthz: status 415, expected 200-299; check a gRPC server with " + path},
-		{older, path, "POST " + path + ": the server does not have gRPC's health service (grpc-status 12)"},
+		{older, path, "POST " + path + ": the server does not implement the gRPC health service (grpc-status 12)"},
 		{older, "/healthz", "GET /healthz: grpc-status 12; check a gRPC server with " + path},
-		{web, path, "POST " + path + ": the answer is not gRPC's"},
+		{web, path, "POST " + path + ": not a gRPC response"},
 	} {
 		for _, protocol := range []roost.NodeProtocol{roost.ProtocolAuto, roost.ProtocolH2C} {
 			tg := httpTarget(c.addr)

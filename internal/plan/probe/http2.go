@@ -16,8 +16,8 @@ import (
 const h2 = "h2"
 
 var (
-	errNoHTTP2   = errors.New("the node does not speak HTTP/2, as the pool's protocol says")
-	errOnlyHTTP2 = errors.New("the node speaks HTTP/2 only; the pool needs protocol: h2c")
+	errNoHTTP2   = errors.New("the node does not support HTTP/2, which the pool's protocol requires")
+	errOnlyHTTP2 = errors.New("the node supports only HTTP/2; the pool needs protocol: h2c")
 )
 
 // alpnProtocols returns the protocols that a probe offers over TLS (ALPN, RFC 7301). A pool with an
@@ -27,7 +27,7 @@ func alpnProtocols(t *roost.Target) []string {
 	switch {
 	case t.Settings.Kind != roost.HealthHTTP:
 		return nil
-	case t.Settings.Protocol == roost.ProtocolH2C || asksGRPC(t):
+	case t.Settings.Protocol == roost.ProtocolH2C || usesGRPC(t):
 		return []string{h2}
 	case t.Settings.Protocol == roost.ProtocolAuto:
 		return []string{h2, "http/1.1"}
@@ -35,13 +35,13 @@ func alpnProtocols(t *roost.Target) []string {
 	return []string{"http/1.1"}
 }
 
-// speaksHTTP2 reports whether a probe uses HTTP/2 on c. That depends on the pool's settings for
+// usesHTTP2 reports whether a probe uses HTTP/2 on c. That depends on the pool's settings for
 // cleartext, and on ALPN for TLS.
-func speaksHTTP2(c net.Conn, t *roost.Target) bool {
+func usesHTTP2(c net.Conn, t *roost.Target) bool {
 	if secure, ok := c.(*tls.Conn); ok {
 		return secure.ConnectionState().NegotiatedProtocol == h2
 	}
-	return t.Settings.Protocol == roost.ProtocolH2C || asksGRPC(t)
+	return t.Settings.Protocol == roost.ProtocolH2C || usesGRPC(t)
 }
 
 // sendHTTP2 sends an HTTP/2 request on a new connection, starting with the preface (RFC 9113, 3.3).

@@ -63,8 +63,8 @@ func TestNodesAreProbedInTheProtocolOfTheirPool(t *testing.T) {
 	}{
 		{"HTTP/1.1, auto", clear1, roost.ProtocolAuto, "well"},
 		{"HTTP/1.1, http1", clear1, roost.ProtocolHTTP1, "well"},
-		{"HTTP/1.1, h2c", clear1, roost.ProtocolH2C, "GET /version: the node does not speak HTTP/2, as the pool's protocol says"},
-		{"HTTP/2, auto", greets, roost.ProtocolAuto, "GET /version: the node speaks HTTP/2 only; the pool needs protocol: h2c"},
+		{"HTTP/1.1, h2c", clear1, roost.ProtocolH2C, "GET /version: the node does not support HTTP/2, which the pool's protocol requires"},
+		{"HTTP/2, auto", greets, roost.ProtocolAuto, "GET /version: the node supports only HTTP/2; the pool needs protocol: h2c"},
 		{"HTTP/2, h2c", clear2, roost.ProtocolH2C, "well"},
 		{"TLS, HTTP/1.1, auto", secure1, roost.ProtocolAuto, "well"},
 		{"TLS, HTTP/1.1, http1", secure1, roost.ProtocolHTTP1, "well"},
@@ -94,7 +94,7 @@ func (p proxied) Accept() (net.Conn, error) {
 	return c, err
 }
 
-func TestAPROXYHeaderStandsBeforeHTTP2(t *testing.T) {
+func TestPROXYHeaderPrecedesHTTP2(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestAPROXYHeaderStandsBeforeHTTP2(t *testing.T) {
 	want(t, reason(t, tg), "well")
 }
 
-func TestNodesThatMisbehaveInHTTP2AreNotWell(t *testing.T) {
+func TestMisbehavingHTTP2NodesFailTheProbe(t *testing.T) {
 	tg := httpTarget(node(t, hangs))
 	tg.Settings.Protocol, tg.Settings.Timeout = roost.ProtocolH2C, hopeless
 	want(t, reason(t, tg), "GET /version: no answer within 50ms")

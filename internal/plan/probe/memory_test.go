@@ -9,7 +9,7 @@ import (
 	"roost"
 )
 
-func TestOnlyAFractionTellsMemory(t *testing.T) {
+func TestMemoryValueMustBeAFraction(t *testing.T) {
 	for body, want := range map[string]float64{
 		`{"memory": 0.98}`: 0.98, ` {"up":true, "memory" : 5e-1 }` + "\n": 0.5, `{"memory":1.0}`: 1,
 		`{"memory":1}`: 0, `{"memory":98}`: 0, `{"memory":73400320}`: 0, `{"memory":-0.5}`: 0, `{"memory":"0.9"}`: 0, `{"memory":null}`: 0,
@@ -21,7 +21,7 @@ func TestOnlyAFractionTellsMemory(t *testing.T) {
 	}
 }
 
-func TestEachResultHasTheMemoryOfItsAnswer(t *testing.T) {
+func TestResultCarriesReportedMemory(t *testing.T) {
 	for protocol, only := range map[roost.NodeProtocol]func(*http.Protocols){roost.ProtocolAuto: onlyHTTP1, roost.ProtocolH2C: onlyHTTP2} {
 		var asked atomic.Int32
 		tg := httpTarget(serveHTTP(t, nil, nil, func(w http.ResponseWriter, _ *http.Request) {

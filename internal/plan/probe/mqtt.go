@@ -15,12 +15,12 @@ const (
 	mqttDisconnect = "\xe0\x00"
 )
 
-var errNoConnack = errors.New("the answer is not a CONNACK")
+var errNoConnack = errors.New("the response is not a CONNACK")
 
-// askBroker sends a CONNECT and accepts any CONNACK as success, because the probe has no
+// checkMQTT sends a CONNECT and accepts any CONNACK as success, because the probe has no
 // credentials. That includes "server unavailable", which brokers return when they are full or busy;
 // marking such a broker dead would send all its devices to the others.
-func askBroker(c io.ReadWriter) error {
+func checkMQTT(c io.ReadWriter) error {
 	id := "roostprobe" + rand.Text()[:13] // a broker disconnects the older of two clients with the same ID
 	if _, err := io.WriteString(c, mqttConnect+id); err != nil {
 		return err

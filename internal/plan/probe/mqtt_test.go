@@ -27,21 +27,21 @@ func answerConnect(c net.Conn, answer string) (packet string) {
 	return string(head) + string(rest)
 }
 
-func TestAnyConnackIsASignOfLife(t *testing.T) {
+func TestAnyConnackPassesTheProbe(t *testing.T) {
 	for answer, found := range map[string]string{
 		"\x20\x02\x00\x00":     "well",
 		"\x20\x02\x00\x03":     "well", // server unavailable
 		"\x20\x02\x00\x05":     "well", // not authorised
 		"\x20\x03\x00\x84\x00": "well", // version 5 only
 		"\x20\x02":             "MQTT CONNECT: the node closed the connection",
-		"HTTP/1.1 400":         "MQTT CONNECT: the answer is not a CONNACK",
-		"  hello":              "MQTT CONNECT: the answer is not a CONNACK",
+		"HTTP/1.1 400":         "MQTT CONNECT: the response is not a CONNACK",
+		"  hello":              "MQTT CONNECT: the response is not a CONNACK",
 	} {
 		want(t, reason(t, mqttTarget(node(t, func(c net.Conn) { answerConnect(c, answer); c.Close() }))), found)
 	}
 }
 
-func TestABrokerThatHangsIsSilent(t *testing.T) {
+func TestHangingBrokerTimesOut(t *testing.T) {
 	tg := mqttTarget(node(t, hangs))
 	tg.Settings.Timeout = hopeless
 	if _, err := New(Options{}).check(t.Context(), &tg); err == nil || machineAnswered(err) {
@@ -49,7 +49,7 @@ func TestABrokerThatHangsIsSilent(t *testing.T) {
 	}
 }
 
-func TestEachProbeIsAClientOfItsOwnAlsoBehindPROXYAndTLS(t *testing.T) {
+func TestMQTTProbesUseUniqueClientIDsWithPROXYAndTLS(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	conf := &tls.Config{Certificates: []tls.Certificate{ca.Issue(t, nil, "127.0.0.1").Pair}}
 	heard := make(chan string, 2)
@@ -82,7 +82,7 @@ func FuzzAnswer(f *testing.F) {
 			io.Reader
 			io.Writer
 		}{bytes.NewReader(answer), io.Discard}
-		if askBroker(broker) == nil && answer[0] != 0x20 {
+		if checkMQTT(broker) == nil && answer[0] != 0x20 {
 			t.Error("taken for a CONNACK")
 		}
 		if used := memoryOf(answer); !(used >= 0 && used <= 1) {

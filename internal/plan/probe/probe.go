@@ -29,9 +29,9 @@ const (
 	// common limit.
 	maxProbes = 256
 
-	// firstWithin is the period over which the first probes are spread. It is short so that node
+	// firstProbeWithin is the period over which the first probes are spread. It is short so that node
 	// health is known soon after startup, but avoids a single burst.
-	firstWithin = 500 * time.Millisecond
+	firstProbeWithin = 500 * time.Millisecond
 
 	// jitter is the fraction by which each interval is randomly lengthened or shortened, so that
 	// balancers that start together do not stay synchronized.
@@ -178,7 +178,7 @@ func (s *schedule) run(ctx context.Context, p *Prober) {
 		<-s.after
 	}
 	interval := max(s.target.Settings.Interval, minInterval)
-	timer := time.NewTimer(rand.N(min(interval, firstWithin)))
+	timer := time.NewTimer(rand.N(min(interval, firstProbeWithin)))
 	defer timer.Stop()
 	urged := 0                // probes remaining in the current burst
 	var noUrgeUntil time.Time // Urge is ignored until then
@@ -237,7 +237,7 @@ func (p *Prober) probe(ctx context.Context, t *roost.Target) {
 		return
 	}
 	if p.cannotProbe.Swap(false) {
-		p.log.Info("health checks run again")
+		p.log.Info("health checks resumed")
 	}
 	r := roost.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: err == nil, At: time.Now().UnixNano(), Memory: memory}
 	if err != nil {

@@ -149,7 +149,7 @@ func TestFirstProbesComeSoonAndLaterOnesAtTheIntervalWithJitter(t *testing.T) {
 				gaps = append(gaps, at[i]-at[i-1])
 			}
 		}
-		if last := slices.Max(firsts); last >= firstWithin || last < firstWithin/2 {
+		if last := slices.Max(firsts); last >= firstProbeWithin || last < firstProbeWithin/2 {
 			t.Errorf("the last first probe came after %v", last)
 		}
 		if low, high := slices.Min(gaps), slices.Max(gaps); low < 8500*time.Millisecond || low > 9*time.Second || high > 11500*time.Millisecond || high < 11*time.Second {
@@ -178,7 +178,7 @@ func TestSlowProbesOfANodeNeverOverlap(t *testing.T) {
 	})
 }
 
-func TestNoMoreThanMaxProbesRunAtOnceAndAllComeToTurn(t *testing.T) {
+func TestConcurrentProbesAreLimitedWithoutStarvation(t *testing.T) {
 	if raced {
 		t.Skip("SKIP: crowded bubbles crash the race detector, golang/go#78156; the test runs without it")
 	}
@@ -218,7 +218,7 @@ func TestUnchangedTargetsKeepTheirSchedule(t *testing.T) {
 	})
 }
 
-func TestWhatIsFoundOfARemovedTargetIsNotReported(t *testing.T) {
+func TestResultOfRemovedTargetIsDropped(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		w.hang["n0:80"] = true
 		p.Set([]roost.Target{target(0, time.Second, 10*time.Second)})
@@ -287,7 +287,7 @@ func TestAnUrgedNodeIsProbedAtOnceAndInABurst(t *testing.T) {
 	})
 }
 
-func TestAShortageHereIsNotReportedAsAnyNodesState(t *testing.T) {
+func TestLocalResourceShortageProducesNoResult(t *testing.T) {
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		w.fail = &net.OpError{Op: "dial", Err: syscall.EMFILE}
 		p.Set([]roost.Target{target(0, time.Second, time.Second)})

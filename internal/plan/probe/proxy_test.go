@@ -19,7 +19,7 @@ func readOwnHeader(c net.Conn) bool {
 	return string(got) == want
 }
 
-func TestAProbeSpeaksForItselfToANodeThatWantsPROXYHeaders(t *testing.T) {
+func TestProbeSendsItsOwnPROXYHeader(t *testing.T) {
 	for version, header := range map[uint8]string{0: "", 1: "own addresses", 2: "\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00"} {
 		got := make(chan string, 2)
 		addr := node(t, func(c net.Conn) {

@@ -30,7 +30,7 @@ func secureNode(t *testing.T, conf *tls.Config) (addr string) {
 	return s.Listener.Addr().String()
 }
 
-func TestNodesUnderTLSAreProbedUnderTLSAndVerified(t *testing.T) {
+func TestTLSNodesAreProbedWithVerification(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	good := ca.Issue(t, nil, "127.0.0.1")
 	old := ca.Issue(t, func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }, "127.0.0.1")

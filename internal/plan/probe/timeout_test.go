@@ -12,7 +12,7 @@ import (
 	"roost"
 )
 
-func TestATimeoutOfTheNetworkIsNoAnswer(t *testing.T) {
+func TestNetworkTimeoutCountsAsNoAnswer(t *testing.T) {
 	target := &roost.Target{Settings: roost.HealthSettings{Timeout: time.Second}}
 	for _, c := range []struct {
 		err  error

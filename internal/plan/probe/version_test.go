@@ -11,7 +11,7 @@ var ascending = []string{"0.0.0", "0.0.9", "0.0.10", "0.0.235", "0.1.0", "1.0.0-
 	"1.0.0-beta", "1.0.0-beta.2", "1.0.0-beta.11", "1.0.0-beta.99999999999999999999", "1.0.0-beta.x", "1.0.0-rc.1", "1.0.0",
 	"1.0.1--", "1.0.1", strconv.FormatUint(math.MaxUint64, 10) + ".0.0"}
 
-func TestVersionsRankAsSemverSays(t *testing.T) {
+func TestVersionOrderFollowsSemver(t *testing.T) {
 	for i, a := range ascending {
 		for j, b := range ascending {
 			v, okv := parseVersion(a)
@@ -32,7 +32,7 @@ func TestVersionsRankAsSemverSays(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoVersionIsRefused(t *testing.T) {
+func TestInvalidVersionsAreRejected(t *testing.T) {
 	for _, s := range []string{"", "v", "1", "1.2", "1.2.3.4", "01.2.3", "1.02.3", "1.2.x", "-1.2.3", "+1.2.3", "1.2.3-", "1.2.3-a..b",
 		"1.2.3-01", "1.2.3+", "1.2.3+a_b", "1.2.3-é", " 1.2.3", "1.2.3 ", "vv1.2.3", "18446744073709551616.0.0", "latest"} {
 		if _, ok := parseVersion(s); ok {

@@ -50,7 +50,7 @@ func Mark(prev, next *roost.Edits, now int64, self roost.MemberID) (*roost.Edits
 	}
 	d, err := store.Diff(&roost.Edits{Pools: prev.Pools}, &roost.Edits{Rev: 1, Pools: next.Pools})
 	if err != nil {
-		return nil, fmt.Errorf("mark changes: %w", err)
+		return nil, fmt.Errorf("timestamp edits: %w", err)
 	}
 	s := nextStamp(prev, now, self)
 	marked := *next
@@ -251,6 +251,6 @@ func checkClock(e *roost.Edits, now int64) error {
 	if !tooFarAhead(last.Wall, now) {
 		return nil
 	}
-	return fmt.Errorf("merge edits: those of another balancer were marked at %s, by %q, which is more than %v ahead of this machine's clock: "+
-		"set right the clock that is wrong, and if it was the other balancer's, run 'roost store mend' there; until then nothing of them is taken", time.Unix(0, int64(min(last.Wall, 1<<63-1))).UTC().Format(time.RFC3339), last.By, MaxAhead)
+	return fmt.Errorf("merge edits: a peer's edits have the timestamp %s, from %q, which is more than %v ahead of this machine's clock: "+
+		"correct the wrong clock and, if it was the peer's, run 'roost store mend' there; until then all of the peer's edits are ignored", time.Unix(0, int64(min(last.Wall, 1<<63-1))).UTC().Format(time.RFC3339), last.By, MaxAhead)
 }

@@ -200,7 +200,7 @@ func weight(prev *roost.Edits, id roost.NodeID, w uint32) *roost.Edits {
 
 func weights(e *roost.Edits) map[roost.NodeID]uint32 { return e.Pools["fn"].Weights }
 
-func TestWhoWasAwayTooLongBringsNothingBack(t *testing.T) {
+func TestLongAbsentBalancerDoesNotResurrectEdits(t *testing.T) {
 	for _, away := range []time.Duration{20 * day, 29 * day, 31 * day, 400 * day} {
 		first := mark(t, nil, weight(&roost.Edits{}, "old", 5), noon, "lb1")
 		lb1 := merge(t, first, &roost.Edits{}, noon)
@@ -224,7 +224,7 @@ func TestWhoWasAwayTooLongBringsNothingBack(t *testing.T) {
 }
 
 // What was taken back is forgotten while the clocks of two balancers differ, and each goes on to take what the other has.
-func TestBalancersForgetAlikeWhateverTheirClocks(t *testing.T) {
+func TestTombstonesExpireConsistentlyDespiteClockSkew(t *testing.T) {
 	first := mark(t, nil, weight(&roost.Edits{}, "old", 5), noon, "lb1")
 	first = mark(t, first, weight(first, "old", 0), noon+1, "lb1")
 	for _, apart := range []time.Duration{time.Millisecond, 100 * time.Millisecond, MaxAhead} {
@@ -253,7 +253,7 @@ func TestBalancersForgetAlikeWhateverTheirClocks(t *testing.T) {
 }
 
 // One balancer has had edits for long when others merge it.
-func TestEditsFromBeforeThereWereOthersReachThem(t *testing.T) {
+func TestEditsFromBeforeClusteringReachPeers(t *testing.T) {
 	alone := &roost.Edits{Rev: 9, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Weights: map[roost.NodeID]uint32{"a": 1, "b": 2}}}}
 	other := mark(t, nil, weight(&roost.Edits{}, "b", 3), noon, "lb2")
 	for _, got := range []*roost.Edits{merge(t, alone, other, noon), merge(t, other, alone, noon)} {
@@ -263,7 +263,7 @@ func TestEditsFromBeforeThereWereOthersReachThem(t *testing.T) {
 	}
 }
 
-func TestTooMuchThatWasTakenBackIsForgottenOldestFirst(t *testing.T) {
+func TestExcessTombstonesAreDroppedOldestFirst(t *testing.T) {
 	e := &roost.Edits{Marks: map[roost.EditKey]roost.Stamp{}, Met: startOfDay(noon)}
 	key := func(i int) roost.EditKey { return roost.EditKey{Kind: "weight", Pool: "p", Name: fmt.Sprint(i)} }
 	for i := range MaxTombstones + 2 {
@@ -299,7 +299,7 @@ func TestAClockThatIsAheadIsNotFollowed(t *testing.T) {
 	}
 }
 
-func TestStoresKeepTheMarks(t *testing.T) {
+func TestStoresKeepEditTimestamps(t *testing.T) {
 	s := store.NewMemory()
 	defer s.Close()
 	one := mark(t, nil, weight(&roost.Edits{}, "a", 1), noon, "lb1")
@@ -315,7 +315,7 @@ func TestStoresKeepTheMarks(t *testing.T) {
 	}
 }
 
-func TestEditsGoOverTheWire(t *testing.T) {
+func TestEditsEncodingRoundTrip(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 3))
 	e := &roost.Edits{}
 	for i := range 100 {
@@ -334,12 +334,12 @@ func TestEditsGoOverTheWire(t *testing.T) {
 			t.Fatalf("the first %d bytes decode", n)
 		}
 	}
-	if _, err := Decode(append(slices.Clip(b), 0)); err == nil || !strings.Contains(err.Error(), "more behind") {
+	if _, err := Decode(append(slices.Clip(b), 0)); err == nil || !strings.Contains(err.Error(), "trailing data") {
 		t.Errorf("with a byte more: %v", err)
 	}
 }
 
-func TestEditsThatCannotBeAreRefusedAsAWhole(t *testing.T) {
+func TestInvalidEditsAreRejectedAsAWhole(t *testing.T) {
 	text := func(parts ...string) (s string) {
 		for _, p := range parts {
 			s += string(rune(len(p))) + p
@@ -348,13 +348,13 @@ func TestEditsThatCannotBeAreRefusedAsAWhole(t *testing.T) {
 	}
 	fine := "\x05" + text("weight", "p", "a", `{"weight":1}`)
 	for _, c := range []struct{ plain, want string }{
-		{"", "version is invalid"},
-		{"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "version is invalid"},
-		{fine + "\x09", "record 1 is cut off"},
+		{"", "invalid version"},
+		{"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "invalid version"},
+		{fine + "\x09", "record 1 is truncated"},
 		{fine + text("ban", "p", "a", `{}`), "a newer version of roost"},
 		{fine + text("weight", "p", "b", `{"weight":1,"until":2}`), "a newer version of roost"},
-		{fine + text("weight", "p", "a", `{"weight":2}`), "twice"},
-		{fine + text("mark_weight", "p", "a", `{"wall":1,"count":4294967297}`), "mark of weight"},
+		{fine + text("weight", "p", "a", `{"weight":2}`), "duplicate record"},
+		{fine + text("mark_weight", "p", "a", `{"wall":1,"count":4294967297}`), "timestamp for weight"},
 		{fine + text("mark_weight", "p", "a", `{"wall":1,"by":"`+strings.Repeat("b", 90)+`"}`), ""},
 	} {
 		e, err := decodePlain([]byte(c.plain))

@@ -44,7 +44,7 @@ func Encode(e *roost.Edits) ([]byte, error) {
 		return nil, err
 	}
 	if len(b) > maxPlain {
-		return nil, fmt.Errorf("encode edits: they take %d MiB, at most %d can be sent", len(b)>>20, maxPlain>>20)
+		return nil, fmt.Errorf("encode edits: size is %d MiB, but at most %d can be sent", len(b)>>20, maxPlain>>20)
 	}
 	out := bytes.NewBufferString(magic)
 	deflate, err := flate.NewWriter(out, flate.DefaultCompression)
@@ -78,7 +78,7 @@ func encodePlain(e *roost.Edits) ([]byte, error) {
 func Decode(b []byte) (*roost.Edits, error) {
 	deflated, ok := bytes.CutPrefix(b, []byte(magic))
 	if !ok {
-		return nil, errors.New("decode edits: they are none, or of a newer version")
+		return nil, errors.New("decode edits: unknown format or newer version")
 	}
 	rest := bytes.NewReader(deflated)
 	b, err := io.ReadAll(io.LimitReader(flate.NewReader(rest), maxPlain+1))
@@ -86,9 +86,9 @@ func Decode(b []byte) (*roost.Edits, error) {
 	case err != nil:
 		return nil, fmt.Errorf("decode edits: %w", err)
 	case len(b) > maxPlain:
-		return nil, fmt.Errorf("decode edits: they take more than %d MiB", maxPlain>>20)
+		return nil, fmt.Errorf("decode edits: larger than %d MiB", maxPlain>>20)
 	case rest.Len() > 0:
-		return nil, errors.New("decode edits: there is more behind them")
+		return nil, errors.New("decode edits: trailing data")
 	}
 	e, err := decodePlain(b)
 	if err != nil {
@@ -101,7 +101,7 @@ func Decode(b []byte) (*roost.Edits, error) {
 func decodePlain(b []byte) (*roost.Edits, error) {
 	rev, n := binary.Uvarint(b)
 	if n <= 0 || rev > maxRev {
-		return nil, errors.New("their version is invalid")
+		return nil, errors.New("invalid version")
 	}
 	var records []store.Record
 	for b = b[n:]; len(b) > 0; {
@@ -109,19 +109,19 @@ func decodePlain(b []byte) (*roost.Edits, error) {
 		for i := range texts {
 			size, n := binary.Uvarint(b)
 			if n <= 0 || size > uint64(len(b)-n) {
-				return nil, fmt.Errorf("record %d is cut off", len(records))
+				return nil, fmt.Errorf("record %d is truncated", len(records))
 			}
 			texts[i], b = string(b[n:n+int(size)]), b[n+int(size):]
 		}
 		records = append(records, store.Record{Key: store.Key{Kind: texts[0], Pool: roost.PoolID(texts[1]), Name: texts[2]}, Value: texts[3]})
 	}
-	e, err := store.Decode("another balancer's", rev, records)
+	e, err := store.Decode("peer's edits", rev, records)
 	if err != nil {
 		return nil, err
 	}
 	for k, s := range e.Marks {
 		if s.Count > maxCount || len(s.By) > store.MaxName {
-			return nil, fmt.Errorf("the mark of %s cannot be", store.Key(k))
+			return nil, fmt.Errorf("invalid timestamp for %s", store.Key(k))
 		}
 	}
 	return e, nil

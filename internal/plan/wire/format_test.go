@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "rewrite the messages in testdata; older
 
 // Balancers of the released version read and write what stands in testdata. A field may be added there. None may be renamed, or change
 // its kind or its meaning.
-func TestMessagesAreThoseOfTheReleasedVersion(t *testing.T) {
+func TestMessageFormatMatchesReleasedVersion(t *testing.T) {
 	for _, x := range []struct {
 		name  string
 		value any // a pointer

@@ -17,7 +17,7 @@ func sampleLoads() loads.Report {
 	}}
 }
 
-func TestLoadReportKeepsItsBytes(t *testing.T) {
+func TestLoadReportEncodingIsStable(t *testing.T) {
 	const want = "0102030405060708" + "0009" + "0003" + "01" + "41c80000" + "00ff33" + "a1a2a3a4" +
 		"0000000000000001" + "0000" + "0001" + "00" + "00000000" + "00"
 	b := EncodeLoads(sampleLoads())

@@ -50,7 +50,7 @@ func Encode(message any) (topic string, body []byte) {
 	case []control.NodeReport:
 		topic = reportsTopic
 	default:
-		panic(fmt.Sprintf("wire: a %T is not told", message))
+		panic(fmt.Sprintf("wire: cannot encode message type %T", message))
 	}
 	body, err := json.Marshal(message)
 	if err != nil {
@@ -81,7 +81,7 @@ func Decode(topic string, body []byte) (message any, err error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read what a balancer says of its %s: %w", topic, err)
+		return nil, fmt.Errorf("decode a peer's %s message: %w", topic, err)
 	}
 	return message, nil
 }
@@ -133,7 +133,7 @@ type EncodedTable struct {
 	Bytes []byte // output of place.Encode or place.Delta
 }
 
-var errTruncated = errors.New("the answer is cut off")
+var errTruncated = errors.New("truncated response")
 
 // Encode encodes the manifest and the tables, each with a length prefix. A table's length is
 // shifted left by one bit, and the low bit is set for a delta.
@@ -168,7 +168,7 @@ func DecodeAnswer(b []byte) (a Answer, err error) {
 	if err != nil {
 		return a, err
 	}
-	a.Manifest, err = store.DecodeManifest("the answer", manifest)
+	a.Manifest, err = store.DecodeManifest("peer's response", manifest)
 	if err != nil {
 		return a, err
 	}

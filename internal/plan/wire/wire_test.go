@@ -8,7 +8,7 @@ import (
 	"roost/internal/plan/control"
 )
 
-func TestWhatIsToldComesBack(t *testing.T) {
+func TestMessageRoundTrip(t *testing.T) {
 	node := roost.Node{ID: "n", Addr: "10.0.0.1:80", Zone: "z", Weight: 500, Host: "lb", Sleeps: true, Sources: []roost.Source{{Kind: "file", From: "lb1", Rev: 3}},
 		Holds: []roost.Hold{{Kind: roost.Draining, Cause: "agent", Since: roost.Stamp{Wall: 1 << 63, Count: 2, By: "lb"}, Deadline: 5}}}
 	for _, message := range []any{
@@ -32,7 +32,7 @@ func TestWhatIsToldComesBack(t *testing.T) {
 	}
 }
 
-func TestAnswersComeBack(t *testing.T) {
+func TestAnswerRoundTrip(t *testing.T) {
 	a := Answer{Manifest: &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 2, Seq: 3, Leader: roost.Incarnation{4}}, Voters: []roost.MemberID{"a", "b"},
 		Silent: []roost.MemberID{"b"}, Tables: map[roost.PoolID]roost.Digest{"fn": {1}, "ws": {2}}},
 		Tables: []EncodedTable{{false, []byte("whole")}, {true, []byte("delta")}, {true, []byte{}}}}

@@ -45,10 +45,10 @@ const (
 	User     = "roost"
 	Password = "s3cret@/:?%#"
 
-	// startLimit is the timeout for initializing a server and for it to respond, allowing for a
+	// startTimeout is the timeout for initializing a server and for it to respond, allowing for a
 	// busy machine.
-	startLimit = time.Minute
-	stopLimit  = 20 * time.Second // timeout for a server to stop
+	startTimeout = time.Minute
+	stopTimeout  = 20 * time.Second // timeout for a server to stop
 )
 
 // Server is a database server, running or stopped.
@@ -152,14 +152,14 @@ func (s *Server) command(ctx context.Context, name string, args ...string) *exec
 	cmd := exec.CommandContext(ctx, find(name), args...)
 	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "HOME="+s.dir, "TMPDIR="+s.dir, "LC_ALL=C")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: other()}
-	endWithUs(cmd)
+	killWithParent(cmd)
 	return cmd
 }
 
 // prepare initializes the server's data files.
 func (s *Server) prepare() {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), startLimit)
+	ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
 	defer cancel()
 	var cmd *exec.Cmd
 	if s.Kind == PostgreSQL {
@@ -203,7 +203,7 @@ func (s *Server) Restart(options ...string) {
 	go func() { ended <- cmd.Wait() }() // Server.end waits for this goroutine
 	s.cmd, s.ended = cmd, ended
 
-	ctx, cancel := context.WithTimeout(s.t.Context(), startLimit)
+	ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
 	defer cancel()
 	db := s.Admin("")
 	defer db.Close()
@@ -304,8 +304,8 @@ func (s *Server) end(how syscall.Signal) {
 	}
 	select {
 	case <-s.ended:
-	case <-time.After(stopLimit):
-		s.t.Errorf("%s did not end within %v", s.Kind, stopLimit)
+	case <-time.After(stopTimeout):
+		s.t.Errorf("%s did not end within %v", s.Kind, stopTimeout)
 		s.signal(syscall.SIGKILL)
 		<-s.ended
 	}
@@ -316,7 +316,7 @@ func (s *Server) end(how syscall.Signal) {
 // response.
 func (s *Server) Pause() {
 	s.signal(syscall.SIGSTOP)
-	Halted(s.t, append(kin(s.cmd.Process.Pid), s.cmd.Process.Pid)...)
+	Halted(s.t, append(childPIDs(s.cmd.Process.Pid), s.cmd.Process.Pid)...)
 }
 
 func (s *Server) Resume() { s.signal(syscall.SIGCONT) }
@@ -327,9 +327,9 @@ func Halted(t testing.TB, pids ...int) {
 	t.Helper()
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
-	for end := time.Now().Add(stopLimit); slices.ContainsFunc(pids, func(pid int) bool { return !halted(pid) }); <-poll.C {
+	for end := time.Now().Add(stopTimeout); slices.ContainsFunc(pids, func(pid int) bool { return !halted(pid) }); <-poll.C {
 		if time.Now().After(end) {
-			t.Fatalf("processes %v still run %v after SIGSTOP", pids, stopLimit)
+			t.Fatalf("processes %v still run %v after SIGSTOP", pids, stopTimeout)
 		}
 	}
 }
@@ -338,11 +338,11 @@ func Halted(t testing.TB, pids ...int) {
 // fork new children in the meantime.
 func (s *Server) signal(sig syscall.Signal) {
 	pid := s.cmd.Process.Pid
-	children := kin(pid)
+	children := childPIDs(pid)
 	if err := s.cmd.Process.Signal(sig); err != nil {
 		s.t.Errorf("%v for %s: %v", sig, s.Kind, err)
 	}
-	for _, child := range append(children, kin(pid)...) {
+	for _, child := range append(children, childPIDs(pid)...) {
 		syscall.Kill(child, sig)
 	}
 }

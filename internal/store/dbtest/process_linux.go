@@ -11,16 +11,16 @@ import (
 	"syscall"
 )
 
-// endWithUs makes a server exit when its parent process dies for any reason. The server gets its
+// killWithParent makes a server exit when its parent process dies for any reason. The server gets its
 // own process group, so that it is not woken from SIGSTOP when another of our processes exits: the
 // kernel wakes process groups that it considers orphaned.
-func endWithUs(cmd *exec.Cmd) {
+func killWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr.Setpgid = true
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // PostgreSQL then stops its child processes
 }
 
-// kin returns the children of a process. PostgreSQL has one per connection.
-func kin(pid int) []int {
+// childPIDs returns the children of a process. PostgreSQL has one per connection.
+func childPIDs(pid int) []int {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
 	var all []int
 	for _, f := range strings.Fields(string(text)) {

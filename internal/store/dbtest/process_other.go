@@ -4,8 +4,8 @@ package dbtest
 
 import "os/exec"
 
-func endWithUs(*exec.Cmd) {}
+func killWithParent(*exec.Cmd) {}
 
-func kin(int) []int { return nil }
+func childPIDs(int) []int { return nil }
 
 func halted(int) bool { return true }

@@ -15,7 +15,7 @@ import (
 func (s *Server) Standby() *Server {
 	s.t.Helper()
 	standby := create(s.t, PostgreSQL, s.options...)
-	ctx, cancel := context.WithTimeout(s.t.Context(), startLimit)
+	ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
 	defer cancel()
 	cmd := standby.command(ctx, "pg_basebackup", "-D", "data", "-R", "-X", "stream", "-c", "fast", "-d", s.URL(fmt.Sprint("127.0.0.1:", s.Port), "postgres"))
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -36,28 +36,28 @@ func (a *address) String() string {
 func parse(text string) (*address, error) {
 	scheme, _, _ := strings.Cut(text, "://")
 	if scheme != "etcd" && scheme != "etcds" {
-		return nil, errors.New("its address does not begin with etcd:// or etcds://")
+		return nil, errors.New("address does not begin with etcd:// or etcds://")
 	}
 	parts, err := dburl.Parse(text)
 	if err != nil {
-		return nil, fmt.Errorf("its address is no URL: %w", err)
+		return nil, fmt.Errorf("address is not a valid URL: %w", err)
 	}
 	a := &address{hosts: parts.Hosts, prefix: defaultPrefix, user: parts.User, password: parts.Password}
 	parts.User, parts.Password, parts.Hosts = "", "", "host" // net/url supports only one host
 	u, err := url.Parse(parts.String())
 	if err != nil || u.Fragment != "" {
-		return nil, errors.New("its address is no URL: write special characters of the prefix as %23 and the like")
+		return nil, errors.New("address is not a valid URL: percent-encode special characters in the prefix, as in %23 and so on")
 	}
 	if p := strings.Trim(u.Path, "/"); p != "" {
 		a.prefix = "/" + p + "/"
 	}
 	if (a.user == "") != (a.password == "") {
-		return nil, errors.New("its address has a user without a password, or a password without a user")
+		return nil, errors.New("address has a user without a password, or a password without a user")
 	}
 	q := u.Query()
 	for option := range q {
 		if option != "ca" && option != "cert" && option != "key" {
-			return nil, fmt.Errorf("its address has the option %q: there are ca, cert and key", option)
+			return nil, fmt.Errorf("address has the unknown option %q: valid options are ca, cert and key", option)
 		}
 	}
 	if scheme == "etcds" || len(q) > 0 {
@@ -86,7 +86,7 @@ func hostPort(text string) (string, error) {
 		host, port = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"), defaultPort
 	}
 	if _, err := net.LookupPort("tcp", port); err != nil || host == "" || strings.ContainsAny(host, "[]") || strings.Contains(host, ":") && net.ParseIP(host) == nil {
-		return "", fmt.Errorf("its address has a host %q: want name:port, with commas between several", text)
+		return "", fmt.Errorf("address has the invalid host %q: want name:port, with commas between several", text)
 	}
 	return net.JoinHostPort(host, port), nil
 }
@@ -106,7 +106,7 @@ func tlsConfig(ca, cert, key string) (*tls.Config, error) {
 		}
 	}
 	if (cert == "") != (key == "") {
-		return nil, errors.New("its address has a certificate without a key, or a key without a certificate")
+		return nil, errors.New("address has a certificate without a key, or a key without a certificate")
 	}
 	if cert != "" {
 		load := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {

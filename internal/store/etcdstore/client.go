@@ -108,14 +108,14 @@ func (c *client) post(ctx context.Context, at int, token, path string, question,
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	switch {
 	case err != nil:
-		return fmt.Errorf("read the answer of %s: %w", c.endpoints[at], err)
+		return fmt.Errorf("read the response from %s: %w", c.endpoints[at], err)
 	case len(text) > maxAnswer:
-		return &failure{resp.StatusCode, fmt.Sprintf("an answer of more than %d MiB", maxAnswer>>20)}
+		return &failure{resp.StatusCode, fmt.Sprintf("response is larger than %d MiB", maxAnswer>>20)}
 	case resp.StatusCode != http.StatusOK:
 		return readFailure(resp.StatusCode, text)
 	}
 	if err := json.Unmarshal(text, answer); err != nil {
-		return &failure{resp.StatusCode, "an answer that is not etcd's: " + err.Error()}
+		return &failure{resp.StatusCode, "not an etcd response: " + err.Error()}
 	}
 	return nil
 }

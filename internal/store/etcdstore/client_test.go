@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-func TestFailuresAreReadInEveryShape(t *testing.T) {
+func TestErrorResponsesAreParsedInEveryFormat(t *testing.T) {
 	for _, c := range []struct {
 		status     int
 		text, want string
 		away       bool
 	}{
-		{503, `{"error":"etcdserver: no leader","message":"etcdserver: no leader","code":14}`, noLeader, true},                 // 3.4, 3.5
-		{503, `{"code":14,"message":"etcdserver: no leader","details":[]}`, noLeader, true},                                    // 3.6
-		{404, `{"error":{"grpc_code":5,"http_code":404,"message":"etcdserver: requested lease not found"}}`, leaseOver, false}, // renewing
-		{404, `{"error":{"code":5,"message":"etcdserver: requested lease not found"}}`, leaseOver, false},                      // 3.6
+		{503, `{"error":"etcdserver: no leader","message":"etcdserver: no leader","code":14}`, noLeader, true},                     // 3.4, 3.5
+		{503, `{"code":14,"message":"etcdserver: no leader","details":[]}`, noLeader, true},                                        // 3.6
+		{404, `{"error":{"grpc_code":5,"http_code":404,"message":"etcdserver: requested lease not found"}}`, leaseNotFound, false}, // renewing
+		{404, `{"error":{"code":5,"message":"etcdserver: requested lease not found"}}`, leaseNotFound, false},                      // 3.6
 		{404, "404 page not found\n", noGateway, false},
 		{502, "<html>\n<h1>nobody there</h1>", `HTTP status 502: "<html>"`, true},
 		{500, strings.Repeat("x", 1<<20), strings.Repeat("x", maxMessage) + `"`, false},
@@ -41,7 +41,7 @@ func TestFailuresAreReadInEveryShape(t *testing.T) {
 }
 
 // What answers need not be etcd.
-func TestAnswersOfStrangers(t *testing.T) {
+func TestResponsesFromNonEtcdServers(t *testing.T) {
 	chunk := make([]byte, 1<<20)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -62,7 +62,7 @@ func TestAnswersOfStrangers(t *testing.T) {
 	defer s.Close()
 	c := newClient(&address{endpoints: []string{s.URL}})
 	defer c.http.CloseIdleConnections()
-	for path, want := range map[string]string{"endless": "an answer of more than", "elsewhere": "HTTP status 307", "hello": "not etcd's"} {
+	for path, want := range map[string]string{"endless": "response is larger than", "elsewhere": "HTTP status 307", "hello": "not an etcd response"} {
 		if err := c.request(t.Context(), path, struct{}{}, &struct{}{}); !hasMessage(err, want) {
 			t.Errorf("%s: %v", path, err)
 		}

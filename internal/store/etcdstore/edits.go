@@ -66,7 +66,7 @@ func toPages(records []store.Record) (pages map[string]string, index string, err
 
 func (d *database) Load(ctx context.Context) (e *roost.Edits, err error) {
 	err = d.track(ctx, func(ctx context.Context) error {
-		const doing = "load what was changed"
+		const doing = "load edits"
 		return d.readConsistent(ctx, doing, []string{keyRevision, keyIndex}, func(now *view) error {
 			rev, err := d.revision(now)
 			if err != nil {
@@ -96,7 +96,7 @@ func (d *database) records(index string, found []keyValue) (records []store.Reco
 	for name := range strings.FieldsSeq(index) {
 		page, ok := pages[name]
 		if !ok {
-			return nil, d.corrupt(keyPages+name, errors.New("it is not there"))
+			return nil, d.corrupt(keyPages+name, errors.New("key is missing"))
 		}
 		lines := json.NewDecoder(bytes.NewReader(page))
 		for {

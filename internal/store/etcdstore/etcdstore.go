@@ -99,7 +99,7 @@ func (d *database) identify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = d.update(ctx, "make it", []string{keyStore}, func(now *view) ([]change, error) {
+	_, err = d.update(ctx, "create", []string{keyStore}, func(now *view) ([]change, error) {
 		if now.value(keyStore) != "" { // another balancer may have just created it
 			return nil, nil
 		}
@@ -108,7 +108,7 @@ func (d *database) identify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	now, err := d.get(ctx, "open it", keyStore)
+	now, err := d.get(ctx, "open", keyStore)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (d *database) identify(ctx context.Context) error {
 		return d.corrupt(keyStore, err)
 	}
 	if stored.Version > version {
-		return &store.Error{Kind: store.Newer, Store: d.name, Err: fmt.Errorf("its layout is version %d, this binary knows %d", stored.Version, version)}
+		return &store.Error{Kind: store.Newer, Store: d.name, Err: fmt.Errorf("layout is version %d, but this binary supports %d", stored.Version, version)}
 	}
 	if err := errors.Join(unhex(d.id[:], stored.ID), unhex(d.secret[:], stored.Secret)); err != nil {
 		return d.corrupt(keyStore, err)
@@ -150,7 +150,7 @@ func (d *database) track(ctx context.Context, f func(context.Context) error) err
 	d.mu.Lock()
 	if d.closed {
 		d.mu.Unlock()
-		return &store.Error{Kind: store.Unavailable, Store: d.name, Err: errors.New("it is closed")}
+		return &store.Error{Kind: store.Unavailable, Store: d.name, Err: errors.New("store is closed")}
 	}
 	d.calls.Add(1)
 	d.mu.Unlock()

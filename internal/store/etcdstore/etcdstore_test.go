@@ -74,7 +74,7 @@ func keysBelow(t *testing.T, d *database, below string) int {
 	return len(v.below[below])
 }
 
-func TestASaveOfAnySizeIsOneChange(t *testing.T) {
+func TestSaveOfAnySizeIsAtomic(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t)
 	d, other := openAt(t, e.URL()), openAt(t, e.URL())
@@ -117,7 +117,7 @@ func TestASaveOfAnySizeIsOneChange(t *testing.T) {
 	}
 }
 
-func TestWhatACrashLeftIsDroppedByTheNextChange(t *testing.T) {
+func TestNextChangeDeletesCrashLeftovers(t *testing.T) {
 	t.Parallel()
 	d := openAt(t, etcdtest.Start(t).URL())
 	for i := range 200 { // more than a transaction takes
@@ -140,7 +140,7 @@ func TestWhatACrashLeftIsDroppedByTheNextChange(t *testing.T) {
 }
 
 // Writers make the same few edits again and again, so that each drops pages that another is about to name.
-func TestPagesThatAreNamedAreNeverDropped(t *testing.T) {
+func TestReferencedPagesAreNeverDeleted(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t)
 	const writers, rounds = 4, 25
@@ -172,7 +172,7 @@ func TestPagesThatAreNamedAreNeverDropped(t *testing.T) {
 	}
 }
 
-func TestAtRestNothingIsWritten(t *testing.T) {
+func TestIdleStoreWritesNothing(t *testing.T) {
 	t.Parallel()
 	d := openAt(t, etcdtest.Start(t).URL())
 	rest := func() int64 {
@@ -200,7 +200,7 @@ func (f roundTripper) RoundTrip(req *http.Request) (*http.Response, error) { ret
 
 // A transaction whose answer is lost is made again, finds that it is no longer what it was, and must not take that for a
 // conflict.
-func TestALostAnswerIsNoConflict(t *testing.T) {
+func TestRetryAfterLostResponseIsNotAConflict(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t)
 	d := openAt(t, e.URL())
@@ -236,7 +236,7 @@ func TestALostAnswerIsNoConflict(t *testing.T) {
 	}
 }
 
-func TestAnotherStoreInItsPlaceIsNotTakenForIt(t *testing.T) {
+func TestReplacedStoreIsDetected(t *testing.T) {
 	t.Parallel()
 	d := openAt(t, etcdtest.Start(t).URL())
 	save(t, d, nil, pins(1, 1))
@@ -245,7 +245,7 @@ func TestAnotherStoreInItsPlaceIsNotTakenForIt(t *testing.T) {
 		t.Errorf("without its keys: %v", err)
 	}
 	ask(t, d, "kv/put", keyPut{Key: []byte(d.prefix + keyStore), Value: []byte(`{"version":1}`)}, &struct{}{})
-	if _, err := d.Load(t.Context()); err == nil || !strings.Contains(err.Error(), "another store") {
+	if _, err := d.Load(t.Context()); err == nil || !strings.Contains(err.Error(), "a different store") {
 		t.Errorf("with another's: %v", err)
 	}
 	address := strings.TrimPrefix(d.name, "store ")

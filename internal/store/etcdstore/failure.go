@@ -21,22 +21,22 @@ func (f *failure) Error() string { return f.message }
 
 // etcd's error messages, unchanged since 3.4 (see its rpctypes/error.go).
 const (
-	noSpace     = "database space exceeded"
-	corrupt     = "corrupt cluster"
-	noLeader    = "no leader"
-	timedOut    = "request timed out" // while waiting for a quorum
-	noUser      = "user name is empty"
-	badPassword = "authentication failed"
-	badToken    = "invalid auth token"
-	oldToken    = "revision of auth store is old"
-	denied      = "permission denied"
-	tooLarge    = "request is too large"
-	tooMany     = "too many operations"
-	compacted   = "revision has been compacted"
-	leaseOver   = "requested lease not found"
-	namedCert   = "CommonName of client"
+	noSpace           = "database space exceeded"
+	corrupt           = "corrupt cluster"
+	noLeader          = "no leader"
+	timedOut          = "request timed out" // while waiting for a quorum
+	noUser            = "user name is empty"
+	badPassword       = "authentication failed"
+	badToken          = "invalid auth token"
+	oldToken          = "revision of auth store is old"
+	denied            = "permission denied"
+	tooLarge          = "request is too large"
+	tooMany           = "too many operations"
+	compacted         = "revision has been compacted"
+	leaseNotFound     = "requested lease not found"
+	certHasCommonName = "CommonName of client"
 
-	noGateway = "it has no JSON gateway" // our own message for HTTP 404
+	noGateway = "server has no JSON gateway" // our own message for HTTP 404
 )
 
 // maxMessage is the maximum number of bytes kept from a response that does not come from etcd, such
@@ -108,19 +108,19 @@ func (d *database) storeError(ctx context.Context, doing string, err error) erro
 	case hasMessage(err, corrupt):
 		kind, advice = store.Corrupt, "etcd's members disagree about their data"
 	case hasMessage(err, noLeader, timedOut):
-		advice = "etcd has no majority: start its members that are away"
+		advice = "etcd has no majority: start the members that are down"
 	case hasMessage(err, noUser, badPassword, denied, badToken):
-		advice = "give the store's address a user and a password that may read and write all below " + d.prefix
-	case hasMessage(err, namedCert):
+		advice = "give the store's address a user and a password that may read and write all keys under " + d.prefix
+	case hasMessage(err, certHasCommonName):
 		advice = "give the store's address a certificate without a common name, and a user and a password"
 	case hasMessage(err, tooLarge, tooMany):
-		advice = "let etcd take requests of 1.5 MiB and 128 operations, which it does by default"
+		advice = "let etcd accept requests of 1.5 MiB and 128 operations, which it does by default"
 	case hasMessage(err, noGateway):
 		advice = "let etcd serve its gateway (--enable-grpc-gateway), which it does by default"
 	case isTimeout(err):
-		advice = "etcd does not answer"
+		advice = "etcd is not responding"
 	case isUnavailable(err):
-		advice = "no endpoint of etcd answers"
+		advice = "no etcd endpoint is responding"
 	}
 	if advice != "" {
 		err = fmt.Errorf("%s: %w", advice, err)

@@ -43,7 +43,7 @@ func fails(t *testing.T, err error, kind store.Kind, says string) {
 	}
 }
 
-func TestEtcdIsKilledAndBack(t *testing.T) {
+func TestRecoversAfterEtcdRestart(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t)
 	d := openAt(t, e.URL())
@@ -62,7 +62,7 @@ func TestEtcdIsKilledAndBack(t *testing.T) {
 		for {
 			next := pins(now.Rev+1, 300)
 			if err := d.Save(t.Context(), now, next); err != nil {
-				fails(t, err, store.Unavailable, "no endpoint of etcd answers")
+				fails(t, err, store.Unavailable, "no etcd endpoint is responding")
 				break
 			}
 			now, acked = next, next
@@ -89,7 +89,7 @@ func TestEtcdHangs(t *testing.T) {
 		t.Errorf("Save returned %v, want the context's error", err)
 	}
 	_, err := d.Peek(t.Context())
-	fails(t, err, store.Unavailable, "answer")
+	fails(t, err, store.Unavailable, "responding")
 	e.Resume()
 	if e := back(t, d); e.Rev != 1 {
 		t.Errorf("it is at revision %d", e.Rev)
@@ -134,7 +134,7 @@ func TestAClusterLosesMembers(t *testing.T) {
 	for { // until the last one knows that it leads nobody
 		_, err := d.Load(t.Context())
 		if err != nil && strings.Contains(err.Error(), "no majority") {
-			fails(t, err, store.Unavailable, "start its members")
+			fails(t, err, store.Unavailable, "start the members")
 			break
 		}
 		if time.Now().After(end) {
@@ -210,7 +210,7 @@ func TestPasswords(t *testing.T) {
 	for user, says := range map[string]string{
 		"":                      "a user and a password",
 		"root:wrongword@":       "a user and a password",
-		"stranger:pass%25word@": "read and write all below /roost/",
+		"stranger:pass%25word@": "read and write all keys under /roost/",
 		"root:pass%word%40@":    "%25",
 		"root@":                 "without a password",
 	} {
@@ -250,7 +250,7 @@ func TestTLS(t *testing.T) {
 	save(t, d, pins(1, 1), pins(2, 1))
 }
 
-func TestWithoutItsGatewayEtcdSaysSo(t *testing.T) {
+func TestMissingGatewayIsReported(t *testing.T) {
 	t.Parallel()
 	_, err := Open(t.Context(), etcdtest.Start(t, "--enable-grpc-gateway=false").URL())
 	fails(t, err, store.Unavailable, "--enable-grpc-gateway")

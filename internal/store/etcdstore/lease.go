@@ -38,7 +38,7 @@ func (d *database) lastLease(now *view) (store.Lease, error) {
 
 func (d *database) Peek(ctx context.Context) (p store.Peek, err error) {
 	err = d.track(ctx, func(ctx context.Context) error {
-		now, err := d.get(ctx, "look at it", keyRevision, keyEpoch, keyLast, keyHeld)
+		now, err := d.get(ctx, "check for changes", keyRevision, keyEpoch, keyLast, keyHeld)
 		if err != nil {
 			return err
 		}
@@ -67,7 +67,7 @@ func (d *database) Lead(ctx context.Context, b store.Bid) (l store.Lease, err er
 	if err := b.Check(d.name); err != nil {
 		return l, err
 	}
-	const doing = "take the lease"
+	const doing = "acquire the lease"
 	err = d.track(ctx, func(ctx context.Context) error {
 		_, err := d.update(ctx, doing, []string{keyLast, keyHeld}, func(now *view) ([]change, error) {
 			last, err := d.lastLease(now)
@@ -96,7 +96,7 @@ func (d *database) Lead(ctx context.Context, b store.Bid) (l store.Lease, err er
 
 func (d *database) Resign(ctx context.Context, l store.Lease) error {
 	return d.track(ctx, func(ctx context.Context) error {
-		_, err := d.update(ctx, "give the lease back", []string{keyLast}, func(now *view) ([]change, error) {
+		_, err := d.update(ctx, "release the lease", []string{keyLast}, func(now *view) ([]change, error) {
 			if last, err := d.lastLease(now); err != nil || last != l || l == (store.Lease{}) {
 				return nil, err
 			}
@@ -168,7 +168,7 @@ func (d *database) renew(ctx context.Context, doing string, id int64, last time.
 	var now renewed
 	err = d.call(ctx, doing, func(ctx context.Context) error {
 		err := d.client.request(ctx, "lease/keepalive", ttl{ID: id}, &now)
-		if hasMessage(err, leaseOver) {
+		if hasMessage(err, leaseNotFound) {
 			return nil
 		}
 		return err

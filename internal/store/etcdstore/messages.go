@@ -73,7 +73,7 @@ type transaction struct {
 	Then []operation `json:"success,omitempty"`
 }
 
-type transacted struct {
+type transactionResponse struct {
 	Header    header `json:"header"`
 	Succeeded bool   `json:"succeeded"`
 	Responses []struct {

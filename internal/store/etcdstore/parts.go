@@ -31,7 +31,7 @@ func (d *database) putPart(ctx context.Context, doing, key, value string) error 
 // rev, at which named was committed. It ignores errors, because the next call deletes any
 // leftovers.
 func (d *database) dropParts(ctx context.Context, below string, named map[string]bool, rev int64) {
-	const doing = "drop what is not in force any more"
+	const doing = "delete unreferenced data"
 	old := rangeOf(d.prefix + below)
 	old.KeysOnly, old.MaxRevision = true, rev
 	var got found

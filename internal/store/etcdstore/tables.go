@@ -26,7 +26,7 @@ func (d *database) manifest(now *view) (*roost.Manifest, error) {
 
 func (d *database) Published(ctx context.Context, have func(roost.Digest) bool) (m *roost.Manifest, tables map[roost.Digest][]byte, err error) {
 	err = d.track(ctx, func(ctx context.Context) error {
-		return d.readConsistent(ctx, "load the tables in force", []string{keyManifest}, func(now *view) (err error) {
+		return d.readConsistent(ctx, "load tables", []string{keyManifest}, func(now *view) (err error) {
 			if m, err = d.manifest(now); err == nil && m != nil {
 				tables, err = d.tables(ctx, m, now.rev, have)
 			}
@@ -52,7 +52,7 @@ func (d *database) tables(ctx context.Context, m *roost.Manifest, rev int64, hav
 			return nil, err
 		}
 		if len(parts) == 0 {
-			return nil, d.corrupt(key, errors.New("it is not there"))
+			return nil, d.corrupt(key, errors.New("key is missing"))
 		}
 		encoded := []byte{}
 		for _, kv := range parts {

@@ -35,7 +35,7 @@ func (d *database) update(ctx context.Context, doing string, keys []string, deci
 			return rev, err
 		}
 	}
-	return 0, &store.Error{Kind: store.Unavailable, Store: d.name, Err: fmt.Errorf("%s: others write to it all the time: repeat it", doing)}
+	return 0, &store.Error{Kind: store.Unavailable, Store: d.name, Err: fmt.Errorf("%s: too many concurrent writes: try again", doing)}
 }
 
 // commit applies changes if no key in now has been written since it was read. It returns the
@@ -56,7 +56,7 @@ func (d *database) commit(ctx context.Context, doing string, now *view, changes 
 			txn.Then = append(txn.Then, operation{Put: &keyPut{[]byte(d.prefix + c.key), []byte(c.value), c.lease}})
 		}
 	}
-	var done transacted
+	var done transactionResponse
 	asked := 0
 	err := d.call(ctx, doing, func(ctx context.Context) error {
 		asked++

@@ -37,10 +37,10 @@ func (d *database) get(ctx context.Context, doing string, keys ...string) (*view
 	for _, key := range keys {
 		txn.Then = append(txn.Then, operation{Range: rangeOf(d.prefix + key)})
 	}
-	var got transacted
+	var got transactionResponse
 	err := d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/txn", txn, &got) })
 	if err == nil && len(got.Responses) != len(keys) {
-		err = d.storeError(ctx, doing, errors.New("an answer that is not etcd's"))
+		err = d.storeError(ctx, doing, errors.New("not an etcd response"))
 	}
 	if err != nil {
 		return nil, err
@@ -55,9 +55,9 @@ func (d *database) get(ctx context.Context, doing string, keys ...string) (*view
 		}
 	}
 	if now := v.value(keyStore); now != d.identity && d.identity != "" {
-		err := errors.New("another store has taken its place: put the old one back, or restart roost to go on with this one")
+		err := errors.New("replaced by a different store: put the old one back, or restart roost to use the new one")
 		if now == "" {
-			err = errors.New("its keys are gone: restore etcd from a backup, or restart roost to begin a new store")
+			err = errors.New("the store's keys are gone: restore etcd from a backup, or restart roost to create a new store")
 		}
 		return nil, &store.Error{Kind: store.Unavailable, Store: d.name, Err: fmt.Errorf("%s: %w", doing, err)}
 	}

@@ -122,7 +122,7 @@ func (s *Server) Restart() {
 	if runtime.GOARCH != "amd64" {
 		cmd.Env = append(os.Environ(), "ETCD_UNSUPPORTED_ARCH="+runtime.GOARCH) // etcd 3.4 requires this on arm64
 	}
-	tie(cmd)
+	killWithParent(cmd)
 	if err := cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}

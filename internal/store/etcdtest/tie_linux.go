@@ -5,5 +5,7 @@ import (
 	"syscall"
 )
 
-// tie makes a server die with the test binary, even if the binary is killed.
-func tie(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
+// killWithParent makes a server die with the test binary, even if the binary is killed.
+func killWithParent(cmd *exec.Cmd) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+}

@@ -4,4 +4,4 @@ package etcdtest
 
 import "os/exec"
 
-func tie(*exec.Cmd) {}
+func killWithParent(*exec.Cmd) {}

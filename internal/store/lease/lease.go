@@ -191,7 +191,7 @@ func (w *Watch) acquire(ctx context.Context, until time.Time) {
 
 func (w *Watch) lost(why string) {
 	w.lease = store.Lease{}
-	w.opts.Log.Warn("this balancer leads no more", "reason", why)
+	w.opts.Log.Warn("this balancer is no longer the leader", "reason", why)
 	w.opts.LeaseChanged(store.Lease{}, store.Peek{})
 }
 
@@ -203,8 +203,8 @@ func (w *Watch) resign() {
 	ctx, cancel := context.WithTimeout(context.Background(), resignWithin)
 	defer cancel()
 	lease := w.lease
-	w.lost("it gives the lease back")
+	w.lost("lease released")
 	if err := w.opts.Store.Resign(ctx, lease); err != nil {
-		w.opts.Log.Info("the lease could not be given back: the next leader waits for its end", "error", err)
+		w.opts.Log.Info("failed to release the lease; the next leader must wait for it to expire", "error", err)
 	}
 }

@@ -174,7 +174,7 @@ func TestOneLeadsAndAnotherTakesOver(t *testing.T) {
 	})
 }
 
-func TestAStoreThatIsAwayIsAskedNoMoreOften(t *testing.T) {
+func TestUnreachableStoreIsNotPolledFaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := watch(t, store.NewMemory(), 1)
 		time.Sleep(1500 * time.Millisecond)
@@ -199,7 +199,7 @@ func TestAStoreThatIsAwayIsAskedNoMoreOften(t *testing.T) {
 	})
 }
 
-func TestAStoreThatCanOnlyBeReadIsOneFault(t *testing.T) {
+func TestReadOnlyStoreIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := watch(t, store.NewMemory(), 1)
 		time.Sleep(1500 * time.Millisecond)
@@ -245,7 +245,7 @@ func (s slow) Lead(ctx context.Context, b store.Bid) (store.Lease, error) {
 	return s.Store.Lead(ctx, b)
 }
 
-func TestALeaderThatLooksInVainStopsInTime(t *testing.T) {
+func TestLeaderStepsDownInTimeWhenReadsFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)
@@ -268,7 +268,7 @@ func TestALeaderThatLooksInVainStopsInTime(t *testing.T) {
 	})
 }
 
-func TestWhoMayNotLeadAnyMoreGivesTheLeaseBackAtOnce(t *testing.T) {
+func TestIneligibleLeaderReleasesLeaseAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)

@@ -50,7 +50,7 @@ func readCopy(file string) (*storeCopy, error) {
 		return nil, err
 	}
 	if c.Version != version {
-		return nil, fmt.Errorf("its format is %d, this binary knows %d", c.Version, version)
+		return nil, fmt.Errorf("format is version %d, but this binary supports %d", c.Version, version)
 	}
 	if c.Encoded != nil {
 		c.Manifest, err = store.DecodeManifest(file, c.Encoded)

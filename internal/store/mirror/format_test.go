@@ -16,7 +16,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the copy in testdata; what the released version wrote must be read")
 
 // The file in testdata is as the released version writes it.
-func TestTheCopyIsReadAsTheReleasedVersionWroteIt(t *testing.T) {
+func TestCopyFormatMatchesReleasedVersion(t *testing.T) {
 	edits, err := store.Encode(&roost.Edits{Rev: 3, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Homes: 2}}})
 	if err != nil {
 		t.Fatal(err)

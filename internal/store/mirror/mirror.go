@@ -21,10 +21,10 @@ import (
 	"roost/internal/store"
 )
 
-// connectLimit is how long startup waits for the store if there is a copy to fall back on.
-const connectLimit = 3 * time.Second
+// connectTimeout is how long startup waits for the store if there is a copy to fall back on.
+const connectTimeout = 3 * time.Second
 
-var errOtherStore = errors.New("it is another one than before")
+var errOtherStore = errors.New("replaced by a different store")
 
 // Open opens the store by calling open, and keeps a copy of the data read from it in file. If the
 // store is unreachable and a copy exists, Open falls back on the copy, and each later call tries to
@@ -44,13 +44,13 @@ func Open(ctx context.Context, file string, open func(context.Context) (store.St
 		return m, nil
 	}
 	m.copy = *old
-	short, cancel := context.WithTimeout(ctx, connectLimit)
+	short, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if _, err := m.connect(short); err != nil {
 		if store.KindOf(err) != store.Unavailable || errors.Is(err, errOtherStore) {
 			return nil, err // the store is reachable but needs an operator's attention
 		}
-		log.Error("the store cannot be reached; this balancer starts with its copy, and takes no changes until then", "copied", old.At, "error", err)
+		log.Error("the store cannot be reached; starting from the local copy and refusing changes until the store is back", "copied", old.At, "error", err)
 	}
 	return m, nil
 }
@@ -79,7 +79,7 @@ func (m *Mirror) connect(ctx context.Context) (store.Store, error) {
 	defer m.mu.Unlock()
 	if m.store != nil || m.closed {
 		if m.closed {
-			return nil, &store.Error{Kind: store.Unavailable, Store: m.copy.Kind + " store", Err: errors.New("it is closed")}
+			return nil, &store.Error{Kind: store.Unavailable, Store: m.copy.Kind + " store", Err: errors.New("store is closed")}
 		}
 		return m.store, nil
 	}
@@ -90,7 +90,7 @@ func (m *Mirror) connect(ctx context.Context) (store.Store, error) {
 	if s.ID() != m.copy.ID {
 		s.Close()
 		return nil, &store.Error{Kind: store.Unavailable, Store: s.Kind() + " store",
-			Err: fmt.Errorf("%w: put the old one back, or remove %s to go on with this one", errOtherStore, m.file)}
+			Err: fmt.Errorf("%w: put the old one back, or remove %s to use the new one", errOtherStore, m.file)}
 	}
 	m.store = s
 	return s, nil

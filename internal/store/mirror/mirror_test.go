@@ -16,7 +16,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func TestItKeepsTheContract(t *testing.T) {
+func TestMirrorKeepsTheContract(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) store.Store {
 		s := store.NewMemory()
 		m, err := Open(t.Context(), filepath.Join(t.TempDir(), "copy"), func(context.Context) (store.Store, error) { return s, nil }, quiet)
@@ -32,7 +32,7 @@ type lasting struct{ store.Store }
 
 func (lasting) Close() error { return nil }
 
-func TestABalancerStartsWhileTheStoreIsAway(t *testing.T) {
+func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "copy")
 	s, away := lasting{store.NewMemory()}, error(nil)
 	open := func(context.Context) (store.Store, error) {
@@ -121,7 +121,7 @@ func TestABalancerStartsWhileTheStoreIsAway(t *testing.T) {
 	}
 }
 
-func TestACopyThatCannotBeReadCostsNothingWhileTheStoreIsThere(t *testing.T) {
+func TestUnreadableCopyIsHarmlessWhileStoreIsReachable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "copy")
 	if err := os.WriteFile(file, []byte(`{"Version":1,"Encoded":{"epo`), 0o600); err != nil {
 		t.Fatal(err)

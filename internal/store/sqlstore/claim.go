@@ -97,9 +97,9 @@ func (c *Claim) Release() {
 func (c *Claim) storeError(err error) error {
 	kind := kindOf(err)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		kind, err = store.Locked, errors.New("another balancer has it")
+		kind, err = store.Locked, errors.New("in use by another balancer")
 	}
-	return &store.Error{Kind: kind, Store: "store " + c.path, Err: fmt.Errorf("claim it: %w", err)}
+	return &store.Error{Kind: kind, Store: "store " + c.path, Err: fmt.Errorf("lock: %w", err)}
 }
 
 // Owner returns the description of the last process that claimed the database, or "" if there was

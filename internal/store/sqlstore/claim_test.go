@@ -9,7 +9,7 @@ import (
 	"roost/internal/store"
 )
 
-func TestADatabaseIsClaimedByOne(t *testing.T) {
+func TestOnlyOneBalancerCanClaimADatabase(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path, link := filepath.Join(dir, "new", "roost.db"), filepath.Join(dir, "link.db")
@@ -44,7 +44,7 @@ func TestADatabaseIsClaimedByOne(t *testing.T) {
 	first.Release()
 }
 
-func TestWhereNothingCanBeWrittenNothingIsClaimed(t *testing.T) {
+func TestClaimIsSkippedInReadOnlyLocation(t *testing.T) {
 	t.Parallel()
 	if _, _, err := ClaimFile(t.Context(), "/proc/roost.db", "x"); err == nil || errors.Is(err, store.Locked) {
 		t.Errorf("%v", err)

@@ -112,7 +112,7 @@ func onItsOwnDisk(t *testing.T) {
 			}
 		}
 		remount(syscall.MS_RDONLY)
-		fails(t, s.Save(t.Context(), edits(2, 3), edits(3, 3)), s, store.ReadOnly, "writable")
+		fails(t, s.Save(t.Context(), edits(2, 3), edits(3, 3)), s, store.ReadOnly, "write access")
 		stands(t, s, 2)
 		stands(t, open(t, s.path), 2)
 		other := &database{pool: &pool{path: filepath.Join(dir, "other", "roost.db")}}

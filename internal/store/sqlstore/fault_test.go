@@ -16,7 +16,7 @@ import (
 	"roost/internal/store"
 )
 
-func TestLockedStoreSaysSoAndWorksAgainAfterwards(t *testing.T) {
+func TestLockedStoreReportsLockedAndRecovers(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
@@ -25,7 +25,7 @@ func TestLockedStoreSaysSoAndWorksAgainAfterwards(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := s.Load(t.Context())
-	fails(t, err, s, store.Locked, "end it")
+	fails(t, err, s, store.Locked, "stop it")
 	fails(t, s.Save(t.Context(), edits(1, 3), edits(2, 3)), s, store.Locked)
 	fails(t, publish(t.Context(), s, []byte("t")), s, store.Locked)
 
@@ -43,7 +43,7 @@ func TestLockedStoreSaysSoAndWorksAgainAfterwards(t *testing.T) {
 	stands(t, s, 2)
 }
 
-func TestReaderElsewhereHoldsUpOnlySaves(t *testing.T) {
+func TestExternalReaderBlocksOnlySaves(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
@@ -59,7 +59,7 @@ func TestReaderElsewhereHoldsUpOnlySaves(t *testing.T) {
 	save(t, s, 2)
 }
 
-func TestSaveWaitsForALockThatIsLetGo(t *testing.T) {
+func TestSaveWaitsForLockRelease(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
 	s.wait = time.Minute
@@ -132,7 +132,7 @@ func TestCallsEndWithTheirContextsWhileTheDiskHangs(t *testing.T) {
 	stands(t, s, 1)
 }
 
-func TestSaveThatIsBrokenOffIsWholeOrNotAtAll(t *testing.T) {
+func TestInterruptedSaveIsAtomic(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
 	s.wait = lockWait // what is broken off is undone beside the next call, which waits for its lock
@@ -170,7 +170,7 @@ func TestSaveThatIsBrokenOffIsWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
-func TestFullStoreSaysSoAndLosesNothing(t *testing.T) {
+func TestFullStoreReportsFullAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
@@ -269,7 +269,7 @@ func TestDamagedFileDoesNotOpen(t *testing.T) {
 	}
 }
 
-func TestDamageUnderAnOpenStoreIsSeenAtOnceAndRepairToo(t *testing.T) {
+func TestOpenStoreDetectsCorruptionAndRepair(t *testing.T) {
 	t.Parallel()
 	for name, damage := range damages(t) {
 		s := fresh(t)
@@ -364,7 +364,7 @@ func TestRecordsOfANewerVersionAreRefusedAndStay(t *testing.T) {
 	}
 }
 
-func TestFileThatIsGoneOrAnotherIsNotTakenForTheStore(t *testing.T) {
+func TestDeletedOrReplacedFileIsDetected(t *testing.T) {
 	t.Parallel()
 	s, stranger := fresh(t), fresh(t)
 	save(t, s, 1)
@@ -397,13 +397,13 @@ func TestFileThatIsGoneOrAnotherIsNotTakenForTheStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = s.Load(t.Context())
-	fails(t, err, s, store.Unavailable, "another store", "restart")
-	fails(t, publish(t.Context(), s, nil), s, store.Unavailable, "another store")
+	fails(t, err, s, store.Unavailable, "a different store", "restart")
+	fails(t, publish(t.Context(), s, nil), s, store.Unavailable, "a different store")
 
 	if err := os.Rename(backup, s.path); err != nil {
 		t.Fatal(err)
 	}
-	fails(t, s.Save(t.Context(), edits(2, 3), edits(3, 3)), s, store.Conflict, "it is at 1")
+	fails(t, s.Save(t.Context(), edits(2, 3), edits(3, 3)), s, store.Conflict, "the store is at change 1")
 	stands(t, s, 1) // a backup is the same store
 
 	if err := os.Rename(aside, s.path); err != nil {
@@ -413,7 +413,7 @@ func TestFileThatIsGoneOrAnotherIsNotTakenForTheStore(t *testing.T) {
 	save(t, s, 3)
 }
 
-func TestPlaceThatCannotHoldAStore(t *testing.T) {
+func TestOpenFailsOnUnusablePath(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
@@ -421,7 +421,7 @@ func TestPlaceThatCannotHoldAStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, words := range map[string]string{
-		dir:                             "no regular file",
+		dir:                             "not a regular file",
 		filepath.Join(file, "roost.db"): "not a directory",
 		filepath.Join(dir, strings.Repeat("n", 300)): "too long",
 	} {

@@ -18,11 +18,11 @@ const hostTimeout = 2 * time.Second
 
 // host is one of a database's servers.
 type host struct {
-	writer driver.Connector // fails with errReader if the server is read-only
+	writer driver.Connector // fails with errReadOnlyServer if the server is read-only
 	any    driver.Connector
 }
 
-var errReader = errors.New("the server takes no writes")
+var errReadOnlyServer = errors.New("the server is read-only")
 
 // hosts is a connector that finds the writable server, which changes after a failover. If no server
 // is writable, it falls back on a read-only one.
@@ -76,7 +76,7 @@ func connect(ctx context.Context, c driver.Connector) (driver.Conn, error) {
 }
 
 func isReader(err error) bool {
-	return errors.Is(err, errReader) || errors.Is(err, pgconn.ErrReadOnlyConnection)
+	return errors.Is(err, errReadOnlyServer) || errors.Is(err, pgconn.ErrReadOnlyConnection)
 }
 
 // mysqlWriter connects to a MySQL or MariaDB server only if it is writable.
@@ -89,7 +89,7 @@ func (w mysqlWriter) Connect(ctx context.Context) (driver.Conn, error) {
 	}
 	readOnly, err := isReadOnly(ctx, conn)
 	if err == nil && readOnly {
-		err = errReader
+		err = errReadOnlyServer
 	}
 	if err != nil {
 		conn.Close()
@@ -101,7 +101,7 @@ func (w mysqlWriter) Connect(ctx context.Context) (driver.Conn, error) {
 func isReadOnly(ctx context.Context, conn driver.Conn) (bool, error) {
 	q, ok := conn.(driver.QueryerContext)
 	if !ok {
-		return false, fmt.Errorf("%T asks nothing", conn)
+		return false, fmt.Errorf("%T does not support queries", conn)
 	}
 	rows, err := q.QueryContext(ctx, "SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF') OR @@global.innodb_read_only", nil)
 	if err != nil {
@@ -118,7 +118,7 @@ func isReadOnly(ctx context.Context, conn driver.Conn) (bool, error) {
 		readOnly = string(text) != "0"
 	}
 	if err := rows.Next(answer); err != io.EOF { // the connection is unusable until the rows are drained
-		return false, errors.Join(errors.New("more than one answer"), err)
+		return false, errors.Join(errors.New("more than one row"), err)
 	}
 	return readOnly, nil
 }

@@ -141,26 +141,26 @@ func advice(err error, path string) string {
 		info, missing := os.Stat(path)
 		switch {
 		case errors.Is(missing, fs.ErrNotExist):
-			return "its file is gone: put it back, or restart roost to begin a new one"
+			return "the file is gone: put it back, or restart roost to create a new one"
 		case missing != nil:
 			return missing.Error()
 		case !info.Mode().IsRegular():
-			return "there is no regular file"
+			return "not a regular file"
 		}
 	case state == "53300" || number == 1040 || number == 1203 || number == 1226:
-		return "the server has no connection left: raise its limit, or end some of other programs"
+		return "the server has no connection left: raise its limit, or close other programs' connections"
 	case state == "28P01" || state == "28000" || number == 1045 || number == 1044:
-		return "the server does not let this user in: look at user, password and rights"
+		return "the server denied access: check the user, password and privileges"
 	case state == "3D000" || number == 1049:
 		return "there is no such database: create it"
 	case state == "42501" || number == 1142:
-		return "the user lacks the right: GRANT it"
+		return "the user lacks a privilege: GRANT it"
 	case state == "57P03":
 		return "the server is starting or stopping: wait"
 	case number == 1153 || errors.Is(err, mysql.ErrPktTooLarge):
 		return "raise the server's max_allowed_packet"
 	case isConnectionError(err):
-		return "the server cannot be reached: start it, or look at the network"
+		return "the server cannot be reached: start it, or check the network"
 	}
 	return ""
 }

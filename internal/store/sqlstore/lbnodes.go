@@ -39,7 +39,7 @@ func OpenLbNodes(ctx context.Context, text string) (*LbNodes, error) {
 		if path == "" {
 			name = "lb_nodes in :memory:"
 		} else if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return nil, (&pool{name: name}).storeError(ctx, "open it", err)
+			return nil, (&pool{name: name}).storeError(ctx, "open", err)
 		}
 		l = &LbNodes{newFilePool(name, path, url.Values{})}
 		if path == "" { // an in-memory database lives in its single connection
@@ -53,7 +53,7 @@ func OpenLbNodes(ctx context.Context, text string) (*LbNodes, error) {
 		}
 		l = &LbNodes{p}
 	case "oci8", "ora", "goracle":
-		return nil, fmt.Errorf("open lb_nodes: databases of %s are not in this build: use sqlite3, postgres or mysql", driver)
+		return nil, fmt.Errorf("open lb_nodes: driver %s is not in this build: use sqlite3, postgres or mysql", driver)
 	default:
 		return nil, errors.New("invalid db driver, refer to the code") // same message as fnlb
 	}
@@ -67,13 +67,13 @@ func OpenLbNodes(ctx context.Context, text string) (*LbNodes, error) {
 // createTable creates lb_nodes only if it is missing, because the user may lack the privilege to
 // create tables.
 func (l *LbNodes) createTable(ctx context.Context) error {
-	err := l.do(ctx, read, "open it", func(ctx context.Context, tx querier) error {
+	err := l.do(ctx, read, "open", func(ctx context.Context, tx querier) error {
 		return l.each(ctx, tx, "SELECT address FROM lb_nodes WHERE 1 = 0", func(*sql.Rows) error { return nil })
 	})
 	if !errors.Is(err, store.Corrupt) { // a missing table is classified as Corrupt
 		return err
 	}
-	return l.do(ctx, write, "open it", func(ctx context.Context, tx querier) error {
+	return l.do(ctx, write, "open", func(ctx context.Context, tx querier) error {
 		return l.changeSchema(ctx, tx, func() error {
 			return l.exec(ctx, tx, "CREATE TABLE IF NOT EXISTS lb_nodes (address "+l.addressType+" NOT NULL PRIMARY KEY)"+l.tableOptions)
 		})
@@ -89,7 +89,7 @@ func (l *LbNodes) List(ctx context.Context) ([]string, error) {
 			var address string
 			err := rows.Scan(&address)
 			if addresses = append(addresses, address); len(addresses) > roost.MaxNodes {
-				return &store.Error{Kind: store.Unavailable, Err: fmt.Errorf("it has more than %d nodes", roost.MaxNodes)}
+				return &store.Error{Kind: store.Unavailable, Err: fmt.Errorf("table has more than %d nodes", roost.MaxNodes)}
 			}
 			return err
 		})

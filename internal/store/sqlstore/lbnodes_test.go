@@ -203,23 +203,23 @@ func TestLbNodesFailAsAStoreDoes(t *testing.T) {
 	}
 }
 
-func TestLbNodesOfOtherDatabases(t *testing.T) {
+func TestLbNodesWithOtherDrivers(t *testing.T) {
 	t.Parallel()
 	for url, want := range map[string]string{
 		"postgres://fn:secret@db:x/fn":                  "write postgres://",
 		"postgres://fn:secret@db/fn?sslmode=maybe":      "write postgres://",
-		"mysql://fn:secret@db:3306":                     "no database",
+		"mysql://fn:secret@db:3306":                     "missing database name",
 		"mysql://fn:secret@db:3306/fn?timeout=never":    "write mysql://",
 		"mysql://fn:secret@tcp(db:3306)/fn?tls=unheard": "unheard",
-		"oci8://fn:secret@db/fn":                        "oci8 are not",
-		"ora://fn:secret@db/fn":                         "ora are not",
-		"goracle://fn:secret@db/fn":                     "goracle are not",
+		"oci8://fn:secret@db/fn":                        "oci8 is not in this build",
+		"ora://fn:secret@db/fn":                         "ora is not in this build",
+		"goracle://fn:secret@db/fn":                     "goracle is not in this build",
 		"mongodb://fn:secret@db/fn":                     "invalid db driver, refer to the code",
 		"k8s":                                           "invalid db driver, refer to the code",
 		"":                                              "invalid db driver, refer to the code",
-		"sqlite3://rel/x.db":                            "no absolute path",
-		"sqlite3://":                                    "no absolute path",
-		"sqlite3":                                       "no absolute path",
+		"sqlite3://rel/x.db":                            "not an absolute path",
+		"sqlite3://":                                    "not an absolute path",
+		"sqlite3":                                       "not an absolute path",
 	} {
 		l, err := OpenLbNodes(t.Context(), url)
 		if err == nil {

@@ -67,7 +67,7 @@ func (p *pool) do(ctx context.Context, mode mode, doing string, run func(context
 	}
 	if p.closed {
 		<-p.slots
-		return p.storeError(ctx, doing, errors.New("it is closed"))
+		return p.storeError(ctx, doing, errors.New("store is closed"))
 	}
 	done := make(chan error, 1)
 	go func() { // Close waits for this goroutine

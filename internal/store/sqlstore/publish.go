@@ -44,7 +44,7 @@ func (s *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 				return err
 			}
 			if tables[d] == nil {
-				return &store.Error{Kind: store.Corrupt, Err: fmt.Errorf("the table %s of pool %q is not there", d, pool)}
+				return &store.Error{Kind: store.Corrupt, Err: fmt.Errorf("the table %s of pool %q is missing", d, pool)}
 			}
 		}
 		return nil

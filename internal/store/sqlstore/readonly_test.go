@@ -8,7 +8,7 @@ import (
 	"roost/internal/store"
 )
 
-func TestWithoutTheRightToWriteItIsReadOnly(t *testing.T) {
+func TestStoreWithoutWritePermissionIsReadOnly(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() == 0 {
 		t.Skip("root may write to everything")
@@ -23,7 +23,7 @@ func TestWithoutTheRightToWriteItIsReadOnly(t *testing.T) {
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
 		}
-		fails(t, s.Save(t.Context(), edits(1, 3), edits(2, 3)), s, store.ReadOnly, "writable")
+		fails(t, s.Save(t.Context(), edits(1, 3), edits(2, 3)), s, store.ReadOnly, "write access")
 		stands(t, open(t, s.path), 1)
 		if err := os.Chmod(path, info.Mode()); err != nil {
 			t.Fatal(err)

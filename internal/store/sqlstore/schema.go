@@ -106,7 +106,7 @@ func (d *dialect) createStore(ctx context.Context, tx querier) error {
 			if _, err := d.version(ctx, tx); !errors.Is(err, sql.ErrNoRows) {
 				return err // another process created the store and has saved data
 			}
-			return &store.Error{Kind: store.Corrupt, Err: fmt.Errorf("%s has rows, but roost_store, which says whose they are, has none", table)}
+			return &store.Error{Kind: store.Corrupt, Err: fmt.Errorf("%s has rows, but roost_store, which identifies the store, is empty", table)}
 		}
 	}
 	var id roost.StoreID
@@ -146,11 +146,11 @@ func (d *dialect) readRow(ctx context.Context, tx querier, mode mode) (*storeRow
 		}
 		switch {
 		case version > int64(len(schema())):
-			return &store.Error{Kind: store.Newer, Err: fmt.Errorf("its schema is version %d, this binary knows %d", version, len(schema()))}
+			return &store.Error{Kind: store.Newer, Err: fmt.Errorf("schema is version %d, but this binary supports %d", version, len(schema()))}
 		case version < int64(len(schema())):
 			return &store.Error{Kind: store.Unavailable, Err: errOlder}
 		case rev < 0 || term < 0:
-			return fmt.Errorf("its revision is %d, its term %d", rev, term)
+			return fmt.Errorf("invalid revision %d or term %d", rev, term)
 		}
 		s.rev, s.lease.Term = uint64(rev), uint64(term)
 		found++

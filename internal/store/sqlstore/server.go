@@ -46,7 +46,7 @@ func newServerPool(what, text string) (*pool, error) {
 	u, err := dburl.Parse(text)
 	switch {
 	case u.Scheme != "mysql" && !slices.Contains([]string{"postgres", "postgresql", "pgx"}, u.Scheme):
-		return nil, fmt.Errorf("%q is no database that is known: use a file, or a URL of sqlite3, postgres or mysql", u.Scheme)
+		return nil, fmt.Errorf("unknown database type %q: use a file, or a sqlite3, postgres or mysql URL", u.Scheme)
 	case err != nil:
 		return nil, fmt.Errorf("read the URL: %w", err)
 	case u.Scheme == "mysql":
@@ -68,7 +68,7 @@ func (p *pool) postgres(what string, u dburl.URL) error {
 	u.Scheme = "postgres" // pgx accepts no other scheme
 	c, err := pgx.ParseConfig(u.String())
 	if err != nil { // err may contain the password
-		return fmt.Errorf("read the URL postgres://%s%s: its parameters are not those of postgres, or a file that they name cannot be read: write postgres://user:password@host:port/database", u.Hosts, u.Path)
+		return fmt.Errorf("read the URL postgres://%s%s: invalid postgres parameters, or a file that they name cannot be read: write postgres://user:password@host:port/database", u.Hosts, u.Path)
 	}
 	c.ConnectTimeout = connectTimeout
 	// Do not cache prepared statements, so that queries work through pgbouncer and after a table is
@@ -119,7 +119,7 @@ func address(host string, port uint16) string {
 func (p *pool) mysql(what string, u dburl.URL) error {
 	const form = "mysql://user:password@host:port/database or mysql://user:password@tcp(host:port)/database"
 	if u.Path == "" {
-		return errors.New("read the URL of mysql: it has no database: write " + form)
+		return errors.New("read the mysql URL: missing database name: write " + form)
 	}
 	network, where, ok := strings.Cut(strings.TrimSuffix(u.Hosts, ")"), "(")
 	if !ok {
@@ -131,13 +131,13 @@ func (p *pool) mysql(what string, u dburl.URL) error {
 		server = network + "(" + server + ")"
 		c, err := mysql.ParseDSN(server + u.Path + "?" + u.Query) // this DSN omits the password
 		if err != nil {
-			return fmt.Errorf("read the URL of mysql at %s: %w: write %s", server, err, form)
+			return fmt.Errorf("read the mysql URL for %s: %w: write %s", server, err, form)
 		}
 		mysqlSettings(c)
 		c.User, c.Passwd = u.User, u.Password
 		connector, err := mysql.NewConnector(c)
 		if err != nil {
-			return fmt.Errorf("read the URL of mysql at %s: %w", server, err)
+			return fmt.Errorf("read the mysql URL for %s: %w", server, err)
 		}
 		h.all, names = append(h.all, host{mysqlWriter{connector}, connector}), append(names, c.Addr)
 		p.name = fmt.Sprintf("%s mysql://%s/%s", what, strings.Join(names, ","), c.DBName)
@@ -174,9 +174,9 @@ func mysqlSettings(c *mysql.Config) {
 // otherwise a lost table would be recreated empty.
 func openServer(ctx context.Context, p *pool) (store.Store, error) {
 	s := &database{pool: p}
-	err := s.do(ctx, read, "open it", s.identify)
+	err := s.do(ctx, read, "open", s.identify)
 	if errors.Is(err, errNoStore) || errors.Is(err, errOlder) || isMissing(err) {
-		err = s.do(ctx, write, "bring it to this version", func(ctx context.Context, tx querier) error {
+		err = s.do(ctx, write, "migrate schema", func(ctx context.Context, tx querier) error {
 			if err := s.migrate(ctx, tx, schema()); err != nil {
 				return err
 			}
@@ -184,7 +184,7 @@ func openServer(ctx context.Context, p *pool) (store.Store, error) {
 		})
 	}
 	if err == nil {
-		err = s.do(ctx, read, "open it", func(ctx context.Context, tx querier) error {
+		err = s.do(ctx, read, "open", func(ctx context.Context, tx querier) error {
 			for _, part := range []string{"kind, pool, name, value FROM roost_edits", "digest, encoded FROM roost_tables", "id, value, seen FROM roost_members"} {
 				if err := s.each(ctx, tx, "SELECT "+part+" WHERE 1 = 0", func(*sql.Rows) error { return nil }); err != nil {
 					return err

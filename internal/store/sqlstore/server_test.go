@@ -140,12 +140,12 @@ func damagedTables(t *testing.T, server *dbtest.Server) {
 	stranger := openAt(t, server.Database())
 	server.Exec(db, fmt.Sprintf("UPDATE roost_store SET id = '%x'", stranger.id))
 	_, err := s.Load(t.Context())
-	says(t, err, store.Unavailable, "another store", "restart")
+	says(t, err, store.Unavailable, "a different store", "restart")
 
 	url = server.Database()
 	server.Exec(dbtest.Name(url), "CREATE TABLE roost_store (hens INT)")
 	_, err = Open(t.Context(), url)
-	says(t, err, store.Corrupt, "never made by roost")
+	says(t, err, store.Corrupt, "not created by roost")
 }
 
 func newerSchema(t *testing.T, server *dbtest.Server) {
@@ -175,7 +175,7 @@ func readOnly(t *testing.T, server *dbtest.Server) {
 		server.Exec("", on)
 		r := openAt(t, url) // connections of old settings stay with s
 		stands(t, r, 1)
-		says(t, r.Save(t.Context(), edits(1, 3), edits(2, 3)), store.ReadOnly, "takes writes")
+		says(t, r.Save(t.Context(), edits(1, 3), edits(2, 3)), store.ReadOnly, "accepts writes")
 		server.Exec("", off)
 	}
 	r := openAt(t, strings.Replace(url, url[strings.Index(url, "//"):strings.LastIndex(url, "@")], "//reader:s3cret", 1))
@@ -188,7 +188,7 @@ func readOnly(t *testing.T, server *dbtest.Server) {
 func doesNotOpen(t *testing.T, server *dbtest.Server) {
 	url := server.Database()
 	for name, c := range map[string]struct{ url, words string }{
-		"another password": {strings.Replace(url, "s3cret", "s3cretly", 1), "look at user, password"},
+		"another password": {strings.Replace(url, "s3cret", "s3cretly", 1), "check the user, password"},
 		"no such database": {url + "x", "create it"},
 		"no server there":  {strings.Replace(url, fmt.Sprint(":", server.Port), ":1", 1), "start it"},
 	} {

@@ -40,7 +40,7 @@ func filePath(path string) (string, error) {
 		return "", nil
 	}
 	if !filepath.IsAbs(path) {
-		return "", fmt.Errorf("%q is no absolute path", path)
+		return "", fmt.Errorf("%q is not an absolute path", path)
 	}
 	return path, nil
 }
@@ -68,18 +68,18 @@ func newFileStore(path string, pragmas ...string) *database {
 			"journal_mode(DELETE)", // a WAL file could not be opened on a full disk
 			"synchronous(EXTRA)"),  // with FULL, a power loss may undo the last transaction
 	})}
-	s.checkFile = s.checkWhole
+	s.checkFile = s.checkIntact
 	return s
 }
 
 func (s *database) open(ctx context.Context) error {
 	if _, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) {
 		if err := s.create(ctx); err != nil {
-			return s.storeError(ctx, "make it", err)
+			return s.storeError(ctx, "create", err)
 		}
 	}
-	err := s.do(ctx, read, "check it", func(ctx context.Context, tx querier) error {
-		if err := s.checkWhole(ctx, tx); err != nil {
+	err := s.do(ctx, read, "check integrity", func(ctx context.Context, tx querier) error {
+		if err := s.checkIntact(ctx, tx); err != nil {
 			return err
 		}
 		err := s.each(ctx, tx, "PRAGMA quick_check(1)", func(rows *sql.Rows) error {
@@ -95,7 +95,7 @@ func (s *database) open(ctx context.Context) error {
 		return s.identify(ctx, tx)
 	})
 	if errors.Is(err, errOlder) {
-		err = s.do(ctx, write, "bring it to this version", func(ctx context.Context, tx querier) error {
+		err = s.do(ctx, write, "migrate schema", func(ctx context.Context, tx querier) error {
 			if err := s.migrate(ctx, tx, schema()); err != nil {
 				return err
 			}
@@ -120,7 +120,7 @@ func (s *database) create(ctx context.Context) error {
 	defer os.Remove(f.Name())
 	tmp := newFileStore(f.Name())
 	defer tmp.db.Close()
-	err = tmp.do(ctx, write, "lay it out", func(ctx context.Context, tx querier) error {
+	err = tmp.do(ctx, write, "create schema", func(ctx context.Context, tx querier) error {
 		if err := tmp.exec(ctx, tx, fmt.Sprintf("PRAGMA application_id = %d", applicationID)); err != nil {
 			return err
 		}
@@ -136,8 +136,8 @@ func (s *database) create(ctx context.Context) error {
 	return os.Rename(f.Name(), s.path) // for file systems without hard links
 }
 
-// checkWhole returns an error if the file is truncated or is not a Roost database.
-func (s *database) checkWhole(ctx context.Context, tx querier) error {
+// checkIntact returns an error if the file is truncated or is not a Roost database.
+func (s *database) checkIntact(ctx context.Context, tx querier) error {
 	var app, pages, pageSize int64
 	for pragma, v := range map[string]*int64{"application_id": &app, "page_count": &pages, "page_size": &pageSize} {
 		if err := tx.QueryRowContext(ctx, "PRAGMA "+pragma).Scan(v); err != nil {
@@ -152,9 +152,9 @@ func (s *database) checkWhole(ctx context.Context, tx querier) error {
 	case pages == 0:
 		err = errors.New("the file is empty")
 	case info.Size()%pageSize != 0: // SQLite would pad a partial last page with zeros
-		err = errors.New("the file is cut off")
+		err = errors.New("the file is truncated")
 	case app != applicationID:
-		err = errors.New("the database is another program's")
+		err = errors.New("the database belongs to another program")
 	default:
 		return nil
 	}

@@ -49,7 +49,7 @@ func Open(ctx context.Context, text string) (store.Store, error) {
 	if scheme == "sqlite3" {
 		path, err := filePath(path)
 		if err != nil || path == "" {
-			return nil, errors.Join(errors.New("open the store: a path is wanted, as in sqlite3:///path/of/a/file"), err)
+			return nil, errors.Join(errors.New("open the store: a path is required, as in sqlite3:///path/of/a/file"), err)
 		}
 		return openFile(ctx, path)
 	}
@@ -61,8 +61,8 @@ func Open(ctx context.Context, text string) (store.Store, error) {
 }
 
 var (
-	errOlder   = errors.New("an older version's store has taken its place: restart roost to go on with that one")
-	errNoStore = errors.New("it has no id")
+	errOlder   = errors.New("replaced by a store of an older version: restart roost to use that one")
+	errNoStore = errors.New("store has no id")
 )
 
 // identify reads the store's ID and secret.
@@ -88,7 +88,7 @@ func (s *database) inStore(ctx context.Context, mode mode, doing string, f func(
 			return err
 		}
 		if now.id != s.id {
-			return errors.New("another store has taken its place: put the old one back, or restart roost to go on with this one")
+			return errors.New("replaced by a different store: put the old one back, or restart roost to use the new one")
 		}
 		return f(ctx, tx, now)
 	})
@@ -102,7 +102,7 @@ func (s *database) Shared() bool      { return s.checkFile == nil }
 
 func (s *database) Load(ctx context.Context) (*roost.Edits, error) {
 	var e *roost.Edits
-	err := s.inStore(ctx, read, "load what was changed", func(ctx context.Context, tx querier, now *storeRow) error {
+	err := s.inStore(ctx, read, "load edits", func(ctx context.Context, tx querier, now *storeRow) error {
 		var records []store.Record
 		err := s.each(ctx, tx, "SELECT kind, pool, name, value FROM roost_edits", func(rows *sql.Rows) error {
 			var r store.Record
@@ -184,7 +184,7 @@ func (s *database) replace(ctx context.Context, tx querier, d *store.Delta) erro
 
 func (s *database) Peek(ctx context.Context) (p store.Peek, err error) {
 	var found store.Peek
-	err = s.inStore(ctx, s.smallRead, "look at it", func(_ context.Context, _ querier, now *storeRow) (err error) {
+	err = s.inStore(ctx, s.smallRead, "check for changes", func(_ context.Context, _ querier, now *storeRow) (err error) {
 		found = store.Peek{Rev: now.rev, Term: now.lease.Term}
 		if now.now < now.until {
 			found.Led = now.lease.Holder

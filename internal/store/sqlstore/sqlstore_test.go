@@ -125,7 +125,7 @@ func TestSQLiteKeepsTheContract(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) store.Store { return fresh(t) })
 }
 
-func TestWhatWasSavedOutlivesTheStore(t *testing.T) {
+func TestSavedDataSurvivesReopen(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
 	save(t, s, 1)
@@ -145,7 +145,7 @@ func TestWhatWasSavedOutlivesTheStore(t *testing.T) {
 	}
 }
 
-func TestItsOwnerAloneMayReadIt(t *testing.T) {
+func TestFileIsReadableOnlyByOwner(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state", "roost")
 	s := open(t, filepath.Join(dir, "a %41?#&;.db")) // no part of a path is taken for anything else
@@ -177,7 +177,7 @@ func TestItsOwnerAloneMayReadIt(t *testing.T) {
 	}
 }
 
-func TestItSyncsAllAndLeavesNoLogBesideIt(t *testing.T) {
+func TestStoreSyncsFullyAndLeavesNoJournal(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
 	other := raw(t, s.path)
@@ -221,7 +221,7 @@ func findOne(t *testing.T, url string) roost.StoreID {
 	return ids[0]
 }
 
-func TestAllThatOpenANewStoreFindOne(t *testing.T) {
+func TestConcurrentOpensCreateOneStore(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "roost.db")
 	findOne(t, path)

@@ -35,7 +35,7 @@ func Copy(ctx context.Context, from, to store.Store) (rev uint64, tables int, er
 		return 0, 0, err
 	}
 	if there.Rev != 0 || there.Epoch != (roost.Epoch{}) || there.Term != 0 {
-		return 0, 0, errors.New("the store to copy to is in use already: copy to a new one")
+		return 0, 0, errors.New("the destination store is already in use: copy to a new one")
 	}
 	edits, err := from.Load(ctx)
 	if err != nil {
@@ -47,7 +47,7 @@ func Copy(ctx context.Context, from, to store.Store) (rev uint64, tables int, er
 	}
 	if edits.Rev > 0 {
 		if err := to.Save(ctx, nil, edits); err != nil {
-			return 0, 0, fmt.Errorf("copy what was changed: %w", err)
+			return 0, 0, fmt.Errorf("copy the edits: %w", err)
 		}
 	}
 	if m != nil {

@@ -11,7 +11,7 @@ import (
 	"roost/internal/store"
 )
 
-func TestACopyHoldsAllAndReplacesNothing(t *testing.T) {
+func TestCopyIsCompleteAndNeverOverwrites(t *testing.T) {
 	open := func(name string) store.Store {
 		s, err := Open(t.Context(), name)
 		if err != nil {

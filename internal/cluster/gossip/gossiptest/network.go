@@ -51,19 +51,19 @@ type Packet struct {
 
 // Network connects hosts by links. Create it with New.
 type Network struct {
-	mu      sync.Mutex
-	luck    *rand.Rand
-	usual   Link
-	links   map[[2]netip.Addr]Link
-	packets map[netip.AddrPort]*packetConn
-	streams map[netip.AddrPort]*listener
-	port    uint16
-	watch   func(Packet)
+	mu       sync.Mutex
+	lossRand *rand.Rand
+	usual    Link
+	links    map[[2]netip.Addr]Link
+	packets  map[netip.AddrPort]*packetConn
+	streams  map[netip.AddrPort]*listener
+	port     uint16
+	watch    func(Packet)
 }
 
 // New returns a network in which every link defaults to usual.
 func New(seed uint64, usual Link) *Network {
-	return &Network{luck: rand.New(rand.NewPCG(seed, seed)), usual: usual, links: map[[2]netip.Addr]Link{},
+	return &Network{lossRand: rand.New(rand.NewPCG(seed, seed)), usual: usual, links: map[[2]netip.Addr]Link{},
 		packets: map[netip.AddrPort]*packetConn{}, streams: map[netip.AddrPort]*listener{}, port: 10000}
 }
 
@@ -134,12 +134,12 @@ func (n *Network) link(from, to netip.Addr) (l Link, takes time.Duration, lost b
 	}
 	takes = l.Delay
 	if l.Jitter > 0 {
-		takes += time.Duration(n.luck.Int64N(int64(l.Jitter)))
+		takes += time.Duration(n.lossRand.Int64N(int64(l.Jitter)))
 	}
 	return l, takes, n.chance(l.Loss)
 }
 
-func (n *Network) chance(part float64) bool { return n.luck.Float64() < part }
+func (n *Network) chance(part float64) bool { return n.lossRand.Float64() < part }
 
 // bytes returns how long a stream takes to deliver size bytes, and whether the link is cut.
 func (n *Network) bytes(from, to netip.Addr, size int) (takes time.Duration, cut bool) {

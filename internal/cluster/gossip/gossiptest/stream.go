@@ -114,38 +114,38 @@ func (n *Network) dial(ctx context.Context, from netip.Addr, address string) (ne
 // stream is one end of a connection. Writes are delayed by the link, and block while it is cut.
 type stream struct {
 	net.Conn
-	of       *Network
-	at, peer netip.AddrPort
-	void     net.Conn // blocks writes: its other end, nobody, stays open but is never read
-	nobody   net.Conn
+	of        *Network
+	at, peer  netip.AddrPort
+	blackHole net.Conn // blocks writes: its other end, nobody, stays open but is never read
+	unreadEnd net.Conn
 }
 
 func newStream(n *Network, c net.Conn, at, peer netip.AddrPort) *stream {
-	void, nobody := net.Pipe()
-	return &stream{c, n, at, peer, void, nobody}
+	blackHole, unreadEnd := net.Pipe()
+	return &stream{c, n, at, peer, blackHole, unreadEnd}
 }
 
 func (s *stream) Write(b []byte) (int, error) {
 	takes, cut := s.of.bytes(s.at.Addr(), s.peer.Addr(), len(b))
 	if cut {
-		return s.void.Write(b)
+		return s.blackHole.Write(b)
 	}
 	time.Sleep(takes)
 	return s.Conn.Write(b)
 }
 
 func (s *stream) SetDeadline(t time.Time) error {
-	s.void.SetDeadline(t)
+	s.blackHole.SetDeadline(t)
 	return s.Conn.SetDeadline(t)
 }
 
 func (s *stream) SetWriteDeadline(t time.Time) error {
-	s.void.SetWriteDeadline(t)
+	s.blackHole.SetWriteDeadline(t)
 	return s.Conn.SetWriteDeadline(t)
 }
 
 func (s *stream) Close() error {
-	s.void.Close()
+	s.blackHole.Close()
 	return s.Conn.Close()
 }
 

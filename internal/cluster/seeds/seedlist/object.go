@@ -79,11 +79,11 @@ func Decode(body []byte, cluster string) (Object, error) {
 	var o Object
 	switch err := json.Unmarshal(body, &o); {
 	case o.Format > format:
-		return Object{}, fmt.Errorf("the object has format %d, of a later version of Roost", o.Format)
+		return Object{}, fmt.Errorf("the object has format %d, from a later version of Roost", o.Format)
 	case err != nil || o.Format != format:
-		return Object{}, errors.New("the object is not Roost's, or is damaged: name another one, or delete it")
+		return Object{}, errors.New("the object is damaged or was not written by Roost: use another object, or delete it")
 	case o.Cluster != cluster:
-		return Object{}, fmt.Errorf("the object belongs to the cluster %.64q, and this is %q", o.Cluster, cluster)
+		return Object{}, fmt.Errorf("the object belongs to the cluster %.64q, not %q", o.Cluster, cluster)
 	case !o.Ring.Valid() && (o.Ring.Agreed() || len(o.Ring.Keys) > 0):
 		return Object{}, errors.New("the keyring in the object is damaged: delete the object")
 	}
@@ -109,7 +109,7 @@ func (o Object) Addresses() (all []string) {
 
 // ErrKeyElsewhere is returned when a member needs the bucket's key but the balancers get theirs
 // elsewhere. It keeps the member from starting a second cluster.
-var ErrKeyElsewhere = errors.New("the object has no key, because its balancers have theirs from a file, the environment or a store: give this member the same")
+var ErrKeyElsewhere = errors.New("the object has no key, because the balancers get theirs from a file, the environment or a store: give this member the same key")
 
 // With returns the object as the balancer self should write it. own is empty if the balancer's keys
 // must not be uploaded. Seeds whose addresses are in heard never expire.

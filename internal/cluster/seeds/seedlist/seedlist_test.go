@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestListsAreReadAsPeopleSaveThem(t *testing.T) {
+func TestListParsingAcceptsCommonFormats(t *testing.T) {
 	const clean = "10.0.0.1\nlb2:7\n[fd00::3]:7946\n"
 	for _, text := range []string{clean, "\ufeff# ours\r\n10.0.0.1 # é\r\n\r\nLB2:7\rFD00::3", "::ffff:10.0.0.1\t10.0.0.1, lb2:07; [fd00::3]",
 		`["10.0.0.1","lb2:7","fd00::3"]`, "[\n \"10.0.0.1\",\n \"lb2:7\",\n \"fd00::3\"\n]",
@@ -51,7 +51,7 @@ func TestSeedsExpireUnlessTheyAreWrittenOrHeard(t *testing.T) {
 	}
 }
 
-func TestWhoseKeysGoIntoTheObject(t *testing.T) {
+func TestKeySelectionForTheObject(t *testing.T) {
 	const own, found = 1, 2
 	for name, c := range map[string]struct {
 		own, found Ring
@@ -73,9 +73,9 @@ func TestWhoseKeysGoIntoTheObject(t *testing.T) {
 	}
 }
 
-func TestObjectsOfOthersAreRefused(t *testing.T) {
+func TestForeignObjectsAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"seeds":[{"address":"[fd00::1]","port":"9999"}]}`: "not Roost's",
+		`{"seeds":[{"address":"[fd00::1]","port":"9999"}]}`: "not written by Roost",
 		`{"roost":1,`:               "damaged",
 		`{"roost":2,"seeds":7}`:     "later version",
 		`{"roost":1,"cluster":"b"}`: `cluster "b"`,

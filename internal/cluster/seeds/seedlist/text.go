@@ -29,7 +29,7 @@ func Parse(file []byte) (addresses, notes []string) {
 	for i, line := range strings.Split(text, "\n") {
 		found, ok := parseLine(line)
 		if !ok && len(notes) < maxNotes {
-			notes = append(notes, fmt.Sprintf("line %d is left out: it has something other than host or host:port", i+1))
+			notes = append(notes, fmt.Sprintf("line %d is left out: expected host or host:port", i+1))
 		}
 		for _, a := range found {
 			if len(addresses) < MaxSeeds && !slices.Contains(addresses, a) {
