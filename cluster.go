@@ -87,21 +87,21 @@ func (s *MembersStatus) Differences() []string {
 	var lines []string
 	silent, behind, other := s.Apart()
 	if s.Leader == "" {
-		lines = append(lines, "nobody leads now, so tables stay as they are")
+		lines = append(lines, "there is no leader, so tables cannot change")
 	}
 	if !s.Majority && s.Decides == "gossip" {
-		lines = append(lines, "this side has no majority, so it cannot add or remove voters")
+		lines = append(lines, "this side of the partition has no majority, so it cannot add or remove voters")
 	}
 	for i := range s.Members {
 		m := &s.Members[i]
 		switch {
 		case !m.NameTaken:
 		case m.ID == s.Self:
-			lines = append(lines, fmt.Sprintf("another process was %s before this one%s, so this one does not lead: give it another name with gossip.member", m.ID, s.first(m.ID)))
+			lines = append(lines, fmt.Sprintf("the name %s is already used by another process%s, so this balancer cannot lead: rename it with gossip.member", m.ID, s.first(m.ID)))
 		case !strings.Contains(m.Roles, Balancer.String()): // an agent
-			lines = append(lines, fmt.Sprintf("%s has a name that was taken: give it another one with --member", m.ID))
+			lines = append(lines, fmt.Sprintf("%s has a duplicate name: rename it with --member", m.ID))
 		default:
-			lines = append(lines, fmt.Sprintf("%s has a name that was taken, so it does not lead: give it another one with gossip.member", m.ID))
+			lines = append(lines, fmt.Sprintf("%s has a duplicate name, so it cannot lead: rename it with gossip.member", m.ID))
 		}
 	}
 	say := func(who []MemberID, one, several string) {
@@ -117,10 +117,10 @@ func (s *MembersStatus) Differences() []string {
 			strange = append(strange, s.Members[i].ID)
 		}
 	}
-	say(strange, "has another store", "have other stores")
-	say(silent, "is silent", "are silent")
-	say(behind, "has another table version", "have other table versions")
-	say(other, "has other routes or pools", "have other routes or pools")
+	say(strange, "uses a different store", "use different stores")
+	say(silent, "is unreachable", "are unreachable")
+	say(behind, "has a different table version", "have different table versions")
+	say(other, "has different routes or pools", "have different routes or pools")
 	return lines
 }
 
@@ -163,7 +163,7 @@ func (s *MembersStatus) Apart() (silent, epoch, config []MemberID) {
 // Sentence summarizes the cluster in one sentence, starting with the most serious difference.
 func (s *MembersStatus) Sentence() string {
 	if len(s.Members) == 0 {
-		return "this balancer is alone"
+		return "this balancer is not in a cluster"
 	}
 	heard := 0
 	for i := range s.Members {
@@ -176,7 +176,7 @@ func (s *MembersStatus) Sentence() string {
 		count = "1 member"
 	}
 	if heard < len(s.Members) {
-		count = fmt.Sprintf("%d of %d members heard", heard, len(s.Members))
+		count = fmt.Sprintf("%d of %d members reachable", heard, len(s.Members))
 	}
 	if s.Leader != "" {
 		count += ", " + string(s.Leader) + " leads"

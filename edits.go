@@ -135,19 +135,19 @@ type Listing struct {
 // Moved, Others and To are based on the node that this balancer would try first, so a node that it
 // considers unhealthy has no keys and gains none.
 type Preview struct {
-	ETag  string   `json:"etag" doc:"If-Match for the real change: it fits until something else is changed, or the pool's table or usable nodes differ"`
-	Lines []string `json:"lines" doc:"the same in sentences"`
+	ETag  string   `json:"etag" doc:"The If-Match value for the real change. It is valid until another change is made, or the pool's table or usable nodes change."`
+	Lines []string `json:"lines" doc:"The preview as sentences."`
 
-	Slots []uint32   `json:"slots" doc:"slots of the next table whose homes change at once, in order"`
-	Pins  []PinMoved `json:"pins" doc:"keys, pinned before or after, whose homes change at once"`
+	Slots []uint32   `json:"slots" doc:"The slots of the next table whose homes change immediately, in order."`
+	Pins  []PinMoved `json:"pins" doc:"The keys, pinned before or after the change, whose homes change immediately."`
 
-	InUse   int        `json:"in_use" doc:"keys that this balancer served in the last ten minutes; 0: all shares are of slots"`
-	About   bool       `json:"about" doc:"numbers of keys are from a sample, and rounded"`
-	Moved   KeyCount   `json:"moved" doc:"what gets another first home at once, or loses its last"`
-	Others  KeyCount   `json:"others" doc:"the part of moved that neither leaves nor joins the node that is changed; for a pin, all but its key"`
-	To      []NodeKeys `json:"to" doc:"where they go, most first"`
-	Later   KeyCount   `json:"later" doc:"what leaves a draining node in steps"`
-	InSteps bool       `json:"in_steps" doc:"the pool has moves: groups with connections follow later, and are not part of moved"`
+	InUse   int        `json:"in_use" doc:"The number of keys that this balancer served in the last ten minutes. If 0, all shares refer to slots."`
+	About   bool       `json:"about" doc:"Whether key counts are estimated from a sample, and rounded."`
+	Moved   KeyCount   `json:"moved" doc:"The keys that immediately get another first home, or lose their last home."`
+	Others  KeyCount   `json:"others" doc:"The moved keys that neither leave nor join the changed node. For a pin, all moved keys except the pinned one."`
+	To      []NodeKeys `json:"to" doc:"The nodes that receive the moved keys, largest count first."`
+	Later   KeyCount   `json:"later" doc:"The keys that leave a draining node gradually."`
+	InSteps bool       `json:"in_steps" doc:"Whether the pool has moves. Groups with connections then move later, and are not counted in moved."`
 }
 
 // KeyCount is a portion of a pool's keys in use.
@@ -164,7 +164,7 @@ type NodeKeys struct {
 
 // PinMoved holds the homes of a key before and after a change, in order of preference.
 type PinMoved struct {
-	Key    string   `json:"key" doc:"empty for a login of the web page, which may not list pins"`
+	Key    string   `json:"key" doc:"The key. Empty for a login of the web page, which may not list pins."`
 	Before []NodeID `json:"before"`
 	After  []NodeID `json:"after"`
 }

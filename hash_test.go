@@ -36,7 +36,7 @@ func counting(n int) []byte {
 	return p
 }
 
-func TestHashIsTheOneOfRustsCoreLibrary(t *testing.T) {
+func TestHashMatchesRustCoreLibrary(t *testing.T) {
 	h := roost.Hash{Algo: roost.SipHash13, Key: [16]byte(counting(16))}
 	vectors := strings.Fields(rust13)
 	if len(vectors) != 64 {
@@ -51,7 +51,7 @@ func TestHashIsTheOneOfRustsCoreLibrary(t *testing.T) {
 }
 
 // With an all-zero key it is Python's hash of bytes under PYTHONHASHSEED=0 (3.11 and later).
-func TestHashIsTheOneOfPython(t *testing.T) {
+func TestHashMatchesPython(t *testing.T) {
 	h := roost.Hash{Algo: roost.SipHash13}
 	for key, want := range map[string]roost.KeyHash{
 		"a":                              0x407448d2b89b1813,
@@ -102,7 +102,7 @@ func sip(c, d int, key [16]byte, p []byte) uint64 {
 	return v[0] ^ v[1] ^ v[2] ^ v[3]
 }
 
-func TestHashIsThePapersWithFewerRounds(t *testing.T) {
+func TestHashMatchesSipHashPaperWithFewerRounds(t *testing.T) {
 	// The twin is right: the paper's appendix A and the first vectors of the reference implementation of SipHash-2-4.
 	key := [16]byte(counting(16))
 	if got := sip(2, 4, key, counting(15)); got != 0xa129ca6149be45e5 {

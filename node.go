@@ -231,7 +231,7 @@ func CheckPorts(ports map[string]uint16) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(ports)) {
 		if !IsName(name) {
-			return fmt.Errorf("port %.80q needs a name of 1 to %d letters and digits, and - _ . behind the first", name, MaxName)
+			return fmt.Errorf("port %.80q needs a name of 1 to %d letters and digits, with - _ . allowed after the first", name, MaxName)
 		}
 		if ports[name] == 0 {
 			return fmt.Errorf("port %q is 0; it can be 1 to 65535", name)

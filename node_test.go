@@ -113,7 +113,7 @@ func TestForbiddenAreLinkLocalAndMetadataAddressesOnly(t *testing.T) {
 	}
 }
 
-func TestEveryVerdictKeepsItsNameAndHasAWordOfHealth(t *testing.T) {
+func TestEveryVerdictHasStableNameAndHealthTerm(t *testing.T) {
 	for v, want := range map[roost.Verdict][2]string{roost.Unproven: {"unproven", "checking"}, roost.Well: {"well", "healthy"},
 		roost.Ailing: {"ailing", "degraded"}, roost.Dead: {"dead", "unhealthy"}} {
 		if v.String() != want[0] || v.Health() != want[1] || roost.HealthOf(want[0]) != want[1] || roost.HealthOf(want[1]) != want[1] {
@@ -145,7 +145,7 @@ func TestStrongestHoldDecidesTheDuty(t *testing.T) {
 	}
 }
 
-func TestADeadlineCountsFromItsHoldAndStaysWithinTime(t *testing.T) {
+func TestDeadlineIsRelativeToHoldAndDoesNotOverflow(t *testing.T) {
 	at := func(wall uint64, deadline time.Duration) int64 {
 		at, ok := roost.Hold{Since: roost.Stamp{Wall: wall}, Deadline: deadline}.CutAt()
 		if ok != (deadline > 0) {

@@ -91,7 +91,7 @@ func TestWalkBeginsAtTheHomesAndVisitsEveryNode(t *testing.T) {
 	}
 }
 
-func TestWalksOfDifferentSlotsPartBeyondTheirRows(t *testing.T) {
+func TestWalksOfDifferentSlotsDivergeAfterTheirHomes(t *testing.T) {
 	tb := table(t, rand.New(rand.NewPCG(1, 2)), 100, 0)
 	seen := map[[2]roost.NodeRef]bool{}
 	for slot := range uint64(tb.Slots()) {
@@ -146,7 +146,7 @@ func TestHomesArePureAndTotal(t *testing.T) {
 	}
 }
 
-func TestDeathChangesOnlyTheKeysOfTheDead(t *testing.T) {
+func TestNodeFailureMovesOnlyItsOwnKeys(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 4))
 	tb := table(t, rnd, 30, 200)
 	was := dead(tb, 5, 6)
@@ -172,7 +172,7 @@ func TestDeathChangesOnlyTheKeysOfTheDead(t *testing.T) {
 	}
 }
 
-func TestExceptionsAreFoundWhereverTheyLie(t *testing.T) {
+func TestExceptionsAreFoundAtAnyPosition(t *testing.T) {
 	tb := table(t, rand.New(rand.NewPCG(1, 5)), 5, 0)
 	first, last := roost.KeyHash(0), ^roost.KeyHash(0)
 	near := roost.KeyHash(1) << 60
@@ -205,7 +205,7 @@ func TestDoublingSlotsSplitsEachInPlace(t *testing.T) {
 	}
 }
 
-func TestLivenessKnowsOnlyTheDead(t *testing.T) {
+func TestLivenessTracksOnlyDeadNodes(t *testing.T) {
 	var none *roost.Liveness
 	l := &roost.Liveness{Dead: []uint64{1<<0 | 1<<63, 1 << 1}}
 	for ref, want := range map[roost.NodeRef]bool{0: true, 1: false, 63: true, 64: false, 65: true, 128: false, roost.NoNode: false} {

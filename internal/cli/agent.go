@@ -28,7 +28,7 @@ func agentCommand() *cobra.Command {
 	var service config.ServiceFlags
 	var pool, cluster, public, memory string
 	var portFlags []string
-	o := agent.Options{Version: version(), Lighten: lighten}
+	o := agent.Options{Version: version(), Lighten: releaseStartupMemory}
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Announce services and nodes to the balancers of a cluster",
@@ -45,56 +45,56 @@ func agentCommand() *cobra.Command {
 	}
 	fs := cmd.Flags()
 	fs.StringArrayVar(&o.Files, "services", nil, "file of services, or a directory of such files, read again when they change; repeatable")
-	fs.Var((*several)(&service.Domains), "domains", "names of one service to announce, separated by commas; repeatable")
+	fs.Var((*listFlag)(&service.Domains), "domains", "names of one service to announce, separated by commas; repeatable")
 	fs.StringVar(&service.Port, "port", "", "with --domains: the port that the service listens on")
 	fs.StringVar(&service.Name, "name", "", "with --domains: the name of the service (default its first domain)")
 	fs.StringVar(&service.Health, "health", "", "with --domains: its health check: a path, tcp or none (default tcp)")
 	fs.StringVar(&service.Protocol, "protocol", "", "with --domains: its protocol: http, h2c or tcp (default http)")
-	fs.StringVar(&service.Key, "key", "", "with --domains: what must stay together, such as cookie:session (default path)")
-	fs.StringVar(&service.Token, "token", "", "with --domains: file with the token that the balancers' rule asks for")
+	fs.StringVar(&service.Key, "key", "", "with --domains: the affinity key, such as cookie:session (default path)")
+	fs.StringVar(&service.Token, "token", "", "with --domains: file with the token that the balancers' rule requires")
 	fs.StringVar(&o.State, "state", "", "directory for the output of services, and for a copy of the bucket (default a balancer's state directory with the suffix -agent)")
-	fs.Var((*several)(&f.Nodes), "nodes", "nodes to announce, separated by commas: host:port or [v6]:port, each optionally NAME=ADDRESS*WEIGHT; repeatable")
+	fs.Var((*listFlag)(&f.Nodes), "nodes", "nodes to announce, separated by commas: host:port or [v6]:port, each optionally NAME=ADDRESS*WEIGHT; repeatable")
 	fs.StringVar(&pool, "pool", "default", "pool to announce the nodes in")
-	fs.Var((*several)(&portFlags), "ports", "with --nodes: their ports by name, such as mqtt=1883,web=8080; an address then needs none; repeatable")
-	fs.StringVar(&public, "public", "", "with --nodes: the host to which their clients are redirected (default that of the address)")
+	fs.Var((*listFlag)(&portFlags), "ports", "with --nodes: their ports by name, such as mqtt=1883,web=8080; addresses then need no port; repeatable")
+	fs.StringVar(&public, "public", "", "with --nodes: the host to which their clients are redirected (default the host of the address)")
 	fs.StringVar(&memory, "memory", "auto", "with --nodes: where to read their memory usage: auto (this machine or container), a cgroup's directory, a file with a number from 0 to 1, or off")
 	fs.StringVar(&cluster, "cluster", "roost", "name of the cluster")
-	fs.Var((*several)(&f.Join), "join", "a balancer, host[:port], or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists some; repeatable; one is enough")
+	fs.Var((*listFlag)(&f.Join), "join", "a balancer, host[:port], or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists balancers; repeatable; one is enough")
 	fs.StringVar(&f.Gossip, "gossip", "", "address at which balancers reach the agent (default :7946)")
-	fs.StringVar(&f.Advertise, "advertise", "", "IP address at which balancers reach this machine, such as behind NAT (default the one that leads to --join)")
-	fs.StringVar(&f.Member, "member", "", "the agent's name in the cluster (default the machine's)")
+	fs.StringVar(&f.Advertise, "advertise", "", "IP address at which balancers reach this machine, such as behind NAT (default the local address used for --join)")
+	fs.StringVar(&f.Member, "member", "", "the agent's name in the cluster (default the host name)")
 	fs.StringVar(&f.GossipKey, "gossip-key", "", "file with the key of the cluster, made by 'roost keygen' (default $ROOST_GOSSIP_KEY)")
-	fs.DurationVar(&o.Drain, "drain", agentDrain, "how long the nodes are drained before the agent ends")
+	fs.DurationVar(&o.Drain, "drain", agentDrain, "how long the nodes are drained before the agent exits")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if strings.Join(slices.Concat(f.Nodes, o.Files, service.Domains), "") == "" || strings.Join(f.Join, "") == "" {
-			return usage("give --join, and what to announce: --services, --domains or --nodes")
+			return usage("the agent needs --join, and at least one of --services, --domains and --nodes")
 		}
 		if (service.Domains == nil) != (service.Port == "") {
 			return usage("--domains and --port describe a service together; give both")
 		}
 		for _, name := range []string{"name", "health", "protocol", "key", "token"} {
 			if fs.Changed(name) && service.Domains == nil {
-				return usage("--%s is about the service of --domains", name)
+				return usage("--%s requires --domains", name)
 			}
 		}
 		if fs.Changed("pool") && f.Nodes == nil {
-			return usage("--pool is about --nodes; a service has a pool of its own name")
+			return usage("--pool requires --nodes; a service gets a pool named after it")
 		}
 		for _, name := range []string{"ports", "public", "memory"} {
 			if fs.Changed(name) && f.Nodes == nil {
-				return usage("--%s is about --nodes", name)
+				return usage("--%s requires --nodes", name)
 			}
 		}
 		if o.Drain < 0 {
-			return usage("--drain cannot be negative; with 0s the agent ends at once")
+			return usage("--drain cannot be negative; with 0s the agent exits at once")
 		}
 		if public = strings.ToLower(strings.Trim(public, "[]")); public != "" && !roost.IsPublicHost(public) {
-			return usage("--public is a host name or an IP address, without a port")
+			return usage("--public must be a host name or an IP address, without a port")
 		}
 		o.Memory = agent.NewGauge(memory)
 		if o.Memory != nil && memory != "auto" {
 			if _, err := o.Memory(); err != nil && !(errors.Is(err, os.ErrNotExist) && strings.Contains(memory, "/")) { // a path may appear later
-				return usage("--memory is auto, off or a path: %v", err)
+				return usage("--memory must be auto, off or a path: %v", err)
 			}
 		}
 		if portFlags != nil {
@@ -134,7 +134,7 @@ func agentCommand() *cobra.Command {
 			o.State = abs
 		}
 		o.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
-		lighten() // the agent shares its machine with the services
+		releaseStartupMemory() // the agent shares its machine with the services
 		if err := agent.Run(cmd.Context(), o); err != nil {
 			return &failure{code: exitFail, err: err}
 		}
@@ -157,7 +157,7 @@ func nodesWithPorts(nodesFlag, portsFlag string) (nodes []roost.Node, err error)
 			return nil, fmt.Errorf("--nodes: %w", err)
 		}
 		if strings.HasPrefix(n.Addr, "unix:") {
-			return nil, errors.New("--ports: a unix socket has none")
+			return nil, errors.New("--ports: a unix socket cannot have ports")
 		}
 		host, _, err := net.SplitHostPort(n.Addr)
 		if err != nil {

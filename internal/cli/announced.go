@@ -36,11 +36,11 @@ func showAnnounced(all []roost.AnnouncedStatus) []string {
 		}
 	}
 	if len(rows) > 0 {
-		table(&served, []string{"ANNOUNCED", "SPEAKS", "DOMAINS", "UP", "NODES"}, rows)
+		table(&served, []string{"ANNOUNCED", "PROTOCOL", "DOMAINS", "UP", "NODES"}, rows)
 	}
 	parts := []string{served.String(), down.String()}
 	if columns.Flush(); leftOut.Len() > 0 {
-		parts = append(parts, "Left out:\n"+leftOut.String())
+		parts = append(parts, "Rejected:\n"+leftOut.String())
 	}
 	return parts
 }
@@ -75,7 +75,7 @@ func announcedProblems(s *roost.Status, _ time.Time) (lines []string) {
 		}
 		lines = append(lines, serviceFaults(a)...)
 		for _, l := range a.LeftOut {
-			leftOut = append(leftOut, line("%s from %s is left out: %s", l.Name, l.From, l.Reason))
+			leftOut = append(leftOut, line("%s from %s was rejected: %s", l.Name, l.From, l.Reason))
 		}
 	}
 	return append(lines, leftOut...)
@@ -85,7 +85,7 @@ func announcedProblems(s *roost.Status, _ time.Time) (lines []string) {
 func unknownPools(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Members.Members {
 		for _, pool := range s.Members.Members[i].UnknownPools {
-			lines = append(lines, line("the nodes of agent %s are left out: no balancer's file has a pool %q; see the agent's --pool", s.Members.Members[i].ID, pool))
+			lines = append(lines, line("the nodes of agent %s are ignored: no balancer's configuration has a pool %q; check the agent's --pool", s.Members.Members[i].ID, pool))
 		}
 	}
 	return lines

@@ -8,7 +8,7 @@ import (
 	"roost"
 )
 
-func TestStatusSaysWhatCameHome(t *testing.T) {
+func TestStatusShowsCameHomeShare(t *testing.T) {
 	t.Parallel()
 	for want, c := range map[string]roost.CameHome{"  99.9 %": {Share: 0.9999}, "  about 57.0 %": {Share: 0.57, About: true}} {
 		var b strings.Builder

@@ -21,16 +21,16 @@ func checkCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "text or json")
 	cmd.Flags().BoolVar(&effective, "effective", false, "print the configuration with all defaults, without secrets")
-	cmd.Flags().BoolVar(&services, "services", false, "the file has services for 'roost agent --services'")
+	cmd.Flags().BoolVar(&services, "services", false, "check a file of services for 'roost agent --services'")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if output != "text" && output != "json" {
-			return usage("-o: %q is not known; write text or json", output)
+			return usage("-o: %q is not a known format; use text or json", output)
 		}
 		if effective && output != "text" {
-			return usage("--effective is YAML; leave -o out")
+			return usage("--effective always prints YAML, and cannot be used with -o")
 		}
 		if effective && services {
-			return usage("--effective is about a balancer's file; leave --services out")
+			return usage("--effective applies to a balancer's configuration, and cannot be used with --services")
 		}
 		cfg, diags, err := config.Load(args[0])
 		if services && err == nil {

@@ -15,7 +15,7 @@ func Main(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the program at once
-	return run(ctx, calledAs(args[0], args[1:]), os.Stdout, os.Stderr)
+	return run(ctx, argsForBinaryName(args[0], args[1:]), os.Stdout, os.Stderr)
 }
 
 // Command returns the tree of commands, for man pages and completions.

@@ -91,8 +91,8 @@ func (o *online) completePins(cmd *cobra.Command, args []string, _ string) ([]st
 	})
 }
 
-// completeSilent completes the only argument of a command with unreachable members.
-func (o *online) completeSilent(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+// completeUnreachable completes the only argument of a command with unreachable members.
+func (o *online) completeUnreachable(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

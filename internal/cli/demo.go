@@ -18,7 +18,7 @@ func demoCommand() *cobra.Command {
 	o := demo.Options{Balance: balance}
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Watch functions come home: Roost beside round robin, one node killed midway",
+		Short: "Compare cold starts under Roost and round robin, with one node killed midway",
 		Long: "Demo runs a balancer and five function nodes in this process, and sends them real HTTP requests. Five more nodes get\n" +
 			"the same load by round robin. The first call of a function on a node is a slow cold start. Midway one node is killed,\n" +
 			"and later one function suddenly becomes hot. It runs until Ctrl-C, or for the time given with --for.",
@@ -30,10 +30,10 @@ func demoCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&o.Plain, "plain", false, "print one line per second, even on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.For < 0 {
-			return usage("--for: %v is not a time; write for example 20s", o.For)
+			return usage("--for: %v is not a valid duration; use for example 20s", o.For)
 		}
 		if !(o.Rate > 0 && o.Rate <= demo.MaxRate) { // negated to reject NaN
-			return usage("--rate: %v is not above 0 and at most %d calls per second", o.Rate, demo.MaxRate)
+			return usage("--rate: %v is out of range; it must be above 0 and at most %d calls per second", o.Rate, demo.MaxRate)
 		}
 		o.Out = cmd.OutOrStdout()
 		if _, err := demo.Run(cmd.Context(), o); err != nil {

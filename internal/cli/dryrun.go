@@ -13,8 +13,8 @@ import (
 	"roost/internal/admin/client"
 )
 
-// changing is like inPool, for a command that makes one change. It adds the --dry-run flag.
-func (o *online) changing(cmd *cobra.Command, f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
+// withDryRun is like inPool, for a command that makes one change. It adds the --dry-run flag.
+func (o *online) withDryRun(cmd *cobra.Command, f func(*cobra.Command, *client.Client, roost.PoolID, []string) error) func(*cobra.Command, []string) error {
 	dry := cmd.Flags().Bool("dry-run", false, "only show which keys would move")
 	run := o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		if *dry {
@@ -24,7 +24,7 @@ func (o *online) changing(cmd *cobra.Command, f func(*cobra.Command, *client.Cli
 	})
 	return func(cmd *cobra.Command, args []string) error {
 		if wait, _ := cmd.Flags().GetBool("wait"); wait && *dry {
-			return usage("--dry-run changes nothing that --wait could wait for; give one of them")
+			return usage("--dry-run and --wait cannot be used together: a dry run changes nothing")
 		}
 		return run(cmd, args)
 	}

@@ -25,7 +25,7 @@ func explainCommand() *cobra.Command {
 		Use:   "explain [flags] URL",
 		Short: "Show where a request would go, and why",
 		Long: "Explain shows how the running balancer would handle a request now: its route, key, homes with their load, the chosen\n" +
-			"node, and why. With -c or --nodes it needs no balancer, and shows what one started with that configuration would do.",
+			"node, and why. With -c or --nodes it needs no balancer, and shows how a new one with that configuration would route.",
 		Example: "  roost explain -H 'X-Org: acme' http://localhost/rooms/7\n" +
 			"  roost explain -c roost.yaml http://localhost/rooms/7\n" +
 			"  roost explain --nodes a:9001,b:9002,c:9003 /r/app/hello",
@@ -40,7 +40,7 @@ func explainCommand() *cobra.Command {
 	cmd.Flags().StringArrayVarP(&q.Fields, "header", "H", nil, "header field of the request, 'Name: value'; repeatable")
 	cmd.Flags().StringArrayVar(&q.Given, "given", nil, "part of the key that is not in the URL, e.g. mqtt:username=acme/7 or cert:o=Acme; repeatable")
 	cmd.Flags().StringVarP(&q.Method, "method", "X", "GET", "method of the request")
-	cmd.Flags().StringVar(&q.Listener, "on", "", "name of the listener that takes the request (default the first that does not redirect)")
+	cmd.Flags().StringVar(&q.Listener, "on", "", "name of the listener that receives the request (default the first that does not redirect)")
 	cmd.Flags().StringVar(&q.Client, "client", explain.DefaultClient, "address of the client")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.URL = args[0]
@@ -54,7 +54,7 @@ func explainCommand() *cobra.Command {
 		var a *api.Explanation
 		switch offline := configured(cmd.Flags()); {
 		case offline && o.named():
-			return usage("give a configuration or a balancer: with a configuration none is asked")
+			return usage("give either a configuration or a running balancer to query, not both")
 		case offline:
 			a, err = explainFile(cmd, &s, q)
 		default:

@@ -11,14 +11,14 @@ import (
 	"roost/internal/config"
 )
 
-// several is a repeatable flag. Package config splits each of its values further.
-type several []string
+// listFlag is a repeatable flag. Package config splits each of its values further.
+type listFlag []string
 
-func (s *several) String() string { return strings.Join(*s, ",") }
+func (s *listFlag) String() string { return strings.Join(*s, ",") }
 
-func (s *several) Type() string { return "strings" }
+func (s *listFlag) Type() string { return "strings" }
 
-func (s *several) Set(text string) error {
+func (s *listFlag) Set(text string) error {
 	*s = append(*s, text)
 	return nil
 }
@@ -56,7 +56,7 @@ func readFlags(root *cobra.Command) {
 	watch := func(f *pflag.Flag) {
 		_, isList := f.Value.(pflag.SliceValue)
 		switch f.Value.(type) {
-		case *several, *single:
+		case *listFlag, *single:
 			return
 		}
 		if !isList {
@@ -80,8 +80,8 @@ func readFlags(root *cobra.Command) {
 	visit(root)
 }
 
-// misplaced improves the error for a positional argument to a command that takes none.
-func misplaced(cmd *cobra.Command, err error) error {
+// explainStrayArgument improves the error for a positional argument to a command that takes none.
+func explainStrayArgument(cmd *cobra.Command, err error) error {
 	if cmd == nil || cmd.HasSubCommands() || cmd.Flags().NArg() == 0 || !strings.HasPrefix(err.Error(), "unknown command") {
 		return err
 	}
@@ -89,5 +89,5 @@ func misplaced(cmd *cobra.Command, err error) error {
 	if name := strings.TrimLeft(arg, "\u2013\u2014\u2212"); name != arg {
 		return fmt.Errorf("%q begins with a typographic dash; type --%s", arg, name)
 	}
-	return fmt.Errorf("'%s' takes flags alone, and %q is none; a list has commas between its items and no spaces", cmd.CommandPath(), arg)
+	return fmt.Errorf("'%s' takes only flags, and %q is not a flag; separate list items with commas, without spaces", cmd.CommandPath(), arg)
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestEveryListOfNodesIsHeardAndOtherRepeatedFlagsAreNamed(t *testing.T) {
+func TestRepeatedNodeListsAreMergedAndOtherRepeatedFlagsWarn(t *testing.T) {
 	t.Parallel()
 	got := call(t.Context(), "explain", "--nodes", "a:1, b:2,", "--nodes", "c:3", "--homes", "1", "--homes", "3", "--key", "path", "--key", "path", "/x")
 	if got.code != exitOK || got.err != "roost: warning: --homes is given more than once; the last one counts\n" {
@@ -24,14 +24,14 @@ func TestFlagsAreSpelledAsSettings(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ args, want string }{
 		{"serve|--drain|25", "write for example 25s"},
-		{"serve|--drain|0 s", "--drain: 0s is not a time to wait"},
+		{"serve|--drain|0 s", "--drain: 0s is not a positive duration"},
 		{"serve|--nodes|a:1|--homes|9.0", `"9" is out of range`},
 		{"serve|--nodes|a:1|--tcp=perhaps", "write true or false"},
 		{"serve|--nodes|a:1|--tcp=Yes|--key|path", "listener web has protocol: tcp"},
-		{"serve|--nodes|a:1|b:2", `"b:2" is none; a list has commas between its items and no spaces`},
+		{"serve|--nodes|a:1|b:2", `"b:2" is not a flag; separate list items with commas, without spaces`},
 		{"serve|\u2013nodes|a:1", "typographic dash; type --nodes"},
 		{"serve|--nodes|a:1|--key|\u201cpath\u201d", "typographic quote"},
-		{"agent|--nodes|,|--join|", "give --join, and what to announce"},
+		{"agent|--nodes|,|--join|", "the agent needs --join, and at least one of"},
 		{"agent|--domains|a.org|--join|lb", "--domains and --port describe a service together"},
 	} {
 		if got := call(t.Context(), strings.Split(c.args, "|")...); got.code == exitOK || !strings.Contains(got.err, c.want) {
@@ -40,7 +40,7 @@ func TestFlagsAreSpelledAsSettings(t *testing.T) {
 	}
 }
 
-func TestCheckShowsWhatAFileIsTakenFor(t *testing.T) {
+func TestCheckPrintsEffectiveConfig(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "roost.yaml")
 	if err := os.WriteFile(name, []byte("pools: { fn: { nodes: 'http://A:80/, b:80' } }\nstate: No\nadmin: false\n"), 0o600); err != nil {

@@ -13,8 +13,8 @@ import (
 	"roost/internal/compat/fnlb"
 )
 
-// calledAs prepends the command fnlb or scrimplb to args if the binary has that name.
-func calledAs(name string, args []string) []string {
+// argsForBinaryName prepends the command fnlb or scrimplb to args if the binary has that name.
+func argsForBinaryName(name string, args []string) []string {
 	name = strings.TrimSuffix(filepath.Base(name), ".exe")
 	if (name == "fnlb" || name == "scrimplb") && (len(args) == 0 || args[0] != name) {
 		return append([]string{name}, args...)

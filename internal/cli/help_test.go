@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func TestHelpsAreTheSameAsBefore(t *testing.T) {
+func TestHelpMatchesGoldenFiles(t *testing.T) {
 	t.Parallel()
 	var asked []string
 	var ask func(cmd *cobra.Command)
@@ -46,7 +46,7 @@ func TestHelpsAreTheSameAsBefore(t *testing.T) {
 	}
 }
 
-func TestEveryCommandSaysWhatItIsForInALine(t *testing.T) {
+func TestEveryCommandHasShortHelpAndGroup(t *testing.T) {
 	t.Parallel()
 	var look func(cmd *cobra.Command)
 	look = func(cmd *cobra.Command) {
@@ -79,7 +79,7 @@ func TestCompletionIsOfferedToEveryShell(t *testing.T) {
 	}
 }
 
-func TestCompletionAsksTheBalancerAndIsSilentWithout(t *testing.T) {
+func TestCompletionQueriesBalancerAndIsEmptyWithoutOne(t *testing.T) {
 	t.Parallel()
 	rec, _ := waits(1)
 	s := healthy()

@@ -64,7 +64,7 @@ func addKey(o *online) *cobra.Command {
 	var change api.KeyChange
 	cmd := &cobra.Command{
 		Use:     "add FILE|-",
-		Short:   "Add a key to all members, to decrypt with",
+		Short:   "Add a decryption key to all members",
 		Long:    "Add sends a key to all members. They accept it at once, and encrypt with it after 'roost keyring use'.",
 		Example: "  roost keyring add new.key\n  roost keygen | tee new.key | roost keyring add -",
 		Args:    arguments(1, 1),
@@ -85,10 +85,10 @@ func addKey(o *online) *cobra.Command {
 		}
 		keys, err := config.GossipKeys(text)
 		if err != nil {
-			return usage("%s %w; 'roost keygen' makes one", args[0], err)
+			return usage("%s %w; 'roost keygen' generates a key", args[0], err)
 		}
 		if len(keys) > 1 {
-			return usage("%s has %d keys; give them one by one", args[0], len(keys))
+			return usage("%s has %d keys; add them one at a time", args[0], len(keys))
 		}
 		change.Add = base64.StdEncoding.EncodeToString(keys[0])
 		return nil
@@ -118,12 +118,12 @@ func (o *online) showKeyring(cmd *cobra.Command, k *api.Keyring, err error) erro
 		return asJSON(cmd.OutOrStdout(), k)
 	}
 	for _, id := range k.Missed {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s did not answer, or refused the change\n", clean(string(id)))
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s did not respond, or rejected the change\n", clean(string(id)))
 	}
 	var rows [][]string
 	for i := range k.Keys {
 		g := &k.Keys[i]
 		rows = append(rows, []string{g.Fingerprint, fmt.Sprintf("%d of %d", g.Members, k.Members), fmt.Sprintf("%d of %d", g.Using, k.Members)})
 	}
-	return table(cmd.OutOrStdout(), []string{"KEY", "HAVE IT", "ENCRYPT WITH IT"}, rows)
+	return table(cmd.OutOrStdout(), []string{"KEY", "INSTALLED ON", "ENCRYPTING ON"}, rows)
 }

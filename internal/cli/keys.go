@@ -49,17 +49,17 @@ func (o *online) listPins(cmd *cobra.Command, c *client.Client, pool roost.PoolI
 	}
 	var rows [][]string
 	for i := range pins {
-		homes := placed(&pins[i])
+		homes := describePin(&pins[i])
 		if p := (api.Pin{Nodes: pins[i].ListedNodes, Homes: pins[i].ListedHomes}); len(p.Nodes) > 0 || p.Homes > 0 {
-			homes += fmt.Sprintf(" (configured: %s)", placed(&p))
+			homes += fmt.Sprintf(" (configured: %s)", describePin(&p))
 		}
 		rows = append(rows, []string{pins[i].Key, pins[i].By, homes})
 	}
 	return table(cmd.OutOrStdout(), []string{"KEY", "FROM", "HOMES"}, rows)
 }
 
-// placed describes the placement that a pin specifies.
-func placed(p *api.Pin) string {
+// describePin describes the placement that a pin specifies.
+func describePin(p *api.Pin) string {
 	if len(p.Nodes) == 0 {
 		return human.Count(int(p.Homes), "home")
 	}
@@ -83,7 +83,7 @@ func where(o *online) *cobra.Command {
 		Short: "Show the nodes of a key",
 		Long: "Where prints a key's homes, best first, the nodes that take over when they are full or unhealthy, and how many homes\n" +
 			"it uses now. The key is what a route extracts from a request, such as /r/app/hello; 'roost explain URL' prints it.",
-		Args:              keyAnd(0, 0),
+		Args:              keyAndArgs(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
@@ -106,7 +106,7 @@ func where(o *online) *cobra.Command {
 		}
 		fmt.Fprintf(tw, "\nhomes\t%s\n", clean(homes))
 		if len(k.Next) > 0 {
-			fmt.Fprintf(tw, "then\t%s\n", clean(join(k.Next)))
+			fmt.Fprintf(tw, "next\t%s\n", clean(join(k.Next)))
 		}
 		if k.Spread.Homes > 0 { // an older balancer does not report it
 			fmt.Fprintf(tw, "uses\t%s\n", k.Spread)
@@ -120,9 +120,9 @@ func where(o *online) *cobra.Command {
 	return cmd
 }
 
-// keyAnd requires a key followed by least to most further arguments. A negative most means no
+// keyAndArgs requires a key followed by least to most further arguments. A negative most means no
 // limit.
-func keyAnd(least, most int) cobra.PositionalArgs {
+func keyAndArgs(least, most int) cobra.PositionalArgs {
 	if most >= 0 {
 		most++
 	}
@@ -132,7 +132,7 @@ func keyAnd(least, most int) cobra.PositionalArgs {
 			return err
 		}
 		if args[0] == "" {
-			return usage("a key has at least one byte; 'roost explain URL' prints a request's")
+			return usage("the key must not be empty; 'roost explain URL' prints the key of a request")
 		}
 		return nil
 	}
@@ -150,7 +150,7 @@ func pin(o *online) *cobra.Command {
 		Long: "Pin makes the given nodes the homes of a key, best first. With --homes it sets only their number, and Roost chooses\n" +
 			"the nodes. Pinning a key again replaces its pin.",
 		Example:               "  roost keys pin billing/report b c\n  roost keys pin billing/report --homes 10",
-		Args:                  keyAnd(0, -1),
+		Args:                  keyAndArgs(0, -1),
 		ValidArgsFunction:     o.completeNodes(1, maxPinHomes),
 		DisableFlagsInUseLine: true,
 	}
@@ -159,12 +159,12 @@ func pin(o *online) *cobra.Command {
 		p.Key = args[0]
 		for _, a := range args[1:] {
 			if id := roost.NodeID(a); slices.Contains(p.Nodes, id) {
-				return usage("%s is named twice; a key has each home once", a)
+				return usage("%s is listed twice; the homes of a key must be distinct", a)
 			}
 			p.Nodes = append(p.Nodes, roost.NodeID(a))
 		}
 		if (len(p.Nodes) > 0) == (homes != "") {
-			return usage("name the key's homes, or give --homes and their number: roost keys pin %s NODE", args[0])
+			return usage("list the nodes to pin the key to, or set their number with --homes: roost keys pin %s NODE", args[0])
 		}
 		if homes != "" {
 			n, err := readHomes(homes, maxPinHomes)
@@ -175,9 +175,9 @@ func pin(o *online) *cobra.Command {
 		}
 		return nil
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
 		done, err := c.SetPin(cmd.Context(), pool, p)
-		return o.changed(cmd, done, err, "%q in pool %s is pinned to %s", p.Key, pool, placed(&p))
+		return o.changed(cmd, done, err, "%q in pool %s is pinned to %s", p.Key, pool, describePin(&p))
 	})
 	return cmd
 }
@@ -186,10 +186,10 @@ func unpin(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "unpin KEY",
 		Short:             "Remove a pin",
-		Args:              keyAnd(0, 0),
+		Args:              keyAndArgs(0, 0),
 		ValidArgsFunction: o.completePins,
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.RemovePin(cmd.Context(), pool, args[0])
 		return o.changed(cmd, done, err, "%q in pool %s is no longer pinned", args[0], pool)
 	})

@@ -7,8 +7,8 @@ import (
 	"runtime/debug"
 )
 
-// lighten releases memory that was needed only at startup, and makes the GC run earlier.
-func lighten() {
+// releaseStartupMemory releases memory that was needed only at startup, and makes the GC run earlier.
+func releaseStartupMemory() {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(25)
 	debug.FreeOSMemory()

@@ -24,7 +24,7 @@ func membersCommand() *cobra.Command {
 		Short: "Show the members of the cluster, and how they differ",
 		Long: "Members shows the cluster as one balancer sees it: a summary with differences first, then each member with its table\n" +
 			"version, and whether its routes and pools match this balancer's. After a change, all should agree within a second.\n" +
-			"Another balancer may see it differently: ask it with --admin-url.",
+			"Another balancer may see it differently: query it with --admin-url.",
 		Example: "  roost members\n" +
 			"  roost members join 10.0.0.2\n" +
 			"  roost members forget lb3",
@@ -49,7 +49,7 @@ func (o *online) listMembers(cmd *cobra.Command, c *client.Client, _ []string) e
 
 func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
 	if len(s.Members) == 0 {
-		_, err := fmt.Fprintln(w, "this balancer is alone; 'roost serve --help' says how --join makes a cluster")
+		_, err := fmt.Fprintln(w, "this balancer is not in a cluster; see --join in 'roost serve --help'")
 		return err
 	}
 	text := clean(s.Summary) + "\n"
@@ -84,15 +84,15 @@ func showMembers(w io.Writer, s *roost.MembersStatus, now time.Time) error {
 
 // memberState describes a member's reachability and roles in a few words.
 func memberState(s *roost.MembersStatus, m *roost.MemberStatus) string {
-	words := []string{"silent"}
+	words := []string{"unreachable"}
 	if m.Heard {
-		words[0] = "heard"
+		words[0] = "reachable"
 	}
 	if m.ID == s.Self {
-		words[0] = "asked"
+		words[0] = "this balancer"
 	}
 	if m.ID == s.Leader {
-		words = append(words, "leads")
+		words = append(words, "leader")
 	}
 	if m.Roles != "" && m.Roles != roost.Balancer.String() {
 		words = append(words, m.Roles)
@@ -112,7 +112,7 @@ func joinMembers(o *online) *cobra.Command {
 	var addresses []string
 	cmd := &cobra.Command{
 		Use:   "join ADDRESS...",
-		Short: "Join other balancers to one cluster",
+		Short: "Form a cluster with other balancers",
 		Long: "Join connects to other balancers, given as host or host:port; one member is enough to find the whole cluster. They\n" +
 			"need the same cluster name and a shared key. When two clusters merge, the one with the newer tables wins, and keys of\n" +
 			"the other move. The join lasts as long as any member runs; to survive a restart of all, use --join or gossip.join.",
@@ -151,12 +151,12 @@ func forgetMember(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget MEMBER",
 		Short: "Remove a member that will not return",
-		Long: "Forget removes a silent member at once. Otherwise it counts towards the majority for ten minutes, and while more than\n" +
-			"half of the members are silent the cluster can decide nothing. Only forget a member that is gone for good: one that is\n" +
-			"merely cut off would go on making its own decisions.",
+		Long: "Forget removes an unreachable member at once. Otherwise it counts towards the majority for ten minutes, and while over\n" +
+			"half of the members are unreachable the cluster can decide nothing. Only forget a member that is gone for good: one\n" +
+			"that is merely cut off would keep making its own decisions.",
 		Example:           "  roost members forget lb3",
 		Args:              arguments(1, 1),
-		ValidArgsFunction: o.completeSilent,
+		ValidArgsFunction: o.completeUnreachable,
 	}
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		s, err := c.Forget(cmd.Context(), roost.MemberID(args[0]))
@@ -166,7 +166,7 @@ func forgetMember(o *online) *cobra.Command {
 		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), s)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is forgotten: %s\n", clean(args[0]), clean(s.Summary))
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is removed from the cluster: %s\n", clean(args[0]), clean(s.Summary))
 		return err
 	})
 	return cmd
@@ -177,7 +177,7 @@ func leaveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Drain and stop this balancer, and remove it from the cluster",
-		Long: "Leave stops the balancer as SIGTERM does: it drains, and requests in flight finish. It also tells the others not to\n" +
+		Long: "Leave stops the balancer as SIGTERM does: it drains, and requests in flight finish. The other members then do not\n" +
 			"wait the usual ten minutes for its return. It has to stop, because outside the cluster it would route by outdated\n" +
 			"tables. To restart a balancer, use SIGTERM or your service manager instead.",
 		Example: "  roost leave",
@@ -201,7 +201,7 @@ func leaveCommand() *cobra.Command {
 // alone replaces the error of a standalone balancer with a hint on how to form a cluster.
 func alone(err error) error {
 	if p := (*client.Problem)(nil); errors.As(err, &p) && p.Problem.Code == api.CodeNotOffered {
-		return errors.New("this balancer is alone, and listens to no others: start it with --join or --gossip, or give its configuration a gossip block")
+		return errors.New("gossip is off on this balancer: start it with --join or --gossip, or add a gossip block to its configuration")
 	}
 	return err
 }

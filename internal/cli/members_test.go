@@ -33,7 +33,7 @@ func split() roost.MembersStatus {
 	return s
 }
 
-func TestCommandsSayHowTheClusterIs(t *testing.T) {
+func TestClusterCommandsMatchGoldenFiles(t *testing.T) {
 	t.Parallel()
 	ring := api.Keyring{Members: 3, Keys: []api.GossipKey{{Fingerprint: "0f3a5c7e9b1d", Members: 3, Using: 3}, {Fingerprint: "1b2c3d4e5f60", Members: 2}}}
 	missed := ring
@@ -43,11 +43,11 @@ func TestCommandsSayHowTheClusterIs(t *testing.T) {
 	well := recorded{"GET /status": status, "GET /members": cluster(), "POST /members": api.Joined{Members: 2, Missed: "join 10.0.0.9:7946: connection refused"},
 		"DELETE /members/lb3": cluster(), "POST /leave": cluster(), "GET /keyring": ring, "PATCH /keyring": missed,
 		"POST /store/mend": api.Mended{Merges: true, Revision: 9, Changes: []string{"pool fn: pins", "pool fn: weight of node a"}}}.serve(t)
-	none := api.Problem{Title: "Not Implemented", Status: 501, Code: api.CodeNotOffered, Detail: "this balancer does not offer it"}
+	none := api.Problem{Title: "Not Implemented", Status: 501, Code: api.CodeNotOffered, Detail: "this balancer does not support the operation"}
 	ill := recorded{"GET /members": split(), "POST /members": none, "GET /keyring": none,
 		"POST /store/mend":    api.Mended{Merges: true, Revision: 9, Clock: time.Date(2026, 11, 20, 12, 0, 3, 0, time.UTC)},
-		"DELETE /members/lb2": api.Problem{Title: "Conflict", Status: 409, Code: roost.CodeMemberHeard, Detail: "lb2 is heard: end it first"}}.serve(t)
-	single := recorded{"GET /members": roost.MembersStatus{Summary: "this balancer is alone", Members: []roost.MemberStatus{}}, "POST /leave": roost.MembersStatus{}, "POST /store/mend": api.Mended{}}.serve(t)
+		"DELETE /members/lb2": api.Problem{Title: "Conflict", Status: 409, Code: roost.CodeMemberHeard, Detail: "lb2 is still reachable: stop it first"}}.serve(t)
+	single := recorded{"GET /members": roost.MembersStatus{Summary: "this balancer is not in a cluster", Members: []roost.MemberStatus{}}, "POST /leave": roost.MembersStatus{}, "POST /store/mend": api.Mended{}}.serve(t)
 	file := filepath.Join(t.TempDir(), "new.key")
 	made := call(t.Context(), "keygen")
 	if err := os.WriteFile(file, []byte(made.out), 0o600); err != nil {
@@ -77,7 +77,7 @@ func TestCommandsSayHowTheClusterIs(t *testing.T) {
 	}
 }
 
-func TestAKeyIsMadeWithoutABalancerAndReadAgain(t *testing.T) {
+func TestKeygenPrintsParsableKeyWithoutBalancer(t *testing.T) {
 	t.Parallel()
 	one, two := call(t.Context(), "keygen"), call(t.Context(), "keygen")
 	keys, err := config.GossipKeys([]byte(one.out + two.out))
@@ -86,7 +86,7 @@ func TestAKeyIsMadeWithoutABalancerAndReadAgain(t *testing.T) {
 	}
 }
 
-func TestAKeyGoesToTheBalancerOnce(t *testing.T) {
+func TestKeyringAddSendsKeyOnce(t *testing.T) {
 	t.Parallel()
 	key := call(t.Context(), "keygen").out
 	dir := t.TempDir()
@@ -102,12 +102,12 @@ func TestAKeyGoesToTheBalancerOnce(t *testing.T) {
 	}
 }
 
-func TestAStatusTellsWhatMembersDifferIn(t *testing.T) {
+func TestStatusListsMemberDifferences(t *testing.T) {
 	t.Parallel()
 	s := healthy()
 	s.Members = split()
 	lines := strings.Join(problems(s, time.Now()), "\n")
-	for _, want := range []string{"lb3 is silent", "lb2 has another table version", "lb2 has other routes or pools"} {
+	for _, want := range []string{"lb3 is unreachable", "lb2 has a different table version", "lb2 has different routes or pools"} {
 		if !strings.Contains(lines, want) {
 			t.Errorf("nothing says that %s:\n%s", want, lines)
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // One of two balancers has a node that was added while its clock was an hour ahead.
-func TestChangesThatOthersRefuseReachThemWhenTheyAreMended(t *testing.T) {
+func TestMendPropagatesChangesRejectedForClockSkew(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "r") // t.TempDir is too long for a socket's path
 	if err != nil {
@@ -61,7 +61,7 @@ func TestChangesThatOthersRefuseReachThemWhenTheyAreMended(t *testing.T) {
 	other := serve("lb2", two, "--join", at)
 	other.await("member=lb1 error=.*run 'roost store mend' there")
 	mend("\n  pool default: node late\n")
-	other.await("changes of other balancers are in force")
+	other.await("merged edits from other balancers")
 	if got := call(t.Context(), "nodes", "--socket", filepath.Join(two, "roost.sock")); !strings.Contains(got.out, "\nlate ") {
 		t.Error(got)
 	}

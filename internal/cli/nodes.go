@@ -35,7 +35,7 @@ func nodesCommand() *cobra.Command {
 	o.registerPool(cmd, cmd.PersistentFlags())
 	cmd.RunE = o.run(o.listNodes)
 	ls := &cobra.Command{Use: "ls", Short: "Show nodes", Args: arguments(0, 0), RunE: o.run(o.listNodes)}
-	cmd.AddCommand(ls, addNode(&o), removeNode(&o), hold(&o, "drain"), hold(&o, "down"), undrain(&o), weigh(&o))
+	cmd.AddCommand(ls, addNode(&o), removeNode(&o), hold(&o, "drain"), hold(&o, "down"), undrain(&o), weightCommand(&o))
 	return cmd
 }
 
@@ -63,7 +63,7 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 	} else if err := showNodes(cmd.OutOrStdout(), nodes); err != nil {
 		return err
 	}
-	for _, line := range silentSources(&roost.Status{Pools: ps}, time.Now()) {
+	for _, line := range unresponsiveSources(&roost.Status{Pools: ps}, time.Now()) {
 		fmt.Fprintln(cmd.OutOrStdout(), line)
 	}
 	return nil
@@ -107,7 +107,7 @@ func showNodes(w io.Writer, nodes []api.PoolNode) error {
 	var rows [][]string
 	for i := range nodes {
 		n := &nodes[i]
-		row := []string{string(n.ID), state(&n.NodeStatus), weighed(&n.NodeStatus), human.Thousands(n.Slots), human.Thousands(n.InFlight),
+		row := []string{string(n.ID), state(&n.NodeStatus), formatNodeWeight(&n.NodeStatus), human.Thousands(n.Slots), human.Thousands(n.InFlight),
 			human.Thousands(n.Connections), strings.Join(n.Sources, ",")}
 		rows = append(rows, add(row, string(n.Pool), n.Address, n.Public, portsOf(&n.NodeStatus)))
 	}
@@ -124,17 +124,17 @@ func portsOf(n *roost.NodeStatus) string {
 	return strings.Join(names, ",")
 }
 
-// weighed formats a node's weight, followed by its node source's weight if a command overrode it.
-func weighed(n *roost.NodeStatus) string {
+// formatNodeWeight formats a node's weight, followed by its node source's weight if a command overrode it.
+func formatNodeWeight(n *roost.NodeStatus) string {
 	if n.ListedWeight == 0 {
 		return weight(n.Weight)
 	}
-	return fmt.Sprintf("%s (%s: %s)", weight(n.Weight), lister(n), weight(n.ListedWeight))
+	return fmt.Sprintf("%s (%s: %s)", weight(n.Weight), listedWeightSource(n), weight(n.ListedWeight))
 }
 
-// lister returns the node source that ListedWeight comes from: the highest-priority source other
+// listedWeightSource returns the node source that ListedWeight comes from: the highest-priority source other
 // than the API.
-func lister(n *roost.NodeStatus) string {
+func listedWeightSource(n *roost.NodeStatus) string {
 	for _, s := range n.Sources {
 		if s != "api" {
 			return s
@@ -159,15 +159,15 @@ func addNode(o *online) *cobra.Command {
 		Short: "Add a node to a pool",
 		Long: "Add adds a node to a pool. It gets its share of keys at once; its name, or else its address, decides which ones. In a\n" +
 			"pool with moves, groups move to it at the pool's rate. The port is optional if the node or its pool has named ports.\n" +
-			"With --wait it returns when the node is healthy; in a pool without health checks, that takes traffic.",
+			"With --wait it returns when the node is healthy; without health checks, a node becomes healthy by serving traffic.",
 		Example: "  roost nodes add 10.0.0.14:8080\n  roost nodes add d=10.0.0.14:8080*2 --zone eu-1 --wait\n" +
 			"  roost nodes add b4=10.0.1.4 --ports mqtt=1883,web=8080 --public b4.example.com",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	zone := cmd.Flags().String("zone", "", "zone of the node")
-	public := cmd.Flags().String("public", "", "host to which clients are redirected (default: that of its address)")
-	var ports several
+	public := cmd.Flags().String("public", "", "host to which clients are redirected (default: the host of its address)")
+	var ports listFlag
 	cmd.Flags().Var(&ports, "ports", "its named ports, for routes and health checks, e.g. mqtt=1883,web=8080")
 	w.register(cmd.Flags(), "the node is healthy")
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -182,7 +182,7 @@ func addNode(o *online) *cobra.Command {
 		}
 		return w.check(cmd)
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		wire := api.Node{Address: n.Addr, Weight: float64(n.Weight) / roost.WeightOne, Zone: *zone, Ports: n.Ports, Public: *public}
 		if id := string(n.ID); id != n.Addr && "["+id+"]" != n.Addr {
 			wire.Name = string(n.ID)
@@ -196,7 +196,7 @@ func addNode(o *online) *cobra.Command {
 		if err := o.changed(cmd, done, err, "%s is added to pool %s", n.ID, pool); err != nil {
 			return err
 		}
-		return w.wait(cmd, c, pool, n.ID, untilWell{})
+		return w.wait(cmd, c, pool, n.ID, untilHealthy{})
 	})
 	return cmd
 }
@@ -212,7 +212,7 @@ func removeNode(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.RemoveNode(cmd.Context(), pool, roost.NodeID(args[0]))
 		return o.changed(cmd, done, err, "%s is removed from pool %s", args[0], pool)
 	})
@@ -250,13 +250,13 @@ func hold(o *online, verb string) *cobra.Command {
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("deadline") {
 			if deadline <= 0 {
-				return usage("--deadline: %v is not a time to wait; write for example 10m", deadline)
+				return usage("--deadline: %v is not a positive duration; use for example 10m", deadline)
 			}
 			h.Deadline = deadline.String()
 		}
 		return w.check(cmd)
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		node, send, word := roost.NodeID(args[0]), c.Drain, "draining"
 		if verb == "down" {
 			send, word = c.Down, "down"
@@ -277,14 +277,14 @@ func undrain(o *online) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.Undrain(cmd.Context(), pool, roost.NodeID(args[0]))
 		return o.changed(cmd, done, err, "%s in pool %s takes traffic again", args[0], pool)
 	})
 	return cmd
 }
 
-func weigh(o *online) *cobra.Command {
+func weightCommand(o *online) *cobra.Command {
 	var set *float64
 	cmd := &cobra.Command{
 		Use:   "weight NODE WEIGHT|default",
@@ -299,7 +299,7 @@ func weigh(o *online) *cobra.Command {
 		set, err = readWeight(args[1])
 		return err
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, args []string) error {
 		done, err := c.SetWeight(cmd.Context(), pool, roost.NodeID(args[0]), set)
 		if err != nil {
 			return err
@@ -319,7 +319,7 @@ func readWeight(text string) (*float64, error) {
 	}
 	w, err := strconv.ParseFloat(text, 64)
 	if err != nil || !(w >= 1.0/roost.WeightOne && w <= roost.MaxWeight/roost.WeightOne) { // negated to reject NaN
-		return nil, usage("%q is not a weight, which is a number from 0.001 to 1000, or default", text)
+		return nil, usage("%q is not a valid weight; use a number from 0.001 to 1000, or default", text)
 	}
 	return &w, nil
 }

@@ -43,10 +43,10 @@ func (o *online) registerPool(cmd *cobra.Command, fs *pflag.FlagSet) {
 // precedence.
 func (o *online) client() (*client.Client, error) {
 	if o.output != "table" && o.output != "json" {
-		return nil, usage("-o: %q is not known; write table or json", o.output)
+		return nil, usage("-o: %q is not a known format; use table or json", o.output)
 	}
 	if o.socket != "" && o.url != "" {
-		return nil, usage("--socket and --admin-url name two balancers; give one of them")
+		return nil, usage("--socket and --admin-url cannot be used together")
 	}
 	socket, url := o.socket, o.url
 	if socket == "" && url == "" {
@@ -120,11 +120,11 @@ func failed(err error) error {
 	case err == nil, errors.As(err, &f):
 		return err
 	case errors.Is(err, client.ErrNobody):
-		return &failure{exitNobody, fmt.Errorf("%w\nis it running? 'roost serve' starts one; --socket or --admin-url say where it is", err)}
+		return &failure{exitUnreachable, fmt.Errorf("%w\nis it running? 'roost serve' starts one; set its address with --socket or --admin-url", err)}
 	case errors.Is(err, context.Canceled):
-		return &failure{exitFail, errors.New("interrupted before the balancer answered; look with 'roost status' before you ask again")}
+		return &failure{exitFail, errors.New("interrupted before the balancer responded; check 'roost status' before you retry")}
 	case errors.As(err, &p) && p.Problem.Status == http.StatusUnauthorized:
-		return &failure{exitFail, fmt.Errorf("%w; give its file with --token-file", err)}
+		return &failure{exitFail, fmt.Errorf("%w; pass the token's file with --token-file", err)}
 	}
 	return &failure{exitFail, err}
 }
@@ -142,9 +142,9 @@ func (o *online) one(ctx context.Context, c *client.Client, name string) (roost.
 	case 1:
 		return roost.PoolID(ids[0]), nil
 	case 0:
-		return "", errors.New("the balancer has no pool; give its configuration one")
+		return "", errors.New("the balancer has no pool; add one to its configuration")
 	}
-	return "", usage("there are %d pools: %s; say which with --pool", len(ids), strings.Join(ids, ", "))
+	return "", usage("there are %d pools: %s; choose one with --pool", len(ids), strings.Join(ids, ", "))
 }
 
 func pools(ctx context.Context, c *client.Client) ([]string, error) {

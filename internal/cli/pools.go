@@ -88,7 +88,7 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 		fmt.Fprintf(tw, "came home\t%s in the last ten seconds; home was busy %.1f %%, home was gone %.1f %%, key moved %.1f %%\n",
 			cameHomeOf(p), 100*c.Busy, 100*c.Gone, 100*c.Moved)
 	}
-	fmt.Fprintf(tw, "so far\t%s overflowed, %s retried, %s sent with no healthy node\n", human.Thousands(p.Spills), human.Thousands(p.Retries), human.Thousands(p.Panics))
+	fmt.Fprintf(tw, "total\t%s overflowed, %s retried, %s sent with no healthy node\n", human.Thousands(p.Spills), human.Thousands(p.Retries), human.Thousands(p.Panics))
 	for _, n := range p.Notes {
 		fmt.Fprintf(tw, "note\t%s\n", clean(n))
 	}
@@ -137,8 +137,7 @@ func homes(o *online) *cobra.Command {
 		Use:   "homes HOMES|default",
 		Short: "Set how many homes a key of a pool has",
 		Long: fmt.Sprintf("Homes sets how many homes a key has, from 1 to %d. They are used in order as the key's load grows. It overrides the\n"+
-			"configured number, and 'default' restores that."+
-			"to last as the key's load grows. default takes it back.", roost.MaxHomes),
+			"configured number, and 'default' restores that.", roost.MaxHomes),
 		Example:           "  roost pools homes 2\n  roost pools homes default",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -150,7 +149,7 @@ func homes(o *online) *cobra.Command {
 		}
 		return err
 	}
-	cmd.RunE = o.changing(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
+	cmd.RunE = o.withDryRun(cmd, func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
 		done, err := c.SetHomes(cmd.Context(), pool, set)
 		if err != nil {
 			return err
@@ -167,7 +166,7 @@ func homes(o *online) *cobra.Command {
 func readHomes(text string, most int) (*uint8, error) {
 	n, err := strconv.ParseUint(text, 10, 8)
 	if err != nil || n < 1 || n > uint64(most) {
-		return nil, usage("%q is not a number of homes, which is 1 to %d", text, most)
+		return nil, usage("%q is not a valid number of homes; use 1 to %d", text, most)
 	}
 	set := uint8(n)
 	return &set, nil

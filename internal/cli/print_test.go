@@ -158,10 +158,10 @@ func healthy() *roost.Status {
 // troubled is a balancer with all that can be wrong.
 func troubled() *roost.Status {
 	s := healthy()
-	s.Ready, s.Store.Fault = false, "the database is locked by another program: end it"
+	s.Ready, s.Store.Fault = false, "the database is locked by another process: stop it"
 	s.Reload = roost.ReloadStatus{At: hours(2), By: "file", Errors: []roost.Mistake{
 		{File: "roost.yaml", Line: 3, Column: 5, Path: "listeners.web", Code: "unknown", Message: `unknown setting "adress"`, Fix: `did you mean "address"?`},
-		{File: "roost.yaml", Line: 9, Column: 12, Path: "pools.fn.homes", Code: "range", Message: `"9" is out of range, which is 1 to 4`},
+		{File: "roost.yaml", Line: 9, Column: 12, Path: "pools.fn.homes", Code: "range", Message: `"9" is out of range (1 to 4)`},
 		{Path: "--homes", Code: "range", Message: "evil\x1b[2J"}}}
 	s.Members = split()
 	s.Listeners[0].Certificates[0].NotAfter = hours(30)
@@ -196,11 +196,11 @@ func forgotten() *roost.Status {
 	web.Nodes[2].Duty, web.Nodes[2].Held, web.Nodes[2].Effective = "down", &roost.Held{Cause: "agent", Since: past}, 0
 	s.Pools = append(s.Pools, web)
 	s.Store, s.Members = roost.StoreStatus{Kind: "memory"}, roost.MembersStatus{}
-	s.Reload.Warnings = []roost.Mistake{{File: "/etc/roost.yaml", Path: "loops", Message: "loops: 4 takes effect at the next upgrade or restart; this process goes on with 2", Fix: "say roost upgrade"}}
+	s.Reload.Warnings = []roost.Mistake{{File: "/etc/roost.yaml", Path: "loops", Message: "loops: 4 takes effect at the next upgrade or restart; this process keeps using 2", Fix: "run roost upgrade"}}
 	return s
 }
 
-func TestCommandsPrintWhatABalancerSays(t *testing.T) {
+func TestCommandOutputMatchesGoldenFiles(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 11, 20, 12, 0, 3, 0, time.UTC)
 	changed := api.Changed{Revision: 5, Pool: "fn", Epoch: "1.1.5-abcdef01"}
@@ -231,7 +231,7 @@ func TestCommandsPrintWhatABalancerSays(t *testing.T) {
 		"GET /pools/fn/table":           api.Table{Pool: "fn", Epoch: "1.1.4-abcdef01", Digest: "80c1f5a9d2e4", Slots: 4096, Homes: 3, Shares: []api.Share{{Node: "a", Weight: 1, Slots: 2048}, {Node: "b", Weight: 0.5, Slots: 2048, Closed: true}}, Pins: []api.Pin{{Key: "k", Nodes: []roost.NodeID{"a"}}}},
 		"GET /pools/fn/table?rows=true": api.Table{Pool: "fn", Slots: 2, Shares: []api.Share{}, Pins: []api.Pin{}, Rows: [][]roost.NodeID{{"a", "b"}, {"b", "a"}}},
 		"GET /config":                   api.Config{Digest: "5dd92f782954", Files: []string{"/etc/roost.yaml"}, YAML: "listeners:\n  web: { address: \":80\" }\n", Reload: roost.ReloadStatus{At: at, By: "start", OK: true}},
-		"POST /reload":                  api.Reload{OK: true, Digest: "6ee92f782954", Changes: []string{"pools.fn: homes 3 → 2", "listeners.web: added"}, Warnings: []roost.Mistake{{File: "roost.yaml", Line: 2, Column: 1, Message: "no route leads to this pool"}}},
+		"POST /reload":                  api.Reload{OK: true, Digest: "6ee92f782954", Changes: []string{"pools.fn: homes 3 → 2", "listeners.web: added"}, Warnings: []roost.Mistake{{File: "roost.yaml", Line: 2, Column: 1, Message: "no route uses this pool"}}},
 		"POST /reload?dry_run=true":     api.Reload{Digest: "5dd92f782954", Changes: []string{}, Errors: mistakes},
 		"GET /events?follow=false": []api.Event{{ID: 7, Time: at, Level: "info", Message: "node is well", Attrs: json.RawMessage(`{"pool":"fn","node":"a","n":3,"why":"two words","e":""}`)},
 			{ID: 8, Time: at, Level: "error", Message: "evil\x1b[2J", Attrs: json.RawMessage(`{}`)}},
@@ -245,11 +245,11 @@ func TestCommandsPrintWhatABalancerSays(t *testing.T) {
 	bad["POST /reload"] = api.Reload{OK: true, Digest: "5dd92f782954", Changes: []string{}}
 	bad["POST /reload?dry_run=true"] = api.Reload{OK: true, Digest: "5dd92f782954", Changes: []string{"pools.fn: added"}}
 	bad["POST /upgrade"] = api.Upgrade{Version: "v1.3.0", PID: 4711}
-	last := api.Problem{Title: "Conflict", Status: 409, Code: roost.CodeLastNode, Detail: "a is the last open node of fn; --force drains it all the same"}
+	last := api.Problem{Title: "Conflict", Status: 409, Code: roost.CodeLastNode, Detail: "a is the last open node of fn; --force drains it anyway"}
 	bad["POST /pools/dark/nodes/a/drain"] = last
-	bad["GET /pools/dark/pins"] = api.Problem{Title: "Unauthorized", Status: 401, Detail: "send Authorization: Bearer and the token"}
+	bad["GET /pools/dark/pins"] = api.Problem{Title: "Unauthorized", Status: 401, Detail: "send Authorization: Bearer with the token"}
 	bad["GET /events?follow=false"] = []api.Event{}
-	bad["POST /explain"] = api.Problem{Title: "Unprocessable Entity", Status: 422, Code: roost.CodeBadChange, Detail: `there is no listener "x"; there is web`}
+	bad["POST /explain"] = api.Problem{Title: "Unprocessable Entity", Status: 422, Code: roost.CodeBadChange, Detail: `there is no listener "x"; available: web`}
 	well, ill, left := rec.serve(t), bad.serve(t), recorded{"GET /status": forgotten(), "GET /config": rec["GET /config"], "GET /pools/fn/pins": []api.Pin{
 		{Key: "k", Nodes: []roost.NodeID{"c"}, By: "api", ListedNodes: []roost.NodeID{"a", "b"}}, {Key: "l", Homes: 2, By: "api", ListedHomes: 3}}}.serve(t)
 	for _, c := range []struct{ name, socket, args string }{
@@ -318,28 +318,28 @@ func waits(looks ...int64) (rec recorded, looked *atomic.Int64) {
 	}, looked
 }
 
-func TestAWaitSaysWhatItWaitsForAndEndsWithTheLast(t *testing.T) {
+func TestWaitPrintsProgressUntilDone(t *testing.T) {
 	t.Parallel()
 	rec, _ := waits(4, 4, -1, 2, 1, 0)
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...)
-	want := "waiting for 4 requests and 2 connections\nwaiting for the balancer, which does not answer now\n" +
+	want := "waiting for 4 requests and 2 connections\nwaiting for the balancer, which is not responding\n" +
 		"waiting for 2 requests and 1 connection\nwaiting for 1 request\na is drained, after "
 	if got.code != exitOK || !strings.HasPrefix(got.err, want) || got.out != "a in pool fn is draining (table version 1.1.5-abcdef01)\n" {
 		t.Error(got)
 	}
 }
 
-func TestAWaitThatIsNotOverInTimeSaysWhatIsLeft(t *testing.T) {
+func TestWaitTimeoutReportsRemainingWork(t *testing.T) {
 	t.Parallel()
 	rec, _ := waits(1204)
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait", "--timeout", "2s")...)
 	want := "roost: not done after 2s; still waiting for 1,204 requests and 602 connections; a stays draining: undo with 'roost nodes undrain a'\n"
-	if got.code != exitWait || !strings.HasSuffix(got.err, want) {
+	if got.code != exitTimeout || !strings.HasSuffix(got.err, want) {
 		t.Error(got)
 	}
 }
 
-func TestAWaitThatIsInterruptedSaysThatTheDrainGoesOn(t *testing.T) {
+func TestInterruptedWaitReportsThatDrainContinues(t *testing.T) {
 	t.Parallel()
 	rec, looked := waits(3)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -353,18 +353,18 @@ func TestAWaitThatIsInterruptedSaysThatTheDrainGoesOn(t *testing.T) {
 	}
 	got := call(ctx, asking(rec.serve(t), "nodes", "drain", "a", "--wait")...)
 	want := "roost: interrupted; still waiting for 3 requests and 1 connection; a stays draining: undo with 'roost nodes undrain a'\n"
-	if got.code != exitWait || !strings.HasSuffix(got.err, want) {
+	if got.code != exitTimeout || !strings.HasSuffix(got.err, want) {
 		t.Error(got)
 	}
 }
 
-func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
+func TestWaitFailsWhenConditionBecomesImpossible(t *testing.T) {
 	t.Parallel()
 	rec, _ := waits(1)
 	n := healthy().Pools[0].Nodes[0]
 	rec["GET /pools/fn/nodes/a"] = n // up
 	got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...)
-	if got.code != exitFail || got.err != "roost: a takes traffic again: somebody undrained it\n" {
+	if got.code != exitFail || got.err != "roost: a takes traffic again: it was undrained during the wait\n" {
 		t.Error(got)
 	}
 	gone := api.Problem{Status: 404, Code: roost.CodeNoNode, Detail: "there is no node a"}
@@ -372,7 +372,7 @@ func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
 	if got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...); got.code != exitOK {
 		t.Error(got) // nothing can be open there
 	}
-	if got := call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait")...); got.code != exitFail || !strings.Contains(got.err, "somebody removed it") {
+	if got := call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait")...); got.code != exitFail || !strings.Contains(got.err, "removed from the pool during the wait") {
 		t.Error(got)
 	}
 	rec["GET /pools/fn/nodes/a"] = n
@@ -382,7 +382,7 @@ func TestAWaitForWhatCanNoLongerComeFails(t *testing.T) {
 	n.Verdict, n.Reason = "dead", "connection refused"
 	rec["GET /pools/fn/nodes/a"] = n
 	got = call(t.Context(), asking(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait", "--timeout", "2s")...)
-	if got.code != exitWait || !strings.Contains(got.err, "still waiting for a to be healthy (now unhealthy: connection refused); a stays in the pool") {
+	if got.code != exitTimeout || !strings.Contains(got.err, "still waiting for a to be healthy (now unhealthy: connection refused); a stays in the pool") {
 		t.Error(got)
 	}
 }
@@ -406,7 +406,7 @@ type writer func([]byte) (int, error)
 
 func (w writer) Write(b []byte) (int, error) { return w(b) }
 
-func TestABalancerIsFoundByFlagsThenByTheEnvironmentThenWhereServePutsIt(t *testing.T) {
+func TestBalancerLookupPrefersFlagsThenEnvironmentThenDefault(t *testing.T) {
 	other := recorded{"GET /status": &roost.Status{Version: "other", Ready: true, Reload: roost.ReloadStatus{OK: true}}}.serve(t)
 	named := recorded{"GET /status": &roost.Status{Version: "named", Ready: true, Reload: roost.ReloadStatus{OK: true}}}.serve(t)
 	t.Setenv("ROOST_ADMIN", "127.0.0.1:1")
@@ -416,11 +416,11 @@ func TestABalancerIsFoundByFlagsThenByTheEnvironmentThenWhereServePutsIt(t *test
 			t.Errorf("%v: %s", args, got)
 		}
 	}
-	if got := call(t.Context(), "version", "--admin-url", "127.0.0.1:1"); got.code != exitNobody {
+	if got := call(t.Context(), "version", "--admin-url", "127.0.0.1:1"); got.code != exitUnreachable {
 		t.Error(got)
 	}
 	t.Setenv("ROOST_SOCKET", "")
-	if got := call(t.Context(), "status"); got.code != exitNobody || !strings.Contains(got.err, "127.0.0.1:1") {
+	if got := call(t.Context(), "status"); got.code != exitUnreachable || !strings.Contains(got.err, "127.0.0.1:1") {
 		t.Error(got)
 	}
 	if got := call(t.Context(), "version"); got.code != exitOK || got.err != "" || strings.Contains(got.out, "balancer") {

@@ -12,11 +12,11 @@ import (
 
 // Exit codes, the same for every command.
 const (
-	exitOK     = 0
-	exitFail   = 1 // the command was valid but failed
-	exitUsage  = 2 // wrong usage or unreadable input
-	exitWait   = 3 // accepted, but --wait timed out or was interrupted
-	exitNobody = 4 // no balancer responded
+	exitOK          = 0
+	exitFail        = 1 // the command was valid but failed
+	exitUsage       = 2 // wrong usage or unreadable input
+	exitTimeout     = 3 // accepted, but --wait timed out or was interrupted
+	exitUnreachable = 4 // no balancer responded
 )
 
 // failure is an error with an exit code. If err is nil, the message has already been printed.
@@ -42,9 +42,9 @@ func usage(format string, args ...any) error {
 func program() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "roost",
-		Short: "A load balancer that keeps what belongs together together",
-		Long: "Roost brings all traffic of a key (a function, tenant, room, device group, session) home to the same few servers.\n\n" +
-			"'serve' runs it. Commands that show or change something ask the balancer on this machine over its unix socket, or the\n" +
+		Short: "A load balancer with key affinity",
+		Long: "Roost sends all traffic of a key (a function, tenant, room, device group, session) to the same few servers, its homes.\n\n" +
+			"'serve' runs it. Commands that show or change state connect to the local balancer over its unix socket, or to the\n" +
 			"one at --admin-url, and take -o json. Exit codes: 0 success, 1 failure, 2 wrong usage, 3 timeout, 4 no balancer answers.",
 		Example: "  roost serve --listen :8080 --nodes a:9001,b:9002,c:9003\n" +
 			"  roost status\n" +
@@ -94,7 +94,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	var f *failure
 	if !errors.As(err, &f) { // cobra's own errors are all usage errors
-		f = &failure{code: exitUsage, err: fmt.Errorf("%w; see 'roost --help'", misplaced(cmd, err))}
+		f = &failure{code: exitUsage, err: fmt.Errorf("%w; see 'roost --help'", explainStrayArgument(cmd, err))}
 	}
 	if text := f.Error(); text != "" {
 		fmt.Fprintln(stderr, "roost: "+text)

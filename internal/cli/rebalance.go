@@ -50,19 +50,19 @@ func rebalanceCommand() *cobra.Command {
 		Long: "Start rebalances a pool now, and undoes 'roost rebalance stop'. Whole groups move, at the pool's rate. You can run it\n" +
 			"on any balancer.",
 		Args: arguments(0, 0),
-		RunE: askRebalance(&o, &w, "is started"),
+		RunE: rebalanceAction(&o, &w, "is started"),
 	}, &cobra.Command{
 		Use:   "stop",
 		Short: "Stop rebalancing a pool",
 		Long: "Stop pauses rebalancing until 'roost rebalance start', or until all balancers have restarted. Moves under way finish,\n" +
 			"and groups still leave nodes that drain, fail or run out of memory. You can run it on any balancer.",
 		Args: arguments(0, 0),
-		RunE: askRebalance(&o, &w, "is stopped; groups still leave draining and full nodes"),
+		RunE: rebalanceAction(&o, &w, "is stopped; groups still leave draining and full nodes"),
 	})
 	return cmd
 }
 
-func askRebalance(o *online, w *waiting, done string) func(*cobra.Command, []string) error {
+func rebalanceAction(o *online, w *waiting, done string) func(*cobra.Command, []string) error {
 	return o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
 		m, err := c.Rebalance(cmd.Context(), pool, cmd.Name())
 		if err != nil {
@@ -100,12 +100,12 @@ func poolMoves(ctx context.Context, c *client.Client, pool roost.PoolID) ([]api.
 }
 
 func awaitMoves(cmd *cobra.Command, c *client.Client, w *waiting, pool roost.PoolID, started bool) error {
-	return w.until(cmd, "every group is on one node", "the moves go on", func(ctx context.Context) (string, error) {
+	return w.until(cmd, "every group is on one node", "the moves continue", func(ctx context.Context) (string, error) {
 		pools, err := poolMoves(ctx, c, pool)
 		for _, m := range pools {
 			switch {
 			case started && m.Rebalance == "stopped":
-				return "", errors.New("somebody stopped the rebalance")
+				return "", errors.New("the rebalance was stopped by another command")
 			case m.Rebalance == "running":
 				return "the rebalance of " + string(m.Pool), nil
 			case returningGroups(&m.MovesStatus) > 0:

@@ -54,7 +54,7 @@ func TestARebalanceIsAwaitedUntilNoGroupIsSplit(t *testing.T) {
 	if got := call(t.Context(), args...); got.code != exitOK || !strings.HasPrefix(got.err, want) {
 		t.Error(got)
 	}
-	if got := call(t.Context(), args...); got.code != exitFail || !strings.Contains(got.err, "somebody stopped") {
+	if got := call(t.Context(), args...); got.code != exitFail || !strings.Contains(got.err, "stopped by another command") {
 		t.Error(got)
 	}
 }
@@ -67,7 +67,7 @@ func TestADrainIsAwaitedOnAllBalancers(t *testing.T) {
 	rec, _ := waits(0)
 	rec["GET /pools/fn"] = inTurn(pool(0, 5), pool(2, 0), pool(0, 0))
 	rec["GET /pools/fn/table"] = inTurn(api.Table{Shares: []api.Share{{Node: "a", Weight: 1}}}, api.Table{Shares: []api.Share{{Node: "a", Weight: 1, Closed: true}}})
-	want := "waiting for 5 connections over all balancers\nwaiting for 2 connections over all balancers\nwaiting for the leader to close the node\na is drained"
+	want := "waiting for 5 connections across all balancers\nwaiting for 2 connections across all balancers\nwaiting for the leader to close the node\na is drained"
 	if got := call(t.Context(), asking(rec.serve(t), "nodes", "drain", "a", "--wait")...); got.code != exitOK || !strings.HasPrefix(got.err, want) {
 		t.Error(got)
 	}

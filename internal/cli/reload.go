@@ -20,7 +20,7 @@ func configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "Show the configuration in use",
-		Long: "Config prints the configuration in use, with defaults filled in and secrets left out. A comment at the top says where\n" +
+		Long: "Config prints the configuration in use, with defaults filled in and secrets left out. A comment at the top shows where\n" +
 			"it came from, and which settings commands have overridden. 'roost reload' reads it again.",
 		Example: "  roost config show\n  roost config show > effective.yaml",
 		Args:    verbs,
@@ -38,7 +38,7 @@ func configCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return showConfig(cmd.OutOrStdout(), conf, findBeaten(s))
+		return showConfig(cmd.OutOrStdout(), conf, findOverridden(s))
 	}
 	cmd.RunE = o.run(show)
 	cmd.AddCommand(&cobra.Command{Use: "show", Short: "Show the configuration in use", Args: arguments(0, 0), RunE: o.run(show)})
@@ -46,7 +46,7 @@ func configCommand() *cobra.Command {
 }
 
 // showConfig prints the configuration, and lists the settings that commands have overridden.
-func showConfig(w io.Writer, conf *api.Config, beat []beaten) error {
+func showConfig(w io.Writer, conf *api.Config, beat []overridden) error {
 	var b strings.Builder
 	from := "from flags"
 	if len(conf.Files) > 0 {
@@ -54,9 +54,9 @@ func showConfig(w io.Writer, conf *api.Config, beat []beaten) error {
 	}
 	fmt.Fprintf(&b, "# configuration %s\n", clean(from))
 	if conf.Reload.OK {
-		fmt.Fprintf(&b, "# read at %s, by %s\n", conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"), conf.Reload.By)
+		fmt.Fprintf(&b, "# loaded at %s, triggered by %s\n", conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"), conf.Reload.By)
 	} else {
-		fmt.Fprintf(&b, "# the reload by %s at %s failed; this is the previous configuration:\n", conf.Reload.By, conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"))
+		fmt.Fprintf(&b, "# the reload triggered by %s at %s failed; this is the previous configuration:\n", conf.Reload.By, conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"))
 		for i := range conf.Reload.Errors {
 			fmt.Fprintf(&b, "#   %s\n", clean(config.FormatMistake(&conf.Reload.Errors[i])))
 		}

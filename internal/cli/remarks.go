@@ -9,21 +9,21 @@ import (
 	"roost/internal/format/human"
 )
 
-// heldFor is how long a node may be drained or down before status remarks on it. It is longer than
+// staleHoldAge is how long a node may be drained or down before status remarks on it. It is longer than
 // a typical deployment.
-const heldFor = 10 * time.Minute
+const staleHoldAge = 10 * time.Minute
 
-// drainsFor is how long a drain without a deadline may take before status remarks on it.
-const drainsFor = 24 * time.Hour
+// staleDrainAge is how long a drain without a deadline may take before status remarks on it.
+const staleDrainAge = 24 * time.Hour
 
 // remarks lists conditions that are not problems but are easy to forget, such as manual changes
 // still in effect and pending settings.
 func remarks(s *roost.Status, now time.Time) []string {
-	return all([]check{dearServices, forgottenHolds, oneNodeLeft, movesUnderWay, beatenSettings, waitingSettings, fleetingChanges, versions}, s, now)
+	return all([]check{proxiedServices, forgottenHolds, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions}, s, now)
 }
 
-// dearServices reports local services whose connections are relayed, which adds overhead.
-func dearServices(s *roost.Status, _ time.Time) []string {
+// proxiedServices reports local services whose connections are relayed, which adds overhead.
+func proxiedServices(s *roost.Status, _ time.Time) []string {
 	return relayedServices(s.Services, "service ")
 }
 
@@ -40,7 +40,7 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			n := &s.Pools[i].Nodes[j]
-			if n.Held == nil || now.Sub(n.Held.Since) < heldFor {
+			if n.Held == nil || now.Sub(n.Held.Since) < staleHoldAge {
 				continue
 			}
 			state, lift := "drained", ""
@@ -49,7 +49,7 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 				state = "down, because its drain deadline has passed"
 			case n.Duty == roost.DutyDown.String():
 				state = "down"
-			case open > 0 && (n.Held.Deadline != nil || now.Sub(n.Held.Since) < drainsFor):
+			case open > 0 && (n.Held.Deadline != nil || now.Sub(n.Held.Since) < staleDrainAge):
 				continue
 			case open > 0:
 				state = "draining without a deadline, with " + human.Count(open, "connection") + " still open"
@@ -80,45 +80,45 @@ func oneNodeLeft(s *roost.Status, _ time.Time) (lines []string) {
 	return lines
 }
 
-// beaten describes a setting from the configuration or a node source that a command has overridden,
+// overridden describes a setting from the configuration or a node source that a command has overridden,
 // and how to undo that.
-type beaten struct{ what, lift string }
+type overridden struct{ what, lift string }
 
-func findBeaten(s *roost.Status) (found []beaten) {
+func findOverridden(s *roost.Status) (found []overridden) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
 		flag := inPool(s, p.ID)
 		if p.ListedHomes > 0 {
-			found = append(found, beaten{line("pool %s: a command set %s per key, overriding %d from the configuration", p.ID, human.Count(p.Homes, "home"), p.ListedHomes),
+			found = append(found, overridden{line("pool %s: a command set %s per key, overriding %d from the configuration", p.ID, human.Count(p.Homes, "home"), p.ListedHomes),
 				line("undo with 'roost pools homes%s default'", flag)})
 		}
 		for j := range p.Nodes {
 			if n := &p.Nodes[j]; n.ListedWeight > 0 {
 				back := "default"
-				if slices.Contains(n.Sources, "api") && lister(n) != "api" { // "default" would restore the weight given to 'nodes add'
+				if slices.Contains(n.Sources, "api") && listedWeightSource(n) != "api" { // "default" would restore the weight given to 'nodes add'
 					back = weight(n.ListedWeight)
 				}
-				found = append(found, beaten{line("node %s in pool %s: a command set weight %s, overriding %s (%s)", n.ID, p.ID, weight(n.Weight), weight(n.ListedWeight),
-					lister(n)), line("undo with 'roost nodes weight%s %s %s'", flag, n.ID, back)})
+				found = append(found, overridden{line("node %s in pool %s: a command set weight %s, overriding %s (%s)", n.ID, p.ID, weight(n.Weight), weight(n.ListedWeight),
+					listedWeightSource(n)), line("undo with 'roost nodes weight%s %s %s'", flag, n.ID, back)})
 			}
 		}
 		if p.BeatenPins > 0 {
-			found = append(found, beaten{line("pool %s: commands override %s of the configuration", p.ID, human.Count(p.BeatenPins, "pin")), line("'roost keys%s' shows both", flag)})
+			found = append(found, overridden{line("pool %s: commands override %s of the configuration", p.ID, human.Count(p.BeatenPins, "pin")), line("'roost keys%s' shows both", flag)})
 		}
 	}
 	return found
 }
 
-func beatenSettings(s *roost.Status, _ time.Time) (lines []string) {
-	for _, b := range findBeaten(s) {
+func overriddenSettings(s *roost.Status, _ time.Time) (lines []string) {
+	for _, b := range findOverridden(s) {
 		lines = append(lines, b.what+"; "+b.lift)
 	}
 	return lines
 }
 
-// waitingSettings reports the warnings of the last reload, including settings that take effect only
+// pendingSettings reports the warnings of the last reload, including settings that take effect only
 // after a restart.
-func waitingSettings(s *roost.Status, _ time.Time) (lines []string) {
+func pendingSettings(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Reload.Warnings {
 		w := &s.Reload.Warnings[i]
 		text := w.Message
@@ -130,8 +130,8 @@ func waitingSettings(s *roost.Status, _ time.Time) (lines []string) {
 	return lines
 }
 
-// fleetingChanges reports changes that would be lost at a restart.
-func fleetingChanges(s *roost.Status, _ time.Time) []string {
+// unsavedChanges reports changes that would be lost at a restart.
+func unsavedChanges(s *roost.Status, _ time.Time) []string {
 	if s.Store.Kind != "memory" || s.Revision == 0 || len(s.Members.Members) > 1 {
 		return nil
 	}

@@ -30,7 +30,7 @@ func renderCommand() *cobra.Command {
 		Args: verbs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	template := renderFor("template NAME", "another program, by its template", "the output of the template of render.NAME")
+	template := renderFor("template NAME", "another program, from a template", "the output of the template of render.NAME")
 	template.Args = arguments(1, 1)
 	cmd.AddCommand(renderFor(roost.Nginx, "nginx", "a file for the http context of nginx, such as one in conf.d"),
 		renderFor(roost.HAProxy, "HAProxy", "a file for HAProxy 2.6 and later, which can be loaded along with others (-f)"), template)
@@ -61,7 +61,7 @@ func renderFor(name, program, what string) *cobra.Command {
 			"A file given with -c is checked as by 'roost check', with the same exit codes; nothing is printed if it has errors.",
 		Args: arguments(0, 0),
 	}
-	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, instead of asking the running balancer")
+	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, instead of the running balancer's")
 	cmd.Flags().StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: auto-detected)")
 	print := func(cmd *cobra.Command, cfg *roost.Config) error {
 		out, err := renderText(cmp.Or(cmd.Flags().Arg(0), name), cfg)
@@ -79,7 +79,7 @@ func renderFor(name, program, what string) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if file == "" {
 			return o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-				cfg, diags, err := inForce(cmd.Context(), c)
+				cfg, diags, err := runningConfig(cmd.Context(), c)
 				if err != nil {
 					return err
 				}
@@ -91,7 +91,7 @@ func renderFor(name, program, what string) *cobra.Command {
 			})(cmd, args)
 		}
 		if o.socket != "" {
-			return usage("-c and --socket name two configurations; give one of them")
+			return usage("-c and --socket cannot be used together")
 		}
 		cfg, diags, err := config.Load(file)
 		if err != nil {
@@ -106,9 +106,9 @@ func renderFor(name, program, what string) *cobra.Command {
 	return cmd
 }
 
-// inForce returns the configuration of a running balancer, including nodes added by commands,
+// runningConfig returns the configuration of a running balancer, including nodes added by commands,
 // agents and node sources.
-func inForce(ctx context.Context, c *client.Client) (*roost.Config, config.Diagnostics, error) {
+func runningConfig(ctx context.Context, c *client.Client) (*roost.Config, config.Diagnostics, error) {
 	answer, err := c.Config(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -146,6 +146,6 @@ func showRendered(b *strings.Builder, all []roost.RenderStatus, now time.Time) {
 		for _, note := range r.Notes {
 			notes = append(notes, clean(note))
 		}
-		some(b, notes)
+		writeFirstLines(b, notes)
 	}
 }

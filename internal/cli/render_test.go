@@ -8,7 +8,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestRenderTakesTheNodesInForce(t *testing.T) {
+func TestRenderUsesRunningBalancersNodes(t *testing.T) {
 	t.Parallel()
 	status := func(id, addr, duty string, weight float64) roost.NodeStatus {
 		return roost.NodeStatus{ID: roost.NodeID(id), Address: addr, Duty: duty, Weight: weight}

@@ -41,7 +41,7 @@ func runCommand() *cobra.Command {
 			"  roost run --listen 127.0.0.1:8080 --port 8000 --freeze 5s --stop off -- python3 -m http.server 8000",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return usage("no program given; write for example 'roost run --listen :8080 --port 3000 -- node server.js'")
+				return usage("no program given; use for example 'roost run --listen :8080 --port 3000 -- node server.js'")
 			}
 			return nil
 		},
@@ -59,7 +59,7 @@ func runCommand() *cobra.Command {
 	fs.StringVar(&f.ReadyDelay, "ready-delay", "", "hold clients for this long after the program listens")
 	fs.StringVar(&f.User, "user", "", "run it as user or user:group; needs root")
 	fs.StringVar(&f.Dir, "dir", "", "working directory (default: the current one)")
-	fs.Var((*several)(&f.Env), "env", "environment variable NAME=value, added to yours; repeatable")
+	fs.Var((*listFlag)(&f.Env), "env", "environment variable NAME=value, added to yours; repeatable")
 	fs.StringVar(&f.Name, "name", "", "name for 'roost services' (default: the program's)")
 	fs.StringVar(&f.Socket, "admin-socket", "", "unix socket for 'roost services', or off (default: where that command looks for it)")
 	fs.StringVar(&f.LogLevel, "log-level", "warn", "log level of Roost itself: debug, info, warn or error")
@@ -110,7 +110,7 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 	listening := make(chan struct{})
 	o := serve.Options{Version: version(), LogTo: plainLog{cmd.ErrOrStderr()}, TemporaryState: true}
 	o.Listening = func([]roost.ListenerStatus) {
-		introduce(cmd.ErrOrStderr(), cfg, f)
+		printStartupHint(cmd.ErrOrStderr(), cfg, f)
 		close(listening)
 	}
 	b, err := serve.Open(cfg, o)
@@ -131,7 +131,7 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 					return
 				}
 				select {
-				case <-time.After(showAgain):
+				case <-time.After(outputRetryDelay):
 				case <-ended:
 					return
 				}
@@ -140,8 +140,8 @@ func runService(cmd *cobra.Command, f config.Flags, dir string) error {
 		defer context.AfterFunc(ctx, func() {
 			select {
 			case <-ended:
-			case <-time.After(endsSoon):
-				fmt.Fprintf(cmd.ErrOrStderr(), "roost: the program may still finish, for %.0f s at most; press Ctrl-C again to kill it\n",
+			case <-time.After(shutdownNoticeDelay):
+				fmt.Fprintf(cmd.ErrOrStderr(), "roost: waiting up to %.0f s for the program to exit; press Ctrl-C again to kill it\n",
 					(drainTime + cfg.Services[0].StopTimeout).Seconds())
 			}
 		})()
@@ -169,17 +169,17 @@ func (p plainLog) Write(line []byte) (int, error) {
 	return len(line), err
 }
 
-// showAgain is the delay before requesting output from a new supervisor.
-const showAgain = 100 * time.Millisecond
+// outputRetryDelay is the delay before requesting output from a new supervisor.
+const outputRetryDelay = 100 * time.Millisecond
 
 // drainTime is how long the supervisor waits for open connections before SIGTERM.
 const drainTime = 10 * time.Second
 
-// endsSoon is how long shutdown may take before a notice is printed.
-const endsSoon = 1500 * time.Millisecond
+// shutdownNoticeDelay is how long shutdown may take before a notice is printed.
+const shutdownNoticeDelay = 1500 * time.Millisecond
 
-// introduce prints the program's listeners and the command that shows its state.
-func introduce(w io.Writer, cfg *roost.Config, f config.Flags) {
+// printStartupHint prints the program's listeners and the command that shows its state.
+func printStartupHint(w io.Writer, cfg *roost.Config, f config.Flags) {
 	s := cfg.Services[0]
 	ask := ""
 	switch f.Socket {

@@ -29,7 +29,7 @@ func scrimplbCommand() *cobra.Command {
 			case err != nil:
 				return usage("scrimplb: %w; 'scrimplb -h' lists the flags", err)
 			case fs.NArg() > 0:
-				return usage("scrimplb: %q is not a flag; a file follows -config-file, and commands such as status are those of 'roost'", fs.Arg(0))
+				return usage("scrimplb: %q is not a flag; pass a file with -config-file, and run commands such as status with 'roost'", fs.Arg(0))
 			}
 			if err := scrimplb.Run(cmd.Context(), f, version(), cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
 				return &failure{code: exitFail, err: fmt.Errorf("scrimplb: %w", err)}

@@ -34,13 +34,13 @@ func serveCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	s.register(cmd.Flags())
-	cmd.Flags().DurationVar(&o.Drain, "drain", serve.DefaultDrain, "how long requests in flight may take to end after SIGTERM")
+	cmd.Flags().DurationVar(&o.Drain, "drain", serve.DefaultDrain, "how long requests in flight may take to finish after SIGTERM")
 	cmd.Flags().DurationVar(&o.DrainDelay, "drain-delay", serve.DefaultDrainDelay, "the first part of --drain, in which new connections are still accepted")
 	cmd.Flags().DurationVar(&o.UpgradeDrain, "upgrade-drain", serve.DefaultUpgradeDrain, "how long connections may stay with this process after an upgrade")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		for name, d := range map[string]time.Duration{"drain": o.Drain, "upgrade-drain": o.UpgradeDrain} {
 			if d <= 0 {
-				return usage("--%s: %v is not a time to wait; write for example 25s", name, d)
+				return usage("--%s: %v is not a positive duration; use for example 25s", name, d)
 			}
 		}
 		if err := o.ResolveDrainDelay(cmd.Flags().Changed("drain-delay")); err != nil {

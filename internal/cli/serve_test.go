@@ -119,7 +119,7 @@ func TestSignalsReloadReopenTheLogAndCutADrainShort(t *testing.T) {
 	stderr.await(`drain deadline passed`)
 }
 
-func TestABalancerOutlivesWhoeverReadItsLog(t *testing.T) {
+func TestBalancerSurvivesClosedLogPipe(t *testing.T) {
 	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {

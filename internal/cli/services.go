@@ -32,8 +32,8 @@ func servicesCommand() *cobra.Command {
 	cmd.RunE = o.run(o.listServices)
 	ls := &cobra.Command{Use: "ls", Short: "Show services", Args: arguments(0, 0), RunE: o.run(o.listServices)}
 	cmd.AddCommand(ls, serviceLogs(&o))
-	for i := range serviceWishes {
-		cmd.AddCommand(askService(&o, &serviceWishes[i]))
+	for i := range serviceActions {
+		cmd.AddCommand(serviceActionCommand(&o, &serviceActions[i]))
 	}
 	return cmd
 }
@@ -73,11 +73,11 @@ func (o *online) listServices(cmd *cobra.Command, c *client.Client, _ []string) 
 }
 
 func worstFirst(all []roost.ServiceStatus) {
-	slices.SortStableFunc(all, func(a, b roost.ServiceStatus) int { return cmp.Compare(badness(&b), badness(&a)) })
+	slices.SortStableFunc(all, func(a, b roost.ServiceStatus) int { return cmp.Compare(severity(&b), severity(&a)) })
 }
 
-// badness ranks a service by severity. It is highest if clients are refused.
-func badness(s *roost.ServiceStatus) int {
+// severity ranks a service for sorting. It is highest if clients are refused.
+func severity(s *roost.ServiceStatus) int {
 	switch {
 	case s.Refusing:
 		return 3
@@ -165,24 +165,24 @@ func (o *online) completeService(cmd *cobra.Command, args []string, _ string) ([
 	})
 }
 
-// serviceWish describes a subcommand that changes the state of a local service.
-type serviceWish struct {
+// serviceAction describes a subcommand that changes the state of a local service.
+type serviceAction struct {
 	verb, short, long string
 	// look compares the status s with the status before the command. It returns a message if the
 	// command has completed, "" if it is pending, or an error if it has failed.
 	look func(before, s *roost.ServiceStatus) (string, error)
 }
 
-// serviceWishes lists the subcommands. It is read-only.
-var serviceWishes = []serviceWish{
+// serviceActions lists the subcommands. It is read-only.
+var serviceActions = []serviceAction{
 	{"wake", "Start or thaw a service", "Wake starts or thaws a service before a client connects.", func(before, s *roost.ServiceStatus) (string, error) {
 		switch {
 		case s.State != "running":
 			return "", cannotStart(before, s)
 		case before.State == "running":
-			return "runs already", nil
+			return "is already running", nil
 		}
-		return "runs; that took " + human.LatencyFromSeconds(s.WakeSeconds), nil
+		return "is running; waking took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 	}},
 	{"sleep", "Freeze an idle service", "Sleep freezes a service without waiting for its idle time. It keeps its memory and connections, and uses no CPU until\n" +
 		"the next byte arrives. A service that was busy in the last second keeps running.", func(before, s *roost.ServiceStatus) (string, error) {
@@ -192,7 +192,7 @@ var serviceWishes = []serviceWish{
 		case "stopped":
 			return "is stopped; the next connection starts it", nil
 		case "running":
-			return "", errors.New("it goes on, as it was not idle for a second or cannot be frozen; 'roost events' may say more")
+			return "", errors.New("still running: it was not idle for a second, or cannot be frozen; see 'roost events'")
 		}
 		return "", cannotStart(before, s)
 	}},
@@ -208,7 +208,7 @@ var serviceWishes = []serviceWish{
 	}},
 	{"restart", "Stop and start a service", "Restart stops and starts a service. Open connections may finish for 10 s, and new ones wait.", func(before, s *roost.ServiceStatus) (string, error) {
 		if s.State == "running" && s.Starts > before.Starts {
-			return "runs again; its start took " + human.LatencyFromSeconds(s.WakeSeconds), nil
+			return "is running again; starting took " + human.LatencyFromSeconds(s.WakeSeconds), nil
 		}
 		return "", cannotStart(before, s)
 	}},
@@ -228,7 +228,7 @@ const (
 	serviceStep        = 20 * time.Millisecond // poll interval; most services start in under 100 ms
 )
 
-func askService(o *online, wish *serviceWish) *cobra.Command {
+func serviceActionCommand(o *online, wish *serviceAction) *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:               wish.verb + " NAME",
@@ -241,7 +241,7 @@ func askService(o *online, wish *serviceWish) *cobra.Command {
 	cmd.Flags().DurationVar(&timeout, "timeout", defaultServiceWait, "how long to wait")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if timeout <= 0 {
-			return usage("--timeout: %v is not a time to wait; write for example 1m", timeout)
+			return usage("--timeout: %v is not a positive duration; use for example 1m", timeout)
 		}
 		return nil
 	}
@@ -272,7 +272,7 @@ func askService(o *online, wish *serviceWish) *cobra.Command {
 				if cmd.Context().Err() != nil {
 					why = "interrupted"
 				}
-				return &failure{exitWait, fmt.Errorf("%s; %s is %s, and goes on with it", why, id, s.State)}
+				return &failure{exitTimeout, fmt.Errorf("%s; %s is %s, and the operation continues", why, id, s.State)}
 			} else if failed != nil {
 				return failed
 			}
@@ -306,7 +306,7 @@ func serviceLogs(o *online) *cobra.Command {
 	cmd.Flags().IntVarP(&lines, "lines", "n", 50, "number of last lines to show")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if lines < 0 || lines > maxLogLines {
-			return usage("-n: %d is not a number of lines, which is 0 to %d", lines, maxLogLines)
+			return usage("-n: %d is not a valid number of lines; use 0 to %d", lines, maxLogLines)
 		}
 		return nil
 	}
@@ -316,7 +316,7 @@ func serviceLogs(o *online) *cobra.Command {
 		case follow && cmd.Context().Err() != nil:
 			return nil // Ctrl-C is the normal way to stop
 		case follow && err == nil:
-			return errors.New("the balancer or the service has ended")
+			return errors.New("the log stream ended: the balancer or the service is gone")
 		}
 		return err
 	})

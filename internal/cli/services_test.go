@@ -34,9 +34,9 @@ func TestServicesAreShownWorstFirst(t *testing.T) {
 			s.WokenBy, s.KeptUpBy = "192.0.2.7:51234", "a connection from 192.0.2.9:40000 is open"
 		}),
 		shop(func(s *roost.ServiceStatus) {
-			s.ID, s.Relayed = "old", "cannot hand over a listener: this kernel does not tell of what programs bind; it takes Linux 5.9 or later"
+			s.ID, s.Relayed = "old", "cannot hand over a listener: this kernel cannot intercept bind calls; Linux 5.9 or later is required"
 		}),
-		shop(in("paused", 4, "ended with status 1 after 0.3 s; its last words: Cannot find module 'express'"), func(s *roost.ServiceStatus) {
+		shop(in("paused", 4, "exited with status 1 after 0.3 s; last output: Cannot find module 'express'"), func(s *roost.ServiceStatus) {
 			s.ID, s.Refusing, s.Instances, s.Connections, s.Memory, s.WakeSeconds = "blog", true, 0, 0, 0, 0
 		}),
 		shop(in("stopped", 0, ""), func(s *roost.ServiceStatus) {
@@ -61,7 +61,7 @@ func TestServicesAreShownWorstFirst(t *testing.T) {
 }
 
 // A wish ends when it came true, or says why it does not.
-func TestWishesOfServices(t *testing.T) {
+func TestServiceActionsCompleteOrReportFailure(t *testing.T) {
 	t.Parallel()
 	running, frozen, stopped, starting := in("running", 1, ""), in("frozen", 1, ""), in("stopped", 1, ""), in("starting", 2, "")
 	const old, problem = "listens on no port", `listens on port 3001, not 3000; set "port: 3001"`
@@ -71,17 +71,17 @@ func TestWishesOfServices(t *testing.T) {
 		code   int
 		want   string
 	}{
-		{"wake", []func(*roost.ServiceStatus){stopped, starting, starting, in("running", 2, "")}, exitOK, "shop runs; that took 71 ms\n"},
-		{"wake", []func(*roost.ServiceStatus){running, running}, exitOK, "shop runs already\n"},
+		{"wake", []func(*roost.ServiceStatus){stopped, starting, starting, in("running", 2, "")}, exitOK, "shop is running; waking took 71 ms\n"},
+		{"wake", []func(*roost.ServiceStatus){running, running}, exitOK, "shop is already running\n"},
 		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("starting", 2, old), in("starting", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
 		{"wake", []func(*roost.ServiceStatus){in("paused", 1, old), in("paused", 2, old)}, exitFail, "roost: shop: " + old + "\n"},
-		{"wake", []func(*roost.ServiceStatus){stopped, starting}, exitWait, "roost: not done after 2s; shop is starting, and goes on with it\n"},
+		{"wake", []func(*roost.ServiceStatus){stopped, starting}, exitTimeout, "roost: not done after 2s; shop is starting, and the operation continues\n"},
 		{"sleep", []func(*roost.ServiceStatus){running, frozen}, exitOK, "shop is frozen; the next byte wakes it\n"},
 		{"sleep", []func(*roost.ServiceStatus){running, running}, exitFail,
-			"roost: shop: it goes on, as it was not idle for a second or cannot be frozen; 'roost events' may say more\n"},
+			"roost: shop: still running: it was not idle for a second, or cannot be frozen; see 'roost events'\n"},
 		{"stop", []func(*roost.ServiceStatus){running, in("draining", 1, ""), in("ending", 1, ""), stopped}, exitOK, "shop is stopped; the next connection starts it\n"},
 		{"stop", []func(*roost.ServiceStatus){running, in("draining", 1, ""), starting}, exitOK, "shop was stopped, and a connection has started it again\n"},
-		{"restart", []func(*roost.ServiceStatus){running, in("draining", 1, ""), running, starting, in("running", 2, "")}, exitOK, "shop runs again; its start took 71 ms\n"},
+		{"restart", []func(*roost.ServiceStatus){running, in("draining", 1, ""), running, starting, in("running", 2, "")}, exitOK, "shop is running again; starting took 71 ms\n"},
 		{"restart", []func(*roost.ServiceStatus){running, in("draining", 1, ""), in("paused", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
 	} {
 		look := 0
@@ -92,7 +92,7 @@ func TestWishesOfServices(t *testing.T) {
 		}
 		rec := recorded{"GET /services/shop": next, "POST /services/shop/" + c.verb: next}
 		timeout := "1m" // only guards against a hang
-		if c.code == exitWait {
+		if c.code == exitTimeout {
 			timeout = "2s"
 		}
 		got := call(t.Context(), asking(rec.serve(t), "services", c.verb, "shop", "--timeout", timeout)...)
@@ -102,7 +102,7 @@ func TestWishesOfServices(t *testing.T) {
 	}
 }
 
-func TestAServiceThatIsNotThere(t *testing.T) {
+func TestUnknownServiceIsAnError(t *testing.T) {
 	t.Parallel()
 	gone := api.Problem{Status: 404, Code: roost.CodeNoService, Detail: `there is no service "shop"`}
 	rec := recorded{"GET /services/shop": gone, "GET /services/shop/logs?lines=50&follow=false": gone}
@@ -113,7 +113,7 @@ func TestAServiceThatIsNotThere(t *testing.T) {
 	}
 }
 
-func TestTheOutputOfAServiceIsShownAsItIs(t *testing.T) {
+func TestServiceLogsArePrintedUnchanged(t *testing.T) {
 	t.Parallel()
 	rec := recorded{"GET /services/shop/logs?lines=50&follow=false": output("\x1b[1mready\x1b[0m\n"), "GET /services/shop/logs?lines=0&follow=true": output("more\n")}
 	socket := rec.serve(t)

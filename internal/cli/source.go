@@ -20,11 +20,11 @@ type source struct {
 // one route and one pool.
 func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVarP(&s.file, "config", "c", "", "configuration file, instead of the flags below")
-	fs.Var((*several)(&s.flags.Listen), "listen", "address to listen on, e.g. :8080 or unix:/run/roost.sock; repeatable (default :8080)")
-	fs.Var((*several)(&s.flags.Nodes), "nodes", "nodes, separated by commas: host:port, [v6]:port or unix:/path, each optionally NAME=ADDRESS*WEIGHT, or a source such as dns:api.internal:80; repeatable")
-	fs.IntVar(&s.flags.Homes, "homes", 0, "ordered homes of a key, used first to last as its load grows (default 3)")
-	fs.StringVar(&s.flags.Key, "key", "", "what must stay together: path, path[N], host, method, header:NAME, query:NAME, cookie:NAME, jwt:CLAIM, client_ip, sni, none, or a template such as '{header:X-Org}/{path[0]}' (default path)")
-	fs.StringVar(&s.flags.OnMissing, "on-missing-key", "", "a request without key: balance, reject or client_ip (default balance)")
+	fs.Var((*listFlag)(&s.flags.Listen), "listen", "address to listen on, e.g. :8080 or unix:/run/roost.sock; repeatable (default :8080)")
+	fs.Var((*listFlag)(&s.flags.Nodes), "nodes", "nodes, separated by commas: host:port, [v6]:port or unix:/path, each optionally NAME=ADDRESS*WEIGHT, or a source such as dns:api.internal:80; repeatable")
+	fs.IntVar(&s.flags.Homes, "homes", 0, "number of homes (preferred nodes) per key, used in order as its load grows (default 3)")
+	fs.StringVar(&s.flags.Key, "key", "", "affinity key; requests with the same key go to the same nodes: path, path[N], host, method, header:NAME, query:NAME, cookie:NAME, jwt:CLAIM, client_ip, sni, none, or a template such as '{header:X-Org}/{path[0]}' (default path)")
+	fs.StringVar(&s.flags.OnMissing, "on-missing-key", "", "how to handle a request without a key: balance, reject or client_ip (default balance)")
 	fs.StringVar(&s.flags.Health, "health", "", "health check of nodes: a path such as /healthz, tcp, mqtt, or none (default tcp)")
 	fs.BoolVar(&s.flags.TCP, "tcp", false, "proxy TCP connections instead of HTTP; keys are sni, client_ip, bytes[0:8] and the like")
 	fs.StringVar(&s.flags.Protocol, "protocol", "", "protocol to nodes: auto (HTTP/1.1, gRPC by HTTP/2), http1 or h2c (default auto)")
@@ -32,12 +32,12 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.flags.TLSKey, "tls-key", "", "private key (PEM) of the listeners")
 	fs.StringVar(&s.flags.State, "state", "", "directory for persistent state, or off (default $STATE_DIRECTORY, /var/lib/roost for root, else ~/.local/state/roost)")
 	fs.StringVar(&s.flags.Store, "store", "", "store of changes made through the API: sqlite, memory, the path of a database, or the URL of one that balancers share: postgres://, mysql:// or etcd:// (default sqlite)")
-	fs.Var((*several)(&s.flags.Join), "join", "another balancer, host[:port], to make a cluster with, or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists some; repeatable; one is enough")
+	fs.Var((*listFlag)(&s.flags.Join), "join", "another balancer, host[:port], to form a cluster with, or file:PATH, srv:NAME, exec:COMMAND or s3://BUCKET/OBJECT that lists balancers; repeatable; one is enough")
 	fs.StringVar(&s.flags.Gossip, "gossip", "", "address at which other balancers reach this one, or off (default :7946 with --join or a shared --store, else off)")
-	fs.StringVar(&s.flags.Member, "member", "", "this balancer's name in the cluster (default the machine's)")
+	fs.StringVar(&s.flags.Member, "member", "", "this balancer's name in the cluster (default the host name)")
 	fs.StringVar(&s.flags.GossipKey, "gossip-key", "", "file with the key that balancers share, made by 'roost keygen' (default $ROOST_GOSSIP_KEY, or the secret in a shared --store)")
 	fs.StringVar(&s.flags.Engine, "engine", "", "has no effect; auto, reactor and std are accepted")
-	fs.IntVar(&s.flags.Loops, "loops", 0, "event loops (default as many as there are CPUs for the process)")
+	fs.IntVar(&s.flags.Loops, "loops", 0, "number of event loops (default one per CPU available to the process)")
 	fs.StringVar(&s.flags.Admin, "admin", "", "admin listener, loopback only, or off (default 127.0.0.1:7070)")
 	fs.StringVar(&s.flags.Socket, "admin-socket", "", "unix socket for the command line, or off (default roost.sock in $RUNTIME_DIRECTORY or the state directory)")
 	fs.StringVar(&s.flags.Access, "access-log", "", "access log: off, stdout or a file (default off)")
@@ -60,7 +60,7 @@ func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*roost.Config, error
 			}
 		})
 		if len(clash) > 0 {
-			return nil, usage("%s cannot be given beside -c: the file says it all", strings.Join(clash, ", "))
+			return nil, usage("%s cannot be used with -c: put all settings in the file", strings.Join(clash, ", "))
 		}
 		var err error
 		if cfg, diags, err = config.Load(s.file); err != nil {

@@ -8,19 +8,19 @@ import (
 	"roost/internal/format/human"
 )
 
-// silentSources reports node sources that do not respond, and entries from node sources that cannot
+// unresponsiveSources reports node sources that do not respond, and entries from node sources that cannot
 // be used.
-func silentSources(s *roost.Status, now time.Time) (lines []string) {
+func unresponsiveSources(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for _, from := range s.Pools[i].Sources {
 			source := fmt.Sprintf("pool %s: %s", s.Pools[i].ID, from.Source)
 			switch {
 			case from.SilentSince == nil && from.Answered == nil:
-				lines = append(lines, clean(source+" has not answered yet"))
+				lines = append(lines, clean(source+" has not responded yet"))
 			case from.SilentSince != nil:
-				text := source + " has not answered for " + human.DurationTwoUnits(now.Sub(*from.SilentSince))
+				text := source + " has not responded for " + human.DurationTwoUnits(now.Sub(*from.SilentSince))
 				if from.Nodes > 0 {
-					text += fmt.Sprintf("; the last answer, with %s, stays in use", human.Count(from.Nodes, "node"))
+					text += fmt.Sprintf("; the last result, with %s, stays in use", human.Count(from.Nodes, "node"))
 				}
 				lines = append(lines, clean(text+": "+from.Problem))
 			}

@@ -8,7 +8,7 @@ import (
 	"roost"
 )
 
-func TestStatusSaysSinceWhenASourceDoesNotAnswer(t *testing.T) {
+func TestStatusShowsHowLongSourceHasBeenUnresponsive(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	since := now.Add(-3 * time.Minute)
@@ -21,9 +21,9 @@ func TestStatusSaysSinceWhenASourceDoesNotAnswer(t *testing.T) {
 		{Source: "dns:apo.internal:80", Answered: &since, Notes: []string{"DNS has no name apo.internal"}},
 	}
 	want := []string{
-		"pool api: consul:api has not answered for 3m0s; the last answer, with 3 nodes, stays in use: connection refused; start Consul",
-		"pool api: docker:app=api has not answered for 3m0s: evil\ufffd[2J",
-		"pool api: kubernetes:default/api has not answered yet",
+		"pool api: consul:api has not responded for 3m0s; the last result, with 3 nodes, stays in use: connection refused; start Consul",
+		"pool api: docker:app=api has not responded for 3m0s: evil\ufffd[2J",
+		"pool api: kubernetes:default/api has not responded yet",
 		"pool api: dns:apo.internal:80: DNS has no name apo.internal",
 	}
 	if got := problems(s, now); !slices.Equal(got, want) {

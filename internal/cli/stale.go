@@ -22,7 +22,7 @@ func fileProblems(s *roost.Status, now time.Time) (lines []string) {
 		case "ocsp":
 			what, effect = "the OCSP response", "none is stapled"
 		}
-		lines = append(lines, clean(fmt.Sprintf("listener %s: %s in %s cannot be used for %s; %s: %s", f.Listener, what, f.File, human.DurationTwoUnits(now.Sub(f.Since)), effect, f.Reason)))
+		lines = append(lines, clean(fmt.Sprintf("listener %s: %s in %s could not be loaded for the last %s; %s: %s", f.Listener, what, f.File, human.DurationTwoUnits(now.Sub(f.Since)), effect, f.Reason)))
 	}
 	return lines
 }

@@ -8,7 +8,7 @@ import (
 	"roost"
 )
 
-func TestStatusGoesOnSayingWhichFilesCannotBeUsed(t *testing.T) {
+func TestStatusKeepsReportingUnusableFiles(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	s := healthy()
@@ -17,8 +17,8 @@ func TestStatusGoesOnSayingWhichFilesCannotBeUsed(t *testing.T) {
 		{Listener: "admin", Setting: "ticket_keys", File: "a.key, b.key", Since: now.Add(-time.Hour), Reason: "evil\x1b[2J"},
 	}
 	want := []string{
-		"listener web: the certificate in /etc/web.pem cannot be used for 3h0m; the old one is still served: certificate /etc/web.pem: it is empty",
-		"listener admin: the ticket keys in a.key, b.key cannot be used for 1h0m; the old ones are still used: evil\ufffd[2J",
+		"listener web: the certificate in /etc/web.pem could not be loaded for the last 3h0m; the old one is still served: certificate /etc/web.pem: it is empty",
+		"listener admin: the ticket keys in a.key, b.key could not be loaded for the last 1h0m; the old ones are still used: evil\ufffd[2J",
 	}
 	if got := problems(s, now); !slices.Equal(got, want) {
 		t.Errorf("%q", got)

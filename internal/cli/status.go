@@ -29,12 +29,12 @@ func statusCommand() *cobra.Command {
 		Args: arguments(0, 0),
 	}
 	o.register(cmd.Flags())
-	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print nothing; the exit code says whether it is ready")
+	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print nothing; the exit code shows whether the balancer is ready")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		s, err := c.Status(cmd.Context())
 		switch {
 		case quiet && errors.Is(err, client.ErrNobody):
-			return &failure{code: exitNobody}
+			return &failure{code: exitUnreachable}
 		case quiet && (err != nil || !s.Ready):
 			return &failure{code: exitFail}
 		case err != nil, quiet:
@@ -73,13 +73,13 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 	if len(wrong) == 0 {
 		fmt.Fprintf(&b, "All healthy: %s\n", sum)
 	} else {
-		fmt.Fprintf(&b, "%s: %s\n", human.Count(len(wrong), "problem"), sum)
+		fmt.Fprintf(&b, "%s, listed below. Total: %s\n", human.Count(len(wrong), "problem"), sum)
 	}
-	some(&b, wrong)
+	writeFirstLines(&b, wrong)
 	if len(said) > 0 {
 		fmt.Fprintf(&b, "%s:\n", human.Count(len(said), "remark"))
 	}
-	some(&b, said)
+	writeFirstLines(&b, said)
 	fmt.Fprintf(&b, "\nroost %s, up %s%s\nstore %s\n", clean(s.Version), human.DurationTwoUnits(now.Sub(s.Started)),
 		clean(tableVersion(", %s", s.Members.Epoch)), strings.TrimSpace(s.Store.Kind+" "+clean(s.Store.Path)))
 	if len(s.Members.Members) > 0 {
@@ -117,11 +117,11 @@ func balancers(s *roost.MembersStatus) string {
 	return human.Count(max(n, 1), "balancer")
 }
 
-// some writes up to maxProblems lines, and the number of lines omitted.
-func some(b *strings.Builder, lines []string) {
+// writeFirstLines writes up to maxProblems lines, and the number of lines omitted.
+func writeFirstLines(b *strings.Builder, lines []string) {
 	for i, line := range lines {
 		if i == maxProblems {
-			fmt.Fprintf(b, "  and %d more; -o json has them all\n", len(lines)-i)
+			fmt.Fprintf(b, "  and %d more; use -o json to see all\n", len(lines)-i)
 			break
 		}
 		fmt.Fprintf(b, "  %s\n", line)
@@ -142,8 +142,8 @@ func all(checks []check, s *roost.Status, now time.Time) (lines []string) {
 // problems lists all problems, worst first: those that fail requests, block changes, reduce
 // capacity, or cause a setting to be ignored. See remarks for conditions that are not problems.
 func problems(s *roost.Status, now time.Time) []string {
-	return all([]check{notReady, minorities, renderProblems, emptyPools, silentSources, badServices, announcedProblems, unknownPools,
-		storeFault, apart, seedProblems, failedReload, fileProblems, fullListeners, nodeProblems, moveProblems, oldCertificates, unused}, s, now)
+	return all([]check{notReady, minorityProblems, renderProblems, emptyPools, unresponsiveSources, badServices, announcedProblems, unknownPools,
+		storeFault, clusterDifferences, seedProblems, failedReload, fileProblems, fullListeners, nodeProblems, moveProblems, expiringCertificates, unappliedChanges}, s, now)
 }
 
 func line(format string, args ...any) string { return clean(fmt.Sprintf(format, args...)) }
@@ -180,7 +180,7 @@ func storeFault(s *roost.Status, _ time.Time) []string {
 	return []string{line("store: %s; nothing can be changed", s.Store.Fault)}
 }
 
-func apart(s *roost.Status, _ time.Time) (lines []string) {
+func clusterDifferences(s *roost.Status, _ time.Time) (lines []string) {
 	for _, difference := range s.Members.Differences() {
 		lines = append(lines, line("cluster: %s", difference))
 	}
@@ -191,14 +191,14 @@ func failedReload(s *roost.Status, now time.Time) []string {
 	if s.Reload.OK {
 		return nil
 	}
-	text := line("the reload by %s %s ago failed; the previous configuration is in use", s.Reload.By, human.DurationTwoUnits(now.Sub(s.Reload.At)))
+	text := line("the reload triggered by %s %s ago failed; the previous configuration is in use", s.Reload.By, human.DurationTwoUnits(now.Sub(s.Reload.At)))
 	for i := range s.Reload.Errors {
 		text += "\n    " + clean(config.FormatMistake(&s.Reload.Errors[i]))
 	}
 	return []string{text}
 }
 
-func oldCertificates(s *roost.Status, now time.Time) (lines []string) {
+func expiringCertificates(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Listeners {
 		for _, c := range s.Listeners[i].Certificates {
 			if left := c.NotAfter.Sub(now); left < 0 {
@@ -211,8 +211,8 @@ func oldCertificates(s *roost.Status, now time.Time) (lines []string) {
 	return lines
 }
 
-// unused reports edits and node source entries that could not be applied.
-func unused(s *roost.Status, _ time.Time) (lines []string) {
+// unappliedChanges reports edits and node source entries that could not be applied.
+func unappliedChanges(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		for _, n := range s.Pools[i].Notes {
 			lines = append(lines, line("pool %s: %s", s.Pools[i].ID, n))

@@ -7,10 +7,10 @@ import (
 	"roost/internal/format/human"
 )
 
-func minorities(s *roost.Status, _ time.Time) (lines []string) {
+func minorityProblems(s *roost.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
 		if p := &s.Pools[i]; p.Minority && s.Members.Epoch == (roost.Epoch{}).String() {
-			lines = append(lines, line("pool %s: this balancer refuses clients with a key: owner is strict, it started without state, and it has heard no other balancer yet", p.ID))
+			lines = append(lines, line("pool %s: this balancer refuses clients with a key: owner is strict, it started without state, and it has not reached another balancer yet", p.ID))
 		} else if p.Minority {
 			lines = append(lines, line("pool %s: this balancer refuses clients with a key: owner is strict, and it has neither a majority nor the lease", p.ID))
 		}

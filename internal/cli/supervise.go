@@ -28,7 +28,7 @@ func superviseCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Socket, "socket", "", "socket that balancers connect to: services.sock in their state directory")
 	cmd.Flags().StringVar(&o.State, "state", "", "directory for the output of programs: services in their state directory")
-	cmd.Flags().BoolVar(&o.WithBalancer, "with-balancer", false, "it was started by a balancer, which stops it")
+	cmd.Flags().BoolVar(&o.WithBalancer, "with-balancer", false, "the supervisor was started by a balancer, which also stops it")
 	cmd.Flags().DurationVar(&o.Alone, "alone", 0, "exit after this time without a balancer (default: never)")
 	return cmd
 }

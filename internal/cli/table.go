@@ -24,7 +24,7 @@ func tableCommand() *cobra.Command {
 	}
 	o.register(cmd.Flags())
 	o.registerPool(cmd, cmd.Flags())
-	cmd.Flags().BoolVar(&rows, "rows", false, "the homes of every slot")
+	cmd.Flags().BoolVar(&rows, "rows", false, "print the homes of every slot")
 	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool roost.PoolID, _ []string) error {
 		t, err := c.Table(cmd.Context(), pool, rows)
 		if err != nil {

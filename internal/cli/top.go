@@ -20,8 +20,9 @@ func topCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top [POOL]",
 		Short: "Watch a pool live; drain nodes and pin keys",
-		Long: "Top shows each second how many requests came home, every node, the busiest keys, and what moved. Without POOL it shows\n" +
-			"the busiest pool. Every change shows a preview and asks first; ? lists the keys. NO_COLOR switches colours off.\n" +
+		Long: "Top shows, every second, how many requests came home (reached a node that recently served their key), every node, the\n" +
+			"busiest keys, and recent moves. Without POOL it shows the busiest pool.\n" +
+			"Every change shows a preview and needs confirmation; ? lists the keys. NO_COLOR switches colours off.\n" +
 			"A pipe or a file gets one plain frame.",
 		Example:           "  roost top\n  roost top functions --read-only\n  roost top -o json | jq .totals.came_home",
 		Args:              arguments(0, 1),
@@ -32,7 +33,7 @@ func topCommand() *cobra.Command {
 	cmd.Flags().DurationVar(&opts.RetryFor, "retry-for", 10*time.Second, "how long to wait for a balancer that stopped answering")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if opts.RetryFor < 0 {
-			return usage("--retry-for: %v is not a time; write for example 5m", opts.RetryFor)
+			return usage("--retry-for: %v is not a valid duration; use for example 5m", opts.RetryFor)
 		}
 		var pool roost.PoolID
 		if len(args) > 0 {
@@ -49,7 +50,7 @@ func topCommand() *cobra.Command {
 		}
 		opts.Colour = os.Getenv("NO_COLOR") == ""
 		if err = top.Run(cmd.Context(), c, v, opts); errors.Is(err, top.ErrGone) {
-			return &failure{exitNobody, err}
+			return &failure{exitUnreachable, err}
 		}
 		return err
 	})

@@ -30,11 +30,11 @@ func upgradeCommand() *cobra.Command {
 		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), u)
 		}
-		left := "the one before it has no connections left"
+		left := "the old process has no connections left"
 		if u.Left > 0 {
-			left = fmt.Sprintf("the one before it serves %s until they end", human.Count(u.Left, "connection"))
+			left = fmt.Sprintf("the old process serves %s until they end", human.Count(u.Left, "connection"))
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "version %s serves now, as process %d; %s\n", clean(u.Version), u.PID, left)
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "version %s is now running as process %d; %s\n", clean(u.Version), u.PID, left)
 		return err
 	})
 	return cmd

@@ -16,7 +16,7 @@ func versionCommand() *cobra.Command {
 	var o online
 	cmd := &cobra.Command{
 		Use:   "version",
-		Short: "Print the version, and that of the running balancer",
+		Short: "Print the version of this binary and of the running balancer",
 		Args:  arguments(0, 0),
 	}
 	o.register(cmd.Flags())

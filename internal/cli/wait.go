@@ -33,9 +33,9 @@ func (w *waiting) register(fs *pflag.FlagSet, until string) {
 func (w *waiting) check(cmd *cobra.Command) error {
 	switch {
 	case w.timeout <= 0:
-		return usage("--timeout: %v is not a time to wait; write for example 5m", w.timeout)
+		return usage("--timeout: %v is not a positive duration; use for example 5m", w.timeout)
 	case cmd.Flags().Changed("timeout") && !w.on:
-		return usage("--timeout is how long --wait waits; give that too")
+		return usage("--timeout requires --wait")
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func (w *waiting) until(cmd *cobra.Command, done, stays string, look func(contex
 		case limited.Err() != nil:
 			continue
 		case errors.Is(err, client.ErrNobody) && time.Since(answered) < client.Patience:
-			missing = "the balancer, which does not answer now"
+			missing = "the balancer, which is not responding"
 		case err != nil:
 			return err
 		case missing == "":
@@ -97,7 +97,7 @@ func (w *waiting) until(cmd *cobra.Command, done, stays string, look func(contex
 	if said != "" {
 		why += "; still waiting for " + clean(said)
 	}
-	return &failure{exitWait, fmt.Errorf("%s; %s", why, stays)}
+	return &failure{exitTimeout, fmt.Errorf("%s; %s", why, stays)}
 }
 
 func look(ctx context.Context, c *client.Client, pool roost.PoolID, node roost.NodeID, want wish) (string, error) {
@@ -130,7 +130,7 @@ func groupsLeft(ctx context.Context, c *client.Client, pool roost.PoolID, node r
 		return local, nil
 	}
 	if open := clusterConnections(p, node); open > 0 {
-		return human.Count(open, "connection") + " over all balancers", nil
+		return human.Count(open, "connection") + " across all balancers", nil
 	}
 	t, err := c.Table(ctx, pool, false) // counts lag, and new clients may arrive until the node is closed
 	if err != nil {
@@ -152,7 +152,7 @@ func (u untilIdle) missing(n *roost.NodeStatus) (string, error) {
 	case n == nil:
 		return "", nil
 	case n.Duty == roost.Up.String():
-		return "", fmt.Errorf("%s takes traffic again: somebody undrained it", n.ID)
+		return "", fmt.Errorf("%s takes traffic again: it was undrained during the wait", n.ID)
 	case n.InFlight == 0 && n.Connections == 0:
 		return "", nil
 	case n.Connections == 0:
@@ -171,13 +171,13 @@ func (u untilIdle) stays(node roost.NodeID) string {
 	return fmt.Sprintf("%s stays %s: undo with 'roost nodes undrain %s'", node, u.duty, node)
 }
 
-// untilWell waits until a node is healthy.
-type untilWell struct{}
+// untilHealthy waits until a node is healthy.
+type untilHealthy struct{}
 
-func (untilWell) missing(n *roost.NodeStatus) (string, error) {
+func (untilHealthy) missing(n *roost.NodeStatus) (string, error) {
 	switch {
 	case n == nil:
-		return "", errors.New("it is no longer in the pool: somebody removed it")
+		return "", errors.New("the node was removed from the pool during the wait")
 	case n.Verdict == roost.Well.String():
 		return "", nil
 	case n.Reason == "":
@@ -186,8 +186,8 @@ func (untilWell) missing(n *roost.NodeStatus) (string, error) {
 	return fmt.Sprintf("%s to be healthy (now %s: %s)", n.ID, roost.HealthOf(n.Verdict), n.Reason), nil
 }
 
-func (untilWell) done(node roost.NodeID) string { return fmt.Sprintf("%s is healthy", node) }
+func (untilHealthy) done(node roost.NodeID) string { return fmt.Sprintf("%s is healthy", node) }
 
-func (untilWell) stays(node roost.NodeID) string {
+func (untilHealthy) stays(node roost.NodeID) string {
 	return fmt.Sprintf("%s stays in the pool: undo with 'roost nodes rm %s'", node, node)
 }

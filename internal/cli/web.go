@@ -32,11 +32,11 @@ func webCommand() *cobra.Command {
 		Args:    arguments(0, 0),
 	}
 	o.register(cmd.Flags())
-	cmd.Flags().BoolVar(&readOnly, "read-only", false, "the login can look, but change nothing")
+	cmd.Flags().BoolVar(&readOnly, "read-only", false, "create a login that cannot make changes")
 	cmd.Flags().DurationVar(&lifetime, "lifetime", api.DefaultLifetime, "how long the login lasts, 2160h (90 days) at most")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		if lifetime < api.MinLifetime || lifetime > api.MaxLifetime {
-			return usage("--lifetime: a login lasts from %v to %.0fh, not %v", api.MinLifetime, api.MaxLifetime.Hours(), lifetime)
+			return usage("--lifetime: a login must last from %v to %.0fh, not %v", api.MinLifetime, api.MaxLifetime.Hours(), lifetime)
 		}
 		link, err := c.Link(cmd.Context(), api.LinkRequest{ReadOnly: readOnly, Lifetime: lifetime.String()})
 		if err != nil {

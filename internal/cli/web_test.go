@@ -7,7 +7,7 @@ import (
 	"roost/internal/admin/api"
 )
 
-func TestWebPrintsTheWayFromAnotherMachine(t *testing.T) {
+func TestWebPrintsSSHTunnelCommand(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ url, address, want string }{
 		{"http://127.0.0.1:7071/ui#S", "127.0.0.1:7071", "ssh -N -L 7071:127.0.0.1:7071 me@lb1\n\nThe login"},

@@ -29,7 +29,7 @@ func noOldWords(t *testing.T, where, text string) {
 	}
 }
 
-func TestNoHelpHasAnOldWord(t *testing.T) {
+func TestHelpAvoidsRetiredTerms(t *testing.T) {
 	t.Parallel()
 	var ask func(cmd *cobra.Command)
 	ask = func(cmd *cobra.Command) {
@@ -46,7 +46,7 @@ func TestNoHelpHasAnOldWord(t *testing.T) {
 }
 
 // Other tests hold these files to what the program prints.
-func TestNoTableHasAnOldWord(t *testing.T) {
+func TestTablesAvoidRetiredTerms(t *testing.T) {
 	t.Parallel()
 	for _, pattern := range []string{"testdata/golden/*.txt", "../admin/explain/testdata/*.golden",
 		"demo/testdata/*.golden", "top/testdata/*.txt", "../../docs/CONFIGURATION.md", "../../docs/SETTINGS.md"} {
@@ -66,7 +66,7 @@ func TestNoTableHasAnOldWord(t *testing.T) {
 	}
 }
 
-func TestAnOlderBalancerIsShownInTheNewWords(t *testing.T) {
+func TestOlderBalancerIsShownWithCurrentTerms(t *testing.T) {
 	t.Parallel()
 	for verdict, health := range map[string]string{"unproven": "checking", "well": "healthy", "ailing": "degraded", "dead": "unhealthy"} {
 		pool := roost.PoolStatus{ID: "fn", Nodes: []roost.NodeStatus{{ID: "a", Verdict: verdict, Duty: "draining"}}}
@@ -160,8 +160,8 @@ func addValue(found map[string]bool, path string, v any) {
 }
 
 func addSchema(found map[string]bool, path string, schema map[string]any) {
-	kinds, several := schema["type"].([]any)
-	if !several {
+	kinds, isList := schema["type"].([]any)
+	if !isList {
 		kinds = []any{schema["type"], schema["$ref"]}
 	}
 	for _, kind := range kinds {

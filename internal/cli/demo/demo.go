@@ -88,7 +88,7 @@ type Result struct {
 func Run(ctx context.Context, o Options) (Result, error) {
 	o = o.withDefaults()
 	if !(o.Rate > 0 && o.Rate <= MaxRate) || o.Functions < 1 || o.Functions > MaxFunctions || o.Nodes < 2 || o.Capacity < 1 {
-		return Result{}, fmt.Errorf("a demo needs up to %d calls per second, up to %d functions, at least 2 nodes and room on them", MaxRate,
+		return Result{}, fmt.Errorf("invalid demo options: use at most %d calls per second and %d functions, and at least 2 nodes with a positive capacity", MaxRate,
 			MaxFunctions)
 	}
 	s := &demoRun{opts: o, victim: int(o.Seed % uint64(o.Nodes))}
@@ -186,7 +186,7 @@ func (s *demoRun) startRoost(ctx context.Context) (stop func() error, broke <-ch
 		if err := stop(); err != nil {
 			return nil, nil, err
 		}
-		return nil, nil, errors.New("the balancer ended before it listened")
+		return nil, nil, errors.New("the balancer exited before it started listening")
 	}
 }
 
@@ -256,7 +256,7 @@ func (s *demoRun) play(ctx context.Context, broke <-chan struct{}) error {
 		case <-tick.C:
 			v.show(s.state())
 		case <-broke:
-			failed = errors.New("the balancer ended in the middle of the demo")
+			failed = errors.New("the balancer exited during the demo")
 			cancel()
 		case <-ctx.Done():
 		}

@@ -51,7 +51,7 @@ func TestHotFunctionIsSpread(t *testing.T) {
 }
 
 // Spread is off here: any pause of this process makes a popular function hot, and the counts could not be exact.
-func TestFunctionsComeHomeAndOnlyTheDeadNodesStartAgain(t *testing.T) {
+func TestOnlyFunctionsOfKilledNodeColdStartAgain(t *testing.T) {
 	var out bytes.Buffer
 	fixed := func(ctx context.Context, nodes []demo.Node, listening func(string)) error {
 		return balanceWith(ctx, nodes, listening, false)
@@ -89,7 +89,7 @@ func TestFunctionsComeHomeAndOnlyTheDeadNodesStartAgain(t *testing.T) {
 	}
 }
 
-func TestTheDemoEndsWhenItIsInterruptedAndSaysWhatItSaw(t *testing.T) {
+func TestInterruptedDemoPrintsSummary(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var out bytes.Buffer
 	first := writer(func(p []byte) (int, error) { // the title is out: the load runs

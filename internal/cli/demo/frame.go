@@ -95,7 +95,7 @@ func frame(s state, p paint) []string {
 	return lines
 }
 
-func hotNews() string {
+func hotFunctionNotice() string {
 	return fmt.Sprintf("one function is suddenly hot, with %d calls a second of %s each", hotRate, human.Millis(hotDuration))
 }
 
@@ -149,11 +149,11 @@ func summary(s state) string {
 		fmt.Fprintf(&b, "  Roost        %s cold starts: %s of functions that lost their home (%s of %s were called),\n", human.Thousands(a.coldAfterKill()),
 			human.Thousands(ak.Restarts), human.Thousands(ak.Back), human.Thousands(ak.Homes))
 		fmt.Fprintf(&b, "               %s of functions never called before, %s of all others;\n", human.Thousands(ak.First), human.Thousands(ak.Again))
-		fmt.Fprintf(&b, "               %s functions of living nodes moved\n", human.Thousands(ak.Moved))
+		fmt.Fprintf(&b, "               %s functions of surviving nodes moved\n", human.Thousands(ak.Moved))
 		fmt.Fprintf(&b, "  round robin  %s cold starts\n", human.Thousands(r.coldAfterKill()))
 	}
 	if a.Hot != nil && r.Hot != nil {
-		fmt.Fprintf(&b, "Then %s:\n", hotNews())
+		fmt.Fprintf(&b, "Then %s:\n", hotFunctionNotice())
 		fmt.Fprintf(&b, "  Roost        %s; cold starts of other functions: %s\n", hotSpread(a.Hot), human.Thousands(a.Hot.Others))
 		fmt.Fprintf(&b, "  round robin  %s; cold starts of other functions: %s\n", hotSpread(r.Hot), human.Thousands(r.Hot.Others))
 	}

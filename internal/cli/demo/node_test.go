@@ -14,7 +14,7 @@ func testNode(capacity int) *node {
 	return &node{cold: time.Second, capacity: capacity, stats: l, fns: map[int]*list.Element{}, lru: list.New()}
 }
 
-func TestCallsDuringAColdStartWaitForItAndAreNoColdStarts(t *testing.T) {
+func TestConcurrentCallsShareOneColdStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := testNode(3)
 		start := time.Now()
@@ -35,7 +35,7 @@ func TestCallsDuringAColdStartWaitForItAndAreNoColdStarts(t *testing.T) {
 	})
 }
 
-func TestTheFunctionThatWasNotCalledForLongestMakesRoom(t *testing.T) {
+func TestLeastRecentlyUsedFunctionIsEvicted(t *testing.T) {
 	n := testNode(3)
 	for _, c := range []struct{ fn, cold int }{{1, 1}, {2, 2}, {3, 3}, {1, 3}, {4, 4}, {1, 4}, {3, 4}, {2, 5}, {4, 6}} {
 		n.call(c.fn)

@@ -46,7 +46,7 @@ func newRobin(addrs []string, conns int) *robin {
 
 // RoundTrip tries nodes in turn until one accepts the connection.
 func (r *robin) RoundTrip(req *http.Request) (resp *http.Response, err error) {
-	err = errors.New("no node takes connections")
+	err = errors.New("no node accepts connections")
 	for range r.nodes {
 		n := &r.nodes[r.turn.Add(1)%uint64(len(r.nodes))]
 		now := time.Now()

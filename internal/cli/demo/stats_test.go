@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestTheBooksTellApartWhyAFunctionStartsAgain(t *testing.T) {
+func TestStatsClassifyRepeatedColdStarts(t *testing.T) {
 	l := newStats(5)
 	l.countCall(0, 0, true)
 	l.countCall(1, 1, true)
@@ -48,7 +48,7 @@ func TestLatenciesAreThoseOfTheLastSeconds(t *testing.T) {
 	}
 }
 
-func TestColdStartsAreKeptByTheSecondAndNotForEver(t *testing.T) {
+func TestPerSecondColdStartHistoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newStats(1)
 		start := time.Now()

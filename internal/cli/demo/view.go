@@ -85,7 +85,7 @@ func (v *view) kill(s state) {
 
 func (v *view) hot(s state) {
 	if !v.redraw {
-		v.print(fmt.Sprintf("%7s   %s\n", human.Seconds(s.at), hotNews()))
+		v.print(fmt.Sprintf("%7s   %s\n", human.Seconds(s.at), hotFunctionNotice()))
 	}
 }
 

@@ -87,7 +87,7 @@ func (p *page) press(s *state, key rune) call {
 
 func (p *page) draw(s *state) []line {
 	width, _ := s.dialogSize()
-	foot := join(fitting(width-19, when(s.mayChange(), p.hints)...), hint("esc", "close"))
+	foot := join(joinFitting(width-19, when(s.mayChange(), p.hints)...), hint("esc", "close"))
 	return p.visible(s, s.titled(p.title, p.content(s)), foot)
 }
 

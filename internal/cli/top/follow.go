@@ -17,7 +17,7 @@ const (
 )
 
 // ErrGone is returned when the balancer has stopped responding.
-var ErrGone = errors.New("the balancer is gone")
+var ErrGone = errors.New("the balancer is unreachable")
 
 // source is the type of [client.Client.FollowView].
 type source func(context.Context, roost.PoolID, func(*api.View)) error
@@ -38,7 +38,7 @@ func follow(ctx context.Context, stream source, pool roost.PoolID, retryFor time
 		watchdog.Stop()
 		cancel()
 		if silent || err == nil {
-			err = errors.New("it sends nothing")
+			err = errors.New("timed out waiting for an update")
 		}
 		first := broke.IsZero()
 		switch code := status(err); {

@@ -63,8 +63,8 @@ func sparkline(values []float64, width int, low, high float64, pick func(a, b fl
 	return l
 }
 
-// levelled returns text with the marker and colour of its level.
-func levelled(level, text string) line {
+// withLevel returns text with the marker and colour of its level.
+func withLevel(level, text string) line {
 	switch level {
 	case api.LevelError:
 		return bad.of("!! " + text)

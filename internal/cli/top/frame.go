@@ -20,9 +20,9 @@ const (
 func (s *state) frame() []line {
 	var lines []line
 	if s.tooSmall() {
-		lines = exactly(plain.of("roost top needs 32 columns and 8 rows. q quits.").wrap(s.width), s.height)
+		lines = padOrTruncate(plain.of("roost top needs 32 columns and 8 rows. q quits.").wrap(s.width), s.height)
 	} else {
-		lines = append(exactly(append(s.summary("live"), s.body()...), s.height-1), s.footer())
+		lines = append(padOrTruncate(append(s.summary("live"), s.body()...), s.height-1), s.footer())
 		if s.dialog != nil {
 			s.overlay(lines)
 		}
@@ -38,19 +38,19 @@ func (s *state) frame() []line {
 func (s *state) summary(mode string) []line {
 	h := s.view.Headline
 	if s.lost {
-		h = api.Headline{Level: api.LevelError, Text: "The balancer does not answer; trying again. These figures are old.", Short: "The balancer does not answer."}
+		h = api.Headline{Level: api.LevelError, Text: "The balancer is not responding; retrying. These figures are stale.", Short: "The balancer is not responding."}
 	}
 	roomy := s.height >= roomyFrom
 	rows := 1 + when(roomy, 1)
-	sentence := levelled(h.Level, h.Text)
+	sentence := withLevel(h.Level, h.Text)
 	if sentence.width() > s.width && h.Short != "" {
-		sentence = levelled(h.Level, h.Short)
+		sentence = withLevel(h.Level, h.Short)
 	}
 	headline := sentence.wrap(s.width)
 	if len(headline) > rows {
 		headline[rows-1] = join(headline[rows-1], gap(1), headline[rows])
 	}
-	return slices.Concat([]line{s.title(mode)}, exactly(headline, rows), s.totals(), when(roomy, []line{nil}))
+	return slices.Concat([]line{s.title(mode)}, padOrTruncate(headline, rows), s.totals(), when(roomy, []line{nil}))
 }
 
 func (s *state) title(mode string) line {
@@ -67,7 +67,7 @@ func (s *state) title(mode string) line {
 	}
 	left := join(bold.of(plain.of(string(v.Pool)).name(s.width/3).String()), when(v.Scope != "", plain.of("  "+v.Scope)),
 		when(troubled > 0, warn.of("  ! "+human.Count(troubled, "other pool"))))
-	spare := func(l line) line { return fitting(s.width-left.width()-right.width()-2, l) }
+	spare := func(l line) line { return joinFitting(s.width-left.width()-right.width()-2, l) }
 	right = join(spare(dim.of(v.Time.In(s.zone).Format(time.TimeOnly)+"  ")), right)
 	left = join(spare(dim.of("roost top  ")), left)
 	left = join(left, spare(when(v.Scope != "" && v.Cluster != "", dim.of("  cluster "+v.Cluster))))
@@ -86,7 +86,7 @@ func (s *state) totals() []line {
 	for _, r := range h.Rate {
 		highest = max(highest, r)
 	}
-	share, reasons := noFigure, []line{dim.of("  no key came again")}
+	share, reasons := noFigure, []line{dim.of("  no repeated keys")}
 	if c := t.CameHome; c != nil {
 		share = when(c.About, "about ") + human.PercentClamped(c.Share, 1)
 		was := when(s.width >= wideFrom, "home was ")
@@ -97,7 +97,7 @@ func (s *state) totals() []line {
 	graphWidth := when(s.width >= 72, min(s.width-numberWidth-52, s.width*3/8))
 	row := func(number, unit string, graph line, rest ...line) line {
 		l := join(bold.of(number).right(numberWidth), plain.of(unit).left(11), when(graphWidth > 0, gap(2)), graph)
-		return join(l, fitting(s.width-l.width(), rest...))
+		return join(l, joinFitting(s.width-l.width(), rest...))
 	}
 	return []line{
 		row(share, " came home", sparkline(h.CameHome, graphWidth, min(lowest, 0.8), 1, math.Min, good), reasons...),
@@ -136,7 +136,7 @@ func (s *state) body() []line {
 	}
 	rightWidth := s.width * 2 / 5
 	leftWidth := s.width - rightWidth - 4
-	left := exactly(stack(rows, s.nodeList(leftWidth, nodeRows), s.selection()), rows)
+	left := padOrTruncate(stack(rows, s.nodeList(leftWidth, nodeRows), s.selection()), rows)
 	for i, l := range stack(rows, s.keyList(rightWidth, keyRows), s.balancers(), s.events(rightWidth)) {
 		left[i] = join(left[i].left(leftWidth), gap(3), l)
 	}
@@ -170,9 +170,9 @@ func (s *state) events(width int) []line {
 		events = append(events, api.Happening{Time: m.Time, Text: m.Text})
 	}
 	slices.SortStableFunc(events, func(a, b api.Happening) int { return b.Time.Compare(a.Time) })
-	lines := []line{dim.of(" WHAT HAPPENED")}
+	lines := []line{dim.of(" RECENT EVENTS")}
 	for _, e := range events {
-		for _, l := range s.happening(e, width-1) {
+		for _, l := range s.eventLines(e, width-1) {
 			lines = append(lines, join(gap(1), l))
 		}
 	}
@@ -198,5 +198,5 @@ func (s *state) footer() line {
 	hints := append(when(s.mayChange(), changes), hint("enter", "explain"), hint("tab", other), hint("/", "find"),
 		when(len(s.view.Pools) > 1, hint("o", "pools")), hint("f", "filter"), hint("s", "sort"), hint("r", "recent moves"), when(!s.readOnly, hint("x", "read-only")))
 	always := join(hint("?", "help"), hint("q", "quit"))
-	return join(fitting(s.width-always.width(), hints...), always)
+	return join(joinFitting(s.width-always.width(), hints...), always)
 }

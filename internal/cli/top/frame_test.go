@@ -33,7 +33,7 @@ func sample(nodes int) *api.View {
 		Moves: []api.Move{{Time: now, Text: "node-02 failed: 84 keys moved to 2 other nodes", Keys: 84,
 			From: []api.MovedKeys{{Node: id(1), Keys: 84}}, To: []api.MovedKeys{{Node: id(2), Keys: 50}, {Node: id(0), Keys: 34}}}},
 		Events:    []api.Happening{{Time: now.Add(-time.Minute), Level: api.LevelWarn, Text: "node-02 is degraded"}, {Time: now.AddDate(0, 0, -2), Text: "configuration reloaded"}},
-		Balancers: []api.ViewBalancer{{ID: "lb1", Text: "this one, leads"}, {ID: "lb2", Text: "agrees"}},
+		Balancers: []api.ViewBalancer{{ID: "lb1", Text: "this balancer, leader"}, {ID: "lb2", Text: "in sync"}},
 	}
 	for i := range 60 {
 		v.History.CameHome = append(v.History.CameHome, 0.995-when(i%40 == 19, 0.086))

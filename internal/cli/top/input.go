@@ -60,7 +60,7 @@ func (s *state) press(key rune) call {
 	case '?', 'h':
 		s.dialog = helpPage()
 	case 'r':
-		s.dialog = &page{title: "What moved, and what happened", content: (*state).history}
+		s.dialog = &page{title: "Recent moves and events", content: (*state).history}
 	case '/':
 		s.dialog = s.finder()
 	case 'o':
@@ -154,9 +154,9 @@ func (s *state) actOnKey(name string, key rune) call {
 // refuseChange reports whether changes are disabled and, if so, shows a notice.
 func (s *state) refuseChange() bool {
 	if s.readOnly {
-		s.say(warn.of("Changes are off: --read-only."))
+		s.say(warn.of("Changes are disabled by --read-only."))
 	} else if s.locked {
-		s.say(warn.of("Changes are off. x allows them."))
+		s.say(warn.of("Read-only. x allows changes."))
 	}
 	return !s.mayChange()
 }

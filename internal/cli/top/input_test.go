@@ -55,7 +55,7 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			Spread: api.Spread{Homes: 1, Reason: "pin", Text: "the key is pinned"}}
 	case r.URL.Query().Has("dry_run"):
 		answer = api.Changed{Preview: &api.Preview{ETag: etag, Lines: []string{"115 keys (11.5 %) get a new home. Their next request is cold.",
-			"Most go to node-09 (21), node-04 (17), node-12 (14), 7 others.", "No other key moves. Open requests end where they are."}}}
+			"Most go to node-09 (21), node-04 (17), node-12 (14), 7 others.", "No other key moves. Open requests finish where they are."}}}
 	case r.Header.Get("If-Match") != etag:
 		refuse(http.StatusPreconditionFailed, "stale")
 	default:
@@ -88,7 +88,7 @@ func shows(t *testing.T, s *state, want string) {
 	}
 }
 
-func TestWhatKeysChange(t *testing.T) {
+func TestKeyPressesSendChanges(t *testing.T) {
 	for keys, want := range map[string]string{
 		"d\n": "", "dn": "", "d\x1b": "", "d→←\n": "", "deploy\n": "", "d y": "", "d\t\n": "", "xdy": "", "\tdy": "", "\t↓↓↓↓uy": "", "/dy\n": "",
 		"dyy":           "POST nodes/node-02/drain{}",
@@ -128,7 +128,7 @@ func TestYesCountsOnlyAfterItsOwnPreview(t *testing.T) {
 	}
 }
 
-func TestAStalePreviewIsAskedAgain(t *testing.T) {
+func TestStalePreviewIsRefetched(t *testing.T) {
 	b, s := newBalancer(t), showing(sample(3), 80, 24)
 	b.use(s, "d")
 	others := b.use(showing(sample(3), 80, 24), "uy")

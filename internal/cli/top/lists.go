@@ -70,7 +70,7 @@ func (s *state) nodeList(width, rows int) []line {
 		if i := slices.Index([]order{byErrors, byLatency}, s.order); i >= 0 && join(columns...).width() > room {
 			columns[0], columns[2+i] = columns[2+i], columns[0]
 		}
-		return fitting(room, columns...)
+		return joinFitting(room, columns...)
 	}
 	barWidth := width - nameWidth - warmWidth - 13 - figures(nil, nil, nil, nil).width()
 	head := func(text string, o order) line { return dim.of(text + when(s.order == o, "↓")) }
@@ -186,7 +186,7 @@ func (s *state) keyList(width, rows int) []line {
 			at.name(homeWidth), plain.of(keyRate(k)).right(9), plain.of(human.PercentClamped(k.Busy, 1)).right(workWidth)))
 	}
 	if len(s.view.Keys) == 0 {
-		lines = append(lines, dim.of(" None is busy."))
+		lines = append(lines, dim.of(" No busy keys."))
 	}
 	return lines
 }

@@ -25,7 +25,7 @@ func helpPage() *page {
 		row("tab", "go from nodes to keys, and back"),
 		row("enter", "explain the selected node or key"),
 		row("/", "find a node, or any key"),
-		row("d", "drain the node; every change shows a preview and asks"),
+		row("d", "drain the node; changes show a preview to confirm"),
 		row("p", "pin the key, or a key to the node"),
 		row("u", "undrain the node, or unpin the key"),
 		row("f", "filter: only nodes that are not healthy"),
@@ -36,7 +36,7 @@ func helpPage() *page {
 		row("q", "quit"),
 		nil,
 		plain.of("A request came home if its node had served its key in the last ten minutes. If not, that node was busy or gone, or the key was moved. "+
-			"Figures are of the last ten seconds, graphs and moves of the last hour. ~ means about: the figure is from a sample."),
+			"Figures cover the last ten seconds, graphs and moves the last hour. ~ marks an estimate from a sample."),
 	)}
 }
 
@@ -79,7 +79,7 @@ func (s *state) about() string { return when(s.view.Totals.About, "about ") }
 func (s *state) explain(name string) call {
 	p := &page{
 		title:   "Key " + name,
-		content: fixed(dim.of("Asking where it lives…")),
+		content: fixed(dim.of("Looking up the key…")),
 		act:     func(s *state, key rune) call { return s.actOnKey(name, key) },
 		hints:   keyHints(),
 	}
@@ -122,7 +122,7 @@ func (s *state) keyDetails(k *api.Key) []line {
 		}
 		l := join(dim.of(fmt.Sprintf("%d %s  ", i+1, role)), plain.of(string(id)).name(nameWidth), gap(2))
 		if n := s.findNode(id); n != nil {
-			l = fitting(width, l, stateStyle(n.State).of(n.State).left(9), plain.of("  "+human.Thousands(n.InFlight)+" in flight"))
+			l = joinFitting(width, l, stateStyle(n.State).of(n.State).left(9), plain.of("  "+human.Thousands(n.InFlight)+" in flight"))
 		}
 		lines = append(lines, l)
 	}
@@ -149,14 +149,14 @@ func (s *state) history() (lines []line) {
 		lines = []line{plain.of("No key moved in the last hour."), nil}
 	}
 	for _, e := range s.view.Events {
-		lines = append(lines, s.happening(e, width)...)
+		lines = append(lines, s.eventLines(e, width)...)
 	}
 	return lines
 }
 
-func (s *state) happening(e api.Happening, width int) (lines []line) {
+func (s *state) eventLines(e api.Happening, width int) (lines []line) {
 	stamp := s.stamp(e.Time)
-	for i, l := range levelled(e.Level, e.Text).wrap(width - stamp.width()) {
+	for i, l := range withLevel(e.Level, e.Text).wrap(width - stamp.width()) {
 		lines = append(lines, join(when(i == 0, stamp).left(stamp.width()), l))
 	}
 	return lines

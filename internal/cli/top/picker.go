@@ -113,8 +113,8 @@ func (p *picker) draw(s *state) []line {
 	if len(matches) == 0 && !p.anyKey {
 		lines = append(lines, dim.of(" Nothing matches."))
 	}
-	foot := fitting(width-1, hint("enter", p.verb), when(p.several, hint("tab", "mark several")), hint("esc", "close"))
-	return append(exactly(lines, p.rows(s)+2), spread(when(to < len(matches), dim.of("↓ "+human.Thousands(len(matches)-to)+" more")), foot, width))
+	foot := joinFitting(width-1, hint("enter", p.verb), when(p.several, hint("tab", "mark several")), hint("esc", "close"))
+	return append(padOrTruncate(lines, p.rows(s)+2), spread(when(to < len(matches), dim.of("↓ "+human.Thousands(len(matches)-to)+" more")), foot, width))
 }
 
 func (s *state) nodeChoices() (choices []choice) {

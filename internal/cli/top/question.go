@@ -25,7 +25,7 @@ type change struct {
 }
 
 func drain(pool roost.PoolID, id roost.NodeID) change {
-	return change{"drain", "Drain " + string(id) + "?", string(id) + " is draining. u takes it back.",
+	return change{"drain", "Drain " + string(id) + "?", string(id) + " is draining. u undoes that.",
 		func(ctx context.Context, c *client.Client) (*api.Changed, error) {
 			return c.Drain(ctx, pool, id, api.Hold{})
 		}}
@@ -75,7 +75,7 @@ func (q *question) preview(ctx context.Context, c *client.Client) update {
 		case err != nil:
 			s.dialog = errorPage("Cannot "+q.verb, err)
 		case answer.Preview == nil:
-			s.dialog = errorPage("No preview", errors.New("the balancer sent none; look with 'roost status' whether it made the change"))
+			s.dialog = errorPage("No preview", errors.New("the balancer returned no preview; check with 'roost status' whether it made the change"))
 		default:
 			q.shown = answer.Preview
 		}
@@ -134,7 +134,7 @@ func (q *question) press(s *state, key rune) call {
 func (q *question) text(s *state) []line {
 	body := when(q.again, []line{warn.of("! Not done: something changed meanwhile. Now this would happen:")})
 	if q.shown == nil {
-		return s.titled(q.title, append(body, dim.of("Asking what would move…")))
+		return s.titled(q.title, append(body, dim.of("Loading the preview…")))
 	}
 	for _, l := range q.shown.Lines {
 		body = append(body, plain.of(l))

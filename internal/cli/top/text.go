@@ -131,8 +131,8 @@ func (l line) name(n int) line {
 // spread aligns a to the left and b to the right of n columns, truncating a if necessary.
 func spread(a, b line, n int) line { return join(a.left(n-b.width()-1), gap(1), b) }
 
-// fitting joins the leading parts that fit in n columns.
-func fitting(n int, parts ...line) (l line) {
+// joinFitting joins the leading parts that fit in n columns.
+func joinFitting(n int, parts ...line) (l line) {
 	for _, p := range parts {
 		if l.width()+p.width() > n {
 			break
@@ -159,8 +159,8 @@ func (l line) wrap(n int) (lines []line) {
 	}
 }
 
-// exactly truncates or pads lines to n lines.
-func exactly(lines []line, n int) []line {
+// padOrTruncate truncates or pads lines to n lines.
+func padOrTruncate(lines []line, n int) []line {
 	out := make([]line, max(n, 0))
 	copy(out, lines)
 	return out

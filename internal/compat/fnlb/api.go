@@ -80,7 +80,7 @@ func (l *LB) change(w http.ResponseWriter, r *http.Request, do func(context.Cont
 	// fnlb applies a change at its next poll. Apply it immediately, and fall back to the next poll
 	// on failure.
 	if err := l.refresh(ctx, time.Now(), true); err != nil {
-		l.opts.Log.Warn("a change of the table takes effect at the next look", "error", err)
+		l.opts.Log.Warn("failed to apply a change of the node table; it takes effect at the next poll", "error", err)
 	}
 	writeMessage(w, http.StatusOK, done)
 }

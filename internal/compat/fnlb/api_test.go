@@ -38,7 +38,7 @@ func ask(t *testing.T, h http.Handler, method, path, body string) (int, string, 
 const plain = "text/plain; charset=utf-8"
 
 // The bodies are fnlb's own, byte for byte, as recorded from fnproject/lb at 1fc19e9.
-func TestTheAPIAnswersWithFnlbsBytes(t *testing.T) {
+func TestAPIResponsesMatchFnlbByteForByte(t *testing.T) {
 	tests := []struct {
 		name, method, path, body string
 		status                   int
@@ -83,7 +83,7 @@ func TestWithoutNodesTheListIsAnEmptyObject(t *testing.T) {
 	}
 }
 
-func TestATableThatFailsIsAnErrorWithItsWords(t *testing.T) {
+func TestTableErrorIsReturnedWithItsMessage(t *testing.T) {
 	b := &balancer{table: table{fault: errTable}}
 	for _, method := range []string{"PUT", "DELETE"} {
 		status, _, body := ask(t, b.lb(t).Handler(), method, "/1/lb/nodes", `{"node":"a:1"}`)
@@ -111,7 +111,7 @@ func TestAChangeReachesTheBalancerAtOnceAndGarbageStaysOffline(t *testing.T) {
 	}
 }
 
-func TestWhoMayCallCannotFillTheTableWithoutEnd(t *testing.T) {
+func TestAPILimitsTableSize(t *testing.T) {
 	b := new(balancer)
 	for i := range maxRows {
 		b.table.rows = append(b.table.rows, fmt.Sprintf("10.0.%d.%d:80", i/256, i%256))
@@ -184,7 +184,7 @@ func TestAnEntryHasFnlbsForm(t *testing.T) {
 	}
 }
 
-func TestStatisticsNobodyReadsAreForgottenAndBounded(t *testing.T) {
+func TestUnreadStatisticsExpireAndAreBounded(t *testing.T) {
 	var s stats
 	now := time.Unix(1e9, 0)
 	s.gather(now)
@@ -218,7 +218,7 @@ func TestObserveAllocatesNothingAndAFullRingOnlyLosesCounts(t *testing.T) {
 	}
 }
 
-func TestTheDashboardAsksNobodyElse(t *testing.T) {
+func TestDashboardLoadsNoExternalResources(t *testing.T) {
 	status, kind, body := ask(t, new(balancer).lb(t).Handler(), "GET", "/1/lb/dash", "")
 	if status != 200 || !strings.HasPrefix(kind, "text/html") {
 		t.Errorf("%d %s", status, kind)

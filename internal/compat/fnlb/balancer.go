@@ -114,11 +114,11 @@ func (l *LB) refresh(ctx context.Context, now time.Time, asked bool) error {
 		return fmt.Errorf("read the table of nodes: %w", err)
 	}
 	if !l.guard.Accept(now, rows, asked) {
-		l.opts.Log.Warn("the table of nodes lost more than half of its nodes; waiting for a second look", "before", len(l.guard.Accepted), "now", len(rows))
+		l.opts.Log.Warn("the table of nodes lost more than half of its nodes; waiting for the next poll to confirm", "before", len(l.guard.Accepted), "now", len(rows))
 		return nil
 	}
 	if err := l.opts.Listed(ctx, l.listing(rows)); err != nil {
-		return fmt.Errorf("tell the balancer its nodes: %w", err)
+		return fmt.Errorf("update the balancer's nodes: %w", err)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (l *LB) logFault(fault string) {
 	switch {
 	case fault == l.fault:
 	case fault != "":
-		l.opts.Log.Warn("the table of nodes cannot be read; its nodes stay as they are", "error", fault)
+		l.opts.Log.Warn("failed to read the table of nodes; keeping the current nodes", "error", fault)
 	default:
 		l.opts.Log.Info("the table of nodes can be read again")
 	}

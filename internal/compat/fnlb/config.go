@@ -89,7 +89,7 @@ func (f *Flags) Config(s Sockets, beside, level string) ([]byte, error) {
 	}
 	text, err := json.MarshalIndent(m{"listeners": listeners, "routes": routes, "pools": pools, "state": f.State, "store": store, "admin": admin, "log": m{"level": level}}, "", " ")
 	if err != nil {
-		return nil, fmt.Errorf("write the configuration behind the flags: %w", err)
+		return nil, fmt.Errorf("generate the configuration from the flags: %w", err)
 	}
 	return bytes.ReplaceAll(text, []byte("${"), []byte("$${")), nil // prevent variable expansion in flag values
 }

@@ -53,11 +53,11 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	shutdown, interval, timeout := seconds(0), seconds(3), seconds(5)
 	fs := flag.NewFlagSet("fnlb", flag.ContinueOnError)
 	fs.SetOutput(io.Discard) // the caller prints errors
-	fs.Var(&nodes, "nodes", "`nodes` to begin with, host:port separated by commas; they are added to the table")
-	fs.StringVar(&f.Listen, "listen", oldPort, "`address` that takes traffic")
-	fs.StringVar(&f.MgmtListen, "mgmt-listen", "", "`address` of /1/lb/ alone; without it, or when it is the same text as -listen, both share that. Without it also :8081, when that is free")
+	fs.Var(&nodes, "nodes", "`nodes` to start with, host:port separated by commas; they are added to the table")
+	fs.StringVar(&f.Listen, "listen", oldPort, "`address` to listen on for traffic")
+	fs.StringVar(&f.MgmtListen, "mgmt-listen", "", "`address` that serves only /1/lb/; if unset or identical to -listen, /1/lb/ is served on -listen. If unset, also on :8081 when that port is free")
 	fs.StringVar(&f.DB, "db", "sqlite3://:memory:", "`URL` of the table of nodes: sqlite3:///path, postgres://user:password@host/database, mysql://user:password@host/database or sqlite3://:memory:")
-	fs.Var(&shutdown, "shutdown-timeout", "how many `seconds` requests may take to end after SIGTERM; 0 for no limit")
+	fs.Var(&shutdown, "shutdown-timeout", "how many `seconds` requests may take to finish after SIGTERM; 0 for no limit")
 	fs.Var(&interval, "hc-interval", "`seconds` between health checks of a node, and between reads of the table")
 	fs.StringVar(&f.HC.Path, "hc-path", "/version", "`path` of the health check; it must return JSON with a version")
 	fs.IntVar(&f.HC.Unhealthy, "hc-unhealthy", 2, "failed health checks in a row that take a node out")
@@ -68,10 +68,10 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	fs.StringVar(&namespace, "namespace", "", "not supported: with -db k8s only")
 	fs.StringVar(&selector, "label-selector", "", "not supported: with -db k8s only")
 	fs.IntVar(&targetPort, "target-port", 8080, "not supported: with -db k8s only")
-	fs.BoolVar(&f.Rewrite, "rewrite-endpoints", true, "let fn's clients invoke through this balancer: the endpoints in answers of /v2/fns and /v2/triggers name it")
+	fs.BoolVar(&f.Rewrite, "rewrite-endpoints", true, "let fn's clients invoke through this balancer: rewrite the endpoints in responses from /v2/fns and /v2/triggers to point to it")
 	fs.StringVar(&f.State, "state", "off", "`directory` for persistent state (pins, weights, drains) and for the admin socket, or off")
 	fs.StringVar(&f.Admin, "admin", "off", "`address` of the admin API and /metrics, or off; needs -state")
-	fs.Func("drain-delay", "`duration` (like 5s) in which new connections are still taken after SIGTERM, as part of -shutdown-timeout; without it 5s in Kubernetes, and elsewhere only while clients come", func(s string) (err error) {
+	fs.Func("drain-delay", "`duration` (like 5s) in which new connections are still accepted after SIGTERM, as part of -shutdown-timeout; if unset, 5s in Kubernetes, and elsewhere only while clients keep connecting", func(s string) (err error) {
 		f.Delay, err = time.ParseDuration(s)
 		f.DelayGiven = true
 		return err
@@ -85,7 +85,7 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	err := fs.Parse(args)
 	fs.VisitAll(func(g *flag.Flag) { g.Value = counted[g.Name].Value })
 	if errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(out, "Usage of fnlb; each flag can be a variable, as FNLB_HC_PATH for -hc-path:")
+		fmt.Fprintln(out, "Usage of fnlb; each flag can be set as an environment variable, such as FNLB_HC_PATH for -hc-path:")
 		fs.SetOutput(out)
 		fs.PrintDefaults()
 	}
@@ -113,28 +113,28 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 			}
 		}
 	})
-	f.Nodes, f.State, f.Admin = nodes, offOr(f.State), offOr(f.Admin)
+	f.Nodes, f.State, f.Admin = nodes, normalizeOff(f.State), normalizeOff(f.Admin)
 	switch {
 	case err != nil:
 		return f, err
 	case fs.NArg() > 0:
-		return f, fmt.Errorf("%q is no flag; all of fnlb's arguments are", fs.Arg(0))
+		return f, fmt.Errorf("%q is not a flag; fnlb takes only flags", fs.Arg(0))
 	case f.DB == "k8s":
-		return f, errors.New("-db k8s: pods are not watched yet; list nodes with -nodes, or add them through /1/lb/nodes")
+		return f, errors.New("-db k8s: watching pods is not supported yet; list nodes with -nodes, or add them through /1/lb/nodes")
 	case f.HC.Unhealthy < 1 || f.HC.Unhealthy > 100:
-		return f, fmt.Errorf("-hc-unhealthy %d: give 1 to 100", f.HC.Unhealthy)
+		return f, fmt.Errorf("-hc-unhealthy %d: must be 1 to 100", f.HC.Unhealthy)
 	case f.HC.Healthy < 1 || f.HC.Healthy > 100:
-		return f, fmt.Errorf("-hc-healthy %d: give 1 to 100", f.HC.Healthy)
+		return f, fmt.Errorf("-hc-healthy %d: must be 1 to 100", f.HC.Healthy)
 	case !strings.HasPrefix(f.HC.Path, "/"):
-		return f, fmt.Errorf("-hc-path %q: a path begins with /", f.HC.Path)
+		return f, fmt.Errorf("-hc-path %q: the path must begin with /", f.HC.Path)
 	case interval < 1 || interval > 3600:
-		return f, fmt.Errorf("-hc-interval %d: give 1 to 3600 seconds", interval)
+		return f, fmt.Errorf("-hc-interval %d: must be 1 to 3600 seconds", interval)
 	case timeout < 1 || timeout > maxSeconds:
-		return f, fmt.Errorf("-hc-timeout %d: give at least 1 second", timeout)
+		return f, fmt.Errorf("-hc-timeout %d: must be at least 1 second", timeout)
 	case f.Admin != "off" && f.State == "off":
-		return f, fmt.Errorf("-admin %s: give -state too, for its token", f.Admin)
+		return f, fmt.Errorf("-admin %s: requires -state, where the admin token is stored", f.Admin)
 	case shutdown < 0 || shutdown > maxSeconds:
-		return f, fmt.Errorf("-shutdown-timeout %d: give seconds, or 0 for no limit", shutdown)
+		return f, fmt.Errorf("-shutdown-timeout %d: must be a number of seconds, or 0 for no limit", shutdown)
 	}
 	f.Shutdown = time.Duration(shutdown) * time.Second
 	if shutdown == 0 {
@@ -165,8 +165,8 @@ func (f *Flags) Beside() string {
 	return oldPort
 }
 
-// offOr normalizes the usual synonyms of "off".
-func offOr(text string) string {
+// normalizeOff normalizes the usual synonyms of "off".
+func normalizeOff(text string) string {
 	switch strings.ToLower(text) {
 	case "off", "false", "no", "n", "none":
 		return "off"
@@ -196,7 +196,7 @@ func (s *seconds) Set(text string) error {
 		n, err = int(d/time.Second), nil
 	}
 	if err != nil {
-		return errors.New("give whole seconds, such as 3")
+		return errors.New("must be whole seconds, such as 3")
 	}
 	*s = seconds(n)
 	return nil

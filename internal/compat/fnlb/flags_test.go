@@ -46,7 +46,7 @@ func TestHelpNamesEveryFlag(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeIsRefusedWithItsFlag(t *testing.T) {
+func TestInvalidValueErrorNamesItsFlag(t *testing.T) {
 	for _, args := range []string{"-hc-interval 0", "-hc-timeout 0", "-hc-unhealthy 0", "-hc-healthy 101", "-hc-path version", "-shutdown-timeout -1",
 		"-db k8s", "-hc-interval x", "-admin 127.0.0.1:7070", "-nope", "nodes"} {
 		_, err := Parse(strings.Fields(args), none, io.Discard)
@@ -93,8 +93,8 @@ func TestEveryFlagCanBeAVariableAndTheFlagWins(t *testing.T) {
 	}
 }
 
-// TestManagementIsWhereTheDocumentationAsksForIt: at -listen, and where old scripts know it.
-func TestManagementIsWhereTheDocumentationAsksForIt(t *testing.T) {
+// TestManagementAPIListensOnDocumentedAddresses: at -listen, and where old scripts know it.
+func TestManagementAPIListensOnDocumentedAddresses(t *testing.T) {
 	for _, c := range []struct {
 		args   string
 		shared bool
@@ -114,8 +114,8 @@ func TestManagementIsWhereTheDocumentationAsksForIt(t *testing.T) {
 	}
 }
 
-// TestNodesAreAddedWhereTrafficIsTaken: curl -X PUT ... <fnlb_address>/1/lb/nodes, as fnlb's documentation has it.
-func TestNodesAreAddedWhereTrafficIsTaken(t *testing.T) {
+// TestNodesCanBeAddedOnTrafficListener: curl -X PUT ... <fnlb_address>/1/lb/nodes, as fnlb's documentation has it.
+func TestNodesCanBeAddedOnTrafficListener(t *testing.T) {
 	f, err := Parse([]string{"-listen", "127.0.0.1:9000"}, none, io.Discard)
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +150,7 @@ func TestNodesAreAddedWhereTrafficIsTaken(t *testing.T) {
 	}
 }
 
-func TestTheConfigurationBehindTheFlagsIsAcceptedAndMeansThem(t *testing.T) {
+func TestGeneratedConfigIsValidAndMatchesFlags(t *testing.T) {
 	for _, args := range []string{"", "-listen :9000", "-mgmt-listen :8082", "-rewrite-endpoints=false", "-rewrite-endpoints=false -mgmt-listen :8082", "-hc-path /${x} -hc-interval 1"} {
 		f, err := Parse(strings.Fields(args), none, io.Discard)
 		if err != nil {

@@ -75,7 +75,7 @@ func rewriteAnswer(resp *http.Response) error {
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	if err != nil {
-		return fmt.Errorf("read an answer that names endpoints: %w", err)
+		return fmt.Errorf("read the response to rewrite its endpoints: %w", err)
 	}
 	if len(body) > maxAnswer {
 		resp.Body = struct {

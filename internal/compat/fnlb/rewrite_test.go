@@ -58,7 +58,7 @@ func inner(t *testing.T, h http.HandlerFunc) (path string) {
 	return path
 }
 
-func TestAnAnswerNamesTheHostThatWasAsked(t *testing.T) {
+func TestEndpointsAreRewrittenToRequestHost(t *testing.T) {
 	const body = `{"items":[{"annotations":{"fnproject.io/fn/invokeEndpoint":"http://n1:8080/invoke/7"}}]}`
 	tests := []struct {
 		name, host, proto string
@@ -105,7 +105,7 @@ func TestAnAnswerNamesTheHostThatWasAsked(t *testing.T) {
 	}
 }
 
-func TestAnAnswerTooLongToHoldPassesAsItIs(t *testing.T) {
+func TestOversizedResponsePassesUnchanged(t *testing.T) {
 	body := `{"fnproject.io/fn/invokeEndpoint":"http://n1/x"}` + strings.Repeat(" ", maxAnswer)
 	path := inner(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

@@ -124,7 +124,7 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 		return err
 	}
 	if f.Beside() != "" {
-		log.Info("the API under /1/lb/ asks for no token; -mgmt-listen gives it an address of its own", "answers at", strings.TrimSpace(f.Listen+" "+beside))
+		log.Info("the API under /1/lb/ requires no token; use -mgmt-listen to serve it on a separate address", "answers at", strings.TrimSpace(f.Listen+" "+beside))
 	}
 
 	// The internal servers outlive ctx, because draining requests may need them.
@@ -192,7 +192,7 @@ func loadConfig(f *Flags, sockets Sockets, beside, level string, stderr io.Write
 		}
 	}
 	diags.Text(stderr)
-	return nil, errors.New("the flags cannot be used")
+	return nil, errors.New("invalid flags")
 }
 
 // socketDirectory creates a private directory for the internal sockets. It is below state, so that
@@ -226,7 +226,7 @@ func ignoreShutdown(err error) error {
 func plainNode(address string) (roost.Node, error) {
 	n, err := config.Node(address)
 	if err == nil && (strings.ContainsAny(address, "=*") || strings.HasPrefix(n.Addr, "unix:")) {
-		err = fmt.Errorf("read node %q: write host:port", address)
+		err = fmt.Errorf("invalid node %q: use host:port", address)
 	}
 	return n, err
 }
@@ -257,7 +257,7 @@ func openTable(ctx context.Context, db string, wait bool, log *slog.Logger) (*sq
 		}
 		if now := time.Now(); now.Sub(logged) >= logEvery {
 			logged = now
-			log.Warn("waiting for the database of nodes; no traffic is taken until it is there", "error", err)
+			log.Warn("waiting for the database of nodes; no traffic is accepted until it is available", "error", err)
 		}
 		select {
 		case <-tick.C:

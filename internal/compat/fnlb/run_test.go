@@ -3,7 +3,7 @@ package fnlb
 import "testing"
 
 // Whoever reaches the traffic's port may write into fnlb's table.
-func TestNoNodeOfFnlbIsASocketOfThisMachine(t *testing.T) {
+func TestUnixSocketNodesAreRejected(t *testing.T) {
 	for _, address := range []string{"unix:/run/docker.sock", " unix:/run/docker.sock", "\n\tunix:/run/docker.sock", "a=unix:/run/docker.sock"} {
 		if n, err := plainNode(address); err == nil {
 			t.Errorf("%q is taken for %+v", address, n)

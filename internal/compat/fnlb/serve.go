@@ -26,7 +26,7 @@ const (
 func Open(path string) (net.Listener, error) {
 	ln, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("open a socket for requests to ourselves: %w", err)
+		return nil, fmt.Errorf("open a socket for internal requests: %w", err)
 	}
 	return ln, nil
 }
@@ -39,14 +39,14 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logge
 	go func() { done <- server.Serve(netutil.LimitListener(ln, maxConns)) }()
 	select {
 	case err := <-done:
-		return fmt.Errorf("serve requests to ourselves on %s: %w", ln.Addr(), err)
+		return fmt.Errorf("serve internal requests on %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
 	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownLimit)
 	defer cancel()
 	err := server.Shutdown(limit)
 	if err != nil {
-		err = errors.Join(fmt.Errorf("finish the requests under way on %s: %w", ln.Addr(), err), server.Close())
+		err = errors.Join(fmt.Errorf("finish the requests in flight on %s: %w", ln.Addr(), err), server.Close())
 	}
 	<-done
 	return err

@@ -52,14 +52,14 @@ func (a announcement) encode() ([]byte, error) {
 	w.Write(text)
 	w.Close()
 	if packed.Len() > memberlist.MetaMaxSize || len(text) > maxUnpacked || len(a.Applications) > maxAnnounced {
-		return nil, fmt.Errorf("%d applications don't fit into the %d bytes that scrimplb's gossip has for a machine", len(a.Applications), memberlist.MetaMaxSize)
+		return nil, fmt.Errorf("%d applications don't fit into the %d bytes that scrimplb's gossip allows per machine", len(a.Applications), memberlist.MetaMaxSize)
 	}
 	return packed.Bytes(), nil
 }
 
 func decode(packed []byte) (a announcement, err error) {
 	if len(packed) > memberlist.MetaMaxSize { // memberlist checks the size only when sending
-		return a, fmt.Errorf("it has more than %d bytes", memberlist.MetaMaxSize)
+		return a, fmt.Errorf("announcement exceeds %d bytes", memberlist.MetaMaxSize)
 	}
 	r, err := gzip.NewReader(bytes.NewReader(packed))
 	if err != nil {
@@ -70,7 +70,7 @@ func decode(packed []byte) (a announcement, err error) {
 		return a, err
 	}
 	if len(text) > maxUnpacked {
-		return a, fmt.Errorf("it unpacks to more than %d bytes", maxUnpacked)
+		return a, fmt.Errorf("announcement decompresses to more than %d bytes", maxUnpacked)
 	}
 	// A value of the wrong type is left empty, so that check rejects only that application.
 	if err := json.Unmarshal(text, &a); err != nil && !errors.As(err, new(*json.UnmarshalTypeError)) {
@@ -80,9 +80,9 @@ func decode(packed []byte) (a announcement, err error) {
 	case a.Type == typeBalancer:
 		a.Applications = nil
 	case a.Type != typeBackend:
-		return announcement{}, fmt.Errorf("it has the type %.40q", a.Type)
+		return announcement{}, fmt.Errorf("announcement has unknown type %.40q", a.Type)
 	case len(a.Applications) > maxAnnounced:
-		return announcement{}, fmt.Errorf("it has more than %d applications", maxAnnounced)
+		return announcement{}, fmt.Errorf("announcement has more than %d applications", maxAnnounced)
 	}
 	return a, nil
 }
@@ -110,7 +110,7 @@ func (a *Application) check(fail func(key, format string, args ...any)) checked 
 	}
 	c.port = checkPort("application-port", a.Port, fail)
 	if c.protocol != "http" && c.protocol != "https" {
-		fail("protocol", "%.80q is none of http, https", a.Protocol)
+		fail("protocol", "%.80q is not one of http, https", a.Protocol)
 	}
 	for domain := range strings.FieldsSeq(strings.ToLower(strings.Join(a.Domains, " "))) {
 		switch host := strings.TrimSuffix(domain, "."); {
@@ -125,7 +125,7 @@ func (a *Application) check(fail func(key, format string, args ...any)) checked 
 		}
 	}
 	if len(c.hosts)+len(c.patterns) == 0 {
-		fail("domains", "an application needs at least one")
+		fail("domains", "an application needs at least one domain")
 	}
 	slices.Sort(c.hosts)
 	c.hosts = slices.Compact(c.hosts)

@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	// lookEvery is the poll interval for member changes, which batches them.
-	lookEvery = 250 * time.Millisecond
+	// pollInterval is the poll interval for member changes, which batches them.
+	pollInterval = 250 * time.Millisecond
 	// redoEvery is the interval for updates without a member change, in case a port has become free
 	// or the balancer rejected a change.
 	redoEvery = 10 * time.Second
-	// awaitFormer is how long to wait for the remaining backends in nginx's file after the first
+	// previousBackendsTimeout is how long to wait for the remaining backends in nginx's file after the first
 	// backend has joined. All members do one full state exchange in that time.
-	awaitFormer = 30 * time.Second
+	previousBackendsTimeout = 30 * time.Second
 )
 
 // Options holds the settings of a Balancer that are not in the configuration file.
@@ -112,33 +112,33 @@ func (b *Balancer) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		}
 		peers := b.member.roster.list(keepLost)
-		if b.awaitsFormer(peers, time.Now()) {
+		if b.waitingForPreviousBackends(peers, time.Now()) {
 			continue
 		}
 		if !reflect.DeepEqual(peers, before) || time.Since(updated) >= redoEvery {
 			before, updated = peers, time.Now()
 			if err := b.update(ctx, decide(peers, b.freePorts())); err != nil && ctx.Err() == nil {
-				b.member.log.Error("the applications stay as they were; trying again", "error", err)
+				b.member.log.Error("failed to update the applications; keeping the previous ones and retrying", "error", err)
 			}
 			b.print()
 		}
 	}
 }
 
-// awaitsFormer reports whether updates must still wait after startup. Otherwise the first backend
+// waitingForPreviousBackends reports whether updates must still wait after startup. Otherwise the first backend
 // to join would displace all others from nginx's file.
-func (b *Balancer) awaitsFormer(peers []peer, now time.Time) bool {
-	if b.Heard() || len(unheard(b.member.former, peers)) == 0 {
+func (b *Balancer) waitingForPreviousBackends(peers []peer, now time.Time) bool {
+	if b.Heard() || len(missingBackends(b.member.former, peers)) == 0 {
 		return false
 	}
 	if b.firstHeard.IsZero() && slices.ContainsFunc(peers, func(p peer) bool { return len(p.Applications) > 0 }) {
 		b.firstHeard = now
-		b.member.log.Info("waiting for the other backends in nginx's file", "backends", unheard(b.member.former, peers), "at_most", awaitFormer)
+		b.member.log.Info("waiting for the other backends in nginx's file", "backends", missingBackends(b.member.former, peers), "at_most", previousBackendsTimeout)
 	}
-	return b.firstHeard.IsZero() || now.Sub(b.firstHeard) < awaitFormer
+	return b.firstHeard.IsZero() || now.Sub(b.firstHeard) < previousBackendsTimeout
 }
 
 // freePorts returns a function that reports whether a port is free or is already assigned to nginx
@@ -178,7 +178,7 @@ func (b *Balancer) update(ctx context.Context, next *outcome) error {
 	known := before.leftOut()
 	for _, l := range next.leftOut() {
 		if !slices.Contains(known, l) {
-			b.member.log.Warn("left out", "name", l.Name, "from", l.From, "why", l.Reason)
+			b.member.log.Warn("announcement rejected", "name", l.Name, "from", l.From, "why", l.Reason)
 		}
 	}
 	return b.list(ctx, next.Nodes)
@@ -208,7 +208,7 @@ func (b *Balancer) print() {
 		render.TakeDownDead(pools)
 		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), deploy.Inspect(cfg, &cfg.Render[0]))
 		if err != nil {
-			b.member.log.Error("nginx's configuration can't be printed", "error", err)
+			b.member.log.Error("failed to print the nginx configuration", "error", err)
 			return
 		}
 		text = out.Text

@@ -55,14 +55,14 @@ func shortDir(t testing.TB) string {
 	return dir
 }
 
-func TestWhatBrokeScrimplbsFileIsServedOrNamed(t *testing.T) {
+func TestAnnouncementsThatBrokeScrimplbAreServedOrReported(t *testing.T) {
 	moved, admin, secure := app("Shop"), app("shop"), app("shop")
 	moved.Port, admin.ListenPort, secure.Protocol = "3001", "8443", "https"
 	peers := []peer{backend(1, app("shop"), admin), backend(2, moved), backend(3, secure, app("thief", "shop.example.com"), app("www", "www.*", "www.test"))}
 	peers[1].addr = netip.MustParseAddrPort("[fd02::11]:9999")
 	text, leftOut := nginxFile(t, &File{}, shortDir(t), peers...)
 	contains(t, text, "upstream scrimplb-443-shop {\n\tserver 10.0.0.1:3000 weight=10;\n\tserver [fd02::11]:3001 weight=10;\n}", "upstream scrimplb-8443-shop {", "server_name www.test;")
-	contains(t, leftOut, "443-shop app3 speaks https; app1 and app2 say http", "shop.example.com app3 service 443-shop has this name", "www.* app3 of nginx's patterns")
+	contains(t, leftOut, "443-shop app3 uses protocol https; app1 and app2 announce http", "shop.example.com app3 this name is already used by service 443-shop", "www.* app3 unsupported nginx pattern")
 	slices.Reverse(peers)
 	if again, _ := nginxFile(t, &File{}, shortDir(t), peers...); again != text {
 		t.Errorf("in another order:\n%s", again)
@@ -70,7 +70,7 @@ func TestWhatBrokeScrimplbsFileIsServedOrNamed(t *testing.T) {
 	contains(t, fmt.Sprint(scanTarget([]byte(text))), "[10.0.0.1 fd02::11 10.0.0.3] [443 ", " 8443]")
 }
 
-func TestASilentBackendKeepsNoDomainFromItsSuccessor(t *testing.T) {
+func TestUnreachableBackendYieldsDomainToSuccessor(t *testing.T) {
 	blue := backend(1, app("blue", "shop.test"))
 	blue.lost = time.Now()
 	text, _ := nginxFile(t, &File{}, shortDir(t), blue, backend(2, app("green", "shop.test")))
@@ -86,10 +86,10 @@ func TestAFloodOfPortsLeavesRoomForHTTPS(t *testing.T) {
 	}
 	text, leftOut := nginxFile(t, &File{}, shortDir(t), backend(1, all...))
 	contains(t, text, "scrimplb-443-shop")
-	contains(t, leftOut, "199-flood app1 listen-port: a balancer serves 64 ports")
+	contains(t, leftOut, "199-flood app1 listen-port: a balancer serves at most 64 ports")
 }
 
-func TestTheFirstBackendPushesNoOtherOutOfTheFile(t *testing.T) {
+func TestFirstBackendToJoinDoesNotDisplaceOthers(t *testing.T) {
 	target := write(t, t.TempDir()+"/sites.conf", "upstream shop { \n\tserver 10.0.0.1:3000;\n\tserver fd02::11:3000;\n}\n")
 	b, err := NewBalancer(&Member{file: &File{Target: target}, log: slog.New(slog.DiscardHandler)}, Options{State: t.TempDir()})
 	if err != nil {
@@ -101,8 +101,8 @@ func TestTheFirstBackendPushesNoOtherOutOfTheFile(t *testing.T) {
 		after time.Duration
 		peers []peer
 		waits bool
-	}{{0, []peer{balancer}, true}, {time.Hour, []peer{one}, true}, {time.Hour, []peer{one, two}, false}, {time.Hour + awaitFormer, []peer{one}, false}} {
-		if b.awaitsFormer(c.peers, time.Unix(1, 0).Add(c.after)) != c.waits {
+	}{{0, []peer{balancer}, true}, {time.Hour, []peer{one}, true}, {time.Hour, []peer{one, two}, false}, {time.Hour + previousBackendsTimeout, []peer{one}, false}} {
+		if b.waitingForPreviousBackends(c.peers, time.Unix(1, 0).Add(c.after)) != c.waits {
 			t.Errorf("want %+v", c)
 		}
 	}
@@ -148,7 +148,7 @@ func FuzzAnnouncement(f *testing.F) {
 	})
 }
 
-func TestNginxTakesWhateverIsGossiped(t *testing.T) {
+func TestAnyAnnouncementYieldsValidNginxConfig(t *testing.T) {
 	nginx, err := exec.LookPath("nginx")
 	if testing.Short() || err != nil || exec.Command("unshare", "--net", "true").Run() != nil { // nginx -t binds the ports
 		t.Skip("SKIP: it needs nginx and a network namespace, and takes seconds")

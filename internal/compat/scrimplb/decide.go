@@ -108,7 +108,7 @@ func (*limits) Check(*roost.Announcement) string { return "" }
 
 func (*limits) Reach(domain, _ string) string {
 	if domain != anyHost && !isHost(strings.TrimPrefix(domain, "*.")) {
-		return "of nginx's patterns only *.example.com and .example.com are served"
+		return "unsupported nginx pattern; only the forms *.example.com and .example.com are served"
 	}
 	return ""
 }
@@ -117,9 +117,9 @@ func (l *limits) Add(a apps.Application) string {
 	servers, isNew := len(routesOf(a)), !slices.Contains(l.ports, l.port)
 	switch {
 	case l.servers+servers > maxServers || l.domains+len(a.Domains) > maxDomains:
-		return fmt.Sprintf("a balancer serves %d applications and wildcards, and %d domains", maxServers, maxDomains)
+		return fmt.Sprintf("a balancer serves at most %d applications and wildcards, and %d domains", maxServers, maxDomains)
 	case isNew && len(l.ports) == maxPorts:
-		return fmt.Sprintf("listen-port: a balancer serves %d ports", maxPorts)
+		return fmt.Sprintf("listen-port: a balancer serves at most %d ports", maxPorts)
 	case isNew && !l.isFree(l.port):
 		return fmt.Sprintf("listen-port: something else on this balancer listens on port %d", l.port)
 	case isNew:

@@ -56,7 +56,7 @@ func Load(name string) (*File, error) {
 	if !f.LB && r.err() == nil {
 		f.readDirectory(r, dir)
 		if len(f.Applications) == 0 {
-			r.fail("backend-config.applications", `a backend needs at least one, here or in application-config-dir; a balancer needs "lb": true`)
+			r.fail("backend-config.applications", `a backend needs at least one application, here or in application-config-dir; a balancer needs "lb": true`)
 		} else if _, err := f.announcement().encode(); err != nil {
 			r.fail("backend-config.applications", "%v", err)
 		}
@@ -83,7 +83,7 @@ func parse(r *report, text []byte) (f *File, dir string) {
 	f.readProvider(root.object("provider-config"))
 	f.Resolver = root.choice("resolver", "", "dummy", "ec2", "ipv6", "ipv4")
 	if f.LB && f.Resolver == "" {
-		root.fail("resolver", "a load balancer needs one: dummy, ec2, ipv6 or ipv4")
+		root.fail("resolver", "a load balancer needs a resolver: dummy, ec2, ipv6 or ipv4")
 	}
 	balancer, backend := root.object("load-balancer-config"), root.object("backend-config")
 	if f.LB {
@@ -103,19 +103,19 @@ func (f *File) readProvider(o *object) {
 	need := func(key string) string {
 		text := o.text(key, "")
 		if text == "" {
-			o.fail(key, "the provider %s needs it", f.Provider)
+			o.fail(key, "required by the provider %s", f.Provider)
 		}
 		return text
 	}
 	switch f.Provider {
 	case "":
-		o.report.warn("provider", "there is none, so this machine waits until others join it")
+		o.report.warn("provider", "not set, so this machine waits until others join it")
 	case "manual":
 		var ok bool
 		ip, port := need("ip"), o.port("port")
 		f.Seed, ok = seedAddress(ip, strconv.Itoa(int(port)))
 		if !ok && port != 0 {
-			o.fail("ip", "%.80q is not an address or a host name; the port has a key of its own", ip)
+			o.fail("ip", "%.80q is not an address or a host name; set the port with its own key", ip)
 		}
 	case "s3":
 		f.Bucket, f.Region, f.Key = need("bucket"), need("region"), o.text("key", "scrimplb")
@@ -145,9 +145,9 @@ func (f *File) readBalancer(o *object) {
 
 func readApplication(o *object) Application {
 	a := Application{Name: o.text("name", ""), ListenPort: o.text("listen-port", ""), Port: o.text("application-port", ""), Protocol: o.text("protocol", "")}
-	o.get("domains", &a.Domains, `a list of texts, such as ["example.com"]`)
+	o.get("domains", &a.Domains, `a list of strings, such as ["example.com"]`)
 	for _, pattern := range a.check(o.fail).patterns {
-		o.report.warn(o.prefix+"domains", "balancers that run Roost leave out the pattern %.80q", pattern)
+		o.report.warn(o.prefix+"domains", "balancers that run Roost ignore the pattern %.80q", pattern)
 	}
 	o.warnOfUnread()
 	return a
@@ -167,10 +167,10 @@ func (f *File) readDirectory(r *report, dir string) {
 		}
 		name = filepath.Join(dir, name)
 		if err != nil {
-			r.warn(key, "%s is left out: %v", name, cmp.Or(errors.Unwrap(err), err))
+			r.warn(key, "%s is skipped: %v", name, cmp.Or(errors.Unwrap(err), err))
 		} else if !entry.IsDir() {
 			if err := f.addApplication(r, name); err != nil {
-				r.warn(key, "left out: %s", strings.ReplaceAll(err.Error(), "\n"+name+":", ";"))
+				r.warn(key, "skipped: %s", strings.ReplaceAll(err.Error(), "\n"+name+":", ";"))
 			}
 		}
 		return nil

@@ -39,7 +39,7 @@ func load(t testing.TB, text string) (*File, error) {
 	return Load(write(t, filepath.Join(t.TempDir(), "scrimp.json"), text))
 }
 
-func TestFilesMeanWhatTheyMeantToScrimplb(t *testing.T) {
+func TestConfigFilesKeepScrimplbSemantics(t *testing.T) {
 	for keys, change := range map[string]func(*File){
 		`"load-balancer-config": null`: func(*File) {},
 		`"load-balancer-config": {"push-period": "", "generator": ""}, "comment": [1]`:   func(*File) {},
@@ -81,18 +81,18 @@ func TestAWrongFileIsRefusedWithTheKeysName(t *testing.T) {
 		many = append(many, app(fmt.Sprintf("%.12x", sha256.Sum256([]byte{byte(i)}))))
 	}
 	for _, c := range [][2]string{
-		{"", "line 1: this is not JSON"},
-		{"{\n\"lb\": true,\n}", "line 3: this is not JSON"},
-		{"[]", "line 1: write an object"},
-		{`{"lb": "yes"}`, "lb: write true or false"},
-		{`{"lb": true}`, "resolver: a load balancer needs one"},
+		{"", "line 1: invalid JSON"},
+		{"{\n\"lb\": true,\n}", "line 3: invalid JSON"},
+		{"[]", "line 1: must be an object"},
+		{`{"lb": "yes"}`, "lb: must be true or false"},
+		{`{"lb": true}`, "resolver: a load balancer needs a resolver"},
 		{`{"lb": true, "resolvr": "ec2"}`, `"resolvr": this key has no effect`},
-		{`{"lb": true, "resolver": "gce"}`, `resolver: "gce" is none of`},
-		{lb(`"port": 9999`), "port: write a text, in quotes"},
+		{`{"lb": true, "resolver": "gce"}`, `resolver: "gce" is not one of`},
+		{lb(`"port": 9999`), "port: must be a string, in quotes"},
 		{lb(`"port": "70000"`), `port: "70000" is not a port`},
 		{lb(`"bind-address": "eth0"`), "bind-address: "},
-		{lb(`"provider": "gcs"`), `provider: "gcs" is none of dummy, manual, s3`},
-		{lb(`"provider": "manual"`), "provider-config.ip: the provider manual needs it"},
+		{lb(`"provider": "gcs"`), `provider: "gcs" is not one of dummy, manual, s3`},
+		{lb(`"provider": "manual"`), "provider-config.ip: required by the provider manual"},
 		{lb(`"provider": "manual", "provider-config": {"ip": "10.0.0.1:9999"}`), "provider-config.ip: "},
 		{lb(`"provider": "s3", "provider-config": {"bucket": "b"}`), "provider-config.region: "},
 		{lb(`"provider": "s3", "provider-config": {"region": "r"}`), "provider-config.bucket: "},
@@ -101,7 +101,7 @@ func TestAWrongFileIsRefusedWithTheKeysName(t *testing.T) {
 		{lb(`"load-balancer-config": {"generator": "apache"}`), "load-balancer-config.generator: "},
 		{"{}", "backend-config.applications: a backend needs at least one"},
 		{backend(`"443"`, `"80"`), "backend-config.applications[1].listen-port: port 80 only redirects"},
-		{backend(`"3000"`, `3000`), "backend-config.applications[1].application-port: write a text"},
+		{backend(`"3000"`, `3000`), "backend-config.applications[1].application-port: must be a string"},
 		{backend(`"http"`, `"tcp"`), "backend-config.applications[1].protocol: "},
 		{backend(`"shop"`, `"my shop"`), "backend-config.applications[1].name: "},
 		{backend(`"shop.example.com"`, ``), "backend-config.applications[1].domains: an application needs at least one"},
@@ -127,13 +127,13 @@ func TestABadFileInTheDirectoryHidesNoOther(t *testing.T) {
 	if want := []Application{app("inline"), app("Shop", "WWW.example.com", "example.com")}; !reflect.DeepEqual(f.Applications, want) {
 		t.Errorf("got %v, want %v", f.Applications, want)
 	}
-	contains(t, strings.Join(f.Warnings, "\n"), "README: line 1: this is not JSON", "a.scrimp.json: domains: ", "pipe: not a file")
+	contains(t, strings.Join(f.Warnings, "\n"), "README: line 1: invalid JSON", "a.scrimp.json: domains: ", "pipe: not a file")
 
 	f, err = load(t, `{"backend-config": {"applications": [`+toJSON(app("inline"))+`], "application-config-dir": `+toJSON(dir+"/missing")+`}}`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	contains(t, strings.Join(f.Warnings, "\n"), "missing is left out: no such file")
+	contains(t, strings.Join(f.Warnings, "\n"), "missing is skipped: no such file")
 }
 
 func contains(t testing.TB, text string, parts ...string) {

@@ -59,7 +59,7 @@ func (r *report) document(text []byte) *object {
 	text = pki.Text(text)
 	var syntax *json.SyntaxError
 	if errors.As(json.Unmarshal(text, new(json.RawMessage)), &syntax) {
-		r.fail(fmt.Sprint("line ", 1+bytes.Count(text[:max(syntax.Offset-1, 0)], []byte("\n"))), "this is not JSON: %v", syntax)
+		r.fail(fmt.Sprint("line ", 1+bytes.Count(text[:max(syntax.Offset-1, 0)], []byte("\n"))), "invalid JSON: %v", syntax)
 		return &object{report: &report{}}
 	}
 	return r.object("", text)
@@ -70,7 +70,7 @@ func (r *report) document(text []byte) *object {
 func (r *report) object(key string, text []byte) *object {
 	var values map[string]json.RawMessage
 	if text != nil && json.Unmarshal(text, &values) != nil {
-		r.fail(cmp.Or(key, "line 1"), "write an object, in braces")
+		r.fail(cmp.Or(key, "line 1"), "must be an object, in braces")
 		return &object{report: &report{}}
 	}
 	o := &object{report: r, prefix: strings.TrimPrefix(key+".", "."), unread: map[string]json.RawMessage{}}
@@ -110,7 +110,7 @@ func (o *object) take(key string) json.RawMessage {
 
 func (o *object) get(key string, into any, kind string) {
 	if text := o.take(key); text != nil && json.Unmarshal(text, into) != nil {
-		o.fail(key, "write %s", kind)
+		o.fail(key, "must be %s", kind)
 	}
 }
 
@@ -126,14 +126,14 @@ func (o *object) objects(key string) (all []*object) {
 }
 
 func (o *object) text(key, def string) (text string) {
-	o.get(key, &text, "a text, in quotes")
+	o.get(key, &text, "a string, in quotes")
 	return cmp.Or(text, def)
 }
 
 func (o *object) choice(key, def string, words ...string) string {
 	word := strings.ToLower(o.text(key, def))
 	if word != def && !slices.Contains(words, word) {
-		o.fail(key, "%.80q is none of %s", word, strings.Join(words, ", "))
+		o.fail(key, "%.80q is not one of %s", word, strings.Join(words, ", "))
 	}
 	return word
 }

@@ -28,8 +28,8 @@ const (
 )
 
 // clearText is the warning shown while gossip has no key.
-const clearText = "gossip is in clear text, as scrimplb's was: whoever reaches its port can announce any name; " +
-	"set $ROOST_GOSSIP_KEY on all machines once none runs the old program"
+const clearText = "gossip is in clear text, as scrimplb's was: anyone who can reach its port can announce any name; " +
+	"set $ROOST_GOSSIP_KEY on all machines once none of them runs the original scrimplb"
 
 // Member represents this machine in scrimplb's gossip.
 type Member struct {
@@ -122,13 +122,13 @@ func (m *Member) Announce(applications []Application) error {
 		return err
 	}
 	m.list.UpdateNode(time.Millisecond) // an error only means that the broadcast is still in progress
-	m.tellBalancers()
+	m.syncWithBalancers()
 	return nil
 }
 
-// tellBalancers syncs state directly with each balancer. Old members retransmit updates only twice,
+// syncWithBalancers syncs state directly with each balancer. Old members retransmit updates only twice,
 // so gossip alone often misses a member for 30 s.
-func (m *Member) tellBalancers() {
+func (m *Member) syncWithBalancers() {
 	var balancers []string
 	for _, p := range m.roster.list(0) {
 		if p.Type == typeBalancer {
@@ -157,7 +157,7 @@ func (m *Member) seek(ctx context.Context) {
 				return
 			}
 			if m.seeds.tried(address, err); err == nil && alone {
-				told.Do(m.tellBalancers) // by now we have refuted stale state from an earlier process
+				told.Do(m.syncWithBalancers) // by now we have refuted stale state from an earlier process
 			}
 		})
 		select {
@@ -178,14 +178,14 @@ func (m *Member) missing(uptime time.Duration) (addresses []string) {
 		}
 	}
 	if uptime < seekLost {
-		for _, ip := range unheard(m.former, peers) {
+		for _, ip := range missingBackends(m.former, peers) {
 			addresses = append(addresses, netip.AddrPortFrom(ip, m.file.Bind.Port()).String())
 		}
 	}
 	return addresses
 }
 
-func unheard(ips []netip.Addr, peers []peer) []netip.Addr {
+func missingBackends(ips []netip.Addr, peers []peer) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(ips), func(ip netip.Addr) bool {
 		return slices.ContainsFunc(peers, func(p peer) bool { return p.addr.Addr() == ip })
 	})

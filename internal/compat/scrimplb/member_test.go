@@ -65,7 +65,7 @@ func TestBackendFindsItsBalancerInTheBucketAndStaysListedAfterItsEnd(t *testing.
 	}
 }
 
-func TestWithAKeyOnlyThoseWhoHaveItAreHeard(t *testing.T) {
+func TestGossipKeyExcludesMembersWithoutIt(t *testing.T) {
 	key, other := roost.Secret(bytes.Repeat([]byte{1}, 32)), roost.Secret(bytes.Repeat([]byte{2}, 32))
 	lb := listen(t, "lb", File{LB: true}, key)
 	for i, keys := range [][]roost.Secret{nil, {other}, {key, other}} {
@@ -80,7 +80,7 @@ func TestWithAKeyOnlyThoseWhoHaveItAreHeard(t *testing.T) {
 	contains(t, lb.roster.list(0)[0].name, "app2")
 }
 
-func TestASilentBackendIsKeptAndSoughtForAWhile(t *testing.T) {
+func TestUnreachableBackendIsKeptAndRetriedForAWhile(t *testing.T) {
 	m := &Member{file: &File{LB: true}}
 	for silent, want := range map[time.Duration]string{time.Second: "true [10.0.0.1:9999]", keepLost: "false [10.0.0.1:9999]", seekLost: "false []"} {
 		p := backend(1, app("shop"))
@@ -95,7 +95,7 @@ func TestTheRosterRefusesAddressesOfTheBalancersOwnMachine(t *testing.T) {
 	contains(t, fmt.Sprint(new(roster).NotifyAlive(&memberlist.Node{Name: "a", Addr: []byte{169, 254, 0, 1}})), "link-local")
 }
 
-func TestBalancersKeepTheLivingInTheBucket(t *testing.T) {
+func TestBalancersKeepLiveSeedsInBucket(t *testing.T) {
 	bucket := buckettest.New(t)
 	entry := func(port int) string { return fmt.Sprintf(`{"address":"[fd02:c0df:1500:1::10]","port":"%d"}`, port) }
 	var all []*seeds

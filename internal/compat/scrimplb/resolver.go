@@ -23,7 +23,7 @@ func resolve(ctx context.Context, resolver string) (netip.Addr, error) {
 	case "dummy":
 		return netip.MustParseAddr("fd02:c0df:1500:1::10"), nil
 	case "ec2":
-		return askEC2(ctx, cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "http://169.254.169.254"))
+		return queryEC2(ctx, cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "http://169.254.169.254"))
 	}
 	all, err := Addresses()
 	if err != nil {
@@ -55,8 +55,8 @@ func firstGlobal(all []netip.Addr, family string) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("this machine has no global %s address", family)
 }
 
-// askEC2 returns the first IPv6 address of the instance's first interface.
-func askEC2(ctx context.Context, endpoint string) (netip.Addr, error) {
+// queryEC2 returns the first IPv6 address of the instance's first interface.
+func queryEC2(ctx context.Context, endpoint string) (netip.Addr, error) {
 	var token string
 	ask := func(method, path string) (firstLine string, err error) {
 		ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
@@ -72,11 +72,11 @@ func askEC2(ctx context.Context, endpoint string) (netip.Addr, error) {
 		}
 		resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // no proxy, no redirect
 		if err != nil {
-			return "", fmt.Errorf("ask for %s: %w", req.URL, err)
+			return "", fmt.Errorf("fetch %s: %w", req.URL, err)
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			return "", fmt.Errorf("ask for %s: %s", req.URL, resp.Status)
+			return "", fmt.Errorf("fetch %s: %s", req.URL, resp.Status)
 		}
 		body, err := io.ReadAll(io.LimitReader(resp.Body, 4096))
 		firstLine, _, _ = strings.Cut(string(body), "\n")

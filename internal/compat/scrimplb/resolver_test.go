@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestEC2IsAskedWithAndWithoutTokens(t *testing.T) {
+func TestEC2MetadataWorksWithAndWithoutTokens(t *testing.T) {
 	for _, c := range []struct{ token, addresses, want string }{
 		{"", "2001:db8::1\n2001:db8::2", "2001:db8::1 <nil>"},
 		{"secret", "2001:db8::1", "2001:db8::1 <nil>"},
@@ -24,7 +24,7 @@ func TestEC2IsAskedWithAndWithoutTokens(t *testing.T) {
 			}
 			fmt.Fprint(w, text)
 		}))
-		contains(t, fmt.Sprint(askEC2(t.Context(), s.URL)), c.want)
+		contains(t, fmt.Sprint(queryEC2(t.Context(), s.URL)), c.want)
 		s.Close()
 	}
 }

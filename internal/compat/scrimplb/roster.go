@@ -62,11 +62,11 @@ func (r *roster) NotifyAlive(n *memberlist.Node) error {
 	}
 	switch ip, ok := netip.AddrFromSlice(n.Addr); {
 	case !ok || roost.Forbidden(ip):
-		return errors.New("its address is link-local or a metadata service")
+		return errors.New("member address is link-local or a metadata service")
 	case ip.IsLoopback() && !r.onLoopback: // nginx would expose ports that are local to its machine
-		return errors.New("its address is loopback, and ours is not")
+		return errors.New("member address is loopback, but the local address is not")
 	case len(n.Name) > 255:
-		return errors.New("its name is longer than a host name")
+		return errors.New("member name is too long for a host name")
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,18 +76,18 @@ func (r *roster) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-func (r *roster) NotifyJoin(n *memberlist.Node) { r.set(n, time.Time{}, "a member is heard") }
+func (r *roster) NotifyJoin(n *memberlist.Node) { r.set(n, time.Time{}, "a member is reachable") }
 
 func (r *roster) NotifyUpdate(n *memberlist.Node) {
 	r.set(n, time.Time{}, "a member changed its applications")
 }
 
 func (r *roster) NotifyLeave(n *memberlist.Node) {
-	r.set(n, time.Now(), "a member is not heard any more")
+	r.set(n, time.Now(), "a member is unreachable")
 }
 
 func (r *roster) NotifyConflict(first, second *memberlist.Node) {
-	r.log.Warn("two members have one name, and the second is ignored; change its host name, or give it -name", "member", first.Name,
+	r.log.Warn("duplicate member name; ignoring the second member; change its host name, or set -name", "member", first.Name,
 		"first", first.Address(), "second", second.Address())
 }
 

@@ -34,7 +34,7 @@ func (f *Flags) FlagSet() *flag.FlagSet {
 	fs.StringVar(&f.file, "config-file", "./scrimp.json", "scrimplb's JSON `file`")
 	fs.BoolVar(&f.enumerate, "enumerate-network", false, "log this machine's addresses first")
 	fs.StringVar(&f.name, "name", "", "this member's `name` (default: the host name)")
-	fs.StringVar(&f.state, "state", "", "a balancer's own `directory` (default: that of 'roost serve', or else roost-state beside the file)")
+	fs.StringVar(&f.state, "state", "", "a balancer's state `directory` (default: that of 'roost serve', or else roost-state beside the file)")
 	fs.StringVar(&f.nginxTest, "nginx-test", "", "`command` that tests nginx's files (default: nginx -t, by sudo unless run as root)")
 	fs.StringVar(&f.nginxReload, "nginx-reload", "", "`command` that reloads nginx (default: nginx -s reload, by sudo unless run as root)")
 	return fs
@@ -70,7 +70,7 @@ func Run(ctx context.Context, flags Flags, version string, stdout, stderr io.Wri
 	var keys []roost.Secret
 	if text := os.Getenv("ROOST_GOSSIP_KEY"); text != "" {
 		if keys, err = config.GossipKeys([]byte(text)); err != nil {
-			return fmt.Errorf("$ROOST_GOSSIP_KEY %w; 'roost keygen' makes one", err)
+			return fmt.Errorf("$ROOST_GOSSIP_KEY %w; 'roost keygen' generates a key", err)
 		}
 	}
 	if r.name == "" {
@@ -127,9 +127,9 @@ func (r *runner) backend(ctx context.Context, member *Member, signals <-chan os.
 			err = member.Announce(f.Applications)
 		}
 		if err != nil {
-			r.log.Error("the applications stay as they were", "error", err)
+			r.log.Error("failed to reload the applications; keeping the previous ones", "error", err)
 		} else {
-			r.log.Info("the applications were read again", "applications", len(f.Applications))
+			r.log.Info("reloaded the applications", "applications", len(f.Applications))
 		}
 	}
 }
@@ -197,7 +197,7 @@ func (r *runner) stateDirectory() (dir string, remove func(), err error) {
 	if usual := config.DefaultState(); usual != "" && use(usual) || use(filepath.Join(filepath.Dir(r.file), "roost-state")) {
 		return dir, func() {}, nil
 	}
-	r.log.Warn("there is no directory for state, so weights and drains end with this process; -state names one")
+	r.log.Warn("no state directory, so weights and drains are lost when this process exits; set one with -state")
 	dir, err = os.MkdirTemp("", "scrimplb-")
 	return dir, func() { os.RemoveAll(dir) }, err
 }

@@ -72,7 +72,7 @@ func (s *seeds) tried(address string, err error) {
 		s.silent[address] = time.Time{}
 	case ok && since.IsZero():
 		s.silent[address] = time.Now()
-		s.log.Warn("a seed can't be joined, and is tried again", "seed", address, "error", err)
+		s.log.Warn("failed to join a seed; retrying", "seed", address, "error", err)
 	}
 }
 
@@ -93,7 +93,7 @@ func (s *seeds) run(ctx context.Context, alone func() bool) {
 	for ctx.Err() == nil {
 		if failed := err != nil; failed || s.file.LB || alone() || time.Since(last) >= readEvery {
 			if last, err = time.Now(), s.refresh(ctx); err != nil && !failed && ctx.Err() == nil {
-				s.log.Warn("the seeds in the bucket are not up to date; trying again", "error", err)
+				s.log.Warn("failed to update the seeds in the bucket; retrying", "error", err)
 			} else if err == nil && failed {
 				s.log.Info("the seeds in the bucket are up to date again")
 			}
