@@ -135,7 +135,7 @@ func TestAnAgentStartsAServiceWithItsFirstRequest(t *testing.T) {
 	a.put(t, "files", settings, "files", portIn(ports[0]), python, "http.server")
 	m.awaitOutput(t, "services", "files.example.com 1 of 1", "broken.example.com 1 of 1", "service blocked is down on app1")
 	awaitAnswer(t, client, "broken.example.com", http.StatusServiceUnavailable)
-	m.awaitOutput(t, "services", "service broken is down on app1: ended with status 1")
+	m.awaitOutput(t, "services", "service broken is down on app1: exited with status 1")
 	started := func(line string) bool { return strings.Contains(line, "files: listens after") }
 	if started(a.stderr.tail(maxLines)) {
 		t.Error("it was started before anybody asked")

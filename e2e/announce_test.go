@@ -132,7 +132,7 @@ func TestAnnouncedServicesOutliveTheBalancerAndItsFile(t *testing.T) {
 	client.Transport.(*http.Transport).DisableKeepAlives = true
 	m.more = "nonsense: true"
 	m.write(t)
-	m.awaitOutput(t, "status", "the reload by file")
+	m.awaitOutput(t, "status", "the reload triggered by file")
 	var agents []*announcing
 	for i, node := range echoes(t, 3) {
 		a := startLocalAgent(t, fmt.Sprint("app", i), m)
@@ -200,11 +200,11 @@ func TestRejectedAnnouncementsAreReported(t *testing.T) {
 	bad.put(t, "typo", "domians: a.example.com")
 	m.awaitOutput(t, "services", "pay http pay.example.com 1 of 1 "+nodes[0]+" (app3)", "service ill is down on app7: ",
 		`admin.example.net from app7: no rule of "announced" allows this name`,
-		"pay.example.com from app7: the service's token is not the one for this name",
-		"shop from app7: speaks h2c; app3 says http, and is served",
-		"typo.yaml from app7: the file has a mistake in line 1")
+		"pay.example.com from app7: the service's token is not valid for this name",
+		"shop from app7: uses protocol h2c; app3 announces http and takes precedence",
+		"typo.yaml from app7: the file has an error in line 1")
 	m.awaitOutput(t, "services -o json", `"id": "admin", "state": "left_out"`)
-	m.awaitOutput(t, "status", "7 problems: 1 balancer, 2 nodes in 3 pools", `the nodes of agent app7 are left out: no balancer's file has a pool "pay"`)
+	m.awaitOutput(t, "status", "7 problems, listed below. Total: 1 balancer, 2 nodes in 3 pools", `the nodes of agent app7 are ignored: no balancer's configuration has a pool "pay"`)
 	if _, _, metrics := m.ask(t, "/metrics"); !strings.Contains(metrics, "roost_announced_left_out 4\n") || !strings.Contains(metrics, `roost_announced_nodes{service="ill",state="down"} 1`) {
 		t.Errorf("metrics:\n%s", metrics)
 	}

@@ -159,7 +159,7 @@ func TestBalancersWithDifferentStoresReportIt(t *testing.T) {
 			return strings.Contains(line, "must share one store") && strings.Contains(line, other)
 		})
 		eventually(t, patience, func() string {
-			if s := m.status(t).Members; !strings.Contains(s.Summary, other+" has another store") {
+			if s := m.status(t).Members; !strings.Contains(s.Summary, other+" uses a different store") {
 				return fmt.Sprintf("%s says %q", m.name, s.Summary)
 			}
 			return ""

@@ -300,7 +300,7 @@ func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 	taken := listenOn(t, "127.0.0.1:0")
 	defer taken.Close()
 	f.settings, f.listeners = settings+", timeout: 3s", fmt.Sprintf("%s, x: { address: %q }", listeners, taken.Addr())
-	fails("taken back after the reload")
+	fails("rolled back after the reload")
 
 	f.settings, f.listeners = settings+", template: own.tmpl", listeners
 	f.write(t, "own.tmpl", `{{range .Listeners}}server { listen {{.Address}};

@@ -202,7 +202,7 @@ func sharesItsTable(t *testing.T, db string, server *dbtest.Server) {
 	nodesAre(t, one, fmt.Sprintf(`{"nodes":{%q:"online",%q:"online"}}`, first(a.addr, b.addr), second(a.addr, b.addr)))
 	if server != nil { // nodes stay while the database is away, and changes are taken when it is back
 		server.Kill()
-		awaitLine(t, lb1, "the table of nodes cannot be read")
+		awaitLine(t, lb1, "failed to read the table of nodes")
 		nodesAre(t, one, fmt.Sprintf(`{"nodes":{%q:"online",%q:"online"}}`, first(a.addr, b.addr), second(a.addr, b.addr)))
 		server.Restart()
 		command(t, patience, "", program(t, "curl"), "-sS", "-X", "DELETE", "-d", `{"node":"`+b.addr+`"}`, one+"/1/lb/nodes")

@@ -123,7 +123,7 @@ func TestABalancerGrowsToThreeAndMovesToAnotherStoreAsTheManualSays(t *testing.T
 		m.write(t)
 		m.upgrade(t)
 		l.begun(t, rate)
-		if out := ms[0].must(t, "members"); i < 2 && !strings.Contains(out, "another store") && !strings.Contains(out, "other stores") {
+		if out := ms[0].must(t, "members"); i < 2 && !strings.Contains(out, "different store") {
 			t.Errorf("with %d of 3 moved it says\n%s", i+1, out)
 		}
 		stayed(t, was, "", ms...)

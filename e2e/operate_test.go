@@ -286,7 +286,7 @@ func TestAStoreThatFailsNeverStopsTraffic(t *testing.T) {
 			f.Write(make([]byte, size))
 			f.Close()
 		}
-		storeFails(t, b, "no room")
+		storeFails(t, b, "no space left: free some space")
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}

@@ -149,7 +149,7 @@ func testClusterWithRelease(t *testing.T, old string) {
 	agree(t, ms)
 	was := ms[0].places(t)
 	stayed(t, was, "", ms...)
-	if s := ms[0].status(t); strings.Contains(s.Members.Summary, "other routes") {
+	if s := ms[0].status(t); strings.Contains(s.Members.Summary, "routes or pools") {
 		t.Errorf("with the same file: %s", s.Members.Summary)
 	}
 

@@ -39,7 +39,7 @@ pools:
   fn: { nodes: [ %s ] }
   empty: { nodes: [ "docker:app=none" ] }
 `, addr, `"`+strings.Join(nodes, `", "`)+`"`)
-			if notes := startRendered(t, name, addr, dir, conf); !strings.Contains(notes, "note: the nodes of docker:app=none come and go") {
+			if notes := startRendered(t, name, addr, dir, conf); !strings.Contains(notes, "note: the nodes of docker:app=none are discovered at run time") {
 				t.Errorf("notes: %s", notes)
 			}
 			ask := func(target, host string, fields ...string) (status int, body string) {

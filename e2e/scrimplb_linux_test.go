@@ -268,7 +268,7 @@ func TestBackendsGetTheSameRequestsAsBehindScrimplb(t *testing.T) {
 		"shop.test:8443": "on tls", "evil.test": "503 <!DOCTYPE html><title>no backends configured"} {
 		s.await(s.get, "https://"+url, want)
 	}
-	s.await(s.status, "status", `evil from app2 is left out: domains: "x;" is not a host name`, "something else on this balancer listens on port 9999")
+	s.await(s.status, "status", `evil from app2 was rejected: domains: "x;" is not a host name`, "something else on this balancer listens on port 9999")
 	s.await(s.status, "services", "443-shop", "(app2)")
 	s.await(s.status, "status -o json", `"in_force"`)
 	resp, _ := get(t, s.client, "https://shop.test")

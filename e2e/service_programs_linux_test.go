@@ -184,19 +184,19 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 		return ""
 	}
 
-	logged(1, "a service listens")
+	logged(1, "service address is open")
 	ask("at the first start")
 	if p.needs == "apache2" {
 		logged(1, "it skips <VirtualHost *:3000>")
 	}
 	killSupervisor(t, dir+"/state/services.sock")
-	logged(1, "another one starts")
+	logged(1, "starting a new one")
 	eventually(t, patience, stopped)
 	ask("after the supervisor was killed")
 	if out, errs, code := b.roost(t, "services", "stop", "app"); code != 0 {
 		t.Errorf("stop: exit %d: %s%s", code, out, errs)
 	}
-	if log, _ := os.ReadFile(dir + "/state/services/supervisor.err"); strings.Contains(string(log), "so it was killed") {
+	if log, _ := os.ReadFile(dir + "/state/services/supervisor.err"); strings.Contains(string(log), "was killed because") {
 		t.Errorf("it did not stop cleanly:\n%s", log)
 	}
 }

@@ -90,7 +90,7 @@ func TestAProgramThatCannotStartBehindRoostRun(t *testing.T) {
 	program(t, "node")
 	s := runService(t, everybodysRoost(t), os.Geteuid(), 3000, "node", "-e", "require('express')")
 	_, errs, code := s.roost(t, "services", "wake", "node")
-	if want := "its last words: Cannot find module 'express'\n"; code != 1 || !strings.HasPrefix(errs, "roost: node: ended with status 1 after ") || !strings.HasSuffix(errs, want) {
+	if want := "last output: Cannot find module 'express'\n"; code != 1 || !strings.HasPrefix(errs, "roost: node: exited with status 1 after ") || !strings.HasSuffix(errs, want) {
 		t.Errorf("wake: exit %d: %s", code, errs)
 	}
 	resp, err := s.client.Get(s.url)
@@ -165,7 +165,7 @@ func TestRoostRunSurvivesASupervisorRestart(t *testing.T) {
 		t.Fatalf("supervisors at %v", sockets)
 	}
 	killSupervisor(t, sockets[0])
-	s.stderr.await(t, 1, "another supervisor", func(line string) bool { return strings.Contains(line, "another one starts") })
+	s.stderr.await(t, 1, "another supervisor", func(line string) bool { return strings.Contains(line, "starting a new one") })
 	eventually(t, patience, func() string {
 		out, errs, _ := s.roost(t, "services")
 		if strings.Contains(out, "stopped") {
@@ -221,7 +221,7 @@ func TestASupervisorOfItsOwnKeepsServicesWithoutABalancer(t *testing.T) {
 	client := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, how := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		b := launchCommand(t, exec.Command(roostBinary(t), "serve", "-c", file), dir, "")
-		b.stderr.await(t, 1, "the service listens", func(line string) bool { return strings.Contains(line, "a service listens") })
+		b.stderr.await(t, 1, "the service listens", func(line string) bool { return strings.Contains(line, "service address is open") })
 		b.signal(t, how)
 		b.wait(t, patience)
 		resp, err := client.Get("http://" + address)

@@ -44,7 +44,7 @@ func TestWrongKeysAndTokensAreRefusedCountedAndLoggedOnce(t *testing.T) {
 		}
 	}
 	lines, _, _ := ms[0].stderr.from(0)
-	for _, what := range []string{"refused a member of a cluster", "admin request refused"} {
+	for _, what := range []string{"refused a gossip peer", "admin request refused"} {
 		n := 0
 		for _, l := range lines {
 			if strings.Contains(l, what) {

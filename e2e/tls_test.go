@@ -116,7 +116,7 @@ func TestOpenSSLClientsAreKnownByTheirCertificates(t *testing.T) {
 		}
 	}
 	dir.write(t, "clients.pem", pkitest.New(t, "new clients").PEM)
-	here.stderr.await(t, 1, "authorities of clients reloaded", func(line string) bool { return strings.Contains(line, "authorities of clients reloaded") })
+	here.stderr.await(t, 1, "client CAs reloaded", func(line string) bool { return strings.Contains(line, "client CAs reloaded") })
 	for _, version := range []string{"-tls1_2", "-tls1_3"} {
 		out := sClient(t, here.addr, version, "-cert", device, "-key", deviceKey, "-sess_in", filepath.Join(string(dir), "session"+version))
 		if strings.Contains(out, "HTTP/1.1 200") {

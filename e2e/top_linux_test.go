@@ -35,7 +35,7 @@ func TestTopConfirmsChangesAndSurvivesAnUpgrade(t *testing.T) {
 			t.Fatalf("n2 is %s", duty)
 		}
 	}
-	b.top(t, "", "--read-only").press(t, "/n2\rd", "Changes are off")
+	b.top(t, "", "--read-only").press(t, "/n2\rd", "Changes are disabled by --read-only")
 
 	term := b.top(t, "", "--retry-for", "1m")
 	term.press(t, "/n2\rd", `(?s)Drain n2\?.*y  drain it`)
@@ -47,7 +47,7 @@ func TestTopConfirmsChangesAndSurvivesAnUpgrade(t *testing.T) {
 	b.must(t, "keys", "pin", "/other", "n2")
 	term.press(t, "y", "(?s)changed meanwhile.*y  drain it")
 	drains(false)
-	term.press(t, "y", "(?s)>n2 +draining.*u takes it back")
+	term.press(t, "y", "(?s)>n2 +draining.*u undoes that")
 	drains(true)
 
 	term.press(t, "/\x1b[200~/a key\r\x1b[201~\r", "(?s)Key /a key .*1 home")
@@ -117,7 +117,7 @@ pools: { functions: { nodes: [ %q ] }, rooms: { nodes: [ %q ] } }
 
 	term, patient := b.top(t, "", "--retry-for", "0s"), b.top(t, "", "--retry-for", "1h")
 	b.kill()
-	patient.press(t, "", "does not answer")
+	patient.press(t, "", "is not responding")
 	term.endsRestored(t, 4)
-	term.press(t, "", "^roost: the balancer is gone")
+	term.press(t, "", "^roost: the balancer is unreachable")
 }

@@ -112,7 +112,7 @@ pools:
 		}
 		b.must(t, "keys", "pin", "tenant-1", "n2", "--pool", "web")
 		p.press("y")
-		p.awaitQuestion("changed meanwhile")
+		p.awaitQuestion("another change was made after the preview")
 		if b.nodeStatus(t, "n2").Duty == "draining" {
 			t.Fatal("drained by an outdated preview")
 		}
@@ -131,7 +131,7 @@ pools:
 		const key = "a&b=c #d/ü"
 		pinTo := func(nodes string) {
 			p.find(key)
-			p.awaitText("dialog", "by its slot")
+			p.awaitText("dialog", "by its slot, ")
 			p.press("p")
 			p.paste(nodes)
 			p.press("Enter")
@@ -151,7 +151,7 @@ pools:
 		p.press("y")
 		p.await(dialogClosed)
 		p.find(key)
-		p.awaitText("dialog", "by its slot")
+		p.awaitText("dialog", "by its slot, ")
 	})
 
 	t.Run("read-only", func(t *testing.T) {

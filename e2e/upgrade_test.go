@@ -166,7 +166,7 @@ func TestAnUpgradedProcessEndsAtItsDeadline(t *testing.T) {
 	defer conn.CloseNow()
 	u := b.upgrade(t)
 	b.stderr.await(t, 1, "the deadline", func(line string) bool {
-		return strings.Contains(line, "deadline after the upgrade passed") && strings.Contains(line, "1 connections cut off")
+		return strings.Contains(line, "deadline passed for connections from before the upgrade") && strings.Contains(line, "1 connections aborted")
 	})
 	get(t, newClient(t, false), b.url("/after"))
 	syscall.Kill(u.PID, syscall.SIGTERM)
