@@ -1,4 +1,4 @@
-# make lists the targets.
+# Run make without arguments to list the targets.
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 GO ?= go
@@ -8,7 +8,7 @@ SEEDS ?= 10000
 BIN ?= bin
 IMAGE_ARCH ?= amd64,arm64
 DOCKER ?= docker
-# Not taken from the environment, where these names are common.
+# These names are common in the environment, so do not inherit their values from it.
 OUT = $(BIN)/release
 IMAGE = roost
 VERSION =
@@ -17,7 +17,7 @@ NAME =
 TRACES =
 ARGS =
 
-# The flags of a release, so that builds, linters and tests share one set of compiled packages. They are linked without debug
+# Use the release flags, so that builds, linters and tests share one set of compiled packages. Binaries are linked without debug
 # information, so the compiler need not write it.
 export CGO_ENABLED = 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
@@ -45,7 +45,7 @@ module: ## rename the Go module, once: make module NAME=host/owner/roost
 	$(GO) run ./packaging/module '$(NAME)'
 
 .PHONY: docker-build
-docker-build: ## build the images roost and fnlb with a Docker daemon; the latter also under the name of fnlb's own
+docker-build: ## build the images roost and fnlb with a Docker daemon; fnlb is also tagged fnproject/lb
 	$(DOCKER) build --build-arg HTTPS_PROXY --build-arg HTTP_PROXY -f packaging/Dockerfile -t roost .
 	$(DOCKER) build --build-arg HTTPS_PROXY --build-arg HTTP_PROXY -f packaging/Dockerfile --target fnlb -t fnlb -t fnproject/lb:latest .
 
@@ -68,7 +68,7 @@ test: ## unit and contract tests, and an end-to-end test of each feature; needs 
 	@echo "make test-all also runs the long tests, the race detector and the other end-to-end tests."
 
 .PHONY: test-all
-test-all: ## every test; ends with those that lack a program or a privilege
+test-all: ## every test; lists those skipped for lack of a program or a privilege
 	$(GO) run ./testrun $(ARGS) unit smoke long race e2e
 
 .PHONY: long
@@ -80,11 +80,11 @@ race: ## unit tests under the race detector
 	$(GO) run ./testrun $(ARGS) race
 
 .PHONY: e2e
-e2e: ## the end-to-end tests that make test leaves out; ARGS='-run Name' chooses some
+e2e: ## the end-to-end tests that make test leaves out; ARGS='-run Name' selects tests
 	$(GO) run ./testrun $(ARGS) e2e
 
 .PHONY: sim
-sim: ## 10,000 simulated histories of whole clusters, and as many with devices: some 8 minutes on two cores; SEEDS=n for others
+sim: ## 10,000 simulated histories of whole clusters, and as many with devices: about 8 minutes on two cores; SEEDS=n sets the number
 	$(GO) test -count=1 -timeout 60m -run '^Test(Seeds|Groups)$$' ./sim -args -seeds $(SEEDS)
 
 .PHONY: fuzz
@@ -94,11 +94,11 @@ fuzz: ## every fuzz target for FUZZTIME, one after the other
 	    echo "== $$f $$t"; $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) $$f; done; done
 
 .PHONY: bench
-bench: ## CPU per request beside HAProxy and nginx, in one interleaved run
+bench: ## CPU per request compared with HAProxy and nginx, in one interleaved run
 	$(GO) run ./bench
 
 .PHONY: replay
-replay: ## cold starts, load and delay beside HAProxy's rule, on the traces in the folder TRACES or on generated ones
+replay: ## cold starts, load and delay compared with HAProxy's rule, on the traces in the folder TRACES or on generated ones
 	$(GO) run ./bench/replay -traces '$(TRACES)' $(ARGS)
 
 .PHONY: fleet

@@ -1,4 +1,4 @@
-# All clients of an organisation use the same server: sensors by MQTT, apps by WebSocket or HTTP, and meters by a protocol of their own.
+# All clients of an organisation use the same server: sensors by MQTT, apps by WebSocket or HTTP, and meters by a custom protocol.
 # When servers join, drain or fail, whole organisations move. See docs/DEVICES.md.
 listeners:
   mqtt: { address: ":1883", protocol: tcp }
@@ -6,7 +6,7 @@ listeners:
   meters: { address: ":7000", protocol: tcp }
 
 routes:
-  - name: sensors # their user names are ORGANISATION/DEVICE; under TLS with client_auth, "cert:o" would do
+  - name: sensors # user names are ORGANISATION/DEVICE; with TLS and client_auth, you could use "cert:o"
     match: { listener: mqtt }
     key: { from: "mqtt:username", regex: "^([^/]+)/" }
     port: mqtt
@@ -16,7 +16,7 @@ routes:
     port: web
   - name: rpc
     match: { listener: web, path: "/rpc" }
-    key: "json:params.org" # of the body, or of the first WebSocket message
+    key: "json:params.org" # from the body, or from the first WebSocket message
     port: web
   - name: meters # their first line is a serial number
     match: { listener: meters }
@@ -27,7 +27,7 @@ routes:
 
 pools:
   fleet:
-    owner: available # a group stays on one server, even if that is busy
+    owner: available # a group stays on one server, even if that server is busy
     ports: { mqtt: 1883, web: 8080, meters: 7000 }
     nodes:
       - { name: b1, address: 10.0.1.1, public: b1.example.com }

@@ -1,4 +1,4 @@
-# Nodes from DNS, Docker, Consul and Kubernetes, which come and go without a reload. docs/DISCOVERY.md says what each needs.
+# Nodes from DNS, Docker, Consul and Kubernetes, updated without a reload. See docs/DISCOVERY.md for each source's requirements.
 listeners:
   web: { address: ":8080" }
 
@@ -9,7 +9,7 @@ routes:
 pools:
   api:
     nodes:
-      - 10.0.0.11:8080 # beside what sources list
+      - 10.0.0.11:8080 # a fixed node, in addition to the discovered ones
       - srv:_http._tcp.api.internal
       - consul:api?tag=v2
       - kubernetes:default/api:http

@@ -1,4 +1,4 @@
-# Every function is served by the same few nodes, so its containers stay hot. The paths are those of fn (fnproject.io), whose load balancer
+# Every function is served by the same few nodes, so its containers stay hot. The paths match fn (fnproject.io), whose load balancer
 # was fnlb.
 listeners:
   web: { address: ":8080" }

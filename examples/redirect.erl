@@ -2,7 +2,7 @@
 -module(redirect).
 -export([main/1]).
 
-%% 200: the bytes for the client. 202: its server tells it. 204: close it.
+%% 200: send the body to the client. 202: the client's server redirects it. 204: close the connection.
 answer(<<"tcp">>, Address) -> {"200 OK", ["MOVED ", Address, "\n"]};
 answer(<<"websocket">>, Address) -> {"200 OK", ["{\"method\":\"moved\",\"params\":[\"", Address, "\"]}"]};
 answer(_Mqtt, _Address) -> {"204 No Content", ""}.
@@ -21,5 +21,5 @@ serve(S, Length) ->
         {ok, _} -> serve(S, Length);
         {error, _} -> ok
     end.
-%% From OTP 27 on there is json:decode/1.
+%% OTP 27 and later have json:decode/1.
 field(Name, Json) -> {match, [Value]} = re:run(Json, [$", Name, "\":\"([^\"]*)"], [{capture, [1], binary}]), Value.

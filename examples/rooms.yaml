@@ -1,4 +1,4 @@
-# Everybody in a room uses the same server. A WebSocket connection names its room in the path, or its organisation in a header, a cookie, a
+# All clients in a room use the same server. A WebSocket connection names its room in the path, or its organisation in a header, a cookie, a
 # JWT or the query. Clients use what they can set: browsers cannot set headers on WebSockets.
 listeners:
   web:
@@ -30,8 +30,8 @@ pools:
       - { name: rt1, address: "rt1.internal:9000", zone: a }
       - { name: rt2, address: "rt2.internal:9000", zone: b, weight: 2 }
     homes: 1
-    owner: available # a room stays on one server, even if that is busy
-    moves: { when: idle, grace: 5s } # running rooms outlast joins and drains, and wait 5 s for a server that fails
+    owner: available # a room stays on one server, even if that server is busy
+    moves: { when: idle, grace: 5s } # active rooms do not move on joins and drains, and wait 5 s for a failed server
     health: { probe: /healthz }
     limits: { body_timeout: 1h }
   pages:

@@ -1,4 +1,4 @@
-# TLS with two certificates. The name that the client asks for selects one. Files are read again when they change, so you only need to
+# TLS with two certificates. The client's server name (SNI) selects one. Files are read again when they change, so you only need to
 # replace them to renew a certificate. Devices have client certificates: all devices of an organisation use the same nodes. Roost also uses
 # TLS to these nodes.
 listeners:

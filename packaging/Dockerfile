@@ -1,4 +1,4 @@
-# For those who have a Docker daemon: `make docker-build` makes the images roost and fnlb. Without one `make image` gives the same.
+# `make docker-build` builds the images roost and fnlb with a Docker daemon. `make image` builds the same images without a daemon.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -6,7 +6,7 @@ RUN go mod download
 COPY . .
 ARG TARGETOS=linux TARGETARCH
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -ldflags '-s -w' -o /root-fs/usr/bin/roost ./cmd/roost
-# Whoever runs it may write here and nowhere else.
+# The container's user can write only here.
 RUN cd /root-fs && ln -s roost usr/bin/fnlb && mkdir -p etc tmp var/lib/roost \
  && printf 'root:x:0:\nroost:x:65532:\n' >etc/group \
  && printf 'root:x:0:0:root:/:/usr/bin/nologin\nroost:x:65532:65532:roost:/var/lib/roost:/usr/bin/nologin\n' >etc/passwd \

@@ -1,6 +1,6 @@
-# Three servers, and no machine that is only a balancer: each runs Roost beside its broker. A device may connect to any of them, and
-# reaches the broker of its organisation. Any server may fail: its devices connect to another, and its groups get new brokers.
-# Devices need a way to find a server that lives: a list, a name with three addresses, or addresses that move (keepalived).
+# Three servers without a dedicated balancer: each runs Roost next to its broker. A device may connect to any server, and
+# reaches its organisation's broker. If a server fails, its devices connect to another server, and its groups get new brokers.
+# Devices need a way to find a live server: a list, a DNS name with three addresses, or floating addresses (keepalived).
 #
 #   roost keygen > gossip.key                          # once; copy it to all three
 #   mosquitto -c mosquitto.conf                        # on each

@@ -1,4 +1,4 @@
-# The rooms of haproxy.cfg. A room's server follows from its name and the pool's table, so there is no entry that could expire.
+# The same rooms as in haproxy.cfg. A room's server is computed from its name and the pool's table, so there is no entry to expire.
 #
 #   LISTEN=127.0.0.1:8080 N1=127.0.0.1:9001 N2=127.0.0.1:9002 roost serve -c roost.yaml
 listeners:

@@ -1,4 +1,4 @@
-# Three balancers in front of the pods of the Service "app". They need a key for their gossip first:
+# Three balancers in front of the pods of the Service "app". Create their gossip key first:
 #
 #   roost keygen | kubectl create secret generic roost --from-file=gossip.key=/dev/stdin
 #   kubectl apply -f THIS_FILE
@@ -8,7 +8,7 @@ metadata:
   name: roost
   labels: { app.kubernetes.io/name: roost }
 data:
-  # Pods reload this by themselves when it changes.
+  # Pods reload this file automatically when it changes.
   roost.yaml: |
     listeners:
       web: { address: ":8080" }
@@ -16,7 +16,7 @@ data:
       - { name: all, key: path, pool: app }
     pools:
       app:
-        # Pods of a StatefulSet keep their names, and so their keys. Those of a Deployment are new nodes after each restart.
+        # StatefulSet pods keep their names, and therefore their keys. Deployment pods become new nodes after each restart.
         nodes: [ "kubernetes:app" ]
     gossip:
       key: /etc/roost-secret/gossip.key
@@ -81,7 +81,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: roost }
 ---
-# Not a Deployment: a balancer is known by its pod's name, and the others would wait ten minutes for each name that is gone.
+# Not a Deployment: a balancer is identified by its pod's name, and its peers would wait ten minutes for each name that disappears.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -107,7 +107,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # else each start opens the admin token to the group
+        fsGroupChangePolicy: OnRootMismatch # otherwise each start makes the admin token accessible to the group
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -127,7 +127,7 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 2
-          # Never /readyz or 'roost status -q': a balancer that waits for its first table would be restarted for it.
+          # Do not use /readyz or 'roost status -q': a balancer that is waiting for its first table would be restarted.
           livenessProbe:
             httpGet: { path: /healthz, port: metrics }
             timeoutSeconds: 5
@@ -147,7 +147,7 @@ spec:
         - { name: config, configMap: { name: roost } }
         - { name: secret, secret: { secretName: roost, defaultMode: 288 } } # 0440
   volumeClaimTemplates:
-    - metadata: { name: state } # tables, drains and pins outlive a restart of all pods
+    - metadata: { name: state } # tables, drains and pins survive a restart of all pods
       spec:
         accessModes: [ ReadWriteOnce ]
         resources:

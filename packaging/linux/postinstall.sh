@@ -1,5 +1,5 @@
 #!/bin/sh
-# dpkg passes "configure" and the version before, if there was one. rpm passes how many versions are installed now.
+# dpkg passes "configure" and the previous version, if any. rpm passes how many versions are installed now.
 set -e
 case "$1" in
 configure) first=$([ -z "$2" ] && echo yes || echo no) ;;
@@ -9,7 +9,7 @@ configure) first=$([ -z "$2" ] && echo yes || echo no) ;;
 esac
 command -v systemctl >/dev/null || exit 0
 
-# systemd before 254 complains of growing delays.
+# systemd before 254 warns about the restart backoff settings.
 version=$(systemctl --version | sed -n '1s/^systemd \([0-9]*\).*/\1/p')
 if [ "${version:-0}" -ge 254 ]; then
 	mkdir -p /usr/lib/systemd/system/roost.service.d
@@ -35,7 +35,7 @@ for unit in roost.service roost-render.service; do
 		continue
 	elif roost check /etc/roost/roost.yaml; then
 		systemctl restart "$unit" || echo "$unit did not restart; 'journalctl -u $unit' says why" >&2
-	else # it would not come back
+	else # a restart would fail
 		echo "$unit goes on with the version before: correct /etc/roost/roost.yaml, then run 'roost upgrade'" >&2
 	fi
 done

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The user stays, because files elsewhere may belong to it.
+# Keep the user, because it may own files elsewhere.
 set -e
 case "$1" in
 purge)

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The configuration belongs to the group, so that must exist before it is unpacked.
+# The group owns the configuration file, so it must exist before the file is unpacked.
 set -e
 getent group roost >/dev/null || groupadd --system roost
 getent passwd roost >/dev/null ||

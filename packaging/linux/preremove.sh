@@ -9,7 +9,7 @@ units="roost.service roost-render.service roost-agent.service roost-services.ser
 if [ -d /run/systemd/system ]; then
 	systemctl stop $units || true
 fi
-# dpkg takes a later installation for an upgrade, so there units stay enabled until the purge.
+# dpkg treats a later reinstallation as an upgrade, so with dpkg the units stay enabled until the package is purged.
 if [ "$1" = 0 ] && command -v systemctl >/dev/null; then
 	systemctl disable $units || true
 fi

@@ -1,4 +1,4 @@
-# Roost reads this file again when it is saved. 'roost check /etc/roost/roost.yaml' finds mistakes before that.
+# Roost reloads this file when it changes. 'roost check /etc/roost/roost.yaml' checks it for errors.
 # Every setting is in /usr/share/doc/roost/SETTINGS.md.
 
 listeners:
@@ -14,5 +14,5 @@ pools:
     # Until then every request gets a 503.
     nodes: []
 
-# For Prometheus; /usr/share/roost has alert rules and a board.
+# For Prometheus; /usr/share/roost has alert rules and a dashboard.
 # admin: { metrics_listen: ":9070" }

@@ -1,21 +1,21 @@
-# Alert rules for Roost. The balancers of one cluster should be one job.
+# Alert rules for Roost. The balancers of one cluster should be scraped as one job.
 groups:
   - name: roost
     rules:
       - record: job_pool:roost_came_home:ratio_rate5m
-        # A pool with less than one request a second has no share: it would be noise.
+        # Pools with less than one request per second are excluded, because their share would be noise.
         expr: |
           sum by (job, pool) (rate(roost_came_home_total[5m]))
           / (sum by (job, pool) (rate(roost_came_home_total[5m])) + sum by (job, pool) (rate(roost_cold_requests_total[5m])) >= 1)
 
       - alert: RoostNoHealthyNode
-        # Every pool has slots, also one without any node.
+        # Every pool has slots, even a pool without nodes.
         expr: roost_table_slots unless on (job, instance, pool) roost_node_up == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has no healthy node in pool {{ $labels.pool }}"
-          description: "Run 'roost nodes' there to see why health checks fail. If other balancers are fine, check this one's network."
+          description: "Run 'roost nodes' on that balancer to see why health checks fail. If other balancers are fine, check its network."
 
       - alert: RoostFewerRequestsComeHome
         expr: job_pool:roost_came_home:ratio_rate5m < avg_over_time(job_pool:roost_came_home:ratio_rate5m[1d]) - 0.1
@@ -23,7 +23,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Fewer requests of pool {{ $labels.pool }} come home than usual"
-          description: "Run 'roost top' for the reason. If homes are busy, add nodes. If they are gone, look for nodes that keep failing."
+          description: "Run 'roost top' for the reason. If homes are busy, add nodes. If homes are unavailable, look for nodes that keep failing."
 
       - alert: RoostErrors
         expr: |
@@ -33,7 +33,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Over 5% of the requests of pool {{ $labels.pool }} fail"
-          description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total has the reasons of Roost's own errors."
+          description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total shows the reasons for errors that Roost generates."
 
       - alert: RoostCertificateExpires
         expr: roost_cert_expiry_seconds - time() < 14 * 86400
@@ -41,7 +41,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 14 days"
-          description: "Renew the file; Roost reads it by itself. If it is renewed already, 'roost status' says why it is not used."
+          description: "Renew the file; Roost reloads it automatically. If it is already renewed, 'roost status' shows why it is not in use."
 
       - alert: RoostReloadRefused
         expr: roost_config_last_reload_success == 0
@@ -49,7 +49,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refused its new configuration"
-          description: "It serves with the one before, but may not start again. Run 'roost reload' there to see the mistakes, and correct them."
+          description: "The previous configuration is still in use, but a restart may fail. Run 'roost reload' on that balancer to see the errors, and fix them."
 
       - alert: RoostBalancersDisagree
         expr: max by (job, in) (roost_members_apart) > 0
@@ -57,7 +57,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Balancers of {{ $labels.job }} have different {{ if eq $labels.in \"config\" }}routes or pools{{ else }}tables{{ end }}"
-          description: "A key may go to different nodes. Run 'roost members' to see who differs; then check its file and its network."
+          description: "A key may go to different nodes. Run 'roost members' to see which balancer differs, then check its configuration and network."
 
       - alert: RoostDrainForgotten
         expr: max by (job, pool, node) (roost_node_duty{duty="draining"})

@@ -1,4 +1,4 @@
-# promtool test rules rules_test.yaml. A test without exp_alerts says that the alert is silent.
+# promtool test rules rules_test.yaml. A test without exp_alerts asserts that the alert does not fire.
 rule_files: [ rules.yaml ]
 evaluation_interval: 1m
 tests:
@@ -20,7 +20,7 @@ tests:
           - exp_labels: { severity: critical, instance: lb1, pool: a }
             exp_annotations:
               summary: "lb1 has no healthy node in pool a"
-              description: "Run 'roost nodes' there to see why health checks fail. If other balancers are fine, check this one's network."
+              description: "Run 'roost nodes' on that balancer to see why health checks fail. If other balancers are fine, check its network."
 
   - name: a pool has no node
     interval: 1m
@@ -33,7 +33,7 @@ tests:
           - exp_labels: { severity: critical, instance: lb1, pool: a }
             exp_annotations:
               summary: "lb1 has no healthy node in pool a"
-              description: "Run 'roost nodes' there to see why health checks fail. If other balancers are fine, check this one's network."
+              description: "Run 'roost nodes' on that balancer to see why health checks fail. If other balancers are fine, check its network."
 
   - name: a share falls to a half; one that was always low, or is of few requests, does not count
     interval: 1m
@@ -53,7 +53,7 @@ tests:
           - exp_labels: { severity: warning, pool: a }
             exp_annotations:
               summary: "Fewer requests of pool a come home than usual"
-              description: "Run 'roost top' for the reason. If homes are busy, add nodes. If they are gone, look for nodes that keep failing."
+              description: "Run 'roost top' for the reason. If homes are busy, add nodes. If homes are unavailable, look for nodes that keep failing."
 
   - name: a tenth fails; a hundredth, or a burst, does not count
     interval: 1m
@@ -72,7 +72,7 @@ tests:
           - exp_labels: { severity: critical, pool: a }
             exp_annotations:
               summary: "Over 5% of the requests of pool a fail"
-              description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total has the reasons of Roost's own errors."
+              description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total shows the reasons for errors that Roost generates."
 
   - name: a certificate has 14 days and 2 hours at first
     interval: 1m
@@ -87,7 +87,7 @@ tests:
           - exp_labels: { severity: warning, instance: lb1, file: a.pem }
             exp_annotations:
               summary: "a.pem on lb1 expires within 14 days"
-              description: "Renew the file; Roost reads it by itself. If it is renewed already, 'roost status' says why it is not used."
+              description: "Renew the file; Roost reloads it automatically. If it is already renewed, 'roost status' shows why it is not in use."
 
   - name: a mistake stays; one that is corrected at once does not count
     interval: 1m
@@ -102,7 +102,7 @@ tests:
           - exp_labels: { severity: warning, instance: lb1 }
             exp_annotations:
               summary: "lb1 refused its new configuration"
-              description: "It serves with the one before, but may not start again. Run 'roost reload' there to see the mistakes, and correct them."
+              description: "The previous configuration is still in use, but a restart may fail. Run 'roost reload' on that balancer to see the errors, and fix them."
 
   - name: files differ for good; a rollout does not count
     interval: 1m
@@ -119,7 +119,7 @@ tests:
           - exp_labels: { severity: warning, job: roost, in: config }
             exp_annotations:
               summary: "Balancers of roost have different routes or pools"
-              description: "A key may go to different nodes. Run 'roost members' to see who differs; then check its file and its network."
+              description: "A key may go to different nodes. Run 'roost members' to see which balancer differs, then check its configuration and network."
 
   - name: a drain lasts a day
     interval: 1m
