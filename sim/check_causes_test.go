@@ -119,6 +119,7 @@ func (f *fleet) checkOwners(b *balancer, next *roost.Snapshot) {
 	if was == nil || f.disrupted || was.Table == is.Table && was.Liveness == is.Liveness {
 		return
 	}
+	f.watchNodes()
 	for _, g := range f.allGroups() {
 		from, to := f.ownerIn(was, g), f.ownerIn(is, g)
 		if from == to || from == nil || to == nil {

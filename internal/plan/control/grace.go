@@ -60,8 +60,9 @@ func (w *World) isServing(now int64, p *pool, n *node) bool {
 	if n.live.Conns.Load() == 0 && !slices.ContainsFunc(w.census, counted) {
 		return false
 	}
-	heard := n.live.Heard.Load()
-	return n.refuses || heard > cmp.Or(n.silence.from, n.health.Since) && now-heard < int64(servingFor)
+	// A recovering node passes probes for a while before it counts as healthy again.
+	responds, heard := n.refuses || n.passedAt > n.health.Since, n.live.Heard.Load()
+	return responds || heard > cmp.Or(n.silence.from, n.health.Since) && now-heard < int64(servingFor)
 }
 
 // keepsGroups reports whether a node that has failed for all balancers remains the owner of its

@@ -175,3 +175,19 @@ func TestStrictBalancerWithoutStateWaitsForASeed(t *testing.T) {
 		t.Error("two balancers that hear each other refuse clients")
 	}
 }
+
+func TestRecoveringNodeKeepsItsIdleConnections(t *testing.T) {
+	c, cfg := newGraceFleet(t, "lb1"), graceConfig(roost.Available, "ab")
+	cfg.Pools[0].Health.Rise = 2
+	c.all(cfg)
+	c.all(fleetCensus())
+	c.pool("lb1").Nodes[0].Live.Conns.Store(100)
+	c.runFor(time.Second)
+	c.failA(true)
+	c.all(Probed{roost.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", OK: true}})
+	c.runFor(2 * testGrace)
+	if got := c.pool("lb1").Nodes[0].Verdict; got != roost.Dead {
+		t.Fatalf("after one passed probe the node is %v", got)
+	}
+	c.wantDeadA("while it recovers", false)
+}

@@ -29,7 +29,10 @@ func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 		// each.
 		w.do(Urge{r.Pool, r.Node})
 	}
-	n.refuses = r.Refused
+	n.refuses, n.passedAt = r.Refused, 0
+	if r.OK {
+		n.passedAt = now
+	}
 	n.memory = r.Memory
 	n.trackSilence(r, now)
 	n.deadByResponses = n.deadByResponses && r.OK

@@ -44,6 +44,7 @@ type node struct {
 	counters        counters // last values read from live
 	health          health.Node
 	deadByResponses bool                     // unhealthy because of bad responses, not silence
+	passedAt        int64                    // time of the last probe if it passed, else 0
 	refuses         bool                     // the last probe failed, but the machine responded
 	silence         struct{ from, to int64 } // times of the first and last consecutive unanswered probes; from is 0 if none
 	lastReach       Reach                    // last Reach seen by applyHealth

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// A rebalance starts when a node deviates from its share by startDeviation, and ends when all nodes
-	// are within endDeviation.
+	// A rebalance starts when a node deviates from its share by startDeviation, and ends when all
+	// nodes are within endDeviation.
 	startDeviation = 0.10
 	endDeviation   = 0.05
 	// minDeviation is the minimum deviation, in connections, for a routine rebalance.

@@ -80,9 +80,11 @@ type node struct {
 	serves    bool // the node can own keys
 	short     bool // the node is short of memory
 	healthyAt int64
-	arrived   bool // joined or changed its weight; cleared by Arrived
-	recheck   bool // arrived while groups were displaced; check its share again when they return
-	back      bool // has just started serving or stopped draining
+	arrived   bool  // joined or changed its weight; cleared by Arrived
+	joinedAt  int64 // time of its join or change of weight; 0 if the pool had no groups then
+	empty     bool  // healthy and open, but without groups of its own
+	recheck   bool  // arrived while groups were displaced; check its share again when they return
+	back      bool  // has just started serving or stopped draining
 
 	outage      Cause // why the node cannot keep groups, now or within tableLag
 	outageAt    int64
@@ -145,7 +147,10 @@ func (p *Planner) observeNodes() {
 		p.observeOutage(n)
 		n.back = p.hasUnits() && !wasThere && n.serves && !n.Draining
 		rejoined := weight == 0 && n.away > 0
-		n.arrived = p.hasUnits() && (n.arrived || n.weight > 0 && weight != n.weight && !rejoined)
+		if n.weight > 0 && weight != n.weight && !rejoined && p.hasUnits() {
+			n.arrived, n.joinedAt = true, p.now
+		}
+		n.arrived = n.arrived && p.hasUnits()
 		p.nodes, p.byID[r.ID] = append(p.nodes, n), n
 	}
 }

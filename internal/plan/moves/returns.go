@@ -11,8 +11,8 @@ const (
 	// returnWithin is how long displaced groups remain eligible to return to their node. After
 	// that, most of their state is on the new node.
 	returnWithin = 24 * time.Hour
-	// outageCooldown is how long routine rebalances pause after a failure or drain, because nodes are
-	// uneven during a rolling restart.
+	// outageCooldown is how long routine rebalances pause after a failure or drain, because nodes
+	// are uneven during a rolling restart.
 	outageCooldown = 10 * time.Minute
 	// tableLag is how long after a drain or failure has ended its last step may still arrive.
 	tableLag = 2 * time.Second

@@ -200,6 +200,10 @@ func (p *Planner) assignUnits() {
 		// A returning node has or gets back its own groups, and no others. It counts as a new node
 		// only if it has none.
 		n.arrived = n.arrived || n.back && n.away == 0 && n.groups == n.pins || returned && n.recheck
+		// A failure or split soon after a join can take the new node's groups away again.
+		wasEmpty := n.empty
+		n.empty = n.open() && !n.Doubted && n.away == 0 && n.groups == n.pins
+		n.arrived = n.arrived || n.empty && !wasEmpty && n.joinedAt != 0 && p.now-n.joinedAt < int64(outageCooldown)
 		for _, units := range [...][]*unit{n.units, n.sleepers} {
 			for _, u := range units {
 				if p.canReturnHome(u) {
