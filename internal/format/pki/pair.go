@@ -9,6 +9,7 @@ import (
 	"encoding/asn1"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // KeyPair combines the certificates in certFile with the private key in keyFile, which may be the
@@ -93,6 +94,21 @@ type chainCert struct {
 	cert *x509.Certificate
 
 	settings []byte // OpenSSL's trust settings
+}
+
+// LeafNames returns the DNS names of the server's certificate in a file that KeyPair accepts: the
+// first one that has not issued another. It returns nil if the file cannot be read.
+func LeafNames(certFile []byte) []string {
+	chain, _ := readChain(certFile)
+	for _, c := range chain {
+		issued := func(o chainCert) bool {
+			return o.cert != nil && !o.cert.Equal(c.cert) && bytes.Equal(o.cert.RawIssuer, c.cert.RawSubject)
+		}
+		if c.cert != nil && !slices.ContainsFunc(chain, issued) {
+			return c.cert.DNSNames
+		}
+	}
+	return nil
 }
 
 // readChain parses the certificates in a file that may also contain keys, as HAProxy's files do.

@@ -52,7 +52,8 @@ func nginxVersion(r *roost.Render) int {
 	return major*1_000_000 + minor*1000 + patch
 }
 
-// certificateNames returns the DNS names of all certificates, keyed by file. Unreadable files are skipped.
+// certificateNames returns the DNS names of all certificates, keyed by file. Unreadable files are
+// skipped.
 func certificateNames(cfg *roost.Config) map[string][]string {
 	names := map[string][]string{}
 	for i := range cfg.Listeners {
@@ -64,9 +65,7 @@ func certificateNames(cfg *roost.Config) map[string][]string {
 			if err != nil {
 				continue
 			}
-			if chain, err := pki.Certificates(text); err == nil && len(chain) > 0 {
-				names[c.Cert] = chain[0].DNSNames
-			}
+			names[c.Cert] = pki.LeafNames(text)
 		}
 	}
 	return names

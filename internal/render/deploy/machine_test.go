@@ -1,0 +1,30 @@
+package deploy
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"roost"
+	"roost/internal/format/pki/pkitest"
+)
+
+func TestCertificateNamesAreThoseOfTheLeafInAnyFileLayout(t *testing.T) {
+	ca := pkitest.New(t, "CA")
+	leaf := ca.Issue(t, nil, "shop.example.com")
+	for layout, parts := range map[string][][]byte{
+		"certificate alone": {leaf.PEM},
+		"with its key":      {leaf.KeyPEM, leaf.PEM},
+		"CA first":          {ca.PEM, leaf.PEM},
+	} {
+		file := filepath.Join(t.TempDir(), "cert.pem")
+		if err := os.WriteFile(file, slices.Concat(parts...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cfg := &roost.Config{Listeners: []roost.Listener{{TLS: &roost.TLS{Certificates: []roost.CertFile{{Cert: file}}}}}}
+		if got := certificateNames(cfg)[file]; !slices.Equal(got, []string{"shop.example.com"}) {
+			t.Errorf("%s: names %q", layout, got)
+		}
+	}
+}
