@@ -312,3 +312,20 @@ func TestTellRejectsOversizedTopics(t *testing.T) {
 		})
 	})
 }
+
+func TestLastKeyThatFitsTheRingCanBeUsed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		all := group(t, gossiptest.New(10, lan), 2)
+		eventually(t, 5*time.Second, "two members", agree(all, "m01 m02"))
+		var last []byte
+		for i := range 7 { // the ring holds eight
+			last = bytes.Repeat([]byte{byte(i + 1)}, 32)
+			if missed, err := all[0].AddKey(t.Context(), last); err != nil || len(missed) > 0 {
+				t.Fatal(missed, err)
+			}
+		}
+		if missed, err := all[0].UseKey(t.Context(), last); err != nil || len(missed) > 0 {
+			t.Fatal(missed, err)
+		}
+	})
+}

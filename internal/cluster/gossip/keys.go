@@ -78,7 +78,7 @@ func (c *Cluster) rekey(what purpose, key []byte) (err error) {
 	before := c.keys.GetKeys()
 	switch what {
 	case toAddKey:
-		if len(before) >= maxKeys {
+		if len(before) >= maxKeys && !slices.ContainsFunc(before, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			return fmt.Errorf("a member holds at most %d keys: remove old ones first", maxKeys)
 		}
 		err = c.keys.AddKey(key)
