@@ -22,7 +22,8 @@ type Client struct {
 	path         string
 }
 
-// dialTimeout is the timeout for Dial. It is long enough even while the supervisor is being upgraded.
+// dialTimeout is the timeout for Dial. It is long enough even while the supervisor is being
+// upgraded.
 const dialTimeout = 10 * time.Second
 
 // Dial returns a client for the supervisor at the socket path. The error wraps ErrNotRunning if no
@@ -221,7 +222,13 @@ func (c *Client) tryOpen(ctx context.Context, q request, with []Listener) (*conn
 		return nil, reply{}, err
 	}
 	conn := &conn{UnixConn: nc.(*net.UnixConn)}
-	defer context.AfterFunc(ctx, func() { conn.UnixConn.Close() })()
+	defer context.AfterFunc(ctx, func() {
+		// Shut down first: a child that has been forked keeps the socket open until it execs, and
+		// the supervisor would take the request for one whose client still waits.
+		conn.CloseWrite()
+		conn.CloseRead()
+		conn.UnixConn.Close()
+	})()
 	if err = conn.send(q, with); err == nil {
 		var answer reply
 		if err = conn.receive(&answer); err == nil {
