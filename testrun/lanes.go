@@ -5,13 +5,13 @@ var (
 	// smokeTests are the end-to-end tests of make test. They need nothing but Go, and no
 	// privileges.
 	smokeTests = []string{
-		"TestDemoSaysWhatItShows",                                          // functions and caches
+		"TestDemoPrintsItsSummary",                                         // functions and caches
 		"TestSocketsOfOneRoomMeetOnOneNode",                                // rooms
 		"TestASupervisorOfItsOwnKeepsServicesWithoutABalancer",             // services
 		"TestAnnouncedServicesOutliveTheBalancerAndItsFile",                // announcements
-		"TestANewProcessKnowsNodesOfAgentsAtOnce",                          // gossip
-		"TestWhatOperatorsSetSurvivesAKill",                                // the store
-		"TestAdminShowsWhatHappens",                                        // the API and metrics
+		"TestUpgradeKeepsAgentNodesWithoutAGap",                            // gossip
+		"TestOperatorChangesSurviveAKill",                                  // the store
+		"TestAdminAPIReportsTrafficAndEvents",                              // the API and metrics
 		"TestTopLeavesTheTerminalAsItWas",                                  // roost top
 		"TestAReloadWithThreeMistakesChangesNothingAndNamesThemEverywhere", // reloads
 		"TestAnUpgradedProcessEndsAtItsDeadline",                           // upgrades
@@ -22,7 +22,7 @@ var (
 	aloneTests = []string{
 		"TestAFifthNodeTakesAFifthOf6000Devices",
 		"TestThe3000DevicesOfADeadNodeAreServedAgain",
-		"TestSlowClientsDisturbNobody",
+		"TestSlowClientsDoNotDelayOthers",
 		"TestASplitNetworkIsServedAndHeals",
 		"TestSilentNodeDoesBoundedDamage",
 	}
@@ -30,10 +30,10 @@ var (
 	// slowTests and slowPackages start first, so that they do not delay the end of a suite.
 	slowTests = []string{
 		"TestARelease",
-		"TestTheReleasedVersionStandsAnywhereAmongUpgrades",
-		"TestNoRequestFailsWhateverASourceDoes",
-		"TestAStoreThatIsAwayStopsChangesAndNothingElse",
-		"TestALeaderThatWasStoppedWritesNothingLate",
+		"TestUpgradeChainsWorkWithTheReleasedVersion",
+		"TestFailingNodeSourcesFailNoRequest",
+		"TestStoreOutageStopsOnlyChanges",
+		"TestPausedLeaderMakesNoStaleWrites",
 		"TestScrimplbIsSwappedOneMachineAfterTheOther",
 		"TestTheModuleCanBeRenamed",
 		"TestRealProgramsRunAsServices",

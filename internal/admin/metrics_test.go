@@ -260,7 +260,7 @@ func TestReloadMetrics(t *testing.T) {
 	m := NewMetrics(s)
 	at := func(series string) float64 { t.Helper(); return value(t, exposition(t, m), series) }
 	place := `roost_config_error_info{code="unknown_setting",column="5",file="/etc/roost.yaml",line="3"}`
-	if at(place) != 1 || strings.Contains(exposition(t, m), "roost_config_last_reload_success 1") {
+	if at(place) != 1 || strings.Contains(exposition(t, m), "\nroost_config_last_reload_success 1") {
 		t.Error("a refused reload does not show")
 	}
 	st.Reload.Errors = nil

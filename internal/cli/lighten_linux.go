@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// releaseStartupMemory releases memory that was needed only at startup. Every package of the binary is
-// initialized, whichever command runs, which leaves most of the executable resident: 15 MB, of
+// releaseStartupMemory releases memory that was needed only at startup. Every package of the binary
+// is initialized, whichever command runs, which leaves most of the executable resident: 15 MB, of
 // which an agent needs a third. Pages that are needed again are faulted back in from the page cache
 // (madvise(2), MADV_DONTNEED). lighten also makes the GC run before the heap reaches 4 MB, as an
 // idle agent's does after a few minutes.

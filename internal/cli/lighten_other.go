@@ -7,7 +7,8 @@ import (
 	"runtime/debug"
 )
 
-// releaseStartupMemory releases memory that was needed only at startup, and makes the GC run earlier.
+// releaseStartupMemory releases memory that was needed only at startup, and makes the GC run
+// earlier.
 func releaseStartupMemory() {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(25)

@@ -124,7 +124,8 @@ func portsOf(n *roost.NodeStatus) string {
 	return strings.Join(names, ",")
 }
 
-// formatNodeWeight formats a node's weight, followed by its node source's weight if a command overrode it.
+// formatNodeWeight formats a node's weight, followed by its node source's weight if a command
+// overrode it.
 func formatNodeWeight(n *roost.NodeStatus) string {
 	if n.ListedWeight == 0 {
 		return weight(n.Weight)
@@ -132,8 +133,8 @@ func formatNodeWeight(n *roost.NodeStatus) string {
 	return fmt.Sprintf("%s (%s: %s)", weight(n.Weight), listedWeightSource(n), weight(n.ListedWeight))
 }
 
-// listedWeightSource returns the node source that ListedWeight comes from: the highest-priority source other
-// than the API.
+// listedWeightSource returns the node source that ListedWeight comes from: the highest-priority
+// source other than the API.
 func listedWeightSource(n *roost.NodeStatus) string {
 	for _, s := range n.Sources {
 		if s != "api" {

@@ -9,8 +9,8 @@ import (
 	"roost/internal/format/human"
 )
 
-// staleHoldAge is how long a node may be drained or down before status remarks on it. It is longer than
-// a typical deployment.
+// staleHoldAge is how long a node may be drained or down before status remarks on it. It is longer
+// than a typical deployment.
 const staleHoldAge = 10 * time.Minute
 
 // staleDrainAge is how long a drain without a deadline may take before status remarks on it.
@@ -80,8 +80,8 @@ func oneNodeLeft(s *roost.Status, _ time.Time) (lines []string) {
 	return lines
 }
 
-// overridden describes a setting from the configuration or a node source that a command has overridden,
-// and how to undo that.
+// overridden describes a setting from the configuration or a node source that a command has
+// overridden, and how to undo that.
 type overridden struct{ what, lift string }
 
 func findOverridden(s *roost.Status) (found []overridden) {

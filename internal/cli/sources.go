@@ -8,8 +8,8 @@ import (
 	"roost/internal/format/human"
 )
 
-// unresponsiveSources reports node sources that do not respond, and entries from node sources that cannot
-// be used.
+// unresponsiveSources reports node sources that do not respond, and entries from node sources that
+// cannot be used.
 func unresponsiveSources(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for _, from := range s.Pools[i].Sources {

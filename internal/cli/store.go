@@ -84,7 +84,7 @@ func showMended(w io.Writer, m *api.Mended) error {
 	case !m.Merges:
 		b.WriteString("nothing to mend: this balancer is not in a cluster, or shares a store with the others\n")
 	case len(m.Changes) == 0:
-		fmt.Fprintf(&b, "nothing to mend: no change is far ahead of this balancer's clock, which reads %s\n", m.Clock.UTC().Format("2006-01-02 15:04:05 UTC"))
+		fmt.Fprintf(&b, "nothing to mend: no change is far ahead of this balancer's clock (%s)\n", m.Clock.UTC().Format("2006-01-02 15:04:05 UTC"))
 	default:
 		b.WriteString("mended; these now override earlier changes made elsewhere:\n")
 	}

@@ -182,8 +182,8 @@ func (d *decoder) host(v value, host string, use purpose) (name string, ip netip
 	return lowerASCII(host), netip.Addr{}, true
 }
 
-// hostnameProblem returns the offset and the reason if host is not a valid host name (RFC 1123, 2.1).
-// Underscores are allowed, because container networks use them.
+// hostnameProblem returns the offset and the reason if host is not a valid host name (RFC 1123,
+// 2.1). Underscores are allowed, because container networks use them.
 func hostnameProblem(host string) (off int, why string) {
 	if len(host) > 253 {
 		return 0, "it has more than 253 characters"

@@ -113,8 +113,8 @@ func (d *decoder) report(v value, g Diagnostic) {
 	d.add(g)
 }
 
-// offsetInScalar returns the number of characters in the file between the start of scalar n and its byte
-// off. It returns 0, which is close enough, unless the text up to off appears verbatim: on one
+// offsetInScalar returns the number of characters in the file between the start of scalar n and its
+// byte off. It returns 0, which is close enough, unless the text up to off appears verbatim: on one
 // line, without escapes or environment variables.
 func (d *decoder) offsetInScalar(n *yaml.Node, off int) int {
 	if off == 0 || n.Kind != yaml.ScalarNode || n.Line < 1 || n.Line > len(d.lines) || off > len(n.Value) {

@@ -137,7 +137,8 @@ func (d *decoder) checkText(text []byte) bool {
 	return true
 }
 
-// forbiddenRuneReason returns the reason why r is not allowed in a configuration, or "" if it is allowed.
+// forbiddenRuneReason returns the reason why r is not allowed in a configuration, or "" if it is
+// allowed.
 func forbiddenRuneReason(r rune, size int, text []byte) string {
 	switch {
 	case r == utf8.RuneError && size == 1:

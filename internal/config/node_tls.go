@@ -90,8 +90,8 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 	}
 }
 
-// readWatchedFile reads a file that counts as part of the configuration, so that changing it triggers a
-// reload.
+// readWatchedFile reads a file that counts as part of the configuration, so that changing it
+// triggers a reload.
 func (d *decoder) readWatchedFile(v value, what string) ([]byte, bool) {
 	name := d.fileName(v)
 	if name == "" {

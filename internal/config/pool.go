@@ -177,9 +177,9 @@ func ownerSetting(d *decoder, into *roost.Ownership) setting {
 		"Whether each key lives on a single node. With `none`, a key's requests go to its next home when the first is busy or unreachable, which suits functions and caches. With `available`, they stay on the first home, which suits rooms, games and documents in memory. The key gets another home only when the balancers agree that the first is unhealthy. While the network is split, each side may give the key an owner. With `strict`, the side without a majority of the balancers, or without the lease of a shared store, takes no new clients.")
 }
 
-// maxServiceIdle is the timeout for idle connections to local services. They must be closed before a
-// program can be frozen, which takes at least one idle second. Reconnecting on the same host costs
-// almost nothing.
+// maxServiceIdle is the timeout for idle connections to local services. They must be closed before
+// a program can be frozen, which takes at least one idle second. Reconnecting on the same host
+// costs almost nothing.
 const maxServiceIdle = 500 * time.Millisecond
 
 func (p *poolDraft) readLimits(d *decoder, v value) {

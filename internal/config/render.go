@@ -194,9 +194,9 @@ func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*
 	return found
 }
 
-// onlyForRenderedListeners reports whether Roost lacks permission to read a certificate that may be meant for a
-// more privileged program in the render section. If Roost serves the listener itself, opening the
-// listener fails later.
+// onlyForRenderedListeners reports whether Roost lacks permission to read a certificate that may be
+// meant for a more privileged program in the render section. If Roost serves the listener itself,
+// opening the listener fails later.
 func (d *decoder) onlyForRenderedListeners(f roost.CertFile) bool {
 	return d.renders && slices.ContainsFunc([]string{f.Cert, f.Key}, func(name string) bool {
 		_, err := d.read(name)

@@ -51,7 +51,7 @@ func TestInvalidSeedSourcesAreRejected(t *testing.T) {
 		`exec:""`:                     "empty",
 		"s3://abc":                    "s3://abc/roost",
 		"s3:abc/d":                    "name of a bucket",
-		"s3://id:s3cr3t@abc/d":        "no credentials",
+		"s3://id:s3cr3t@abc/d":        "cannot contain credentials",
 		"s3://abc/d?zone=eu-1a":       "not an option",
 		"s3://abc/d?region=":          "a region can contain only",
 		"s3://abc/d?endpoint=ftp://a": "an endpoint must be",

@@ -194,8 +194,8 @@ func (d *decoder) columns(n *yaml.Node, text string, all []part) []int {
 	return columns
 }
 
-// splitFlagLists splits the values of a list flag, which may be repeated and comma-separated. Quotes
-// protect a comma.
+// splitFlagLists splits the values of a list flag, which may be repeated and comma-separated.
+// Quotes protect a comma.
 func splitFlagLists(given []string) []string {
 	var all []string
 	for _, text := range given {

@@ -17,7 +17,8 @@ const (
 	// backoff doubles on each retry.
 	minBackoff = time.Second
 	maxBackoff = 15 * time.Second
-	// listRetryDelay is the retry delay when the balancer cannot accept a listing, as during an upgrade.
+	// listRetryDelay is the retry delay when the balancer cannot accept a listing, as during an
+	// upgrade.
 	listRetryDelay = time.Second
 	// maxNotes limits the notes kept per source, to keep the status readable.
 	maxNotes = 50

@@ -7,8 +7,8 @@ import (
 	"roost"
 )
 
-// noteIgnoredListenerSettings adds a note for each non-default listener setting that is rendered for
-// neither nginx nor HAProxy.
+// noteIgnoredListenerSettings adds a note for each non-default listener setting that is rendered
+// for neither nginx nor HAProxy.
 func noteIgnoredListenerSettings(w *writer, l *roost.Listener, indent string) {
 	s := &l.Settings
 	for _, setting := range []struct {

@@ -16,8 +16,8 @@ import (
 // loaded a file.
 const MarkHost = "roost.invalid"
 
-// markPlaceholder is the placeholder for the mark until it is computed. No rendered value can contain its
-// angle brackets.
+// markPlaceholder is the placeholder for the mark until it is computed. No rendered value can
+// contain its angle brackets.
 const markPlaceholder = "<mark>"
 
 // File renders the file that Roost keeps up to date for the program r.

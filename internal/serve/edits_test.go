@@ -559,8 +559,8 @@ func TestMendedEditsAreDescribed(t *testing.T) {
 	}
 	same := roost.EditKey{Kind: "node", Pool: "fn", Name: "same"}
 	before.Marks[same], after.Marks[same] = old, old
-	want := []string{"pool fn: hold of node a", "pool fn: homes", "pool fn: node a", "pool fn: pins", "pool fn: weight of node a",
-		"date of the last contact with another balancer"}
+	want := []string{"date of the last contact with another balancer",
+		"pool fn: hold of node a", "pool fn: homes", "pool fn: node a", "pool fn: pins", "pool fn: weight of node a"}
 	if got := describeRemarkedEdits(before, after); !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}

@@ -67,8 +67,8 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	return err
 }
 
-// deferredChangeWarnings returns warnings for the changed settings in now that take effect only after a
-// restart or upgrade.
+// deferredChangeWarnings returns warnings for the changed settings in now that take effect only
+// after a restart or upgrade.
 func (b *Balancer) deferredChangeWarnings(now *roost.Config) (ms []roost.Mistake) {
 	if was := b.startConfig.Loops; was != now.Loops {
 		ms = append(ms, restartMistake(now, "loops", "run roost upgrade",

@@ -23,8 +23,8 @@ func (s *Services) instances(id roost.ServiceID) (all []roost.ServiceID) {
 	return all
 }
 
-// commandTargets returns the supervisor's IDs to which an operator's command for a service applies. A
-// restart applies to the instances that are not stopped, or to all instances if all are stopped.
+// commandTargets returns the supervisor's IDs to which an operator's command for a service applies.
+// A restart applies to the instances that are not stopped, or to all instances if all are stopped.
 func (s *Services) commandTargets(id roost.ServiceID, what string) []roost.ServiceID {
 	all := s.instances(id)
 	if len(all) == 0 {

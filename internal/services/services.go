@@ -112,8 +112,8 @@ func New(cfg *roost.Config, o Options) *Services {
 	return s
 }
 
-// abandonedTimeout is how long the supervisor of a temporary balancer keeps running without that balancer.
-// A busy machine may take seconds to start both.
+// abandonedTimeout is how long the supervisor of a temporary balancer keeps running without that
+// balancer. A busy machine may take seconds to start both.
 const abandonedTimeout = 5 * time.Second
 
 // callTimeout is the timeout for supervisor calls that do not wait for a program.
@@ -336,8 +336,8 @@ func (s *Services) connect(ctx context.Context) (*supervisor.Client, error) {
 	return c, nil
 }
 
-// runsOtherBinary reports whether the supervisor's binary differs both from this process's and from the
-// file at path, which may have been replaced since this process started.
+// runsOtherBinary reports whether the supervisor's binary differs both from this process's and from
+// the file at path, which may have been replaced since this process started.
 func (s *Services) runsOtherBinary(c *supervisor.Client, path string) bool {
 	ours := supervisor.Build(supervisor.ThisBinary)
 	if ours == "" { // this binary has no build ID
@@ -439,7 +439,8 @@ func (s *Services) reconnect(ctx context.Context) error {
 	return nil
 }
 
-// logSupervisorMessage logs a message from the supervisor, replacing an instance's ID with its node name.
+// logSupervisorMessage logs a message from the supervisor, replacing an instance's ID with its node
+// name.
 func (s *Services) logSupervisorMessage(l *supervisor.Log) {
 	text := l.Text
 	if id, rest, _ := strings.Cut(text, ": "); strings.Contains(id, instanceMark) {

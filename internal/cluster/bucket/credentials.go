@@ -13,8 +13,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// roleTimeout is the timeout for fetching a role's credentials. Outside a cloud the request is never
-// answered.
+// roleTimeout is the timeout for fetching a role's credentials. Outside a cloud the request is
+// never answered.
 const roleTimeout = 3 * time.Second
 
 // chain looks for credentials in the same places as AWS's tools. minio's own chain discards all

@@ -18,8 +18,8 @@ const (
 	// MaxAsk is the maximum size of a request or response in bytes. It fits all tables of a large
 	// cluster.
 	MaxAsk = 8 << 20
-	// requestTimeout is the longest wait for a response. It allows one stream for the request and one for
-	// the response.
+	// requestTimeout is the longest wait for a response. It allows one stream for the request and
+	// one for the response.
 	requestTimeout = 2 * streamTimeout
 	// answerers is the number of requests handled concurrently. maxQuestions is the number that may
 	// be queued, enough for one from each of 50 members.

@@ -17,9 +17,9 @@ const (
 	// may still be in the kernel's retransmission backoff while a new one would succeed
 	// immediately.
 	dialTimeout = 2 * time.Second
-	// redialAfter is the delay before a slow dial is raced against another, up to maxDials in total.
-	// The kernel retransmits a lost SYN only after a second, which is too long to delay a new
-	// table. With 1% packet loss and fifty members, two dials in a row fail too often.
+	// redialAfter is the delay before a slow dial is raced against another, up to maxDials in
+	// total. The kernel retransmits a lost SYN only after a second, which is too long to delay a
+	// new table. With 1% packet loss and fifty members, two dials in a row fail too often.
 	redialAfter = 100 * time.Millisecond
 	maxDials    = 4
 	// streamTimeout is the maximum lifetime of a stream. It allows 8 MiB at 1 MB/s.

@@ -32,9 +32,9 @@ const (
 	// gossipEvery is the interval for gossiping updates that may not have arrived directly. An
 	// update reaches 50 members within a second.
 	gossipEvery = 500 * time.Millisecond
-	// agentSlowdown is the factor by which an agent's intervals are longer, because an agent shares a
-	// small machine with the nodes that it announces. Agents outnumber balancers, so together they
-	// still detect a crash as quickly.
+	// agentSlowdown is the factor by which an agent's intervals are longer, because an agent shares
+	// a small machine with the nodes that it announces. Agents outnumber balancers, so together
+	// they still detect a crash as quickly.
 	agentSlowdown = 4
 	// compareEvery is the interval at which a member syncs its full state with another.
 	compareEvery = 10 * time.Second
@@ -46,8 +46,8 @@ const (
 	// 50 members, one in 400 of those that missed the packet also misses the rumor, and gets the
 	// topic in the next state sync.
 	rumorMult = 3
-	// leaveTimeout is the timeout for delivering the leave message. Without that message, peers notice
-	// the departure 2 to 3 s later.
+	// leaveTimeout is the timeout for delivering the leave message. Without that message, peers
+	// notice the departure 2 to 3 s later.
 	leaveTimeout = time.Second
 )
 

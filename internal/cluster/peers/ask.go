@@ -23,7 +23,8 @@ const (
 	startTimeout = 3 * time.Second
 	// startCheckEvery is the polling interval of that wait.
 	startCheckEvery = 20 * time.Millisecond
-	// requestTimeout is the timeout for a request. Fetching the largest cluster's tables takes a second.
+	// requestTimeout is the timeout for a request. Fetching the largest cluster's tables takes a
+	// second.
 	requestTimeout = 5 * time.Second
 	// fetchers is the number of concurrent table fetches, so that an unresponsive balancer does not
 	// block fetches from others.

@@ -36,7 +36,8 @@ const (
 	// and cannot share connections. Such connections take two descriptors each and may use at most
 	// a quarter of all descriptors.
 	maxOwned, descriptorsPerOwned = 10_000, 8
-	// requestTimeout is the timeout for reading the request, which is sent as soon as the stream opens.
+	// requestTimeout is the timeout for reading the request, which is sent as soon as the stream
+	// opens.
 	requestTimeout = 2 * time.Second
 	// bufferSize is the size of the copy buffer for each direction. It is small because a relayed
 	// connection may be idle for days.

@@ -10,6 +10,7 @@
 package seeds
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -178,8 +179,8 @@ func (f *Finder) record(s *source, a answer) {
 	}
 	if a.err == nil {
 		s.status.Answered, s.status.FailingSince, s.status.Problem, s.status.Notes = &now, nil, "", a.notes
-	} else if s.status.Problem = a.err.Error(); was.FailingSince == nil {
-		s.status.FailingSince = &now
+	} else {
+		s.status.Problem, s.status.FailingSince = a.err.Error(), cmp.Or(was.FailingSince, &now)
 	}
 	f.mu.Unlock()
 	switch {

@@ -28,8 +28,8 @@ const (
 	// redoEvery is the interval for updates without a member change, in case a port has become free
 	// or the balancer rejected a change.
 	redoEvery = 10 * time.Second
-	// previousBackendsTimeout is how long to wait for the remaining backends in nginx's file after the first
-	// backend has joined. All members do one full state exchange in that time.
+	// previousBackendsTimeout is how long to wait for the remaining backends in nginx's file after
+	// the first backend has joined. All members do one full state exchange in that time.
 	previousBackendsTimeout = 30 * time.Second
 )
 
@@ -128,8 +128,8 @@ func (b *Balancer) Run(ctx context.Context) {
 	}
 }
 
-// waitingForPreviousBackends reports whether updates must still wait after startup. Otherwise the first backend
-// to join would displace all others from nginx's file.
+// waitingForPreviousBackends reports whether updates must still wait after startup. Otherwise the
+// first backend to join would displace all others from nginx's file.
 func (b *Balancer) waitingForPreviousBackends(peers []peer, now time.Time) bool {
 	if b.Heard() || len(missingBackends(b.member.former, peers)) == 0 {
 		return false

@@ -126,8 +126,8 @@ func (m *Member) Announce(applications []Application) error {
 	return nil
 }
 
-// syncWithBalancers syncs state directly with each balancer. Old members retransmit updates only twice,
-// so gossip alone often misses a member for 30 s.
+// syncWithBalancers syncs state directly with each balancer. Old members retransmit updates only
+// twice, so gossip alone often misses a member for 30 s.
 func (m *Member) syncWithBalancers() {
 	var balancers []string
 	for _, p := range m.roster.list(0) {

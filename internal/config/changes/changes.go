@@ -233,8 +233,8 @@ func fallback(s *roost.PoolSettings) string {
 	return cmp.Or(string(s.Fallback), "try")
 }
 
-// describeNodeTLS describes a pool's TLS settings for nodes. The contents of the files are represented
-// by a digest.
+// describeNodeTLS describes a pool's TLS settings for nodes. The contents of the files are
+// represented by a digest.
 func describeNodeTLS(t *roost.NodeTLS) string {
 	if t == nil {
 		return "off"
@@ -343,9 +343,9 @@ func poolParts(p *roost.Pool) []part {
 	return ps
 }
 
-// digestValue returns the value of a setting for the digest, or "" to omit it. It adjusts settings that
-// the released version lacks or spells differently, so that both versions compute the same digest
-// for the same file.
+// digestValue returns the value of a setting for the digest, or "" to omit it. It adjusts settings
+// that the released version lacks or spells differently, so that both versions compute the same
+// digest for the same file.
 func digestValue(s setting) string {
 	switch s {
 	// This default used to be called true. Files that differ only in these two values therefore

@@ -23,8 +23,9 @@ const (
 	fall, rise = 3, 2
 	confirmGap = 100 * time.Millisecond
 	// An announcement waits up to announceWait for the first probes of new services, so that a file
-	// with many services needs only one message. The first announcement waits up to firstAnnounceWait:
-	// it replaces that of the previous process, and any service that it omits is no longer served.
+	// with many services needs only one message. The first announcement waits up to
+	// firstAnnounceWait: it replaces that of the previous process, and any service that it omits is
+	// no longer served.
 	announceWait, firstAnnounceWait = 250 * time.Millisecond, 5 * time.Second
 )
 
@@ -102,8 +103,8 @@ func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan 
 	}
 }
 
-// applyProbeResults applies v and all other pending verdicts, so that services that fail together are
-// announced together.
+// applyProbeResults applies v and all other pending verdicts, so that services that fail together
+// are announced together.
 func (a *announcer) applyProbeResults(v probeResult, more <-chan probeResult) {
 	for {
 		// A service that this machine could never probe, such as one at an IPv6 address on a

@@ -132,8 +132,8 @@ func (f *files) read() reading {
 	return r
 }
 
-// conflicts reports whether two services conflict. Otherwise, services with the same name on different
-// ports are two nodes of one service.
+// conflicts reports whether two services conflict. Otherwise, services with the same name on
+// different ports are two nodes of one service.
 func conflicts(a, b *config.AgentService) bool {
 	return a.ID == b.ID && (a.Address == b.Address || a.Command != nil && b.Command != nil)
 }

@@ -56,8 +56,8 @@ func markUnhealthy(a *roost.AnnouncedStatus, pool *roost.PoolStatus) {
 // maxWarnings limits the warnings per service.
 const maxWarnings = 10
 
-// missingCertWarnings returns a warning for each announced name that a TLS listener serves without a
-// matching certificate.
+// missingCertWarnings returns a warning for each announced name that a TLS listener serves without
+// a matching certificate.
 func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) map[roost.ServiceID][]string {
 	warnings := map[roost.ServiceID][]string{}
 	for _, l := range listeners {

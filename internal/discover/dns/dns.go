@@ -29,8 +29,8 @@ import (
 )
 
 const (
-	// minRefresh and maxRefresh clamp the TTL that determines the next lookup. Consul's TTLs are 0 by
-	// default, and Docker's are always ten minutes.
+	// minRefresh and maxRefresh clamp the TTL that determines the next lookup. Consul's TTLs are 0
+	// by default, and Docker's are always ten minutes.
 	minRefresh = time.Second
 	maxRefresh = 30 * time.Second
 	// afterFailure is the lookup interval after a node becomes unhealthy, because its replacement

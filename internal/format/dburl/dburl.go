@@ -147,8 +147,8 @@ func strictPasswordEnd(scheme, rest string) (int, *Problem) {
 	return 0, &Problem{0, "this is not a valid database URL", "write " + scheme + "://user:password@host:port/database, and characters like @ / # ? % in the password as %40 %2F %23 %3F %25"}
 }
 
-// isWellFormed reports whether text is a well-formed remainder after a password: hosts, database and
-// parameters.
+// isWellFormed reports whether text is a well-formed remainder after a password: hosts, database
+// and parameters.
 func isWellFormed(scheme, text string) bool {
 	hosts, path, query := splitHosts(text)
 	path = strings.TrimPrefix(path, "/")

@@ -244,7 +244,7 @@ func TestParseEnvironment(t *testing.T) {
 		{map[string]string{Variable: `[{"address":":80"},{"address":"unix:/a b","foreign":true,"later":1}]`}, []string{":80", "unix:/a b"}, ""},
 		{map[string]string{Variable: `[]`, "LISTEN_PID": "7", "LISTEN_FDS": "2"}, nil, ""},
 		{map[string]string{Variable: `[`}, nil, Variable + ": unexpected end"},
-		{map[string]string{Variable: "[" + strings.Repeat("{},", maxHandedOver) + "{}]"}, nil, "at most 8192"},
+		{map[string]string{Variable: "[" + strings.Repeat("{},", maxHandedOver) + "{}]"}, nil, "the limit is 8192"},
 		{map[string]string{Variable: "[" + strings.Repeat("{},", 2000) + "{}]"}, make([]string, 2001), ""}, // 9 listeners on 223 loops
 	} {
 		infos, names, err := parseEnvironment(func(v string) string { return x.env[v] }, 7)

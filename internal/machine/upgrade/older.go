@@ -16,8 +16,8 @@ const (
 	// repeatAfter is how often the full state is resent even without changes. During an upgrade,
 	// the process being replaced may have consumed or sent the last message.
 	repeatAfter = 10 // in rounds of LookEvery
-	// firstMessageTimeout is the timeout for the parent's first Open message. The parent sends that message
-	// before it allows this process to serve.
+	// firstMessageTimeout is the timeout for the parent's first Open message. The parent sends that
+	// message before it allows this process to serve.
 	firstMessageTimeout = time.Second
 	// lostAfter is how long an older process must have received nothing from a node before it, too,
 	// treats a node that the latest process has lost as lost.
@@ -172,8 +172,8 @@ func (o *OlderProcesses) Leave() {
 	}
 }
 
-// sendUpdates sends the current rules and placements to older processes, until ctx is done or none are
-// left.
+// sendUpdates sends the current rules and placements to older processes, until ctx is done or none
+// are left.
 func (o *OlderProcesses) sendUpdates(ctx context.Context, current InForce) {
 	tick := time.NewTicker(LookEvery)
 	defer tick.Stop()

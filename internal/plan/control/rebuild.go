@@ -128,8 +128,8 @@ func replaceListings(all []roost.Listing, news ...roost.Listing) (next []roost.L
 	return next, was
 }
 
-// rebuildWithSameInputs rebuilds with the current configuration, edits and listings after some other change,
-// such as a member leaving.
+// rebuildWithSameInputs rebuilds with the current configuration, edits and listings after some
+// other change, such as a member leaving.
 func (w *World) rebuildWithSameInputs(now int64) {
 	w.reportAnnouncers(now)
 	if w.cfg == nil {

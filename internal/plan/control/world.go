@@ -19,8 +19,9 @@ const (
 	// produce at most 50 snapshots a second.
 	urgentGap = 20 * time.Millisecond
 
-	// routineGap is the minimum interval between views of a pool for changes that only shift weight,
-	// such as slow start. Four steps a second are smooth enough for ramps that last seconds.
+	// routineGap is the minimum interval between views of a pool for changes that only shift
+	// weight, such as slow start. Four steps a second are smooth enough for ramps that last
+	// seconds.
 	routineGap = 250 * time.Millisecond
 )
 

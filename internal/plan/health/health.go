@@ -49,8 +49,8 @@ const (
 	// maxDoublings caps the backoff of repeated ejections: 10 s grows to 5 min, by which time an
 	// operator will be looking.
 	maxDoublings = 5
-	// backoffResetPeriods is how long a node must stay in service, in multiples of cfg.Eject, for the
-	// backoff to reset.
+	// backoffResetPeriods is how long a node must stay in service, in multiples of cfg.Eject, for
+	// the backoff to reset.
 	backoffResetPeriods = 10
 	// servedSpan is how long a key with a good response counts in its node's favor, at least; it
 	// may count twice as long. The span is long enough to include functions that are called only

@@ -245,7 +245,8 @@ func (a *applier) setHold(id roost.NodeID, h roost.Hold, force bool) (bool, erro
 	return true, nil
 }
 
-// isLastAvailable reports whether a node is the only one in its pool whose holds allow new requests.
+// isLastAvailable reports whether a node is the only one in its pool whose holds allow new
+// requests.
 func (a *applier) isLastAvailable(id roost.NodeID) bool {
 	open := func(n *roost.Node) bool { return roost.DutyOf(n.Holds) < roost.DutyDraining }
 	for i := range a.pool.Intent.Nodes {

@@ -129,8 +129,8 @@ func (c *comparison) describeStranded() string {
 	return c.subject(c.keys.stranded, c.slots.stranded, "is", "are") + " left without a healthy home."
 }
 
-// describePins reports only the number of pinned keys, because the text is displayed and a key may be a
-// session cookie.
+// describePins reports only the number of pinned keys, because the text is displayed and a key may
+// be a session cookie.
 func (c *comparison) describePins() string {
 	if len(c.Pins) == 0 {
 		return ""

@@ -68,7 +68,7 @@ func TestNodesAreProbedInTheProtocolOfTheirPool(t *testing.T) {
 		{"HTTP/2, h2c", clear2, roost.ProtocolH2C, "well"},
 		{"TLS, HTTP/1.1, auto", secure1, roost.ProtocolAuto, "well"},
 		{"TLS, HTTP/1.1, http1", secure1, roost.ProtocolHTTP1, "well"},
-		{"TLS, HTTP/1.1, h2c", secure1, roost.ProtocolH2C, "TLS with the node: it refused ours: no application protocol"},
+		{"TLS, HTTP/1.1, h2c", secure1, roost.ProtocolH2C, "node rejected the TLS handshake: no application protocol"},
 		{"TLS, HTTP/2, auto", secure2, roost.ProtocolAuto, "well"},
 		{"TLS, HTTP/2, h2c", secure2, roost.ProtocolH2C, "well"},
 	} {

@@ -29,8 +29,8 @@ const (
 	// common limit.
 	maxProbes = 256
 
-	// firstProbeWithin is the period over which the first probes are spread. It is short so that node
-	// health is known soon after startup, but avoids a single burst.
+	// firstProbeWithin is the period over which the first probes are spread. It is short so that
+	// node health is known soon after startup, but avoids a single burst.
 	firstProbeWithin = 500 * time.Millisecond
 
 	// jitter is the fraction by which each interval is randomly lengthened or shortened, so that

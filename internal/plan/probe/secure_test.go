@@ -52,12 +52,12 @@ func TestTLSNodesAreProbedWithVerification(t *testing.T) {
 		{"expired", secureNode(t, show(old)), &trusts, "valid only from", "valid only from"},
 		{"another name", secureNode(t, show(good)), &named, "is for 127.0.0.1, not for app.internal", "is for 127.0.0.1, not for app.internal"},
 		{"unknown authority", secureNode(t, show(pkitest.New(t, "x").Issue(t, nil, "127.0.0.1"))), &trusts, "unknown authority", "unknown authority"},
-		{"clear text", clear.Listener.Addr().String(), &trusts, "does not speak TLS", "does not speak TLS"},
+		{"clear text", clear.Listener.Addr().String(), &trusts, "the response is not TLS", "the response is not TLS"},
 		{"hangs up", node(t, func(c net.Conn) { c.Read(make([]byte, 10_000)); c.Close() }), &trusts, "TLS handshake: the node closed", "TLS handshake: the node closed"},
 		{"says nothing", node(t, hangs), &trusts, "TLS handshake: no answer within", "TLS handshake: no answer within"},
 		{"asks for a certificate", secureNode(t, mutual), &trusts, "", "certificate required"},
 		{"gets one", secureNode(t, mutual), &shows, "", ""},
-		{"cannot be trusted", secureNode(t, show(good)), &broken, "read authorities", "read authorities"},
+		{"cannot be trusted", secureNode(t, show(good)), &broken, "read CA certificates", "read CA certificates"},
 	} {
 		for kind, want := range map[roost.HealthKind]string{roost.HealthTCP: c.tcp, roost.HealthHTTP: c.http} {
 			tg := httpTarget(c.addr)

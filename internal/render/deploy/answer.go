@@ -35,8 +35,8 @@ func (p *program) awaitServing(ctx context.Context, out *render.Output) error {
 // reportsMark reports whether checkServing can distinguish out from other configurations.
 func (p *program) reportsMark(out *render.Output) bool { return p.Check == nil && out.MarkAt != nil }
 
-// checkServing checks once whether the program is serving. It uses the best available method: the check
-// command, a request for the mark, or a connection to each listener.
+// checkServing checks once whether the program is serving. It uses the best available method: the
+// check command, a request for the mark, or a connection to each listener.
 func (p *program) checkServing(ctx context.Context, out *render.Output) error {
 	if p.Check != nil {
 		return p.run(ctx, p.Check)

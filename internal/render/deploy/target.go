@@ -102,8 +102,8 @@ func (t *target) lock(began time.Time) bool {
 	return true
 }
 
-// rerender renders the text again if routes or nodes have changed, and reports whether there is a new
-// text.
+// rerender renders the text again if routes or nodes have changed, and reports whether there is a
+// new text.
 func (t *target) rerender() bool {
 	cfg, status := t.o.Config(), t.o.Status()
 	i := slices.IndexFunc(cfg.Render, t.isFor)
@@ -143,8 +143,8 @@ func sameNodes(a, b roost.Pool) bool {
 	})
 }
 
-// setEmptyDeadline sets mayEmptyAt, the time from which an empty node list may be written, once the node
-// sources and a peer have responded.
+// setEmptyDeadline sets mayEmptyAt, the time from which an empty node list may be written, once the
+// node sources and a peer have responded.
 func (t *target) setEmptyDeadline(cfg *roost.Config, s *roost.Status) {
 	isOther := func(m roost.MemberStatus) bool { return m.Heard && m.ID != s.Members.Self }
 	var sources []roost.SourceStatus

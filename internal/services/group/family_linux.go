@@ -35,8 +35,8 @@ func readProcess(pid int) (process, error) {
 	return p, nil
 }
 
-// isOutOfDescriptors reports whether err means that too many files are open. The process list is then unknown,
-// and must not be treated as empty.
+// isOutOfDescriptors reports whether err means that too many files are open. The process list is
+// then unknown, and must not be treated as empty.
 func isOutOfDescriptors(err error) bool {
 	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }

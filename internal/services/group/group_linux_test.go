@@ -321,7 +321,7 @@ func TestWithoutPrivileges(t *testing.T) {
 	c := exec.Command("/proc/self/exe", "-test.run=Frozen|Kill|Rest", "-test.v")
 	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := c.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "--- PASS: TestAFrozenGroupTakesNoTime/signals") {
+	if err != nil || !strings.Contains(string(out), "--- PASS: TestFrozenGroupUsesNoCPU/signals") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

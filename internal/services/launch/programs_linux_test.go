@@ -273,7 +273,7 @@ func TestWithoutRights(t *testing.T) {
 	cmd.Dir, cmd.Env = "/", append(environment("/"), "CI="+os.Getenv("CI"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	output, err := cmd.CombinedOutput()
-	if err != nil || !strings.Contains(string(output), "--- PASS: TestProgramsAnswerWhoWaitedForThem") {
+	if err != nil || !strings.Contains(string(output), "--- PASS: TestProgramsServeQueuedClients") {
 		t.Errorf("%v\n%s", err, output)
 	}
 }

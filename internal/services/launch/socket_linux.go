@@ -38,7 +38,8 @@ func portOf(fd int) uint16 {
 	return 0
 }
 
-// copySocketOptions copies the blocking mode and socket options from the program's own socket to our listener.
+// copySocketOptions copies the blocking mode and socket options from the program's own socket to
+// our listener.
 func copySocketOptions(listener, own int) error {
 	flags, err := unix.FcntlInt(uintptr(own), unix.F_GETFL, 0)
 	if err != nil {

@@ -35,8 +35,8 @@ func (m *Machine) problem(format string, args ...any) {
 	m.log(true, "%s", m.Problem)
 }
 
-// reportSlowStart reports why a starting program is still unreachable, once it has taken too long. The program
-// keeps running, because some need minutes to start.
+// reportSlowStart reports why a starting program is still unreachable, once it has taken too long.
+// The program keeps running, because some need minutes to start.
 func (m *Machine) reportSlowStart() {
 	switch {
 	case m.Late:

@@ -31,11 +31,11 @@ import (
 )
 
 const (
-	// stableTime is how long a program must listen to count as stable. A stable program is restarted
-	// immediately when it exits.
+	// stableTime is how long a program must listen to count as stable. A stable program is
+	// restarted immediately when it exits.
 	stableTime = 5 * time.Second
-	// immediateRestarts is the number of consecutive short runs that are also restarted immediately,
-	// provided that the program listened.
+	// immediateRestarts is the number of consecutive short runs that are also restarted
+	// immediately, provided that the program listened.
 	immediateRestarts = 3
 	// maxPause is the maximum backoff before a restart.
 	maxPause = time.Minute

@@ -83,8 +83,9 @@ func (m *Machine) handleIdle(e Seen) {
 	}
 }
 
-// owesResponse reports whether a client may be waiting for a response. That assumption expires after
-// answerTime, because some clients, such as WebSockets, send data without expecting a response.
+// owesResponse reports whether a client may be waiting for a response. That assumption expires
+// after answerTime, because some clients, such as WebSockets, send data without expecting a
+// response.
 func (m *Machine) owesResponse(e Seen) bool {
 	return e.Unanswered > 0 && !m.past(e.LastByte, answerTime)
 }

@@ -24,7 +24,8 @@ const (
 	lowLoadShare = 0.5
 	// scaleDownDelay is how long the load must be low before scaling down.
 	scaleDownDelay = 750 * time.Millisecond
-	// The load must also be low for scaleDownStartFactor times the startup time, to amortize starts.
+	// The load must also be low for scaleDownStartFactor times the startup time, to amortize
+	// starts.
 	scaleDownStartFactor = 5
 	// Scaling up within flapWindow of scaling down increases the delay before the next scale-down.
 	flapWindow        = 2 * time.Second

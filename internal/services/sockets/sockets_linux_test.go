@@ -424,7 +424,7 @@ func TestWithoutPrivileges(t *testing.T) {
 	c := exec.Command("/proc/self/exe", "-test.run=Look|Frozen|Before|Trace", "-test.v")
 	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := c.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "--- PASS: TestAFrozenProgramIsNeeded") {
+	if err != nil || !strings.Contains(string(out), "--- PASS: TestWatcherWakesFrozenProgramOnActivity") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

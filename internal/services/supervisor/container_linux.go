@@ -124,8 +124,8 @@ type agent struct {
 	saved     []launch.Saved    // set while the service is on hold
 }
 
-// runPrefixLen returns the number of words that precede the options of "docker run" or "podman run", or
-// 0 for any other command.
+// runPrefixLen returns the number of words that precede the options of "docker run" or "podman
+// run", or 0 for any other command.
 func runPrefixLen(command []string) int {
 	if len(command) == 0 || !slices.Contains([]string{"docker", "podman"}, path.Base(command[0])) {
 		return 0

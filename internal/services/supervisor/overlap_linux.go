@@ -32,8 +32,8 @@ func byPort(keys map[roost.ServiceID]string) map[string][]string {
 	return ports
 }
 
-// fallbackAddressOf finds a service whose address overlaps key, and returns an address that reaches that
-// service while both are open. It returns "" if there is no such service.
+// fallbackAddressOf finds a service whose address overlaps key, and returns an address that reaches
+// that service while both are open. It returns "" if there is no such service.
 func fallbackAddressOf(key string, ports map[string][]string) string {
 	host, port, _ := net.SplitHostPort(key)
 	for _, other := range ports[port] {

@@ -261,7 +261,8 @@ func (i *instance) settle(p *program) {
 	}
 }
 
-// monitorProgram starts goroutines that wait for the program to exit and, if it is relayed, to listen.
+// monitorProgram starts goroutines that wait for the program to exit and, if it is relayed, to
+// listen.
 func (i *instance) monitorProgram(p *program, relayed bool) {
 	i.service.running.Go(func() { i.await(p) })
 	if relayed {
@@ -309,8 +310,8 @@ func (i *instance) ended(p *program, e lifecycle.Ended) {
 	i.queue.leave(p, i.program)
 }
 
-// awaitRelayedListen waits until a relayed program, which does not have our listener, is listening. The kernel
-// sends no notification for that, so seek polls with backoff.
+// awaitRelayedListen waits until a relayed program, which does not have our listener, is listening.
+// The kernel sends no notification for that, so seek polls with backoff.
 func (i *instance) awaitRelayedListen(p *program, port uint16) {
 	for pause := 10 * time.Millisecond; !listens(port); pause = min(2*pause, time.Second) {
 		select {

@@ -20,8 +20,8 @@ import (
 const (
 	restTime    = 100 * time.Millisecond // idle time before a resting instance stops
 	backlogTime = 50 * time.Millisecond  // queueing time from which a new instance must share the queue
-	// measureCostRatio limits measuring to 1/50 of the time. Without cgroups, each measurement scans all
-	// of /proc.
+	// measureCostRatio limits measuring to 1/50 of the time. Without cgroups, each measurement
+	// scans all of /proc.
 	measureCostRatio = 50
 )
 

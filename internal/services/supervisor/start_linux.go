@@ -99,8 +99,8 @@ func Start(ctx context.Context, o Options, args ...string) (*Client, error) {
 	return nil, fmt.Errorf("start a supervisor: %w", errors.New(string(text)))
 }
 
-// startupReporter returns a function that reports the result of startup to Start. Only its first call has an
-// effect.
+// startupReporter returns a function that reports the result of startup to Start. Only its first
+// call has an effect.
 func startupReporter() func(error) {
 	fd, err := strconv.Atoi(os.Getenv(readyVariable))
 	if err != nil {

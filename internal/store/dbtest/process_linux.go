@@ -11,9 +11,9 @@ import (
 	"syscall"
 )
 
-// killWithParent makes a server exit when its parent process dies for any reason. The server gets its
-// own process group, so that it is not woken from SIGSTOP when another of our processes exits: the
-// kernel wakes process groups that it considers orphaned.
+// killWithParent makes a server exit when its parent process dies for any reason. The server gets
+// its own process group, so that it is not woken from SIGSTOP when another of our processes exits:
+// the kernel wakes process groups that it considers orphaned.
 func killWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr.Setpgid = true
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // PostgreSQL then stops its child processes

@@ -50,8 +50,10 @@ func (d *database) get(ctx context.Context, doing string, keys ...string) (*view
 		kvs := got.Responses[i].Range.KVs
 		if strings.HasSuffix(key, "/") {
 			v.below[key] = kvs
-		} else if v.keys[key] = nil; len(kvs) > 0 {
+		} else if len(kvs) > 0 {
 			v.keys[key] = &kvs[0]
+		} else {
+			v.keys[key] = nil
 		}
 	}
 	if now := v.value(keyStore); now != d.identity && d.identity != "" {

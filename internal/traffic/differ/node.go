@@ -171,8 +171,8 @@ func (n *Node) end() (got, responded []Message) {
 	return got, responded
 }
 
-// recordRequest records a request whose head has arrived, and returns its response with the request's
-// number filled in.
+// recordRequest records a request whose head has arrived, and returns its response with the
+// request's number filled in.
 func (n *Node) recordRequest(m *Message) Answer {
 	n.mu.Lock()
 	defer n.mu.Unlock()

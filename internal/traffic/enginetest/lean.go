@@ -68,7 +68,8 @@ func leanProxy(t testing.TB, open Open, secure bool, protocol string) string {
 	return p.Addr
 }
 
-// isCompleteRequest reports whether b is a complete request. The body must not contain an empty line.
+// isCompleteRequest reports whether b is a complete request. The body must not contain an empty
+// line.
 func isCompleteRequest(b []byte) bool {
 	end := []byte("\r\n\r\n")
 	if bytes.Contains(b, []byte("\r\nTransfer-Encoding: chunked\r\n")) {

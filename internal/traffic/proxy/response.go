@@ -118,7 +118,8 @@ func (x *Exchange) interim(h *h1.Head) Action {
 	return Interim
 }
 
-// upgradeRequested reports whether the client requested an upgrade to protocol and the listener allows it.
+// upgradeRequested reports whether the client requested an upgrade to protocol and the listener
+// allows it.
 func (x *Exchange) upgradeRequested(protocol string) bool {
 	if !x.mayUpgrade(protocol) {
 		return false

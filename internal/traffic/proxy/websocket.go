@@ -82,14 +82,14 @@ func hasPrefixOrSuffix(name, word string) bool {
 	return strings.HasPrefix(name, word) || strings.HasSuffix(name, word)
 }
 
-// isRuledOutField reports whether a field must not be forwarded because it offers options that our own
-// 101 has ruled out.
+// isRuledOutField reports whether a field must not be forwarded because it offers options that our
+// own 101 has ruled out.
 func (x *Exchange) isRuledOutField(name string) bool {
 	return equalFold(name, extensionsField) || x.flags.oneSubprotocol && equalFold(name, protocolField)
 }
 
-// handleNodeUpgrade handles the node's final response after our own 101. It returns Forward if the two
-// are compatible.
+// handleNodeUpgrade handles the node's final response after our own 101. It returns Forward if the
+// two are compatible.
 //
 // The node is first offered all subprotocols, because browsers put credentials in that list. If the
 // node selects a different subprotocol than we did, the request is repeated once with only ours.

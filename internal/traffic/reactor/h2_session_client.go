@@ -119,8 +119,8 @@ func (l *loop) refuseRequest(s *session, id uint32) error {
 	return l.refuseStream(s, id, h2.RefusedStream, nil)
 }
 
-// startGracefulShutdown starts the graceful shutdown of a session (RFC 9113, 6.8). Requests that the client
-// sends before it receives the GOAWAY are still served.
+// startGracefulShutdown starts the graceful shutdown of a session (RFC 9113, 6.8). Requests that
+// the client sends before it receives the GOAWAY are still served.
 func (l *loop) startGracefulShutdown(s *session) {
 	if s.leave.from == 0 {
 		s.leave.from = max(l.mono, s.began+int64(minSessionAge))

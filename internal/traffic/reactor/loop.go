@@ -130,7 +130,7 @@ type loop struct {
 
 // counters holds the statistics that Engine.Loops reports. The names match roost.LoopStats.
 type counters struct {
-	turns, longest, accepted, assigned                  atomic.Int64
+	turns, longest, accepted, handedOff                 atomic.Int64
 	idleNodeConns                                       atomic.Int64
 	handshakesDone, handshakesFailed, handshakesPending atomic.Int64
 }
@@ -147,8 +147,8 @@ const (
 	readBudget = 4
 	// maxWait is the maximum duration of a wait in the kernel.
 	maxWait = 100 * time.Millisecond
-	// keepProcessorFor is how long after its last event a loop keeps its Go processor (P) while waiting. See
-	// kernel.wait.
+	// keepProcessorFor is how long after its last event a loop keeps its Go processor (P) while
+	// waiting. See kernel.wait.
 	keepProcessorFor = 100 * time.Millisecond
 	// readBufSize fits a 64 KiB body and its head. writeBufSize also fits the outgoing head that
 	// precedes them.

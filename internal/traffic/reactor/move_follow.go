@@ -85,7 +85,8 @@ func (r *redirector) follow(t *tunnel, from *conn, b []byte) (end int) {
 	return end
 }
 
-// stopCollectingFirstBytes stops collecting a client's first bytes and keeps only the data that a move will need.
+// stopCollectingFirstBytes stops collecting a client's first bytes and keeps only the data that a
+// move will need.
 func (r *redirector) stopCollectingFirstBytes(t *tunnel, first []byte) {
 	t.flags &^= keepsFirst
 	if limit := packetLimit(t.protocol, first); limit > 0 && limit < redirect.MaxReference {

@@ -95,8 +95,8 @@ const (
 	leaveWait = 500 * time.Millisecond
 	// flushWait is how long a side that still has unsent output may take after the dismissal.
 	flushWait = 5 * time.Second
-	// nodeRedirectWait is how long a client may stay connected while its node is expected to redirect
-	// it.
+	// nodeRedirectWait is how long a client may stay connected while its node is expected to
+	// redirect it.
 	nodeRedirectWait = 10 * time.Second
 )
 

@@ -127,8 +127,8 @@ func (r *redirector) startNotice(c *conn, record *roost.Record, pool *roost.Pool
 	return notice
 }
 
-// buildRedirect builds the redirect message and passes it to done, unless the attempt ends first. If
-// tell is false, the client must be proxied instead.
+// buildRedirect builds the redirect message and passes it to done, unless the attempt ends first.
+// If tell is false, the client must be proxied instead.
 func (r *redirector) buildRedirect(d *dialing, record *roost.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
 	done func(redirectMsg []byte, tell bool)) {
 	how, pending := record.Route.Redirect, pendingDial{d, d.id}

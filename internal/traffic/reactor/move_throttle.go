@@ -221,8 +221,8 @@ func (l *loop) dropIfClosed(c *conn, gone bool) bool {
 	return true
 }
 
-// closedWithoutData reports whether a client has closed its side without leaving data for its node. Some
-// devices send a reading and close immediately, and their data must be delivered.
+// closedWithoutData reports whether a client has closed its side without leaving data for its node.
+// Some devices send a reading and close immediately, and their data must be delivered.
 func (l *loop) closedWithoutData(d *dialing) bool {
 	c := d.client
 	if !c.hup && !c.eof {
@@ -246,8 +246,8 @@ func hasPayload(first []byte) bool {
 	return len(first) > 0 && (connect.Version == 0 || len(first) > connect.Size)
 }
 
-// closeThrottled closes a throttled client without a reply, because some clients never reconnect after an
-// error.
+// closeThrottled closes a throttled client without a reply, because some clients never reconnect
+// after an error.
 func (l *loop) closeThrottled(d *dialing) {
 	defer l.recoverPanic(d.client)
 	l.endDial(d)

@@ -106,7 +106,8 @@ func (e *Engine) connectRelay(way *roost.Way, limit time.Duration) (*bridge, err
 	return newBridge(far)
 }
 
-// recentlyReturned reports whether a connection that the dial could use was recently returned to the pool.
+// recentlyReturned reports whether a connection that the dial could use was recently returned to
+// the pool.
 func (l *loop) recentlyReturned(d *dialing) bool {
 	return d.reuses() && !d.http2 && !d.attempt.Fresh && d.conns.lastPut != 0 && l.mono-d.conns.lastPut < int64(relayReuse)
 }

@@ -87,7 +87,8 @@ func (f *Framing) stopParsingPackets(s Side) { f.kinds[s], f.Partial[s].packet =
 
 func maskAfter(mask uint32, n int) uint32 { return bits.RotateLeft32(mask, -8*(n%4)) }
 
-// serverReferencePacket returns a CONNACK or DISCONNECT that refers the client to other servers (MQTT 5.0, 4.11).
+// serverReferencePacket returns a CONNACK or DISCONNECT that refers the client to other servers
+// (MQTT 5.0, 4.11).
 func serverReferencePacket(first byte, servers string) []byte {
 	var body []byte
 	if first == connack {

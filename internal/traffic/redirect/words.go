@@ -72,8 +72,8 @@ func (n *Notice) Words(p Protocol, text string) (words []byte, ok bool) {
 // MaxReference exceeds the size of any MQTT packet that refers to two hosts.
 const MaxReference = 1 << 10
 
-// mqttRedirect builds an MQTT redirect. It omits the balancer's address if the packet would exceed the
-// client's maximum size (MQTT 5.0, 3.1.2.11.4).
+// mqttRedirect builds an MQTT redirect. It omits the balancer's address if the packet would exceed
+// the client's maximum size (MQTT 5.0, 3.1.2.11.4).
 func (n *Notice) mqttRedirect(p Protocol, first byte, servers string) (words []byte, ok bool) {
 	for _, names := range [...]string{servers, n.To.Address} {
 		if b := serverReferencePacket(first, names); n.MaxPacket == 0 || uint32(len(b)) <= n.MaxPacket {

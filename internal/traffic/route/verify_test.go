@@ -233,7 +233,7 @@ func TestKeysThatCannotVerifyAreRefused(t *testing.T) {
 		"17 keys":                                   make([]VerifyKey, 17),
 		"type string cannot verify signatures":      {{Material: "secret"}},
 		"no signature algorithm for curve P-224":    {{Material: &p224.PublicKey}},
-		`"RS256" is not one of`:                     {{Material: []byte("x"), Alg: "RS256"}},
+		`"RS256" cannot be used with`:               {{Material: []byte("x"), Alg: "RS256"}},
 		`"none" cannot be used with a key of type `: {{Material: []byte("x"), Alg: "none"}},
 	} {
 		if _, err := NewKeys(keys); err == nil || !strings.Contains(err.Error(), want) {
