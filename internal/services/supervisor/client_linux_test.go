@@ -271,7 +271,7 @@ func (h *host) kill() {
 	}
 	defer unix.Close(fd)
 	unix.Kill(pid, unix.SIGKILL)
-	unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, -1)
+	pollFor(fd, unix.POLLIN, patience)
 }
 
 // "roost run" may be killed.
@@ -310,11 +310,11 @@ func TestSupervisorExitsWithoutBalancer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(fd)
-	if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 4500); n != 0 {
+	if pollFor(fd, unix.POLLIN, 4500*time.Millisecond) {
 		t.Error("it ended while it was watched")
 	}
 	h.leave()
-	if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(patience/time.Millisecond)); n != 1 {
+	if !pollFor(fd, unix.POLLIN, patience) {
 		t.Error("it stays")
 	}
 	if left := h.processes("shop"); len(left) > 0 {
@@ -401,5 +401,16 @@ func TestProtocolIsCompatibleWithOtherVersions(t *testing.T) {
 	}
 	if s := h.untilState("stopped"); s.Port != 3000 || !strings.HasPrefix(s.Address, "127.0.0.1:") {
 		t.Errorf("%+v", s)
+	}
+}
+
+// pollFor reports whether fd gets one of the events within limit. The signals of the Go runtime and
+// of exiting children interrupt poll(2), so it is called again.
+func pollFor(fd int, events int16, limit time.Duration) bool {
+	for end := time.Now().Add(limit); ; {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: events}}, int(max(0, time.Until(end).Milliseconds())))
+		if err != unix.EINTR {
+			return n == 1
+		}
 	}
 }

@@ -645,8 +645,7 @@ func TestRuntimeIsAcceptedAfterDescriptorExhaustion(t *testing.T) {
 		t.Fatal(err)
 	}
 	unix.Shutdown(runtime, unix.SHUT_WR)
-	poll := []unix.PollFd{{Fd: int32(runtime), Events: unix.POLLRDHUP}}
-	if n, err := unix.Poll(poll, int(patience/time.Millisecond)); n != 1 {
-		t.Error("it is not accepted", err)
+	if !pollFor(runtime, unix.POLLRDHUP, patience) {
+		t.Error("the runtime's connection is not accepted")
 	}
 }
