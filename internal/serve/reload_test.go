@@ -2,6 +2,7 @@ package serve
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"os"
@@ -316,6 +317,9 @@ func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
 	t.Parallel()
 	node, release := echo(t, "n")
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node), testOptions{})
+	idle := dial(t, lb.addr("web"))
+	idle.get("/x")
+	lb.await("the first request has ended", func(s roost.Status) bool { return s.Pools[0].InFlight == 0 })
 	conn := dial(t, lb.addr("web"))
 	conn.ask("/slow")
 	lb.await("the request is at its node", func(s roost.Status) bool { return s.Pools[0].InFlight == 1 })
@@ -328,6 +332,10 @@ func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
 	_, err := lb.Change(t.Context(), roost.SetHomes{Pool: "fn", Homes: 2}, nil)
 	if c, ok := err.(*roost.ChangeError); !ok || c.Code != roost.CodeEnding {
 		t.Errorf("change: %v", err)
+	}
+	// The status changes before the listener drains. A closed idle connection shows that it does.
+	if _, err := idle.Read(make([]byte, 1)); err != io.EOF {
+		t.Errorf("read from an idle connection: %v, want EOF", err)
 	}
 	release()
 	if body, closes := conn.answer(); body != "n /slow" || !closes {
