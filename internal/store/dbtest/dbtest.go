@@ -210,7 +210,7 @@ func (s *Server) Restart(options ...string) {
 	poll := time.NewTicker(20 * time.Millisecond)
 	defer poll.Stop()
 	for {
-		err := db.PingContext(ctx)
+		err := s.ready(ctx, db)
 		if err == nil {
 			return
 		}
@@ -223,6 +223,19 @@ func (s *Server) Restart(options ...string) {
 			s.t.Fatalf("%s does not answer: %v\n%s", s.Kind, err, s.Log())
 		}
 	}
+}
+
+// ready returns nil once the server accepts statements. A Galera server accepts connections before
+// it has joined its cluster.
+func (s *Server) ready(ctx context.Context, db *sql.DB) error {
+	if !slices.Contains(s.options, galeraOn) {
+		return db.PingContext(ctx)
+	}
+	var name, state string
+	if err := db.QueryRowContext(ctx, "SHOW STATUS LIKE 'wsrep_ready'").Scan(&name, &state); err != nil || state == "ON" {
+		return err
+	}
+	return fmt.Errorf("%s is %s", name, state)
 }
 
 // Log returns the server's output.

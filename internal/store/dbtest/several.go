@@ -28,6 +28,8 @@ func (s *Server) Standby() *Server {
 // Promote makes a standby the primary.
 func (s *Server) Promote() { s.Exec("", "SELECT pg_promote()") }
 
+const galeraOn = "--wsrep-on=ON"
+
 // Galera starts a Galera cluster of two MariaDB servers that both accept writes.
 func Galera(t testing.TB) [2]*Server {
 	t.Helper()
@@ -47,7 +49,7 @@ func Galera(t testing.TB) [2]*Server {
 	for i := range both {
 		port, state, later := porttest.FreePort(t), porttest.FreePort(t), porttest.FreePort(t)
 		at := fmt.Sprint("127.0.0.1:", port)
-		both[i] = Start(t, MariaDB, "--wsrep-on=ON", "--wsrep-provider="+provider, "--wsrep-cluster-address=gcomm://"+members, "--binlog-format=ROW",
+		both[i] = Start(t, MariaDB, galeraOn, "--wsrep-provider="+provider, "--wsrep-cluster-address=gcomm://"+members, "--binlog-format=ROW",
 			"--innodb-autoinc-lock-mode=2", "--wsrep-node-address="+at, "--wsrep-sst-method=rsync", fmt.Sprint("--wsrep-sst-receive-address=127.0.0.1:", state),
 			fmt.Sprintf("--wsrep-provider-options=gmcast.listen_addr=tcp://%s;gcache.size=8M;ist.recv_addr=127.0.0.1:%d", at, later),
 			"--wsrep-mode=STRICT_REPLICATION,REQUIRED_PRIMARY_KEY")
