@@ -42,7 +42,28 @@ type MovesStatus struct {
 	Paused   bool `json:"paused"`
 	WhenIdle bool `json:"when_idle,omitempty"` // keys in use stay on their nodes
 
-	Nodes []NodeLoad `json:"nodes"`
+	Nodes    []NodeLoad     `json:"nodes"`
+	Largest  []GroupLoad    `json:"largest,omitempty"`  // up to 20 groups, largest first
+	Progress []MoveProgress `json:"progress,omitempty"` // the running rebalance, and drains that have connections left
+}
+
+// GroupLoad is one group of a MovesStatus. Small groups that share a slot move together, and are
+// listed as one.
+type GroupLoad struct {
+	// Keys holds up to three of its keys. It omits keys that may be secret or that have no
+	// connection to this balancer.
+	Keys        []string `json:"keys,omitempty"`
+	Slot        uint32   `json:"slot"`
+	Node        NodeID   `json:"node"` // its owner
+	Connections int      `json:"connections"`
+	Split       bool     `json:"split,omitempty"` // some of its connections are at another node
+}
+
+// MoveProgress is the progress of a rebalance or a drain, in connections.
+type MoveProgress struct {
+	Node  NodeID `json:"node,omitempty"` // the draining node; empty for a rebalance
+	Left  int    `json:"left"`           // open at the draining node, or above the nodes' shares
+	Total int    `json:"total"`          // the highest value of Left so far
 }
 
 // NodeLoad is one node of a MovesStatus.
@@ -90,7 +111,7 @@ type Census struct {
 	Nodes map[NodeID]int     `json:"Nodes,omitempty"` // counts by node, including connections without a key
 
 	Ranges KeyRanges          `json:"Ranges,omitempty"` // ranges of the keys that are or recently were connected
-	Names  map[KeyHash]string `json:"-"`                // the text of each of Keys; not sent to peers
+	Names  map[KeyHash]string `json:"-"`                // keys of the largest groups; "" if secret; not sent to peers
 
 	Strays  int       `json:"Strays,omitempty"`  // connections that are not at their key's owner
 	Split   []KeyHash `json:"Split,omitempty"`   // keys of the strays, sorted; at most MaxSplit

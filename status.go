@@ -8,6 +8,7 @@ type Status struct {
 	Version   string           `json:"version"`
 	Cluster   string           `json:"cluster"`
 	Started   time.Time        `json:"started"`
+	PID       int              `json:"pid,omitempty"` // ID of the balancer's process
 	Ready     bool             `json:"ready"`
 	Draining  bool             `json:"draining"`
 	Config    string           `json:"config"`   // short digest of the configuration
@@ -24,6 +25,28 @@ type Status struct {
 
 	Announced []AnnouncedStatus `json:"announced,omitempty"`
 	Render    []RenderStatus    `json:"render,omitempty"`
+
+	// Problems lists all current problems, worst first. It is empty if there are none, and nil if
+	// the balancer's release does not report them.
+	Problems []Problem `json:"problems"`
+}
+
+// Problem is a condition of a balancer that needs an operator's attention.
+type Problem struct {
+	Code     string    `json:"code"`              // stable name of the kind of problem, such as node_unhealthy
+	Severity string    `json:"severity"`          // error if clients are refused, otherwise warn
+	Subject  Subject   `json:"subject"`           // the part that has the problem
+	Since    time.Time `json:"since"`             // when it began, or when the balancer first noticed it
+	Text     string    `json:"text"`              // one sentence
+	Fix      string    `json:"fix"`               // what to do
+	Details  []string  `json:"details,omitempty"` // further lines, such as configuration errors
+}
+
+// Subject identifies a part of a balancer.
+type Subject struct {
+	Kind string `json:"kind"`           // balancer, listener, pool, service, certificate, member, render or lookup
+	Name string `json:"name,omitempty"` // empty for the balancer; the file of a certificate
+	Node NodeID `json:"node,omitempty"` // set if one node of a pool has the problem
 }
 
 // ServiceStatus is the status of one local service.
@@ -132,6 +155,10 @@ type ListenerStatus struct {
 	// StreamLimitReached counts the requests that took the last free stream of an HTTP/2
 	// connection. Further requests wait in the client.
 	StreamLimitReached uint64 `json:"stream_limit_reached,omitempty"`
+
+	Handshakes       uint64 `json:"handshakes,omitempty"`        // completed TLS handshakes
+	FailedHandshakes uint64 `json:"failed_handshakes,omitempty"` // TLS handshakes that failed or timed out
+	HandshakeError   string `json:"handshake_error,omitempty"`   // why the last of those failed
 
 	ServedBy string `json:"served_by,omitempty"` // program that listens here instead of Roost
 

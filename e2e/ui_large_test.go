@@ -57,10 +57,17 @@ func startLargePool(t *testing.T, nodes int) *largePool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	monitor := view.New(view.Options{Snapshot: &l.snapshot, Warm: l.tracker, Status: l.status,
+	var monitor *view.Monitor
+	monitor = view.New(view.Options{Snapshot: &l.snapshot, Warm: l.tracker, Counters: l,
+		Status: func() roost.Status {
+			s := l.status()
+			s.Ready = true
+			monitor.Describe(&s)
+			return s
+		},
 		Settings: func() roost.Admin { return roost.Admin{} },
 		Events:   func(int) []api.Event { return nil },
-		Outcomes: func(roost.PoolID) roost.Outcomes { return roost.Outcomes{Served: l.served.Load()} }})
+		Lookups:  func() []roost.SourceStatus { return nil }})
 	server := admin.New(admin.Options{Token: func() admin.Token { return token }, View: monitor.View, FollowView: monitor.Follow})
 	ln := listenOn(t, "127.0.0.1:0")
 	var wg sync.WaitGroup
@@ -70,6 +77,12 @@ func startLargePool(t *testing.T, nodes int) *largePool {
 	l.url, l.token = "http://"+ln.Addr().String()+"/ui", strings.TrimSpace(string(text))
 	return l
 }
+
+func (l *largePool) Outcomes(roost.PoolID) roost.Outcomes {
+	return roost.Outcomes{Served: l.served.Load()}
+}
+func (l *largePool) EachRoute(func(string, string, uint64, uint64)) {}
+func (l *largePool) EachRefusal(func(string, string, uint64))       {}
 
 func (l *largePool) status() roost.Status {
 	pool := roost.PoolStatus{ID: "web"}

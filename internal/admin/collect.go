@@ -105,6 +105,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	st := m.sources.Status()
 	gauge(ch, buildDesc, 1, st.Version)
 	gauge(ch, configDesc, 1, st.Config)
+	collectProblems(ch, st.Problems)
 	m.collectReloads(ch, &st.Reload)
 	gauge(ch, storeUpDesc, boolValue(st.Store.Fault == ""))
 	gauge(ch, revisionDesc, float64(st.Revision))
@@ -164,12 +165,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 // have 84 of them.
 func (m *Metrics) collectCounts(ch chan<- prometheus.Metric) {
 	t := m.counters.Load()
-	sent := map[*listener]bool{}
-	for _, l := range t.listeners {
-		if sent[l] {
-			continue // listeners with the same name share counters
-		}
-		sent[l] = true
+	for l := range t.distinctListeners() {
 		for to, w := range l.rows {
 			for class := range w.requests {
 				for why := range w.requests[class] {

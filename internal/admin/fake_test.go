@@ -104,12 +104,12 @@ func (f *fake) options() Options {
 				Candidates: []api.Candidate{{Node: "n2", Address: "10.0.0.2:80", Home: true, Health: "healthy", Verdict: "well", AdminState: "up", Duty: "up", Limit: 4, Chosen: true}},
 				Choice:     "n2", Why: "home"}, f.refuse
 		},
-		View: func(pool roost.PoolID) (*api.View, error) {
-			return &api.View{Pool: pool, Headline: api.Headline{Level: api.LevelInfo}, Nodes: []api.ViewNode{{ID: "n2", State: api.StateHealthy}}}, f.refuse
+		View: func(screen api.Screen) (*api.View, error) {
+			return &api.View{Screen: api.ScreenPool, Start: api.ScreenPool, Pool: screen.Pool, Headline: api.Headline{Level: api.LevelInfo}, Nodes: []api.ViewNode{{ID: "n2", State: api.StateHealthy}}}, f.refuse
 		},
-		FollowView: func(_ context.Context, pool roost.PoolID) (iter.Seq2[string, []byte], error) {
+		FollowView: func(_ context.Context, screen api.Screen) (iter.Seq2[string, []byte], error) {
 			return func(yield func(string, []byte) bool) {
-				_ = yield(api.EventView, fmt.Appendf(nil, `{"pool":%q}`, pool)) && yield(api.EventChange, []byte(`{"set":{}}`))
+				_ = yield(api.EventView, fmt.Appendf(nil, `{"pool":%q}`, screen.Pool)) && yield(api.EventChange, []byte(`{"set":{}}`))
 			}, f.refuse
 		},
 		Reload: func(_ context.Context, by string, dry bool) api.Reload { return f.reload },

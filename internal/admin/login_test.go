@@ -229,7 +229,7 @@ func FuzzSessionToken(f *testing.F) {
 func TestAStreamEndsWithItsSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options()
-		o.FollowView = func(context.Context, roost.PoolID) (iter.Seq2[string, []byte], error) {
+		o.FollowView = func(context.Context, api.Screen) (iter.Seq2[string, []byte], error) {
 			return func(yield func(string, []byte) bool) {
 				for i := 0; i < 100 && yield("view", []byte("{}")); i++ {
 					time.Sleep(time.Second)

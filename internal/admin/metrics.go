@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"iter"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -68,6 +69,19 @@ type counters struct {
 	listeners []*listener // by ListenerID; the last entry is for unknown or removed IDs
 	routes    map[string]*histogram
 	pools     map[string]*poolCounts
+}
+
+// distinctListeners yields each listener once. Listeners with the same name share their counters.
+func (t *counters) distinctListeners() iter.Seq[*listener] {
+	return func(yield func(*listener) bool) {
+		seen := map[*listener]bool{}
+		for _, l := range t.listeners {
+			if !seen[l] && !yield(l) {
+				return
+			}
+			seen[l] = true
+		}
+	}
 }
 
 // listener holds the counters of one listener.

@@ -43,11 +43,11 @@ type Options struct {
 	Table   func(pool roost.PoolID, rows bool) (api.Table, error)
 	Explain func(api.Request) (api.Explanation, error)
 
-	// View and FollowView show a pool, or the busiest pool if pool is empty, and return the same
-	// errors as Key. FollowView yields event names and data until ctx is done. Viewers share the
-	// data, so it must not be modified.
-	View       func(pool roost.PoolID) (*api.View, error)
-	FollowView func(ctx context.Context, pool roost.PoolID) (iter.Seq2[string, []byte], error)
+	// View and FollowView return a *roost.ChangeError if the screen's pool or service does not
+	// exist. FollowView yields event names and data until ctx is done. Viewers share the data, so it
+	// must not be modified.
+	View       func(api.Screen) (*api.View, error)
+	FollowView func(context.Context, api.Screen) (iter.Seq2[string, []byte], error)
 
 	// Join contacts addresses, now and whenever no member is reachable, and returns how many of
 	// them had a member; the error describes the rest. Forget removes a member that will not

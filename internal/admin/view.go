@@ -17,16 +17,33 @@ import (
 // viewRoutes registers the routes used by 'roost top' and the web page.
 func (r *router) viewRoutes() {
 	type input struct {
-		Pool roost.PoolID `query:"pool" doc:"name of a pool; defaults to the busiest pool" example:"default"`
+		Pool     roost.PoolID    `query:"pool" doc:"name of a pool; defaults to the busiest pool" example:"default"`
+		Service  roost.ServiceID `query:"service" doc:"name of a local service, to show instead of a pool" example:"shop"`
+		Overview bool            `query:"overview" doc:"show all parts of the balancer instead of a pool"`
 	}
-	add(r, http.MethodGet, "/view", "view", "The live view of a pool", r.options.View != nil, []int{http.StatusNotFound},
-		func(_ context.Context, in *input) (*answer[*api.View], error) {
-			return answerOrRefuse(r.options.View(in.Pool))
+	screen := func(ctx context.Context, in *input) (api.Screen, error) {
+		if in.Pool != "" && in.Service != "" || in.Overview && (in.Pool != "" || in.Service != "") {
+			return api.Screen{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "give only one of pool, service and overview")
+		}
+		login, _ := ctx.Value(sessionKey{}).(*session)
+		return api.Screen{Pool: in.Pool, Service: in.Service, Overview: in.Overview, HideOutput: login != nil && login.readOnly}, nil
+	}
+	add(r, http.MethodGet, "/view", "view", "The live view of a pool, a service or the whole balancer", r.options.View != nil, []int{http.StatusNotFound},
+		func(ctx context.Context, in *input) (*answer[*api.View], error) {
+			s, err := screen(ctx, in)
+			if err != nil {
+				return nil, err
+			}
+			return answerOrRefuse(r.options.View(s))
 		})
-	add(r, http.MethodGet, "/view/stream", "view-stream", "Stream the live view of a pool, with changes every second", r.options.FollowView != nil,
+	add(r, http.MethodGet, "/view/stream", "view-stream", "Stream the live view, with changes every second", r.options.FollowView != nil,
 		[]int{http.StatusNotFound, http.StatusServiceUnavailable},
 		func(ctx context.Context, in *input) (*huma.StreamResponse, error) {
-			events, err := r.options.FollowView(ctx, in.Pool)
+			s, err := screen(ctx, in)
+			if err != nil {
+				return nil, err
+			}
+			events, err := r.options.FollowView(ctx, s)
 			if err != nil {
 				return nil, failed(err, http.StatusUnprocessableEntity, api.CodeInvalid)
 			}
@@ -55,7 +72,7 @@ func (r *router) viewRoutes() {
 		}, func(op *huma.Operation, _ *operation) {
 			r.api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[api.ViewChange](), true, "ViewChange")
 			op.Description = "Server-sent events (HTML Living Standard, 9.2). The first event is named view and has a View as its data. It is followed every second by " +
-				"a change event with a ViewChange, or by another view event. The stream ends when the pool is removed, or when the balancer stops or is upgraded."
+				"a change event with a ViewChange, or by another view event. The stream ends when the pool or service is removed, or when the balancer stops or is upgraded."
 			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
 				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each event is a View or a ViewChange"}}}}}
 		})

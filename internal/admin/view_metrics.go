@@ -69,3 +69,34 @@ func (m *Metrics) Outcomes(pool roost.PoolID) roost.Outcomes {
 	o.Served -= min(o.Served, p.long.Load())
 	return o
 }
+
+// EachRoute calls f with the number of finished requests of each route on each listener, and the
+// number of those that got a 5xx status. It skips routes without requests.
+func (m *Metrics) EachRoute(f func(listener, route string, requests, failed uint64)) {
+	for l := range m.counters.Load().distinctListeners() {
+		for to, w := range l.rows {
+			var byClass [classes]uint64
+			var all uint64
+			for class := range w.requests {
+				for why := range w.requests[class] {
+					byClass[class] += w.requests[class][why].Load()
+				}
+				all += byClass[class]
+			}
+			if all > 0 {
+				f(l.name, to.route, all, byClass[5])
+			}
+		}
+	}
+}
+
+// EachRefusal calls f with each listener's number of refusals by error code, unless that is 0.
+func (m *Metrics) EachRefusal(f func(listener, code string, n uint64)) {
+	for l := range m.counters.Load().distinctListeners() {
+		for code, i := range m.reasons {
+			if n := l.refusals[i].Load(); n > 0 {
+				f(l.name, code, n)
+			}
+		}
+	}
+}

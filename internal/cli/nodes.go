@@ -15,6 +15,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/admin/problems"
 	"roost/internal/config"
 	"roost/internal/format/human"
 )
@@ -63,8 +64,10 @@ func (o *online) listNodes(cmd *cobra.Command, c *client.Client, _ []string) err
 	} else if err := showNodes(cmd.OutOrStdout(), nodes); err != nil {
 		return err
 	}
-	for _, line := range unresponsiveSources(&roost.Status{Pools: ps}, time.Now()) {
-		fmt.Fprintln(cmd.OutOrStdout(), line)
+	for _, p := range problems.Find(&roost.Status{Pools: ps}, &problems.Traffic{}, time.Now()) {
+		if strings.HasPrefix(p.Code, "source_") {
+			fmt.Fprintln(cmd.OutOrStdout(), clean(p.Text+" "+p.Fix))
+		}
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/admin/problems"
 	"roost/internal/format/human"
 )
 
@@ -111,7 +112,7 @@ func awaitMoves(cmd *cobra.Command, c *client.Client, w *waiting, pool roost.Poo
 			case returningGroups(&m.MovesStatus) > 0:
 				return human.Count(returningGroups(&m.MovesStatus), "group") + " to return after a failure or drain", nil
 			case m.Strays > 0:
-				return splitGroups(&m.MovesStatus), nil
+				return problems.SplitGroups(&m.MovesStatus), nil
 			}
 		}
 		return "", err
@@ -129,7 +130,7 @@ func showMoves(w io.Writer, pools []api.PoolMoves) error {
 		fmt.Fprintln(w, line("pool %s: rebalance %s; %s, %s waiting, %s moved by this balancer", m.Pool, m.Rebalance,
 			human.Count(m.Connections, "connection"), human.Thousands(m.Waiting), human.Thousands(m.Moved)))
 		if m.Strays > 0 {
-			fmt.Fprintf(w, "  %s\n", splitGroups(&m.MovesStatus))
+			fmt.Fprintf(w, "  %s\n", problems.SplitGroups(&m.MovesStatus))
 		}
 		var rows [][]string
 		for _, n := range m.Nodes {

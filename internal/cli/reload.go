@@ -58,7 +58,7 @@ func showConfig(w io.Writer, conf *api.Config, beat []overridden) error {
 	} else {
 		fmt.Fprintf(&b, "# the reload triggered by %s at %s failed; this is the previous configuration:\n", conf.Reload.By, conf.Reload.At.UTC().Format("2006-01-02T15:04:05Z"))
 		for i := range conf.Reload.Errors {
-			fmt.Fprintf(&b, "#   %s\n", clean(config.FormatMistake(&conf.Reload.Errors[i])))
+			fmt.Fprintf(&b, "#   %s\n", clean(human.Mistake(&conf.Reload.Errors[i])))
 		}
 	}
 	if len(beat) > 0 {

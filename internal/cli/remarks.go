@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/admin/problems"
 	"roost/internal/format/human"
 )
 
@@ -18,8 +19,13 @@ const staleDrainAge = 24 * time.Hour
 
 // remarks lists conditions that are not problems but are easy to forget, such as manual changes
 // still in effect and pending settings.
-func remarks(s *roost.Status, now time.Time) []string {
-	return all([]check{proxiedServices, forgottenHolds, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions}, s, now)
+func remarks(s *roost.Status, now time.Time) (lines []string) {
+	for _, check := range []func(*roost.Status, time.Time) []string{
+		proxiedServices, forgottenHolds, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions,
+	} {
+		lines = append(lines, check(s, now)...)
+	}
+	return lines
 }
 
 // proxiedServices reports local services whose connections are relayed, which adds overhead.
@@ -27,20 +33,13 @@ func proxiedServices(s *roost.Status, _ time.Time) []string {
 	return relayedServices(s.Services, "service ")
 }
 
-// inPool returns the --pool flag for a suggested command, or "" if there is only one pool.
-func inPool(s *roost.Status, pool roost.PoolID) string {
-	if len(s.Pools) < 2 {
-		return ""
-	}
-	return " --pool " + string(pool)
-}
-
-// forgottenHolds reports nodes that have been down, drained or draining for a long time.
+// forgottenHolds reports nodes that have been down, drained or draining for a long time, or since
+// before the configuration was last read.
 func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			n := &s.Pools[i].Nodes[j]
-			if n.Held == nil || now.Sub(n.Held.Since) < staleHoldAge {
+			if n.Held == nil || now.Sub(n.Held.Since) < staleHoldAge && n.Held.Since.After(s.Reload.At) {
 				continue
 			}
 			state, lift := "drained", ""
@@ -55,7 +54,7 @@ func forgottenHolds(s *roost.Status, now time.Time) (lines []string) {
 				state = "draining without a deadline, with " + human.Count(open, "connection") + " still open"
 			}
 			if n.Held.Cause == "operator" {
-				lift = fmt.Sprintf("; undo with 'roost nodes undrain%s %s'", inPool(s, s.Pools[i].ID), n.ID)
+				lift = fmt.Sprintf("; undo with 'roost nodes undrain%s %s'", problems.PoolFlag(s, s.Pools[i].ID), n.ID)
 			}
 			lines = append(lines, line("node %s in pool %s is %s: set by the %s %s ago%s", n.ID, s.Pools[i].ID, state, n.Held.Cause, human.DurationTwoUnits(now.Sub(n.Held.Since)), lift))
 		}
@@ -87,7 +86,7 @@ type overridden struct{ what, lift string }
 func findOverridden(s *roost.Status) (found []overridden) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
-		flag := inPool(s, p.ID)
+		flag := problems.PoolFlag(s, p.ID)
 		if p.ListedHomes > 0 {
 			found = append(found, overridden{line("pool %s: a command set %s per key, overriding %d from the configuration", p.ID, human.Count(p.Homes, "home"), p.ListedHomes),
 				line("undo with 'roost pools homes%s default'", flag)})

@@ -125,20 +125,6 @@ func runningConfig(ctx context.Context, c *client.Client) (*roost.Config, config
 }
 
 // renderProblems reports rendered files that are not in effect in their programs.
-func renderProblems(s *roost.Status, _ time.Time) (lines []string) {
-	for _, r := range s.Render {
-		if r.Problem == "" {
-			continue
-		}
-		parts := strings.Split("render "+r.Name+": "+r.Problem, "\n")
-		for i := range parts {
-			parts[i] = clean(parts[i])
-		}
-		lines = append(lines, strings.Join(parts, "\n    "))
-	}
-	return lines
-}
-
 func showRendered(b *strings.Builder, all []roost.RenderStatus, now time.Time) {
 	for _, r := range all {
 		fmt.Fprintln(b, line("render %s: %s, %s for %s, %s", r.Name, r.File, strings.ReplaceAll(r.State, "_", " "), human.DurationTwoUnits(now.Sub(r.Since)), human.Count(int64(r.Reloads), "reload")))

@@ -11,7 +11,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
-	"roost/internal/config"
+	"roost/internal/admin/problems"
 	"roost/internal/format/human"
 )
 
@@ -39,7 +39,11 @@ func statusCommand() *cobra.Command {
 			return &failure{code: exitFail}
 		case err != nil, quiet:
 			return err
-		case o.output == "json":
+		}
+		if s.Problems == nil { // an earlier release
+			s.Problems = problems.Find(s, &problems.Traffic{}, time.Now())
+		}
+		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), s)
 		}
 		return showStatus(cmd.OutOrStdout(), s, time.Now())
@@ -69,18 +73,25 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 		sum += ", " + human.Count(len(s.Services), "service")
 	}
 	worstFirst(s.Services)
-	wrong, said := problems(s, now), remarks(s, now)
-	if len(wrong) == 0 {
+	switch drained := problems.Drained(s); {
+	case len(s.Problems) > 0:
+		fmt.Fprintf(&b, "%s, listed below. Total: %s\n", human.Count(len(s.Problems), "problem"), sum)
+	case drained > 0:
+		fmt.Fprintf(&b, "No problems, but %s drained or down. Total: %s\n", human.Plural(drained, "node is", "nodes are"), sum)
+	default:
 		fmt.Fprintf(&b, "All healthy: %s\n", sum)
-	} else {
-		fmt.Fprintf(&b, "%s, listed below. Total: %s\n", human.Count(len(wrong), "problem"), sum)
 	}
-	writeFirstLines(&b, wrong)
+	writeFirstLines(&b, problemLines(s.Problems, now))
+	said := remarks(s, now)
 	if len(said) > 0 {
 		fmt.Fprintf(&b, "%s:\n", human.Count(len(said), "remark"))
 	}
 	writeFirstLines(&b, said)
-	fmt.Fprintf(&b, "\nroost %s, up %s%s\nstore %s\n", clean(s.Version), human.DurationTwoUnits(now.Sub(s.Started)),
+	process := ""
+	if s.PID != 0 {
+		process = fmt.Sprintf(", process %d", s.PID)
+	}
+	fmt.Fprintf(&b, "\nroost %s%s, up %s%s\nstore %s\n", clean(s.Version), process, human.DurationTwoUnits(now.Sub(s.Started)),
 		clean(tableVersion(", %s", s.Members.Epoch)), strings.TrimSpace(s.Store.Kind+" "+clean(s.Store.Path)))
 	if len(s.Members.Members) > 0 {
 		fmt.Fprintf(&b, "cluster %s: %s\n", clean(s.Cluster), clean(s.Members.Summary))
@@ -106,6 +117,22 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 	return showNodes(w, poolNodes(s.Pools))
 }
 
+// problemLines formats each problem as its sentence, followed by indented lines with its details,
+// what to do, and its code and age.
+func problemLines(all []roost.Problem, now time.Time) (lines []string) {
+	for _, p := range all {
+		text, age := clean(p.Text), ""
+		for _, detail := range p.Details {
+			text += "\n    " + clean(detail)
+		}
+		if !p.Since.IsZero() {
+			age = ", for " + human.DurationTwoUnits(now.Sub(p.Since))
+		}
+		lines = append(lines, text+"\n    "+line("%s (%s: %s%s)", p.Fix, p.Severity, p.Code, age))
+	}
+	return lines
+}
+
 // balancers formats the number of reachable balancers.
 func balancers(s *roost.MembersStatus) string {
 	n := 0
@@ -128,125 +155,7 @@ func writeFirstLines(b *strings.Builder, lines []string) {
 	}
 }
 
-// check looks for one kind of condition in a status. It returns one line per finding, safe to print
-// on a terminal.
-type check func(s *roost.Status, now time.Time) []string
-
-func all(checks []check, s *roost.Status, now time.Time) (lines []string) {
-	for _, c := range checks {
-		lines = append(lines, c(s, now)...)
-	}
-	return lines
-}
-
-// problems lists all problems, worst first: those that fail requests, block changes, reduce
-// capacity, or cause a setting to be ignored. See remarks for conditions that are not problems.
-func problems(s *roost.Status, now time.Time) []string {
-	return all([]check{notReady, minorityProblems, renderProblems, emptyPools, unresponsiveSources, badServices, announcedProblems, unknownPools,
-		storeFault, clusterDifferences, seedProblems, failedReload, fileProblems, fullListeners, nodeProblems, moveProblems, expiringCertificates, unappliedChanges}, s, now)
-}
-
 func line(format string, args ...any) string { return clean(fmt.Sprintf(format, args...)) }
-
-func notReady(s *roost.Status, _ time.Time) []string {
-	switch {
-	case s.Draining:
-		return []string{"the balancer is shutting down; clients should use another"}
-	case !s.Ready:
-		return []string{"the balancer is not ready"}
-	}
-	return nil
-}
-
-func emptyPools(s *roost.Status, _ time.Time) (lines []string) {
-	for i := range s.Pools {
-		if p := &s.Pools[i]; p.Panic {
-			lines = append(lines, line("pool %s has no healthy node; requests are tried anyway", p.ID))
-		} else if len(p.Nodes) == 0 && !isAnnounced(s, p.ID) {
-			lines = append(lines, line("pool %s has no nodes: requests get a 503; add one with 'roost nodes add'", p.ID))
-		}
-	}
-	return lines
-}
-
-func badServices(s *roost.Status, _ time.Time) []string {
-	return serviceProblems(s.Services, "service ")
-}
-
-func storeFault(s *roost.Status, _ time.Time) []string {
-	if s.Store.Fault == "" {
-		return nil
-	}
-	return []string{line("store: %s; nothing can be changed", s.Store.Fault)}
-}
-
-func clusterDifferences(s *roost.Status, _ time.Time) (lines []string) {
-	for _, difference := range s.Members.Differences() {
-		lines = append(lines, line("cluster: %s", difference))
-	}
-	return lines
-}
-
-func failedReload(s *roost.Status, now time.Time) []string {
-	if s.Reload.OK {
-		return nil
-	}
-	text := line("the reload triggered by %s %s ago failed; the previous configuration is in use", s.Reload.By, human.DurationTwoUnits(now.Sub(s.Reload.At)))
-	for i := range s.Reload.Errors {
-		text += "\n    " + clean(config.FormatMistake(&s.Reload.Errors[i]))
-	}
-	return []string{text}
-}
-
-func expiringCertificates(s *roost.Status, now time.Time) (lines []string) {
-	for i := range s.Listeners {
-		for _, c := range s.Listeners[i].Certificates {
-			if left := c.NotAfter.Sub(now); left < 0 {
-				lines = append(lines, line("listener %s: the certificate %s expired %s ago", s.Listeners[i].Name, c.File, human.DurationTwoUnits(-left)))
-			} else if left < expirySoon {
-				lines = append(lines, line("listener %s: the certificate %s expires in %s", s.Listeners[i].Name, c.File, human.DurationTwoUnits(left)))
-			}
-		}
-	}
-	return lines
-}
-
-// unappliedChanges reports edits and node source entries that could not be applied.
-func unappliedChanges(s *roost.Status, _ time.Time) (lines []string) {
-	for i := range s.Pools {
-		for _, n := range s.Pools[i].Notes {
-			lines = append(lines, line("pool %s: %s", s.Pools[i].ID, n))
-		}
-	}
-	return lines
-}
-
-// expirySoon is how long before its expiry a certificate becomes a problem. Automatic renewal
-// typically happens a month before.
-const expirySoon = 14 * 24 * time.Hour
-
-// nodeProblems reports unhealthy nodes, then degraded nodes.
-func nodeProblems(s *roost.Status, now time.Time) (lines []string) {
-	for _, verdict := range []roost.Verdict{roost.Dead, roost.Ailing} {
-		for i := range s.Pools {
-			for j := range s.Pools[i].Nodes {
-				n := &s.Pools[i].Nodes[j]
-				if n.Verdict != verdict.String() {
-					continue
-				}
-				line := fmt.Sprintf("node %s in pool %s has been %s for %s", n.ID, s.Pools[i].ID, verdict.Health(), human.DurationTwoUnits(now.Sub(n.Since)))
-				if n.Reason != "" {
-					line += ": " + n.Reason
-				}
-				if n.Via != "" {
-					line += fmt.Sprintf("; traffic is relayed through %s", n.Via)
-				}
-				lines = append(lines, clean(line))
-			}
-		}
-	}
-	return lines
-}
 
 func showListeners(w io.Writer, s *roost.Status) error {
 	if len(s.Listeners) == 0 {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"roost"
+	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/cli/top"
 )
@@ -39,7 +40,7 @@ func topCommand() *cobra.Command {
 		if len(args) > 0 {
 			pool = roost.PoolID(args[0])
 		}
-		v, err := c.View(cmd.Context(), pool)
+		v, err := c.View(cmd.Context(), api.Screen{Pool: pool})
 		switch out := cmd.OutOrStdout(); {
 		case err != nil:
 			return err

@@ -218,24 +218,3 @@ func (ds Diagnostics) sorted() Diagnostics {
 	})
 	return ds
 }
-
-// FormatMistake formats an error or warning from a reload as one line: position, setting, message
-// and fix.
-func FormatMistake(m *roost.Mistake) string {
-	var b strings.Builder
-	if m.File != "" {
-		b.WriteString(m.File + ":")
-		if m.Line > 0 {
-			fmt.Fprintf(&b, "%d:%d:", m.Line, m.Column)
-		}
-		b.WriteString(" ")
-	}
-	if m.Path != "" {
-		b.WriteString(m.Path + ": ")
-	}
-	b.WriteString(m.Message)
-	if m.Fix != "" {
-		b.WriteString("; " + m.Fix)
-	}
-	return b.String()
-}

@@ -167,19 +167,22 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	origin.SavedPeers = b.peers.SavedPeers()
 	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r roost.ProbeResult) { b.control.Probed(r) }})
 	settings := func() roost.Admin { return b.config().Admin }
-	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
-		Outcomes: func(pool roost.PoolID) roost.Outcomes { return b.metrics.Outcomes(pool) }})
 	sources := admin.Sources{Status: b.Status, Connections: b.connections, LogDropped: b.access.dropped, Events: b.events, Reasons: proxy.Codes(),
-		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Relays: b.relay.Counts, CameHome: b.view.Counts, Spans: b.spanCounts}
+		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Relays: b.relay.Counts, Spans: b.spanCounts,
+		CameHome: func(pool roost.PoolID) warm.Counts { return b.view.Counts(pool) }}
+	if !b.peers.Alone() {
+		sources.Gossip = b.peers.Stats
+	}
+	b.metrics = admin.NewMetrics(sources)
+	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
+		Counters: b.metrics, Lookups: b.engine.FailingLookups, Services: b.services.List, ServiceLogs: b.services.Logs})
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Node: config.NodeWithPorts, Change: b.Change,
 		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
 		Services: b.services.List, AskService: b.services.Ask, ServiceLogs: b.services.Logs, View: b.view.View, FollowView: b.view.Follow}
 	if !b.peers.Alone() {
-		sources.Gossip = b.peers.Stats
 		o.Join, o.Forget, o.Keyring, o.ChangeKeyring = b.peers.Join, b.peers.Forget, b.peers.Keyring, b.peers.ChangeKeyring
 	}
-	b.metrics = admin.NewMetrics(sources)
 	o.Metrics = b.metrics
 	b.admin = admin.New(o)
 	b.announced = announced.New(b.log)

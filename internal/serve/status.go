@@ -2,6 +2,7 @@ package serve
 
 import (
 	"errors"
+	"os"
 	"slices"
 	"strings"
 
@@ -20,7 +21,7 @@ func (b *Balancer) config() *roost.Config {
 // Status returns control's status, extended with the state of the other components.
 func (b *Balancer) Status() roost.Status {
 	s := b.control.Status()
-	s.Version, s.Started, s.Draining = b.o.Version, b.started, b.draining.Load()
+	s.Version, s.Started, s.PID, s.Draining = b.o.Version, b.started, os.Getpid(), b.draining.Load()
 	s.Ready = b.ready() == nil
 	s.Members.Seeds = b.peers.Seeds()
 	s.Store = b.storage.Status()
@@ -28,7 +29,6 @@ func (b *Balancer) Status() roost.Status {
 	b.older.AddNodes(s.Pools)
 	b.older.AddMoves(s.Pools)
 	b.sources.Describe(s.Pools)
-	b.view.Describe(s.Pools)
 	b.announced.Describe(&s)
 	s.Services, s.Render = b.services.Known(), b.rendered.Status()
 	if cluster := b.peers.Cluster(); cluster != nil { // control has only this balancer's name, not its address
@@ -40,11 +40,12 @@ func (b *Balancer) Status() roost.Status {
 		}
 	}
 	b.inUse.mu.Lock()
-	defer b.inUse.mu.Unlock()
 	s.Reload = b.inUse.reloaded
+	b.inUse.mu.Unlock()
 	if b.o.Describe != nil {
 		b.o.Describe(&s)
 	}
+	b.view.Describe(&s)
 	return s
 }
 

@@ -44,7 +44,7 @@ func awaitView(lb *testBalancer, operator *apiclient.Client, what string, ok fun
 	lb.t.Helper()
 	lb.await(what, func(roost.Status) bool {
 		var err error
-		if v, err = operator.View(lb.t.Context(), ""); err != nil {
+		if v, err = operator.View(lb.t.Context(), api.Screen{Pool: ""}); err != nil {
 			lb.t.Fatal(err)
 		}
 		return ok(v)
@@ -80,7 +80,7 @@ func TestCameHomeShareMatchesClientCount(t *testing.T) {
 			served[body] = true
 		}
 		lb.await("the counters equal the client's", func(roost.Status) bool {
-			lb.view.View("fn") // collects at once
+			lb.view.View(api.Screen{Pool: "fn"}) // collects at once
 			n := lb.view.Counts("fn")
 			return n.First == keys && n.Home == home && n.Gone == cold && n.Busy+n.Moved == 0
 		})
@@ -125,11 +125,11 @@ func TestAStreamOfViewsEndsWithTheBalancer(t *testing.T) {
 	lb, operator, _ := startViewed(t, "{ nodes: [ "+a+" ] }")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if p, ok := errors.AsType[*apiclient.Problem](operator.FollowView(ctx, "no&ne", nil)); !ok || p.Problem.Code != roost.CodeNoPool {
+	if p, ok := errors.AsType[*apiclient.Problem](operator.FollowView(ctx, api.Screen{Pool: "no&ne"}, nil)); !ok || p.Problem.Code != roost.CodeNoPool {
 		t.Errorf("of a pool that is not there: %v", p)
 	}
 	c, ended := dial(t, lb.addr("web")), errors.New("no change came")
-	err := operator.FollowView(ctx, "fn", func(v *api.View) {
+	err := operator.FollowView(ctx, api.Screen{Pool: "fn"}, func(v *api.View) {
 		if v.Nodes[0].Warm == 0 {
 			c.get("/key")
 		} else {

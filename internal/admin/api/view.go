@@ -6,19 +6,47 @@ import (
 	"roost"
 )
 
-// View is one balancer's live view of one pool, as drawn by 'roost top' and the web page. Rates,
-// shares and latencies cover the last ten seconds. Its strings may contain text from clients and
-// nodes.
+// Screens that a View can describe.
+const (
+	ScreenPool     = "pool"
+	ScreenOverview = "overview"
+	ScreenService  = "service"
+)
+
+// Screen selects a View. The zero value selects the busiest pool. At most one of Pool, Service and
+// Overview may be set.
+type Screen struct {
+	Pool     roost.PoolID
+	Service  roost.ServiceID
+	Overview bool
+
+	HideOutput bool // omit the output of a service; set by the server
+}
+
+// View is one balancer's live view of a pool, of a local service, or of all its parts, as drawn by
+// 'roost top' and the web page. Rates, shares and latencies cover the last ten seconds. Its strings
+// may contain text from clients, nodes and programs.
 type View struct {
+	Screen string `json:"screen" enum:"pool,overview,service" doc:"what this view describes; earlier releases omit it, and have only pools"`
+	Start  string `json:"start" enum:"pool,overview" doc:"the screen to open first: the overview, unless there is one pool and no service"`
+
 	Time    time.Time    `json:"time"`
 	Cluster string       `json:"cluster"`
 	Scope   string       `json:"scope" doc:"which balancer's requests are shown, as in 'lb1 only, 1 of 3 balancers'; empty for a single balancer"`
-	Pool    roost.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, events and balancers; empty if there is no pool"`
+	Pool    roost.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, problems, events and balancers; empty if there is no pool, and on the other screens"`
 	Pools   []ViewPool   `json:"pools" doc:"all pools, sorted by name"`
 
-	Headline Headline `json:"headline"`
-	Totals   Totals   `json:"totals"`
-	History  History  `json:"history"`
+	Headline     Headline        `json:"headline"`
+	Problems     []roost.Problem `json:"problems" doc:"up to 50 problems of the whole balancer: errors first and, within a severity, those of this screen's pool or service"`
+	ProblemCount int             `json:"problem_count" doc:"the number of problems, including those not listed"`
+
+	Totals  Totals  `json:"totals" doc:"on the overview, the totals of all listeners, without keys and latencies"`
+	History History `json:"history"`
+
+	Items   []Item       `json:"items,omitempty" doc:"on the overview: listeners, routes, pools, services, certificates and members, in a stable order"`
+	Service *ViewService `json:"service,omitempty" doc:"set on the screen of a service"`
+	Groups  *Groups      `json:"groups,omitempty" doc:"set for a pool with moves that has long connections or no requests; it matters more than keys and came_home"`
+	Origin  string       `json:"origin,omitempty" doc:"for the pool of an announced service, its domains and agents" example:"Announced for wiki.example.com by web1 and web2."`
 
 	Nodes     []ViewNode     `json:"nodes" doc:"the pool's nodes, sorted by name so that their indexes are stable"`
 	Keys      []BusyKey      `json:"keys" doc:"up to 20 keys, busiest first"`
@@ -27,22 +55,25 @@ type View struct {
 	Balancers []ViewBalancer `json:"balancers" doc:"the cluster's balancers; empty for a single balancer"`
 }
 
-// ViewChange is the delta from one View to the next. When nodes are added or removed, a full View
-// is sent instead.
+// ViewChange is the delta from one View to the next. When nodes or items are added or removed, a
+// full View is sent instead.
 type ViewChange struct {
-	Set     map[string]any   `json:"set" doc:"the complete new value of each field of the view that changed, except nodes"`
+	Set     map[string]any   `json:"set" doc:"the complete new value of each field of the view that changed, except nodes and items"`
 	Nodes   map[int]ViewNode `json:"nodes,omitempty" doc:"nodes that changed in more than their statistics, by index"`
-	Figures [][]float64      `json:"figures,omitempty" doc:"one row per node: its index, then rate, warm, p50_ms, p99_ms, in_flight, moved_here, connections, errors, left; trailing zeros are omitted"`
+	Figures [][]float64      `json:"figures,omitempty" doc:"one row per node: its index, then rate, warm, p50_ms, p99_ms, in_flight, moved_here, connections, errors, left, open, share, groups; trailing zeros are omitted"`
+	Items   map[int]Item     `json:"items,omitempty" doc:"items that changed in more than their traffic, by index"`
+	Traffic [][]float64      `json:"traffic,omitempty" doc:"one row per item: its index, then rate, errors, connections; trailing zeros are omitted"`
 }
 
-// Levels of a Headline, a ViewPool and a Happening.
+// Levels of a Headline, a ViewPool, an Item and a Happening. The last two are also the severities of
+// a problem.
 const (
 	LevelInfo  = "info"
 	LevelWarn  = "warn"
 	LevelError = "error"
 )
 
-// Headline summarizes the most important condition.
+// Headline states the worst problem. Its level is info only if there is no problem.
 type Headline struct {
 	Level string `json:"level" enum:"info,warn,error"`
 	Text  string `json:"text" example:"node-06 failed 7 s ago: connection refused. 84 keys moved to 11 other nodes; all others stayed."`
@@ -52,7 +83,7 @@ type Headline struct {
 // ViewPool is a pool that can be viewed.
 type ViewPool struct {
 	ID    roost.PoolID `json:"id"`
-	Level string       `json:"level" enum:"info,warn,error" doc:"warn if some of the pool's nodes are not healthy, error if no node is healthy"`
+	Level string       `json:"level" enum:"info,warn,error" doc:"the severity of the pool's worst problem; info if it has none"`
 }
 
 // Totals holds the statistics of a whole pool.
@@ -76,6 +107,9 @@ type History struct {
 	StepSeconds int       `json:"step_seconds"`
 	CameHome    []float64 `json:"came_home" doc:"the lowest affinity hit rate in each step, 0 to 1; -1 if no request was counted"`
 	Rate        []float64 `json:"rate"`
+
+	CameHomeFloor float64 `json:"came_home_floor" doc:"the bottom of the scale for came_home: 0.5, or 0 if a value is lower; the top is 1"`
+	RateCeiling   float64 `json:"rate_ceiling" doc:"the top of the scale for rate, a round number; the bottom is 0"`
 }
 
 // States of a ViewNode.
@@ -93,10 +127,11 @@ type ViewNode struct {
 	ID      roost.NodeID `json:"id"`
 	Address string       `json:"address"`
 	Zone    string       `json:"zone,omitempty"`
+	Agent   string       `json:"agent,omitempty" doc:"the agent that announces the node"`
 	Weight  float64      `json:"weight"`
 	State   string       `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,down"`
 	Since   time.Time    `json:"since"`
-	Reason  string       `json:"reason,omitempty" doc:"why the node is not healthy"`
+	Reason  string       `json:"reason,omitempty" doc:"why the node is not healthy, or gets no new groups"`
 	Figures
 }
 
@@ -111,6 +146,10 @@ type Figures struct {
 	Connections int64   `json:"connections"`
 	Errors      float64 `json:"errors" doc:"share of requests that failed, 0 to 1"`
 	Left        int     `json:"left" doc:"keys that moved away in the last hour; not included in warm"`
+
+	Open   int `json:"open,omitempty" doc:"with groups: long connections from all balancers"`
+	Share  int `json:"share,omitempty" doc:"with groups: the node's fair number of connections"`
+	Groups int `json:"groups,omitempty" doc:"with groups: the groups that the node owns, connected or remembered"`
 }
 
 // BusyKey is one of the keys that use the most node time.

@@ -10,31 +10,31 @@ import (
 	"net/url"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 )
 
 // maxView is the maximum size of one view. It fits the view of the largest pool.
 const maxView = 64 << 20
 
-// View returns the live view of a pool, or of the busiest pool if pool is empty.
-func (c *Client) View(ctx context.Context, pool roost.PoolID) (*api.View, error) {
+// View returns the live view of a screen. Earlier releases have only the screens of pools, and leave
+// View.Start empty.
+func (c *Client) View(ctx context.Context, screen api.Screen) (*api.View, error) {
 	var v api.View
-	if err := c.call(ctx, callTimeout, http.MethodGet, "/view"+poolQuery(pool), nil, &v); err != nil {
+	if err := c.call(ctx, callTimeout, http.MethodGet, "/view"+screenQuery(screen), nil, &v); err != nil {
 		return nil, err
 	}
 	return &v, nil
 }
 
-// FollowView calls f with the view of a pool, immediately and then every second. f may keep and
+// FollowView calls f with the view of a screen, immediately and then every second. f may keep and
 // modify each view. FollowView uses a single connection and always returns an error: ctx's error,
 // an error response, or ErrNobody if the stream ends or stalls, as it does during an upgrade.
-func (c *Client) FollowView(ctx context.Context, pool roost.PoolID, f func(*api.View)) error {
+func (c *Client) FollowView(ctx context.Context, screen api.Screen, f func(*api.View)) error {
 	reading, cancel := context.WithCancel(ctx)
 	defer cancel()
 	silence := time.AfterFunc(callTimeout, cancel)
 	defer silence.Stop()
-	body, err := c.openStream(reading, "/view/stream"+poolQuery(pool), http.Header{})
+	body, err := c.openStream(reading, "/view/stream"+screenQuery(screen), http.Header{})
 	if err == nil {
 		defer body.Close()
 		err = readViews(body, func(v *api.View) {
@@ -78,9 +78,14 @@ func readViews(stream io.Reader, f func(*api.View)) error {
 	}
 }
 
-func poolQuery(pool roost.PoolID) string {
-	if pool == "" {
-		return ""
+func screenQuery(s api.Screen) string {
+	switch {
+	case s.Overview:
+		return "?overview=true"
+	case s.Service != "":
+		return "?service=" + url.QueryEscape(string(s.Service))
+	case s.Pool != "":
+		return "?pool=" + url.QueryEscape(string(s.Pool))
 	}
-	return "?pool=" + url.QueryEscape(string(pool))
+	return ""
 }

@@ -7,22 +7,59 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/admin/problems"
 )
 
 const (
 	maxEvents = 20
-	maxText   = 240 // maximum bytes of an event's text, or of a reason in the headline
+	// searchedEvents is the number of events among which those worth showing are chosen.
+	searchedEvents = 512
+	maxText        = 240 // maximum bytes of an event's text, or of a reason in the headline
 )
 
+// startUp is how long after the start info events describe the start itself.
+const startUp = 2 * time.Second
+
+// recentEvents returns the events that an operator needs to understand the present state. 'roost
+// events' shows all of them.
 func (s *scene) recentEvents() []api.Happening {
-	all := make([]api.Happening, len(s.events))
-	for i, e := range s.events {
-		all[i] = api.Happening{Time: e.Time, Level: e.Level, Text: shorten(s.eventText(e.Message, e.Attrs))}
+	all := []api.Happening{}
+	for i := 0; i < len(s.events) && len(all) < maxEvents; i++ {
+		if e := &s.events[i]; !s.isRoutine(e) && s.concerns(e) {
+			all = append(all, api.Happening{Time: e.Time, Level: e.Level, Text: shorten(s.eventText(e.Message, e.Attrs))})
+		}
+	}
+	if len(all) < maxEvents && len(s.events) < searchedEvents && !s.status.Started.IsZero() {
+		started := api.Happening{Time: s.status.Started.UTC(), Level: api.LevelInfo, Text: strings.TrimSpace("started Roost " + s.status.Version)}
+		all = append(all, started)
 	}
 	return all
+}
+
+// isRoutine reports whether an event belongs to the start, or is one that any client or viewer
+// causes.
+func (s *scene) isRoutine(e *api.Event) bool {
+	switch e.Message {
+	case "web page login", "TLS handshake failed":
+		return true
+	case "changed by an operator", "reloaded":
+		return false
+	}
+	return e.Level == api.LevelInfo && e.Time.Sub(s.status.Started) < startUp
+}
+
+// concerns reports whether an event belongs on this screen. That of a service has only the
+// service's own events.
+func (s *scene) concerns(e *api.Event) bool {
+	if s.screen.Service == "" {
+		return true
+	}
+	var attrs struct{ Service roost.ServiceID }
+	return json.Unmarshal(e.Attrs, &attrs) == nil && attrs.Service == s.screen.Service
 }
 
 // eventText formats a log message and its attributes as one line.
@@ -44,7 +81,7 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 	}
 	for _, name := range []string{"what", "reason", "error", "note"} {
 		if value := take(name); value != "" {
-			text += ": " + s.hideKey(plainReason(value))
+			text += ": " + s.hideKey(problems.PlainReason(value))
 		}
 	}
 	var details []string

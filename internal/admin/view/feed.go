@@ -6,14 +6,13 @@ import (
 	"iter"
 	"sync"
 
-	"roost"
 	"roost/internal/admin/api"
 )
 
-// feed is the state shared by the viewers of one pool. It exists only while there are viewers.
+// feed is the state shared by the viewers of one screen. It exists only while there are viewers.
 type feed struct {
 	viewers int
-	latest  *frame // nil once the pool is removed
+	latest  *frame // nil once the pool or service is removed
 }
 
 // frame is one second of a feed. The full view and the delta are each encoded once, by the first
@@ -47,17 +46,14 @@ func encodeOnce(v any) func() []byte {
 	})
 }
 
-// Follow yields event names and data until ctx is done or the pool is removed: first a full view,
-// then a delta every second. A slow viewer does not block others, and gets a full view again after
-// it misses a frame. Follow returns the same errors as View.
-func (m *Monitor) Follow(ctx context.Context, id roost.PoolID) (iter.Seq2[string, []byte], error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	pool, err := m.find(id)
+// Follow yields event names and data until ctx is done or the screen's pool or service is removed:
+// first a full view, then a delta every second. A slow viewer does not block others, and gets a full
+// view again after it misses a frame. Follow returns the same errors as View.
+func (m *Monitor) Follow(ctx context.Context, screen api.Screen) (iter.Seq2[string, []byte], error) {
+	id, err := m.resolve(screen)
 	if err != nil {
 		return nil, err
 	}
-	id = pool.ID
 	return func(yield func(string, []byte) bool) {
 		fd := m.join(id)
 		defer m.leave(id, fd)
@@ -79,8 +75,25 @@ func (m *Monitor) Follow(ctx context.Context, id roost.PoolID) (iter.Seq2[string
 	}, nil
 }
 
-func (m *Monitor) join(id roost.PoolID) *feed {
-	f := m.gather()
+// resolve checks that a screen exists, and replaces the zero screen with that of the busiest pool.
+func (m *Monitor) resolve(screen api.Screen) (api.Screen, error) {
+	switch {
+	case screen.Service != "":
+		return screen, checkService(m.opts.Status().Services, screen.Service)
+	case screen.Overview:
+		return api.Screen{Overview: true}, nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	pool, err := m.find(screen.Pool)
+	if err != nil {
+		return screen, err
+	}
+	return api.Screen{Pool: pool.ID}, nil
+}
+
+func (m *Monitor) join(id api.Screen) *feed {
+	f := m.gather(id)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	fd := m.feeds[id]
@@ -100,7 +113,7 @@ func (m *Monitor) latest(fd *feed) *frame {
 	return fd.latest
 }
 
-func (m *Monitor) leave(id roost.PoolID, fd *feed) {
+func (m *Monitor) leave(id api.Screen, fd *feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	fd.viewers--
@@ -109,15 +122,19 @@ func (m *Monitor) leave(id roost.PoolID, fd *feed) {
 	}
 }
 
-// publish gives each feed its next frame.
-func (m *Monitor) publish(f *facts) {
+// publish gives the feeds of screens their next frame.
+func (m *Monitor) publish(f *facts, screens []api.Screen) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for id, fd := range m.feeds {
+	for _, id := range screens {
+		fd := m.feeds[id]
+		if fd == nil { // its last viewer has left
+			continue
+		}
 		close(fd.latest.replaced)
-		// Do not use id: a feed that started before any pool existed stays with the first pool it
-		// showed.
-		if v, err := m.view(fd.latest.view.Pool, f); err == nil {
+		screen := id
+		screen.Pool = fd.latest.view.Pool // a feed that started before any pool existed stays with the first pool it showed
+		if v, err := m.view(screen, f); err == nil {
 			fd.latest = newFrame(v, fd.latest)
 		} else {
 			fd.latest = nil

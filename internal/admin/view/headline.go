@@ -7,38 +7,79 @@ import (
 	"strings"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/admin/problems"
 	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
 
 const (
-	warnErrorRate    = 0.01 // error rates up to this are not reported in the headline
-	severeErrorRate  = 0.5
 	goodHitRate      = 0.9
 	moveHeadlineTime = time.Minute // how long a move stays in the headline after its cause has ended
 )
 
-// headline describes the worst problem, followed by the short form of the next worst. If nothing is
-// wrong, it describes key affinity.
-func (s *scene) headline(v *api.View, own *roost.PoolStatus) api.Headline {
-	nodes := func(state string) api.Headline { return s.nodesIn(v, state) }
-	found := []api.Headline{s.outage(v, own), s.failingRequests(v)}
-	if found[0].Level == "" {
-		found = []api.Headline{nodes(api.StateUnhealthy), found[1], nodes(api.StateDegraded), nodes(api.StateChecking),
-			nodes(api.StateDraining), nodes(api.StateDown)}
+// headline states the worst problem and its effect on this pool's keys. If there is no problem, it
+// describes what the screen shows.
+func (s *scene) headline(v *api.View) api.Headline {
+	switch {
+	case len(v.Problems) > 0:
+		return s.problemHeadline(v)
+	case s.screen.Overview:
+		return s.overviewHeadline()
+	case v.Service != nil:
+		return serviceHeadline(v.Service)
 	}
-	found = append(found, otherPools(v, api.LevelError), s.balancerTrouble(), otherPools(v, api.LevelWarn))
-	found = slices.DeleteFunc(found, func(h api.Headline) bool { return h.Level == "" })
-	if len(found) == 0 {
-		return s.healthyHeadline(v)
+	for _, state := range []string{api.StateChecking, api.StateDraining, api.StateDown} {
+		if h := s.nodesIn(v, state); h.Level != "" {
+			return h
+		}
 	}
-	slices.SortStableFunc(found, func(a, b api.Headline) int { return cmp.Compare(a.Level, b.Level) }) // "error" sorts before "warn"
-	if len(found) > 1 {
-		found[0].Text += " " + found[1].Short
+	return s.healthyHeadline(v)
+}
+
+func (s *scene) problemHeadline(v *api.View) api.Headline {
+	p := &v.Problems[0]
+	h := api.Headline{Level: p.Severity, Text: shorten(p.Text), Short: shorten(p.Text)}
+	if !s.isOwn(p) || p.Subject.Node == "" {
+		return h
 	}
-	return found[0]
+	failed := nodesWith(v, api.StateUnhealthy)
+	if len(failed) > 1 {
+		h.Text += fmt.Sprintf(" %s of %s have failed.", human.Thousands(len(failed)), human.Count(len(v.Nodes), "node"))
+	}
+	if keys := s.keysOf(failed, warm.Failed); keys != "" && v.Groups == nil {
+		h.Text += " " + capital(keys) + "."
+	}
+	return h
+}
+
+func (s *scene) overviewHeadline() api.Headline {
+	var parts []string
+	if n := len(s.status.Pools) - len(s.announced); n > 0 {
+		parts = append(parts, human.Count(n, "pool"))
+	}
+	if n := len(s.status.Services) + len(s.announced); n > 0 {
+		parts = append(parts, human.Count(n, "service"))
+	}
+	if parts == nil {
+		return newHeadline(api.LevelInfo, "No problems", ". This balancer has no pools or services")
+	}
+	h := newHeadline(api.LevelInfo, "No problems", " in "+strings.Join(parts, " and "))
+	if n := problems.Drained(&s.status); n > 0 {
+		h = followedBy(h, human.Plural(n, "node is", "nodes are")+" drained or down")
+	}
+	return h
+}
+
+func serviceHeadline(v *api.ViewService) api.Headline {
+	next := ""
+	switch v.State {
+	case "stopped":
+		next = "; the next connection starts it"
+	case "frozen":
+		next = "; the next byte wakes it"
+	}
+	return newHeadline(api.LevelInfo, fmt.Sprintf("Service %s is %s", v.ID, v.State), next)
 }
 
 // newHeadline returns a headline whose short form omits the detail.
@@ -73,39 +114,6 @@ func lastChanged(nodes []api.ViewNode) api.ViewNode {
 	return slices.MaxFunc(nodes, func(a, b api.ViewNode) int { return a.Since.Compare(b.Since) })
 }
 
-func (s *scene) outage(v *api.View, own *roost.PoolStatus) api.Headline {
-	switch {
-	case own.ID == "" || s.levelOf(own) != api.LevelError:
-		return api.Headline{}
-	case own.Minority:
-		return newHeadline(api.LevelError, "Requests are refused", ": this balancer is cut off from the majority of its cluster")
-	case len(v.Nodes) == 0:
-		return newHeadline(api.LevelError, fmt.Sprintf("Pool %s has no nodes", v.Pool), "; add one with 'roost nodes add'")
-	}
-	last := lastChanged(v.Nodes)
-	return newHeadline(api.LevelError, "No node is healthy",
-		fmt.Sprintf(". The last, %s, %s%s%s", last.ID, wordsOf(last.State).became, s.ago(last.Since), because(last.Reason)))
-}
-
-func (s *scene) failingRequests(v *api.View) api.Headline {
-	if v.Totals.Errors <= warnErrorRate {
-		return api.Headline{}
-	}
-	level, detail := api.LevelWarn, ""
-	if v.Totals.Errors >= severeErrorRate {
-		level = api.LevelError
-	}
-	for i := range v.Nodes {
-		if n := &v.Nodes[i]; len(v.Nodes) > 1 && n.State != api.StateUnhealthy && n.Errors*n.Rate > 0.75*v.Totals.Errors*v.Totals.Rate {
-			detail = ", most of them at " + string(n.ID)
-		}
-	}
-	if !s.meter.failingSince.IsZero() {
-		detail += ", starting" + s.ago(s.meter.failingSince)
-	}
-	return newHeadline(level, human.PercentFloor(v.Totals.Errors)+" of the requests fail", detail)
-}
-
 // stateWords holds the phrases that describe nodes in one state.
 type stateWords struct {
 	one, several, became string
@@ -114,36 +122,40 @@ type stateWords struct {
 
 func wordsOf(state string) stateWords {
 	switch state {
-	case api.StateUnhealthy:
-		return stateWords{"failed", "failed", "failed", warm.Failed}
 	case api.StateDraining:
 		return stateWords{"is draining", "are draining", "began draining", warm.Drained}
 	case api.StateDown:
 		return stateWords{"is down", "are down", "was taken down", warm.Drained}
-	case api.StateChecking:
-		return stateWords{"is being checked again", "are being checked again", "was put back under health checks", ""}
 	}
-	return stateWords{"is " + state, "are " + state, "became " + state, ""}
+	return stateWords{"is being checked again", "are being checked again", "was put back under health checks", ""}
 }
 
-// nodesIn returns a headline about the nodes in a state and their keys.
-func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
-	var nodes []api.ViewNode
+// nodesWith returns the nodes in a state, except those that wait for their first check.
+func nodesWith(v *api.View, state string) (nodes []api.ViewNode) {
 	for i := range v.Nodes {
 		if n := &v.Nodes[i]; n.State == state && (state != api.StateChecking || n.Reason != "") {
 			nodes = append(nodes, *n)
 		}
 	}
+	return nodes
+}
+
+// nodesIn returns a headline about the nodes in a state that is no problem, and about their keys.
+func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
+	nodes := nodesWith(v, state)
 	if len(nodes) == 0 {
 		return h
 	}
 	last, words := lastChanged(nodes), wordsOf(state)
 	detail := s.ago(last.Since) + because(last.Reason)
 	if len(nodes) == 1 {
-		h = api.Headline{Level: api.LevelWarn, Text: fmt.Sprintf("%s %s%s.", last.ID, words.became, detail), Short: fmt.Sprintf("%s %s.", last.ID, words.one)}
+		h = api.Headline{Level: api.LevelInfo, Text: fmt.Sprintf("%s %s%s.", last.ID, words.became, detail), Short: fmt.Sprintf("%s %s.", last.ID, words.one)}
 	} else {
-		h = newHeadline(api.LevelWarn, fmt.Sprintf("%s of %s %s", human.Thousands(len(nodes)), human.Count(len(v.Nodes), "node"), words.several),
+		h = newHeadline(api.LevelInfo, fmt.Sprintf("%s of %s %s", human.Thousands(len(nodes)), human.Count(len(v.Nodes), "node"), words.several),
 			fmt.Sprintf(", most recently %s%s", last.ID, detail))
+	}
+	if v.Groups != nil {
+		return h
 	}
 	return followedBy(h, s.keysOf(nodes, words.moves))
 }
@@ -183,50 +195,14 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 	return text + "; all others stayed"
 }
 
-func otherPools(v *api.View, level string) api.Headline {
-	var ids []roost.PoolID
-	for _, p := range v.Pools {
-		if p.ID != v.Pool && p.Level == level {
-			ids = append(ids, p.ID)
-		}
-	}
-	what := "nodes that are not healthy"
-	if level == api.LevelError {
-		what = "no healthy node"
-	}
-	switch len(ids) {
-	case 0:
-		return api.Headline{}
-	case 1:
-		return newHeadline(api.LevelWarn, fmt.Sprintf("Pool %s has %s", ids[0], what), "")
-	}
-	return newHeadline(api.LevelWarn, fmt.Sprintf("Pool %s and %s have %s", ids[0], human.Count(len(ids)-1, "other"), what), "")
-}
-
-func (s *scene) balancerTrouble() api.Headline {
-	switch reload, differences := &s.status.Reload, s.status.Members.Differences(); {
-	case s.status.Draining:
-		return newHeadline(api.LevelWarn, "This balancer is shutting down", "")
-	case !reload.OK:
-		detail := s.ago(reload.At)
-		if len(reload.Errors) > 0 {
-			detail += because(reload.Errors[0].Message)
-		}
-		return followedBy(newHeadline(api.LevelWarn, "A reload was refused", detail), "the previous configuration is in use")
-	case s.status.Store.Fault != "":
-		return newHeadline(api.LevelWarn, "The store cannot accept changes", because(s.status.Store.Fault))
-	case len(differences) > 0:
-		return newHeadline(api.LevelWarn, "In the cluster, "+differences[0], "")
-	}
-	return api.Headline{}
-}
-
-// healthyHeadline returns the headline for when the nodes and the balancer are healthy.
+// healthyHeadline returns the headline for a pool in which no node is out.
 func (s *scene) healthyHeadline(v *api.View) api.Headline {
 	t, nodes := &v.Totals, ". "+healthText(v.Nodes)
 	switch {
 	case v.Pool == "":
 		return newHeadline(api.LevelInfo, "This balancer has no pools", "")
+	case v.Groups != nil && v.Groups.Connections > 0:
+		return newHeadline(api.LevelInfo, "Every group is on one node", nodes)
 	case len(v.Moves) > 0 && s.now.Sub(v.Moves[0].Time) < moveHeadlineTime && v.Moves[0].Cause != string(warm.Drained):
 		m := &s.report.Moves[0]
 		return followedBy(newHeadline(api.LevelInfo, causeText(m), s.ago(v.Moves[0].Time)), s.movedText(m))
@@ -235,7 +211,7 @@ func (s *scene) healthyHeadline(v *api.View) api.Headline {
 		if c := t.CameHome; c.Busy > c.Gone+c.Moved {
 			why = "their homes were busy"
 		}
-		return newHeadline(api.LevelWarn, "Only "+s.about(human.PercentFloor(t.CameHome.Share))+" of the requests came home", "; most others did not because "+why)
+		return newHeadline(api.LevelInfo, "Only "+s.about(human.PercentFloor(t.CameHome.Share))+" of the requests came home", "; most others did not because "+why)
 	case t.CameHome != nil:
 		return followedBy(newHeadline(api.LevelInfo, "Requests reach the nodes where their keys are warm", ""), healthText(v.Nodes))
 	case t.Rate == 0 && t.Connections+t.InFlight > 0:

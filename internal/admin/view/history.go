@@ -1,6 +1,7 @@
 package view
 
 import (
+	"slices"
 	"time"
 
 	"roost"
@@ -57,7 +58,7 @@ func (s *step) lower(to *roost.CameHome) {
 // view returns the history in API form. The last step uses the current totals, because it may still
 // be too short for a meaningful rate.
 func (h *history) view(uptime time.Duration, present *api.Totals) api.History {
-	v, now := api.History{StepSeconds: int(historyStep / time.Second)}, int(uptime/historyStep)
+	v, now := noHistory(), int(uptime/historyStep)
 	for i := max(now-historySteps+1, 0); i <= now; i++ {
 		var s step
 		if h.steps != nil && i <= h.latest {
@@ -72,6 +73,15 @@ func (h *history) view(uptime time.Duration, present *api.Totals) api.History {
 			share = float64(s.lowest) / 1e4
 		}
 		v.CameHome, v.Rate = append(v.CameHome, share), append(v.Rate, rate)
+		if s.counted && share < v.CameHomeFloor {
+			v.CameHomeFloor = 0
+		}
 	}
+	v.RateCeiling = roundUp(max(slices.Max(v.Rate), 1))
 	return v
+}
+
+// noHistory returns a history without steps.
+func noHistory() api.History {
+	return api.History{StepSeconds: int(historyStep / time.Second), CameHome: []float64{}, Rate: []float64{}, CameHomeFloor: 0.5, RateCeiling: 1}
 }

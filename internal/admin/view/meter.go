@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/admin/problems"
 	"roost/internal/traffic/warm"
 )
 
@@ -40,7 +41,7 @@ type poolMeter struct {
 	noted        uint32 // tick of the last call to note
 	window       window[poolCounts]
 	history      history
-	failingSince time.Time // since when the error rate has exceeded warnErrorRate; zero if it does not
+	failingSince time.Time // since when the error rate has exceeded problems.ToleratedErrors; zero if it does not
 }
 
 func hasRequests(n roost.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
@@ -87,7 +88,7 @@ func (p *poolMeter) note(c *clock, now time.Time) {
 		}
 	}
 	p.history.add(now.Sub(c.started), requests, p.cameHome())
-	if r := p.recent(); r.failed <= warnErrorRate*r.requests() {
+	if r := p.recent(); r.failed <= problems.ToleratedErrors*r.requests() {
 		p.failingSince = time.Time{}
 	} else if p.failingSince.IsZero() {
 		p.failingSince = now
@@ -95,6 +96,21 @@ func (p *poolMeter) note(c *clock, now time.Time) {
 }
 
 func (p *poolMeter) recent() poolCounts { return p.total.since(p.window.start) }
+
+// failingNode returns the node that has most of the pool's recent errors, or "" if there is no such
+// node or no other node.
+func (p *poolMeter) failingNode(pool *roost.PoolView) roost.NodeID {
+	failed := p.recent().failed
+	if failed == 0 || len(p.nodes) < 2 {
+		return ""
+	}
+	for ref, n := range p.nodes {
+		if n != nil && pool.Nodes[ref].Weight > 0 && float64(n.readCounts().errors-n.counts.start.errors) > 0.75*failed {
+			return pool.Nodes[ref].ID
+		}
+	}
+	return ""
+}
 
 // cameHome returns the affinity statistics of the window, or nil if it has no counted requests.
 func (p *poolMeter) cameHome() *roost.CameHome {

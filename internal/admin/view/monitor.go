@@ -1,13 +1,16 @@
 // Package view computes the figures and text of an [api.View], which 'roost top' and the web page
 // draw, and the stream of its changes.
 //
-// Counters are sampled every second even without viewers, so that the first view already has rates.
-// All other work is done only while there are viewers.
+// Counters are sampled even without viewers, so that the first view already has rates, and problems
+// are looked for every five seconds, so that they have a start time. All other work is done only
+// while there are viewers.
 package view
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"iter"
 	"maps"
 	"slices"
@@ -17,6 +20,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/admin/problems"
 	"roost/internal/traffic/warm"
 )
 
@@ -32,10 +36,15 @@ type Tracker interface {
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
 	Warm     Tracker             // only the Monitor may call these methods
-	Status   func() roost.Status // may call Describe
+	Status   func() roost.Status // must call Describe
 	Settings func() roost.Admin
 	Events   func(n int) []api.Event // returns the newest event first
-	Outcomes func(roost.PoolID) roost.Outcomes
+	Counters Counters
+	Lookups  func() []roost.SourceStatus // returns the look_up services that are failing
+
+	// Services and ServiceLogs query the supervisor. They are called only for a service's screen.
+	Services    func(context.Context) ([]roost.ServiceStatus, error)
+	ServiceLogs func(ctx context.Context, id roost.ServiceID, lines int, follow bool, to io.Writer) error
 }
 
 // Monitor keeps the recent statistics of all pools. It is safe for concurrent use.
@@ -45,12 +54,16 @@ type Monitor struct {
 	mu    sync.Mutex // guards opts.Warm and all below
 	clock clock
 	pools map[*roost.PoolLive]*poolMeter // only pools that have had requests
-	feeds map[roost.PoolID]*feed
+	feeds map[api.Screen]*feed
+
+	traffic trafficMeter
+	onsets  problems.Onsets
 }
 
 // New returns a Monitor. The caller must then call Run.
 func New(o Options) *Monitor {
-	return &Monitor{opts: o, clock: newClock(time.Now()), pools: map[*roost.PoolLive]*poolMeter{}, feeds: map[roost.PoolID]*feed{}}
+	now := time.Now()
+	return &Monitor{opts: o, clock: newClock(now), pools: map[*roost.PoolLive]*poolMeter{}, feeds: map[api.Screen]*feed{}, traffic: trafficMeter{{at: now}}}
 }
 
 // Run collects keys, samples counters and publishes to viewers until ctx is done.
@@ -67,15 +80,29 @@ func (m *Monitor) Run(ctx context.Context) error {
 			collect.Reset(m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()))
 			m.mu.Unlock()
 		case <-second.C:
-			if watched := m.sample(time.Now()); watched {
-				m.publish(m.gather())
-			}
+			m.tick(time.Now())
 		}
 	}
 }
 
-// sample records all counters and reports whether there are viewers.
-func (m *Monitor) sample(now time.Time) (watched bool) {
+// tick does the work of one second.
+func (m *Monitor) tick(now time.Time) {
+	watched, slow := m.sample(now)
+	if len(watched) == 0 && !slow {
+		return
+	}
+	f := m.gather(watched...) // also dates new problems
+	if slow {
+		m.mu.Lock()
+		m.traffic.note(readTraffic(m.opts.Counters, f.status.Listeners, now))
+		m.mu.Unlock()
+	}
+	m.publish(f, watched)
+}
+
+// sample records the pools' counters. It returns the screens that have viewers, and whether the
+// other counters are due.
+func (m *Monitor) sample(now time.Time) (watched []api.Screen, slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clock.advance(now)
@@ -86,7 +113,7 @@ func (m *Monitor) sample(now time.Time) (watched bool) {
 		}
 	}
 	maps.DeleteFunc(m.pools, func(_ *roost.PoolLive, p *poolMeter) bool { return p.noted != m.clock.tick })
-	return len(m.feeds) > 0
+	return slices.Collect(maps.Keys(m.feeds)), m.clock.tick%trafficEvery == 0
 }
 
 func (m *Monitor) snapshot() *roost.Snapshot {
@@ -98,7 +125,7 @@ func (m *Monitor) snapshot() *roost.Snapshot {
 
 // read updates and returns the meter of a pool. It returns nil if the pool never had a request.
 func (m *Monitor) read(pool *roost.PoolView) *poolMeter {
-	p, outcomes := m.pools[pool.Live], m.opts.Outcomes(pool.ID)
+	p, outcomes := m.pools[pool.Live], m.opts.Counters.Outcomes(pool.ID)
 	if p == nil {
 		if outcomes == (roost.Outcomes{}) && !slices.ContainsFunc(pool.Nodes, hasRequests) {
 			return nil
@@ -115,33 +142,48 @@ type facts struct {
 	status   roost.Status
 	events   []api.Event
 	showKeys roost.ShowKeys
+	services serviceFacts
 }
 
-// gather collects the facts. m.mu must not be held.
-func (m *Monitor) gather() *facts {
-	return &facts{m.opts.Status(), m.opts.Events(maxEvents), m.opts.Settings().ShowKeys}
+// gather collects the facts for screens. m.mu must not be held.
+func (m *Monitor) gather(screens ...api.Screen) *facts {
+	f := &facts{status: m.opts.Status()}
+	if len(screens) > 0 {
+		f.events, f.showKeys, f.services = m.opts.Events(searchedEvents), m.opts.Settings().ShowKeys, m.askSupervisor(screens)
+	}
+	return f
 }
 
-// View returns the view of a pool, or of the busiest pool if pool is empty. If the pool does not
-// exist, the error is a *roost.ChangeError.
-func (m *Monitor) View(pool roost.PoolID) (*api.View, error) {
-	f := m.gather()
+// View returns the view of a screen. If its pool or service does not exist, the error is a
+// *roost.ChangeError.
+func (m *Monitor) View(screen api.Screen) (*api.View, error) {
+	f := m.gather(screen)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.view(pool, f)
+	return m.view(screen, f)
 }
 
-func (m *Monitor) view(id roost.PoolID, f *facts) (*api.View, error) {
-	m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()) // otherwise keys would lag behind their requests
-	pool, err := m.find(id)
-	if err != nil {
-		return nil, err
-	}
-	s := scene{facts: f, now: time.Now(), clock: &m.clock, pool: pool, meter: &poolMeter{}}
-	if pool.ID != "" {
-		s.report = m.opts.Warm.Report(pool, s.now.UnixNano())
-		if p := m.read(pool); p != nil {
-			s.meter = p
+func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
+	s := scene{facts: f, screen: screen, now: time.Now(), clock: &m.clock, snapshot: m.snapshot(), pool: &roost.PoolView{}, meter: &poolMeter{}}
+	switch {
+	case screen.Overview:
+		s.recent = m.traffic.last(windowTicks*time.Second, readTraffic(m.opts.Counters, f.status.Listeners, s.now))
+		s.meters = map[roost.PoolID]*poolMeter{}
+		for i := range s.snapshot.Pools {
+			s.meters[s.snapshot.Pools[i].ID] = m.read(&s.snapshot.Pools[i])
+		}
+	case screen.Service != "":
+		if err := checkService(f.status.Services, screen.Service); err != nil {
+			return nil, err
+		}
+	default:
+		m.opts.Warm.Collect(m.opts.Snapshot.Load(), s.now.UnixNano()) // otherwise keys would lag behind their requests
+		pool, err := m.find(screen.Pool)
+		if err != nil {
+			return nil, err
+		}
+		if pool.ID != "" {
+			s.pool, s.report, s.meter = pool, m.opts.Warm.Report(pool, s.now.UnixNano()), cmp.Or(m.read(pool), s.meter)
 		}
 	}
 	return s.view(), nil
@@ -169,21 +211,6 @@ func (m *Monitor) find(id roost.PoolID) (*roost.PoolView, error) {
 		return nil, &roost.ChangeError{Code: roost.CodeNoPool, Text: fmt.Sprintf("there is no pool %q", id)}
 	}
 	return busiest, nil
-}
-
-// Describe sets CameHome in each of pools.
-func (m *Monitor) Describe(pools []roost.PoolStatus) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s, shares := m.snapshot(), map[roost.PoolID]*roost.CameHome{}
-	for i := range s.Pools {
-		if p := m.read(&s.Pools[i]); p != nil {
-			shares[s.Pools[i].ID] = p.cameHome()
-		}
-	}
-	for i := range pools {
-		pools[i].CameHome = shares[pools[i].ID]
-	}
 }
 
 // Counts returns a pool's request counts since startup, by whether they came home.

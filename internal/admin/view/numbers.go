@@ -40,3 +40,15 @@ func apportion(parts float64, shares ...float64) []float64 {
 	}
 	return shares
 }
+
+// roundUp returns the smallest of 1, 2 and 5 times a power of ten that is at least x, which must be
+// positive.
+func roundUp(x float64) float64 {
+	power := math.Pow10(int(math.Floor(math.Log10(x))))
+	for _, factor := range []float64{1, 2, 5} {
+		if factor*power >= x {
+			return factor * power
+		}
+	}
+	return 10 * power
+}

@@ -9,26 +9,44 @@ import (
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/admin/problems"
+	"roost/internal/format/human"
 	"roost/internal/traffic/warm"
 )
 
 // scene holds the inputs of one view. The only changing data that its methods read are counters.
 type scene struct {
 	*facts
-	now    time.Time
-	clock  *clock
+	screen   api.Screen
+	now      time.Time
+	clock    *clock
+	snapshot *roost.Snapshot
+
+	// For the screen of a pool. On other screens they are empty, but not nil.
 	pool   *roost.PoolView
 	meter  *poolMeter
 	report warm.Report
+
+	// For the overview.
+	recent interval
+	meters map[roost.PoolID]*poolMeter
+
+	standings standings
+	announced map[roost.PoolID]*roost.AnnouncedStatus
 }
 
 func (s *scene) view() *api.View {
-	v := &api.View{Time: s.now.UTC().Truncate(time.Millisecond), Cluster: s.status.Cluster, Pool: s.pool.ID,
+	s.standings, s.announced = standingsOf(s.status.Problems), problems.Announced(&s.status)
+	v := &api.View{Screen: api.ScreenPool, Start: api.ScreenOverview, Time: s.now.UTC().Truncate(time.Millisecond), Cluster: s.status.Cluster, Pool: s.pool.ID,
+		Problems: s.problems(), ProblemCount: len(s.status.Problems),
 		Pools: make([]api.ViewPool, len(s.status.Pools)), Keys: s.busyKeys(), Moves: s.moves(), Events: s.recentEvents()}
+	if len(s.status.Pools) == 1 && len(s.status.Services) == 0 {
+		v.Start = api.ScreenPool
+	}
 	own := &roost.PoolStatus{}
 	for i := range s.status.Pools {
 		p := &s.status.Pools[i]
-		v.Pools[i] = (api.ViewPool{ID: p.ID, Level: s.levelOf(p)})
+		v.Pools[i] = api.ViewPool{ID: p.ID, Level: s.standings.of(api.KindPool, string(p.ID)).level}
 		if p.ID == s.pool.ID {
 			own = p
 		}
@@ -36,9 +54,38 @@ func (s *scene) view() *api.View {
 	slices.SortFunc(v.Pools, func(a, b api.ViewPool) int { return cmp.Compare(a.ID, b.ID) })
 	v.Scope, v.Balancers = balancers(&s.status.Members)
 	v.Nodes, v.Totals = s.figures(own)
-	v.History = s.meter.history.view(s.now.Sub(s.clock.started), &v.Totals)
-	v.Headline = s.headline(v, own)
+	switch {
+	case s.screen.Overview:
+		v.Screen, v.History = api.ScreenOverview, noHistory()
+		s.overview(v)
+	case s.screen.Service != "":
+		v.Screen, v.History, v.Service = api.ScreenService, noHistory(), s.service()
+	default:
+		v.History, v.Groups = s.meter.history.view(s.now.Sub(s.clock.started), &v.Totals), s.groups(v, own.Moves)
+		s.addAgents(v)
+	}
+	v.Headline = s.headline(v)
 	return v
+}
+
+// addAgents names the agents that announce the pool's nodes.
+func (s *scene) addAgents(v *api.View) {
+	a := s.announced[v.Pool]
+	if a == nil {
+		return
+	}
+	v.Origin = "Announced by " + agents(a) + "."
+	if len(a.Domains) > 0 {
+		v.Origin = "Announced for " + human.FirstFew(a.Domains) + " by " + agents(a) + "."
+	}
+	byAddress := map[string]roost.AnnouncedNode{}
+	for _, n := range a.Nodes {
+		byAddress[n.Address] = n
+	}
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
+		n.Agent, n.Reason = string(byAddress[n.Address].From), cmp.Or(n.Reason, problems.PlainReason(byAddress[n.Address].Reason))
+	}
 }
 
 func (s *scene) figures(p *roost.PoolStatus) ([]api.ViewNode, api.Totals) {
@@ -75,7 +122,7 @@ func (s *scene) figures(p *roost.PoolStatus) ([]api.ViewNode, api.Totals) {
 }
 
 func viewNode(n *roost.NodeStatus) api.ViewNode {
-	v := api.ViewNode{ID: n.ID, Address: n.Address, Zone: n.Zone, Weight: n.Weight, State: stateOf(n), Since: n.Since, Reason: plainReason(n.Reason),
+	v := api.ViewNode{ID: n.ID, Address: n.Address, Zone: n.Zone, Weight: n.Weight, State: problems.State(n), Since: n.Since, Reason: problems.PlainReason(n.Reason),
 		Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
 	if n.Held != nil {
 		v.Since = n.Held.Since.UTC()
@@ -86,64 +133,23 @@ func viewNode(n *roost.NodeStatus) api.ViewNode {
 	return v
 }
 
-func plainReason(text string) string {
-	return strings.Replace(text, "connect: connection", "connection", 1)
+func isAgent(m *roost.MemberStatus) bool {
+	return strings.Contains(m.Roles, roost.Agent.String()) && !strings.Contains(m.Roles, roost.Balancer.String())
 }
 
-// stateOf returns the display state of a node. The admin state takes precedence over health, since
-// a drained node is expected to stop.
-func stateOf(n *roost.NodeStatus) string {
-	switch {
-	case n.Duty == roost.DutyDraining.String(), n.Duty == roost.DutyDown.String() && n.Held == nil: // no hold: removed, but not yet idle
-		return api.StateDraining
-	case n.Duty == roost.DutyDown.String():
-		return api.StateDown
-	case n.Verdict == roost.Ailing.String(), n.Via != "":
-		return api.StateDegraded
-	case n.Verdict == roost.Dead.String():
-		return api.StateUnhealthy
-	case n.Verdict == roost.Unproven.String():
-		return api.StateChecking
-	}
-	return api.StateHealthy
-}
-
-// levelOf returns the severity level of a pool. Nodes that have never been checked count as
-// healthy.
-func (s *scene) levelOf(p *roost.PoolStatus) string {
-	level, serves := api.LevelInfo, len(p.Nodes) == 0 && s.isAnnounced(p.ID)
-	for i := range p.Nodes {
-		switch state := stateOf(&p.Nodes[i]); {
-		case state == api.StateHealthy, state == api.StateChecking && p.Nodes[i].Reason == "":
-			serves = true
-		case state == api.StateDegraded, state == api.StateChecking:
-			serves, level = true, api.LevelWarn
-		default:
-			level = api.LevelWarn
-		}
-	}
-	if !serves || p.Minority {
-		return api.LevelError
-	}
-	return level
-}
-
-// isAnnounced reports whether agents announce nodes for a pool. The pool may not contain them yet.
-func (s *scene) isAnnounced(pool roost.PoolID) bool {
-	return slices.ContainsFunc(s.status.Announced, func(a roost.AnnouncedStatus) bool { return string(a.ID) == string(pool) && len(a.Nodes) > 0 })
-}
-
-func balancers(s *roost.MembersStatus) (scope string, all []api.ViewBalancer) {
+// memberStates describes each member in a few words.
+func memberStates(s *roost.MembersStatus) []string {
 	_, otherTables, otherConfig := s.Apart()
+	states := make([]string, len(s.Members))
 	for i := range s.Members {
 		m, text := &s.Members[i], "in sync"
 		switch {
 		case m.ID == s.Self:
 			text = "this balancer"
-		case strings.Contains(m.Roles, roost.Agent.String()) && !strings.Contains(m.Roles, roost.Balancer.String()):
-			continue
 		case !m.Heard:
 			text = "unreachable"
+		case isAgent(m):
+			text = "reachable"
 		case m.OtherStore:
 			text = "uses a different store"
 		case slices.Contains(otherConfig, m.ID):
@@ -154,7 +160,16 @@ func balancers(s *roost.MembersStatus) (scope string, all []api.ViewBalancer) {
 		if m.ID == s.Leader {
 			text += ", leader"
 		}
-		all = append(all, api.ViewBalancer{ID: m.ID, Text: text})
+		states[i] = text
+	}
+	return states
+}
+
+func balancers(s *roost.MembersStatus) (scope string, all []api.ViewBalancer) {
+	for i, text := range memberStates(s) {
+		if m := &s.Members[i]; m.ID == s.Self || !isAgent(m) {
+			all = append(all, api.ViewBalancer{ID: m.ID, Text: text})
+		}
 	}
 	switch {
 	case len(all) > 1:

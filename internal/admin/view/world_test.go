@@ -107,7 +107,7 @@ func (w *world) move(cause warm.Cause, node roost.NodeID, each float64, to ...ro
 
 func (w *world) look(pool roost.PoolID) *api.View {
 	w.t.Helper()
-	v, err := w.View(pool)
+	v, err := w.View(api.Screen{Pool: pool})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func (w *world) look(pool roost.PoolID) *api.View {
 
 // watch returns a viewer. next waits unless a second has passed.
 func (w *world) watch(pool roost.PoolID) (next func() (string, []byte, bool), stop func()) {
-	events, err := w.Follow(w.t.Context(), pool)
+	events, err := w.Follow(w.t.Context(), api.Screen{Pool: pool})
 	if err != nil {
 		w.t.Fatal(err)
 	}

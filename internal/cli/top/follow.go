@@ -20,7 +20,7 @@ const (
 var ErrGone = errors.New("the balancer is unreachable")
 
 // source is the type of [client.Client.FollowView].
-type source func(context.Context, roost.PoolID, func(*api.View)) error
+type source func(context.Context, api.Screen, func(*api.View)) error
 
 // follow reports the views of a pool, reconnecting after upgrades and restarts. It returns when ctx
 // is done, the balancer rejects the request, or the balancer has been unreachable for retryFor.
@@ -29,7 +29,7 @@ func follow(ctx context.Context, stream source, pool roost.PoolID, retryFor time
 	for {
 		attempt, cancel := context.WithCancel(ctx)
 		watchdog := time.AfterFunc(maxSilence, cancel)
-		err := stream(attempt, pool, func(v *api.View) {
+		err := stream(attempt, api.Screen{Pool: pool}, func(v *api.View) {
 			watchdog.Reset(maxSilence)
 			pool, broke = v.Pool, time.Time{}
 			report(func(s *state) { s.show(v) })

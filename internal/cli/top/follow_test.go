@@ -30,7 +30,8 @@ func TestFollow(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, n, lost, began := showing(sample(3), 80, 24), 0, false, time.Now()
 			var asked roost.PoolID
-			err := follow(t.Context(), func(ctx context.Context, pool roost.PoolID, f func(*api.View)) error {
+			err := follow(t.Context(), func(ctx context.Context, screen api.Screen, f func(*api.View)) error {
+				pool := screen.Pool
 				asked, n = pool, min(n+1, len(script))
 				switch script[n-1] {
 				case 'v':

@@ -17,6 +17,7 @@ import (
 
 	"roost"
 	"roost/internal/config"
+	"roost/internal/format/human"
 	"roost/internal/serve"
 )
 
@@ -146,7 +147,7 @@ func (r *runner) balancer(ctx context.Context, member *Member, signals <-chan os
 	o.List = func(ctx context.Context, l roost.Listing) error { return b.List(ctx, l) }
 	o.Configure = func(ctx context.Context) error {
 		if reload := b.Reload(ctx, serve.ByFile, false); !reload.OK {
-			return errors.New(config.FormatMistake(&reload.Errors[0]))
+			return errors.New(human.Mistake(&reload.Errors[0]))
 		}
 		return nil
 	}

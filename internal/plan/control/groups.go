@@ -135,7 +135,7 @@ func (w *World) sumCensus(pool roost.PoolID, m *mover) roost.Census {
 	for p := range w.cluster.partners(pool) {
 		add(p.groups.Pools)
 	}
-	if !slices.EqualFunc(all, m.counts, roost.Census.Equal) {
+	if !slices.EqualFunc(all, m.counts, func(a, b roost.Census) bool { return a.Equal(b) && len(a.Names) == len(b.Names) }) {
 		m.sum = roost.SumCensuses(all)[0]
 	}
 	m.counts = all

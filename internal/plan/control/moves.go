@@ -250,11 +250,52 @@ func (m *mover) keepGroups(built *roost.Table) *roost.Table {
 	return place.Move(built, step.Slots, step.Keys)
 }
 
+// maxListedGroups is the number of groups in a pool's status.
+const maxListedGroups = 20
+
+// moveProgress returns the progress of the pool's rebalance and drains, given its new status and
+// the previous one.
+func (p *pool) moveProgress(s, before *roost.MovesStatus) (all []roost.MoveProgress) {
+	add := func(node roost.NodeID, left, start int) {
+		if i := slices.IndexFunc(before.Progress, func(m roost.MoveProgress) bool { return m.Node == node }); i >= 0 {
+			start = before.Progress[i].Total
+		}
+		all = append(all, roost.MoveProgress{Node: node, Left: left, Total: max(left, start)})
+	}
+	if s.Rebalance == Running.String() {
+		excess := 0
+		for _, n := range s.Nodes {
+			if n.Share > 0 {
+				excess += max(n.Open-n.Share, 0)
+			}
+		}
+		if excess > 0 {
+			add("", excess, 0)
+		}
+	}
+	for _, load := range s.Nodes {
+		if n := p.allNodes[load.ID]; n != nil && load.Open > 0 && roost.DutyOf(n.conf.Holds) >= roost.DutyDraining {
+			start := 0
+			if i := slices.IndexFunc(before.Nodes, func(was roost.NodeLoad) bool { return was.ID == load.ID }); i >= 0 {
+				start = before.Nodes[i].Open
+			}
+			add(load.ID, load.Open, start)
+		}
+	}
+	return all
+}
+
 // updateGroupStatus updates the pool's status and logs nodes that have become full.
 func (w *World) updateGroupStatus(p *pool, census *roost.Census) {
 	m := p.mover
 	s := &roost.MovesStatus{Rebalance: m.rebalance.State.String(), Strays: census.Strays, SplitGroups: len(census.Split), Waiting: census.Waiting, Nodes: m.Loads()}
 	s.Connections, s.WhenIdle = m.Counted(), p.conf.Settings.Moves.WhenIdle
+	s.Largest, s.Progress = m.Largest(maxListedGroups), p.moveProgress(s, m.status)
+	if w.cfg.Admin.ShowKeys == roost.ShowKeysNone {
+		for i := range s.Largest {
+			s.Largest[i].Keys = nil
+		}
+	}
 	if reflect.DeepEqual(s, m.status) {
 		return
 	}

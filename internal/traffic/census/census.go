@@ -21,6 +21,9 @@ const (
 	// maxCandidates is the maximum number of keys counted in crowded slots. A large group is likely
 	// to be among the first keys seen.
 	maxCandidates = 4096
+	// The keys of the fullest namedSlots slots are named for display, up to maxNamed in all.
+	namedSlots = 32
+	maxNamed   = 96
 )
 
 // Counter accumulates one census.
@@ -30,6 +33,7 @@ type Counter struct {
 	shift   int
 	before  []uint32 // slot counts of the previous census, or nil
 	crowded uint32   // count in before at which a slot is crowded
+	fullest uint32   // count in before at which a slot is among the fullest
 	split   map[roost.KeyHash]bool
 	ranges  roost.KeyRangeSet
 }
@@ -41,23 +45,35 @@ func Begin(t *roost.Table, last roost.Census) *Counter {
 		census: roost.Census{Pool: t.Pool, Slots: make([]uint32, slots), Keys: map[roost.KeyHash]uint32{}, Nodes: map[roost.NodeID]int{}}}
 	if len(last.Slots) == slots {
 		var total uint32
+		var top [namedSlots]uint32 // ascending
 		for _, n := range last.Slots {
 			total += n
+			if n > top[0] {
+				top[0] = n
+				slices.Sort(top[:])
+			}
 		}
-		c.before, c.crowded = last.Slots, max(minLarge, total/uint32(slots/4))
+		c.before, c.crowded, c.fullest = last.Slots, max(minLarge, total/uint32(slots/4)), max(top[0], 1)
 	}
 	return c
 }
 
-// Add counts a connection with key k. It returns true exactly once per large group, when the group
-// reaches the threshold. The caller should then call Name.
-func (c *Counter) Add(k roost.KeyHash, stray bool) (large bool) {
+// Add counts a connection with key k. It returns true at most once per group: for a large group,
+// or for one in the fullest slots. The caller should then call Name, unless the key is secret.
+func (c *Counter) Add(k roost.KeyHash, stray bool) (name bool) {
 	slot, keys := k>>c.shift, c.census.Keys
 	c.census.Slots[slot]++
 	c.ranges.Add(k.Range())
 	if c.before != nil && c.before[slot] >= c.crowded && (len(keys) < maxCandidates || keys[k] > 0) || c.table.Exception(k) != nil {
 		keys[k]++
-		large = keys[k] == minLarge
+		name = keys[k] == minLarge
+	}
+	if name || c.before != nil && c.before[slot] >= c.fullest && len(c.census.Names) < maxNamed {
+		_, named := c.census.Names[k]
+		name = !named
+	}
+	if name {
+		c.Name(k, "")
 	}
 	if stray {
 		c.census.Strays++
@@ -65,10 +81,10 @@ func (c *Counter) Add(k roost.KeyHash, stray bool) (large bool) {
 			c.split[k] = true
 		}
 	}
-	return large
+	return name
 }
 
-// Name records the text of a large group's key, for the log.
+// Name records the text of a group's key, for the log and the live view.
 func (c *Counter) Name(k roost.KeyHash, text string) {
 	if c.census.Names == nil {
 		c.census.Names = map[roost.KeyHash]string{}

@@ -3,10 +3,14 @@
 package lookup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,6 +30,8 @@ const (
 	// maxWaiting limits the total number of clients that are waiting for lookups.
 	maxWaiting = 1 << 16
 	warnEvery  = 10 * time.Second
+	// failureMemory is how long a service counts as failing after its last request, which failed.
+	failureMemory = 5 * time.Minute
 )
 
 var (
@@ -53,11 +59,21 @@ type Client struct {
 	callsTo  map[string]int
 	waiting  int
 	nextWarn time.Duration
+	failures map[string]*Failure // by URL
+}
+
+// Failure describes a service whose latest requests have failed. Times are those of the Client's
+// clock.
+type Failure struct {
+	Host        string
+	Since, Last time.Duration
+	Err         error
 }
 
 // New returns a Client that runs until ctx is done. now must be a monotonic, non-negative clock.
 func New(ctx context.Context, log *slog.Logger, now func() time.Duration) *Client {
-	return &Client{ctx: ctx, log: log, now: now, http: newHTTPClient(), cache: newCache(cacheSets), calls: map[id][]func(Answer){}, callsTo: map[string]int{}}
+	return &Client{ctx: ctx, log: log, now: now, http: newHTTPClient(), cache: newCache(cacheSets), calls: map[id][]func(Answer){}, callsTo: map[string]int{},
+		failures: map[string]*Failure{}}
 }
 
 // Wait blocks until the context is done and all requests have finished.
@@ -120,6 +136,7 @@ func (c *Client) call(at *roost.Lookup, value string, key id) {
 	due := now + at.Cache
 
 	c.mu.Lock()
+	c.noteResult(at.URL, err, now)
 	if err != nil {
 		due = now + retryAfter
 		if last := c.cache.find(key); last != nil && !last.failed {
@@ -147,4 +164,33 @@ func (c *Client) call(at *roost.Lookup, value string, key id) {
 	if warn {
 		c.log.Warn("key lookup failed; using cached results, and refusing clients that have none", "error", err)
 	}
+}
+
+// noteResult records whether a request to a service failed. c.mu must be held.
+func (c *Client) noteResult(address string, err error, now time.Duration) {
+	if err == nil {
+		delete(c.failures, address)
+		return
+	}
+	f := c.failures[address]
+	if f == nil || now-f.Last >= failureMemory {
+		f = &Failure{Since: now}
+		if u, err := url.Parse(address); err == nil {
+			f.Host = u.Host
+		}
+		c.failures[address] = f
+	}
+	f.Last, f.Err = now, err
+}
+
+// Failures returns the services that are failing, sorted by host.
+func (c *Client) Failures() (all []Failure) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.failures, func(_ string, f *Failure) bool { return c.now()-f.Last >= failureMemory })
+	for _, f := range c.failures {
+		all = append(all, *f)
+	}
+	slices.SortFunc(all, func(a, b Failure) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Since, b.Since)) })
+	return all
 }

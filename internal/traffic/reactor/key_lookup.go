@@ -2,6 +2,7 @@ package reactor
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"roost"
@@ -14,16 +15,27 @@ import (
 // lookups holds the lookup client that all loops share. The client is created on first use.
 type lookups struct {
 	once   sync.Once
-	client *lookup.Client
+	client atomic.Pointer[lookup.Client]
 }
 
 func (e *Engine) lookupClient() *lookup.Client {
 	shared := &e.lookups
 	shared.once.Do(func() {
-		shared.client = lookup.New(e.ctx, e.opts.Log, func() time.Duration { return e.opts.Now().Sub(e.started) })
-		e.background.Go(shared.client.Wait)
+		client := lookup.New(e.ctx, e.opts.Log, func() time.Duration { return e.opts.Now().Sub(e.started) })
+		shared.client.Store(client)
+		e.background.Go(client.Wait)
 	})
-	return shared.client
+	return shared.client.Load()
+}
+
+// FailingLookups returns the look_up services whose latest requests have failed.
+func (e *Engine) FailingLookups() (all []roost.SourceStatus) {
+	if client := e.lookups.client.Load(); client != nil {
+		for _, f := range client.Failures() {
+			all = append(all, roost.SourceStatus{Source: f.Host, SilentSince: new(e.started.Add(f.Since)), Problem: f.Err.Error()})
+		}
+	}
+	return all
 }
 
 func (l *loop) cachedGroup(at *roost.Lookup, key []byte) (lookup.Answer, bool) {

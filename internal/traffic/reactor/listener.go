@@ -55,6 +55,9 @@ type listenerCounts struct {
 	refused            atomic.Uint64
 	refusedAt          atomic.Int64 // time of the last refusal, in Unix nanoseconds
 
+	handshakes, failedHandshakes atomic.Uint64
+	handshakeError               atomic.Pointer[error] // cause of the last failure
+
 	nearLimit, atLimit warning
 }
 

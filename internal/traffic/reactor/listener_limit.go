@@ -62,6 +62,10 @@ func (e *Engine) DescribeListener(id roost.ListenerID, s *roost.ListenerSettings
 	}
 	status.Connections, status.ConnectionLimit = counts.connCount.Load(), e.connectionLimit(s)
 	status.StreamLimitReached, status.Refused = counts.streamLimitReached.Load(), counts.refused.Load()
+	status.Handshakes, status.FailedHandshakes = counts.handshakes.Load(), counts.failedHandshakes.Load()
+	if err := counts.handshakeError.Load(); err != nil {
+		status.HandshakeError = (*err).Error()
+	}
 	if at := counts.refusedAt.Load(); at != 0 {
 		status.LastRefused = new(time.Unix(0, at))
 	}

@@ -195,7 +195,7 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 		owner, urgency := roost.NoNode, n.keyless
 		if *key != noKey {
 			owner, urgency = pick.Stray(pool.view, *key, n.ref)
-			if large := pool.counter.Add(*key, urgency != pick.AtHome); large && !warm.ReadsSecrets(s.slab.at(index).route()) {
+			if name := pool.counter.Add(*key, urgency != pick.AtHome); name && !warm.ReadsSecrets(s.slab.at(index).route()) {
 				pool.counter.Name(*key, strings.Clone(s.slab.at(index).key()))
 			}
 		}

@@ -23,9 +23,15 @@ type handshakeLog struct {
 	skipped atomic.Int64 // failures suppressed since the last info message
 }
 
-// handshakeFailed counts and logs the failure of a client's handshake.
-func (l *loop) handshakeFailed(client netip.AddrPort, err error) {
+func (l *loop) countFailedHandshake(ln *listener, err error) {
 	l.stats.handshakesFailed.Add(1)
+	ln.failedHandshakes.Add(1)
+	ln.handshakeError.Store(&err)
+}
+
+// handshakeFailed counts and logs the failure of a client's handshake.
+func (l *loop) handshakeFailed(ln *listener, client netip.AddrPort, err error) {
+	l.countFailedHandshake(ln, err)
 	log, bound := l.engine.opts.Log, &l.engine.handshakeLog
 	if bound.period.due(l.mono) {
 		bound.failed.Store(0)

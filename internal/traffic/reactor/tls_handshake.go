@@ -37,9 +37,10 @@ type handshake struct {
 	token      token
 	nodeConfig func() (*tls.Config, error) // nil for a handshake with a client
 	client     netip.AddrPort
-	last       bool   // no more input will come
-	output     []byte // to be sent by the loop
-	waiting    bool   // the goroutine is waiting for input; accessed only by the loop
+	listener   *listener // the client's
+	last       bool      // no more input will come
+	output     []byte    // to be sent by the loop
+	waiting    bool      // the goroutine is waiting for input; accessed only by the loop
 	resume     chan struct{}
 }
 
@@ -110,7 +111,7 @@ func (l *loop) rejectClearText(c *conn, b []byte) {
 		l.refuseHandshake(c, errNotTLS)
 		return
 	}
-	l.stats.handshakesFailed.Add(1)
+	l.countFailedHandshake(c.listener, errNotTLS)
 	ex := l.newExchange(c)
 	l.rejectRequest(ex, ex.RejectClearText(ex.snapshot, &ex.peer, unsafeString(b), ex.start))
 }
@@ -163,7 +164,8 @@ func (l *loop) startHandshake(c *conn, last bool) {
 }
 
 func (l *loop) newHandshake(c *conn) *handshake {
-	h := &handshake{engine: l.engine, slots: l.engine.handshakeSlots, conn: &tlsConn{}, client: netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), token: c.token(), resume: make(chan struct{}, 1)}
+	h := &handshake{engine: l.engine, slots: l.engine.handshakeSlots, conn: &tlsConn{}, listener: c.listener,
+		client: netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), token: c.token(), resume: make(chan struct{}, 1)}
 	h.conn.socket = tlsSocket{loop: l, conn: c, handshake: h}
 	c.state, c.tls = handshaking, h.conn
 	return h
@@ -317,10 +319,11 @@ func (l *loop) countHandshake(h *handshake, err error) {
 		if errors.Is(err, net.ErrClosed) {
 			err = errHandshakeUnfinished
 		}
-		l.handshakeFailed(h.client, err)
+		l.handshakeFailed(h.listener, h.client, err)
 		return
 	}
 	l.stats.handshakesDone.Add(1)
+	h.listener.handshakes.Add(1)
 }
 
 func (l *loop) handshakeBroke(c *conn, errno syscall.Errno) {
@@ -367,7 +370,7 @@ func (l *loop) handshakeTimeout(c *conn) {
 
 // refuseHandshake closes a connection before its handshake has begun.
 func (l *loop) refuseHandshake(c *conn, why error) {
-	l.handshakeFailed(netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), why)
+	l.handshakeFailed(c.listener, netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), why)
 	l.close(c)
 }
 

@@ -1,0 +1,116 @@
+package problems
+
+import (
+	"strings"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/format/human"
+)
+
+func (f *finder) balancer() {
+	s, self := f.status, roost.Subject{Kind: KindBalancer}
+	switch {
+	case s.Draining:
+		f.warnf("shutting_down", self, "This balancer is shutting down").fix("Send clients to another balancer.")
+	case !s.Ready:
+		f.errorf("not_ready", self, "This balancer is not ready, and refuses clients").since(s.Started).
+			fix("Run 'roost events' to see what it is waiting for.")
+	}
+	if s.Store.Fault != "" {
+		f.warnf("store_unavailable", self, "The store cannot accept changes: %s", s.Store.Fault).
+			fix("Restore the database or its disk. Traffic is still served.")
+	}
+	if r := &s.Reload; !r.OK {
+		p := f.warnf("reload_failed", self, "The reload triggered by %s failed, so the previous configuration is in use", r.By).since(r.At).
+			fix("Correct the configuration, and run 'roost reload'.")
+		for i := range r.Errors {
+			p.Details = append(p.Details, human.Mistake(&r.Errors[i]))
+		}
+	}
+	for _, r := range s.Render {
+		if r.Problem != "" {
+			f.warnf("render_failed", roost.Subject{Kind: KindRender, Name: r.Name}, "Render %s: %s", r.Name, r.Problem).since(r.Since).
+				fix("Run 'roost render' to see the file, and check the program's own log.")
+		}
+	}
+	for _, l := range f.traffic.Lookups {
+		f.errorf("lookup_failing", roost.Subject{Kind: KindLookup, Name: l.Source}, "The look_up service is failing, so clients without a cached group are refused: %s",
+			PlainReason(l.Problem)).since(*l.SilentSince).fix("Restore the service at %s.", l.Source)
+	}
+}
+
+func (f *finder) cluster() {
+	s, self := &f.status.Members, roost.Subject{Kind: KindBalancer}
+	for _, from := range s.Seeds {
+		const fix = "Check this entry of gossip.join. The balancer keeps trying."
+		switch {
+		case from.FailingSince != nil:
+			f.warnf("seeds_failing", self, "The lookup of members in %s fails%s", from.Source, because(from.Problem)).since(*from.FailingSince).fix(fix)
+		case from.Answered == nil:
+			f.warnf("seeds_failing", self, "The lookup of members in %s has not responded yet", from.Source).fix(fix)
+		}
+		for _, note := range from.Notes {
+			f.warnf("seeds_warning", self, "The lookup of members in %s has a warning: %s", from.Source, note).fix("Check this entry of gossip.join.")
+		}
+	}
+	if len(s.Members) == 0 {
+		return
+	}
+	if s.Leader == "" {
+		f.warnf("no_leader", self, "The cluster has no leader, so tables cannot change").fix("Run 'roost members', and check the network and the store.")
+	}
+	if !s.Majority && s.Decides == "gossip" {
+		f.warnf("no_majority", self, "This balancer does not reach a majority of the cluster, so voters cannot be added or removed").
+			fix("Restore the network or the other balancers. 'roost members forget' removes one that is gone for good.")
+	}
+	for i := range s.Members {
+		f.member(&s.Members[i])
+	}
+	_, otherTables, otherConfig := s.Apart()
+	for _, id := range otherTables {
+		f.warnf("tables_differ", member(id), "Member %s has a different table version", id).
+			fix("If this lasts longer than a few seconds, check the network between the balancers.")
+	}
+	for _, id := range otherConfig {
+		f.warnf("config_differs", member(id), "Member %s has different routes or pools", id).fix("Give all balancers the same configuration, and reload them.")
+	}
+}
+
+func member(id roost.MemberID) roost.Subject {
+	return roost.Subject{Kind: api.KindMember, Name: string(id)}
+}
+
+func (f *finder) member(m *roost.MemberStatus) {
+	subject := member(m.ID)
+	switch {
+	case !m.NameTaken:
+	case m.ID == f.status.Members.Self:
+		f.warnf("duplicate_name", subject, "The name %s is already used by another process%s, so this balancer cannot lead", m.ID, f.firstUser(m.ID)).
+			fix("Rename it with gossip.member.")
+	case strings.Contains(m.Roles, roost.Balancer.String()):
+		f.warnf("duplicate_name", subject, "Member %s has a duplicate name, so it cannot lead", m.ID).fix("Rename it with gossip.member.")
+	default:
+		f.warnf("duplicate_name", subject, "Agent %s has a duplicate name", m.ID).fix("Rename it with --member.")
+	}
+	if m.OtherStore {
+		f.warnf("store_differs", subject, "Member %s uses a different store, so its data is ignored", m.ID).fix("Give all balancers the same store.")
+	}
+	if !m.Heard {
+		f.warnf("member_unreachable", subject, "Member %s is unreachable", m.ID).since(m.Since).
+			fix("Check its process and the network. If it is gone for good, run 'roost members forget %s'.", m.ID)
+	}
+	for _, pool := range m.UnknownPools {
+		f.warnf("unknown_pool", subject, "The nodes of agent %s are ignored: no balancer's configuration has a pool %q", m.ID, pool).fix("Check the agent's --pool.")
+	}
+}
+
+// firstUser returns a phrase with the address of the process that had a name first, or "".
+func (f *finder) firstUser(name roost.MemberID) string {
+	for _, m := range f.status.Members.Members {
+		if m.ID != name && m.ID.Name() == name && !m.NameTaken {
+			return ", at " + m.Address
+		}
+	}
+	return ""
+}

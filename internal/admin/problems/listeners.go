@@ -1,0 +1,114 @@
+package problems
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/format/human"
+)
+
+const (
+	// A refused connection is an error for a minute, and a warning until refusalMemory has passed.
+	refusalMemory = 5 * time.Minute
+	// expirySoon is how long before its expiry a certificate becomes a problem. Automatic renewal
+	// typically happens a month before.
+	expirySoon = 14 * 24 * time.Hour
+)
+
+// many reports whether failures that any client can cause are frequent enough to suggest a mistake
+// on this side: at least ten in a minute, and a fifth of all attempts.
+func many(failures, attempts uint64) bool { return failures >= 10 && failures*5 >= attempts }
+
+func (f *finder) listeners() {
+	seen := map[string]bool{} // a listener is listed twice while its address changes
+	for i := range f.status.Listeners {
+		l := &f.status.Listeners[i]
+		if seen[l.Name] {
+			continue
+		}
+		seen[l.Name] = true
+		subject, recent := roost.Subject{Kind: api.KindListener, Name: l.Name}, f.traffic.Listeners[l.Name]
+		if l.LastRefused != nil && f.now.Sub(*l.LastRefused) < refusalMemory {
+			f.warnf("connection_limit", subject, "Listener %s has refused %s; it has %s open, and its limit is %s", l.Name,
+				human.Count(l.Refused, "connection"), human.Thousands(l.Connections), human.Thousands(l.ConnectionLimit)).
+				errorIf(f.now.Sub(*l.LastRefused) < time.Minute).fix("Raise limits.connections, or the limit of open files.")
+		}
+		if all := recent.Handshakes + recent.FailedHandshakes; many(recent.FailedHandshakes, all) {
+			f.warnf("handshakes_failing", subject, "On listener %s, %s of %s failed in the last minute%s", l.Name,
+				human.Thousands(recent.FailedHandshakes), human.Count(all, "TLS handshake"), because(l.HandshakeError)).
+				fix("Check that clients trust the certificate and use TLS. 'roost events' names the clients.")
+		}
+		for _, code := range slices.Sorted(maps.Keys(recent.Refusals)) {
+			f.refusals(subject, code, recent.Refusals[code], recent.Requests)
+		}
+	}
+}
+
+// refusals reports a listener's refusals with one error code.
+func (f *finder) refusals(listener roost.Subject, code string, n, requests uint64) {
+	refused := "Listener " + listener.Name + " refused " + human.Count(n, "request") + " in the last minute"
+	switch {
+	case n == 0, reportedElsewhere(code):
+	case code == "out_of_resources":
+		f.errorf(code, listener, "%s, for lack of file descriptors, ports or memory", refused).fix("Run 'roost events' to see which, and raise that limit.")
+	case code == "pool_full":
+		f.errorf(code, listener, "%s, because every node of their pool was at its limit", refused).fix("Add nodes, or raise the pool's limits.in_flight.")
+	case !many(n, requests):
+	case code == "no_route":
+		f.warnf(code, listener, "%s, because no route matches them", refused).fix("Find them in the access log, and try one with 'roost explain'.")
+	case code == "key_missing":
+		f.warnf(code, listener, "%s, because they have no key", refused).fix("Find them in the access log, and try one with 'roost explain'.")
+	default:
+		f.warnf("requests_refused", listener, "%s with the error %s", refused, code).fix("Find them in the access log. The reference explains the error.")
+	}
+}
+
+// reportedElsewhere reports whether an error code is no refusal, or is the effect of a problem that
+// has its own code.
+func reportedElsewhere(code string) bool {
+	switch code {
+	case "client_gone", "https_required", "listener_retired", "too_many_connections", "clear_text_on_tls", "lookup_failed",
+		"service_unavailable", "pool_empty", "owner_unreachable", "relay_unreachable", "upgrade_refused":
+		return true
+	}
+	return strings.HasPrefix(code, "node_")
+}
+
+func (f *finder) certificates() {
+	seen := map[string]bool{}
+	for i := range f.status.Listeners {
+		for _, c := range f.status.Listeners[i].Certificates {
+			if seen[c.File] {
+				continue
+			}
+			seen[c.File] = true
+			const fix = "Renew the file. Roost reloads it by itself."
+			subject, name := roost.Subject{Kind: api.KindCertificate, Name: c.File}, f.status.Listeners[i].Name
+			switch left := c.NotAfter.Sub(f.now); {
+			case left < 0:
+				f.errorf("certificate_expired", subject, "The certificate %s of listener %s has expired", c.File, name).since(c.NotAfter).fix(fix)
+			case left < expirySoon:
+				f.warnf("certificate_expiring", subject, "The certificate %s of listener %s expires in %s", c.File, name, human.Age(left)).fix(fix)
+			}
+		}
+	}
+	for _, file := range f.status.StaleFiles {
+		what, effect := "the certificate", "the old one is still served"
+		switch file.Setting {
+		case "client_ca":
+			what, effect = "the client CAs", "the old ones are still used"
+		case "client_crl":
+			what, effect = "the revocation lists", "the old ones are still used"
+		case "ticket_keys":
+			what, effect = "the ticket keys", "the old ones are still used"
+		case "ocsp":
+			what, effect = "the OCSP response", "none is stapled"
+		}
+		f.warnf("tls_file_unusable", roost.Subject{Kind: api.KindListener, Name: file.Listener}, "Listener %s cannot load %s in %s, so %s: %s",
+			file.Listener, what, file.File, effect, file.Reason).since(file.Since).fix("Correct the file. Roost reloads it by itself.")
+	}
+}

@@ -1,0 +1,238 @@
+package problems
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/format/human"
+)
+
+const (
+	// ToleratedErrors is the share of a pool's requests that may fail before that is a problem.
+	ToleratedErrors = 0.01
+	// minFailures keeps single errors in a quiet pool from being a problem.
+	minFailures = 3
+	// toleratedBusy is the share of requests that may find their homes busy, out of at least
+	// minRepeated requests.
+	toleratedBusy = 0.1
+	minRepeated   = 100
+)
+
+// State returns a node's state as one of the api.State values. The admin state takes precedence
+// over health, since a drained node is expected to stop.
+func State(n *roost.NodeStatus) string {
+	switch {
+	case n.Duty == roost.DutyDraining.String(), n.Duty == roost.DutyDown.String() && n.Held == nil: // no hold: removed, but not yet idle
+		return api.StateDraining
+	case n.Duty == roost.DutyDown.String():
+		return api.StateDown
+	case n.Verdict == roost.Ailing.String(), n.Via != "":
+		return api.StateDegraded
+	case n.Verdict == roost.Dead.String():
+		return api.StateUnhealthy
+	case n.Verdict == roost.Unproven.String():
+		return api.StateChecking
+	}
+	return api.StateHealthy
+}
+
+// Drained counts the nodes that an operator or a source keeps from taking new traffic. That is no
+// problem, but it is easily forgotten.
+func Drained(s *roost.Status) (n int) {
+	for i := range s.Pools {
+		for j := range s.Pools[i].Nodes {
+			if s.Pools[i].Nodes[j].Held != nil {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// PoolFlag returns the --pool flag for a suggested command, or "" if there is only one pool.
+func PoolFlag(s *roost.Status, pool roost.PoolID) string {
+	if len(s.Pools) < 2 {
+		return ""
+	}
+	return " --pool " + string(pool)
+}
+
+func poolSubject(pool roost.PoolID, node roost.NodeID) roost.Subject {
+	return roost.Subject{Kind: api.KindPool, Name: string(pool), Node: node}
+}
+
+// Announced indexes the announced services that have nodes by their pools.
+func Announced(s *roost.Status) map[roost.PoolID]*roost.AnnouncedStatus {
+	announced := map[roost.PoolID]*roost.AnnouncedStatus{}
+	for i := range s.Announced {
+		if a := &s.Announced[i]; len(a.Nodes) > 0 {
+			announced[roost.PoolID(a.ID)] = a
+		}
+	}
+	return announced
+}
+
+func (f *finder) pools() {
+	announced := Announced(f.status)
+	for i := range f.status.Pools {
+		p := &f.status.Pools[i]
+		a := announced[p.ID]
+		// The outage of an announced service, and its failed nodes, are reported with their agents.
+		if out := a == nil && f.outage(p) || a != nil && a.State == "down"; !out && !p.Minority {
+			f.poolTraffic(p)
+		}
+		f.minority(p)
+		f.nodes(p, a != nil)
+		f.sources(p)
+		f.groups(p)
+		for _, note := range p.Notes {
+			f.warnf("edit_ignored", poolSubject(p.ID, ""), "In pool %s, %s", p.ID, note).fix("Remove or correct that entry.")
+		}
+	}
+}
+
+// outage reports a pool in which no node can serve, and returns whether p is one.
+func (f *finder) outage(p *roost.PoolStatus) bool {
+	var failed *roost.NodeStatus // the last node that failed
+	var drained time.Time
+	for i := range p.Nodes {
+		switch n := &p.Nodes[i]; State(n) {
+		case api.StateUnhealthy:
+			if failed == nil || n.Since.After(failed.Since) {
+				failed = n
+			}
+		case api.StateDraining, api.StateDown:
+			if n.Held != nil && n.Held.Since.After(drained) {
+				drained = n.Held.Since
+			}
+		default:
+			return false
+		}
+	}
+	subject, flag := poolSubject(p.ID, ""), PoolFlag(f.status, p.ID)
+	switch {
+	case len(p.Nodes) == 0:
+		f.errorf("pool_empty", subject, "Pool %s has no nodes, so its clients are refused", p.ID).fix("Add one with 'roost nodes add%s ADDRESS'.", flag)
+	case failed == nil:
+		f.errorf("all_nodes_drained", subject, "All nodes of pool %s are drained, down or removed, so new clients are refused", p.ID).since(drained).
+			fix("Run 'roost nodes undrain%s NODE', or add a node.", flag)
+	default:
+		f.errorf("no_healthy_node", subject, "Pool %s has no healthy node; the last to fail was %s%s", p.ID, failed.ID, because(failed.Reason)).
+			since(slices.MaxFunc([]time.Time{failed.Since, drained}, time.Time.Compare)).fix("Start the nodes, or check their addresses with 'roost nodes%s'.", flag)
+	}
+	return true
+}
+
+func (f *finder) minority(p *roost.PoolStatus) {
+	if !p.Minority {
+		return
+	}
+	why := "it has neither a majority nor the lease"
+	if f.status.Members.Epoch == (roost.Epoch{}).String() {
+		why = "it started without state, and has not reached another balancer yet"
+	}
+	f.errorf("strict_minority", poolSubject(p.ID, ""), "This balancer refuses clients of pool %s that have a key: owner is strict, and %s", p.ID, why).
+		fix("Run 'roost members', and restore the network or the other balancers.")
+}
+
+func (f *finder) poolTraffic(p *roost.PoolStatus) {
+	t, subject := f.traffic.Pools[p.ID], poolSubject(p.ID, "")
+	if t.Failed >= minFailures && t.Failed > ToleratedErrors*t.Requests {
+		where, fix := "", "Look for the status and the reason in the access log."
+		if t.FailingNode != "" {
+			where, fix = ", most of them at "+string(t.FailingNode), "Check that node, or run 'roost nodes drain"+PoolFlag(f.status, p.ID)+" "+string(t.FailingNode)+"'."
+		}
+		share := t.Failed / max(t.Requests, t.Failed)
+		f.warnf("requests_failing", subject, "In pool %s, %s of the requests fail%s", p.ID, human.PercentClamped(share, 0), where).
+			since(t.FailingSince).errorIf(share >= 0.5).fix("%s", fix)
+	}
+	if t.Repeated >= minRepeated && t.Busy > toleratedBusy*t.Repeated {
+		f.warnf("homes_busy", subject, "In pool %s, %s of the requests go to a cold node, because their homes are busy", p.ID,
+			human.PercentClamped(t.Busy/t.Repeated, 0)).fix("Add nodes, or raise the pool's limits.")
+	}
+}
+
+func (f *finder) nodes(p *roost.PoolStatus, announced bool) {
+	loads := map[roost.NodeID]roost.NodeLoad{}
+	if p.Moves != nil {
+		for _, n := range p.Moves.Nodes {
+			loads[n.ID] = n
+		}
+	}
+	for i := range p.Nodes {
+		n := &p.Nodes[i]
+		state, load := State(n), loads[n.ID]
+		if state == api.StateDraining || state == api.StateDown || state == api.StateHealthy && !load.Full && load.Unhealthy == "" {
+			continue
+		}
+		subject, node := poolSubject(p.ID, n.ID), "Node "+string(n.ID)+" in pool "+string(p.ID)
+		args := PoolFlag(f.status, p.ID) + " " + string(n.ID)
+		switch {
+		case load.Unhealthy == roost.UnhealthyServing:
+			f.warnf("node_full", subject, "%s fails its health checks but still serves %s, so it is probably full", node, human.Count(load.Open, "connection")).
+				since(n.Since).fix("It keeps its groups and gets no new ones. Raise its limits, or move them with 'roost nodes drain%s'.", args)
+		case load.Unhealthy == roost.UnhealthyInGrace && load.Groups > 0:
+			f.warnf("groups_waiting", subject, "%s has failed, and its %s for it until moves.grace is over%s", node,
+				human.Plural(load.Groups, "group waits", "groups wait"), because(n.Reason)).since(n.Since).fix("Restart it, or move them now with 'roost nodes down%s'.", args)
+		case n.Via != "":
+			f.warnf("node_relayed", subject, "%s is unreachable from here, so its traffic is relayed through %s%s", node, n.Via, because(n.Reason)).
+				since(n.Since).fix("Check the network between this balancer and %s.", n.Address)
+		case state == api.StateUnhealthy && !announced:
+			f.warnf("node_unhealthy", subject, "%s is unhealthy%s", node, because(n.Reason)).since(n.Since).
+				fix("Check the program at %s. It gets traffic again as soon as it is healthy.", cmp.Or(n.Address, string(n.ID)))
+		case state == api.StateDegraded:
+			f.warnf("node_degraded", subject, "%s is degraded%s", node, because(n.Reason)).since(n.Since).
+				fix("Check the program at %s. It gets half its usual traffic.", cmp.Or(n.Address, string(n.ID)))
+		case load.Full:
+			f.warnf("node_full", subject, "%s uses %.0f %% of its memory, and gets no new groups", node, 100*load.Memory).fix("Add a node, or give it more memory.")
+		}
+	}
+}
+
+func (f *finder) sources(p *roost.PoolStatus) {
+	subject := poolSubject(p.ID, "")
+	for _, from := range p.Sources {
+		fix := "Check that source."
+		if from.Nodes > 0 {
+			fix += " Its last result, with " + human.Count(from.Nodes, "node") + ", stays in use."
+		}
+		switch {
+		case from.SilentSince != nil:
+			f.warnf("source_failing", subject, "The source %s of pool %s does not respond%s", from.Source, p.ID, because(from.Problem)).since(*from.SilentSince).fix("%s", fix)
+		case from.Answered == nil:
+			f.warnf("source_failing", subject, "The source %s of pool %s has not responded yet", from.Source, p.ID).fix("%s", fix)
+		}
+		for _, note := range from.Notes {
+			f.warnf("source_entry_ignored", subject, "The source %s of pool %s has a warning: %s", from.Source, p.ID, note).fix("Correct the entry in that source.")
+		}
+	}
+}
+
+func (f *finder) groups(p *roost.PoolStatus) {
+	m := p.Moves
+	if m == nil {
+		return
+	}
+	subject, flag := poolSubject(p.ID, ""), PoolFlag(f.status, p.ID)
+	if m.SplitGroups > 0 || m.Strays > 0 {
+		f.warnf("groups_split", subject, "Pool %s has %s", p.ID, SplitGroups(m)).fix("This ends by itself. If it does not, run 'roost rebalance%s' and 'roost members'.", flag)
+	}
+	if m.Rebalance == "stopped" {
+		f.warnf("rebalance_stopped", subject, "The rebalance of pool %s is stopped", p.ID).fix("Resume it with 'roost rebalance start%s'.", flag)
+	}
+}
+
+// SplitGroups describes the groups that have connections at more than their owner.
+func SplitGroups(m *roost.MovesStatus) string {
+	text := human.Count(m.SplitGroups, "split group") + ", with " + human.Count(m.Strays, "connection") + " still to move"
+	if m.SplitGroups >= roost.MaxSplit {
+		text = "at least " + text
+	}
+	if m.Paused {
+		text += "; moves are paused until the balancers agree and the network is stable"
+	}
+	return text
+}

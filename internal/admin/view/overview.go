@@ -1,0 +1,214 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/problems"
+	"roost/internal/format/human"
+)
+
+// overview lists all parts of the balancer, and sums up the listeners' traffic.
+func (s *scene) overview(v *api.View) {
+	v.Items = slices.Concat(s.listenerItems(), s.routeItems(), s.poolItems(), s.serviceItems(), s.certificateItems(), s.memberItems())
+	var requests, failed uint64
+	for _, item := range v.Items {
+		if item.Kind == api.KindListener {
+			requests, failed = requests+s.recent.count(listenerRequests, item.Name), failed+s.recent.count(listenerFailed, item.Name)
+			v.Totals.Connections += item.Connections
+		}
+	}
+	v.Totals.Rate, v.Totals.Errors = roundRate(float64(requests)/s.recent.seconds()), shareOf(float64(failed), float64(requests))
+	for i := range s.status.Pools {
+		v.Totals.InFlight += s.status.Pools[i].InFlight
+		v.Totals.Queued += s.status.Pools[i].Waiting
+	}
+}
+
+func (s *scene) item(kind, name, state, detail string) api.Item {
+	at := s.standings.of(kind, name)
+	return api.Item{Kind: kind, Name: name, State: state, Detail: detail, Level: at.level, Problems: at.count}
+}
+
+func (s *scene) countedTraffic(requests, failed counterKind, name string) api.Traffic {
+	n := float64(s.recent.count(requests, name))
+	return api.Traffic{Rate: roundRate(n / s.recent.seconds()), Errors: shareOf(float64(s.recent.count(failed, name)), n)}
+}
+
+func (s *scene) listenerItems() (items []api.Item) {
+	services, places := map[string]*roost.ServiceStatus{}, map[string]int{}
+	for i := range s.status.Services {
+		services[s.status.Services[i].Address] = &s.status.Services[i]
+	}
+	for i := range s.status.Listeners {
+		l := &s.status.Listeners[i]
+		if at, ok := places[l.Name]; ok { // its previous address still has connections
+			items[at].Connections += l.Connections
+			continue
+		}
+		item := s.item(api.KindListener, l.Name, "open", l.Address)
+		item.Counted, item.Traffic = true, s.countedTraffic(listenerRequests, listenerFailed, l.Name)
+		item.Connections = l.Connections
+		if l.TLS {
+			item.Detail += ", TLS"
+		}
+		switch service := services[l.Address]; {
+		case l.Retired:
+			item.State = "removed, closing"
+		case l.ServedBy != "":
+			item.State, item.Counted = "served by "+l.ServedBy, false
+		case service != nil:
+			item.Detail += " → service " + string(service.ID)
+			item.Service, item.Counted, item.Traffic = service.ID, false, api.Traffic{Connections: int64(service.Connections)}
+		case item.Level == api.LevelError:
+			item.State = "refusing clients"
+		}
+		places[l.Name], items = len(items), append(items, item)
+	}
+	return items
+}
+
+func (s *scene) routeItems() (items []api.Item) {
+	seen := map[string]bool{}
+	for i := range s.snapshot.Listeners {
+		l := &s.snapshot.Listeners[i]
+		for _, r := range l.Routes {
+			if l.Retired || seen[r.Name] {
+				continue
+			}
+			seen[r.Name] = true
+			items = append(items, api.Item{Kind: api.KindRoute, Name: r.Name, State: "→ " + string(r.PoolID), Detail: matchText(&r.Match), Pool: r.PoolID,
+				Level: s.standings.of(api.KindPool, string(r.PoolID)).level, Counted: true, Traffic: s.countedTraffic(routeRequests, routeFailed, r.Name)})
+		}
+	}
+	return items
+}
+
+func matchText(m *roost.Match) string {
+	text := m.Host + m.Text
+	if len(m.Hosts) > 0 {
+		text += " and " + human.Count(len(m.Hosts), "other host")
+	}
+	if len(m.Methods) > 0 {
+		text = strings.TrimSpace(strings.Join(m.Methods, ", ") + " " + text)
+	}
+	text = cmp.Or(text, "everything")
+	for _, field := range m.Fields {
+		text += ", by " + field.Name // values may be secret
+	}
+	return text
+}
+
+// poolItems lists the pools, except those of announced services.
+func (s *scene) poolItems() (items []api.Item) {
+	for i := range s.status.Pools {
+		if p := &s.status.Pools[i]; s.announced[p.ID] == nil {
+			items = append(items, s.poolItem(p))
+		}
+	}
+	return sortedByName(items)
+}
+
+func (s *scene) poolItem(p *roost.PoolStatus) api.Item {
+	item := s.item(api.KindPool, string(p.ID), nodesText(p.Nodes), "")
+	item.Pool, item.Counted = p.ID, true
+	if m := s.meters[p.ID]; m != nil {
+		r := m.recent()
+		item.Rate, item.Errors = roundRate(r.requests()/s.clock.seconds(s.now)), shareOf(r.failed, r.requests())
+	}
+	for i := range p.Nodes {
+		item.Connections += p.Nodes[i].Connections
+	}
+	switch {
+	case p.Moves != nil && p.Moves.Connections > 0:
+		item.Detail = human.Count(groupCount(p.Moves), "group")
+	case p.CameHome != nil:
+		item.Detail = human.PercentClamped(p.CameHome.Share, 0) + " came home"
+	}
+	return item
+}
+
+func nodesText(nodes []roost.NodeStatus) string {
+	states := map[string]int{}
+	for i := range nodes {
+		states[problems.State(&nodes[i])]++
+	}
+	switch healthy := states[api.StateHealthy]; {
+	case len(nodes) == 0:
+		return "no nodes"
+	case healthy == len(nodes):
+		return human.Count(healthy, "node") + " healthy"
+	case healthy+states[api.StateChecking] == len(nodes):
+		return human.Count(len(nodes), "node") + ", none failed"
+	}
+	return fmt.Sprintf("%s of %s healthy", human.Thousands(states[api.StateHealthy]), human.Count(len(nodes), "node"))
+}
+
+// serviceItems lists the local services and the announced ones.
+func (s *scene) serviceItems() (items []api.Item) {
+	for i := range s.status.Services {
+		service := &s.status.Services[i]
+		item := s.item(api.KindService, string(service.ID), serviceState(service), service.Address)
+		item.Service, item.Connections = service.ID, int64(service.Connections)
+		if service.Instances > 1 {
+			item.Detail += ", " + human.Count(service.Instances, "instance")
+		}
+		items = append(items, item)
+	}
+	for i := range s.status.Pools {
+		if a := s.announced[s.status.Pools[i].ID]; a != nil {
+			item, up := s.poolItem(&s.status.Pools[i]), 0
+			for _, n := range a.Nodes {
+				if n.State == "up" {
+					up++
+				}
+			}
+			item.Kind, item.State = api.KindService, fmt.Sprintf("%d of %s up", up, human.Count(len(a.Nodes), "node"))
+			item.Detail = strings.TrimPrefix(human.FirstFew(a.Domains)+" from "+agents(a), " ")
+			items = append(items, item)
+		}
+	}
+	return sortedByName(items)
+}
+
+func agents(a *roost.AnnouncedStatus) string {
+	var names []string
+	for _, n := range a.Nodes {
+		names = append(names, string(n.From))
+	}
+	slices.Sort(names)
+	return human.FirstFew(slices.Compact(names))
+}
+
+func (s *scene) certificateItems() (items []api.Item) {
+	seen := map[string]bool{}
+	for i := range s.status.Listeners {
+		for _, c := range s.status.Listeners[i].Certificates {
+			state := "expires in " + human.Age(c.NotAfter.Sub(s.now))
+			if s.now.After(c.NotAfter) {
+				state = "expired" + s.ago(c.NotAfter)
+			}
+			if !seen[c.File] {
+				seen[c.File], items = true, append(items, s.item(api.KindCertificate, c.File, state, human.FirstFew(c.Names)))
+			}
+		}
+	}
+	return items
+}
+
+func (s *scene) memberItems() (items []api.Item) {
+	states := memberStates(&s.status.Members)
+	for i, m := range s.status.Members.Members {
+		items = append(items, s.item(api.KindMember, string(m.ID), states[i], strings.TrimSuffix(m.Roles+", "+m.Address, ", ")))
+	}
+	return items
+}
+
+func sortedByName(items []api.Item) []api.Item {
+	slices.SortStableFunc(items, func(a, b api.Item) int { return cmp.Compare(a.Name, b.Name) })
+	return items
+}

@@ -1,0 +1,89 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/admin/problems"
+)
+
+const (
+	maxProblems = 50
+	maxDetails  = 10
+)
+
+// Describe completes an otherwise finished status with each pool's CameHome, and with the problems.
+func (m *Monitor) Describe(s *roost.Status) {
+	t := problems.Traffic{Pools: map[roost.PoolID]problems.Pool{}, Lookups: m.opts.Lookups()}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now, snapshot, shares := time.Now(), m.snapshot(), map[roost.PoolID]*roost.CameHome{}
+	for i := range snapshot.Pools {
+		pool := &snapshot.Pools[i]
+		if p := m.read(pool); p != nil {
+			r := p.recent()
+			shares[pool.ID] = p.cameHome()
+			t.Pools[pool.ID] = problems.Pool{Requests: r.requests(), Failed: r.failed, FailingSince: p.failingSince, FailingNode: p.failingNode(pool),
+				Repeated: r.home + r.busy + r.gone + r.moved, Busy: r.busy}
+		}
+	}
+	for i := range s.Pools {
+		s.Pools[i].CameHome = shares[s.Pools[i].ID]
+	}
+	t.Listeners = m.traffic.last(time.Minute, readTraffic(m.opts.Counters, s.Listeners, now)).listeners(s.Listeners)
+	s.Problems = problems.Find(s, &t, now)
+	m.onsets.Date(s.Problems, now)
+}
+
+// standing sums up the problems of one subject.
+type standing struct {
+	level string
+	count int
+}
+
+// standings holds the standing of each subject that has a problem. A node's problems count for its
+// pool.
+type standings map[roost.Subject]standing
+
+func standingsOf(all []roost.Problem) standings {
+	s := standings{}
+	for _, p := range all { // worst first
+		p.Subject.Node = ""
+		s[p.Subject] = standing{cmp.Or(s[p.Subject].level, p.Severity), s[p.Subject].count + 1}
+	}
+	return s
+}
+
+func (s standings) of(kind, name string) standing {
+	return cmp.Or(s[roost.Subject{Kind: kind, Name: name}], standing{level: api.LevelInfo})
+}
+
+// isOwn reports whether p is a problem of the pool or service on this screen.
+func (s *scene) isOwn(p *roost.Problem) bool {
+	return p.Subject.Kind == api.KindPool && p.Subject.Name == string(s.pool.ID) || p.Subject.Kind == api.KindService && p.Subject.Name == string(s.screen.Service)
+}
+
+func (s *scene) problems() []roost.Problem {
+	all := append([]roost.Problem{}, s.status.Problems...)
+	elsewhere := func(p *roost.Problem) int {
+		if s.isOwn(p) {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(all, func(a, b roost.Problem) int {
+		return cmp.Or(problems.Compare(a.Severity, b.Severity), elsewhere(&a)-elsewhere(&b))
+	})
+	all = all[:min(len(all), maxProblems)]
+	for i := range all {
+		p := &all[i]
+		p.Text, p.Details = s.hideKey(p.Text), slices.Clone(p.Details[:min(len(p.Details), maxDetails)])
+		for j := range p.Details {
+			p.Details[j] = s.hideKey(p.Details[j])
+		}
+	}
+	return all
+}

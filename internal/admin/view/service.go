@@ -1,0 +1,137 @@
+package view
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/format/human"
+)
+
+const (
+	maxOutputLines = 100
+	// supervisorTimeout limits how long a supervisor that does not respond delays all views.
+	supervisorTimeout = 500 * time.Millisecond
+)
+
+// terminalCodes matches the sequences with which programs colour their output.
+var terminalCodes = regexp.MustCompile("\x1b\\[[0-9;]*[A-Za-z]")
+
+// serviceFacts holds the data of a local service that only the supervisor has.
+type serviceFacts struct {
+	details []roost.ServiceStatus // of all services; nil if the supervisor did not respond
+	output  map[roost.ServiceID]output
+}
+
+type output struct {
+	lines []string
+	err   error
+}
+
+// askSupervisor fetches the data for those screens that show a service.
+func (m *Monitor) askSupervisor(screens []api.Screen) (f serviceFacts) {
+	screens = slices.DeleteFunc(slices.Clone(screens), func(s api.Screen) bool { return s.Service == "" })
+	if len(screens) == 0 {
+		return f
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), supervisorTimeout)
+	defer cancel()
+	if all, err := m.opts.Services(ctx); err == nil {
+		f.details = all
+	}
+	f.output = map[roost.ServiceID]output{}
+	for _, s := range screens {
+		if !s.HideOutput {
+			var text bytes.Buffer
+			err := m.opts.ServiceLogs(ctx, s.Service, maxOutputLines, false, &text)
+			f.output[s.Service] = output{outputLines(text.String()), err}
+		}
+	}
+	return f
+}
+
+func outputLines(text string) (lines []string) {
+	for line := range strings.Lines(terminalCodes.ReplaceAllString(text, "")) {
+		line = strings.TrimRight(line, "\r\n")
+		line = line[strings.LastIndexByte(line, '\r')+1:] // a progress bar overwrites its line
+		lines = append(lines, shorten(strings.ToValidUTF8(strings.ReplaceAll(line, "\t", "    "), "\ufffd")))
+	}
+	return lines[max(0, len(lines)-maxOutputLines):]
+}
+
+func findService(all []roost.ServiceStatus, id roost.ServiceID) *roost.ServiceStatus {
+	if i := slices.IndexFunc(all, func(s roost.ServiceStatus) bool { return s.ID == id }); i >= 0 {
+		return &all[i]
+	}
+	return nil
+}
+
+func checkService(all []roost.ServiceStatus, id roost.ServiceID) error {
+	if findService(all, id) == nil {
+		return &roost.ChangeError{Code: roost.CodeNoService, Text: fmt.Sprintf("there is no service %q", id)}
+	}
+	return nil
+}
+
+func serviceState(s *roost.ServiceStatus) string {
+	if s.Refusing {
+		return "refusing clients"
+	}
+	return s.State
+}
+
+// service describes the local service of this screen, which must exist.
+func (s *scene) service() *api.ViewService {
+	id := s.screen.Service
+	status := findService(s.services.details, id)
+	if status == nil {
+		status = findService(s.status.Services, id)
+	}
+	v := &api.ViewService{ID: id, State: serviceState(status), Level: s.standings.of(api.KindService, string(id)).level, Since: status.Since.UTC(),
+		Instances: status.Instances, Connections: status.Connections, Facts: s.serviceFacts(status), Output: []string{}}
+	switch out := s.services.output[id]; {
+	case s.screen.HideOutput:
+		v.NoOutput = "A read-only login does not show a program's output, which may contain secrets."
+	case out.err != nil:
+		v.NoOutput = "The output is unavailable: " + out.err.Error() + "."
+	case len(out.lines) == 0:
+		v.NoOutput = "The program has written nothing yet."
+	default:
+		v.Output = out.lines
+	}
+	return v
+}
+
+func (s *scene) serviceFacts(status *roost.ServiceStatus) []api.Fact {
+	wake := "never; the first connection starts it"
+	if status.Woken != nil {
+		wake = strings.TrimSpace(s.ago(*status.Woken))
+		if status.WokenBy != "" {
+			wake += ", by " + status.WokenBy
+		}
+		if status.WakeSeconds > 0 {
+			wake += "; it took " + human.LatencyFromSeconds(status.WakeSeconds)
+		}
+	} else if status.Starts > 0 {
+		wake = "none has succeeded"
+	}
+	uses := ""
+	if status.Processes > 0 {
+		uses = human.Plural(status.Processes, "process", "processes") + ", " + human.Bytes(status.Memory) + " of memory, " +
+			human.Seconds(time.Duration(status.CPUSeconds*float64(time.Second))) + " of CPU"
+	}
+	return slices.DeleteFunc([]api.Fact{
+		{Name: "Last wake-up", Text: wake},
+		{Name: "Stays awake", Text: status.KeptUpBy},
+		{Name: "Address", Text: status.Address},
+		{Name: "Relayed", Text: status.Relayed},
+		{Name: "So far", Text: human.Count(status.Starts, "start") + ", " + human.Count(status.Wakes, "wake-up")},
+		{Name: "Uses", Text: uses},
+	}, func(f api.Fact) bool { return f.Text == "" })
+}

@@ -1,0 +1,38 @@
+package human
+
+import (
+	"fmt"
+	"strings"
+
+	"roost"
+)
+
+// Mistake formats an error or warning from a reload as one line: position, setting, message
+// and fix.
+func Mistake(m *roost.Mistake) string {
+	var b strings.Builder
+	if m.File != "" {
+		b.WriteString(m.File + ":")
+		if m.Line > 0 {
+			fmt.Fprintf(&b, "%d:%d:", m.Line, m.Column)
+		}
+		b.WriteString(" ")
+	}
+	if m.Path != "" {
+		b.WriteString(m.Path + ": ")
+	}
+	b.WriteString(m.Message)
+	if m.Fix != "" {
+		b.WriteString("; " + m.Fix)
+	}
+	return b.String()
+}
+
+// FirstFew joins the first few items, to keep a table cell short.
+func FirstFew(all []string) string {
+	const most = 3
+	if len(all) <= most {
+		return strings.Join(all, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(all[:most-1], ", "), len(all)-most+1)
+}
