@@ -101,15 +101,3 @@ func TestKeyringAddSendsKeyOnce(t *testing.T) {
 		}
 	}
 }
-
-func TestStatusListsMemberDifferences(t *testing.T) {
-	t.Parallel()
-	s := healthy()
-	s.Members = split()
-	lines := strings.Join(problems(s, time.Now()), "\n")
-	for _, want := range []string{"lb3 is unreachable", "lb2 has a different table version", "lb2 has different routes or pools"} {
-		if !strings.Contains(lines, want) {
-			t.Errorf("nothing says that %s:\n%s", want, lines)
-		}
-	}
-}

@@ -8,6 +8,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/admin/problems"
 )
 
 // inTurn gives one answer after the other; the last stays.
@@ -37,8 +38,8 @@ func TestOrdinaryMovesAreNoProblem(t *testing.T) {
 	t.Parallel()
 	s := healthy()
 	s.Pools[0].Moves = &roost.MovesStatus{Rebalance: "running", Waiting: 3, Paused: true, Nodes: []roost.NodeLoad{{ID: "a", Memory: 0.5}}}
-	if wrong, said := problems(s, time.Now()), remarks(s, time.Now()); len(wrong) != 0 || len(said) != 2 {
-		t.Errorf("problems %q, remarks %q", wrong, said)
+	if wrong, said := problems.Find(s, &problems.Traffic{}, time.Now()), remarks(s, time.Now()); len(wrong) != 0 || len(said) != 2 {
+		t.Errorf("problems %v, remarks %q", wrong, said)
 	}
 }
 

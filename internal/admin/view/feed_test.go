@@ -29,8 +29,15 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 	for seed := range uint64(10) {
 		inWorld(t, 2, 5, func(t *testing.T, w *world) {
 			r, got, changes := rand.New(rand.NewPCG(seed, 0)), new(api.View), 0
-			next, _ := w.watch("p0")
+			w.status.Listeners, w.status.Services = []roost.ListenerStatus{{Name: "web"}}, []roost.ServiceStatus{{ID: "shop", Address: ":81"}}
+			screen := []api.Screen{{Pool: "p0"}, {Pool: "p0"}, {Overview: true}, {Service: "shop"}}[seed%4]
+			next, _ := w.watchScreen(screen)
 			happen := []func(){
+				func() { w.request("web", "", r.Uint64N(100)+1, r.Uint64N(2)) },
+				func() { w.output, w.status.Services[0].Problem = w.output+"a line\n", strings.Repeat("!", r.IntN(2)) },
+				func() {
+					w.status.Pools[0].Moves = &roost.MovesStatus{Connections: 1 + r.IntN(9), Nodes: []roost.NodeLoad{{ID: "n1", Open: r.IntN(9), Share: 4, Groups: 2}}}
+				},
 				func() { w.stir(r, r.IntN(5)) },
 				func() { w.keys.report.Nodes[r.IntN(5)] = warm.NodeKeys{} },
 				func() { w.judge(r.IntN(2), r.IntN(5), roost.Verdict(r.IntN(4)), strings.Repeat("<\n", r.IntN(2))) },
@@ -55,7 +62,7 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 				} else {
 					changes, err = changes+1, got.Apply(data)
 				}
-				if want := w.look("p0"); err != nil || !reflect.DeepEqual(got, want) || strings.Contains(string(data), "null") {
+				if want := w.show(screen); err != nil || !reflect.DeepEqual(got, want) || strings.Contains(string(data), "null") {
 					t.Fatalf("seed %d: %v after %s\n got %+v\nwant %+v", seed, err, data, got, want)
 				}
 				w.pass(1, happen[r.IntN(len(happen))], happen[r.IntN(len(happen))])
@@ -134,7 +141,7 @@ func TestStreamFollowsFirstPoolUntilItIsRemoved(t *testing.T) {
 		if _, data, ok := next(); ok {
 			t.Errorf("it goes on with %s", data)
 		}
-		_, err := w.Follow(t.Context(), "p0")
+		_, err := w.Follow(t.Context(), api.Screen{Pool: "p0"})
 		if c, ok := errors.AsType[*roost.ChangeError](err); !ok || c.Code != roost.CodeNoPool {
 			t.Error(err)
 		}

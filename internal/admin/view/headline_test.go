@@ -19,7 +19,7 @@ func TestHeadlines(t *testing.T) {
 		}
 	}
 	fail := func(w *world) { serve(w); kill(w, 0, 1); w.move(warm.Failed, "n1", 617, "n0", "n2") }
-	const failed, healthy = "warn: n1 failed 7 s ago: refused.", " All 3 nodes are healthy."
+	const failed, healthy = "warn: Node n1 in pool p0 is unhealthy: refused.", " All 3 nodes are healthy."
 	for _, c := range []struct {
 		want string
 		do   func(*world)
@@ -32,30 +32,30 @@ func TestHeadlines(t *testing.T) {
 		{"info: No repeated keys in the last ten seconds, so affinity is not measured." + healthy, func(w *world) { serve(w); w.keys.report.Keys = 100 }},
 		{"info: Requests reach the nodes where their keys are warm." + healthy, func(w *world) { serve(w); w.keys.counts.Home = 50 }},
 		{"info: n1 returned 7 s ago. 1 key moved back.", func(w *world) { w.move(warm.Returned, "n1", 1, "n1") }},
-		{"warn: Only about 66.7 % of the requests came home; most others did not because their homes were busy.",
+		{"info: Only about 66.7 % of the requests came home; most others did not because their homes were busy.",
 			func(w *world) { serve(w); w.keys.counts = warm.Counts{Home: 2, Busy: 1, Sampled: true} }},
 		{failed + " 1,234 keys moved to 2 other nodes; all others stayed.", fail},
 		{failed + " 1,234 keys moved to 2 other nodes.", func(w *world) { fail(w); w.move(warm.Pinned, "", 1, "n0") }},
 		{failed + " 1,234 keys moved to 2 other nodes so far; other nodes kept their keys.", func(w *world) { fail(w); w.keys.report.Nodes[1].Left = 2000 }},
 		{failed + " About 1,200 keys moved to other nodes; no other keys moved in the sample.", func(w *world) { fail(w); w.keys.counts.Sampled = true }},
 		{failed, func(w *world) { fail(w); w.move(warm.Returned, "n1", 1234, "n1"); kill(w, 0, 1) }},
-		{failed + " Pool p1 has no healthy node.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},
-		{"warn: 2 of 3 nodes failed, most recently n2 7 s ago: refused. 1,617 keys moved to n0; all others stayed.",
+		{"error: Pool p1 has no healthy node; the last to fail was n2: refused.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},
+		{"warn: Node n2 in pool p0 is unhealthy: refused. 2 of 3 nodes have failed. 1,617 keys moved to n0; all others stayed.",
 			func(w *world) { fail(w); kill(w, 0, 2); w.move(warm.Failed, "n2", 1000, "n0") }},
-		{"warn: n2 became degraded 3 h ago: slow.", func(w *world) { w.judge(0, 2, roost.Ailing, "slow"); time.Sleep(3 * time.Hour) }},
-		{"warn: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
+		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, roost.Ailing, "slow"); kill(w, 1, 0) }},
+		{"info: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
 			w.pass(100)
 			w.status.Pools[0].Nodes[0].Duty, w.status.Pools[0].Nodes[0].Held = "draining", &roost.Held{Since: time.Now()}
 			w.move(warm.Drained, "n0", 5, "n2")
 		}},
-		{"warn: Pool p1 has nodes that are not healthy.", func(w *world) { kill(w, 1, 0) }},
-		{"warn: A reload was refused 7 s ago: no such setting. The previous configuration is in use.",
+		{"warn: Node n0 in pool p1 is unhealthy: refused.", func(w *world) { kill(w, 1, 0) }},
+		{"warn: The reload triggered by file failed, so the previous configuration is in use.",
 			func(w *world) {
-				w.status.Reload = roost.ReloadStatus{At: time.Now(), Errors: []roost.Mistake{{Message: "no such setting"}}}
+				w.status.Reload = roost.ReloadStatus{At: time.Now(), By: "file", Errors: []roost.Mistake{{Message: "no such setting"}}}
 			}},
-		{"error: 60 % of the requests fail, most of them at n2, starting 6 s ago. n1 failed.", func(w *world) { kill(w, 0, 1); w.serve(0, 2, 10, 6, 1) }},
-		{"error: No node is healthy. The last, n1, failed 7 s ago: refused.", func(w *world) { kill(w, 0, 0, 2, 1) }},
-		{"error: Pool p0 has no nodes; add one with 'roost nodes add'.", func(w *world) { w.status.Pools[0].Nodes = nil }},
+		{"error: In pool p0, 60 % of the requests fail, most of them at n2.", func(w *world) { kill(w, 0, 1); w.serve(0, 2, 10, 6, 1) }},
+		{"error: Pool p0 has no healthy node; the last to fail was n1: refused.", func(w *world) { kill(w, 0, 0, 2, 1) }},
+		{"error: Pool p0 has no nodes, so its clients are refused.", func(w *world) { w.status.Pools[0].Nodes = nil }},
 	} {
 		inWorld(t, 2, 3, func(t *testing.T, w *world) {
 			c.do(w)
@@ -109,7 +109,7 @@ func TestEventsAreFormattedAsOneLine(t *testing.T) {
 			{"unused", `{"note":"the pin of key \"sid\" lacks \"n9\""}`, `unused: the pin of a key lacks "n9"`},
 			{"refused", `{"error":"open \"a.yaml\""}`, `refused: open "a.yaml"`},
 		} {
-			w.events = []api.Event{{Message: c[0], Attrs: []byte(c[1])}}
+			w.events = []api.Event{{Time: time.Now(), Message: c[0], Attrs: []byte(c[1])}}
 			if got := w.look("").Events[0].Text; got != c[2] {
 				t.Errorf("%q, want %q", got, c[2])
 			}

@@ -1,7 +1,9 @@
 package view
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"iter"
 	"maps"
 	"sync/atomic"
@@ -24,6 +26,34 @@ type world struct {
 	events   []api.Event
 	outcomes map[roost.PoolID]*roost.Outcomes
 	keys     tracker
+	routes   map[[2]string][2]uint64 // requests and failures, by listener and route
+	refusals map[[2]string]uint64    // by listener and code
+	output   string                  // of every service
+}
+
+func (w *world) Outcomes(id roost.PoolID) roost.Outcomes { return *w.outcomes[id] }
+
+func (w *world) EachRoute(f func(listener, route string, requests, failed uint64)) {
+	for at, n := range w.routes {
+		f(at[0], at[1], n[0], n[1])
+	}
+}
+
+func (w *world) EachRefusal(f func(listener, code string, n uint64)) {
+	for at, n := range w.refusals {
+		f(at[0], at[1], n)
+	}
+}
+
+func (w *world) described() roost.Status {
+	s := w.status
+	w.Describe(&s)
+	return s
+}
+
+func (w *world) request(listener, route string, requests, failed uint64) {
+	n := w.routes[[2]string{listener, route}]
+	w.routes[[2]string{listener, route}] = [2]uint64{n[0] + requests, n[1] + failed}
 }
 
 type tracker struct {
@@ -41,7 +71,8 @@ func (k *tracker) Keys(roost.PoolID) iter.Seq2[roost.KeyHash, float64] { return 
 // inWorld runs a test in virtual time, with pools p0, p1… of healthy nodes n0, n1… The homes of every key are the first two.
 func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, outcomes: map[roost.PoolID]*roost.Outcomes{}, status: roost.Status{Reload: roost.ReloadStatus{OK: true}}}
+		w := &world{t: t, outcomes: map[roost.PoolID]*roost.Outcomes{}, status: roost.Status{Ready: true, Reload: roost.ReloadStatus{OK: true}},
+			routes: map[[2]string][2]uint64{}, refusals: map[[2]string]uint64{}}
 		s, table := &roost.Snapshot{}, &roost.Table{SlotBits: 1, Pages: []*roost.Page{{}}, Policy: roost.Policy{Homes: 2}, Stride: []uint32{1}}
 		table.Pages[0].Rows[0] = roost.Row{0, 1, 2, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode, roost.NoNode}
 		for i := range nodes {
@@ -58,9 +89,14 @@ func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 		}
 		w.current.Store(s)
 		w.keys.report.Nodes = make([]warm.NodeKeys, nodes)
-		w.Monitor = New(Options{Snapshot: &w.current, Warm: &w.keys, Status: func() roost.Status { return w.status },
+		w.Monitor = New(Options{Snapshot: &w.current, Warm: &w.keys, Status: w.described,
 			Settings: func() roost.Admin { return w.settings }, Events: func(int) []api.Event { return w.events },
-			Outcomes: func(id roost.PoolID) roost.Outcomes { return *w.outcomes[id] }})
+			Counters: w, Lookups: func() []roost.SourceStatus { return nil },
+			Services: func(context.Context) ([]roost.ServiceStatus, error) { return w.status.Services, nil },
+			ServiceLogs: func(_ context.Context, _ roost.ServiceID, _ int, _ bool, to io.Writer) error {
+				_, err := io.WriteString(to, w.output)
+				return err
+			}})
 		test(t, w)
 	})
 }
@@ -72,9 +108,7 @@ func (w *world) pass(seconds int, each ...func()) {
 			f()
 		}
 		time.Sleep(time.Second)
-		if w.sample(time.Now()) {
-			w.publish(w.gather())
-		}
+		w.tick(time.Now())
 	}
 }
 
@@ -105,9 +139,11 @@ func (w *world) move(cause warm.Cause, node roost.NodeID, each float64, to ...ro
 	w.keys.report.Moves = append([]warm.Move{m}, w.keys.report.Moves...)
 }
 
-func (w *world) look(pool roost.PoolID) *api.View {
+func (w *world) look(pool roost.PoolID) *api.View { return w.show(api.Screen{Pool: pool}) }
+
+func (w *world) show(screen api.Screen) *api.View {
 	w.t.Helper()
-	v, err := w.View(api.Screen{Pool: pool})
+	v, err := w.View(screen)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -116,7 +152,11 @@ func (w *world) look(pool roost.PoolID) *api.View {
 
 // watch returns a viewer. next waits unless a second has passed.
 func (w *world) watch(pool roost.PoolID) (next func() (string, []byte, bool), stop func()) {
-	events, err := w.Follow(w.t.Context(), api.Screen{Pool: pool})
+	return w.watchScreen(api.Screen{Pool: pool})
+}
+
+func (w *world) watchScreen(screen api.Screen) (next func() (string, []byte, bool), stop func()) {
+	events, err := w.Follow(w.t.Context(), screen)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -51,3 +51,26 @@ func TestSumCensusesMergesDifferentTableSizes(t *testing.T) {
 		t.Errorf("got %+v of %+v", got, given)
 	}
 }
+
+func TestGroupsInTheFullestSlotsAreNamedOnce(t *testing.T) {
+	table := &roost.Table{Pool: "fleet", SlotBits: roost.MinSlotBits}
+	for range table.Slots() / roost.PageSlots {
+		table.Pages = append(table.Pages, &roost.Page{})
+	}
+	var last roost.Census
+	asked := map[int]int{}
+	for range 2 {
+		c := Begin(table, last)
+		for group := range 200 {
+			for range 1 + group/10 {
+				if c.Add(roost.KeyHash(group+1)<<56, false) {
+					asked[group]++
+				}
+			}
+		}
+		last = c.End()
+	}
+	if asked[199] != 1 || asked[0] != 0 || len(asked) > maxNamed {
+		t.Errorf("names were asked for: %v", asked)
+	}
+}

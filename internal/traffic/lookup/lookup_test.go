@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -68,6 +69,28 @@ func TestResultIsCachedRefreshedAndExpired(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(100, func() { f.Cached(f.at, "m1") }); n > 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestServiceCountsAsFailingUntilItRespondsOrIsUnused(t *testing.T) {
+	f := start(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/bad") {
+			w.WriteHeader(500)
+		}
+		io.WriteString(w, "a")
+	})
+	f.resolve("bad1")
+	f.clock.Add(int64(time.Minute))
+	f.resolve("bad2")
+	if got := f.Failures(); len(got) != 1 || got[0].Since != 0 || strings.Contains(fmt.Sprint(got), "secret") {
+		t.Errorf("after two failures: %v", got)
+	}
+	if f.resolve("good"); len(f.Failures()) > 0 {
+		t.Errorf("after a response: %v", f.Failures())
+	}
+	f.resolve("bad3")
+	if f.clock.Add(int64(failureMemory)); len(f.Failures()) > 0 {
+		t.Errorf("after a long pause: %v", f.Failures())
 	}
 }
 

@@ -1,0 +1,196 @@
+package view
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+)
+
+func codes(all []roost.Problem) (found []string) {
+	for _, p := range all {
+		found = append(found, p.Code)
+	}
+	return found
+}
+
+func TestRefusalsAreAProblemForAMinute(t *testing.T) {
+	inWorld(t, 1, 3, func(t *testing.T, w *world) {
+		w.status.Listeners = []roost.ListenerStatus{{Name: "web"}}
+		refuse := func(n uint64) {
+			w.request("web", "", n, 0)
+			w.refusals[[2]string{"web", "no_route"}] += n
+		}
+		w.pass(100, func() { w.request("web", "app", 100, 0); refuse(1) })
+		if got := w.described().Problems; len(got) > 0 {
+			t.Errorf("with 1 %% refused: %+v", got)
+		}
+		began := time.Now()
+		w.pass(30, func() { refuse(500) })
+		if got := w.described().Problems; len(got) != 1 || got[0].Code != "no_route" || got[0].Since.Sub(began).Abs() > trafficEvery*time.Second {
+			t.Errorf("with most refused since %v: %+v", began, got)
+		}
+		if w.pass(60 + trafficEvery); len(w.described().Problems) > 0 || len(w.traffic) > 13 {
+			t.Errorf("a minute later: %+v, with %d readings", w.described().Problems, len(w.traffic))
+		}
+	})
+}
+
+func TestProblemsOfAViewAreBoundedAndHideKeys(t *testing.T) {
+	inWorld(t, 100, 2, func(t *testing.T, w *world) {
+		for i := range 99 {
+			w.judge(i, 0, roost.Dead, "refused")
+		}
+		w.status.Pools[99].Notes = []string{`the pin of key "hush" lacks "n9"`}
+		v := w.look("p99")
+		if len(v.Problems) != maxProblems || v.ProblemCount != 100 || v.Problems[0].Code != "edit_ignored" {
+			t.Errorf("%d problems, listed: %v", v.ProblemCount, codes(v.Problems))
+		}
+		if text, _ := json.Marshal(v); strings.Contains(string(text), "hush") {
+			t.Errorf("the view shows a key: %s", v.Problems[0].Text)
+		}
+	})
+}
+
+func TestOverviewListsEveryPart(t *testing.T) {
+	inWorld(t, 2, 3, func(t *testing.T, w *world) {
+		w.current.Load().Listeners = []roost.ListenerView{{Name: "web", Routes: []*roost.Route{{Name: "api", PoolID: "p0",
+			Match: roost.Match{Host: "example.com", Text: "/v1/*", Fields: []roost.FieldMatch{{Name: "x-token", Exact: "hush"}}}}}}}
+		w.status.Listeners = []roost.ListenerStatus{{Name: "notes", Address: ":81"}, {Name: "web", Address: ":443", TLS: true, Connections: 7,
+			Certificates: []roost.CertStatus{{File: "web.pem", Names: []string{"example.com"}, NotAfter: time.Now().Add(100 * time.Hour)}}}}
+		w.status.Services = []roost.ServiceStatus{{ID: "notes", Address: ":81", State: "stopped", Refusing: true, Problem: "it exited"}}
+		w.status.Announced = []roost.AnnouncedStatus{{ID: "p1", State: "served", Domains: []string{"wiki.example.com"},
+			Nodes: []roost.AnnouncedNode{{Address: "10.0.100.100:8080", From: "web1", State: "up"}}}}
+		w.status.Members = roost.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true, Members: []roost.MemberStatus{
+			{ID: "lb1", Roles: "balancer", Address: "a:1", Heard: true}, {ID: "web1", Roles: "agent", Address: "b:1"}}}
+		w.judge(0, 1, roost.Dead, "refused")
+		w.pass(20, func() { w.request("web", "api", 200, 1); w.serve(0, 0, 200, 1, time.Millisecond) })
+		v := w.show(api.Screen{Overview: true})
+		var got []string
+		for _, i := range v.Items {
+			got = append(got, fmt.Sprintf("%s %s|%s|%s|%s %d|%s|%v", i.Kind, i.Name, i.State, i.Detail, i.Level, i.Problems, string(i.Pool)+string(i.Service), i.Traffic))
+		}
+		want := []string{
+			"listener notes|open|:81 → service notes|info 0|notes|{0 0 0}",
+			"listener web|open|:443, TLS|info 0||{200 0.005 7}",
+			"route api|→ p0|example.com/v1/*, by x-token|warn 0|p0|{200 0.005 0}",
+			"pool p0|2 of 3 nodes healthy||warn 1|p0|{200 0.005 0}",
+			"service notes|refusing clients|:81|error 1|notes|{0 0 0}",
+			"service p1|1 of 1 node up|wiki.example.com from web1|info 0|p1|{0 0 0}",
+			"certificate web.pem|expires in 4 days|example.com|warn 1||{0 0 0}",
+			"member lb1|this balancer, leader|balancer, a:1|info 0||{0 0 0}",
+			"member web1|unreachable|agent, b:1|warn 1||{0 0 0}",
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("items:\n%s", strings.Join(got, "\n"))
+		}
+		if v.Start != api.ScreenOverview || v.Totals.Rate != 200 || v.Headline.Text != "Service notes refuses clients: it exited." {
+			t.Errorf("start %q, totals %+v, headline %+v", v.Start, v.Totals, v.Headline)
+		}
+		if v := w.look("p1"); v.Origin != "Announced for wiki.example.com by web1." || v.Nodes[0].Agent != "web1" {
+			t.Errorf("origin %q, agent %q", v.Origin, v.Nodes[0].Agent)
+		}
+	})
+}
+
+func TestAViewerOfAThousandBusyPoolsGetsAtMost50KBASecond(t *testing.T) {
+	inWorld(t, 1000, 2, func(t *testing.T, w *world) {
+		web := roost.ListenerView{Name: "web"}
+		for _, p := range w.status.Pools {
+			web.Routes = append(web.Routes, &roost.Route{Name: string(p.ID), PoolID: p.ID, Match: roost.Match{Host: string(p.ID) + ".example.com"}})
+		}
+		w.current.Load().Listeners = []roost.ListenerView{web}
+		load := uint64(100)
+		everything := func() {
+			load += 50
+			for i, r := range web.Routes {
+				w.request("web", r.Name, load, 1)
+				w.serve(i, 0, load, 1, time.Millisecond)
+			}
+		}
+		w.pass(11, everything)
+		next, _ := w.watchScreen(api.Screen{Overview: true})
+		_, first, _ := next()
+		w.pass(1, everything)
+		_, data, _ := next()
+		var c api.ViewChange
+		json.Unmarshal(data, &c)
+		if t.Logf("%d bytes at first, then %d a second for %d items", len(first), len(data), len(c.Traffic)); len(c.Traffic) != 2000 || len(data) > 50_000 {
+			t.Fail()
+		}
+	})
+}
+
+func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
+	inWorld(t, 0, 1, func(t *testing.T, w *world) {
+		w.status.Services = []roost.ServiceStatus{{ID: "shop", State: "frozen", Instances: 1, Woken: new(time.Now()), WokenBy: "10.0.0.7", WakeSeconds: 0.24}}
+		w.output = strings.Repeat("old\n", 200) + "\x1b[32mready\x1b[0m\r\n10 %\r100 %\n\xff"
+		w.events = []api.Event{{Message: "woke", Attrs: []byte(`{"service":"shop"}`)}, {Message: "woke", Attrs: []byte(`{"service":"other"}`)}}
+		w.pass(12)
+		v := w.show(api.Screen{Service: "shop"})
+		if s := v.Service; len(s.Output) != maxOutputLines || !slices.Equal(s.Output[97:], []string{"ready", "100 %", "\ufffd"}) ||
+			s.Facts[0] != (api.Fact{Name: "Last wake-up", Text: "12 s ago, by 10.0.0.7; it took 240 ms"}) || len(v.Events) != 1 {
+			t.Errorf("%+v, events %v", s, v.Events)
+		}
+		if s := w.show(api.Screen{Service: "shop", HideOutput: true}).Service; len(s.Output) > 0 || !strings.Contains(s.NoOutput, "read-only") {
+			t.Errorf("for a read-only login: %+v", s)
+		}
+		_, err := w.Follow(t.Context(), api.Screen{Service: "none"})
+		if c, ok := errors.AsType[*roost.ChangeError](err); !ok || c.Code != roost.CodeNoService {
+			t.Errorf("an unknown service: %v", err)
+		}
+	})
+}
+
+func TestDevicePoolShowsGroups(t *testing.T) {
+	inWorld(t, 1, 2, func(t *testing.T, w *world) {
+		w.status.Pools[0].Moves = &roost.MovesStatus{Connections: 200,
+			Nodes:    []roost.NodeLoad{{ID: "n0", Open: 126, Share: 100, Groups: 2}, {ID: "n1", Open: 74, Share: 100, Groups: 9}},
+			Largest:  []roost.GroupLoad{{Keys: []string{"acme"}, Node: "n0", Connections: 120}, {Keys: []string{"a", "b"}, Node: "n1", Connections: 9}, {Slot: 7, Node: "n0", Connections: 6}},
+			Progress: []roost.MoveProgress{{Left: 26, Total: 104}, {Node: "n1", Left: 74, Total: 74}}}
+		v := w.look("p0")
+		const want = "{200 11 0 0 The fullest node, n0, has 126 % of its share. [{acme false n0 120 false} {a + b true n1 9 false} {slot 7 true n0 6 false}] " +
+			"[{Rebalancing: 26 of 104 connections left to move 0.75} {Draining n1: 74 of 74 connections left 0}]}"
+		if got := fmt.Sprint(*v.Groups); got != want || v.Nodes[0].Open != 126 || v.Nodes[1].Share != 100 {
+			t.Errorf("%s\n%+v", got, v.Nodes)
+		}
+	})
+}
+
+func TestEventsOmitTheStartAndLogins(t *testing.T) {
+	inWorld(t, 1, 1, func(t *testing.T, w *world) {
+		w.status.Started, w.status.Version = time.Now(), "v1"
+		add := func(level, message string) {
+			w.events = slices.Insert(w.events, 0, api.Event{Time: time.Now(), Level: level, Message: message})
+		}
+		add("info", "listening")
+		add("warn", "the key file is readable")
+		w.pass(5)
+		add("info", "reloaded")
+		for range 100 {
+			add("info", "web page login")
+		}
+		var got []string
+		for _, e := range w.look("").Events {
+			got = append(got, e.Text)
+		}
+		if !slices.Equal(got, []string{"reloaded", "the key file is readable", "started Roost v1"}) {
+			t.Errorf("%q", got)
+		}
+	})
+}
+
+func TestChartScales(t *testing.T) {
+	for _, c := range []struct{ share, rate, floor, ceiling float64 }{{0.96, 0, 0.5, 1}, {0.5, 130, 0.5, 200}, {0.49, 500, 0, 500}, {1, 5001, 0.5, 10000}} {
+		h := new(history).view(0, &api.Totals{CameHome: &roost.CameHome{Share: c.share}, Rate: c.rate})
+		if h.CameHomeFloor != c.floor || h.RateCeiling != c.ceiling {
+			t.Errorf("%+v: %+v", c, h)
+		}
+	}
+}

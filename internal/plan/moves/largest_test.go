@@ -1,0 +1,31 @@
+package moves
+
+import (
+	"fmt"
+	"testing"
+
+	"roost"
+)
+
+func TestLargestListsGroupsWithTheirKeysAndOwners(t *testing.T) {
+	f := newFleet(t, 1, 3, append(times(20, 2), 6, 120, 40)...)
+	f.Census.Names = map[roost.KeyHash]string{}
+	owners := map[int]roost.NodeID{}
+	for k, size := range f.groups {
+		f.Census.Names[k], owners[size] = fmt.Sprint("org-", size), f.Table.Roster[f.Table.Owner(f.Dead, k)].ID
+		switch size {
+		case 40:
+			f.Census.Split = []roost.KeyHash{k}
+		case 6:
+			f.Census.Names[k] = "" // secret
+		}
+	}
+	f.count()
+	got := ""
+	for _, g := range f.Largest(3) {
+		got += fmt.Sprintln(g.Keys, g.Connections, g.Split, g.Node == owners[g.Connections])
+	}
+	if got != "[org-120] 120 false true\n[org-40] 40 true true\n[] 6 false true\n" {
+		t.Error(got)
+	}
+}
