@@ -81,7 +81,8 @@ func reloadCommand() *cobra.Command {
 		Use:   "reload",
 		Short: "Read the configuration again, without dropping a connection",
 		Long: "Reload makes the balancer read its configuration again, and shows what changed. It returns once the change is applied.\n" +
-			"If the configuration has errors, nothing changes: they are shown as by 'roost check', and the exit code is 1.",
+			"If the configuration has errors, nothing changes: they are shown as by 'roost check', and the exit code is 1.\n" +
+			"A balancer that was started with flags rereads the files that they name, such as certificates.",
 		Example: "  roost reload --dry-run\n  roost reload",
 		Args:    arguments(0, 0),
 	}
@@ -116,6 +117,8 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 	}
 	var b strings.Builder
 	switch {
+	case len(r.Changes) == 0 && r.Note != "" && !dry:
+		b.WriteString("reloaded: no setting changed\n")
 	case len(r.Changes) == 0:
 		b.WriteString("nothing changes: this configuration is already in use\n")
 	case dry:
@@ -125,6 +128,9 @@ func showReload(out, notes io.Writer, r *api.Reload, dry bool) error {
 	}
 	for _, c := range r.Changes {
 		fmt.Fprintf(&b, "  %s\n", clean(c))
+	}
+	if r.Note != "" {
+		fmt.Fprintln(&b, clean(r.Note))
 	}
 	_, err := io.WriteString(out, b.String())
 	return err

@@ -9,8 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"roost"
-	"roost/internal/config"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/upgrade"
 	"roost/internal/serve"
@@ -69,9 +67,7 @@ func (s *source) serve(cmd *cobra.Command, o serve.Options, parent *upgrade.Pare
 	if err != nil {
 		return err
 	}
-	if s.file != "" {
-		o.Load = func() (*roost.Config, config.Diagnostics, error) { return config.Load(s.file) }
-	}
+	o.Load, o.FromFlags = s.read, s.file == ""
 	o.LogTo, o.Inherited, o.Parent, o.Program = cmd.ErrOrStderr(), inherited, parent, &upgrade.Options{}
 	if !serve.AwaitStore(cmd.Context(), cfg, o) {
 		return nil

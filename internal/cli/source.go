@@ -48,8 +48,6 @@ func (s *source) register(fs *pflag.FlagSet) {
 // load reads the configuration and prints its diagnostics. If they include errors, the returned
 // failure has no message of its own.
 func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*roost.Config, error) {
-	var cfg *roost.Config
-	var diags config.Diagnostics
 	if s.file != "" {
 		var clash []string
 		mine := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -62,20 +60,28 @@ func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*roost.Config, error
 		if len(clash) > 0 {
 			return nil, usage("%s cannot be used with -c: put all settings in the file", strings.Join(clash, ", "))
 		}
-		var err error
-		if cfg, diags, err = config.Load(s.file); err != nil {
-			return nil, &failure{code: exitUsage, err: err}
-		}
 	} else {
 		if !fs.Changed("nodes") {
 			return nil, usage("give --nodes host:port,... or a configuration file with -c")
 		}
 		s.flags.HomesSet = fs.Changed("homes")
-		cfg, diags = config.FromFlags(s.flags)
+	}
+	cfg, diags, err := s.read()
+	if err != nil {
+		return nil, &failure{code: exitUsage, err: err}
 	}
 	diags.Text(stderr)
 	if diags.Failed() {
 		return nil, &failure{code: exitFail}
 	}
 	return cfg, nil
+}
+
+// read builds the configuration from the file or the flags, and the files that they name.
+func (s *source) read() (*roost.Config, config.Diagnostics, error) {
+	if s.file != "" {
+		return config.Load(s.file)
+	}
+	cfg, diags := config.FromFlags(s.flags)
+	return cfg, diags, nil
 }

@@ -24,6 +24,8 @@ import (
 	"syscall"
 	"time"
 
+	"go.yaml.in/yaml/v4"
+
 	"roost"
 )
 
@@ -128,6 +130,11 @@ func parse(name string, text []byte, w system) (*roost.Config, Diagnostics) {
 	if root == nil {
 		return nil, d.found
 	}
+	return d.decode(root)
+}
+
+// decode is like config, but on an error also records the files that the configuration names.
+func (d *decoder) decode(root *yaml.Node) (*roost.Config, Diagnostics) {
 	named := d.noteFiles()
 	cfg, found := d.config(root)
 	if cfg == nil {

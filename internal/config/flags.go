@@ -126,7 +126,7 @@ func fromFlags(f Flags, w system) (*roost.Config, Diagnostics) {
 		d.add(Diagnostic{Code: CodeMissing, Path: given, Message: "needs " + missing + " too"})
 		f.TLSCert, f.TLSKey = "", ""
 	}
-	return d.config(d.document(f))
+	return d.decode(d.document(f))
 }
 
 // document builds the YAML document equivalent to f.

@@ -28,12 +28,14 @@ const (
 
 // Codes for reload errors that are not mistakes in the file itself.
 const (
-	codeNoFile     = "no_file"
 	codeUnreadable = "unreadable"
 	codeRestart    = "needs_restart"
 	codeUnusable   = "unusable" // on this machine at this time
 	codeNotNow     = "not_now"
 )
+
+// noFileNote is the note on the reload of a balancer that was started with flags.
+const noFileNote = "there is no configuration file: the balancer was started with flags, so a reload rereads only the files that they name, such as certificates"
 
 // Reload rereads the configuration and applies it. With dry, it only reports what would change. A
 // configuration with any error changes nothing. If by is ByFile and the configuration is the one
@@ -82,6 +84,9 @@ func (b *Balancer) complete(r api.Reload) api.Reload {
 	if !r.OK || r.Changes == nil {
 		r.Changes = []string{}
 	}
+	if b.o.FromFlags || b.o.Load == nil {
+		r.Note = noFileNote
+	}
 	return r
 }
 
@@ -89,8 +94,7 @@ func (b *Balancer) complete(r api.Reload) api.Reload {
 // returned configuration is nil, and missed lists the files that may have caused them.
 func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string) {
 	if b.o.Load == nil {
-		return nil, api.Reload{Errors: []roost.Mistake{{Code: codeNoFile,
-			Message: "the configuration came from flags, so there is no file to read again", Fix: "start with -c FILE, or change nodes, pins and weights through the API"}}}, nil
+		return b.copyConfig(), r, nil
 	}
 	cfg, diags, err := b.o.Load()
 	if err != nil {
@@ -109,8 +113,18 @@ func (b *Balancer) readConfig() (_ *roost.Config, r api.Reload, missed []string)
 	r.Changes = changes.Between(was, cfg)
 	if len(r.Changes) == 0 && cfg.Digest != was.Digest {
 		r.Changes = []string{"no setting changed, only the file's text or a file that it references"}
+		if b.o.FromFlags {
+			r.Changes = []string{"no setting changed, only a file that a flag names"}
+		}
 	}
 	return cfg, r, nil
+}
+
+// copyConfig returns a copy of the configuration in use that can be passed to apply.
+func (b *Balancer) copyConfig() *roost.Config {
+	cfg := *b.config()
+	cfg.Listeners = slices.Clone(cfg.Listeners) // requests still read the original slice
+	return &cfg
 }
 
 // restartMistakes returns errors for changes that a running process cannot apply.
@@ -165,6 +179,7 @@ func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
 		}
 		if err == nil {
 			b.install(next)
+			next.rereadCertificates()
 			b.services.Finish(b.support.ctx)
 			b.storage.Settle(b.support.ctx)
 			return nil
@@ -177,6 +192,17 @@ func (b *Balancer) apply(cfg *roost.Config) []roost.Mistake {
 		ms = append(ms, roost.Mistake{Path: p.path, Code: codeUnusable, Message: p.err.Error()})
 	}
 	return ms
+}
+
+// rereadCertificates rereads the TLS files of all listeners. They are also watched, but some file
+// systems report no changes, and an operator expects a reload to take effect at once.
+func (p *pendingConfig) rereadCertificates() {
+	for _, l := range p.listeners {
+		l.tls.Reread()
+	}
+	for _, l := range p.admin {
+		l.tls.Reread()
+	}
 }
 
 // logReload records the result of a reload in the status, metrics and log.
@@ -194,6 +220,9 @@ func (b *Balancer) logReload(by string, r api.Reload) {
 	if !r.OK {
 		b.log.Error("reload failed; the previous configuration stays in use", "by", by, "mistakes", len(r.Errors), "digest", r.Digest)
 		return
+	}
+	if r.Note != "" {
+		b.log.Info("reload: " + r.Note)
 	}
 	for _, c := range r.Changes {
 		b.log.Info("reload: " + c)

@@ -235,14 +235,29 @@ func TestDryReloadReportsChangesWithoutApplyingThem(t *testing.T) {
 	refused(t, b)
 }
 
-func TestAConfigurationFromFlagsHasNothingToReload(t *testing.T) {
+func TestReloadWithoutFileRereadsCertificates(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
-	lb := start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\n", node),
-		testOptions{before: func(b *Balancer) { b.o.Load = nil }})
-	if r := lb.Reload(t.Context(), BySignal, false); r.OK || r.Errors[0].Code != codeNoFile {
+	ca, file := pkitest.New(t, "ca"), filepath.Join(t.TempDir(), "both.pem")
+	issue := func(name string) {
+		leaf := ca.Issue(t, nil, name)
+		if err := os.WriteFile(file, slices.Concat(leaf.PEM, leaf.KeyPEM), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	issue("old.example.com")
+	lb := start(t, fmt.Sprintf(`listeners: { web: { address: "127.0.0.1:0", tls: true } }
+tls: { certificates: [ { cert: %s, key: %[1]s } ] }
+pools: { fn: { nodes: [ %s ] } }
+`, file, node), testOptions{before: func(b *Balancer) { b.o.Load = nil }})
+	issue("new.example.com")
+	if r := lb.Reload(t.Context(), BySignal, false); !r.OK || r.Note != noFileNote {
 		t.Errorf("reload: %+v", r)
 	}
+	if s := lb.Status(); !s.Reload.OK || len(s.Reload.Warnings) > 0 || s.Listeners[0].Certificates[0].Names[0] != "new.example.com" {
+		t.Errorf("after the reload: %+v, %+v", s.Reload, s.Listeners)
+	}
+	lb.log.await(0, "there is no configuration file")
 }
 
 func TestTheAccessLogMovesToAnotherFileWithoutLosingLines(t *testing.T) {

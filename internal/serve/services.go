@@ -106,9 +106,7 @@ func (b *Balancer) retryServices(ctx context.Context, cfg *roost.Config) {
 			return
 		}
 		if done = b.config() != cfg; !done {
-			again := *cfg
-			again.Listeners = slices.Clone(cfg.Listeners) // requests still read the original slice
-			if done = len(b.apply(&again)) == 0; done {
+			if done = len(b.apply(b.copyConfig())) == 0; done {
 				b.log.Info("services now match the configuration")
 			}
 		}

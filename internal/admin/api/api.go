@@ -138,6 +138,7 @@ type Reload struct {
 	Changes  []string        `json:"changes" doc:"the changes that were or would be made, one line each"`
 	Errors   []roost.Mistake `json:"errors,omitempty" doc:"the errors that prevented the reload"`
 	Warnings []roost.Mistake `json:"warnings,omitempty"`
+	Note     string          `json:"note,omitempty" doc:"set if the balancer has no configuration file, because it was started with flags"`
 }
 
 // Upgrade is the result of an upgrade.
