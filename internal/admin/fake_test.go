@@ -139,6 +139,7 @@ func (f *fake) options() Options {
 			f.keys = append(f.keys, c)
 			return keyring(), f.refuse
 		},
+		Stop: func(context.Context) (api.Stop, error) { return api.Stop{PID: 7}, f.refuse },
 		Upgrade: func(context.Context) (api.Upgrade, error) {
 			return api.Upgrade{Version: "1.2.4", PID: 7, Left: 3}, f.refuse
 		},

@@ -83,6 +83,7 @@ var good = map[string]struct{ target, body string }{
 	"POST /api/v1/reload":                            {"/api/v1/reload?dry_run=true", ""},
 	"POST /api/v1/explain":                           {"/api/v1/explain", `{"url":"/r/app/hello","fields":["X-Org: acme"]}`},
 	"GET /api/v1/events":                             {"/api/v1/events?follow=false", ""},
+	"POST /api/v1/stop":                              {"/api/v1/stop", ""},
 	"POST /api/v1/upgrade":                           {"/api/v1/upgrade", ""},
 }
 

@@ -75,6 +75,9 @@ type Options struct {
 	// Upgrade starts the new binary. If it returns an error, the old process keeps serving. It is
 	// available only over the unix socket, whose users can run the binary anyway.
 	Upgrade func(context.Context) (api.Upgrade, error)
+	// Stop starts a graceful shutdown, and does not wait for it. Like Upgrade, it is available only
+	// over the unix socket.
+	Stop func(context.Context) (api.Stop, error)
 }
 
 // Door holds the access requirements of a listener.

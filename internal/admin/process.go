@@ -11,8 +11,8 @@ import (
 	"roost/internal/admin/api"
 )
 
-// processRoutes registers the routes for configuration, reloads, explanations, upgrades, events and
-// logins.
+// processRoutes registers the routes for configuration, reloads, explanations, upgrades, shutdown,
+// events and logins.
 func (r *router) processRoutes() {
 	add(r, http.MethodGet, "/config", "config", "The configuration in use", r.options.Config != nil, nil,
 		func(context.Context, *noInput) (*answer[api.Config], error) {
@@ -41,6 +41,18 @@ func (r *router) processRoutes() {
 		}, func(op *huma.Operation, needs *operation) {
 			needs.socketOnly = true
 			op.Description = "Available over the unix socket only, because anyone with access to the socket can already run the binary."
+		})
+	add(r, http.MethodPost, "/stop", "stop", "Drain and stop this balancer", r.options.Stop != nil, []int{http.StatusServiceUnavailable},
+		func(ctx context.Context, _ *noInput) (*answer[api.Stop], error) {
+			stop, err := r.options.Stop(ctx)
+			if err != nil {
+				return nil, failed(err, http.StatusInternalServerError, api.CodeInternal)
+			}
+			return &answer[api.Stop]{stop}, nil
+		}, func(op *huma.Operation, needs *operation) {
+			needs.socketOnly = true
+			op.Description = "Starts a graceful shutdown, as SIGTERM does, and responds at once. Processes from before an upgrade stop too. " +
+				"Repeating the request has no further effect. Available over the unix socket only."
 		})
 	r.eventRoute()
 	r.loginRoutes()

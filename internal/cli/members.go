@@ -179,7 +179,7 @@ func leaveCommand() *cobra.Command {
 		Short: "Drain and stop this balancer, and remove it from the cluster",
 		Long: "Leave stops the balancer as SIGTERM does: it drains, and requests in flight finish. The other members then do not\n" +
 			"wait the usual ten minutes for its return. It has to stop, because outside the cluster it would route by outdated\n" +
-			"tables. To restart a balancer, use SIGTERM or your service manager instead.",
+			"tables. To restart a balancer, use 'roost stop' or your service manager instead.",
 		Example: "  roost leave",
 		Args:    arguments(0, 0),
 	}

@@ -20,7 +20,8 @@ func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Balance traffic",
-		Long: "Serve runs the balancer until SIGTERM or Ctrl-C. It then lets requests in flight finish; a second signal aborts them.\n" +
+		Long: "Serve runs the balancer until SIGTERM, Ctrl-C or 'roost stop'. It then lets requests in flight finish; a second signal\n" +
+			"aborts them.\n" +
 			"After SIGTERM, /readyz fails at once, but new connections are accepted for a few more seconds: in Kubernetes for all\n" +
 			"of --drain-delay, elsewhere only while clients keep coming.\n" +
 			"SIGHUP reloads the configuration file; it is also reloaded when it changes. SIGUSR1 reopens the access log after\n" +

@@ -34,7 +34,8 @@ func upgradeCommand() *cobra.Command {
 		if u.Left > 0 {
 			left = fmt.Sprintf("the old process serves %s until they end", human.Count(u.Left, "connection"))
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "version %s is now running as process %d; %s\n", clean(u.Version), u.PID, left)
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "version %s is now running as process %d; %s\nit runs in the background; 'roost stop' stops it\n",
+			clean(u.Version), u.PID, left)
 		return err
 	})
 	return cmd

@@ -11,6 +11,7 @@ import (
 
 	"roost"
 	"roost/internal/admin"
+	"roost/internal/admin/api"
 	"roost/internal/admin/logging"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
@@ -26,16 +27,18 @@ var errAwaitingStore = errors.New("waiting for the shared database")
 // Meanwhile client connections are refused, so that an upstream load balancer sends them elsewhere.
 // The admin listener reports that the process is alive and why it is not ready.
 //
-// AwaitStore returns false if ctx is done first. Otherwise call Open next, which reports any other
-// problems.
+// AwaitStore returns false if ctx is done or an operator stops the balancer first. Otherwise call
+// Open next, which reports any other problems.
 func AwaitStore(ctx context.Context, cfg *roost.Config, o Options) bool {
 	if o.Parent != nil {
 		return true // in an upgrade, the old process keeps serving if this one fails
 	}
 	log := slog.New(logging.New(o.LogTo, cfg.Log))
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	doors := newGroup(make(chan error, 1))
 	defer doors.end()
-	open := sync.OnceFunc(func() { openWaitingAdmin(doors, cfg, o, log) })
+	open := sync.OnceFunc(func() { openWaitingAdmin(doors, cfg, o, log, stop) })
 	waited := false
 	tell := func(state string) {
 		if err := systemd.Notify(state); err != nil {
@@ -55,7 +58,7 @@ func AwaitStore(ctx context.Context, cfg *roost.Config, o Options) bool {
 
 // openWaitingAdmin opens the admin listeners so that operators and monitors can find out why the
 // balancer is not serving. The wait does not depend on them, so errors are only logged.
-func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger) {
+func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger, stop func()) {
 	var token admin.Token
 	if cfg.State != "" {
 		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
@@ -71,6 +74,10 @@ func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger) 
 	}
 	started := time.Now()
 	server := admin.New(admin.Options{Settings: func() roost.Admin { return cfg.Admin }, Token: func() admin.Token { return token }, Log: log,
+		Stop: func(context.Context) (api.Stop, error) {
+			stop()
+			return api.Stop{PID: os.Getpid(), Started: started, Systemd: systemd.Manages()}, nil
+		},
 		Ready: func() error { return errAwaitingStore }, Status: func() roost.Status {
 			kind, _, _ := strings.Cut(cfg.Store, ":")
 			return roost.Status{Version: o.Version, Started: started, Config: cfg.Digest.String(), Store: roost.StoreStatus{Kind: kind, Fault: errAwaitingStore.Error()},

@@ -69,3 +69,19 @@ func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 	}
 	start(t, conf, testOptions{}).log.await(0, "starting from the local copy")
 }
+
+func TestStopEndsTheWaitForTheSharedDatabase(t *testing.T) {
+	t.Parallel()
+	dir := state(t)
+	lb := &testBalancer{t: t, file: filepath.Join(t.TempDir(), "roost.yaml"), log: newLogLines(t)}
+	lb.write(fmt.Sprintf("pools: { fn: { nodes: [ a:1 ] } }\nstate: %s\nadmin: { listen: off }\nstore: postgres://roost@%s/roost\n", dir, porttest.Free(t)))
+	cfg, there := lb.load(), make(chan bool, 1)
+	go func() { there <- AwaitStore(t.Context(), cfg, Options{LogTo: lb.log}) }()
+	lb.log.await(0, "waiting for the shared database")
+	if status := overSocket(t, dir+"/roost.sock").do("POST", "/api/v1/stop", "", nil); status != 200 {
+		t.Fatalf("status %d", status)
+	}
+	if <-there {
+		t.Error("AwaitStore reports that the database is reachable")
+	}
+}

@@ -56,7 +56,7 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	b := &Balancer{o: o, startConfig: cfg, logs: logging.New(o.LogTo, cfg.Log), changeLock: make(changeLock, 1),
 		lifecycle: lifecycle{started: time.Now(), failed: broken, watchesFiles: o.Load != nil, support: newGroup(broken), traffic: newGroup(broken), replaced: make(chan struct{})}}
 	b.o.Drain, b.o.UpgradeDrain = cmp.Or(o.Drain, DefaultDrain), cmp.Or(o.UpgradeDrain, DefaultUpgradeDrain)
-	b.left, b.leave = context.WithCancel(context.Background())
+	b.endRequested, b.requestEnd = context.WithCancel(context.Background())
 	b.ending, b.end = context.WithCancel(context.Background())
 	b.hurried, b.hurry = context.WithCancel(context.Background())
 	b.undelayed, b.skipDelay = context.WithCancel(context.Background())
@@ -178,7 +178,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Counters: b.metrics, Lookups: b.engine.FailingLookups, Services: b.services.List, ServiceLogs: b.services.Logs})
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Node: config.NodeWithPorts, Change: b.Change,
-		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
+		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
 		Services: b.services.List, AskService: b.services.Ask, ServiceLogs: b.services.Logs, View: b.view.View, FollowView: b.view.Follow}
 	if !b.peers.Alone() {
 		o.Join, o.Forget, o.Keyring, o.ChangeKeyring = b.peers.Join, b.peers.Forget, b.peers.Keyring, b.peers.ChangeKeyring

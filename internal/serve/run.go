@@ -116,7 +116,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 	case <-b.replaced:
 		return b.drainAfterUpgrade(ctx)
 	case <-ctx.Done():
-	case <-b.left.Done():
+	case <-b.endRequested.Done():
 	case err := <-b.failed:
 		b.log.Error("a component of the balancer failed; draining", "error", err)
 	}
@@ -133,12 +133,20 @@ func (b *Balancer) wait(ctx context.Context) error {
 	b.stopChanges()
 	b.delayDrain(last, began)
 	b.log.Info("new connections are refused from now on")
-	defer b.saveHistory(b.support.ctx)
-	if cut := b.endConnections(last, b.engine.Drain); cut != nil {
+	cut := b.endConnections(last, b.engine.Drain)
+	if cut != nil {
 		b.log.Warn("drain deadline passed", "error", cut)
+	} else {
+		b.log.Info("drained")
+	}
+	b.saveHistory(b.support.ctx)
+	switch {
+	case b.stopped.Load():
+		b.awaitOlder(began)
+		return nil // after a failure status, a service manager would restart the balancer
+	case cut != nil:
 		return fmt.Errorf("%w: %w", ErrCut, cut)
 	}
-	b.log.Info("drained")
 	return nil
 }
 
@@ -169,7 +177,7 @@ func (b *Balancer) Leave(ctx context.Context) error {
 	if err := b.control.Handle(ctx, control.Leaving{}); err != nil {
 		return errEnding
 	}
-	b.leave()
+	b.requestEnd()
 	return nil
 }
 

@@ -100,7 +100,8 @@ const DefaultDrainDelay = 5 * time.Second
 // enough for WebSockets that last a working day, and keeps old processes from accumulating forever.
 const DefaultUpgradeDrain = 24 * time.Hour
 
-// ErrCut is returned by Run when the drain deadline cut off requests or tunnels.
+// ErrCut is returned by Run when the drain deadline cut off requests or tunnels, unless Stop began
+// the shutdown.
 var ErrCut = errors.New("drain deadline passed with connections still open")
 
 // Run serves cfg until ctx is done, and then drains. It returns early with an error if the balancer
@@ -169,6 +170,7 @@ type lifecycle struct {
 	failed  <-chan error // receives the first failure of a component
 
 	draining     atomic.Bool
+	stopped      atomic.Bool   // Stop was called
 	upgrading    atomic.Bool   // stays set after a successful upgrade
 	replaced     chan struct{} // closed when another process has taken over
 	watchesFiles bool          // reload when configuration files change
@@ -179,12 +181,12 @@ type lifecycle struct {
 
 	// Each context is canceled by the function below it:
 	//
-	//	left       when an operator makes the balancer leave the cluster
-	//	ending     when Run begins to shut down
-	//	hurried    when the drain is aborted
-	//	undelayed  when the drain delay must be skipped
-	left, ending, hurried, undelayed context.Context
-	leave, end, hurry, skipDelay     context.CancelFunc
+	//	endRequested  when an operator stops the balancer, or makes it leave the cluster
+	//	ending        when Run begins to shut down
+	//	hurried       when the drain is aborted
+	//	undelayed     when the drain delay must be skipped
+	endRequested, ending, hurried, undelayed context.Context
+	requestEnd, end, hurry, skipDelay        context.CancelFunc
 
 	visits visits
 }

@@ -148,6 +148,15 @@ type Upgrade struct {
 	Left    int64  `json:"left" doc:"connections that the previous process continues to serve until they close"`
 }
 
+// Stop describes a balancer that has begun to shut down.
+type Stop struct {
+	PID         int       `json:"pid"`
+	Started     time.Time `json:"started" doc:"start time of the process, as in its status"`
+	Connections int64     `json:"connections" doc:"client connections that are still open, including those of older processes"`
+	Older       int       `json:"older" doc:"processes from before an upgrade that are stopped too"`
+	Systemd     bool      `json:"systemd" doc:"whether systemd runs the balancer, and so may start it again"`
+}
+
 // Join lists addresses at which to look for other balancers.
 type Join struct {
 	Addresses []string `json:"addresses" minItems:"1" maxItems:"64" example:"lb2.internal:7946" doc:"gossip addresses (host:port) of members; one address per cluster is enough"`

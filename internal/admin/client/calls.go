@@ -277,6 +277,12 @@ func (c *Client) Upgrade(ctx context.Context) (*api.Upgrade, error) {
 	return &u, c.call(ctx, slowTimeout, http.MethodPost, "/upgrade", nil, &u)
 }
 
+// Stop starts a graceful shutdown of the balancer, and does not wait for it.
+func (c *Client) Stop(ctx context.Context) (*api.Stop, error) {
+	var s api.Stop
+	return &s, c.call(ctx, callTimeout, http.MethodPost, "/stop", nil, &s)
+}
+
 func get[T any](ctx context.Context, c *Client, path string) (*T, error) {
 	var t T
 	if err := c.call(ctx, callTimeout, http.MethodGet, path, nil, &t); err != nil {

@@ -1,6 +1,6 @@
 // Package systemd reports the state of the process to the service manager (sd_notify(3)).
 //
-// All functions do nothing unless NOTIFY_SOCKET is set, as it is by systemd and compatible
+// Notifications are not sent unless NOTIFY_SOCKET is set, as it is by systemd and compatible
 // managers. No call takes longer than a second.
 //
 // After Reloading, the manager waits for Ready, so call Ready even if the reload failed.
@@ -18,6 +18,9 @@ import (
 // sendTimeout is the write timeout for a message, so that a manager with a full queue cannot delay
 // traffic.
 const sendTimeout = time.Second
+
+// Manages reports whether a service manager started this process and receives its notifications.
+func Manages() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
 
 // Ready reports that the process is serving, after startup or a reload.
 func Ready() error { return Notify("READY=1") }
