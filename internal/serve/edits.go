@@ -399,9 +399,11 @@ func (b *Balancer) List(ctx context.Context, l roost.Listing) error {
 		return err
 	}
 	defer b.unlockChanges()
+	before, _ := b.reminders()
 	if err := b.control.List(b.support.ctx, l); err != nil {
 		return err
 	}
+	b.logReminders(before)
 	b.storage.Settle(b.support.ctx)
 	return nil
 }

@@ -67,7 +67,9 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	}
 	b.logNotifyError(systemd.Reloading())
 	if cfg != nil && len(r.Errors) == 0 {
+		before, _ := b.reminders()
 		r.Errors = b.apply(cfg)
+		b.logReminders(before)
 		if slices.ContainsFunc(r.Errors, concernsFiles) {
 			b.retry.set(filesOf(cfg))
 		}

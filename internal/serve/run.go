@@ -95,6 +95,7 @@ func (b *Balancer) start() error {
 	b.o.Inherited.Own()
 	b.install(b.pending)
 	b.pending = nil
+	b.logReminders(nil)
 	b.support.start("render", func(context.Context) error { b.rendered.Run(b.hurried); return nil })
 	context.AfterFunc(b.ending, b.rendered.Stop)
 	b.changeLock.unlock() // locked by Open, so that changes wait for startup

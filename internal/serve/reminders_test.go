@@ -1,0 +1,57 @@
+package serve
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"roost"
+)
+
+func TestStoredEditsAreLoggedWhenTheyTakeEffectAgain(t *testing.T) {
+	t.Parallel()
+	state := t.TempDir()
+	conf := func(nodes string) string {
+		return fmt.Sprintf(`state: %s
+admin: off
+listeners: { web: { address: "127.0.0.1:0" } }
+pools: { fn: { nodes: [ %s ], health: { probe: none } } }
+`, state, nodes)
+	}
+	const a, both = `"a=unix:/none/a"`, `"a=unix:/none/a", "b=unix:/none/b"`
+	const undrain, remove = `undo="roost nodes undrain b"`, `undo="roost nodes rm api`
+	lb := start(t, conf(both), testOptions{})
+	changes := []roost.Change{roost.SetHold{Pool: "fn", Node: "b", Hold: roost.Hold{Kind: roost.Draining}}}
+	for i := range maxReminders + 2 {
+		name := fmt.Sprint("api", i)
+		changes = append(changes, roost.AddNode{Pool: "fn", Node: roost.Node{ID: roost.NodeID(name), Addr: "unix:/none/" + name, Weight: roost.WeightOne}})
+	}
+	for _, c := range changes {
+		if _, err := lb.Change(t.Context(), c, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := func(when string, undrains, removes int) {
+		t.Helper()
+		if log := lb.log.String(); strings.Count(log, undrain) != undrains || strings.Count(log, remove) != removes {
+			t.Errorf("%s: want %d lines about the drain and %d about added nodes", when, undrains, removes)
+		}
+	}
+	reload := func(nodes string) {
+		t.Helper()
+		lb.write(conf(nodes))
+		if r := lb.Reload(t.Context(), BySignal, false); !r.OK {
+			t.Fatalf("reload: %+v", r)
+		}
+	}
+	reload(both)
+	reload(a)
+	check("before the node returns", 0, 0)
+	reload(both)
+	check("after the node returns", 1, 0)
+	lb.end()
+
+	lb = start(t, conf(both), testOptions{})
+	check("after a restart", 1, maxReminders)
+	lb.log.await(0, `added through the API" nodes=2`)
+}
