@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"roost/internal/format/human"
 )
 
 // Network provides a member's sockets: packets for messages that may be lost and streams for the
@@ -44,7 +46,7 @@ func (n Network) open(address string) (net.PacketConn, net.Listener, error) {
 	for range binds {
 		streams, err := n.Listen(address)
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, human.ExplainPrivilegedPort(err, address)
 		}
 		packets, err := n.ListenPacket(streams.Addr().String())
 		if err == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
@@ -16,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"roost"
+	"roost/internal/format/human"
 )
 
 const (
@@ -80,6 +82,9 @@ func Listen(f *File, name string, keys []roost.Secret, log *slog.Logger) (m *Mem
 	}
 	sockets, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{f.Bind.Addr().String()}, BindPort: int(f.Bind.Port()), Logger: c.Logger})
 	if err != nil {
+		if strings.HasSuffix(err.Error(), fs.ErrPermission.Error()) { // memberlist does not wrap the cause
+			err = human.ExplainPrivilegedPort(fmt.Errorf("listen on %s: %w", f.Bind, fs.ErrPermission), f.Bind.String())
+		}
 		return nil, fmt.Errorf("bind-address, port: %w", err)
 	}
 	c.Transport, m.hangUp = newTransport(sockets)

@@ -1,4 +1,4 @@
-// Package human formats numbers, sizes and durations for people to read.
+// Package human formats numbers, sizes, durations and common errors for people to read.
 //
 // Several functions format the same kind of value with different rounding or units. Their results
 // appear in command output, logs and the API, so replacing one with another is a visible change.

@@ -20,6 +20,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"roost/internal/format/human"
 )
 
 const (
@@ -32,9 +34,6 @@ const (
 	// socketMode allows only the owner and group to connect, because the socket gives access to
 	// every pool.
 	socketMode fs.FileMode = 0o660
-	// firstUnprivileged is the first port that any user may listen on (ip_unprivileged_port_start's
-	// default).
-	firstUnprivileged = 1024
 )
 
 // maxUnixPath is the maximum length of a unix socket path: the size of sun_path without its final
@@ -65,15 +64,14 @@ func openTCP(address string) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; want host:port, :port, [v6]:port or unix:/path", systemError(err))
 	}
-	n, err := strconv.ParseUint(port, 10, 16)
-	if err != nil {
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		return nil, fmt.Errorf("port %q is not a number from 0 to 65535", port)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	ln, err := listenConfig(nil).Listen(ctx, "tcp", address)
 	if err != nil {
-		return nil, explain(err, n)
+		return nil, explain(err, address)
 	}
 	return newLazyListener(ln)
 }
@@ -88,16 +86,14 @@ func listenConfig(control func(network, address string, c syscall.RawConn) error
 }
 
 // explain adds advice for the operator to a system error.
-func explain(err error, port uint64) error {
+func explain(err error, address string) error {
 	switch err = systemError(err); {
-	case errors.Is(err, fs.ErrPermission) && 0 < port && port < firstUnprivileged:
-		return fmt.Errorf("%w; ports below %d need CAP_NET_BIND_SERVICE", err, firstUnprivileged)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w by another process", err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%w; no interface of this machine has that address", err)
 	}
-	return err
+	return human.ExplainPrivilegedPort(err, address)
 }
 
 func openUnix(path string) (net.Listener, error) {

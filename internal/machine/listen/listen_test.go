@@ -94,13 +94,14 @@ func TestOpenErrorsNameTheCause(t *testing.T) {
 
 func TestAPrivilegedPortIsExplained(t *testing.T) {
 	denied := &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", syscall.EACCES)}
-	for port, want := range map[uint64]string{
-		80:   "permission denied; ports below 1024 need CAP_NET_BIND_SERVICE",
-		8080: "permission denied",
-	} {
-		if err := explain(denied, port); err.Error() != want || !errors.Is(err, fs.ErrPermission) {
-			t.Errorf("port %d: %q, want %q", port, err, want)
+	err := explain(denied, "[::1]:80")
+	for _, want := range []string{"permission denied; ", "a higher port", "CAP_NET_BIND_SERVICE", "ip_unprivileged_port_start=80"} {
+		if !strings.Contains(err.Error(), want) || !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("%q lacks %q", err, want)
 		}
+	}
+	if err := explain(denied, ":8080"); err != syscall.EACCES {
+		t.Errorf("port 8080: %v", err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"roost/internal/format/human"
 	"roost/internal/services/launch"
 )
 
@@ -202,8 +203,5 @@ func (s *socket) close() {
 }
 
 func listenError(text string, err error) error {
-	if errors.Is(err, unix.EACCES) {
-		return fmt.Errorf("listen on %s: %w; ports below 1024 need root or CAP_NET_BIND_SERVICE", text, err)
-	}
-	return fmt.Errorf("listen on %s: %w", text, err)
+	return fmt.Errorf("listen on %s: %w", text, human.ExplainPrivilegedPort(err, text))
 }
