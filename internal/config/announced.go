@@ -105,7 +105,7 @@ func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, d
 // token reads the secret that signs announcements. It normalizes encoding and whitespace, so that
 // agents and balancers get the same secret however their files were saved.
 func (d *decoder) token(v value) roost.Secret {
-	file, ok := d.readWatchedFile(v, "the token")
+	file, ok := d.readSecretFile(v, "the token")
 	if !ok {
 		return nil
 	}

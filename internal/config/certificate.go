@@ -22,6 +22,7 @@ func (d *decoder) checkCertificate(cert, key, ocsp value, f roost.CertFile) {
 	if err != nil || keyErr != nil {
 		return
 	}
+	d.checkPrivate(key, f.Key)
 	leaf := d.keyPair(cert, key, certFile, keyFile)
 	if leaf == nil || f.OCSP == "" {
 		return
@@ -69,7 +70,7 @@ func (d *decoder) checkDates(v value, leaf *x509.Certificate) {
 
 // secret reads an HMAC secret.
 func (d *decoder) secret(v value) []route.VerifyKey {
-	file, ok := d.readWatchedFile(v, "the secret")
+	file, ok := d.readSecretFile(v, "the secret")
 	if !ok {
 		return nil
 	}

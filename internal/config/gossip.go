@@ -203,7 +203,7 @@ func (g *gossipDraft) readKeys(d *decoder, v value, conf *roost.Gossip) {
 	}
 	d.oneOrMore(v, maxGossipKeys, func(v value) {
 		g.keyed = true
-		if text, ok := d.readWatchedFile(v, "the key"); ok {
+		if text, ok := d.readSecretFile(v, "the key"); ok {
 			g.addKeys(d, v, conf, "the file", text)
 			v.addComment("the key in the file is not shown")
 		}
@@ -254,9 +254,9 @@ func (g *gossipDraft) check(d *decoder, cfg *roost.Config) {
 	if g.keyed || shared(cfg.Store) || hasBucket(&cfg.Gossip) || cfg.Store == "" {
 		return
 	}
-	at, fix := g.at, "make one with 'roost keygen > gossip.key', copy the file to every balancer, and write key: gossip.key"
+	at, fix := g.at, "make one with '(umask 077; roost keygen > gossip.key)', copy the file to every balancer, and write key: gossip.key"
 	if d.flags != nil {
-		fix = "make one with 'roost keygen > gossip.key', copy the file to every balancer, and give --gossip-key gossip.key"
+		fix = "make one with '(umask 077; roost keygen > gossip.key)', copy the file to every balancer, and give --gossip-key gossip.key"
 	}
 	d.fail(at, CodeMissing, fix, "balancers that join each other need a shared gossip key")
 }

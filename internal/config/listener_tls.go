@@ -80,6 +80,8 @@ func (d *decoder) readTicketKey(v value, t *roost.TLS) {
 	}
 	if err != nil {
 		d.fail(v, CodeFile, "", "the ticket key cannot be used: %v", err)
+	} else {
+		d.checkPrivate(v, name)
 	}
 	v.addComment("the key in the file is not shown")
 	t.TicketKeys = append(t.TicketKeys, name)

@@ -70,7 +70,7 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 			doc: "The client certificate for nodes that ask for one (mTLS), and its chain, PEM or DER."},
 		setting{name: "key", kind: "file", read: func(v value) {
 			key = v
-			t.Key, _ = d.readWatchedFile(v, "the key")
+			t.Key, _ = d.readSecretFile(v, "the key")
 			v.addComment("the key in the file is not shown")
 		}, doc: "The private key of `cert`, PEM or DER."},
 		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
@@ -93,7 +93,10 @@ func (d *decoder) readNodeTLSSettings(v value, t *roost.NodeTLS) {
 // readWatchedFile reads a file that counts as part of the configuration, so that changing it
 // triggers a reload.
 func (d *decoder) readWatchedFile(v value, what string) ([]byte, bool) {
-	name := d.fileName(v)
+	return d.readAndWatch(v, d.fileName(v), what)
+}
+
+func (d *decoder) readAndWatch(v value, name, what string) ([]byte, bool) {
 	if name == "" {
 		return nil, false
 	}
