@@ -106,6 +106,7 @@ func agentCommand() *cobra.Command {
 			f.Nodes = nil
 		}
 		f.State, f.Admin = "off", "off"
+		f.Listen = []string{":0"}         // the agent has no listener, so the default must not conflict with a node
 		cfg, diags := config.FromFlags(f) // parse nodes and gossip flags as 'roost serve' does
 		diags = slices.DeleteFunc(diags, func(g config.Diagnostic) bool { return g.Code == config.CodeEmptyPool })
 		if service.Domains != nil {

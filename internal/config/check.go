@@ -37,6 +37,10 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 		d.warn(f.tlsAt, CodeUnusedTLS, "write tls: true in a listener", "no listener uses these certificates: each uses clear text or has its own")
 	}
 	cfg := f.config(roost.Digest(d.digest.Sum(nil)))
+	d.checkLoops(f, cfg)
+	if d.found.Failed() {
+		return nil, d.found.sorted()
+	}
 	cfg.Files = d.files
 	for i := range cfg.Listeners {
 		s := &cfg.Listeners[i].Settings

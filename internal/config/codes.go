@@ -28,6 +28,7 @@ const (
 	CodeForbidden     Code = "forbidden"      // an address, method or protocol is not allowed in this setting
 	CodeFile          Code = "file"           // a file, such as a certificate or key, cannot be read or used
 	CodeConflict      Code = "conflict"       // two settings conflict
+	CodeLoop          Code = "loop"           // a node is one of the balancer's own listeners, and requests would return to it; a warning if there are other nodes
 	CodeEmptyPool     Code = "empty_pool"     // warning: a pool has no nodes
 	CodeUnusedPool    Code = "unused_pool"    // warning: no route uses a pool
 	CodeIdleService   Code = "idle_service"   // warning: no listener or pool uses a service

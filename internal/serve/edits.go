@@ -147,6 +147,9 @@ func (b *Balancer) change(ctx context.Context, c roost.Change, check func() erro
 		if err != nil || next == b.edits.stored {
 			return b.edits.stored.Rev, err
 		}
+		if err := b.checkLoop(c, next); err != nil {
+			return 0, err
+		}
 		err = b.saveEdits(next)
 		if made, ok := errors.AsType[*roost.ChangeError](err); ok && made.Code == roost.CodeRevMoved && b.sharesStore && time.Now().Before(deadline) {
 			continue // retry on top of the conflicting change

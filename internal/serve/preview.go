@@ -16,6 +16,9 @@ func (b *Balancer) Preview(ctx context.Context, c roost.Change) (api.Changed, er
 		return api.Changed{}, err
 	}
 	t, err := b.control.Try(ctx, withTime(c, time.Now()))
+	if err == nil && t.Next != t.Edits {
+		err = b.checkLoop(c, t.Next)
+	}
 	if err != nil {
 		return api.Changed{}, err
 	}

@@ -65,6 +65,17 @@ func (o *Order) Before(i int, host string) iter.Seq[int] {
 	}
 }
 
+// Covering returns the first of routes that matches all requests that m matches, or nil. If m has
+// several hosts, only the first is considered.
+func Covering(routes []*roost.Route, m *roost.Match) *roost.Route {
+	for _, rt := range routes {
+		if (matchesHost(rt.Match.Host, m.Host) || matchesAny(rt.Match.Hosts, m.Host)) && covers(&rt.Match, m) {
+			return rt
+		}
+	}
+	return nil
+}
+
 // covers reports whether a matches every request that b matches, ignoring hosts.
 func covers(a, b *roost.Match) bool {
 	return coversMethods(a.Methods, b.Methods) && coversFields(a.Fields, b.Fields) && (a.Text == "" || b.Text != "" && coversPath(a.Path, b.Path))

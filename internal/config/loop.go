@@ -1,0 +1,213 @@
+package config
+
+// A node may be one of the balancer's own listeners. That is a useful chain if the listener routes
+// the request to another pool, and a loop if the request comes back to the same node.
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"roost"
+	"roost/internal/traffic/route"
+)
+
+// nodeRef identifies a node by its indexes in Config.Pools and in the pool's nodes.
+type nodeRef struct{ pool, node int }
+
+// loopFinder finds the nodes that lead requests in a circle. It does not resolve host names.
+type loopFinder struct {
+	cfg      *roost.Config
+	machine  string              // host name
+	ownIPs   func() []netip.Addr // addresses of the machine's interfaces
+	byPort   map[string][]int    // indexes of listeners, by port or socket path
+	pools    map[roost.PoolID]int
+	hopCache map[poolPort][]hop
+}
+
+// poolPort is the destination of a route.
+type poolPort struct {
+	pool roost.PoolID
+	port string
+}
+
+// hop is a node that is the listener with the index to.
+type hop struct {
+	nodeRef
+	to int
+}
+
+// findLoops returns the nodes that send requests in a circle, each with the listener that it is.
+func findLoops(cfg *roost.Config, w *system) map[nodeRef]*roost.Listener {
+	f := &loopFinder{cfg: cfg, machine: lowerASCII(w.machine), ownIPs: func() []netip.Addr { return nil },
+		byPort: map[string][]int{}, pools: map[roost.PoolID]int{}, hopCache: map[poolPort][]hop{}}
+	if w.ownIPs != nil {
+		f.ownIPs = sync.OnceValue(w.ownIPs)
+	}
+	for i := range cfg.Listeners {
+		_, port := splitAddress(cfg.Listeners[i].Address)
+		f.byPort[port] = append(f.byPort[port], i)
+	}
+	for i := range cfg.Pools {
+		f.pools[cfg.Pools[i].ID] = i
+	}
+	loops := map[nodeRef]*roost.Listener{}
+	for _, r := range cfg.Routes {
+		if r != nil && len(f.hops(r)) > 0 {
+			f.follow(r, loops)
+		}
+	}
+	return loops
+}
+
+// follow traces the requests that r matches through the listeners, and adds the nodes on a cycle to
+// loops.
+func (f *loopFinder) follow(r *roost.Route, loops map[nodeRef]*roost.Listener) {
+	next := map[int][]hop{} // by listener
+	var visit func(listener int, seen map[int]bool)
+	visit = func(listener int, seen map[int]bool) {
+		if seen[listener] {
+			return
+		}
+		seen[listener] = true
+		if _, known := next[listener]; !known {
+			next[listener] = f.hops(route.Covering(f.cfg.Listeners[listener].Routes, &r.Match))
+		}
+		for _, h := range next[listener] {
+			visit(h.to, seen)
+		}
+	}
+	reached := map[int]bool{}
+	for _, h := range f.hops(r) {
+		visit(h.to, reached)
+	}
+	for listener := range reached {
+		for _, h := range next[listener] {
+			after := map[int]bool{}
+			visit(h.to, after)
+			if after[listener] {
+				loops[h.nodeRef] = &f.cfg.Listeners[h.to]
+			}
+		}
+	}
+}
+
+// hops returns the nodes that are listeners among those of r's pool and its fallback. r may be nil.
+func (f *loopFinder) hops(r *roost.Route) []hop {
+	if r == nil {
+		return nil
+	}
+	key := poolPort{r.PoolID, r.Port}
+	hops, known := f.hopCache[key]
+	if known {
+		return hops
+	}
+	first, ok := f.pools[r.PoolID]
+	if !ok {
+		return nil
+	}
+	pools := []int{first}
+	if fallback, ok := f.pools[f.cfg.Pools[first].Settings.Fallback]; ok {
+		pools = append(pools, fallback)
+	}
+	for _, i := range pools {
+		p := &f.cfg.Pools[i]
+		for j := range p.Intent.Nodes {
+			n := &p.Intent.Nodes[j]
+			host, port := splitAddress(n.Addr)
+			if named := cmp.Or(n.Ports[r.Port], p.Ports[r.Port]); named != 0 {
+				port = strconv.Itoa(int(named))
+			}
+			for _, to := range f.byPort[port] {
+				if bound, _ := splitAddress(f.cfg.Listeners[to].Address); f.reaches(host, bound) {
+					hops = append(hops, hop{nodeRef{i, j}, to})
+				}
+			}
+		}
+	}
+	f.hopCache[key] = hops
+	return hops
+}
+
+// reaches reports whether a connection to host arrives at a listener on the host bound.
+func (f *loopFinder) reaches(host, bound string) bool {
+	host = strings.TrimSuffix(host, ".")
+	ip, _ := netip.ParseAddr(host)
+	if boundIP, _ := netip.ParseAddr(bound); bound == "" || boundIP.IsUnspecified() {
+		return host == "" || host == "localhost" || host == f.machine || ip.IsLoopback() || slices.Contains(f.ownIPs(), ip)
+	}
+	// A dial to localhost tries both loopback addresses, but a listener binds only the IPv4 one.
+	return host == bound || host == "localhost" && (bound == "127.0.0.1" || bound == "::1") || host == "127.0.0.1" && bound == "localhost"
+}
+
+// splitAddress splits a canonical address. For a unix socket, port is the whole address.
+func splitAddress(address string) (host, port string) {
+	if strings.HasPrefix(address, "unix:") {
+		return "", address
+	}
+	host, port, _ = net.SplitHostPort(address)
+	return host, port
+}
+
+// interfaceIPs returns the addresses of this machine, or none if they cannot be listed.
+func interfaceIPs() (ips []netip.Addr) {
+	all, _ := net.InterfaceAddrs()
+	for _, a := range all {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			ips = append(ips, prefix.Addr())
+		}
+	}
+	return ips
+}
+
+func describeLoop(n *roost.Node, l *roost.Listener) string {
+	return fmt.Sprintf("node %s is this balancer's own listener %s (%s), so requests would loop", quoted(string(n.ID)), l.Name, l.Address)
+}
+
+const loopFix = "use the address of your server, or give the listener another port"
+
+// checkLoops reports nodes that send requests in a circle. That is an error only if there is no
+// other destination, because such a configuration cannot serve any request.
+func (d *decoder) checkLoops(f *configDraft, cfg *roost.Config) {
+	loops := findLoops(cfg, &d.system)
+	if len(loops) == 0 {
+		return
+	}
+	destinations := len(cfg.Services) + len(cfg.Announced) + len(cfg.Render)
+	if cfg.Gossip.Listen != "" { // other members can list nodes
+		destinations++
+	}
+	for i := range cfg.Pools {
+		p := &cfg.Pools[i]
+		destinations += max(1, len(p.Intent.Nodes)+len(p.Sources)) // an empty pool gets its nodes through the API
+		destinations += len(p.UsedPorts)                           // a node may loop on only one of its ports
+	}
+	report := d.warn
+	if destinations == len(loops) {
+		report = d.fail
+	}
+	for i, p := range f.pools {
+		for j := range p.nodes {
+			if l := loops[nodeRef{i, j}]; l != nil {
+				report(p.nodes[j].at, CodeLoop, loopFix, "%s", describeLoop(&p.conf.Intent.Nodes[j], l))
+			}
+		}
+	}
+}
+
+// CheckLoop returns an error if a node of cfg sends requests in a circle through cfg's listeners.
+func CheckLoop(cfg *roost.Config, pool roost.PoolID, node roost.NodeID) error {
+	w := realSystem("")
+	for at, l := range findLoops(cfg, &w) {
+		p := &cfg.Pools[at.pool]
+		if n := &p.Intent.Nodes[at.node]; p.ID == pool && n.ID == node {
+			return fmt.Errorf("%s; %s", describeLoop(n, l), loopFix)
+		}
+	}
+	return nil
+}
