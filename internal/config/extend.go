@@ -230,7 +230,8 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 		d, r := &decoder{valuesLeft: maxValues, bytesLeft: maxText}, &routeDraft{at: value{n: text, effective: &yaml.Node{}}}
 		r.read(d, r.at)
 		if d.checkListeners(r, takers); d.found.Failed() {
-			return nil, d.found[0].Message
+			errs, _ := d.found.Mistakes()
+			return nil, errs[0].Message
 		}
 		pruneEmpty(r.at.effective)
 		r.rt.DefaultKey = app.Key == ""

@@ -312,10 +312,30 @@ func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex roost.Mat
 		d.failSyntax(v, CodeKey, err)
 		return nil
 	}
+	d.checkKeyNames(v, &k)
 	k.Regexp = regex
 	if regex != nil {
 		k.Text += " by regex"
 	}
 	r.rt.Keys = append(r.rt.Keys, k)
 	return &r.rt.Keys[len(r.rt.Keys)-1]
+}
+
+// checkKeyNames warns about a name that looks like an expression, as in {query:room|lower}. Such a
+// name is legal, but requests are unlikely to have it.
+func (d *decoder) checkKeyNames(v value, k *roost.KeyProgram) {
+	for _, op := range k.Ops {
+		operators := "|{("
+		switch op.From {
+		case roost.FromQuery:
+			operators += " =&?,"
+		case roost.FromField, roost.FromCookie, roost.FromJWT, roost.FromJSON, roost.FromMQTT:
+		default:
+			continue
+		}
+		if i := strings.IndexAny(op.Name, operators); i >= 0 {
+			d.warn(v.atOffset(max(0, strings.Index(k.Text, op.Name))+i), CodeKey, "write only the name; regex can select a part of its value",
+				"%q has no special meaning here, so only requests with the literal name %s have a key", op.Name[i], quoted(op.Name))
+		}
+	}
 }
