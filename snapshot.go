@@ -158,7 +158,11 @@ type Live struct {
 	// NextRelease is the earliest time at which a balancer that is shutting down may disconnect the
 	// next of the node's clients.
 	NextRelease atomic.Int64
-	_           [128 - 96]byte
+
+	// DialError is the cause of the last failed connection or TLS handshake. It is stored before the
+	// failure is counted, and package control takes it.
+	DialError atomic.Pointer[string]
+	_         [128 - 104]byte
 
 	Latency Latencies // time until the response head
 	_       [256 - 4*LatencyBuckets]byte

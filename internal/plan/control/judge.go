@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -149,12 +150,21 @@ func (n *node) readPassive() (passive health.Passive, doubled bool) {
 	}
 	switch { // report the most severe failure
 	case passive.ConnectFail > 0:
-	case passive.Broken > 0:
-		passive.LastReason = "connections broke before a response"
+		passive.LastReason = takeDialError(n.live)
+	case passive.Broken > 0: // includes a node that rejects our certificate after the handshake
+		passive.LastReason = cmp.Or(takeDialError(n.live), "connections broke before a response")
 	case passive.Errors > 0:
 		passive.LastReason = "status 500 or more"
 	}
 	return passive, was.doubleEnds == 0 && n.counters.doubleEnds > 0
+}
+
+// takeDialError returns and clears the cause of a node's last failed connection, or returns "".
+func takeDialError(l *roost.Live) string {
+	if cause := l.DialError.Swap(nil); cause != nil {
+		return *cause
+	}
+	return ""
 }
 
 // takeKeys returns and clears a set that requests fill. Most sets are usually empty, so it avoids

@@ -269,3 +269,14 @@ func faultReply(f roost.Fault) LocalReply {
 	}
 	return LocalReply{}
 }
+
+// reportDialError passes Record.Cause on to health tracking if the attempt failed to connect or to
+// complete its TLS handshake. Without health checks, nothing else would report the cause.
+func (x *attempts) reportDialError(fault roost.Fault) {
+	if fault < roost.FaultRefused || fault > roost.FaultTLS || x.Attempt.Live == nil {
+		return
+	}
+	if last := x.Attempt.Live.DialError.Load(); last == nil || *last != x.Record.Cause {
+		x.Attempt.Live.DialError.Store(new(x.Record.Cause)) // the failed dial has already allocated its error
+	}
+}

@@ -237,6 +237,9 @@ func (x *Exchange) appendFields(dst []byte, h *h1.Head, text string) []byte {
 func (x *Exchange) End(stage roost.Stage, fault roost.Fault, cause error, now int64) roost.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
+		if !x.Excused {
+			x.reportDialError(fault)
+		}
 		x.flags.slow = cause == ErrTooSlow
 		if r, ok := cause.(h1.Reason); ok && fault == roost.FaultClientFrames {
 			x.reason = r

@@ -106,6 +106,7 @@ func (x *TCPSession) Failed() LocalReply { return faultReply(x.fault) }
 func (x *TCPSession) End(stage roost.Stage, fault roost.Fault, cause error, now int64) roost.Step {
 	if cause != nil {
 		x.Record.Cause = cause.Error()
+		x.reportDialError(fault)
 	}
 	x.fault, x.Record.Fault = fault, fault
 	o := roost.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: now - x.began}
