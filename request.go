@@ -132,9 +132,10 @@ type (
 // Trace holds the data, in addition to the Record, that is needed to build the spans of a sampled
 // exchange.
 type Trace struct {
-	Parent   SpanID // the client's span; zero if the trace starts here
-	Span     SpanID // span of the whole exchange
-	Flags    byte   // trace flags of traceparent
+	Parent   SpanID     // the client's span; zero if the trace starts here
+	Span     SpanID     // span of the whole exchange
+	Flags    byte       // trace flags of traceparent
+	GRPC     GRPCStatus // set if Roost itself ended a gRPC response; otherwise the last attempt has the status
 	Key      KeyHash
 	Attempts [MaxTries]AttemptSpan // the first Record.Tries entries are valid
 }
@@ -148,4 +149,8 @@ type AttemptSpan struct {
 	Status     uint16 // the node's response status; 0 if there was no response
 	Why        Why
 	Fault      Fault
+	GRPC       GRPCStatus
 }
+
+// GRPCStatus is the status code of a gRPC call plus one. The zero value means that there is none.
+type GRPCStatus uint8

@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 
+	"roost"
 	"roost/internal/traffic/h1"
 	"roost/internal/traffic/redirect"
 )
@@ -18,9 +19,10 @@ type Flow struct {
 	Chunked  bool            // the output uses chunked encoding
 	Stopping bool            // Next stops forwarding at the next message boundary
 
-	trailers bool    // the last chunk was written; trailer fields may follow
-	metadata bool    // the trailers are gRPC metadata, whose names have no HTTP meaning
-	report   *report // receives load reports from trailers; if nil, they are ordinary fields
+	status   roost.GRPCStatus // from the grpc-status field of a gRPC response
+	trailers bool             // the last chunk was written; trailer fields may follow
+	metadata bool             // the trailers are gRPC metadata, whose names have no HTTP meaning
+	report   *report          // receives load reports from trailers; if nil, they are ordinary fields
 }
 
 // ErrTooLarge is returned by Next when the body exceeds the limit.
@@ -109,6 +111,9 @@ func (f *Flow) overLimit() bool { return f.Limit > 0 && f.Bytes > f.Limit }
 // recorded instead of forwarded.
 func (f *Flow) appendTrailer(dst, in []byte) []byte {
 	name, value := in[f.Body.Field.Name.Off:f.Body.Field.Name.End], in[f.Body.Field.Value.Off:f.Body.Field.Value.End]
+	if f.metadata && len(name) == len(grpcStatusField) && equalFold(string(name), grpcStatusField) {
+		f.status = parseGRPCStatus(value)
+	}
 	switch id := f.Body.Field.ID; {
 	case f.report != nil && loadFields.Has(id):
 		f.report.add(id, string(value))

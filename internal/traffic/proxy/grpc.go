@@ -4,8 +4,34 @@ import (
 	"strings"
 	"time"
 
+	"roost"
 	"roost/internal/traffic/h1"
 )
+
+const (
+	grpcStatusField = "grpc-status"
+
+	grpcUnknown     roost.GRPCStatus = 2 + 1
+	grpcUnavailable roost.GRPCStatus = 14 + 1
+	grpcLastCode                     = 16
+)
+
+// parseGRPCStatus parses the value of a grpc-status field. As in gRPC clients, an invalid value
+// means UNKNOWN. An empty value yields no status.
+func parseGRPCStatus[T string | []byte](value T) roost.GRPCStatus {
+	if len(value) == 0 {
+		return 0
+	}
+	code := 0
+	for i := range len(value) {
+		digit := int(value[i] - '0')
+		code = 10*code + digit
+		if digit > 9 || code > grpcLastCode {
+			return grpcUnknown
+		}
+	}
+	return roost.GRPCStatus(code + 1)
+}
 
 // GRPC reports whether the request is a gRPC call.
 func (x *Exchange) GRPC() bool { return x.flags.grpc }
@@ -65,10 +91,13 @@ func (x *Exchange) AppendUnavailable(dst []byte) []byte {
 	if !x.GRPC() || !x.ResBody.Chunked || x.ResBody.trailers {
 		return dst
 	}
-	return appendUnavailable(dst, "the connection to the node was lost")
+	return x.appendUnavailable(dst, "the connection to the node was lost")
 }
 
-func appendUnavailable(dst []byte, message string) []byte {
+func (x *Exchange) appendUnavailable(dst []byte, message string) []byte {
+	if x.Trace != nil {
+		x.Trace.GRPC = grpcUnavailable
+	}
 	dst = append(h1.AppendLastChunk(dst), "Grpc-Status: 14\r\n"...)
 	return append(h1.AppendField(dst, "Grpc-Message", message), "\r\n"...)
 }

@@ -33,6 +33,9 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now int64) Action {
 	x.headAt, x.status = now, h.Status
 	x.ResBody = Flow{Body: h1.ResponseBody(h, x.head.Method), report: &x.report, metadata: x.GRPC()}
 	x.ResBody.Chunked = x.ResBody.Body.Framing == h1.ByChunks && x.head.Minor > 0
+	if x.Trace != nil && x.GRPC() { // a call that fails at once has its status in the head
+		x.ResBody.status = parseGRPCStatus(fieldValue(h, text, grpcStatusField))
+	}
 	x.flags.busy = h.Status == 503 && h.Seen.Has(h1.RetryAfter)
 	if h.Seen&loadFields != 0 {
 		for i := range h.Fields {

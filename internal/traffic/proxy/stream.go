@@ -42,7 +42,7 @@ func (x *Exchange) BetweenMessages() bool { return x.ResBody.Stream.Between() &&
 // incomplete event (WHATWG HTML, 9.2.2 and 9.2.6).
 func (x *Exchange) AppendStreamEnd(dst []byte) []byte {
 	if x.ResBody.Stream.Kind == redirect.GRPC && !x.ResBody.trailers {
-		return appendUnavailable(dst, "the stream was ended by the load balancer; call again")
+		return x.appendUnavailable(dst, "the stream was ended by the load balancer; call again")
 	}
 	return x.ResBody.appendEnd(dst)
 }

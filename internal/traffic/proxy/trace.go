@@ -88,6 +88,9 @@ func (x *Exchange) beginAttemptSpan(now int64) {
 func (x *Exchange) endAttemptSpan(fault roost.Fault, now int64) {
 	span := x.attemptSpan()
 	span.End, span.Status, span.Fault = now, x.status, fault
+	if x.status != 0 { // otherwise ResBody may belong to an earlier attempt
+		span.GRPC = x.ResBody.status
+	}
 }
 
 func (x *Exchange) appendTraceparent(dst []byte) []byte {

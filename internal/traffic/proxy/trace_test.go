@@ -107,3 +107,31 @@ func FuzzTraceparent(f *testing.F) {
 		}
 	})
 }
+
+func TestGRPCStatusIsRecordedInTrace(t *testing.T) {
+	const ok, chunked = "HTTP/1.1 200 OK", "Transfer-Encoding: chunked"
+	for _, c := range []struct {
+		head, body string
+		want       roost.GRPCStatus
+	}{
+		{lines(ok, chunked), "0\r\ngrpc-status: 0\r\n\r\n", 0 + 1},
+		{lines(ok, chunked), "1\r\na\r\n0\r\nGrpc-Status: 13\r\n\r\n", 13 + 1},
+		{lines(ok, chunked), "0\r\ngrpc-status: 300\r\n\r\n", grpcUnknown},
+		{lines(ok, "grpc-status: 5", "Content-Length: 0"), "", 5 + 1},
+		{lines(ok, chunked), "0\r\n\r\n", 0},
+	} {
+		w := newWorld(t)
+		w.set().Trace, w.set().TraceSample = true, 1
+		w.traced(func() uint64 { return 7 }, "TE: trailers", "Content-Type: application/grpc")
+		w.respond(c.head)
+		flow, body, buf := w.x.ResBody, []byte(c.body), make([]byte, 0, 256)
+		allocs := testing.AllocsPerRun(10, func() {
+			w.x.ResBody = flow
+			w.x.ResBody.Next(buf, body)
+		})
+		w.x.End(roost.StageDone, roost.NoFault, nil, noon)
+		if got := w.x.Trace.Attempts[0].GRPC; got != c.want || allocs != 0 {
+			t.Errorf("%q: status %d with %v allocations, want %d", c.head+c.body, got, allocs, c.want)
+		}
+	}
+}

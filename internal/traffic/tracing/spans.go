@@ -72,6 +72,11 @@ func (x *exchange) serverSpan() *tracepb.Span {
 	if x.Key != 0 {
 		a.text("roost.key_hash", fmt.Sprintf("%016x", uint64(x.Key)))
 	}
+	grpc := x.GRPC
+	if grpc == 0 && x.tries > 0 && x.reason == "" {
+		grpc = x.Attempts[x.tries-1].GRPC
+	}
+	call := a.grpc(grpc)
 	span := &tracepb.Span{TraceId: x.id[:], SpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_SERVER,
 		Name: strings.TrimSpace(cmp.Or(x.method, "HTTP") + " " + x.route), StartTimeUnixNano: uint64(x.start), EndTimeUnixNano: uint64(x.end), Attributes: a}
 	if x.Parent != (roost.SpanID{}) {
@@ -80,6 +85,8 @@ func (x *exchange) serverSpan() *tracepb.Span {
 	switch {
 	case x.status >= 500:
 		setError(span, cmp.Or(x.reason, strconv.Itoa(int(x.status))))
+	case isServerError(call):
+		setError(span, call)
 	case x.aborted:
 		setError(span, "aborted")
 	}
@@ -101,6 +108,7 @@ func (x *exchange) clientSpan(try int) *tracepb.Span {
 	}
 	a.text("roost.node", string(at.Node))
 	a.text("roost.why", at.Why.String())
+	call := a.grpc(at.GRPC)
 	span := &tracepb.Span{TraceId: x.id[:], SpanId: at.Span[:], ParentSpanId: x.Span[:], Flags: uint32(x.Flags), Kind: tracepb.Span_SPAN_KIND_CLIENT,
 		Name: cmp.Or(x.method, "HTTP"), StartTimeUnixNano: uint64(at.Start), EndTimeUnixNano: uint64(cmp.Or(at.End, x.end)), Attributes: a}
 	switch {
@@ -108,6 +116,8 @@ func (x *exchange) clientSpan(try int) *tracepb.Span {
 		setError(span, at.Fault.String())
 	case at.Status >= 400:
 		setError(span, strconv.Itoa(int(at.Status)))
+	case call != "" && call != "OK":
+		setError(span, call)
 	}
 	return span
 }

@@ -1,0 +1,38 @@
+package tracing
+
+import (
+	"testing"
+
+	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
+
+	"roost"
+)
+
+func attribute(all []*commonpb.KeyValue, key string) string {
+	for _, a := range all {
+		if a.Key == key {
+			return a.Value.GetStringValue()
+		}
+	}
+	return ""
+}
+
+func TestGRPCStatusSetsSpanStatus(t *testing.T) {
+	for _, c := range []struct {
+		own, node                        roost.GRPCStatus
+		status, serverError, clientError string
+	}{
+		{0, 0, "", "", ""},
+		{0, 0 + 1, "OK", "", ""},
+		{0, 5 + 1, "NOT_FOUND", "", "NOT_FOUND"},
+		{0, 13 + 1, "INTERNAL", "INTERNAL", "INTERNAL"},
+		{14 + 1, 0, "UNAVAILABLE", "UNAVAILABLE", ""},
+	} {
+		x := exchange{status: 200, tries: 1}
+		x.GRPC, x.Attempts[0] = c.own, roost.AttemptSpan{Status: 200, GRPC: c.node}
+		server, client := x.serverSpan().Attributes, x.clientSpan(0).Attributes
+		if attribute(server, "rpc.response.status_code") != c.status || attribute(server, "error.type") != c.serverError || attribute(client, "error.type") != c.clientError {
+			t.Errorf("%+v: server %v, client %v", c, server, client)
+		}
+	}
+}
