@@ -120,7 +120,8 @@ type Tracing struct {
 	Endpoint    string            // OTLP/HTTP URL, which may contain a password; "" disables tracing
 	Headers     map[string]Secret // sent with each export request
 	ServiceName string
-	Sample      float64 // fraction of untraced requests that start a trace, 0 to 1
+	Resource    map[string]string // further resource attributes
+	Sample      float64           // fraction of untraced requests that start a trace, 0 to 1
 }
 
 // TraceID and SpanID are the identifiers of W3C Trace Context. The zero value means none.

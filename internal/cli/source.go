@@ -41,6 +41,7 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.flags.Admin, "admin", "", "admin listener, loopback only, or off (default 127.0.0.1:7070)")
 	fs.StringVar(&s.flags.Socket, "admin-socket", "", "unix socket for the command line, or off (default roost.sock in $RUNTIME_DIRECTORY or the state directory)")
 	fs.StringVar(&s.flags.Access, "access-log", "", "access log: off, stdout or a file (default off)")
+	fs.StringVar(&s.flags.Tracing, "tracing", "", "export traces: the URL of an OTLP/HTTP collector, on to use the OTEL_ variables, or off (default off)")
 	fs.StringVar(&s.flags.LogLevel, "log-level", "", "debug, info, warn or error (default info)")
 	fs.StringVar(&s.flags.LogFormat, "log-format", "", "text or json (default text)")
 }

@@ -15,7 +15,7 @@ const (
 	CodeKind          Code = "kind"           // the wrong type of value, such as a list instead of a string
 	CodeValue         Code = "value"          // an invalid value, such as a duration, number, name or address
 	CodeRange         Code = "range"          // a value is too small or too large
-	CodeEnvironment   Code = "environment"    // ${NAME} is malformed, or the variable is not set
+	CodeEnvironment   Code = "environment"    // ${NAME} is malformed or the variable is not set, or an OTEL_ variable cannot be used
 	CodePattern       Code = "pattern"        // a pattern for a path or host is not valid
 	CodeKey           Code = "key"            // a route's key expression is not valid
 	CodeCapture       Code = "capture"        // a key names a capture that its route's path does not have

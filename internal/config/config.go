@@ -67,7 +67,7 @@ func Parse(name string, text []byte) (*roost.Config, Diagnostics) {
 func ParseEffective(name string, text []byte) (*roost.Config, Diagnostics) {
 	w := realSystem(".")
 	w.env = func(string) (string, bool) { return "redacted", true }
-	w.ownIPs = nil // the balancer may be on another machine
+	w.otel, w.ownIPs = nil, nil // the balancer may be on another machine
 	return parse(name, text, w)
 }
 
@@ -85,7 +85,8 @@ type system struct {
 	state   string // default state directory; "" if there is none
 	runtime string // directory for sockets; "" means the state directory
 
-	ownIPs func() []netip.Addr // addresses of this machine; may be nil
+	otel   func(name string) string // reads OpenTelemetry's variables; nil ignores them
+	ownIPs func() []netip.Addr      // addresses of this machine; may be nil
 
 	machine   string // host name
 	gossipKey string // value of $ROOST_GOSSIP_KEY, if any
@@ -100,7 +101,7 @@ func realSystem(dir string) system {
 	return system{dir: dir, env: os.LookupEnv, read: readSmall, readLarge: readLarge, stat: os.Stat, now: time.Now,
 		home:  firstDir(os.LookupEnv, "HOME"),
 		state: stateDir(os.LookupEnv, os.Geteuid() == 0), runtime: firstDir(os.LookupEnv, "RUNTIME_DIRECTORY"),
-		ownIPs: interfaceIPs, machine: machine, gossipKey: os.Getenv(gossipKeyName)}
+		otel: os.Getenv, ownIPs: interfaceIPs, machine: machine, gossipKey: os.Getenv(gossipKeyName)}
 }
 
 func readSmall(path string) ([]byte, error) { return readAtMost(path, MaxFile) }

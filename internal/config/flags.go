@@ -44,6 +44,7 @@ type Flags struct {
 	Access    string   // --access-log: off, stdout or a file
 	LogLevel  string   // --log-level
 	LogFormat string   // --log-format
+	Tracing   string   // --tracing: off, on or a URL
 
 	// Command holds the arguments after --: a program that replaces the pool. If it is set, the
 	// fields below apply, and Nodes and the other pool flags do not.
@@ -246,6 +247,7 @@ func (d *decoder) document(f Flags) *yaml.Node {
 		"loops", loops,
 		"admin", block("--admin", "listen", optional("--admin", f.Admin), "socket", optional("--admin-socket", f.Socket)),
 		"log", block("--log-level", "level", optional("--log-level", f.LogLevel), "format", optional("--log-format", f.LogFormat), "access", optional("--access-log", f.Access)),
+		"tracing", optional("--tracing", f.Tracing),
 		"tls", block("--tls-cert", "certificates", certificates),
 	)
 }

@@ -75,8 +75,8 @@ func (d *decoder) root(v value) *configDraft {
 			doc: "Access for operators and their programs: health, readiness, metrics, and the API that the command line uses. `off` disables both the listener and the socket."},
 		setting{name: "log", kind: "a block of settings", nested: true, read: func(v value) { f.readLog(d, v) },
 			doc: "What is logged, and where. Messages for operators go to stderr."},
-		setting{name: "tracing", kind: "off, a URL, or a block of settings", nested: true, read: func(v value) { d.readTracing(v, &f.cfg.Tracing) },
-			doc: "Sends spans of HTTP requests to an OpenTelemetry collector; see [MONITORING.md](MONITORING.md#traces). Off by default."},
+		setting{name: "tracing", kind: "off, on, a URL, or a block of settings", nested: true, read: func(v value) { d.readTracing(v, &f.cfg.Tracing) },
+			doc: "Sends spans of HTTP requests to an OpenTelemetry collector; see [MONITORING.md](MONITORING.md#traces). Off by default. Settings that you leave out, or all of them with `on`, come from the `OTEL_` environment variables."},
 		setting{name: "tls", kind: "a block of settings", nested: true, read: func(v value) { f.tlsAt = v; d.readTLS(v, &f.tls) },
 			doc: "Certificates for the listeners that have `tls: true`."},
 	)

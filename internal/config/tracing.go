@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"net/textproto"
 	"net/url"
 	"strconv"
@@ -20,7 +21,8 @@ const (
 	maxHeaders = 32
 )
 
-// readTracing declares the tracing settings. A bare URL is short for the endpoint setting.
+// readTracing declares the tracing settings. A bare URL is short for the endpoint setting, and "on"
+// for an empty block. Omitted settings come from OpenTelemetry's variables; see tracing_env.go.
 func (d *decoder) readTracing(v value, t *roost.Tracing) {
 	if d.collect == nil {
 		if !v.written() || isNull(v.n) {
@@ -28,23 +30,63 @@ func (d *decoder) readTracing(v value, t *roost.Tracing) {
 			return
 		}
 		if v.n.Kind == yaml.ScalarNode {
-			if text, ok := d.text(v); !ok || text == off {
+			v.words = []string{off, "true"}
+			text, ok := d.text(v)
+			if !ok || text == off {
 				return
 			}
 			v.clearEffective()
-			v.n = blockNode("endpoint", v.n)
+			block := blockNode("endpoint", v.n)
+			if text == "true" {
+				block = &yaml.Node{Kind: yaml.MappingNode}
+			}
+			block.Line, block.Column = v.n.Line, v.n.Column
+			if flag, ok := d.flags[v.n]; ok {
+				d.flags[block] = flagOrigin{name: flag.name}
+			}
+			v.n = block
 		}
 	}
+	env := otelEnv{d: d, at: v}
+	ownEndpoint, disabled := false, false
 	d.section(v,
-		setting{name: "endpoint", kind: "URL", required: true, read: func(v value) { t.Endpoint = d.collectorURL(v) },
-			doc: "The collector that receives OTLP over HTTP, such as `http://localhost:4318`. Without a path, `/v1/traces` is added. Its credentials and query are never shown."},
-		setting{name: "sample", kind: "0% to 100%", def: "1%", read: func(v value) { t.Sample = d.share(v) },
-			doc: "The share of requests without a `traceparent` for which a trace begins, such as `0.1%`. The others follow the decision in their `traceparent`."},
-		setting{name: "service_name", kind: "text", def: "roost", read: func(v value) { t.ServiceName, _ = d.text(v) },
-			doc: "The `service.name` of the spans."},
+		setting{name: "endpoint", kind: "URL", nested: true, read: func(v value) {
+			ownEndpoint = v.written()
+			disabled = env.disables(ownEndpoint)
+			if ownEndpoint {
+				t.Endpoint = d.collectorURL(v)
+			} else if d.collect == nil && !disabled {
+				t.Endpoint = env.readEndpoint(v)
+			}
+		}, doc: "The collector that receives OTLP over HTTP. Without a path, `/v1/traces` is added. Its credentials and query are never shown. The default comes from `$OTEL_EXPORTER_OTLP_TRACES_ENDPOINT` or `$OTEL_EXPORTER_OTLP_ENDPOINT`, and is otherwise `http://localhost:4318`."},
+		setting{name: "sample", kind: "0% to 100%", def: "1%", read: func(v value) {
+			if v.preset && !disabled {
+				v.n = textNode(cmp.Or(env.sample(), v.n.Value))
+			}
+			t.Sample = d.share(v)
+		}, doc: "The share of requests without a `traceparent` for which a trace begins, such as `0.1%`. The others follow the decision in their `traceparent`. `$OTEL_TRACES_SAMPLER` replaces the default."},
+		setting{name: "service_name", kind: "text", def: "roost", read: func(v value) {
+			if !disabled {
+				t.Resource = env.resource()
+			}
+			if v.preset {
+				v.n = textNode(cmp.Or(env.get(otelServiceName), t.Resource["service.name"], v.n.Value))
+			}
+			t.ServiceName, _ = d.text(v)
+		}, doc: "The `service.name` of the spans. `$OTEL_SERVICE_NAME` replaces the default."},
 		setting{name: "headers", kind: "values by name", read: func(v value) { t.Headers = d.secretHeaders(v) },
-			doc: "Header fields for the collector, such as `{ Authorization: \"Bearer ${TOKEN}\" }`. Their values are never shown."},
+			doc: "Header fields for the collector, such as `{ Authorization: \"Bearer ${TOKEN}\" }`. Their values are never shown. They are added to those in `$OTEL_EXPORTER_OTLP_HEADERS`."},
 	)
+	switch {
+	case disabled:
+		*t = roost.Tracing{}
+		v.clearEffective()
+		v.setEffective(off)
+		v.addComment("turned off by " + env.disabledBy())
+	case !ownEndpoint || env.describes(t.Endpoint):
+		env.addHeaders(t)
+		env.checkTransport()
+	}
 }
 
 func (d *decoder) collectorURL(v value) string {
@@ -53,13 +95,17 @@ func (d *decoder) collectorURL(v value) string {
 	if text == "" || err != nil {
 		return ""
 	}
-	if u.Port() == grpcPort {
-		d.warn(v, CodeValue, "write 4318", "collectors expect gRPC on port %s, but Roost sends OTLP over HTTP", grpcPort)
-	}
+	d.checkCollectorPort(v, u)
 	if u.Path == "" || u.Path == "/" {
 		u.Path = tracesPath
 	}
 	return u.String()
+}
+
+func (d *decoder) checkCollectorPort(v value, u *url.URL) {
+	if u.Port() == grpcPort {
+		d.warn(v, CodeValue, "write 4318", "collectors expect gRPC on port %s, but Roost sends OTLP over HTTP", grpcPort)
+	}
 }
 
 // share reads a percentage that may have decimals, as a number from 0 to 1.

@@ -35,7 +35,6 @@ func TestTheSecretsOfTracingAreNotShown(t *testing.T) {
 func TestMonitoringSettingErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		`tracing: otel:4318`:                                           "must begin with http://",
-		`tracing: { sample: 1% }`:                                      `"endpoint" is missing`,
 		`tracing: { endpoint: "http://o", sample: 1 }`:                 "not a percentage",
 		`tracing: { endpoint: "http://o", sample: NaN% }`:              "not between",
 		`tracing: { endpoint: "http://o", sample: 101% }`:              "not between",

@@ -96,6 +96,7 @@ func (b *Balancer) start() error {
 	b.install(b.pending)
 	b.pending = nil
 	b.logReminders(nil)
+	b.logTracingHint()
 	b.support.start("render", func(context.Context) error { b.rendered.Run(b.hurried); return nil })
 	context.AfterFunc(b.ending, b.rendered.Stop)
 	b.changeLock.unlock() // locked by Open, so that changes wait for startup

@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"roost"
+	"roost/internal/config"
 	"roost/internal/traffic/tracing"
 )
 
@@ -19,6 +20,13 @@ func (b *Balancer) startTracing(cfg *roost.Config) {
 		Instance: cmp.Or(string(b.startConfig.Gossip.Member), host), Log: b.log})
 	b.spans.Store(e)
 	b.support.start("tracing", e.Run)
+}
+
+// logTracingHint explains why nothing is exported although the environment names a collector.
+func (b *Balancer) logTracingHint() {
+	if name := config.UnusedTracingVariable(os.Getenv); name != "" && b.config().Tracing.Endpoint == "" {
+		b.log.Info("tracing is off although the environment names a collector; turn it on with 'tracing: on' or --tracing on", "variable", name)
+	}
 }
 
 // trace handles a sampled exchange. It runs on the request path.

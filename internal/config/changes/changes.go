@@ -202,7 +202,12 @@ func tracing(t *roost.Tracing) []setting {
 	for _, name := range slices.Sorted(maps.Keys(t.Headers)) {
 		headers += fmt.Sprintf(", %s (%s)", name, t.Headers[name].Fingerprint())
 	}
-	return settings("endpoint", endpoint, "sample", fmt.Sprintf("%.6g%%", 100*t.Sample), "service_name", t.ServiceName, "headers", strings.TrimPrefix(headers, ", "))
+	var resource []string
+	for _, key := range slices.Sorted(maps.Keys(t.Resource)) {
+		resource = append(resource, key+"="+t.Resource[key])
+	}
+	return settings("endpoint", endpoint, "sample", fmt.Sprintf("%.6g%%", 100*t.Sample), "service_name", t.ServiceName, "headers", strings.TrimPrefix(headers, ", "),
+		"resource attributes", strings.Join(resource, ", "))
 }
 
 func tlsSettings(t *roost.TLS) []setting {

@@ -120,7 +120,7 @@ func (e *Exporter) flush(ctx context.Context) {
 		e.failed.Add(spans)
 		return
 	}
-	body, err := b.encode(settings.ServiceName, e.o.Version, e.o.Instance)
+	body, err := b.encode(&settings, e.o.Version, e.o.Instance)
 	var rejected uint64
 	if err == nil {
 		rejected, err = e.send(ctx, &settings, body)

@@ -3,7 +3,9 @@ package tracing
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -129,11 +131,14 @@ func setError(span *tracepb.Span, kind string) {
 
 // encode returns the request body. TracesData has the same encoding as the collector's
 // ExportTraceServiceRequest.
-func (b *batch) encode(service, version, instance string) ([]byte, error) {
+func (b *batch) encode(settings *roost.Tracing, version, instance string) ([]byte, error) {
+	resource := map[string]string{"service.version": version, "service.instance.id": instance}
+	maps.Copy(resource, settings.Resource)
+	resource["service.name"] = settings.ServiceName
 	var a attributes
-	a.text("service.name", service)
-	a.text("service.version", version)
-	a.text("service.instance.id", instance)
+	for _, key := range slices.Sorted(maps.Keys(resource)) {
+		a.text(key, resource[key])
+	}
 	return proto.Marshal(&tracepb.TracesData{ResourceSpans: []*tracepb.ResourceSpans{{
 		Resource:   &resourcepb.Resource{Attributes: a},
 		ScopeSpans: []*tracepb.ScopeSpans{{Scope: &commonpb.InstrumentationScope{Name: "roost", Version: version}, Spans: b.spans}},

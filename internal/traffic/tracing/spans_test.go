@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/proto"
 
 	"roost"
 )
@@ -33,6 +35,20 @@ func TestGRPCStatusSetsSpanStatus(t *testing.T) {
 		server, client := x.serverSpan().Attributes, x.clientSpan(0).Attributes
 		if attribute(server, "rpc.response.status_code") != c.status || attribute(server, "error.type") != c.serverError || attribute(client, "error.type") != c.clientError {
 			t.Errorf("%+v: server %v, client %v", c, server, client)
+		}
+	}
+}
+
+func TestResourceAttributesAreExported(t *testing.T) {
+	body, err := new(batch).encode(&roost.Tracing{ServiceName: "edge", Resource: map[string]string{"team": "a", "service.instance.id": "pod-1"}}, "v1", "lb1")
+	var sent tracepb.TracesData
+	if err != nil || proto.Unmarshal(body, &sent) != nil {
+		t.Fatal(err)
+	}
+	got := sent.ResourceSpans[0].Resource.Attributes
+	for key, want := range map[string]string{"service.name": "edge", "service.version": "v1", "service.instance.id": "pod-1", "team": "a"} {
+		if attribute(got, key) != want {
+			t.Errorf("%s is not %q in %v", key, want, got)
 		}
 	}
 }
