@@ -2,12 +2,14 @@ package admin
 
 import (
 	"net/http"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"roost"
 	"roost/internal/admin/api"
 )
 
@@ -21,7 +23,7 @@ func humaConfig() huma.Config {
 			"Errors are returned as problem details (RFC 9457) with a code for scripts. " +
 			"Responses about state that the API can change carry an ETag, which increases with every change. A change with If-Match is applied only if that ETag is still current."},
 		Servers: []*huma.Server{{URL: "http://127.0.0.1:7070", Description: "The default address. The API is also served on the unix socket roost.sock."}},
-		Components: &huma.Components{SecuritySchemes: map[string]*huma.SecurityScheme{
+		Components: &huma.Components{Schemas: huma.NewMapRegistry("#/components/schemas/", schemaName), SecuritySchemes: map[string]*huma.SecurityScheme{
 			"token": {Type: "http", Scheme: "bearer", Description: "the content of the file admin.token, or for some routes the token of a login; not needed over the unix socket"},
 		}},
 		Security: []map[string][]string{{"token": {}}},
@@ -108,4 +110,12 @@ func codesOf(status string) []string {
 	}
 	slices.Sort(codes)
 	return codes
+}
+
+// schemaName names the schema of a type. The name "Problem" belongs to error responses (RFC 9457).
+func schemaName(t reflect.Type, hint string) string {
+	if t == reflect.TypeFor[roost.Problem]() {
+		return "StatusProblem"
+	}
+	return huma.DefaultSchemaNamer(t, hint)
 }

@@ -18,7 +18,7 @@ func changeEvent(data string) string { return "event: change\ndata: " + data + "
 func TestViewStreamIgnoresUnknownDataAndRejectsInvalid(t *testing.T) {
 	var last *api.View
 	keep := func(v *api.View) { last = v }
-	err := readViews(strings.NewReader(firstView+"event: later\ndata: x\n\n"+changeEvent(`{"set":{"later":1,"totals":{}},"figures":[[0,5,0,0,0,0,0,0,0,0,9]]}`)), keep)
+	err := readViews(strings.NewReader(firstView+"event: later\ndata: x\n\n"+changeEvent(`{"set":{"later":1,"totals":{}},"figures":[[0,5,0,0,0,0,0,0,0,0,0,0,0,9]]}`)), keep)
 	if !errors.Is(err, ErrNobody) || last.Totals.CameHome != nil || last.Nodes[0].Figures != (api.Figures{Rate: 5}) {
 		t.Errorf("%v, %+v", err, last)
 	}

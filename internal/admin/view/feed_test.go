@@ -154,7 +154,7 @@ func TestRunSendsEverySecondWhenIdle(t *testing.T) {
 		defer cancel()
 		go w.Run(ctx)
 		var names []string
-		events, _ := w.Follow(ctx, "p0")
+		events, _ := w.Follow(ctx, api.Screen{Pool: "p0"})
 		for name := range events {
 			names = append(names, name)
 		}

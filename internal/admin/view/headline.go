@@ -44,13 +44,18 @@ func (s *scene) problemHeadline(v *api.View) api.Headline {
 		return h
 	}
 	failed := nodesWith(v, api.StateUnhealthy)
+	if !slices.ContainsFunc(failed, func(n api.ViewNode) bool { return n.ID == p.Subject.Node }) {
+		return h
+	}
+	h.Short = fmt.Sprintf("%s failed.", p.Subject.Node) // leaves room for the keys
 	if len(failed) > 1 {
-		h.Text += fmt.Sprintf(" %s of %s have failed.", human.Thousands(len(failed)), human.Count(len(v.Nodes), "node"))
+		h.Short = fmt.Sprintf("%s of %s have failed.", human.Thousands(len(failed)), human.Count(len(v.Nodes), "node"))
+		h.Text += " " + h.Short
 	}
-	if keys := s.keysOf(failed, warm.Failed); keys != "" && v.Groups == nil {
-		h.Text += " " + capital(keys) + "."
+	if v.Groups != nil {
+		return h
 	}
-	return h
+	return followedBy(h, s.keysOf(failed, warm.Failed))
 }
 
 func (s *scene) overviewHeadline() api.Headline {

@@ -60,7 +60,7 @@ func TestDipExpiresFromTotalsAfterTenSecondsAndHistoryAfterAnHour(t *testing.T) 
 		w.pass(60, steady)
 		w.keys.counts.Gone += 10
 		w.pass(10, steady)
-		if w.Describe(w.status.Pools); *w.status.Pools[0].CameHome != (roost.CameHome{Share: 0.9, Gone: 0.1}) {
+		if w.Describe(&w.status); *w.status.Pools[0].CameHome != (roost.CameHome{Share: 0.9, Gone: 0.1}) {
 			t.Errorf("%+v", w.status.Pools[0].CameHome)
 		}
 		w.pass(1, steady)

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"slices"
 	"testing"
 
 	"roost"
@@ -119,6 +120,29 @@ func TestADrainKeepsItsPaceOverAnUpgrade(t *testing.T) {
 	}
 	if c.run(20); !b.snap.Pools[0].Table.Roster[0].Closed {
 		t.Errorf("at the end: %+v", c.moves("lb1"))
+	}
+}
+
+func TestProgressOfADrainCountsFromItsStart(t *testing.T) {
+	c := newFleet(t, roost.Available, "lb1")
+	open := func(a int) []roost.MoveProgress {
+		census := fleetCensus()
+		census.Pools[0].Nodes = map[roost.NodeID]int{"a": a, "b": 2048 - a}
+		c.all(census)
+		c.run(6)
+		return slices.DeleteFunc(slices.Clone(c.moves("lb1").Progress), func(p roost.MoveProgress) bool { return p.Node == "" })
+	}
+	if got := open(1000); len(got) != 0 {
+		t.Errorf("before the drain: %+v", got)
+	}
+	c.all(Configured{fleetConfig(roost.Available, "Ab")})
+	for _, left := range []int{900, 300} {
+		if got, want := open(left), []roost.MoveProgress{{Node: "a", Left: left, Total: 1000}}; !slices.Equal(got, want) {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	}
+	if got := open(0); len(got) != 0 {
+		t.Errorf("after the drain: %+v", got)
 	}
 }
 
