@@ -132,7 +132,7 @@ func TestAnnouncedServicesOutliveTheBalancerAndItsFile(t *testing.T) {
 	client.Transport.(*http.Transport).DisableKeepAlives = true
 	m.more = "nonsense: true"
 	m.write(t)
-	m.awaitOutput(t, "status", "the reload triggered by file")
+	m.awaitOutput(t, "status", "The reload triggered by file")
 	var agents []*announcing
 	for i, node := range echoes(t, 3) {
 		a := startLocalAgent(t, fmt.Sprint("app", i), m)
@@ -204,7 +204,7 @@ func TestRejectedAnnouncementsAreReported(t *testing.T) {
 		"shop from app7: uses protocol h2c; app3 announces http and takes precedence",
 		"typo.yaml from app7: the file has an error in line 1")
 	m.awaitOutput(t, "services -o json", `"id": "admin", "state": "left_out"`)
-	m.awaitOutput(t, "status", "7 problems, listed below. Total: 1 balancer, 2 nodes in 3 pools", `the nodes of agent app7 are ignored: no balancer's configuration has a pool "pay"`)
+	m.awaitOutput(t, "status", "7 problems, listed below. Total: 1 balancer, 2 nodes in 3 pools", `nodes of agent app7 are ignored: no balancer's configuration has a pool "pay"`)
 	if _, _, metrics := m.ask(t, "/metrics"); !strings.Contains(metrics, "roost_announced_left_out 4\n") || !strings.Contains(metrics, `roost_announced_nodes{service="ill",state="down"} 1`) {
 		t.Errorf("metrics:\n%s", metrics)
 	}

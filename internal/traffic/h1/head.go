@@ -105,7 +105,10 @@ type Head struct {
 	Method Method
 	Form   Form
 	Status uint16 // responses only
-	Size   int    // size of the head in bytes, including the empty line
+	// RawUTF8 is set if Target contains non-ASCII characters. The head must be escaped before it is
+	// forwarded; see AppendEscaped.
+	RawUTF8 bool
+	Size    int // size of the head in bytes, including the empty line
 
 	MethodName Span
 	Target     Span // as sent
@@ -116,17 +119,14 @@ type Head struct {
 	// '?', and a '/' must be prepended when forwarding it.
 	Origin Span
 	Reason Span // responses only
-	// RawUTF8 is set if Target contains non-ASCII characters. The head must be escaped before it is
-	// forwarded; see AppendEscaped.
-	RawUTF8 bool
 
 	Fields []Field // in order; the slice is reused by the next parse
 
 	// Values derived from the fields during parsing.
 	Seen        FieldSet // the IDs of Fields
 	Host        Span     // value of the only Host field
+	Length      int64    // Content-Length; -1 when absent
 	HasHost     bool
-	Length      int64                // Content-Length; -1 when absent
 	Chunked     bool                 // Transfer-Encoding: chunked
 	Close       bool                 // Connection: close, or the bytes after this message cannot be trusted
 	KeepAlive   bool                 // Connection: keep-alive

@@ -12,20 +12,21 @@ import (
 
 // Peer describes the client's end of a connection.
 type Peer struct {
-	Listener roost.ListenerID
 	// Addr is the client's unmapped address, from the socket or from [Peer.ReadProxyHeader]. It is
 	// invalid for unix sockets.
-	Addr    netip.Addr
-	Port    uint16         // the client's port, from the same source
-	To      netip.AddrPort // destination from the PROXY header; if invalid, the socket's own address applies
-	TLS     bool
-	HTTP2   bool // heads were translated from HTTP/2
-	SNI     string
-	ALPN    string // negotiated protocol, if TLS is terminated here
-	Version uint16 // TLS version, as on the wire
-	Resumed bool   // the client presented Cert in an earlier connection of its TLS session
-	Cert    *roost.CertNames
-	TLVs    string // TLVs of the PROXY header
+	Addr netip.Addr
+	To   netip.AddrPort // destination from the PROXY header; if invalid, the socket's own address applies
+	SNI  string
+	ALPN string // negotiated protocol, if TLS is terminated here
+	Cert *roost.CertNames
+	TLVs string // TLVs of the PROXY header
+
+	Listener roost.ListenerID
+	Port     uint16 // the client's port, from the same source as Addr
+	Version  uint16 // TLS version, as on the wire
+	TLS      bool
+	HTTP2    bool // heads were translated from HTTP/2
+	Resumed  bool // the client presented Cert in an earlier connection of its TLS session
 }
 
 // attempts holds the state that Exchange and TCPSession share: the client, the key, the pool, and
@@ -38,18 +39,18 @@ type attempts struct {
 	Record  roost.Record
 	Lookup  *roost.Lookup // if set, the engine must look up Key at its URL before the first attempt; see LookedUp
 
-	Sent    bool // set by the engine once client data was sent to the node; cleared by Choose
-	Carried bool // set by the engine if the route redirects new clients, but this one is proxied
-
 	listener *roost.ListenerView
 	peer     *Peer
 	scratch  []byte
+	began    int64 // start time of the current attempt
 	tried    roost.Tried
 	fault    roost.Fault
-	began    int64 // start time of the current attempt
 	keyed    bool
 	program  uint8  // see KeyRule.program
 	valueLen uint16 // see value
+
+	Sent    bool // set by the engine once client data was sent to the node; cleared by Choose
+	Carried bool // set by the engine if the route redirects new clients, but this one is proxied
 }
 
 // begin initializes x, which must be zero. scratch is the previous use's buffer, or nil.

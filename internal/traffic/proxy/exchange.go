@@ -19,6 +19,10 @@ type Exchange struct {
 	ReqBody Flow
 	ResBody Flow
 
+	// DeclaredLength is the Content-Length of an HTTP/2 response that is chunked only to allow for
+	// trailers. The engine sets it before AppendResponse, and Choose clears it.
+	DeclaredLength int64
+
 	// The engine sets these fields. Choose clears the first three, and Sent.
 	Excused     bool   // the client caused the attempt's fault, so it must not count against the node
 	Reused      bool   // the node connection was used by an earlier exchange
@@ -28,10 +32,6 @@ type Exchange struct {
 	// Uploading is set while the request body is incomplete. The engine passes a 101 to
 	// HandleResponse only after the whole request was sent.
 	Uploading bool
-
-	// DeclaredLength is the Content-Length of an HTTP/2 response that is chunked only to allow for
-	// trailers. The engine sets it before AppendResponse, and Choose clears it.
-	DeclaredLength int64
 
 	// Close is set if the client's connection closes after this exchange. The engine may set it
 	// before AppendResponse.
@@ -50,9 +50,9 @@ type Exchange struct {
 	text     string
 	report   report
 	pool     roost.PoolView // target of Pool once the response is being forwarded
+	headAt   int64          // arrival time of the response head; 0 until then
 	step     roost.Step     // result of the last attempt
 	reason   h1.Reason      // the parse error, for FaultClientFrames
-	headAt   int64          // arrival time of the response head; 0 until then
 	status   uint16         // status of the node's response
 	interims uint8
 	flags    flags

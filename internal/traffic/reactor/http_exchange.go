@@ -46,7 +46,6 @@ type exchange struct {
 	res    h1.Head
 	head   []byte // request head; Request and Record point into it until the exchange ends
 
-	keyWait keyWait
 	peek    *proxy.Peek // reused by later requests
 	message *buffer     // first message without its framing; Request.First points into it
 
@@ -54,20 +53,23 @@ type exchange struct {
 	uploadPace   proxy.Pace // rate at which the client sends the request body
 	downloadPace proxy.Pace // rate at which the client reads the response
 
-	headDeadline   int64 // deadline for the response head
-	inResponseBody bool  // the response head has been forwarded
-	lastProgress   int64 // when response data was last forwarded
-	ending         bool  // the response is complete but not yet flushed to the client
-	linger         bool  // the client may still be sending after the response
+	headDeadline int64 // deadline for the response head
+	lastProgress int64 // when response data was last forwarded
 
-	queued   bool            // in the pool's queue because all nodes are full
 	queue    *roost.PoolLive // pool whose queue it is in; a reload may change ex.Pool
 	queuedAt int64
 
 	dialing dialing
 	long    longResponse
-	resends uint8 // see resendRefused
-	index   int   // position in loop.exchanges
+	index   int // position in loop.exchanges
+
+	// Small fields are kept together. Padding would put an exchange into a larger size class.
+	keyWait        keyWait
+	inResponseBody bool  // the response head has been forwarded
+	ending         bool  // the response is complete but not yet flushed to the client
+	linger         bool  // the client may still be sending after the response
+	queued         bool  // in the pool's queue because all nodes are full
+	resends        uint8 // see resendRefused
 }
 
 // clientLimits is a copy of the listener's limits. It is copied because an exchange may outlive its

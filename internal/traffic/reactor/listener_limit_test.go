@@ -28,7 +28,7 @@ func TestLogOfFailedHandshakesIsBounded(t *testing.T) {
 	l := &loop{engine: &Engine{opts: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}}
 	for range 2 {
 		for range 100 {
-			l.handshakeFailed(&listener{}, netip.MustParseAddrPort("192.0.2.1:5"), errNotTLS)
+			l.handshakeFailed(&listener{listenerCounts: &listenerCounts{}}, netip.MustParseAddrPort("192.0.2.1:5"), errNotTLS)
 		}
 		l.mono += int64(10 * time.Second)
 	}
