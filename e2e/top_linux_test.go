@@ -90,13 +90,16 @@ pools: { functions: { nodes: [ %q ] }, rooms: { nodes: [ %q ] } }
 	if err := json.Unmarshal([]byte(b.must(t, "top", "rooms", "-o", "json")), &v); err != nil || v.Pool != "rooms" {
 		t.Errorf("as JSON: %+v, %v", v, err)
 	}
+	if err := json.Unmarshal([]byte(b.must(t, "top", "-o", "json")), &v); err != nil || v.Screen != api.ScreenPool || v.Pool == "" {
+		t.Errorf("as JSON without a name: %+v, %v", v, err)
+	}
 	if _, stderr, code := b.roost(t, "top", "nowhere"); code != 1 || !strings.Contains(stderr, "nowhere") {
 		t.Errorf("an unknown pool: exit code %d, %s", code, stderr)
 	}
 
 	colour := regexp.MustCompile(`\x1b\[[349][0-8][;\d]*m`)
 	term := b.top(t, "NO_COLOR=1", "functions")
-	term.press(t, "oroo\r", ">"+nodes[1])
+	term.press(t, "o/roo\r", ">"+nodes[1])
 	term.resize(t, 160, 50)
 	term.press(t, "", "P99 +BUSIEST KEYS")
 	term.press(t, "/\x03", "")
@@ -105,6 +108,9 @@ pools: { functions: { nodes: [ %q ] }, rooms: { nodes: [ %q ] } }
 	}
 
 	term = b.top(t, "")
+	term.press(t, "", `(?s)overview.*pool +>functions.*pool +rooms.*listener +web`)
+	term.press(t, "j\r", ">"+nodes[1])
+	term.press(t, "\x1b", `pool +>rooms`)
 	term.press(t, "\xff?", "Help")
 	term.press(t, "qq"+strings.Repeat("j", 3000), "")
 	term.endsRestored(t, 0)

@@ -9,8 +9,6 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"roost"
-	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 	"roost/internal/cli/top"
 )
@@ -19,15 +17,16 @@ func topCommand() *cobra.Command {
 	var o online
 	var opts top.Options
 	cmd := &cobra.Command{
-		Use:   "top [POOL]",
-		Short: "Watch a pool live; drain nodes and pin keys",
-		Long: "Top shows, every second, how many requests came home (reached a node that recently served their key), every node, the\n" +
-			"busiest keys, and recent moves. Without POOL it shows the busiest pool.\n" +
+		Use:   "top [POOL|SERVICE]",
+		Short: "Watch the balancer live; drain nodes and pin keys",
+		Long: "Top shows the balancer's problems and traffic, every second. With several pools or with services, it starts with an\n" +
+			"overview, in which Enter opens a pool or service. A pool shows its nodes, its busiest keys or largest groups, and how\n" +
+			"many requests came home (reached a node that recently served their key).\n" +
 			"Every change shows a preview and needs confirmation; ? lists the keys. NO_COLOR switches colours off.\n" +
-			"A pipe or a file gets one plain frame.",
+			"A pipe or a file gets one plain frame. Without a name, -o json prints the view of the busiest pool.",
 		Example:           "  roost top\n  roost top functions --read-only\n  roost top -o json | jq .totals.came_home",
 		Args:              arguments(0, 1),
-		ValidArgsFunction: o.completePool,
+		ValidArgsFunction: o.completePoolOrService,
 	}
 	o.register(cmd.Flags())
 	cmd.Flags().BoolVar(&opts.ReadOnly, "read-only", false, "disable changes")
@@ -36,11 +35,15 @@ func topCommand() *cobra.Command {
 		if opts.RetryFor < 0 {
 			return usage("--retry-for: %v is not a valid duration; use for example 5m", opts.RetryFor)
 		}
-		var pool roost.PoolID
+		var name string
 		if len(args) > 0 {
-			pool = roost.PoolID(args[0])
+			name = args[0]
 		}
-		v, err := c.View(cmd.Context(), api.Screen{Pool: pool})
+		first := top.First
+		if o.output == "json" {
+			first = top.Named
+		}
+		v, err := first(cmd.Context(), c, name)
 		switch out := cmd.OutOrStdout(); {
 		case err != nil:
 			return err
@@ -56,6 +59,12 @@ func topCommand() *cobra.Command {
 		return err
 	})
 	return cmd
+}
+
+func (o *online) completePoolOrService(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	pools, directive := o.completePool(cmd, args, typed)
+	services, _ := o.completeService(cmd, args, typed)
+	return append(pools, services...), directive
 }
 
 // isScreen reports whether w is a terminal that supports cursor movement.

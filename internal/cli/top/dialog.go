@@ -73,7 +73,7 @@ type page struct {
 
 func (p *page) press(s *state, key rune) call {
 	switch key {
-	case keyEscape, keyEnter, 'q', '?', 'r':
+	case keyEscape, keyEnter, 'q', '?', 'r', '!':
 		s.dialog = nil
 	case 'd', 'u', 'p':
 		if p.act != nil {

@@ -1,13 +1,13 @@
 package top
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 )
 
@@ -22,16 +22,16 @@ var ErrGone = errors.New("the balancer is unreachable")
 // source is the type of [client.Client.FollowView].
 type source func(context.Context, api.Screen, func(*api.View)) error
 
-// follow reports the views of a pool, reconnecting after upgrades and restarts. It returns when ctx
+// follow reports the views of a screen, reconnecting after upgrades and restarts. It returns when ctx
 // is done, the balancer rejects the request, or the balancer has been unreachable for retryFor.
-func follow(ctx context.Context, stream source, pool roost.PoolID, retryFor time.Duration, report func(func(*state))) error {
+func follow(ctx context.Context, stream source, screen api.Screen, retryFor time.Duration, report func(func(*state))) error {
 	var broke time.Time // when the stream broke; zero while it works
 	for {
 		attempt, cancel := context.WithCancel(ctx)
 		watchdog := time.AfterFunc(maxSilence, cancel)
-		err := stream(attempt, api.Screen{Pool: pool}, func(v *api.View) {
+		err := stream(attempt, screen, func(v *api.View) {
 			watchdog.Reset(maxSilence)
-			pool, broke = v.Pool, time.Time{}
+			screen, broke = v.Shows(), time.Time{}
 			report(func(s *state) { s.show(v) })
 		})
 		silent := attempt.Err() != nil
@@ -44,10 +44,10 @@ func follow(ctx context.Context, stream source, pool roost.PoolID, retryFor time
 		switch code := status(err); {
 		case ctx.Err() != nil:
 			return nil
-		case code == http.StatusNotFound && pool != "":
-			notice := warn.of("The pool " + string(pool) + " is gone.")
+		case code == http.StatusNotFound && (screen.Pool != "" || screen.Service != ""):
+			notice := warn.of("The " + cmp.Or(when(screen.Pool != "", "pool "+string(screen.Pool)), "service "+string(screen.Service)) + " is gone.")
 			report(func(s *state) { s.say(notice) })
-			pool = ""
+			screen = api.Screen{Overview: true}
 			continue
 		case code >= 400 && code < 500:
 			return err

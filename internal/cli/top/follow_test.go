@@ -7,32 +7,31 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 )
 
 func TestFollow(t *testing.T) {
 	refused := &client.Problem{Problem: api.Problem{Status: 401}}
+	pool := api.Screen{Pool: "functions"}
 	// A letter for each connection, of which the last repeats: v sends a view, - finds nobody, s is silent, p lacks the pool, r is refused.
 	for script, want := range map[string]struct {
 		err  error
 		lost bool
-		pool roost.PoolID
+		last api.Screen
 	}{
-		"vvr":    {refused, false, "functions"},
-		"v---vr": {refused, true, "functions"},
-		"vsvr":   {refused, true, "functions"},
-		"vpr":    {refused, false, ""},
-		"v-":     {ErrGone, true, "functions"},
-		"vs":     {ErrGone, true, "functions"},
+		"vvr":    {refused, false, pool},
+		"v---vr": {refused, true, pool},
+		"vsvr":   {refused, true, pool},
+		"vpr":    {refused, false, api.Screen{Overview: true}},
+		"v-":     {ErrGone, true, pool},
+		"vs":     {ErrGone, true, pool},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, n, lost, began := showing(sample(3), 80, 24), 0, false, time.Now()
-			var asked roost.PoolID
+			var asked api.Screen
 			err := follow(t.Context(), func(ctx context.Context, screen api.Screen, f func(*api.View)) error {
-				pool := screen.Pool
-				asked, n = pool, min(n+1, len(script))
+				asked, n = screen, min(n+1, len(script))
 				switch script[n-1] {
 				case 'v':
 					f(sample(3))
@@ -45,13 +44,13 @@ func TestFollow(t *testing.T) {
 					return refused
 				}
 				return client.ErrNobody
-			}, "", time.Minute, func(change func(*state)) {
+			}, api.Screen{}, time.Minute, func(change func(*state)) {
 				change(s)
 				lost = lost || s.lost
 			})
 			gone := want.err == ErrGone
-			if !errors.Is(err, want.err) || lost != want.lost || asked != want.pool || s.lost != gone || time.Since(began) >= time.Minute != gone {
-				t.Errorf("%s: %v after %v, lost %t, pool %q", script, err, time.Since(began), lost, asked)
+			if !errors.Is(err, want.err) || lost != want.lost || asked != want.last || s.lost != gone || time.Since(began) >= time.Minute != gone {
+				t.Errorf("%s: %v after %v, lost %t, screen %+v", script, err, time.Since(began), lost, asked)
 			}
 		})
 	}

@@ -34,45 +34,33 @@ func when[T any](ok bool, v T) (zero T) {
 	return zero
 }
 
-// block returns a block character whose height represents share, from 0 to 1.
-func block(share float64) string {
-	blocks := []rune("▁▂▃▄▅▆▇")
-	return string(blocks[min(max(int(share*6), 0), 6)])
+// marker returns the sign of a level, which is empty for info.
+func marker(level string) string {
+	return when(level == api.LevelError, "!!") + when(level == api.LevelWarn, "!")
 }
 
-// sparkline draws values on a scale from low to high, newest at the right. pick combines values
-// that share a column. Negative values are drawn as gaps.
-func sparkline(values []float64, width int, low, high float64, pick func(a, b float64) float64, st style) line {
-	n := min(len(values), width)
-	l := dim.repeat("·", width-n)
-	for i := range n {
-		shown := -1.0
-		for _, v := range values[i*len(values)/n : (i+1)*len(values)/n] {
-			if shown < 0 {
-				shown = v
-			} else if v >= 0 {
-				shown = pick(shown, v)
-			}
-		}
-		if shown < 0 {
-			l = append(l, dim.of("·")...)
-		} else {
-			l = append(l, st.of(block((shown-low)/(high-low)+0.08))...) // round to the nearest height
-		}
+func levelStyle(level string) style {
+	switch level {
+	case api.LevelError:
+		return bad
+	case api.LevelWarn:
+		return warn
 	}
-	return l
+	return plain
 }
 
 // withLevel returns text with the marker and colour of its level.
 func withLevel(level, text string) line {
-	switch level {
-	case api.LevelError:
-		return bad.of("!! " + text)
-	case api.LevelWarn:
-		return warn.of("! " + text)
-	}
-	return plain.of(text)
+	return levelStyle(level).of(marker(level) + when(marker(level) != "", " ") + text)
 }
+
+// arrows shows in which directions a list of n entries continues beyond its visible range.
+func arrows(from, to, n int) string {
+	return when(from > 0 || to < n, " ") + when(from > 0, "↑") + when(to < n, "↓")
+}
+
+// figure renders a labelled value that follows others in a row.
+func figure(name, value string) line { return join(dim.of("  "+name+" "), plain.of(value)) }
 
 // states returns the node states, worst first.
 func states() []string {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,11 +24,14 @@ var rewrite = flag.Bool("update", false, "rewrite the golden frames")
 func sample(nodes int) *api.View {
 	now := time.Date(2026, 3, 4, 10, 41, 7, 0, time.UTC)
 	id := func(i int) roost.NodeID { return roost.NodeID(fmt.Sprintf("node-%02d", i%nodes+1)) }
+	failure := roost.Problem{Code: "node_unhealthy", Severity: api.LevelWarn, Subject: roost.Subject{Kind: api.KindPool, Name: "functions", Node: id(1)},
+		Since: now.Add(-7 * time.Second), Text: "Node node-02 in pool functions is unhealthy: connection refused.", Fix: "Check the program at 10.0.0.12:8080."}
 	v := &api.View{
-		Time: now, Cluster: "production", Scope: "lb1 only, 1 of 2 balancers", Pool: "functions",
-		Pools: []api.ViewPool{{ID: "functions", Level: api.LevelWarn}, {ID: "rooms", Level: api.LevelInfo}},
-		Headline: api.Headline{Level: api.LevelWarn, Short: "node-02 failed. 84 keys moved to 2 other nodes; all others stayed.",
-			Text: "node-02 failed 7 s ago: connection refused. 84 keys moved to 2 other nodes; all others stayed."},
+		Screen: api.ScreenPool, Start: api.ScreenOverview, Time: now, Cluster: "production", Scope: "lb1 only, 1 of 2 balancers", Pool: "functions",
+		Pools:    []api.ViewPool{{ID: "functions", Level: api.LevelWarn}, {ID: "rooms", Level: api.LevelInfo}},
+		Headline: api.Headline{Level: api.LevelWarn, Short: failure.Text, Text: failure.Text + " 84 keys moved to 2 other nodes; all others stayed."},
+		Problems: []roost.Problem{failure}, ProblemCount: 1,
+		History: api.History{StepSeconds: 30, CameHomeFloor: 0.5, RateCeiling: 8000},
 		Totals: api.Totals{CameHome: &roost.CameHome{Share: 0.909, Busy: 0.009, Gone: 0.082, About: nodes > 100},
 			Keys: 85 * nodes, About: nodes > 100, Rate: 7555, Errors: 0.0001, P50: 2.4, P99: 168, InFlight: 139},
 		Moves: []api.Move{{Time: now, Text: "node-02 failed: 84 keys moved to 2 other nodes", Keys: 84,
@@ -120,7 +124,7 @@ func golden(t *testing.T, name, got string) {
 }
 
 func TestGoldenFrames(t *testing.T) {
-	for _, size := range [][2]int{{80, 24}, {160, 50}, {40, 10}} {
+	for _, size := range [][2]int{{80, 24}, {200, 50}, {40, 10}} {
 		name := fmt.Sprintf("%dx%d", size[0], size[1])
 		s := showing(sample(12), size[0], size[1])
 		typeIn(s, "↓")
@@ -134,7 +138,7 @@ func TestGoldenFrames(t *testing.T) {
 			continue
 		}
 		scenes := ""
-		for _, keys := range []string{"\t", "f", "↓d", "\n", "\t\n", "/acme", "\tp\t↓", "o", "r", "?"} {
+		for _, keys := range []string{"\t", "f", "↓d", "\n", "\t\n", "/acme", "\tp\t↓", "!", "r", "?"} {
 			s := showing(sample(3), size[0], size[1])
 			newBalancer(t).use(s, keys)
 			scenes += fmt.Sprintf("== after %q\n%s", keys, text(s))
@@ -174,19 +178,33 @@ func TestEscape(t *testing.T) {
 // Whatever strangers send and the user types, a frame fills the window exactly, with printable characters.
 func FuzzFrame(f *testing.F) {
 	for i, size := range [][2]uint8{{0, 0}, {1, 1}, {32, 8}, {33, 18}, {72, 17}, {81, 24}, {140, 8}, {141, 30}} {
-		for _, stranger := range []string{"", "\x1b[2J\u202e\x9b\n" + strings.Repeat("東", 30+i)} {
-			f.Add(stranger, "\n\x1brG\x1b?G\x1b/東\b\n\x1bo\x1bdn\tp\t\nnfsss", size[0], size[1])
+		for screen := range uint8(4) {
+			stranger := when((i+int(screen))%3 > 0, "\x1b[2J\u202e\x9b\n"+strings.Repeat("東", 30+i))
+			f.Add(stranger, "\n\x1brG\x1b!G\x1b?G\x1b/東\b\n\x1b↑dn\tp\t\nnfsss", size[0], size[1], screen)
 		}
 	}
-	f.Fuzz(func(t *testing.T, stranger, keys string, width, height uint8) {
+	f.Fuzz(func(t *testing.T, stranger, keys string, width, height, screen uint8) {
 		v, id := sample(30), roost.NodeID(stranger)
-		v.Cluster, v.Scope, v.Pool, v.Pools[1].ID = stranger, stranger, roost.PoolID(stranger), roost.PoolID(stranger)
+		v.Cluster, v.Scope, v.Origin, v.Pool = stranger, stranger, stranger, roost.PoolID(stranger)
 		v.Headline = api.Headline{Text: stranger, Short: stranger}
-		v.Nodes[1] = api.ViewNode{ID: id, Address: stranger, Zone: stranger, State: stranger, Reason: stranger}
+		p := roost.Problem{Code: stranger, Severity: api.LevelError, Subject: roost.Subject{Kind: stranger, Name: stranger}, Text: stranger, Fix: stranger, Details: []string{stranger}}
+		v.Problems, v.ProblemCount = []roost.Problem{p, p}, 2
+		v.Nodes[1] = api.ViewNode{ID: id, Address: stranger, Zone: stranger, State: stranger, Reason: stranger, Agent: stranger}
 		v.Keys[0] = api.BusyKey{Key: stranger, Homes: []roost.NodeID{id, id}}
 		v.Moves[0].Text, v.Moves[0].To[0].Node, v.Events[0].Text, v.Balancers[0].Text = stranger, id, stranger, stranger
 		if stranger == "" {
 			v = &api.View{}
+		}
+		n := min(len(stranger), 3)
+		switch screen % 4 {
+		case 1:
+			v.Screen, v.Items = api.ScreenOverview, slices.Repeat([]api.Item{{Kind: stranger, Name: stranger, State: stranger, Detail: stranger, Problems: 3}}, n)
+		case 2:
+			v.Service = &api.ViewService{ID: roost.ServiceID(stranger), State: stranger, NoOutput: stranger,
+				Facts: slices.Repeat([]api.Fact{{Name: stranger, Text: stranger}}, n), Output: slices.Repeat([]string{stranger}, n)}
+		case 3:
+			v.Groups = &api.Groups{Balance: stranger, Largest: slices.Repeat([]api.Group{{Name: stranger, Node: id}}, n),
+				Progress: slices.Repeat([]api.Progress{{Text: stranger}}, n)}
 		}
 		s := showing(v, int(width), int(height))
 		for _, key := range "g" + keys[:min(len(keys), 40)] {

@@ -2,8 +2,11 @@ package top
 
 import (
 	"strings"
+	"unicode/utf8"
 
 	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/format/human"
 )
 
 // Keys that are not characters.
@@ -44,6 +47,28 @@ func distance(key rune, page int) int {
 	return 0
 }
 
+const maxTyped = 4096 // bytes
+
+// edit applies a key to the text of a prompt. ok is false if the key does not edit text.
+func edit(text string, key rune) (edited string, ok bool) {
+	switch {
+	case key >= 0:
+		return text + string(key), true
+	case key == keyBackspace:
+		_, size := utf8.DecodeLastRuneInString(text)
+		return text[:len(text)-size], true
+	}
+	return "", key == keyClear
+}
+
+// accepts reports whether text is short enough for a prompt and, if not, shows a notice.
+func (s *state) accepts(text string) bool {
+	if len(text) > maxTyped {
+		s.say(warn.of("Too long: " + human.Count(maxTyped, "byte") + " at most."))
+	}
+	return len(text) <= maxTyped
+}
+
 // press handles a key press and returns the API call to make, if any.
 func (s *state) press(key rune) call {
 	s.notice = nil
@@ -54,17 +79,38 @@ func (s *state) press(key rune) call {
 	if s.dialog != nil {
 		return s.dialog.press(s, key)
 	}
-	switch key {
-	case 'q':
+	if s.list.typing && s.onOverview() {
+		s.pressInFilter(key)
+		return nil
+	}
+	switch {
+	case key == 'q':
 		s.quit = true
-	case '?', 'h':
-		s.dialog = helpPage()
-	case 'r':
-		s.dialog = &page{title: "Recent moves and events", content: (*state).history}
+	case key == '?' || key == 'h':
+		s.dialog = s.helpPage()
+	case key == '!':
+		s.dialog = problemsPage()
+	case key == 'r':
+		s.dialog = &page{title: "Recent " + when(s.onPool(), "moves and ") + "events", content: (*state).history}
+	case key == 'x':
+		s.locked = !s.locked
+		s.refuseChange()
+	case s.onOverview():
+		s.pressOnOverview(key)
+	case key == 'o' || key == keyEscape && !(s.onPool() && (s.onlyProblems || s.inKeys)):
+		s.screen = api.Screen{Overview: true}
+	case s.onPool():
+		return s.pressOnPool(key)
+	default:
+		s.scrollOutput(key)
+	}
+	return nil
+}
+
+func (s *state) pressOnPool(key rune) call {
+	switch key {
 	case '/':
 		s.dialog = s.finder()
-	case 'o':
-		s.dialog = s.poolPicker()
 	case keyTab:
 		s.inKeys = !s.inKeys
 		if s.inKeys {
@@ -73,17 +119,18 @@ func (s *state) press(key rune) call {
 		}
 	case 's':
 		s.order, s.node = (s.order+1)%orders, when(s.node.chosen, s.node)
+		name := s.order.String()
+		if s.view.Groups != nil && s.order == byWarm {
+			name = "connections"
+		}
 		s.arrange()
-		s.say(plain.of("Sorted by " + s.order.String() + "." + when(s.node.row > 0, " g goes to the top.")))
+		s.say(plain.of("Sorted by " + name + "." + when(s.node.row > 0, " g goes to the top.")))
 	case 'f', keyEscape:
 		s.onlyProblems, s.inKeys = key == 'f' && !s.onlyProblems, false
 		if s.arrange(); !s.node.listed {
 			s.node = cursor{}
 			s.arrange()
 		}
-	case 'x':
-		s.locked = !s.locked
-		s.refuseChange()
 	case 'd', 'u', 'p', 'e', keyEnter:
 		return s.actOnSelection(key)
 	default:
@@ -97,13 +144,17 @@ func (s *state) press(key rune) call {
 	return nil
 }
 
-// paste adds pasted text to the picker's prompt. Without an open picker, the text is ignored.
+// paste adds pasted text to the open prompt. Without a prompt, the text is ignored.
 func (s *state) paste(text string) {
 	if p, ok := s.dialog.(*picker); ok {
 		p.setText(s, p.text+strings.Trim(text, "\r\n"))
 		return
 	}
-	s.say(plain.of("Pasted text was ignored. To find it, press / first."))
+	if s.list.typing && s.onOverview() {
+		s.setFilter(s.list.filter + strings.Trim(text, "\r\n"))
+		return
+	}
+	s.say(plain.of("Pasted text was ignored." + when(s.view.Service == nil, " To find it, press / first.")))
 }
 
 func (s *state) actOnSelection(key rune) call {
@@ -113,10 +164,10 @@ func (s *state) actOnSelection(key rune) call {
 		return s.actOnNode(roost.NodeID(s.node.id), key)
 	case !s.inKeys || !s.key.listed:
 		s.say(plain.of("Nothing is selected. Use ↑ and ↓, or / to find."))
-	case s.view.Keys[s.key.row].Masked:
+	case s.listedKeys()[s.key.row].Masked:
 		s.say(plain.of("This key is not shown in full. Press / and type or paste it."))
 	default:
-		return s.actOnKey(s.view.Keys[s.key.row].Key, key)
+		return s.actOnKey(s.listedKeys()[s.key.row].Key, key)
 	}
 	return nil
 }

@@ -18,28 +18,6 @@ func errorPage(title string, err error) *page {
 	return &page{title: title, content: fixed(warn.of(err.Error()))}
 }
 
-func helpPage() *page {
-	row := func(key, does string) line { return join(bold.of(key).left(7), plain.of(does)) }
-	return &page{title: "Help", content: fixed(
-		row("↑ ↓", "select; also j k, page up and down, g first, G last"),
-		row("tab", "go from nodes to keys, and back"),
-		row("enter", "explain the selected node or key"),
-		row("/", "find a node, or any key"),
-		row("d", "drain the node; changes show a preview to confirm"),
-		row("p", "pin the key, or a key to the node"),
-		row("u", "undrain the node, or unpin the key"),
-		row("f", "filter: only nodes that are not healthy"),
-		row("s", "sort by state, warm keys, requests, errors, p99, name"),
-		row("o", "show another pool"),
-		row("r", "recent moves and events"),
-		row("x", "read-only on and off"),
-		row("q", "quit"),
-		nil,
-		plain.of("A request came home if its node had served its key in the last ten minutes. If not, that node was busy or gone, or the key was moved. "+
-			"Figures cover the last ten seconds, graphs and moves the last hour. ~ marks an estimate from a sample."),
-	)}
-}
-
 func nodePage(id roost.NodeID) *page {
 	return &page{
 		title:   "Node " + string(id),
@@ -59,12 +37,17 @@ func (s *state) nodeDetails(id roost.NodeID) []line {
 		return []line{plain.of("It is no longer in the pool.")}
 	}
 	lines := []line{
-		join(stateStyle(n.State).of(n.State), plain.of(when(!n.Since.IsZero(), " for "+human.Age(s.view.Time.Sub(n.Since)))+when(n.Reason != "", ": "+n.Reason))),
-		plain.of(fmt.Sprintf("%s%s, weight %g", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight)),
+		join(stateStyle(n.State).of(n.State), plain.of(s.duration(n.Since)+when(n.Reason != "", ": "+n.Reason))),
+		plain.of(fmt.Sprintf("%s%s, weight %g%s", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight, when(n.Agent != "", ", announced by "+n.Agent))),
+	}
+	if s.view.Groups != nil {
+		return append(lines, s.nodeGroups(n)...)
+	}
+	lines = append(lines,
 		plain.of(fmt.Sprintf("%s%s; in the last hour %s moved here, %s left", s.about(), human.Count(n.Warm, "warm key"), human.Thousands(n.MovedHere), human.Thousands(n.Left))),
 		plain.of(fmt.Sprintf("%s requests/s, %s in flight%s", human.Rate(n.Rate), human.Thousands(n.InFlight), when(n.Connections > 0, ", "+human.Count(int(n.Connections), "connection")))),
 		plain.of(fmt.Sprintf("errors %s, p50 %s, p99 %s", errorShare(n.Errors, n.Rate), latency(n.P50), latency(n.P99))),
-	}
+	)
 	head := []line{nil, dim.of("Busiest keys here")}
 	for _, k := range s.view.Keys {
 		if len(k.Homes) > 0 && k.Homes[0] == id {
@@ -72,6 +55,11 @@ func (s *state) nodeDetails(id roost.NodeID) []line {
 		}
 	}
 	return lines
+}
+
+// duration returns " for" and the time that has passed, or "" if since is unknown.
+func (s *state) duration(since time.Time) string {
+	return when(since.Unix() > 0, " for "+human.Age(s.view.Time.Sub(since)))
 }
 
 func (s *state) about() string { return when(s.view.Totals.About, "about ") }
@@ -105,7 +93,7 @@ func (s *state) keyDetails(k *api.Key) []line {
 	lines := []line{plain.of(fmt.Sprintf("pool %s, slot %s%s", k.Pool, human.Thousands(int(k.Slot)), when(exception != "", ", but "+exception)))}
 	for _, busy := range s.view.Keys {
 		if busy.Key == k.Key && !busy.Masked {
-			lines = append(lines, plain.of(fmt.Sprintf("%s%s requests/s, %s of the pool's work", when(busy.About, "about "), human.Rate(busy.Rate), human.PercentClamped(busy.Busy, 1))))
+			lines = append(lines, plain.of(fmt.Sprintf("%s%s requests/s, %s of the nodes' busy time", when(busy.About, "about "), human.Rate(busy.Rate), human.PercentClamped(busy.Busy, 1))))
 		}
 	}
 	if len(k.Homes) == 0 {
@@ -145,8 +133,10 @@ func (s *state) history() (lines []line) {
 		side("to", signMoved, warn, m.To)
 		lines = append(lines, nil)
 	}
-	if lines == nil {
+	if lines == nil && s.onPool() {
 		lines = []line{plain.of("No key moved in the last hour."), nil}
+	} else if lines == nil && len(s.view.Events) == 0 {
+		lines = []line{plain.of("No recent events.")}
 	}
 	for _, e := range s.view.Events {
 		lines = append(lines, s.eventLines(e, width)...)
@@ -154,12 +144,8 @@ func (s *state) history() (lines []line) {
 	return lines
 }
 
-func (s *state) eventLines(e api.Happening, width int) (lines []line) {
-	stamp := s.stamp(e.Time)
-	for i, l := range withLevel(e.Level, e.Text).wrap(width - stamp.width()) {
-		lines = append(lines, join(when(i == 0, stamp).left(stamp.width()), l))
-	}
-	return lines
+func (s *state) eventLines(e api.Happening, width int) []line {
+	return hanging(s.stamp(e.Time), withLevel(e.Level, e.Text), width)
 }
 
 func (s *state) stamp(t time.Time) line {

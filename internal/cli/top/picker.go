@@ -4,14 +4,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"roost"
-	"roost/internal/admin/api"
 	"roost/internal/format/human"
 )
-
-const maxTyped = 4096 // bytes
 
 // picker is a dialog for choosing from a list, which typing filters. The list is fixed when the
 // dialog opens, so entries do not move under the cursor.
@@ -56,23 +52,16 @@ func (p *picker) matches() []choice {
 }
 
 func (p *picker) setText(s *state, text string) {
-	if len(text) > maxTyped {
-		s.say(warn.of("Too long: " + human.Count(maxTyped, "byte") + " at most."))
-		return
+	if s.accepts(text) {
+		p.text, p.row = text, 0
 	}
-	p.text, p.row = text, 0
 }
 
 func (p *picker) press(s *state, key rune) call {
 	matches := p.matches()
-	switch {
-	case key >= 0:
-		p.setText(s, p.text+string(key))
-	case key == keyBackspace:
-		_, size := utf8.DecodeLastRuneInString(p.text)
-		p.setText(s, p.text[:len(p.text)-size])
-	case key == keyClear:
-		p.setText(s, "")
+	switch text, edited := edit(p.text, key); {
+	case edited:
+		p.setText(s, text)
 	case key == keyEscape:
 		s.dialog = nil
 	case key == keyEnter && len(p.marked) > 0:
@@ -119,13 +108,13 @@ func (p *picker) draw(s *state) []line {
 
 func (s *state) nodeChoices() (choices []choice) {
 	for _, n := range s.view.Nodes {
-		choices = append(choices, choice{name: string(n.ID), note: n.State + ", " + n.Address, also: n.Address + " " + n.Zone})
+		choices = append(choices, choice{name: string(n.ID), note: n.State + ", " + n.Address, also: n.Address + " " + n.Zone + " " + n.Agent})
 	}
 	return choices
 }
 
 func (s *state) keyChoices() (choices []choice) {
-	for _, k := range s.view.Keys {
+	for _, k := range s.listedKeys() {
 		if !k.Masked {
 			choices = append(choices, choice{name: k.Key, note: "key at " + homes(k, 1).String(), isKey: true})
 		}
@@ -160,19 +149,4 @@ func (s *state) nodePicker(key string) *picker {
 			}
 			return s.ask(pin(s.view.Pool, key, ids))
 		}}
-}
-
-func (s *state) poolPicker() *picker {
-	p := &picker{title: "Show which pool?", verb: "show", chosen: func(s *state, c []choice) call {
-		s.pool = roost.PoolID(c[0].name)
-		return nil
-	}}
-	notes := map[string]string{api.LevelWarn: "! some nodes are not healthy", api.LevelError: "!! no node is healthy"}
-	for i, pool := range s.view.Pools {
-		p.choices = append(p.choices, choice{name: string(pool.ID), note: notes[pool.Level]})
-		if pool.ID == s.view.Pool {
-			p.row = i
-		}
-	}
-	return p
 }

@@ -12,13 +12,16 @@ import (
 // state holds all inputs of a frame. Its methods do no I/O and read no clock.
 type state struct {
 	view          *api.View
-	pool          roost.PoolID // pool chosen by the user; view catches up later
-	lost          bool         // the balancer is not responding, and view is stale
+	screen        api.Screen // chosen by the user; view catches up later
+	lost          bool       // the balancer is not responding, and view is stale
 	width, height int
 	zone          *time.Location
 
 	readOnly bool // set permanently by --read-only
 	locked   bool // read-only mode toggled by the user
+
+	list       itemList // of the overview; kept while another screen is shown
+	outputBack int      // lines by which the output of a service is scrolled back
 
 	order        order
 	onlyProblems bool
@@ -89,7 +92,7 @@ func (o order) compare(a, b api.ViewNode) int {
 	case byState:
 		return slices.Index(states(), a.State) - slices.Index(states(), b.State)
 	case byWarm:
-		return cmp.Compare(b.Warm, a.Warm)
+		return cmp.Or(cmp.Compare(b.Open, a.Open), cmp.Compare(b.Warm, a.Warm)) // only pools with groups set Open
 	case byRate:
 		return cmp.Compare(b.Rate, a.Rate)
 	case byErrors:
@@ -101,8 +104,8 @@ func (o order) compare(a, b api.ViewNode) int {
 }
 
 func (s *state) show(v *api.View) {
-	if s.view != nil && s.view.Pool != v.Pool {
-		s.node, s.key, s.inKeys = cursor{}, cursor{}, false
+	if s.view != nil && s.view.Shows() != v.Shows() {
+		s.node, s.key, s.inKeys, s.outputBack = cursor{}, cursor{}, false, 0
 		if _, asking := s.dialog.(*question); !asking { // a question stores its own pool, so it can stay open
 			s.dialog = nil
 		}
@@ -110,11 +113,18 @@ func (s *state) show(v *api.View) {
 	if v.Time.Sub(s.noticeAt) > noticeFor {
 		s.notice = nil
 	}
-	s.view, s.pool, s.lost = v, v.Pool, false
+	s.view, s.screen, s.lost = v, v.Shows(), false
 	s.arrange()
 }
 
+func (s *state) onOverview() bool { return s.view.Screen == api.ScreenOverview }
+
+func (s *state) onPool() bool { return !s.onOverview() && s.view.Service == nil }
+
 func (s *state) arrange() {
+	if s.onOverview() {
+		s.list.arrange(s.view.Items)
+	}
 	s.nodes = slices.DeleteFunc(slices.Clone(s.view.Nodes), func(n api.ViewNode) bool { return s.onlyProblems && n.State == api.StateHealthy })
 	slices.SortStableFunc(s.nodes, s.order.compare)
 	s.node.follow(s.nodeIDs())
@@ -135,8 +145,19 @@ func (s *state) nodeIDs() (ids []string) {
 	return ids
 }
 
+// listedKeys returns the entries of a pool's second list: its busiest keys, or its largest groups.
+func (s *state) listedKeys() (keys []api.BusyKey) {
+	if s.view.Groups == nil {
+		return s.view.Keys
+	}
+	for _, g := range s.view.Groups.Largest {
+		keys = append(keys, api.BusyKey{Key: g.Name, Masked: g.Masked, Homes: []roost.NodeID{g.Node}})
+	}
+	return keys
+}
+
 func (s *state) keyIDs() (ids []string) {
-	for _, k := range s.view.Keys {
+	for _, k := range s.listedKeys() {
 		id := k.Key
 		for slices.Contains(ids, id) { // masked keys may be identical
 			id += "\x00"

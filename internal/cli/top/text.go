@@ -159,9 +159,24 @@ func (l line) wrap(n int) (lines []line) {
 	}
 }
 
+// hanging wraps text to n columns, with prefix before the first line and the others indented to match.
+func hanging(prefix, text line, n int) (lines []line) {
+	for i, l := range text.wrap(n - prefix.width()) {
+		lines = append(lines, join(when(i == 0, prefix).left(prefix.width()), l))
+	}
+	return lines
+}
+
 // padOrTruncate truncates or pads lines to n lines.
 func padOrTruncate(lines []line, n int) []line {
 	out := make([]line, max(n, 0))
 	copy(out, lines)
 	return out
+}
+
+func indent(n int, lines []line) (indented []line) {
+	for _, l := range lines {
+		indented = append(indented, join(gap(n), l))
+	}
+	return indented
 }

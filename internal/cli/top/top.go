@@ -1,4 +1,5 @@
-// Package top implements 'roost top', the live view of a pool in a terminal.
+// Package top implements 'roost top', the live view of a balancer in a terminal. It has three
+// screens: the overview (overview.go), a pool (pool.go) and a local service (service.go).
 //
 // One loop owns the state. Key presses (input.go), views (follow.go) and API responses
 // (question.go) update the state, and a frame is a pure function of it (frame.go). All text is
@@ -9,13 +10,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math"
-	"strings"
 	"sync"
 	"time"
 
-	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
 )
@@ -25,23 +22,6 @@ type Options struct {
 	ReadOnly bool
 	Colour   bool
 	RetryFor time.Duration // how long to keep retrying an unreachable balancer
-}
-
-// Print writes one frame as plain text, with all nodes and keys.
-func Print(w io.Writer, v *api.View) error {
-	s := &state{height: roomyFrom, zone: time.Local}
-	s.show(v)
-	s.width = max(100, s.nameWidth(64)*10/3+1) // do not truncate names, so that grep works
-	s.node.listed = false
-	var b strings.Builder
-	nodes := append(s.summary(""), s.nodeList(s.width, len(v.Nodes)+2)...)
-	for _, l := range stack(math.MaxInt, nodes, s.keyList(s.width, len(v.Keys)+2), s.events(s.width), s.balancers()) {
-		b.WriteString(l.String() + "\n")
-	}
-	if _, err := io.WriteString(w, b.String()); err != nil {
-		return fmt.Errorf("write: %w", err)
-	}
-	return nil
 }
 
 // Run displays first and the subsequent views on the process's terminal, until the user quits, ctx
@@ -74,7 +54,7 @@ func (l *loop) run(ctx context.Context, t *terminal, s *state) (err error) {
 	defer l.tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	unfollow := l.follow(ctx, s.pool)
+	unfollow := l.follow(ctx, s.screen)
 	for !s.quit && err == nil {
 		s.width, s.height = t.Size()
 		// Handle pending key presses first, so that they cannot confirm a preview that the user has
@@ -91,10 +71,12 @@ func (l *loop) run(ctx context.Context, t *terminal, s *state) (err error) {
 		case u := <-when(idle, l.updates):
 			next = u(s)
 		case e := <-t.events:
-			pool := s.pool
-			if next, err = t.handle(s, e); s.pool != pool {
+			screen := s.screen
+			next, err = t.handle(s, e)
+			if s.screen != screen {
 				unfollow()
-				unfollow = l.follow(ctx, s.pool)
+				unfollow = l.follow(ctx, s.screen)
+				next = l.awaitView(s)
 			}
 		}
 		if next != nil {
@@ -104,12 +86,23 @@ func (l *loop) run(ctx context.Context, t *terminal, s *state) (err error) {
 	return err
 }
 
-func (l *loop) follow(ctx context.Context, pool roost.PoolID) context.CancelFunc {
+// awaitView waits briefly for the first view of a new screen, so that keys that were typed ahead
+// act on that screen.
+func (l *loop) awaitView(s *state) call {
+	select {
+	case u := <-l.updates:
+		return u(s)
+	case <-time.After(time.Second):
+		return nil
+	}
+}
+
+func (l *loop) follow(ctx context.Context, screen api.Screen) context.CancelFunc {
 	ctx, cancel := context.WithCancel(ctx)
 	l.tasks.Go(func() {
-		err := follow(ctx, l.client.FollowView, pool, l.retryFor, func(change func(*state)) {
+		err := follow(ctx, anyRelease(l.client), screen, l.retryFor, func(change func(*state)) {
 			send(ctx, l.updates, func(s *state) call {
-				if ctx.Err() == nil { // otherwise the user has switched pools
+				if ctx.Err() == nil { // otherwise the user has switched screens
 					change(s)
 				}
 				return nil
