@@ -43,7 +43,7 @@ func join(parts ...line) line { return slices.Concat(parts...) }
 // escape uses Go escape sequences for control characters, invisible characters, and characters
 // whose width varies between terminals.
 func escape(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+	if isASCII(text) {
 		return text
 	}
 	const maxBytes = 12 // per grapheme; more combining marks would spill into other rows
@@ -61,6 +61,11 @@ func escape(text string) string {
 	return b.String()
 }
 
+// isASCII reports whether text has only printable ASCII characters, which take one column each.
+func isASCII(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' })
+}
+
 func unsafeRune(r rune) bool {
 	skinTone := r >= 0x1f3fb && r <= 0x1f3ff
 	return !unicode.IsPrint(r) || skinTone || unicode.In(r, unicode.Variation_Selector, unicode.Regional_Indicator, unicode.Other_Default_Ignorable_Code_Point)
@@ -76,7 +81,11 @@ func (l line) String() string {
 
 func (l line) width() (columns int) {
 	for _, s := range l {
-		columns += uniseg.StringWidth(s.text)
+		if isASCII(s.text) { // far cheaper, and the overview measures thousands of names per frame
+			columns += len(s.text)
+		} else {
+			columns += uniseg.StringWidth(s.text)
+		}
 	}
 	return columns
 }
