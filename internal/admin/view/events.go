@@ -27,9 +27,9 @@ const startUp = 2 * time.Second
 // recentEvents returns the events that an operator needs to understand the present state. 'roost
 // events' shows all of them.
 func (s *scene) recentEvents() []api.Happening {
-	all := []api.Happening{}
+	all, serving := []api.Happening{}, s.servingSince()
 	for i := 0; i < len(s.events) && len(all) < maxEvents; i++ {
-		if e := &s.events[i]; !s.isRoutine(e) && s.concerns(e) {
+		if e := &s.events[i]; !isRoutine(e, serving) && s.concerns(e) {
 			all = append(all, api.Happening{Time: e.Time, Level: e.Level, Text: shorten(s.eventText(e.Message, e.Attrs))})
 		}
 	}
@@ -40,16 +40,26 @@ func (s *scene) recentEvents() []api.Happening {
 	return all
 }
 
+// servingSince returns when the proxy started. Joining a cluster can delay that by several seconds.
+func (s *scene) servingSince() time.Time {
+	for i := range s.events {
+		if e := &s.events[i]; strings.HasPrefix(e.Message, "proxy started") {
+			return e.Time
+		}
+	}
+	return s.status.Started
+}
+
 // isRoutine reports whether an event belongs to the start, or is one that any client or viewer
 // causes.
-func (s *scene) isRoutine(e *api.Event) bool {
+func isRoutine(e *api.Event, serving time.Time) bool {
 	switch e.Message {
 	case "web page login", "TLS handshake failed":
 		return true
 	case "changed by an operator", "reloaded":
 		return false
 	}
-	return e.Level == api.LevelInfo && e.Time.Sub(s.status.Started) < startUp
+	return e.Level == api.LevelInfo && e.Time.Sub(serving) < startUp
 }
 
 // concerns reports whether an event belongs on this screen. That of a service has only the

@@ -148,6 +148,18 @@ func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 	})
 }
 
+func TestRefusingServiceIsDatedByItsProblem(t *testing.T) {
+	inWorld(t, 0, 1, func(t *testing.T, w *world) {
+		w.status.Services = []roost.ServiceStatus{{ID: "shop", State: "stopped", Refusing: true, Problem: "exited with status 1"}}
+		began := w.described().Problems[0].Since
+		w.pass(5)
+		w.status.Services[0].Since = time.Now()
+		if got := w.show(api.Screen{Service: "shop"}).Service.Since; !got.Equal(began) {
+			t.Errorf("refusing since %v, want %v", got, began)
+		}
+	})
+}
+
 func TestDevicePoolShowsGroups(t *testing.T) {
 	inWorld(t, 1, 2, func(t *testing.T, w *world) {
 		w.status.Pools[0].Moves = &roost.MovesStatus{Connections: 200,
@@ -169,7 +181,9 @@ func TestEventsOmitTheStartAndLogins(t *testing.T) {
 		add := func(level, message string) {
 			w.events = slices.Insert(w.events, 0, api.Event{Time: time.Now(), Level: level, Message: message})
 		}
+		w.pass(3) // joining a cluster
 		add("info", "listening")
+		add("info", "proxy started; its event loops carry all client connections")
 		add("warn", "the key file is readable")
 		w.pass(5)
 		add("info", "reloaded")

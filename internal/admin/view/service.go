@@ -95,6 +95,11 @@ func (s *scene) service() *api.ViewService {
 	}
 	v := &api.ViewService{ID: id, State: serviceState(status), Level: s.standings.of(api.KindService, string(id)).level, Since: status.Since.UTC(),
 		Instances: status.Instances, Connections: status.Connections, Facts: s.serviceFacts(status), Output: []string{}}
+	for i := range s.status.Problems {
+		if p := &s.status.Problems[i]; status.Refusing && s.isOwn(p) { // status.Since is reset by every failed start
+			v.Since = p.Since
+		}
+	}
 	switch out := s.services.output[id]; {
 	case s.screen.HideOutput:
 		v.NoOutput = "A read-only login does not show a program's output, which may contain secrets."
