@@ -61,7 +61,7 @@ func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 	ms[1].kill()
 	boot(t, ms[1:]...)
 	agreeBeside(t, ms[:2], 1)
-	says(ms[0], "gossip.join: "+join+" has failed for", 0)
+	says(ms[0], "The lookup of members in "+join+" fails", 0)
 	says(ms[2], "this member has no gossip key yet", 0)
 	if r, _ := get(t, newClient(t, false), ms[2].url("/")); r.StatusCode != 200 {
 		t.Errorf("a balancer that never reached the bucket: status %d", r.StatusCode)

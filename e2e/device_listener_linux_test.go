@@ -90,7 +90,7 @@ func TestFullListenerIsReported(t *testing.T) {
 		}
 	}
 	awaitLine(t, b.child, "refusing connections")
-	b.awaitInStatus(t, "listener mqtt has refused 1 connection")
+	b.awaitInStatus(t, "Listener mqtt has refused 1 connection")
 }
 
 func TestDeviceTLSWithOldCiphersAndRevocation(t *testing.T) {

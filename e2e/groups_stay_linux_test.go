@@ -166,7 +166,7 @@ func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
 	}
 	a.full.Store(true)
 	eventually(t, patience, func() string {
-		if out, _, _ := lb.roost(t, "status"); !strings.Contains(out, "node a in pool fleet fails its health checks but still serves") {
+		if out, _, _ := lb.roost(t, "status"); !strings.Contains(out, "Node a in pool fleet fails its health checks but still serves") {
 			return out
 		}
 		return ""
