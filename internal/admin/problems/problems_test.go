@@ -1,0 +1,220 @@
+package problems_test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/problems"
+)
+
+func testTime() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
+
+func node(id roost.NodeID, verdict roost.Verdict) roost.NodeStatus {
+	return roost.NodeStatus{ID: id, Verdict: verdict.String(), Duty: roost.Up.String()}
+}
+
+func drained(id roost.NodeID, verdict roost.Verdict) roost.NodeStatus {
+	n := node(id, verdict)
+	n.Duty = roost.DutyDraining.String()
+	return n
+}
+
+// healthy returns the status of a balancer with the listener web and the pool app.
+func healthy() *roost.Status {
+	return &roost.Status{Ready: true, Reload: roost.ReloadStatus{OK: true}, Listeners: []roost.ListenerStatus{{Name: "web"}},
+		Pools: []roost.PoolStatus{{ID: "app", Nodes: []roost.NodeStatus{node("n1", roost.Well)}}}}
+}
+
+// summary lists the severity and code of each problem, and its node if it has one.
+func summary(all []roost.Problem) string {
+	var parts []string
+	for _, p := range all {
+		parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", p.Severity, p.Code, p.Subject.Node)))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func TestHealthyBalancerHasAnEmptyList(t *testing.T) {
+	// A nil list would mark the status as that of an earlier release.
+	if got := problems.Find(healthy(), &problems.Traffic{}, testTime()); got == nil || len(got) > 0 {
+		t.Errorf("got %#v", got)
+	}
+}
+
+func TestListenerThresholds(t *testing.T) {
+	refused := func(code string, n, requests uint64) problems.Listener {
+		return problems.Listener{Requests: requests, Refusals: map[string]uint64{code: n}}
+	}
+	for _, c := range []struct {
+		recent problems.Listener
+		want   string
+	}{
+		{refused("no_route", 9, 9), ""},
+		{refused("no_route", 10, 50), "warn no_route"},
+		{refused("no_route", 10, 51), ""},
+		{refused("key_missing", 10, 10), "warn key_missing"},
+		{refused("body_too_large", 10, 10), "warn requests_refused"},
+		{refused("pool_full", 0, 10), ""},
+		{refused("pool_full", 1, 1e6), "error pool_full"},
+		{refused("out_of_resources", 1, 1e6), "error out_of_resources"},
+		{refused("client_gone", 100, 100), ""},
+		{refused("https_required", 100, 100), ""},
+		{refused("node_refused", 100, 100), ""},
+		{problems.Listener{FailedHandshakes: 9}, ""},
+		{problems.Listener{FailedHandshakes: 10, Handshakes: 40}, "warn handshakes_failing"},
+		{problems.Listener{FailedHandshakes: 10, Handshakes: 41}, ""},
+	} {
+		traffic := &problems.Traffic{Listeners: map[string]problems.Listener{"web": c.recent}}
+		if got := summary(problems.Find(healthy(), traffic, testTime())); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.recent, got, c.want)
+		}
+	}
+}
+
+func TestPoolThresholds(t *testing.T) {
+	for recent, want := range map[problems.Pool]string{
+		{Requests: 2, Failed: 2}:    "",
+		{Requests: 300, Failed: 3}:  "",
+		{Requests: 299, Failed: 3}:  "warn requests_failing",
+		{Requests: 100, Failed: 49}: "warn requests_failing",
+		{Requests: 100, Failed: 50}: "error requests_failing",
+		{Repeated: 99, Busy: 99}:    "",
+		{Repeated: 100, Busy: 10}:   "",
+		{Repeated: 100, Busy: 11}:   "warn homes_busy",
+	} {
+		traffic := &problems.Traffic{Pools: map[roost.PoolID]problems.Pool{"app": recent}}
+		if got := summary(problems.Find(healthy(), traffic, testTime())); got != want {
+			t.Errorf("%+v: got %q, want %q", recent, got, want)
+		}
+	}
+}
+
+func TestConnectionLimitFadesAfterTheLastRefusal(t *testing.T) {
+	for age, want := range map[time.Duration]string{
+		59 * time.Second:  "error connection_limit",
+		time.Minute:       "warn connection_limit",
+		299 * time.Second: "warn connection_limit",
+		5 * time.Minute:   "",
+	} {
+		s, last := healthy(), testTime().Add(-age)
+		s.Listeners[0].LastRefused = &last
+		if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); got != want {
+			t.Errorf("after %v: got %q, want %q", age, got, want)
+		}
+	}
+}
+
+func TestCertificateIsReportedOnceFrom14DaysBeforeExpiry(t *testing.T) {
+	for left, want := range map[time.Duration]string{
+		14 * 24 * time.Hour:           "",
+		14*24*time.Hour - time.Second: "warn certificate_expiring",
+		-time.Second:                  "error certificate_expired",
+	} {
+		s, certs := healthy(), []roost.CertStatus{{File: "web.pem", NotAfter: testTime().Add(left)}}
+		s.Listeners = []roost.ListenerStatus{{Name: "a", Certificates: certs}, {Name: "b", Certificates: certs}}
+		if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); got != want {
+			t.Errorf("%v left: got %q, want %q", left, got, want)
+		}
+	}
+}
+
+func TestOutageReplacesFailingRequests(t *testing.T) {
+	traffic := &problems.Traffic{Pools: map[roost.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
+	for want, nodes := range map[string][]roost.NodeStatus{
+		"error pool_empty":                               nil,
+		"error all_nodes_drained":                        {drained("n1", roost.Well), drained("n2", roost.Dead)},
+		"error no_healthy_node, warn node_unhealthy n2":  {drained("n1", roost.Well), node("n2", roost.Dead)},
+		"error requests_failing, warn node_unhealthy n2": {node("n1", roost.Well), node("n2", roost.Dead)},
+		"error requests_failing":                         {node("n1", roost.Unproven)},
+	} {
+		s := healthy()
+		s.Pools[0].Nodes = nodes
+		if got := summary(problems.Find(s, traffic, testTime())); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestProblemsAreOrderedBySeverityThenCodeThenNewest(t *testing.T) {
+	s, now := healthy(), testTime()
+	older, newer := node("older", roost.Dead), node("newer", roost.Dead)
+	older.Since, newer.Since = now.Add(-time.Hour), now.Add(-time.Minute)
+	s.Pools[0].Nodes = append(s.Pools[0].Nodes, node("ailing", roost.Ailing), older, newer)
+	s.Reload.OK, s.Draining = false, true
+	traffic := &problems.Traffic{Pools: map[roost.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
+	const want = "error requests_failing, warn shutting_down, warn node_unhealthy newer, warn node_unhealthy older, warn node_degraded ailing, warn reload_failed"
+	if got := summary(problems.Find(s, traffic, now)); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestProgramOutputGoesIntoDetails(t *testing.T) {
+	s := healthy()
+	s.Services = []roost.ServiceStatus{{ID: "db", Problem: "exited with status 1:\nfirst\nsecond\n"}}
+	p := problems.Find(s, &problems.Traffic{}, testTime())[0]
+	if p.Text != "Service db has a problem: exited with status 1." || !slices.Equal(p.Details, []string{"first", "second"}) {
+		t.Errorf("got %q with details %q", p.Text, p.Details)
+	}
+}
+
+func TestOnsetIsStableAndResetsAfterTheProblemEnds(t *testing.T) {
+	var onsets problems.Onsets
+	start := testTime()
+	// Each step maps the current problems, as subject and text, to the second in which they began.
+	for second, step := range []map[string]int{
+		{"a: 1 request": 0},
+		{"a: 2 requests": 0, "b: 1 request": 1},
+		{"b: 1 request": 1},
+		{"a: 1 request": 3, "b: 1 request": 1},
+		{},
+		{"b: 1 request": 5},
+	} {
+		var current []roost.Problem
+		for text := range step {
+			current = append(current, roost.Problem{Code: "homes_busy", Subject: roost.Subject{Name: text[:1]}, Text: text})
+		}
+		onsets.Date(current, start.Add(time.Duration(second)*time.Second))
+		for _, p := range current {
+			if got, want := p.Since.Sub(start), time.Duration(step[p.Text])*time.Second; got != want {
+				t.Errorf("second %d: %q began at %v, want %v", second, p.Text, got, want)
+			}
+		}
+	}
+}
+
+func TestOnsetsKeepAKnownStart(t *testing.T) {
+	known := testTime().Add(-time.Hour)
+	current := []roost.Problem{{Code: "node_unhealthy", Since: known}}
+	new(problems.Onsets).Date(current, testTime())
+	if !current[0].Since.Equal(known) {
+		t.Errorf("got %v, want %v", current[0].Since, known)
+	}
+}
+
+func TestTroubleshootingPageListsEachCode(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/TROUBLESHOOTING.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var listed []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (?:error|warn)[^|]* \\| [^|]+ \\| [^|]+ \\|$").FindAllSubmatch(page, -1) {
+		listed = append(listed, string(row[1]))
+	}
+	for _, code := range problems.Codes() {
+		i := slices.Index(listed, code)
+		if i < 0 {
+			t.Errorf("no row has the severity, meaning and remedy of %s", code)
+			continue
+		}
+		listed = slices.Delete(listed, i, i+1)
+	}
+	if len(listed) > 0 {
+		t.Errorf("unknown or repeated codes: %v", listed)
+	}
+}
