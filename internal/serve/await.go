@@ -13,6 +13,7 @@ import (
 	"roost/internal/admin"
 	"roost/internal/admin/api"
 	"roost/internal/admin/logging"
+	"roost/internal/admin/problems"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
 	"roost/internal/serve/persist"
@@ -80,8 +81,11 @@ func openWaitingAdmin(g *group, cfg *roost.Config, o Options, log *slog.Logger, 
 		},
 		Ready: func() error { return errAwaitingStore }, Status: func() roost.Status {
 			kind, _, _ := strings.Cut(cfg.Store, ":")
-			return roost.Status{Version: o.Version, Started: started, Config: cfg.Digest.String(), Store: roost.StoreStatus{Kind: kind, Fault: errAwaitingStore.Error()},
+			s := roost.Status{Version: o.Version, Started: started, Config: cfg.Digest.String(), Store: roost.StoreStatus{Kind: kind, Fault: errAwaitingStore.Error()},
 				Reload: roost.ReloadStatus{At: started, By: "start", OK: true}, Members: roost.MembersStatus{Summary: errAwaitingStore.Error()}, Listeners: []roost.ListenerStatus{}, Pools: []roost.PoolStatus{}}
+			s.Problems = problems.Find(&s, &problems.Traffic{}, time.Now())
+			new(problems.Onsets).Date(s.Problems, started)
+			return s
 		}})
 	for _, s := range adminSettings(&cfg.Admin) {
 		ln, err := listen.Open(s.address)

@@ -15,11 +15,14 @@ func (f *finder) balancer() {
 		f.warnf("shutting_down", self, "This balancer is shutting down").fix("Send clients to another balancer.")
 	case !s.Ready:
 		f.errorf("not_ready", self, "This balancer is not ready, and refuses clients").since(s.Started).
-			fix("Run 'roost events' to see what it is waiting for.")
+			fix("Read its log to see what it is waiting for.")
 	}
 	if s.Store.Fault != "" {
-		f.warnf("store_unavailable", self, "The store cannot accept changes: %s", s.Store.Fault).
-			fix("Restore the database or its disk. Traffic is still served.")
+		fix := "Restore the database or its disk."
+		if s.Ready {
+			fix += " Traffic is still served."
+		}
+		f.warnf("store_unavailable", self, "The store cannot accept changes: %s", s.Store.Fault).fix("%s", fix)
 	}
 	if r := &s.Reload; !r.OK {
 		p := f.warnf("reload_failed", self, "The reload triggered by %s failed, so the previous configuration is in use", r.By).since(r.At).
