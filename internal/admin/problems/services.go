@@ -35,10 +35,10 @@ func (f *finder) announced(a *roost.AnnouncedStatus) {
 		}
 	}
 	for _, warning := range a.Warnings {
-		f.warnf("announced_service_warning", poolSubject(pool, ""), "Service %s has a warning: %s", a.ID, warning).fix("Change the balancer's configuration or the announcement.")
+		f.warnf("announced_service_warning", poolSubject(pool, ""), "Service %s has a warning: %s", a.ID, warning).fix("Add a certificate for that name, or limit the rule's listeners.")
 	}
 	for _, l := range a.LeftOut {
 		f.warnf("announcement_rejected", member(l.From), "The announcement of %s from %s was rejected: %s", l.Name, l.From, l.Reason).
-			fix("Correct the agent's file, or the rules under announce.")
+			fix("Correct the agent's file, or the rules in announced.")
 	}
 }
