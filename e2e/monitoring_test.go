@@ -86,7 +86,8 @@ scrape_configs: [ { job_name: roost, static_configs: [ { targets: [ %q ] } ] } ]
 			finds(strings.NewReplacer("$job", "roost", "$pool", ".*", "$__rate_interval", "1m").Replace(target.Expr))
 		}
 	}
-	for _, alert := range []string{`"RoostNoHealthyNode",pool="down"`, `"RoostErrors"`, `"RoostCertificateExpires"`, `"RoostDrainForgotten",node="b"`} {
+	for _, alert := range []string{`"RoostProblem",code="no_healthy_node",name="down"`, `"RoostWarning",code="node_unhealthy",name="down"`,
+		`"RoostNoHealthyNode",pool="down"`, `"RoostErrors"`, `"RoostCertificateExpires"`, `"RoostDrainForgotten",node="b"`} {
 		finds("ALERTS{alertname=" + alert + "}")
 	}
 	finds("roost_node_connection_resets_total > 0")

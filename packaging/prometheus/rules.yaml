@@ -8,6 +8,24 @@ groups:
           sum by (job, pool) (rate(roost_came_home_total[5m]))
           / (sum by (job, pool) (rate(roost_came_home_total[5m])) + sum by (job, pool) (rate(roost_cold_requests_total[5m])) >= 1)
 
+      - alert: RoostProblem
+        # The codes that are excluded here and in RoostWarning have their own alerts below.
+        expr: roost_problems{severity="error", code!="pool_empty"}
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.name }} for {{ $labels.kind }} {{ . }}{{ end }}"
+          description: "Clients are refused or get errors. Run 'roost status' on that balancer for the cause and what to do."
+
+      - alert: RoostWarning
+        # The range bridges short gaps, as when a node keeps failing and recovering.
+        expr: max_over_time(roost_problems{severity="warn", code!~"certificate_expiring|reload_failed|tables_differ|config_differs"}[3m])
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.name }} for {{ $labels.kind }} {{ . }}{{ end }}"
+          description: "Run 'roost status' on that balancer for the cause and what to do."
+
       - alert: RoostNoHealthyNode
         # Every pool has slots, even a pool without nodes.
         expr: roost_table_slots unless on (job, instance, pool) roost_node_up == 1

@@ -2,6 +2,41 @@
 rule_files: [ rules.yaml ]
 evaluation_interval: 1m
 tests:
+  - name: an error lasts; a brief one, a warning, or one with its own alert does not count
+    interval: 1m
+    input_series:
+      - { series: 'roost_problems{instance="lb1",code="service_failing",severity="error",kind="service",name="db"}', values: 1x5 stale }
+      - { series: 'roost_problems{instance="lb1",code="pool_full",severity="error",kind="listener",name="web"}', values: _ 1 1 stale }
+      - { series: 'roost_problems{instance="lb1",code="node_unhealthy",severity="warn",kind="pool",name="a"}', values: 1x10 }
+      - { series: 'roost_problems{instance="lb1",code="pool_empty",severity="error",kind="pool",name="b"}', values: 1x10 }
+    alert_rule_test:
+      - { alertname: RoostProblem, eval_time: 1m }
+      - { alertname: RoostProblem, eval_time: 7m }
+      - alertname: RoostProblem
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: lb1, code: service_failing, kind: service, name: db }
+            exp_annotations:
+              summary: "lb1 reports service_failing for service db"
+              description: "Clients are refused or get errors. Run 'roost status' on that balancer for the cause and what to do."
+
+  - name: a warning lasts, with a gap; a brief one, or one with its own alert, does not count
+    interval: 1m
+    input_series:
+      - { series: 'roost_problems{instance="lb1",code="no_leader",severity="warn",kind="balancer"}', values: 1x7 stale 1x11 stale }
+      - { series: 'roost_problems{instance="lb1",code="node_unhealthy",severity="warn",kind="pool",name="a"}', values: 1x10 stale }
+      - { series: 'roost_problems{instance="lb1",code="reload_failed",severity="warn",kind="balancer"}', values: 1x30 }
+    alert_rule_test:
+      - { alertname: RoostWarning, eval_time: 14m }
+      - { alertname: RoostWarning, eval_time: 25m }
+      - alertname: RoostWarning
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: lb1, code: no_leader, kind: balancer }
+            exp_annotations:
+              summary: "lb1 reports no_leader"
+              description: "Run 'roost status' on that balancer for the cause and what to do."
+
   - name: the last node fails; one of two does not count
     interval: 1m
     input_series:
