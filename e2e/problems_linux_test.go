@@ -1,0 +1,249 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/e2e/releasetest"
+	"roost/internal/admin/problems"
+	"roost/internal/machine/porttest"
+)
+
+// wantedProblem describes a problem. subject is its kind, name and node, separated by spaces. In
+// subject and text, "..." matches anything.
+type wantedProblem struct{ code, severity, subject, text string }
+
+// problemScenario starts a balancer and causes several problems in it: at most ten, since
+// 'roost status' prints no more.
+type problemScenario struct {
+	cause func(*testing.T) *balancer
+	want  []wantedProblem
+}
+
+func problemScenarios() map[string]problemScenario {
+	return map[string]problemScenario{
+		"pools": {breakPools, []wantedProblem{
+			{"pool_empty", "error", "pool empty", "Pool empty has no nodes, so its clients are refused."},
+			{"no_healthy_node", "error", "pool dead", "Pool dead has no healthy node; the last to fail was d1: ...connection refused."},
+			{"all_nodes_drained", "error", "pool drained", "All nodes of pool drained are drained, down or removed, so new clients are refused."},
+			{"node_unhealthy", "warn", "pool dead d1", "Node d1 in pool dead is unhealthy: ...connection refused."},
+			{"node_degraded", "warn", "pool slow s1", "Node s1 in pool slow is degraded: ...."},
+			{"source_failing", "warn", "pool found", "The source consul:broken of pool found does not respond: ...500...."},
+			{"source_entry_ignored", "warn", "pool found", "The source consul:portless of pool found has a warning: ...without a port."},
+			{"edit_ignored", "warn", "pool slow", `In pool slow, the pin of key "/key" is not applied: ....`},
+		}},
+		"refusals": {refuseClients, []wantedProblem{
+			{"lookup_failing", "error", "lookup ...", "The look_up service is failing, so clients without a cached group are refused: ...500...."},
+			{"connection_limit", "error", "listener small", "Listener small has refused ...; it has 1 open, and its limit is 1."},
+			{"out_of_resources", "error", "listener starved", "Listener starved refused ... in the last minute, for lack of file descriptors, ports or memory."},
+			{"handshakes_failing", "warn", "listener secure", "On listener secure, ... TLS handshakes failed in the last minute: ...."},
+			{"no_route", "warn", "listener web", "Listener web refused ... requests in the last minute, because no route matches them."},
+			{"key_missing", "warn", "listener web", "Listener web refused ... requests in the last minute, because they have no key."},
+			{"requests_refused", "warn", "listener web", "Listener web refused ... requests in the last minute with the error body_too_large."},
+		}},
+		"overload": {overloadPools, []wantedProblem{
+			{"pool_full", "error", "listener web", "Listener web refused ... in the last minute, because every node of their pool was at its limit."},
+			{"requests_failing", "error", "pool failing", "In pool failing, 100 % of the requests fail...."},
+			{"homes_busy", "warn", "pool busy", "In pool busy, ... of the requests go to a cold node, because their homes are busy."},
+		}},
+		"machine": {breakFilesAndPrograms, []wantedProblem{
+			{"service_failing", "error", "service crash", "Service crash refuses clients: ...."},
+			{"certificate_expired", "error", "certificate ...expired...", "The certificate ... of listener secure has expired."},
+			{"render_failed", "warn", "render hosts", "Render hosts: ...exit status 1."},
+			{"reload_failed", "warn", "balancer", "The reload triggered by ... failed, so the previous configuration is in use."},
+			{"tls_file_unusable", "warn", "listener secure", "Listener secure cannot load the certificate in ..., so the old one is still served: ...."},
+			{"certificate_expiring", "warn", "certificate ...expiring...", "The certificate ... of listener secure expires in ...."},
+			{"store_unavailable", "warn", "balancer", "The store cannot accept changes: ...newer version...."},
+		}},
+		"groups": {disturbGroups, []wantedProblem{
+			{"groups_waiting", "warn", "pool waiting w1", "Node w1 in pool waiting has failed, and its 1 group waits for it until moves.grace is over: ...."},
+			{"node_full", "warn", "pool full f1", "Node f1 in pool full uses 80 % of its memory, and gets no new groups."},
+			{"node_full", "warn", "pool serving v1", "Node v1 in pool serving fails its health checks but still serves 1 connection, so it is probably full."},
+			{"groups_split", "warn", "pool split", "Pool split has 1 split group, with ... connections still to move."},
+			{"rebalance_stopped", "warn", "pool full", "The rebalance of pool full is stopped."},
+		}},
+		"agents": {misconfigureAgents, []wantedProblem{
+			{"announced_service_down", "error", "pool ill", "Service ill has no node that is up, so its clients are refused."},
+			{"announced_node_down", "warn", "pool ill ...", "Service ill is down on app1: ...."},
+			{"duplicate_name", "warn", "member twin...", "Agent twin... has a duplicate name."},
+			{"seeds_failing", "warn", "balancer", "The lookup of members in exec:false fails: ...."},
+			{"unknown_pool", "warn", "member app1", `The nodes of agent app1 are ignored: no balancer's configuration has a pool "typo".`},
+			{"announcement_rejected", "warn", "member app1", "The announcement of admin.example.net from app1 was rejected: no rule ...."},
+			{"announced_service_warning", "warn", "pool ill", "Service ill has a warning: listener web has no certificate for ill.example.com."},
+			{"seeds_warning", "warn", "balancer", "The lookup of members in file:... has a warning: ...."},
+		}},
+		"minority": {loseMajority, []wantedProblem{
+			{"strict_minority", "error", "pool default", "This balancer refuses clients of pool default that have a key: owner is strict, and it has neither a majority nor the lease."},
+			{"no_majority", "warn", "balancer", "This balancer does not reach a majority of the cluster, so voters cannot be added or removed."},
+			{"member_unreachable", "warn", "member lb2", "Member lb2 is unreachable."},
+		}},
+		"relay": {cutOffNode, []wantedProblem{
+			{"node_relayed", "warn", "pool default n1", "Node n1 in pool default is unreachable from here, so its traffic is relayed through lb2: ...."},
+			{"config_differs", "warn", "member lb2", "Member lb2 has different routes or pools."},
+		}},
+		"shared store": {loseSharedStore, []wantedProblem{
+			{"no_leader", "warn", "balancer", "The cluster has no leader, so tables cannot change."},
+			{"store_differs", "warn", "member lb2", "Member lb2 uses a different store, so its data is ignored."},
+			{"tables_differ", "warn", "member lb2", "Member lb2 has a different table version."},
+		}},
+		"shutdown": {beginShutdown, []wantedProblem{
+			{"shutting_down", "warn", "balancer", "This balancer is shutting down."},
+		}},
+		"startup": {awaitMissingStore, []wantedProblem{
+			{"not_ready", "error", "balancer", "This balancer is not ready, and refuses clients."},
+			{"store_unavailable", "warn", "balancer", "The store cannot accept changes: waiting for the shared database."},
+		}},
+	}
+}
+
+func TestEachProblemCodeHasAScenario(t *testing.T) {
+	t.Parallel()
+	caused := map[string]bool{}
+	for _, s := range problemScenarios() {
+		for _, w := range s.want {
+			caused[w.code] = true
+		}
+	}
+	for _, code := range problems.Codes() {
+		if !caused[code] {
+			t.Errorf("problemScenarios has no row for %s", code)
+		}
+		delete(caused, code)
+	}
+	if len(caused) > 0 {
+		t.Errorf("problems.Codes lacks %v", slices.Sorted(maps.Keys(caused)))
+	}
+}
+
+func TestEachProblemIsReportedEverywhere(t *testing.T) {
+	roostBinary(t)
+	// The scenarios take turns in one tab, since ten live pages starve two cores.
+	idle := make(chan *tab, 1)
+	idle <- startChromium(t).newPage(t)
+	// The scenarios mostly wait for timeouts, so they all run at once, regardless of -parallel.
+	var running sync.WaitGroup
+	for name, s := range problemScenarios() {
+		running.Go(func() { t.Run(name, func(t *testing.T) { s.run(t, idle) }) })
+	}
+	running.Wait()
+}
+
+func (s problemScenario) run(t *testing.T, idle chan *tab) {
+	b := s.cause(t)
+	b.awaitSentences(t, s.want, "roost status", func() string { return b.must(t, "status") })
+	if s.want[0].code == "not_ready" {
+		return // a balancer that waits for its store serves neither metrics nor views
+	}
+	b.awaitProblems(t, s.want, func(found []roost.Problem) string {
+		_, _, metrics := b.ask(t, "/metrics")
+		for _, p := range found {
+			series := fmt.Sprintf("\nroost_problems{code=%q,kind=%q,name=%q,severity=%q} 1\n", p.Code, p.Subject.Kind, p.Subject.Name, p.Severity)
+			if !strings.Contains(metrics, series) {
+				return fmt.Sprintf("the metrics lack%s%s", series, regexp.MustCompile(`(?m)^roost_problems.*\n`).FindAllString(metrics, -1))
+			}
+		}
+		return ""
+	})
+	b.awaitSentences(t, s.want, "roost top", func() string { return b.must(t, "top") })
+
+	link, shared := b.loginLink(t), <-idle
+	defer func() { idle <- shared }()
+	if shared.t.Failed() {
+		t.Skip("SKIP: another scenario has failed, and timeouts in the shared tab would add up")
+	}
+	page := &tab{t, shared.browser, shared.session}
+	page.open(link.URL).await(showsView)
+	b.awaitSentences(t, s.want, "the page", func() (text string) {
+		page.eval(`["headline", "problems"].map(id => document.getElementById(id)?.innerText).join("\n")`, &text)
+		return text
+	})
+}
+
+// awaitProblems waits until 'roost status -o json' has the wanted problems, and check returns "" for
+// them.
+func (b *balancer) awaitProblems(t *testing.T, want []wantedProblem, check func(found []roost.Problem) string) {
+	t.Helper()
+	pause := time.After(0)
+	eventually(t, 2*patience, func() string {
+		<-pause
+		pause = time.After(500 * time.Millisecond) // each attempt starts processes
+		var status roost.Status
+		if err := json.Unmarshal([]byte(b.must(t, "status", "-o", "json")), &status); err != nil {
+			t.Fatal(err)
+		}
+		var found []roost.Problem
+		for _, w := range want {
+			i := slices.IndexFunc(status.Problems, w.matches)
+			if i < 0 {
+				listed, _ := json.MarshalIndent(status.Problems, "", "  ")
+				return fmt.Sprintf("the status lacks %q; it has %s", w, listed)
+			}
+			found = append(found, status.Problems[i])
+		}
+		return check(found)
+	})
+}
+
+// awaitSentences waits until the text that read returns has the whole sentence of each wanted
+// problem. Numbers are ignored, since counts and ages change between two calls.
+func (b *balancer) awaitSentences(t *testing.T, want []wantedProblem, where string, read func() string) {
+	t.Helper()
+	numbers := regexp.MustCompile(`\d[\d,]*`)
+	plain := func(text string) string {
+		return numbers.ReplaceAllString(strings.Join(strings.Fields(text), " "), "0")
+	}
+	b.awaitProblems(t, want, func(found []roost.Problem) string {
+		text := read()
+		for _, p := range found {
+			if !strings.Contains(plain(text), plain(p.Text)) {
+				return fmt.Sprintf("%s lacks %q:\n%s", where, p.Text, text)
+			}
+			if p.Fix == "" {
+				return p.Code + " has no fix"
+			}
+		}
+		return ""
+	})
+}
+
+func (w wantedProblem) matches(p roost.Problem) bool {
+	like := func(pattern, text string) bool {
+		pattern = strings.ReplaceAll(regexp.QuoteMeta(pattern), `\.\.\.`, ".*")
+		return regexp.MustCompile("^" + pattern + "$").MatchString(strings.Join(strings.Fields(text), " "))
+	}
+	return p.Code == w.code && p.Severity == w.severity && like(w.text, p.Text) &&
+		like(w.subject, fmt.Sprintf("%s %s %s", p.Subject.Kind, p.Subject.Name, p.Subject.Node))
+}
+
+func TestStatusReportsProblemsOfReleasedBalancers(t *testing.T) {
+	t.Parallel()
+	forReleases(t, releasetest.All(), func(t *testing.T, old string) {
+		dir, admin := files(t.TempDir()), porttest.Free(t)
+		cert, key := expiringPair(t, dir, "expiring", 48*time.Hour)
+		b := launchBinary(t, old, 1, shortDir(t), admin, "-c", dir.write(t, "roost.yaml", fmt.Appendf(nil, `
+admin: { listen: %q }
+listeners: { web: { address: "127.0.0.1:0", tls: { certificates: [ { cert: %q, key: %q } ] } } }
+routes: [ { match: { path: /empty }, pool: empty }, { match: { path: /dead }, pool: dead }, { pool: drained } ]
+pools: { empty: { nodes: [] }, dead: { nodes: [ "d1=%s" ] }, drained: { nodes: [ "n1=%s" ] } }
+`, admin, cert, key, porttest.Free(t), echoes(t, 1)[0])))
+		b.by(t, old, "nodes", "drain", "n1", "--pool", "drained", "--force")
+		dir.write(t, "roost.yaml", []byte("nonsense: true"))
+		b.roost(t, "reload")
+		b.awaitSentences(t, []wantedProblem{
+			{"pool_empty", "error", "pool empty", "Pool empty has no nodes, so its clients are refused."},
+			{"no_healthy_node", "error", "pool dead", "Pool dead has no healthy node; the last to fail was d1: ...refused."},
+			{"all_nodes_drained", "error", "pool drained", "All nodes of pool drained are drained, ...."},
+			{"node_unhealthy", "warn", "pool dead d1", "Node d1 in pool dead is unhealthy: ...refused."},
+			{"reload_failed", "warn", "balancer", "The reload triggered by ... failed, ...."},
+			{"certificate_expiring", "warn", "certificate " + cert, "The certificate ... of listener web expires in ...."},
+		}, "roost status", func() string { return b.must(t, "status") })
+	})
+}
