@@ -221,6 +221,12 @@ func (p *tab) press(keys ...string) {
 	}
 }
 
+// click waits until an element is visible, and clicks it.
+func (p *tab) click(selector string) {
+	p.t.Helper()
+	p.await(fmt.Sprintf(`(e => e.checkVisibility() && (e.click(), true))(document.querySelector(%q))`, selector))
+}
+
 // paste puts text where the focus is.
 func (p *tab) paste(text string) {
 	p.t.Helper()

@@ -67,7 +67,8 @@ pools:
 	logIn := func(t *testing.T, args ...string) *tab {
 		traffic(t)
 		p := c.newPage(t).open(b.loginLink(t, args...).URL)
-		p.await(showsView)
+		p.click(`#poolItems a[href="#pool=web"]`)
+		p.awaitText("#nodes", "n1")
 		return p
 	}
 
@@ -77,8 +78,9 @@ pools:
 		p.press("Enter")
 		p.awaitText("#loginError", "not this balancer's token")
 		p.checkLooks("login")
-		traffic(t)
-		p.firstNumbers(b.loginLink(t).URL) // BenchmarkFirstNumbersOfThePage checks the time
+		p = logIn(t)
+		p.awaitText("#hero", `\d`) // BenchmarkFirstNumbersOfThePage checks the time
+		p.awaitText("#work", "share of the time")
 		p.awaitText("#unit", "^10 keys; a dot is a key")
 		p.awaitText("#keys", `a\\u202eb`)
 		p.awaitColour("home", true)

@@ -8,7 +8,7 @@ import (
 func TestPageIsOneSmallFileWithMatchingCSP(t *testing.T) {
 	w := call(New(Options{}), "GET", "/ui", "")
 	html, policy := w.Body.String(), w.Header().Get("Content-Security-Policy")
-	if w.Code != 200 || len(html) > 60_000 {
+	if w.Code != 200 || len(html) > 85_000 {
 		t.Errorf("status %d, %d bytes", w.Code, len(html))
 	}
 	inside := func(open, end string) string {

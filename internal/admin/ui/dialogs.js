@@ -96,7 +96,8 @@ function unpin(key) {
 function explainNode(node) {
   select({ node: node.id });
   openDialog(node.id, [facts([
-    ["State", describeState(node)], ["Address", node.address], ["Zone", node.zone], ["Weight", node.weight], ["Keys", describeKeys(node)],
+    ["State", describeState(node)], ["Address", node.address], ["Agent", node.agent], ["Zone", node.zone], ["Weight", node.weight],
+    view.groups ? ["All connections", describeLoad(node)] : ["Keys", describeKeys(node)],
     ["Requests", `${number(node.rate)} per second, ${whole(node.in_flight)} in flight`], ["Errors", percent(node.errors)],
     ["Latency", node.p50_ms && `p50 ${latency(node.p50_ms)}, p99 ${latency(node.p99_ms)}`], ["Connections", node.connections && whole(node.connections)],
     ["Busiest keys", view.keys.filter(key => key.homes?.[0] === node.id).map(key => key.key).join(", ")],
@@ -124,11 +125,13 @@ async function explainKey({ key, masked, homes, spread, rate, busy, about: sampl
 }
 
 function find() {
+  if (view.screen === OVERVIEW) return $("filter").select();
   const input = element("input", { ariaLabel: "Key or node", spellcheck: false, autocapitalize: "off" }), results = element("div");
   input.oninput = () => {
     const text = input.value, has = s => s.toLowerCase().includes(text.toLowerCase());
     const found = [
       ...view.nodes.filter(n => has(n.id) || has(n.address)).map(n => [n.id, "node, " + n.state, () => explainNode(nodeById(n.id) ?? n)]),
+      ...(view.groups?.largest ?? []).filter(g => has(g.name)).map(g => [g.name, "large group", () => explainKey(groupAsKey(g))]),
       ...view.keys.filter(k => has(k.key)).map(k => [k.key, "busy key", () => explainKey(k)]),
     ].sort(([a], [b]) => (b === text) - (a === text)).slice(0, 8);
     if (text && !view.keys.some(k => k.key === text)) found.push([text, "look up this key", () => explainKey({ key: text })]);
@@ -149,13 +152,15 @@ function find() {
 
 function help() {
   const keys = [
-    ["← →", "select a node; ↑ ↓ also work in the chart and in tables"], ["/", "find a key or node"], ["e", "explain the selected key or node"],
+    ["← →", "select a node; ↑ ↓ also work in the chart and in tables"], ["/", "find a key or node, or filter the overview"], ["e", "explain the selected key or node"],
     ["d", !readOnly && "drain the node"], ["u", !readOnly && "undrain the node, or unpin the key"], ["p", !readOnly && "pin a key"],
     ["r", "replay the latest move"], ["o", "show only nodes with problems"], ["Esc", "close the dialog, or clear the selection"],
   ];
   openDialog("Help", [
     paragraph("A request came home (an affinity hit) if its node had served its key in the last ten minutes. A key's first request is not counted. " +
       "Shares, rates and latencies cover the last ten seconds. Estimates from a sample are marked “about” or ~."),
+    paragraph("Work is a key's share of the time that the pool's nodes spent on requests. A few slow requests can be more work than many fast ones."),
+    paragraph("A group is all long connections with one key. It is split while some of them are not at its node. A node's share is its fair number of connections."),
     facts(keys.map(([key, text]) => [element("kbd", {}, key), text])),
     paragraph(readOnly ? "This login is read-only." : "Every change is previewed first. Press y to confirm or Enter to cancel.", "soft"),
   ]);

@@ -29,7 +29,8 @@ function changeSelected(letter) {
 function shortcut(key, target) {
   if (dialog.open) return key === "n" ? closeDialog : [...$("dialogButtons").children].find(b => b.letter === key)?.act;
   const row = target.closest("tbody tr"), down = { ArrowDown: 1, ArrowUp: -1 }[key];
-  if (down && row) return () => row.parentNode.children[row.sectionRowIndex + down]?.querySelector("button").focus();
+  if (down && row) return () => row.parentNode.children[row.sectionRowIndex + down]?.querySelector("button, a").focus();
+  if (!showsPool()) return { "/": view.screen === OVERVIEW && find, "?": help }[key];
   if (down && target === canvas) return () => stepNode(down * (grid.columns < view.nodes.length ? grid.columns : 1));
   return {
     ArrowLeft: () => stepNode(-1), ArrowRight: () => stepNode(1), Escape: () => select({}), Enter: target === canvas && explainSelected,
@@ -62,8 +63,12 @@ canvas.onclick = event => {
 new ResizeObserver(showPicture).observe($("frame"));
 
 $("nodes").addEventListener("focusin", event => select({ node: event.target.closest("tr").item.id }));
-$("keys").addEventListener("focusin", event => select({ key: event.target.closest("tr").item }));
+for (const id of ["keys", "groups"]) $(id).addEventListener("focusin", event => select({ key: event.target.closest("tr").item }));
 $("onlyProblems").onchange = $("order").onchange = showNodes;
+$("filter").oninput = $("itemOrder").onchange = showItems;
+$("filter").onkeydown = event => {
+  if (event.key === "Enter" && !event.isComposing) $("items").querySelector("a[href]")?.click();
+};
 $("pool").onchange = event => choosePool(event.target.value);
 $("find").onclick = find;
 $("help").onclick = help;
@@ -87,6 +92,7 @@ $("theme").onclick = () => {
 };
 
 document.onvisibilitychange = follow;
-window.onhashchange = logInByLink;
+history.scrollRestoration = "manual"; // a screen is drawn only after its view has arrived
+window.onhashchange = openLocation;
 showTheme();
-logInByLink();
+openLocation();

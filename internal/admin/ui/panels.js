@@ -8,6 +8,7 @@ const TONES = { unhealthy: "error", down: "error", degraded: "warn", draining: "
 const toneOf = node => TONES[node.state] ?? "";
 const severity = node => ({ error: 4, warn: 3, soft: 2 })[toneOf(node)] ?? (node.errors > 0 ? 1 : 0);
 const isDrained = node => node.state === "draining" || node.state === "down";
+const showsPool = () => view.screen !== OVERVIEW && !view.service;
 const nodeById = id => view.nodes.find(node => node.id === id);
 const selectedNode = () => nodeById(selected.node);
 const keyCount = n => about(n && view.totals.about) + whole(n);
@@ -22,12 +23,12 @@ function describeState(node) {
 function describeKeys(node) {
   return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} moved away` : "");
 }
-const describeNode = node => `${node.id}, ${describeState(node)}. Keys: ${describeKeys(node)}.`;
+const describeNode = node => `${node.id}, ${describeState(node)}. ${view.groups ? "Connections: " + describeLoad(node) : "Keys: " + describeKeys(node)}.`;
 
 function select(what) {
   selected = what;
   for (const row of $("nodes").children) row.classList.toggle("selected", row.item.id === what.node);
-  for (const row of $("keys").children) row.classList.toggle("selected", row.item.key === what.key?.key);
+  for (const row of [...$("keys").children, ...$("groups").children]) row.classList.toggle("selected", row.item.key === what.key?.key);
   draw();
 }
 
@@ -36,18 +37,34 @@ function showView() {
   document.body.className = readOnly ? "ready readOnly" : "ready";
   $("main").hidden = false;
   $("stale").hidden = true;
+  const layout = view.groups ? "groups" : showsPool() ? "keys" : view.screen;
+  for (const e of document.querySelectorAll("[data-on]")) e.hidden = !e.dataset.on.split(" ").includes(layout);
+  $("main").className = layout;
   showHeader();
-  showTotals();
-  showKeys();
+  showProblems();
   showEvents();
+  ({ overview: showOverview, service: showService, groups: showGroups, keys: showKeys })[layout]();
+  if (layout === "keys") showTotals();
   showNodes();
   showPicture();
 }
 
+// Shows the large figures at the top. Each is a name, a value, and optionally a tone and a note.
+function showFigures(figures) {
+  const create = () => element("div", { className: "card" }, element("h2"), element("p", { className: "figure" }), element("p"));
+  setChildren($("figures"), figures, ([name]) => name, create, ({ children }, [name, value, tone, note]) => {
+    setText(children[0], name);
+    setText(children[1], value, "figure " + (tone || ""));
+    setProse(children[2], note || "", "note");
+  });
+}
+
 function showHeader() {
   const { level, text, short } = view.headline;
-  document.title = `${level === "info" ? "" : "(!) "}${view.pool || "No pool"} · Roost`;
-  setText($("headline"), text, level);
+  document.title = `${level === "info" ? "" : "(!) "}${view.pool || view.service?.id || "Overview"} · Roost`;
+  setProse($("headline").firstChild, text);
+  $("headline").className = level;
+  setProse($("origin"), view.origin ?? "");
   // Do not interrupt a screen reader if only the numbers changed.
   const gist = short.replace(/(^| )[\d,.]+(?= )/g, "");
   if (gist !== spokenGist) setText($("spoken"), short);
@@ -58,21 +75,20 @@ function showHeader() {
   setText($("connection"), "live " + clock(view.time), "private");
   $("readOnly").hidden = !readOnly;
 
-  const notes = { warn: " (not all healthy)", error: " (no healthy node)" };
-  setChildren($("pool"), view.pools, pool => pool.id, () => element("option"), (option, pool) => {
+  const notes = { warn: " (warning)", error: " (error)" }, pools = showsPool() ? view.pools : [];
+  setChildren($("pool"), pools, pool => pool.id, () => element("option"), (option, pool) => {
     setText(option, "Pool " + pool.id + (pool.id !== view.pool && notes[pool.level] || ""));
     if (option.value !== pool.id) option.value = pool.id;
   });
   if ($("pool").value !== view.pool) $("pool").value = view.pool;
-  const troubled = view.pools.filter(pool => pool.level !== "info" && pool.id !== view.pool);
+  const troubled = pools.filter(pool => pool.level !== "info" && pool.id !== view.pool);
   $("otherPools").hidden = !troubled.length;
   $("otherPools").onclick = () => choosePool((troubled.find(pool => pool.id > view.pool) ?? troubled[0]).id);
   setText($("otherPools"), "Problems in " + count(troubled.length, "other pool"));
 }
 
 function choosePool(id) {
-  tab.pool = id;
-  follow();
+  location.hash = screenOf({ pool: id });
 }
 
 function showTotals() {
@@ -97,8 +113,8 @@ function showTotals() {
   const lowest = Math.min(1, ...counted), highest = Math.max(0, ...rates);
   setText($("shareSpan"), counted.length ? `${span}, lowest ${sharePoints(lowest)}\u00a0%` : "");
   setText($("rateSpan"), highest ? `${span}, highest ${number(highest)}` : "");
-  showLine($("shareLine"), shares, clamp(lowest - .02, 0, .95), 1);
-  showLine($("rateLine"), rates, 0, highest || 1);
+  showLine($("shareLine"), shares, history.came_home_floor, 1, share => whole(share * 100) + "\u00a0%");
+  showLine($("rateLine"), rates, 0, history.rate_ceiling, whole);
 }
 
 function describeShare(home) {
@@ -108,7 +124,10 @@ function describeShare(home) {
 }
 
 // Negative values are gaps.
-function showLine(svg, values, low, high) {
+function showLine(svg, values, low, high, format) {
+  const scale = svg.previousElementSibling;
+  setText(scale.firstChild, format(high));
+  setText(scale.lastChild, format(low));
   if (values.length === 1) values = [values[0], values[0]];
   let area = "", line = "";
   values.forEach((value, i) => {
@@ -129,6 +148,7 @@ function createRow(cells, open) {
 
 function showKeys() {
   $("noKeys").hidden = view.keys.length > 0;
+  $("work").hidden = !view.keys.length;
   setText($("noKeys"), view.totals.rate && view.totals.keys ? "No key stands out." : "No recent requests with a key.");
   setChildren($("keys"), view.keys, key => key.key, () => createRow(3, explainKey), (row, key) => {
     row.classList.toggle("selected", key.key === selected.key?.key);
@@ -146,10 +166,10 @@ function showEvents() {
   setChildren($("events"), all, e => e.time + (e.cause ? e.cause + e.node : e.text), create, ({ children: [time, text, again] }, e) => {
     const age = secondsSince(e.time);
     setText(time, age < 86400 ? clock(e.time) : duration(age) + " ago");
-    setText(text, e.text, e.cause || e.level === "info" ? "" : e.level);
-    again.hidden = !e.cause;
+    setProse(text, e.text, e.cause || e.level === "info" ? "" : e.level);
+    again.hidden = !e.cause || Boolean(view.groups);
   });
-  $("balancers").parentNode.hidden = !view.balancers.length;
+  $("balancers").parentNode.hidden = !view.balancers.length || !showsPool();
   setChildren($("balancers"), view.balancers, b => b.id, () => element("li", {}, element("b"), element("span")), (item, b) => {
     setText(item.firstChild, b.id);
     setText(item.lastChild, b.text, "soft");
@@ -168,7 +188,11 @@ function showNodes() {
   for (const { state } of view.nodes) states[state] = (states[state] ?? 0) + 1;
   setText($("states"), Object.keys(states).sort().map(state => `${whole(states[state])} ${state}`).join(", "));
 
-  const order = $("order").value, rank = order === "problem" ? severity : node => node[order] ?? 0;
+  const order = $("order").value, field = view.groups && order === "warm" ? "open" : order;
+  const rank = order === "problem" ? severity : node => node[field] ?? 0;
+  const titles = view.groups ? ["Connections", "Share", "Groups", "Of its share"] : ["Warm keys", "Moved here", "Moved away", "Req/s"];
+  titles.forEach((title, i) => setText($("nodeColumns").cells[2 + i], title));
+  setText($("order").options[2], view.groups ? "Most connections" : "Most keys");
   const nodes = view.nodes.filter(node => !$("onlyProblems").checked || severity(node)).sort((a, b) => rank(b) - rank(a));
   setText($("noNodes"), nodes.length ? "" : view.nodes.length ? "All nodes are healthy, and none has errors." : "There are no nodes.");
   // Every node has a row, for screen readers and in-page search. Rows far off screen are updated only every ten seconds.
@@ -179,6 +203,7 @@ function showNodes() {
 
 function createNodeRow() {
   const row = createRow(10, explainNode);
+  row.firstChild.append(element("small"));
   row.lastChild.append(button("", () => drainOrUndrain(row.item), "small"));
   rowsOnScreen.observe(row);
   return row;
@@ -188,10 +213,13 @@ function fillNodeRow(row, node) {
   const [name, state, ...cells] = row.cells, change = cells.pop().firstChild;
   row.classList.toggle("selected", node.id === selected.node);
   setText(name.firstChild, node.id);
-  setText(state, toneOf(node) ? describeState(node) : node.state, toneOf(node));
+  setText(name.lastChild, node.agent ? "agent " + node.agent : "");
+  setProse(state, toneOf(node) || node.reason ? describeState(node) : node.state, toneOf(node));
+  const load = view.groups ? [[whole(node.open)], [whole(node.share), ""], [whole(node.groups), ""], [ofShare(node)]] : [
+    [keyFigure(node.warm)], [keyFigure(node.moved_here), node.moved_here ? "warn" : "soft"], [keyFigure(node.left), node.left ? "" : "soft"], [number(node.rate)],
+  ];
   [
-    [keyFigure(node.warm)], [keyFigure(node.moved_here), node.moved_here ? "warn" : "soft"], [keyFigure(node.left), node.left ? "" : "soft"],
-    [number(node.rate)], [whole(node.in_flight)], [percent(node.errors), node.errors ? "error" : "soft"],
+    ...load, [whole(node.in_flight)], [percent(node.errors), node.errors ? "error" : "soft"],
     [latency(node.p50_ms)], [latency(node.p99_ms)],
   ].forEach((content, i) => setText(cells[i], ...content));
   if (row.state === node.state) return;

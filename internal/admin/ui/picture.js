@@ -1,4 +1,5 @@
 // The chart. Each node is a column of dots, or a bar if dots do not fit. The height shows the node's number of warm keys.
+// In a pool with groups, each node is a bar of its connections, with a line at its share.
 
 const FLIGHT_MS = 900, REPLAY_MS = 4000, MAX_FLIGHTS = 400;
 const canvas = $("picture"), pen = canvas.getContext("2d");
@@ -6,7 +7,7 @@ const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 let grid; // see layOut
 let colours;
-let fullHeight = 0; // in keys
+let fullHeight = 0; // in keys or connections
 let flights = []; // dots on their way to another node
 let replay = null;
 let hovered = -1;
@@ -27,11 +28,11 @@ function layOut() {
   const labels = w >= 36 && h >= 100, foot = labels ? 24 : 3, room = h - foot - (labels ? 26 : 3);
 
   // The scale has hysteresis, so that dots stay in place while the counts fluctuate.
-  const most = view.nodes.reduce((m, node) => Math.max(m, node.warm + node.left), 3);
+  const most = view.nodes.reduce((m, node) => Math.max(m, view.groups ? Math.max(node.open, node.share) : node.warm + node.left), 3);
   if (most > fullHeight || most < fullHeight * .6) fullHeight = Math.ceil(most * 1.08);
 
   grid = { width, height, columns, w, h, labels, foot, room, unit: 1, pitch: 0, across: 1 };
-  if (w >= 24 && room >= 50) Object.assign(grid, fitDots(Math.min(w * .76, 200), room));
+  if (!view.groups && w >= 24 && room >= 50) Object.assign(grid, fitDots(Math.min(w * .76, 200), room));
   grid.places = new Map(view.nodes.map((node, i) => [node.id, i]));
 }
 
@@ -63,19 +64,20 @@ function seatOf(place, offset) {
 }
 
 function showPicture() {
-  if (!view) return;
+  if (!view || !showsPool()) return;
   const style = getComputedStyle(canvas);
   colours = { font: style.fontFamily };
-  for (const name of ["home", "moved", "warn", "error", "soft", "ink", "line", "faint", "card", "focus"]) colours[name] = style.getPropertyValue("--" + name);
+  for (const name of ["home", "info", "moved", "warn", "error", "soft", "ink", "line", "faint", "card", "focus"]) colours[name] = style.getPropertyValue("--" + name);
   layOut();
   const unit = !grid.pitch ? "a bar is a node" : "a dot is " + (grid.unit > 1 ? count(grid.unit, "key") : "a key");
-  setText($("unit"), `${about(view.totals.about)}${count(view.totals.keys, "key")}; ${unit}`);
+  setText($("pictureTitle"), view.groups ? "Connections by node" : "Keys by node");
+  setText($("unit"), view.groups ? "" : `${about(view.totals.about)}${count(view.totals.keys, "key")}; ${unit}`);
   draw();
 }
 
 function draw() {
   cancelAnimationFrame(nextFrame);
-  if (!view) return;
+  if (!view || !showsPool()) return;
   const now = performance.now();
   canvas.width = Math.round(grid.width * devicePixelRatio);
   canvas.height = Math.round(grid.height * devicePixelRatio);
@@ -96,7 +98,8 @@ function draw() {
       fill("faint");
       if (chosen) stroke("focus", 1.5);
     }
-    if (grid.pitch) drawColumn(node, place, awaited.get(node.id) ?? 0, names[place]);
+    if (view.groups) drawLoad(node, x, y, names[place]);
+    else if (grid.pitch) drawColumn(node, place, awaited.get(node.id) ?? 0, names[place]);
     else drawBar(node, x, y);
   });
   if (replay) drawRoutes(replay.move);
@@ -177,6 +180,42 @@ function drawBar(node, middle, y) {
   stroke(tone, 1.25);
 }
 
+// Draws a node's connections. Its largest groups are blocks at the bottom, and all others are one pale block above them.
+function drawLoad(node, middle, y, name) {
+  const width = clamp(Math.floor(grid.w * .6), 1, 120), x = Math.round(middle - width / 2), tone = toneOf(node), height = barFor(node.open);
+  pen.globalAlpha = .4;
+  box("home", x, y - height, width, height);
+  pen.globalAlpha = 1;
+  let below = 0;
+  for (const group of view.groups.largest ?? []) {
+    if (group.node !== node.id) continue;
+    const size = Math.min(barFor(group.connections), height - below), text = printable(group.name); // a split group is partly elsewhere
+    below += size;
+    box(group.split ? "moved" : "info", x, y - below, width, size);
+    if (size >= 3) box("card", x, y - below, width, 1);
+    if (size >= 16 && pen.measureText(text).width < width - 4) label("card", text, middle, y - below + size / 2 + 5);
+  }
+  const overhang = Math.min(grid.w * .1, 10), shareY = y - barFor(node.share);
+  if (node.share) {
+    pen.beginPath();
+    for (const [from, to] of name ? [[x - overhang, x], [x + width, x + width + overhang]] : []) pen.rect(from, shareY - 1, to - from, 2);
+    fill("ink");
+    pen.beginPath();
+    pen.moveTo(x, shareY);
+    pen.lineTo(x + width, shareY);
+    stroke("ink", 1, name ? [3, 3] : []);
+  }
+  if (tone) {
+    pen.beginPath();
+    pen.rect(x - 2, y - height - 2, width + 4, height + 4);
+    stroke(tone, 2, tone === "error" ? [] : [4, 3]);
+  } else box("line", x, y + 1, width, 2);
+  if (!name) return;
+  const figure = whole(node.open), note = tone ? node.state : node.share ? ofShare(node) : "", both = `${figure} · ${note}`;
+  label(tone || "soft", name, middle, y + 18);
+  label(tone || "ink", note && pen.measureText(both).width < grid.w - 4 ? both : tone ? note : figure, middle, Math.min(y - height, shareY) - 8);
+}
+
 // When names do not fit, labels up to five nodes that are not healthy, unless a label might cover another such node.
 function drawTags() {
   const troubled = view.nodes.filter(toneOf);
@@ -251,6 +290,7 @@ function flyNewMoves(old) {
 }
 
 function replayMove(move) {
+  if (view.groups) return toast("A pool with groups has no replay.");
   if (!move) return toast("No key has moved in the last hour.");
   flights = [];
   replay = { move, until: performance.now() + REPLAY_MS };
@@ -262,7 +302,8 @@ function replayMove(move) {
 
 function showCaption() {
   const node = view.nodes[hovered] ?? selectedNode();
-  const hint = view.totals.about ? "Heights are estimated from a sample, so they vary slightly." : "Keys that moved stay marked for an hour.";
+  const hint = view.groups ? "Percentages are of each node's share."
+    : view.totals.about ? "Heights are estimated from a sample, so they vary slightly." : "Keys that moved stay marked for an hour.";
   setText($("caption"), replay ? `Replay of ${clock(replay.move.time)}: ${replay.move.text}`
     : node ? describeNode(node) : hint + " Click a node, or select one with ← and →.");
 }

@@ -1,4 +1,4 @@
-// The login, and the stream that keeps the view up to date.
+// The login, the choice of a screen, and the stream that keeps the view up to date.
 
 const STALE_MS = 4000, SILENCE_MS = 15000;
 
@@ -6,6 +6,8 @@ const STALE_MS = 4000, SILENCE_MS = 15000;
 const tab = (() => { try { return sessionStorage; } catch { return {}; } })();
 
 let view = null; // api.View
+let chosenScreen = ""; // as in the URL's fragment; empty until the balancer has named the first screen
+let overviewScroll = 0;
 let readOnly = true;
 let following = null; // AbortController that ends the stream and all retries
 let staleTimer, lastUpdate, lastFailure;
@@ -23,12 +25,25 @@ async function request(method, path, { body, etag, signal = AbortSignal.timeout(
 }
 const call = async (...args) => (await request(...args)).json();
 
-async function logInByLink() {
-  const secret = location.hash.slice(1);
-  if (secret) {
+const OVERVIEW = "overview";
+const screenOf = ({ pool, service }) => service ? "service=" + encodeURIComponent(service) : pool ? "pool=" + encodeURIComponent(pool) : "";
+const screenOfView = v => v.screen === OVERVIEW ? OVERVIEW : screenOf({ pool: v.pool, service: v.service?.id });
+
+// Changes the screen without adding to the browser's history.
+function redirect(screen) {
+  history.replaceState(null, "", screen ? "#" + screen : location.pathname);
+  chosenScreen = screen;
+  follow();
+}
+
+// The URL's fragment is a screen, or the secret of a login link.
+async function openLocation() {
+  const fragment = location.hash.slice(1);
+  chosenScreen = /^(overview|(pool|service)=[^&]*)$/.test(fragment) ? fragment : "";
+  if (fragment && !chosenScreen) {
     history.replaceState(null, "", location.pathname);
     try {
-      tab.token = (await call("POST", "/session", { body: { secret }, token: "" })).token;
+      tab.token = (await call("POST", "/session", { body: { secret: fragment }, token: "" })).token;
     } catch (error) {
       const text = `The login failed: ${error.message}.`;
       if (!tab.token) return logOut(text);
@@ -84,14 +99,14 @@ async function follow() {
     try {
       await readStream(signal, (kind, data) => {
         pause = 250;
-        queueMicrotask(() => receive(kind, data)); // a rendering error must not be mistaken for a lost connection
+        queueMicrotask(() => signal.aborted || receive(kind, data)); // a rendering error must not be mistaken for a lost connection
       });
     } catch (error) {
       if (signal.aborted) return;
       if (error.status === 401) return logOut("This login has expired, or the admin token has changed.");
-      if (error.status === 404 && tab.pool) {
-        toast(`Pool ${tab.pool} no longer exists.`);
-        delete tab.pool;
+      if (error.status === 404 && chosenScreen && chosenScreen !== OVERVIEW) {
+        toast(`Returned to the first screen: ${error.message}.`);
+        return redirect("");
       }
       lastFailure = error.status && error.message;
     }
@@ -106,7 +121,7 @@ async function readStream(stop, onEvent) {
   let silence = setTimeout(abort, SILENCE_MS);
   try {
     readOnly = Boolean((await call("GET", "/session", { signal })).read_only);
-    const response = await request("GET", "/view/stream" + (tab.pool ? "?pool=" + encodeURIComponent(tab.pool) : ""), { signal });
+    const response = await request("GET", "/view/stream?" + (chosenScreen === OVERVIEW ? "overview=true" : chosenScreen), { signal });
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     for (let rest = "", kind = ""; ;) {
       const { value, done } = await reader.read();
@@ -126,29 +141,41 @@ async function readStream(stop, onEvent) {
   }
 }
 
-const FIGURES = ["rate", "warm", "p50_ms", "p99_ms", "in_flight", "moved_here", "connections", "errors", "left"];
+const FIGURES = ["rate", "warm", "p50_ms", "p99_ms", "in_flight", "moved_here", "connections", "errors", "left", "open", "share", "groups"];
+const TRAFFIC = ["rate", "errors", "connections"];
+
+// Returns a copy of list with some entries replaced, and with the figures of others updated from rows.
+function applyRows(list, replaced, rows, names) {
+  list = Object.assign([...list], replaced);
+  for (const [place, ...figures] of rows ?? []) {
+    list[place] = { ...list[place] };
+    names.forEach((name, i) => list[place][name] = figures[i] ?? 0);
+  }
+  return list;
+}
 
 function applyChange(old, change) {
-  const nodes = Object.assign([...old.nodes], change.nodes);
-  for (const [place, ...figures] of change.figures ?? []) {
-    nodes[place] = { ...nodes[place] };
-    FIGURES.forEach((name, i) => nodes[place][name] = figures[i] ?? 0);
-  }
-  return { ...old, ...change.set, nodes };
+  const nodes = applyRows(old.nodes, change.nodes, change.figures, FIGURES), items = applyRows(old.items, change.items, change.traffic, TRAFFIC);
+  return { ...old, ...change.set, nodes, items };
 }
 
 function receive(kind, data) {
   if (kind !== "view" && kind !== "change") return;
+  if (!chosenScreen && data.start === OVERVIEW) return redirect(OVERVIEW);
   const old = view;
   view = kind === "view" ? data : applyChange(old, data);
-  for (const list of ["pools", "nodes", "keys", "moves", "events", "balancers"]) view[list] ??= [];
-  tab.pool = view.pool;
-  if (old?.pool !== view.pool) {
+  for (const list of ["pools", "nodes", "keys", "moves", "events", "balancers", "problems", "items"]) view[list] ??= [];
+  for (const node of view.nodes) for (const name of FIGURES) node[name] ??= 0;
+  chosenScreen ||= screenOfView(view);
+  const switched = !old || screenOfView(old) !== screenOfView(view);
+  if (switched) {
+    if (old?.screen === OVERVIEW) overviewScroll = scrollY;
     selected = {};
     closeDialog();
     resetPicture();
-  } else if (kind === "change") flyNewMoves(old);
+  } else if (kind === "change" && !view.groups) flyNewMoves(old);
   showView();
+  if (switched) scrollTo(0, view.screen === OVERVIEW ? overviewScroll : 0);
   lastUpdate = Date.now();
   lastFailure = "";
   clearTimeout(staleTimer);

@@ -20,6 +20,25 @@ function setText(e, text, className = e.className) {
   if (e.className !== className) e.className = className;
 }
 
+// Like setText, but prevents line breaks at the hyphens and slashes of addresses, paths and flags.
+function setProse(e, text, className = e.className) {
+  text = printable(text);
+  if (e.className !== className) e.className = className;
+  if (e.textContent === text) return;
+  e.replaceChildren(...text.split(/( +)/).map(word => /[-/]./.test(word) ? element("span", { className: "word" }, word) : word));
+}
+
+function setLines(list, lines) {
+  let i = 0;
+  setChildren(list, lines, () => i++, () => element("li"), (item, line) => setText(item, line));
+}
+
+// Without a screen, the link becomes plain text.
+function setLink(a, screen) {
+  if (!screen) a.removeAttribute("href");
+  else if (a.hash !== "#" + screen) a.href = "#" + screen;
+}
+
 // Gives parent one child per item. Existing children are reused, which preserves the focus.
 function setChildren(parent, items, identify, create, update) {
   const focused = document.activeElement;
