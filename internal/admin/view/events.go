@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,11 +63,22 @@ func isRoutine(e *api.Event, serving time.Time) bool {
 	return e.Level == api.LevelInfo && e.Time.Sub(serving) < startUp
 }
 
+var instanceSuffix = regexp.MustCompile(`-\d+$`)
+
 // concerns reports whether an event belongs on this screen. That of a service has only the
 // service's own events.
 func (s *scene) concerns(e *api.Event) bool {
 	if s.screen.Service == "" {
 		return true
+	}
+	// The supervisor's messages have no attributes. They begin with "shop: ", or "shop-2: " for an instance.
+	if name, _, ok := strings.Cut(e.Message, ": "); ok {
+		if findService(s.status.Services, roost.ServiceID(name)) == nil {
+			name = instanceSuffix.ReplaceAllString(name, "")
+		}
+		if name == string(s.screen.Service) {
+			return true
+		}
 	}
 	var attrs struct{ Service roost.ServiceID }
 	return json.Unmarshal(e.Attrs, &attrs) == nil && attrs.Service == s.screen.Service

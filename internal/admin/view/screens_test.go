@@ -131,11 +131,12 @@ func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 	inWorld(t, 0, 1, func(t *testing.T, w *world) {
 		w.status.Services = []roost.ServiceStatus{{ID: "shop", State: "frozen", Instances: 1, Woken: new(time.Now()), WokenBy: "10.0.0.7", WakeSeconds: 0.24}}
 		w.output = strings.Repeat("old\n", 200) + "\x1b[32mready\x1b[0m\r\n10 %\r100 %\n\xff"
-		w.events = []api.Event{{Message: "woke", Attrs: []byte(`{"service":"shop"}`)}, {Message: "woke", Attrs: []byte(`{"service":"other"}`)}}
+		w.events = []api.Event{{Message: "woke", Attrs: []byte(`{"service":"shop"}`)}, {Message: "woke", Attrs: []byte(`{"service":"other"}`)},
+			{Message: "shop: exited"}, {Message: "shop-2: exited"}, {Message: "shopping: exited"}}
 		w.pass(12)
 		v := w.show(api.Screen{Service: "shop"})
 		if s := v.Service; len(s.Output) != maxOutputLines || !slices.Equal(s.Output[97:], []string{"ready", "100 %", "\ufffd"}) ||
-			s.Facts[0] != (api.Fact{Name: "Last wake-up", Text: "12 s ago, by 10.0.0.7; it took 240 ms"}) || len(v.Events) != 1 {
+			s.Facts[0] != (api.Fact{Name: "Last wake-up", Text: "12 s ago, by 10.0.0.7; it took 240 ms"}) || len(v.Events) != 3 {
 			t.Errorf("%+v, events %v", s, v.Events)
 		}
 		if s := w.show(api.Screen{Service: "shop", HideOutput: true}).Service; len(s.Output) > 0 || !strings.Contains(s.NoOutput, "read-only") {
