@@ -101,6 +101,9 @@ func (p *tab) checkSpokenStates(want map[string]string) {
 // newPage is a wide tab that must end without exceptions, and without a breach of the page's policy.
 func (c *chromium) newPage(t testing.TB) *tab {
 	p := c.newTab(t).emulate(1280, "dark")
+	if *screenshots != "" { // a screenshot loses the width of a scrollbar
+		p.call("Emulation.setScrollbarsHidden", cdp{"hidden": true}, nil)
+	}
 	t.Cleanup(func() {
 		thrown, logged := p.events("Runtime.exceptionThrown"), fmt.Sprintf("%s", p.events("Log.entryAdded"))
 		if len(thrown) > 0 || strings.Contains(logged, `"source":"security"`) {

@@ -136,7 +136,7 @@ func TestThePageShowsAMillionKeysOnAThousandNodes(t *testing.T) {
 	}
 	roundsUntil("unit", `^about (9\d0|1,[01]\d0),000 keys; a bar is a node`)
 	l.kill(doomed)
-	roundsUntil("headline", `node-0450 failed.*bout [\d,]+ keys moved`)
+	roundsUntil("headline", `node-0450 in pool web is unhealthy.*bout [\d,]+ keys moved`)
 	roundsUntil("hero", `^about (99|100)`)
 	p.awaitText("#nodes tr", `node-0450\s+unhealthy`)
 	p.awaitColour("moved", true)

@@ -60,7 +60,7 @@ func takeReadmePicture(t testing.TB) {
 	}
 	nodes[5].kill()
 	l.begun(t, 8*rate)
-	p.awaitText("#headline", "node-06 failed")
+	p.awaitText("#headline", "node-06 .* is unhealthy.*moved")
 	var height int
 	p.eval(`document.getElementById("list").offsetTop`, &height)
 	small := withPalette(t, p.capture(width, height-1))

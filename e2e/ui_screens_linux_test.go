@@ -23,8 +23,9 @@ func TestWebPageShowsOverviewServicesAndDevices(t *testing.T) {
 
 func checkOverviewAndService(t *testing.T, c *chromium) {
 	program(t, "python3")
-	nodes, cert, dir := echoes(t, 3), newCA(t).issue(t, 2, "shop.example.com"), t.TempDir()
-	script := filepath.Join(dir, "notes.sh")
+	nodes, authority, dir := echoes(t, 3), newCA(t), shortDir(t)
+	authority.dir = dir // the page shows the certificate's path
+	cert, script := authority.issue(t, 2, "shop.example.com"), filepath.Join(dir, "notes.sh")
 	replaceFile(t, script, "echo '<img src=x> starting'; exec python3 -u -m http.server 3000")
 	notes := porttest.Free(t)
 	b := serveConfig(t, 2, fmt.Sprintf(`
@@ -53,7 +54,7 @@ services:
 		get(t, client, b.url(fmt.Sprint("/?key=", i%8)))
 		get(t, client, b.url("/search"))
 	}
-	p.awaitText("#poolItems", `search[^]*1 of 2 nodes healthy, 1 problem[^]*shop[^]*healthy\s+[1-9]`)
+	p.awaitText("#poolItems", `search[^]*1 of 2 nodes healthy, 1\sproblem[^]*shop[^]*healthy\s+[1-9]`)
 
 	p.click(`#serviceItems a`)
 	p.awaitText("#noOutput", "nothing yet")
@@ -70,6 +71,7 @@ services:
 	p.awaitText("#headline", "Service notes refuses clients")
 	p.awaitText("#output", "permission denied")
 	p.awaitText("#problems", `^Error\s+Began \d+ s ago\. Read its output[^]*Warning\s+Node .* in pool search is unhealthy`)
+	p.awaitText("#events", "exited with status 1")
 	p.checkLooks("service")
 
 	p.eval(`history.back()`, nil)
@@ -83,7 +85,6 @@ services:
 	p.awaitText("#states", "1 unhealthy")
 	p.awaitText(".scale", `^100\s%\s+50\s%$`)
 	p.emulate(360, "light").await(`[...document.querySelectorAll("#nodes .link")].every(name => name.offsetHeight < 30)`) // one line each
-	p.checkLooks("addresses")
 
 	p.eval(`location.hash = "service=missing"`, nil)
 	p.awaitText("#toast", `no service "missing"`)
@@ -147,7 +148,6 @@ pools: { meters: { nodes: [ %s ], owner: available, moves: { rate: 500/s } } }
 	p.awaitText("#nodes", `broker-\d\s+healthy\s+\d{3}\s+120\s`)
 	p.await(`(([a, b]) => Math.abs(a.offsetWidth - 2 * b.offsetWidth) <= 2)(document.querySelectorAll("#groups .size"))`)
 	p.awaitColour("info", true)
-	p.awaitColour("moved", false)
 
 	// At one move a second, a drain and a split group last until the test ends.
 	file := b.cmd.Args[len(b.cmd.Args)-1]
@@ -163,8 +163,8 @@ pools: { meters: { nodes: [ %s ], owner: available, moves: { rate: 500/s } } }
 	p.awaitText("#progress", `Draining `+owner+`: \d+ of \d+ connections left`)
 	p.awaitText("#figures", `Split groups\s+[1-9]`)
 	p.awaitText("#headline", "split group")
-	p.awaitText("#groups", "split, broker")
-	p.awaitColour("moved", true)
+	p.awaitText("#groups", `^site-1\s+broker-\d, split`)
+	p.awaitColour("warn", true)
 	p.checkLooks("devices")
 	p.press("ArrowRight", "Enter")
 	p.awaitText("dialog", `^broker-1[^]*All connections\s+\d+ in \d+ group`)

@@ -180,7 +180,7 @@ pools:
 		traffic(t)
 		b.awaitNode(t, "n3", false)
 		traffic(t)
-		p.awaitText("#headline", "n3 failed.*moved")
+		p.awaitText("#headline", "n3 in pool web is unhealthy.*moved")
 		p.awaitColour("moved", true)
 		p.awaitColour("error", true)
 		p.checkSpokenStates(map[string]string{"n1": "healthy", "n2": "healthy", "n3": "unhealthy"})

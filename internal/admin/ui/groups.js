@@ -10,7 +10,7 @@ function showGroups() {
     ["Connections", whole(groups.connections), "", groups.balance],
     ["Groups", whole(groups.count), "", largest.length && "The largest has " + count(largest[0].connections, "connection") + "."],
     ["Split groups", whole(groups.split), groups.split && "warn", groups.strays && count(groups.strays, "connection") + " still to move."],
-    ...totals.rate ? [["Requests/s", number(totals.rate), totals.errors && "error", totals.errors && percent(totals.errors) + " fail."]] : [],
+    ...totals.rate ? [["Requests/s", number(totals.rate), totals.errors && "error", totals.errors ? percent(totals.errors) + " fail." : "Includes new connections."]] : [],
   ]);
 
   const createProgress = () => element("label", {}, element("b"), element("progress"), element("span"));
@@ -25,7 +25,7 @@ function showGroups() {
     const [name, node, { firstChild: bar }, size] = row.cells;
     row.classList.toggle("selected", group.key === selected.key?.key);
     setText(name.firstChild, group.name);
-    setText(node, (group.split ? "split, " : "") + group.node, group.split ? "warn" : "soft");
+    setText(node, group.node + (group.split ? ", split" : ""), group.split ? "warn" : "soft");
     bar.className = group.split ? "size moved" : "size";
     bar.style.width = 100 * group.connections / largest[0].connections + "%";
     setText(size, whole(group.connections));

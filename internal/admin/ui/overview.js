@@ -63,7 +63,7 @@ function fillItemRow(row, item) {
   setText(link, item.name);
   setLink(link, screenOf(item));
   setProse(detail, item.detail ?? "");
-  setProse(state, item.state + (item.problems ? ", " + count(item.problems, "problem") : tone && ", which has a problem"), tone);
+  setProse(state, item.state + (item.problems ? ", " + count(item.problems, "problem").replace(" ", "\u00a0") : tone && ", which has a problem"), tone);
   setText(rate, item.counted ? number(item.rate ?? 0) : "", item.rate ? "" : "soft");
   setText(errors, item.counted ? percent(item.errors ?? 0) : "", item.errors ? "error" : "soft");
   setText(connections, item.kind === "route" ? "" : whole(item.connections ?? 0), item.connections ? "" : "soft");

@@ -190,7 +190,7 @@ function showNodes() {
 
   const order = $("order").value, field = view.groups && order === "warm" ? "open" : order;
   const rank = order === "problem" ? severity : node => node[field] ?? 0;
-  const titles = view.groups ? ["Connections", "Share", "Groups", "Of its share"] : ["Warm keys", "Moved here", "Moved away", "Req/s"];
+  const titles = view.groups ? ["Connections", "Share", "Groups", "Of share"] : ["Warm keys", "Moved here", "Moved away", "Req/s"];
   titles.forEach((title, i) => setText($("nodeColumns").cells[2 + i], title));
   setText($("order").options[2], view.groups ? "Most connections" : "Most keys");
   const nodes = view.nodes.filter(node => !$("onlyProblems").checked || severity(node)).sort((a, b) => rank(b) - rank(a));

@@ -188,10 +188,10 @@ function drawLoad(node, middle, y, name) {
   pen.globalAlpha = 1;
   let below = 0;
   for (const group of view.groups.largest ?? []) {
-    if (group.node !== node.id) continue;
-    const size = Math.min(barFor(group.connections), height - below), text = printable(group.name); // a split group is partly elsewhere
+    if (group.node !== node.id || group.split) continue; // the view does not report where the parts of a split group are
+    const size = Math.min(barFor(group.connections), height - below), text = printable(group.name);
     below += size;
-    box(group.split ? "moved" : "info", x, y - below, width, size);
+    box("info", x, y - below, width, size);
     if (size >= 3) box("card", x, y - below, width, 1);
     if (size >= 16 && pen.measureText(text).width < width - 4) label("card", text, middle, y - below + size / 2 + 5);
   }
