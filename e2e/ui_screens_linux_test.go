@@ -43,6 +43,7 @@ pools:
 services:
   notes: { command: [ sh, %q ], working_dir: %q, port: 3000 }
 `, cert.cert, cert.key, notes, nodes[0], porttest.Free(t), nodes[1], nodes[2], script, dir))
+	t.Cleanup(func() { b.term(t) }) // a killed balancer would leave its supervisor running
 	client := newClient(t, false)
 	p := c.newPage(t).open(b.loginLink(t).URL)
 	p.await(showsView + ` && location.hash == "#overview"`)
