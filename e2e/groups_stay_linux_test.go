@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -79,15 +80,18 @@ func loadOf(s roost.Status, node string) roost.NodeLoad {
 
 // lineNode answers each line with its name. While it is full it closes new connections, as mosquitto does without descriptors.
 type lineNode struct {
-	addr string
-	full atomic.Bool
+	addr  string
+	full  atomic.Bool
+	crash func() // closes the listener and all connections
 }
 
 func startLineNode(t *testing.T, name string) *lineNode {
 	ln := listenOn(t, "127.0.0.1:0")
 	n := &lineNode{addr: ln.Addr().String()}
 	var all sync.WaitGroup
-	t.Cleanup(func() { ln.Close(); all.Wait() })
+	running, crash := context.WithCancel(context.Background())
+	n.crash = func() { ln.Close(); crash() }
+	t.Cleanup(func() { n.crash(); all.Wait() })
 	all.Go(func() {
 		for {
 			c, err := ln.Accept()
@@ -96,6 +100,7 @@ func startLineNode(t *testing.T, name string) *lineNode {
 			}
 			all.Go(func() {
 				defer c.Close()
+				defer context.AfterFunc(running, func() { c.Close() })()
 				if n.full.Load() {
 					return
 				}
@@ -154,6 +159,26 @@ listeners: { web: { address: "127.0.0.1:0", protocol: tcp } }
 routes: [ { key: 'bytes_until:\n' } ]
 pools: { fleet: { nodes: [ %s ], health: { probe: /, interval: 100ms }, %s } }
 `
+
+func TestGroupsLeaveACrashedNodeWhoseDevicesSleep(t *testing.T) {
+	t.Parallel()
+	a, b := startLineNode(t, "a"), startLineNode(t, "b")
+	pool := "owner: available, moves: { grace: 0s }, limits: { body_timeout: 1h }"
+	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, pool))
+	keys := groupNames(0, 20)
+	for _, key := range keys {
+		dialLines(t, lb.addr).node(key) // stays open, and never reads again
+	}
+	a.crash()
+	eventually(t, patience, func() string {
+		for _, key := range keys {
+			if node := nodesOfKeys(t, lb.addr, []string{key})[key]; node != "b" {
+				return fmt.Sprintf("%s has node %q", key, node)
+			}
+		}
+		return ""
+	})
+}
 
 func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
 	t.Parallel()

@@ -42,6 +42,7 @@ const (
 type strayHost interface {
 	wakeBy(t int64)
 	moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) (cost int)
+	endIfNodeClosed(node *conn) bool
 }
 
 // straySearch counts one loop's long connections and finds those that have to move. Times are those
@@ -82,6 +83,7 @@ type nodeSearch struct {
 	left int
 
 	keyless pick.Urgency // urgency for the node's connections that have no key
+	failed  bool         // the node is unhealthy
 }
 
 // connsChanged requests two searches. The second is needed to identify keys with many connections.
@@ -157,7 +159,8 @@ func (s *straySearch) beginPool(view *roost.PoolView) {
 		if len(list.keys) == 0 || list.hash != view.Table.Hash {
 			list.keys, list.hash = make([]roost.KeyHash, len(list.conns)), view.Table.Hash
 		}
-		s.nodes = append(s.nodes, nodeSearch{pool, ref, list, len(list.conns), pick.StrayWithoutKey(view, ref)})
+		failed := ref != roost.NoNode && view.Nodes[ref].Verdict == roost.Dead
+		s.nodes = append(s.nodes, nodeSearch{pool, ref, list, len(list.conns), pick.StrayWithoutKey(view, ref), failed})
 		s.conns += len(list.conns)
 	}
 }
@@ -188,6 +191,10 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 			return true
 		}
 		key, index := &list.keys[n.left], list.conns[n.left]
+		if n.failed && s.host.endIfNodeClosed(s.slab.at(index)) {
+			*share -= moveCost
+			continue
+		}
 		if *key == 0 {
 			*share -= hashCost
 			*key = s.hashKey(s.slab.at(index), n)
@@ -267,6 +274,19 @@ func (l *loop) moveStray(node *conn, pool *roost.PoolView, owner roost.NodeRef) 
 	ex, urgent := node.exchange, pool.Liveness.IsDead(refOf(pool, node.live()))
 	l.moveResponse(ex, to, moveCause(pool, node.live(), node.key(), ex.long.rekeyed), urgent)
 	return moveCost
+}
+
+// endIfNodeClosed ends a tunnel that an unhealthy node has closed, without waiting for the client
+// to close its side. A sleeping device never does, and its tunnel would make a crashed node look
+// full.
+func (l *loop) endIfNodeClosed(node *conn) bool {
+	t := node.tunnel
+	if t == nil || !node.eof || t.leaving() || t.client.writeBlocked() {
+		return false
+	}
+	defer l.recoverPanic(node)
+	l.endTunnel(t, false, "", l.close)
+	return true
 }
 
 // Census returns the latest connection counts of the pools whose connections follow their owners.

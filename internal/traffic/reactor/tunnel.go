@@ -181,6 +181,9 @@ func (l *loop) readTunnel(c *conn, gone bool) {
 			t.closedBy(closerOf(c))
 			l.closeWrite(to)
 			if !l.endIfDone(t) {
+				if c.toNode {
+					l.strays.connsChanged() // see endIfNodeClosed
+				}
 				l.setTunnelTimeout(t, c)
 				l.setTunnelTimeout(t, to)
 			}
