@@ -37,6 +37,7 @@ var (
 		"TestScrimplbIsSwappedOneMachineAfterTheOther",
 		"TestTheModuleCanBeRenamed",
 		"TestRealProgramsRunAsServices",
+		"TestEachProblemIsReportedEverywhere",
 	}
 	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim"}
 

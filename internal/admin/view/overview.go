@@ -64,6 +64,9 @@ func (s *scene) listenerItems() (items []api.Item) {
 		case service != nil:
 			item.Detail += " → service " + string(service.ID)
 			item.Service, item.Counted, item.Traffic = service.ID, false, api.Traffic{Connections: int64(service.Connections)}
+			if at := s.standings.of(api.KindService, string(service.ID)); at.level == api.LevelError {
+				item.State, item.Level = "refusing clients", at.level
+			}
 		case item.Level == api.LevelError:
 			item.State = "refusing clients"
 		}

@@ -120,7 +120,9 @@ func (s *scene) serviceFacts(status *roost.ServiceStatus) []api.Fact {
 		if status.WokenBy != "" {
 			wake += ", by " + status.WokenBy
 		}
-		if status.WakeSeconds > 0 {
+		if status.Refusing { // WakeSeconds is from the last start that succeeded
+			wake += "; the program failed"
+		} else if status.WakeSeconds > 0 {
 			wake += "; it took " + human.LatencyFromSeconds(status.WakeSeconds)
 		}
 	} else if status.Starts > 0 {
