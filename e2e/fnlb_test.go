@@ -222,7 +222,7 @@ func sharesItsTable(t *testing.T, db string, server *dbtest.Server) {
 	nodesAre(t, one, fmt.Sprintf(`{"nodes":{%q:"online",%q:"online"}}`, first(a.addr, b.addr), second(a.addr, b.addr)))
 	for _, lb := range []*child{lb1, lb2} {
 		lb.signal(t, syscall.SIGHUP) // ends nothing
-		awaitLine(t, lb, "reload failed")
+		awaitLine(t, lb, "there is no configuration file")
 		lb.signal(t, syscall.SIGTERM)
 		if code := lb.wait(t, patience); code != 0 {
 			t.Errorf("exit code %d", code)

@@ -157,7 +157,8 @@ func (im madeImage) start(t *testing.T, name string, args ...string) *container 
 	}
 	for path, text := range im.mounts {
 		from := filepath.Join(dir, filepath.Base(path))
-		if err := errors.Join(os.WriteFile(from, []byte(text), 0o644), os.Chmod(from, 0o644)); err != nil {
+		// Mode and group are those that the manifests give to a secret.
+		if err := errors.Join(os.WriteFile(from, []byte(text), 0o440), os.Chmod(from, 0o440), os.Chown(from, 0, 65532)); err != nil {
 			t.Fatal(err)
 		}
 		bind(from, path, "ro")

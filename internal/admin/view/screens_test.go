@@ -77,7 +77,7 @@ func TestOverviewListsEveryPart(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %s|%s|%s|%s %d|%s|%v", i.Kind, i.Name, i.State, i.Detail, i.Level, i.Problems, string(i.Pool)+string(i.Service), i.Traffic))
 		}
 		want := []string{
-			"listener notes|open|:81 → service notes|info 0|notes|{0 0 0}",
+			"listener notes|refusing clients|:81 → service notes|error 0|notes|{0 0 0}",
 			"listener web|open|:443, TLS|info 0||{200 0.005 7}",
 			"route api|→ p0|example.com/v1/*, by x-token|warn 0|p0|{200 0.005 0}",
 			"pool p0|2 of 3 nodes healthy||warn 1|p0|{200 0.005 0}",
