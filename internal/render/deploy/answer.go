@@ -17,9 +17,11 @@ import (
 
 var errOtherFile = errors.New("the response does not come from the rendered file")
 
-// awaitServing waits until the program is serving with the configuration out.
+// awaitServing waits until the program is serving with the configuration out. If it still serves
+// another one after half the timeout, awaitServing repeats the reload once: HAProxy's master ignores
+// the signal while it finishes its previous reload.
 func (p *program) awaitServing(ctx context.Context, out *render.Output) error {
-	end := time.Now().Add(p.Timeout)
+	end, repeated := time.Now().Add(p.Timeout), false
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, pollEvery) {
 		err := p.checkServing(ctx, out)
 		if err == nil {
@@ -27,6 +29,12 @@ func (p *program) awaitServing(ctx context.Context, out *render.Output) error {
 		}
 		if time.Now().After(end) || ctx.Err() != nil {
 			return fmt.Errorf("%w\ncheck the log of %s, and whether its configuration includes %s", err, p.Name, p.File)
+		}
+		if !repeated && errors.Is(err, errOtherFile) && time.Until(end) < p.Timeout/2 {
+			repeated = true
+			if err := p.run(ctx, p.Reload); err != nil {
+				return err
+			}
 		}
 		<-time.After(pause)
 	}
