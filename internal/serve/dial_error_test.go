@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -19,7 +20,10 @@ func TestUntrustedNodeCertificateIsLoggedWithoutHealthChecks(t *testing.T) {
 		lb := start(t, fmt.Sprintf(`listeners: { web: { address: "127.0.0.1:0", protocol: %s } }
 pools: { fn: { nodes: [ %s ], tls: true, health: { probe: none } } }
 `, protocol, node.Listener.Addr()), testOptions{})
-		dial(t, lb.addr("web")).ask("/")
+		if c, err := net.Dial("tcp", lb.addr("web")); err == nil { // a TCP client may be reset before Dial returns
+			defer c.Close()
+			io.WriteString(c, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+		}
 		at := lb.log.await(0, "node is unhealthy")
 		lb.log.await(at, "a connection failed: TLS handshake with the node failed: ")
 	}
