@@ -116,6 +116,15 @@ type ListenerSettings struct {
 	DebugHeader bool    // add Roost-Why and Roost-Node to responses
 	Trace       bool    // tracing is enabled in Config.Tracing
 	TraceSample float64 // copy of Config.Tracing.Sample
+
+	Headers   HeaderRules // also applied to the balancer's own responses
+	ErrorPage string      // HTML that browsers get with the balancer's own errors; "" for plain text
+
+	// These are derived from other settings, so that requests pay only for features that are in use.
+	Logged     bool     // the access log is on
+	RequestIDs bool     // a header rule or the error page uses the request ID
+	Restricted bool     // some route refuses some clients
+	ShowKeys   ShowKeys // copy of Config.Admin.ShowKeys, for the access log
 }
 
 // Forwarding selects which forwarding headers are written.

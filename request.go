@@ -1,6 +1,9 @@
 package roost
 
-import "net/netip"
+import (
+	"encoding/hex"
+	"net/netip"
+)
 
 // MaxWant is the maximum number of distinct header fields that the routes of one listener may use.
 const MaxWant = 16
@@ -19,6 +22,7 @@ type Request struct {
 	Query          string // set by route.Match: raw, without '?'
 	Want           [MaxWant]string
 	Has            uint16              // bit i is set if Want[i] is present
+	Pattern        uint16              // set by route.Match: which of the route's path patterns matched
 	Captures       [MaxCaptures]string // set by route.Match for the route it returns
 	Client         netip.Addr          // client address after applying the trusted proxies
 	Cert           *CertNames          // the client's verified certificate, or nil
@@ -84,6 +88,24 @@ type Record struct {
 	Queued     int64  // nanoseconds spent in the queue
 	Wait       int64  // nanoseconds queued inside the node, from XXX-FXLB-WAIT; 0 if not reported
 	TraceID    TraceID
+	RequestID  RequestID
+	UserAgent  string // set only if the access log is on
+	Referer    string // likewise
+}
+
+// RequestID identifies a request in headers, error pages and the access log. The zero value means
+// that the request has none.
+type RequestID struct {
+	Given  string   // from a trusted proxy
+	Random [16]byte // used if Given is empty
+}
+
+// AppendTo appends the ID's text to dst.
+func (id *RequestID) AppendTo(dst []byte) []byte {
+	if id.Given != "" || id.Random == [16]byte{} {
+		return append(dst, id.Given...)
+	}
+	return hex.AppendEncode(dst, id.Random[:])
 }
 
 // Closer is the side that ended a long connection. The zero value is for other records.

@@ -1,6 +1,9 @@
 package roost
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 // Route is a compiled routing rule: a match, and the ways to extract a key from a matching request.
 // It is data rather than code, so that a snapshot can be compared, printed and explained. Package
@@ -15,7 +18,37 @@ type Route struct {
 	Port      string    // name of the node port to use; "" for the node's main address
 	Redirect  *Redirect // if nil, a client is disconnected when its group moves
 
-	DefaultKey bool // the route is for an announced service that specifies no key
+	Allow   []netip.Prefix // networks whose clients may use the route; nil for all clients
+	Reply   *Reply         // if set, the balancer responds itself, and the route has no pool or keys
+	Rewrite *Template      // the target that nodes get; nil for the client's
+	Headers HeaderRules    // applied after those of the listener
+
+	DefaultKey    bool // the route is for an announced service that specifies no key
+	NamesListener bool // the route takes precedence over its listeners' redirect to HTTPS
+}
+
+// Reply is a response that a route gives in place of a pool.
+type Reply struct {
+	Status   uint16
+	Location *Template // set for a redirect
+	Type     string    // media type of Body
+	Body     string
+}
+
+// Template is a text with placeholders for parts of a request.
+type Template struct {
+	Text string // as written
+	Ops  []KeyOp
+}
+
+// HeaderRules holds the changes to the header fields of requests and responses.
+type HeaderRules struct{ Request, Response []HeaderRule }
+
+// HeaderRule sets, removes or appends one header field.
+type HeaderRule struct {
+	Name   string
+	Append bool       // keep existing fields with this name
+	Values []Template // the first whose parts are all present is used; if there is none, no field is added
 }
 
 // Reads reports whether any key of the route has a part that comes from the given source.
@@ -41,6 +74,30 @@ type Match struct {
 	Text    string   // the path pattern as written; "" for any path
 	Methods []string // case-sensitive (RFC 9110, 9.1); empty for any; GET also matches HEAD
 	Fields  []FieldMatch
+	Paths   []Pattern    // alternatives to Path; captures with the same name share a slot
+	Query   []FieldMatch // query parameters, compared after decoding; Want is unused
+}
+
+// Pattern is a compiled path pattern.
+type Pattern struct {
+	Path []Segment
+	Text string // as written
+}
+
+// PathCount returns the number of path patterns in m, or 0 if m matches any path.
+func (m *Match) PathCount() int {
+	if m.Text == "" {
+		return 0
+	}
+	return 1 + len(m.Paths)
+}
+
+// PathAt returns the i-th path pattern of m.
+func (m *Match) PathAt(i int) Pattern {
+	if i == 0 {
+		return Pattern{m.Path, m.Text}
+	}
+	return m.Paths[i-1]
 }
 
 // HostCount returns the number of hosts in m, or 0 if m matches any host.
@@ -64,6 +121,8 @@ type FieldMatch struct {
 	Want  int    // slot in Request.Want
 	Name  string // lower case
 	Exact string // required value; if "", the field only has to be present
+	// Absent reverses the condition: the request must not have the field.
+	Absent bool
 }
 
 // Segment is one part of a path pattern, between slashes.
@@ -75,15 +134,18 @@ type Segment struct {
 	// It stands for {name...}, or for * if Capture is -1. A * also matches the path that precedes
 	// it.
 	Rest bool
+	// Choice makes Literal a list of alternatives, separated by "|".
+	Choice bool
 }
 
 // OnMissing selects how a request without a key is handled.
 type OnMissing uint8
 
 const (
-	MissingBalance  OnMissing = iota // pick the better of two nodes
-	MissingReject                    // reply with 400 key_missing
-	MissingClientIP                  // use the client's address as the key
+	MissingBalance   OnMissing = iota // pick the better of two nodes
+	MissingReject                     // reply with 400 key_missing
+	MissingClientIP                   // use the client's address as the key
+	MissingSetCookie                  // generate a random key, and send it to the client in the route's cookie
 )
 
 func (o OnMissing) String() string {
@@ -92,6 +154,8 @@ func (o OnMissing) String() string {
 		return "reject"
 	case MissingClientIP:
 		return "client_ip"
+	case MissingSetCookie:
+		return "set_cookie"
 	}
 	return "balance"
 }
@@ -118,6 +182,8 @@ type KeyProgram struct {
 	Regexp Matcher
 	Text   string  // as written
 	Lookup *Lookup // maps the result to the key; if nil, the result is the key
+	Decode bool    // percent-decode the parts, except query parameters, which are always decoded
+	Lower  bool    // convert the result of Regexp to lower case
 }
 
 // Unverified reports whether the key depends on a JWT whose signature is not checked. A client can
@@ -152,6 +218,12 @@ const (
 	FromProxyTLV // Index is the type, or two types in two bytes, the second nested in the first
 	FromMQTT     // Request.First is a CONNECT; Index is the field, and Name the user property
 	FromJSON     // Request.First is JSON, and Name is the path
+
+	// Only templates use these sources.
+	FromScheme    // http or https, as the client used it
+	FromRequestID // Record.RequestID
+	FromRest      // the end of the raw path, which the pattern's last segment matched
+	FromRawQuery  // the whole query, preceded by Name; nothing if there is no query
 )
 
 // KeyOp is one part of a key program.

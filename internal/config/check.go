@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,6 +32,7 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	// These warnings would be noise next to errors: a misspelled pool would also be reported as
 	// unused.
 	d.checkPools(f)
+	d.checkSpellings(f)
 	d.checkServices(f)
 	d.checkReachability(f)
 	if shared := func(l *listenerDraft) bool { return l.shared.written() }; len(f.tls.Certificates) > 0 && !slices.ContainsFunc(f.listeners, shared) {
@@ -45,6 +47,8 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	for i := range cfg.Listeners {
 		s := &cfg.Listeners[i].Settings
 		s.Trace, s.TraceSample = cfg.Tracing.Endpoint != "", cfg.Tracing.Sample
+		s.Logged, s.ShowKeys = cfg.Log.Access != "" && cfg.Log.Access != off, cfg.Admin.ShowKeys
+		deriveFromRoutes(&cfg.Listeners[i])
 	}
 	return cfg, d.found.sorted()
 }
@@ -148,18 +152,21 @@ func (d *decoder) resolve(f *configDraft) {
 			}
 			names[r.rt.Name] = r
 		}
+		if r.answer != "" {
+			continue
+		}
 		d.findPool(r, f, pools, refs)
 		if ref, ok := refs[r.rt.PoolID]; ok {
 			f.pools[ref].checkRoutePort(d, r)
 			f.pools[ref].checkRedirect(d, r)
 		}
 	}
-	tried := map[roost.PoolID]int{}
+	tried := map[string]int{}
 	for _, r := range f.routes {
 		for r.rt.Name == "" {
-			tried[r.rt.PoolID]++
-			name := string(r.rt.PoolID)
-			if i := tried[r.rt.PoolID]; i > 1 {
+			name := cmp.Or(r.answer, string(r.rt.PoolID))
+			tried[name]++
+			if i := tried[name]; i > 1 {
 				name = fmt.Sprintf("%s-%d", name, i)
 			}
 			if names[name] == nil {
@@ -215,7 +222,15 @@ func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs m
 // bind assigns routes to their listeners, and binds each route to the listener's slots for header
 // fields.
 func (d *decoder) bind(f *configDraft) {
+	for _, l := range f.listeners {
+		var err error
+		l.conf.Settings.Headers, l.conf.Want, err = route.BindHeaders(l.conf.Settings.Headers, nil)
+		if err != nil {
+			d.fail(l.at, CodeTooMany, "", "%v", err)
+		}
+	}
 	for _, r := range f.routes {
+		r.rt.NamesListener = len(r.listeners) > 0
 		var takers []*listenerDraft
 		for _, i := range d.findListeners(f, r.listeners) {
 			takers = append(takers, f.listeners[i])
@@ -300,11 +315,21 @@ func (f *configDraft) checkOrder(d *decoder) {
 		routes[i] = &r.rt
 	}
 	order := route.NewOrder(routes)
+	var redirecting listenerSet
+	for i, l := range f.listeners {
+		if l.conf.Settings.RedirectPort != 0 {
+			redirecting.add(i)
+		}
+	}
 	// taker returns the earlier route that, together with those before it, shadows route i for host
 	// on all listeners in left. It returns nil if route i is still reachable on some listener.
 	taker := func(i int, host string, left listenerSet) (by *routeDraft, after listenerSet) {
 		for j := range order.Before(i, host) {
-			if left = left.without(f.routes[j].onListeners); left == (listenerSet{}) {
+			taken := f.routes[j].onListeners
+			if routes[i].NamesListener && !routes[j].NamesListener {
+				taken = taken.without(redirecting)
+			}
+			if left = left.without(taken); left == (listenerSet{}) {
 				return f.routes[j], left
 			}
 		}

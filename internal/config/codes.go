@@ -18,7 +18,7 @@ const (
 	CodeEnvironment   Code = "environment"    // ${NAME} is malformed or the variable is not set, or an OTEL_ variable cannot be used
 	CodePattern       Code = "pattern"        // a pattern for a path or host is not valid
 	CodeKey           Code = "key"            // a route's key expression is not valid
-	CodeCapture       Code = "capture"        // a key names a capture that its route's path does not have
+	CodeCapture       Code = "capture"        // a key, header or target names a capture that its route's path does not have
 	CodeListener      Code = "listener"       // a route names a listener that does not exist
 	CodePool          Code = "pool"           // a route names a pool that does not exist
 	CodeService       Code = "service"        // a listener names a service that does not exist

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"hash"
 	"strings"
@@ -203,7 +204,7 @@ func (d *decoder) section(v value, settings ...setting) {
 			taken[n] = true
 			return true
 		}
-		fix := didYouMean(key.n.Value, names)
+		fix := cmp.Or(foreignHint(key.n.Value), didYouMean(key.n.Value, names))
 		if fix == "" {
 			fix = misplacedHint(key.n.Value)
 		}

@@ -60,7 +60,7 @@ func NewBase(cfg *roost.Config) *Base {
 }
 
 func matchesAll(m *roost.Match) bool {
-	return m.Host == "" && len(m.Methods)+len(m.Fields) == 0 && (m.Text == "" || len(m.Path) == 1 && m.Path[0].Rest)
+	return m.Host == "" && len(m.Methods)+len(m.Fields)+len(m.Query) == 0 && (m.Text == "" || len(m.Path) == 1 && m.Path[0].Rest)
 }
 
 // Extended is a configuration with announced services.

@@ -69,7 +69,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 		{name: "tls", kind: "true, false, or a block of settings", nested: true, read: func(v value) { l.readTLS(d, v) },
 			doc: "`true` uses the certificates of the top-level `tls`. A block gives this listener its own. By default the listener uses clear text."},
 		http(setting{name: "redirect", kind: "https, https:PORT, or off", read: func(v value) { l.readRedirect(d, v) },
-			doc: "`https` answers requests with a 308 to the same host and path under `https://`. `https:8443` names a port other than 443. Requests are served if a proxy in `trusted_proxies` reports that they arrived over HTTPS, in `X-Forwarded-Proto` or `Forwarded`."}),
+			doc: "`https` answers requests with a 308 to the same host and path under `https://`. `https:8443` names a port other than 443. Requests are served if a route that names this listener matches them, or if a proxy in `trusted_proxies` reports that they arrived over HTTPS, in `X-Forwarded-Proto` or `Forwarded`."}),
 		d.toggle("proxy_protocol", "false", &s.ProxyProtocol, "Each connection must begin with a PROXY header (HAProxy's, version 1 or 2), which names the client. Roost accepts it from networks in `trusted_proxies`, and refuses connections from elsewhere. Off by default, because most clients send no such header, and Roost would wait for it.").storeIn(&proxy),
 		{name: "limits", kind: "a block of settings", nested: true, read: func(v value) { d.readLimits(v, s, &maxBody, http) },
 			doc: "Resource limits and timeouts for clients, so that no client can exhaust the balancer."},
@@ -78,7 +78,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 				s.KeepAlive = -1
 			}
 		}, auto, off),
-		d.networks("trusted_proxies", &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because it depends on your network. The old name `trust` still works; setting both is an error.").formerly("trust"),
+		d.networks("trusted_proxies", maxList, &s.Trust, "The proxies in front of Roost whose forwarding headers and PROXY headers are trusted. Roost appends to their forwarding headers, and replaces those of all other clients, because anybody can send them. Empty by default, because it depends on your network. The old name `trust` still works; setting both is an error.").formerly("trust"),
 		http(choice(d, "forwarded", "x", []string{"x", "rfc7239", "both", "off"}, []roost.Forwarding{roost.ForwardX, roost.ForwardRFC, roost.ForwardBoth, roost.ForwardOff}, &s.Forwarded,
 			"Which forwarding headers are sent to nodes. `x` writes `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Host`, which most servers read. `rfc7239` writes `Forwarded`. `both` writes all of them. `off` writes none, and passes on those from trusted networks.")),
 		http(setting{name: "via", kind: "a pseudonym, or off", def: "off", read: func(v value) { l.readVia(d, v) },
@@ -87,6 +87,10 @@ func (l *listenerDraft) read(d *decoder, v value) {
 		http(setting{name: "upgrades", kind: "protocols", def: "websocket", read: func(v value) { l.readUpgrades(d, v) },
 			doc: "Protocols that a client may switch to with the `Upgrade` header. Only WebSocket by default, because Roost cannot read what goes through a tunnel."}),
 		http(d.toggle("debug_header", "false", &s.DebugHeader, "Add the headers `Roost-Node` and `Roost-Why` to responses. Off by default, because they reveal internal details to clients.")),
+		http(d.headerRules("request_headers", &s.Headers.Request, nil, new(true), "Changes to the headers that nodes get, also for announced services.")),
+		http(d.headerRules("response_headers", &s.Headers.Response, nil, new(true), "Changes to the headers that clients get, also for announced services and in Roost's own responses.")),
+		http(setting{name: "error_page", kind: "HTML file", read: func(v value) { s.ErrorPage, _ = d.content(v) },
+			doc: "The page that browsers get with Roost's own errors. `{status}`, `{code}`, `{message}`, `{host}` and `{request_id}` are filled in. Programs still get JSON, and the errors of nodes pass unchanged."}),
 	}
 	for i := range all {
 		if all[i].name != "service" && all[i].name != "address" {

@@ -47,6 +47,37 @@ func nearest(word string, known []string) string {
 	return best
 }
 
+// foreignHint returns a hint for a setting of other proxies that Roost has in another form, or does
+// not have on purpose.
+func foreignHint(name string) string {
+	is := func(names ...string) bool {
+		return slices.ContainsFunc(names, func(n string) bool { return sameName(n, name) })
+	}
+	switch {
+	case is("gzip", "compress", "compression", "encode", "brotli"):
+		return "Roost does not compress; turn compression on in the application, or in a CDN in front"
+	case is("root", "alias", "file_server", "static", "try_files"):
+		return "Roost does not serve folders; put a web server in a pool, or use respond: { file: FILE } for a single file"
+	case is("cache", "proxy_cache"):
+		return "Roost does not cache responses; put a cache in a pool, or set Cache-Control in response_headers"
+	case is("lua", "script", "if", "sub_filter"):
+		return "Roost has no scripts and does not change bodies; a route selects requests with match"
+	case is("strip_prefix"):
+		return "write match: { path: /prefix/* } and rewrite: /* in the route"
+	case is("backup"):
+		return "put the backup nodes in a pool of their own, and write fallback: POOL in this pool"
+	case is("balance", "lb_policy", "least_conn"):
+		return "the route's key selects the node; key: none selects the less busy of two, and key: client_ip hashes the source"
+	case is("proxy_set_header", "header_up"):
+		return "write request_headers in the listener or the route"
+	case is("add_header", "header_down"):
+		return "write response_headers in the listener or the route"
+	case is("deny"):
+		return "list the networks that may connect in the route's allow, or refuse everybody with respond: 403"
+	}
+	return ""
+}
+
 // equivalentTerms translates a term of other proxies to Roost's equivalents.
 func equivalentTerms(word string) []string {
 	switch word {

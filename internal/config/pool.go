@@ -47,8 +47,9 @@ func (f *configDraft) readPools(d *decoder, v value) {
 		p.read(d, v)
 		f.pools = append(f.pools, p)
 	})
+	toPool := slices.ContainsFunc(f.routes, func(r *routeDraft) bool { return r.answer == "" })
 	forPools := func(l *listenerDraft) bool {
-		return l.conf.Service == "" && (len(f.routes) > 0 || !d.renders && len(f.announced) == 0 && l.conf.Settings.RedirectPort == 0)
+		return l.conf.Service == "" && (toPool || len(f.routes) == 0 && !d.renders && len(f.announced) == 0 && l.conf.Settings.RedirectPort == 0)
 	}
 	if len(f.pools) == 0 && d.found.count(Error) == before && d.collect == nil && (len(f.listeners) == 0 || slices.ContainsFunc(f.listeners, forPools)) {
 		fix := `write for example "pools: { fn: { nodes: [ \"10.0.0.11:8080\" ] } }"`

@@ -20,7 +20,7 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 	if raw == nil && http == nil || r.broken {
 		return
 	}
-	if raw != nil && http == nil && !r.key.isExplicit() {
+	if raw != nil && http == nil && !r.key.isExplicit() && r.answer == "" {
 		k, err := route.ParseKey("client_ip", route.Scope{})
 		if err == nil {
 			r.rt.Keys = []roost.KeyProgram{k}

@@ -270,9 +270,9 @@ func (d *decoder) isName(v value, text string) bool {
 }
 
 // networks declares a setting that lists networks.
-func (d *decoder) networks(name string, into *[]netip.Prefix, doc string) setting {
+func (d *decoder) networks(name string, most int, into *[]netip.Prefix, doc string) setting {
 	return setting{name: name, kind: "networks such as 10.0.0.0/8, or addresses", doc: doc, read: func(v value) {
-		d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) {
+		d.oneOrMore(d.splitList(v, most), most, func(v value) {
 			text, ok := d.text(v)
 			if !ok {
 				return

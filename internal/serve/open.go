@@ -199,7 +199,10 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 func (b *Balancer) record(r *roost.Record) {
 	b.visits.note(r.Start + r.Nanos)
 	b.metrics.Observe(r)
-	b.access.current.Load().Write(r, b.snapshot.Load().Listener(r.Listener).Name)
+	if l := b.access.current.Load(); l.Enabled() {
+		s := b.snapshot.Load()
+		l.Write(r, s.Listener(r.Listener).Name, accesslog.MaskFor(s, r))
+	}
 	if b.o.Record != nil {
 		b.o.Record(r)
 	}

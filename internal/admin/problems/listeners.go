@@ -71,7 +71,7 @@ func (f *finder) refusals(listener roost.Subject, code string, n, requests uint6
 // has its own code.
 func reportedElsewhere(code string) bool {
 	switch code {
-	case "client_gone", "https_required", "listener_retired", "too_many_connections", "clear_text_on_tls", "lookup_failed",
+	case "client_gone", "https_required", "address_forbidden", "listener_retired", "too_many_connections", "clear_text_on_tls", "lookup_failed",
 		"service_unavailable", "pool_empty", "owner_unreachable", "relay_unreachable", "upgrade_refused":
 		return true
 	}

@@ -84,15 +84,28 @@ func (s *scene) routeItems() (items []api.Item) {
 				continue
 			}
 			seen[r.Name] = true
-			items = append(items, api.Item{Kind: api.KindRoute, Name: r.Name, State: "→ " + string(r.PoolID), Detail: matchText(&r.Match), Pool: r.PoolID,
+			items = append(items, api.Item{Kind: api.KindRoute, Name: r.Name, State: "→ " + destination(r), Detail: matchText(&r.Match), Pool: r.PoolID,
 				Level: s.standings.of(api.KindPool, string(r.PoolID)).level, Counted: true, Traffic: s.countedTraffic(routeRequests, routeFailed, r.Name)})
 		}
 	}
 	return items
 }
 
+func destination(r *roost.Route) string {
+	switch {
+	case r.Reply == nil:
+		return string(r.PoolID)
+	case r.Reply.Location != nil:
+		return fmt.Sprint("redirect ", r.Reply.Status)
+	}
+	return fmt.Sprint("status ", r.Reply.Status)
+}
+
 func matchText(m *roost.Match) string {
 	text := m.Host + m.Text
+	if len(m.Paths) > 0 {
+		text += " and " + human.Count(len(m.Paths), "other path")
+	}
 	if len(m.Hosts) > 0 {
 		text += " and " + human.Count(len(m.Hosts), "other host")
 	}
@@ -100,7 +113,7 @@ func matchText(m *roost.Match) string {
 		text = strings.TrimSpace(strings.Join(m.Methods, ", ") + " " + text)
 	}
 	text = cmp.Or(text, "everything")
-	for _, field := range m.Fields {
+	for _, field := range slices.Concat(m.Fields, m.Query) {
 		text += ", by " + field.Name // values may be secret
 	}
 	return text

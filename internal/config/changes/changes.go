@@ -155,7 +155,7 @@ func parts(c *roost.Config) []part {
 	}
 	lookups := lookupTexts{}
 	for _, r := range c.Routes {
-		ps = append(ps, part{"route " + r.Name, append(routeSettings(r, on[r.Name]), routeGroups(r, lookups)...)})
+		ps = append(ps, part{"route " + r.Name, slices.Concat(routeSettings(r, on[r.Name]), routeGroups(r, lookups), routeActions(r))})
 	}
 	for i := range c.Pools {
 		ps = append(ps, poolParts(&c.Pools[i])...)
@@ -273,15 +273,13 @@ func listenerSettings(s *roost.ListenerSettings) []setting {
 		"limits.head", s.MaxHead, "limits.fields", s.MaxFields, "limits.body", s.MaxBody,
 		"limits.head_timeout", s.HeadTimeout, "limits.idle_timeout", s.IdleTimeout, "limits.body_timeout", s.BodyTimeout,
 		"limits.send_timeout", s.SendTimeout, "limits.min_body_rate", s.MinBodyRate, "trusted_proxies", s.Trust, "forwarded", [...]string{"x", "rfc7239", "both", "off"}[s.Forwarded],
-		"via", s.Via, "http2", http2, "upgrades", s.Upgrades, "debug_header", s.DebugHeader, "redirect", s.RedirectPort)
+		"via", s.Via, "http2", http2, "upgrades", s.Upgrades, "debug_header", s.DebugHeader, "redirect", s.RedirectPort,
+		"request_headers", headerTexts(s.Headers.Request), "response_headers", headerTexts(s.Headers.Response), "error_page", contentText(s.ErrorPage))
 }
 
 func routeSettings(r *roost.Route, listeners []string) []setting {
 	m := &r.Match
-	var fields, keys []string
-	for _, f := range m.Fields {
-		fields = append(fields, f.Name+"="+f.Exact)
-	}
+	var keys []string
 	for i := range r.Keys {
 		keys = append(keys, keyText(&r.Keys[i]))
 	}
@@ -289,7 +287,7 @@ func routeSettings(r *roost.Route, listeners []string) []setting {
 	if len(m.Hosts) > 0 {
 		hosts = append([]string{m.Host}, m.Hosts...)
 	}
-	return settings("listeners", listeners, "match.host", hosts, "match.path", m.Text, "match.methods", m.Methods, "match.headers", fields,
+	return settings("listeners", listeners, "match.host", hosts, "match.path", pathsText(m), "match.methods", m.Methods, "match.headers", conditions(m.Fields),
 		"key", strings.Join(keys, ", "), "key.verify", verifiers(r), "on_missing_key", r.OnMissing, "pool", r.PoolID)
 }
 
@@ -309,6 +307,12 @@ func keyText(k *roost.KeyProgram) string {
 	text := k.Text
 	if k.Regexp != nil {
 		text += fmt.Sprintf(" by %v", k.Regexp)
+	}
+	if k.Decode {
+		text += ", decoded"
+	}
+	if k.Lower {
+		text += ", in lower case"
 	}
 	for i := range k.Ops {
 		if op := &k.Ops[i]; op.From == roost.FromJWT {

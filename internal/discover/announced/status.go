@@ -76,7 +76,7 @@ func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) ma
 			for i := range r.Match.HostCount() {
 				host := r.Match.HostAt(i)
 				_, parent, _ := strings.Cut(host, ".")
-				if cfg.Pools[r.Pool].Announced && !names[host] && !names["*."+parent] && len(warnings[id]) < maxWarnings {
+				if r.Reply == nil && cfg.Pools[r.Pool].Announced && !names[host] && !names["*."+parent] && len(warnings[id]) < maxWarnings {
 					warnings[id] = append(warnings[id], fmt.Sprintf("listener %s has no certificate for %s", l.Name, host))
 				}
 			}

@@ -41,16 +41,21 @@ func retiredView(v roost.ListenerView, now []roost.Listener, refs map[roost.Pool
 	for i := range now {
 		if heir := &now[i]; heir.Service == "" && overlap(heir.Address, v.Address) && heir.Settings.Protocol == v.Settings.Protocol {
 			v.Routes, v.ByHost, v.Want, v.Hello = heir.Routes, heir.ByHost, heir.Want, heir.Hello
+			set := &heir.Settings // these belong to Routes and Want
+			v.Settings.Headers, v.Settings.RequestIDs, v.Settings.Restricted = set.Headers, set.RequestIDs, set.Restricted
 			return v
 		}
 	}
 	routes := make([]*roost.Route, 0, len(v.Routes))
 	for _, r := range v.Routes {
 		ref, ok := refs[r.PoolID]
-		if !ok {
+		switch {
+		case r.Reply != nil:
+		case !ok && r.Allow != nil && v.Settings.Protocol == roost.ServesHTTP: // its requests must not reach a later route
+			r = &roost.Route{Name: r.Name, Match: r.Match, Reply: &roost.Reply{Status: 404}}
+		case !ok:
 			continue
-		}
-		if ref != r.Pool { // copy the route, since earlier snapshots still use it
+		case ref != r.Pool: // copy the route, since earlier snapshots still use it
 			moved := *r
 			moved.Pool = ref
 			r = &moved

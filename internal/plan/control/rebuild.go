@@ -57,7 +57,7 @@ func checkConfig(cfg *roost.Config) error {
 		}
 		ids[l.ID] = l.Name
 		for _, r := range l.Routes {
-			if int(r.Pool) >= len(cfg.Pools) || cfg.Pools[r.Pool].ID != r.PoolID {
+			if r.Reply == nil && (int(r.Pool) >= len(cfg.Pools) || cfg.Pools[r.Pool].ID != r.PoolID) {
 				errs = append(errs, fmt.Errorf("listener %s: route %s: pool %d is not %q", l.Name, r.Name, r.Pool, r.PoolID))
 			}
 		}

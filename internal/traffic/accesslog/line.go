@@ -18,15 +18,16 @@ const (
 	maxMethod = 32   // the longest registered method (RFC 9110, 16.1) has 17 bytes
 	maxHost   = 256  // same as maxNode
 	maxTarget = 2048 // more than any browser bookmark needs; longer targets belong in traces
+	maxHeader = 512  // User-Agent and Referer
 	maxProto  = 16   // HTTP/1.1
 )
 
 // maxLine is the maximum length of a line. A test builds the longest possible one.
-const maxLine = 5 << 10
+const maxLine = 6400
 
 // appendLine appends r as one line of JSON. The fields have a fixed order, and empty ones are
 // omitted.
-func appendLine(dst []byte, r *roost.Record, listener string) []byte {
+func appendLine(dst []byte, r *roost.Record, listener string, mask Mask) []byte {
 	dst = append(dst, `{"ts":"`...)
 	dst = appendTime(dst, r.Start)
 	dst = append(dst, '"')
@@ -35,7 +36,11 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 		dst = appendText(dst, `,"route":`, r.Route.Name, maxName)
 	}
 	dst = appendText(dst, `,"pool":`, string(r.Pool), maxName)
-	dst = appendText(dst, `,"key":`, r.Key, maxKey)
+	if len(r.Key) > 0 && mask.hidesKey(r.Route) {
+		dst = append(mask.appendHash(append(dst, `,"key":"`...), r.Key), '"')
+	} else {
+		dst = appendText(dst, `,"key":`, r.Key, maxKey)
+	}
 	dst = appendText(dst, `,"node":`, string(r.Node), maxNode)
 	dst = appendText(dst, `,"via":`, string(r.Via), maxName)
 	dst = append(dst, `,"why":"`...)
@@ -52,7 +57,7 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 	}
 	dst = appendText(dst, `,"method":`, r.Method, maxMethod)
 	dst = appendText(dst, `,"host":`, r.Host, maxHost)
-	dst = appendText(dst, `,"target":`, r.Target, maxTarget)
+	dst = mask.appendURL(dst, `,"target":`, r.Target, maxTarget, r.Route)
 	dst = appendText(dst, `,"proto":`, r.Proto, maxProto)
 	if r.Client.IsValid() {
 		dst = append(dst, `,"client":"`...)
@@ -92,6 +97,13 @@ func appendLine(dst []byte, r *roost.Record, listener string) []byte {
 	if r.TraceID != (roost.TraceID{}) {
 		dst = append(hex.AppendEncode(append(dst, `,"trace_id":"`...), r.TraceID[:]), '"')
 	}
+	if id := &r.RequestID; id.Given != "" {
+		dst = appendText(dst, `,"request_id":`, id.Given, maxName)
+	} else if *id != (roost.RequestID{}) {
+		dst = append(id.AppendTo(append(dst, `,"request_id":"`...)), '"')
+	}
+	dst = appendText(dst, `,"user_agent":`, r.UserAgent, maxHeader)
+	dst = mask.appendURL(dst, `,"referer":`, r.Referer, maxHeader, nil)
 	return append(dst, '}', '\n')
 }
 

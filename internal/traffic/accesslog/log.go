@@ -31,7 +31,7 @@ const (
 	// until it is needed.
 	bufferBytes = 8 << 20
 	// maxBuffers limits the number of buffers that share bufferBytes, so that each holds at least
-	// 25 lines of maximum length.
+	// 20 lines of maximum length.
 	maxBuffers = 64
 	// flushEvery is the longest that a line is buffered for batching. A half-full buffer is flushed
 	// sooner.
@@ -107,9 +107,12 @@ func openFile(path string) (*os.File, error) {
 	return f, nil
 }
 
+// Enabled reports whether the log keeps lines.
+func (l *Log) Enabled() bool { return l.buffers != nil }
+
 // Write adds a line for r, or drops and counts it. listener is the name of the listener that
 // received the request.
-func (l *Log) Write(r *roost.Record, listener string) {
+func (l *Log) Write(r *roost.Record, listener string, mask Mask) {
 	if l.buffers == nil {
 		return
 	}
@@ -124,7 +127,7 @@ func (l *Log) Write(r *roost.Record, listener string) {
 			b.locked.Store(false)
 			continue
 		}
-		b.data = appendLine(b.data, r, listener)
+		b.data = appendLine(b.data, r, listener, mask)
 		wakeNow := before <= cap(b.data)/2 && len(b.data) > cap(b.data)/2
 		b.locked.Store(false)
 		if wakeNow || !l.dirty.Load() && l.dirty.CompareAndSwap(false, true) {

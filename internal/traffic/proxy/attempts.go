@@ -63,9 +63,9 @@ func (x *attempts) begin(scratch []byte, s *roost.Snapshot, p *Peer, start int64
 	x.Record.Start, x.Record.Listener, x.Record.Client, x.Record.ClientPort = start, p.Listener, p.Addr, p.Port
 }
 
-// matchRoute finds the request's route and pool. On failure it returns the reply to send.
-func (x *attempts) matchRoute(s *roost.Snapshot) (reply LocalReply, ok bool) {
-	rt := route.Match(x.listener, &x.Request)
+// useRoute checks that the client may use the matched route, which may be nil, and finds its pool.
+// On failure it returns the reply to send.
+func (x *attempts) useRoute(s *roost.Snapshot, rt *roost.Route) (reply LocalReply, ok bool) {
 	switch {
 	case x.listener.Retry != nil:
 		return LocalReply{503, "service_unavailable", "the service behind this address can't start now"}, false
@@ -74,8 +74,14 @@ func (x *attempts) matchRoute(s *roost.Snapshot) (reply LocalReply, ok bool) {
 	case rt == nil:
 		return LocalReply{404, "no_route", "no route matches this request"}, false
 	}
-	x.Pool = pick.Pool(s, rt)
-	x.Record.Route, x.Record.Pool = rt, x.Pool.ID
+	x.Record.Route = rt
+	if rt.Allow != nil && !route.Allows(rt, x.Request.Client) {
+		return LocalReply{403, "address_forbidden", "this address is not allowed"}, false
+	}
+	if rt.Reply == nil {
+		x.Pool = pick.Pool(s, rt)
+		x.Record.Pool = x.Pool.ID
+	}
 	return LocalReply{}, true
 }
 

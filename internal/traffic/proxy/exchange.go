@@ -5,6 +5,7 @@ import (
 
 	"roost"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
 )
 
 // Exchange is one request and its response. An engine may reuse it; Accept resets it.
@@ -43,6 +44,9 @@ type Exchange struct {
 	Switched    bool
 	Subprotocol string // subprotocol selected in that upgrade
 
+	// Random returns unpredictable numbers, for request IDs and cookies. The engine sets it once.
+	Random func() uint64
+
 	Trace      *roost.Trace // nil unless the exchange is sampled; see BeginTrace
 	spareTrace *roost.Trace // reused for later requests
 
@@ -73,6 +77,8 @@ type flags struct {
 	declined       bool // after Switched, the node's response was incompatible with our 101
 	probed         bool // see AppendProbe
 	sentAhead      bool // the first byte of the next status line was already sent to the client
+	setsCookie     bool // the key was generated, and the response must carry it
+	routeReplies   bool // the local reply is the route's own Reply
 	noBody         bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
 }
 
@@ -115,6 +121,20 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	if r.Client != p.Addr {
 		rec.Client, rec.ClientPort = r.Client, 0 // the known port belongs to the proxy in front
 	}
+	set := &x.listener.Settings
+	if set.Logged {
+		x.noteForLog()
+	}
+	if set.RequestIDs {
+		x.identify()
+	}
+	var rt *roost.Route
+	mustRedirect := set.RedirectPort != 0 && !x.cameByHTTPS()
+	if mustRedirect {
+		rt = route.MatchBeforeRedirect(x.listener, r)
+	} else {
+		rt = route.Match(x.listener, r)
+	}
 	switch {
 	case h.Method == h1.CONNECT:
 		x.Close = true // the following bytes may be meant for the tunnel
@@ -123,7 +143,7 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 		return LocalReply{405, "method_trace", "TRACE is not allowed"}, false
 	case limited && hops == 0:
 		return LocalReply{200, "", ""}, false // OPTIONS, and this proxy is the final recipient
-	case x.listener.Settings.RedirectPort != 0 && !x.cameByHTTPS():
+	case mustRedirect && rt == nil:
 		return x.redirect(), false
 	case x.ReqBody.Limit > 0 && h.Length > x.ReqBody.Limit:
 		return LocalReply{413, "body_too_large", "request body is over the limit"}, false
@@ -132,9 +152,15 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	x.flags.upgrade = h.Upgrade.Len() > 0 && h.Minor > 0 && x.offersUpgrade()
 	x.flags.expect = h.Expect100 && h.Minor > 0 && x.ReqBody.Body.Framing != h1.NoBody
 
-	if reply, ok = x.matchRoute(s); !ok {
+	if reply, ok = x.useRoute(s, rt); !ok {
 		x.Close = x.Close || x.listener.Name == "" // the listener is no longer served
 		return reply, false
+	}
+	if rt.Reply != nil {
+		return x.routeReply(), false
+	}
+	if rt.Rewrite != nil && !x.hasSafeTarget(rt.Rewrite) {
+		return unsafePathReply(), false
 	}
 	x.KeyInMessage = x.needsMessage(now)
 	if x.KeyInMessage {
@@ -189,9 +215,9 @@ func overLimitReply() LocalReply {
 }
 
 func (x *Exchange) reset(s *roost.Snapshot, p *Peer, start int64) {
-	scratch, trace := x.scratch, x.spareTrace
+	scratch, trace, random := x.scratch, x.spareTrace, x.Random
 	*x = Exchange{Replayable: true} // drop all references to the previous exchange
-	x.spareTrace = trace
+	x.spareTrace, x.Random = trace, random
 	x.begin(scratch, s, p, start)
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"roost"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
 )
 
 // This file handles the forwarding fields, which record where a request came from. They are easy to
@@ -47,27 +48,7 @@ func isForwardingField(name string) bool {
 	if len(name) < len(real) || name[0]|0x20 != 'x' {
 		return false
 	}
-	return dashFold(name, real) || len(name) >= len(family) && dashFold(name[:len(family)], family)
-}
-
-// dashFold is like equalFold, but treats underscores as dashes.
-func dashFold(a, lower string) bool {
-	if len(a) != len(lower) {
-		return false
-	}
-	for i := 0; i < len(a); i++ {
-		c := a[i]
-		switch {
-		case c-'A' < 26:
-			c |= 0x20
-		case c == '_':
-			c = '-'
-		}
-		if c != lower[i] {
-			return false
-		}
-	}
-	return true
+	return route.SameField(name, real) || len(name) >= len(family) && route.SameField(name[:len(family)], family)
 }
 
 // findClient returns the client's address, and records whether the peer's forwarding fields are

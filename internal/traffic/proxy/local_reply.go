@@ -56,16 +56,53 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 	if x.Switched {
 		return appendClose(dst, r)
 	}
+	if x.listener.Settings.RequestIDs && x.head == nil {
+		x.identify()
+	}
 	dst = x.appendVersion(dst)
 	dst = strconv.AppendInt(dst, int64(r.Status), 10)
-	dst = append(append(dst, ' '), reasonPhrase(r.Status)...)
-	dst = appendDate(append(dst, "\r\n"...), now)
-	switch r.Status {
-	case 308:
+	dst = append(append(append(dst, ' '), reasonPhrase(r.Status)...), "\r\n"...)
+	start, form := len(dst), x.formOf(r)
+	dst = x.appendReplyFields(appendDate(dst, now), r)
+	dst = x.appendContentFields(x.appendPersistence(dst), form)
+	dst = x.editResponse(dst, start)
+	if r.Status == 204 || r.Status == 304 { // these have neither content nor a length
+		return append(dst, "\r\n"...)
+	}
+	end := len(dst)
+	dst = x.appendBody(dst, r, form) // once for its length
+	n := int64(len(dst) - end)
+	dst = append(appendLength(dst[:end], n), "\r\n"...)
+	if x.flags.noBody || x.head != nil && x.head.Method == h1.HEAD {
+		return dst
+	}
+	x.Record.BytesOut = n
+	return x.appendBody(dst, r, form)
+}
+
+// routeReply returns the reply of a route that has no pool.
+func (x *Exchange) routeReply() LocalReply {
+	reply := x.Record.Route.Reply
+	if reply.Location != nil && !x.hasSafeTarget(reply.Location) {
+		return unsafePathReply()
+	}
+	x.flags.routeReplies = true
+	return LocalReply{Status: reply.Status, Text: reasonPhrase(reply.Status)}
+}
+
+// appendReplyFields appends the fields that a reply's status requires, and the debug fields.
+func (x *Exchange) appendReplyFields(dst []byte, r LocalReply) []byte {
+	switch {
+	case x.flags.routeReplies:
+		if to := x.Record.Route.Reply.Location; to != nil {
+			dst, _ = x.appendTemplate(append(dst, "Location: "...), to) // routeReply has checked it
+			dst = append(dst, "\r\n"...)
+		}
+	case r.Status == 308:
 		dst = x.appendLocation(dst)
-	case 405:
+	case r.Status == 405:
 		dst = append(dst, "Allow: GET, HEAD, POST, PUT, DELETE, PATCH, OPTIONS\r\n"...)
-	case 503:
+	case r.Status == 503:
 		after := int32(1)
 		if x.listener.Retry != nil {
 			after = max(after, x.listener.Retry.Load())
@@ -76,31 +113,67 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 		dst = h1.AppendField(dst, "Roost-Node", string(x.Record.Node))
 		dst = h1.AppendField(dst, "Roost-Why", x.Record.Why.String())
 	}
-	dst = x.appendPersistence(dst)
-	if r.Code == "" {
-		return append(dst, "Content-Length: 0\r\n\r\n"...)
+	return dst
+}
+
+// bodyForm is the kind of content in a local reply.
+type bodyForm uint8
+
+const (
+	noContent bodyForm = iota
+	routeContent
+	errorPage
+	errorText
+	errorJSON
+)
+
+func (x *Exchange) formOf(r LocalReply) bodyForm {
+	if x.flags.routeReplies && x.Record.Route.Reply.Body != "" {
+		return routeContent
 	}
-	n := len(r.Code) + len(": ") + len(r.Text) + len("\n")
-	if x.wantsText() {
+	html, plain := x.acceptedText()
+	switch {
+	case html && r.Status >= 400 && x.listener.Settings.ErrorPage != "":
+		return errorPage
+	case r.Code == "":
+		return noContent
+	case html || plain:
+		return errorText
+	}
+	return errorJSON
+}
+
+func (x *Exchange) appendContentFields(dst []byte, form bodyForm) []byte {
+	switch form {
+	case noContent:
+		return dst
+	case routeContent:
+		return h1.AppendField(dst, "Content-Type", x.Record.Route.Reply.Type)
+	case errorPage:
+		dst = append(dst, "Content-Type: text/html; charset=utf-8\r\n"...)
+	case errorText:
 		dst = append(dst, "Content-Type: text/plain; charset=utf-8\r\n"...)
-	} else {
-		n = len(jsonCode) + len(r.Code) + len(jsonText) + len(r.Text) + len(jsonEnd)
+	case errorJSON:
 		dst = append(dst, "Content-Type: application/json\r\n"...)
 	}
-	dst = append(dst, "Cache-Control: no-store\r\n"...)
-	dst = append(appendLength(dst, int64(n)), "\r\n"...)
-	if x.flags.noBody || x.head != nil && x.head.Method == h1.HEAD {
-		return dst
+	return append(dst, "Cache-Control: no-store\r\n"...)
+}
+
+func (x *Exchange) appendBody(dst []byte, r LocalReply, form bodyForm) []byte {
+	switch form {
+	case routeContent:
+		return append(dst, x.Record.Route.Reply.Body...)
+	case errorPage:
+		return x.appendErrorPage(dst, r)
+	case errorText:
+		return append(append(append(append(dst, r.Code...), ": "...), r.Text...), '\n')
+	case errorJSON:
+		// Codes and texts are constants that need no escaping. A test checks this.
+		dst = append(append(dst, jsonCode...), r.Code...)
+		dst = append(append(dst, jsonText...), r.Text...)
+		return append(dst, jsonEnd...)
 	}
-	x.Record.BytesOut = int64(n)
-	if x.wantsText() {
-		dst = append(append(append(dst, r.Code...), ": "...), r.Text...)
-		return append(dst, '\n')
-	}
-	// Codes and texts are constants that need no escaping. A test checks this.
-	dst = append(append(dst, jsonCode...), r.Code...)
-	dst = append(append(dst, jsonText...), r.Text...)
-	return append(dst, jsonEnd...)
+	return dst
 }
 
 const (
@@ -109,13 +182,12 @@ const (
 	jsonEnd  = "\"}}\n"
 )
 
-// wantsText reports whether the client accepts text but does not list JSON, as is the case for
-// browsers.
-func (x *Exchange) wantsText() bool {
+// acceptedText reports which kinds of text the client accepts. Both are false if it lists JSON,
+// which browsers do not.
+func (x *Exchange) acceptedText() (html, plain bool) {
 	if x.head == nil {
-		return false
+		return false, false
 	}
-	text := false
 	for i := range x.head.Fields {
 		f := &x.head.Fields[i]
 		if f.ID != h1.Other || !equalFold(f.Name.In(x.text), "accept") {
@@ -123,35 +195,55 @@ func (x *Exchange) wantsText() bool {
 		}
 		v := f.Value.In(x.text)
 		if strings.Contains(v, "json") {
-			return false
+			return false, false
 		}
-		text = text || strings.Contains(v, "text/plain") || strings.Contains(v, "text/html")
+		html, plain = html || strings.Contains(v, "text/html"), plain || strings.Contains(v, "text/plain")
 	}
-	return text
+	return html, plain
 }
 
 func reasonPhrase(status uint16) string {
 	switch status {
 	case 200:
 		return "OK"
+	case 204:
+		return "No Content"
+	case 301:
+		return "Moved Permanently"
+	case 302:
+		return "Found"
+	case 303:
+		return "See Other"
+	case 307:
+		return "Temporary Redirect"
 	case 308:
 		return "Permanent Redirect"
 	case 400:
 		return "Bad Request"
+	case 401:
+		return "Unauthorized"
+	case 403:
+		return "Forbidden"
 	case 404:
 		return "Not Found"
 	case 405:
 		return "Method Not Allowed"
 	case 408:
 		return "Request Timeout"
+	case 410:
+		return "Gone"
 	case 413:
 		return "Content Too Large"
 	case 414:
 		return "URI Too Long"
 	case 417:
 		return "Expectation Failed"
+	case 429:
+		return "Too Many Requests"
 	case 431:
 		return "Request Header Fields Too Large"
+	case 500:
+		return "Internal Server Error"
 	case 501:
 		return "Not Implemented"
 	case 502:
@@ -162,6 +254,9 @@ func reasonPhrase(status uint16) string {
 		return "Gateway Timeout"
 	case 505:
 		return "HTTP Version Not Supported"
+	}
+	if status < 400 {
+		return "" // the phrase is optional (RFC 9112, 4)
 	}
 	return "Error"
 }

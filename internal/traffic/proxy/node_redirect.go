@@ -15,10 +15,16 @@ func (x *Exchange) HasOrigin() bool { return fieldValue(x.head, x.text, "origin"
 // AppendNodeRedirect appends a 307 response that redirects the request to address, a host and port.
 func (x *Exchange) AppendNodeRedirect(dst []byte, address string, now int64) []byte {
 	x.Record.Status = 307
-	dst = append(appendDate(append(x.appendVersion(dst), "307 Temporary Redirect\r\n"...), now), "Location: http"...)
+	dst = append(x.appendVersion(dst), "307 Temporary Redirect\r\n"...)
+	start := len(dst)
+	dst = append(appendDate(dst, now), "Location: http"...)
 	if x.Pool.Settings.TLS != nil {
 		dst = append(dst, 's')
 	}
-	dst = append(append(append(dst, "://"...), address...), x.Request.Target...)
-	return append(x.appendPersistence(append(dst, "\r\n"...)), "Cache-Control: no-store\r\nContent-Length: 0\r\n\r\n"...)
+	dst = append(x.appendTarget(append(append(dst, "://"...), address...)), "\r\n"...)
+	dst = x.editResponse(append(x.appendPersistence(dst), "Cache-Control: no-store\r\n"...), start)
+	if x.flags.setsCookie {
+		dst = x.appendCookie(dst, start)
+	}
+	return append(dst, "Content-Length: 0\r\n\r\n"...)
 }

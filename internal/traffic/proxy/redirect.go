@@ -2,14 +2,14 @@ package proxy
 
 import (
 	"strconv"
-	"strings"
 
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
 )
 
 // redirect returns the reply that redirects a client to HTTPS.
 func (x *Exchange) redirect() LocalReply {
-	if withoutPort(x.Request.Host) == "" {
+	if route.WithoutPort(x.Request.Host) == "" {
 		return LocalReply{400, "https_required", "use https://"}
 	}
 	return LocalReply{308, "https_required", "use https://"}
@@ -40,7 +40,7 @@ func SaysHTTPS(name, value string) bool {
 }
 
 func (x *Exchange) appendLocation(dst []byte) []byte {
-	dst = append(append(dst, "Location: https://"...), withoutPort(x.Request.Host)...)
+	dst = append(append(dst, "Location: https://"...), route.WithoutPort(x.Request.Host)...)
 	if port := x.listener.Settings.RedirectPort; port != 443 {
 		dst = strconv.AppendUint(append(dst, ':'), uint64(port), 10)
 	}
@@ -48,11 +48,4 @@ func (x *Exchange) appendLocation(dst []byte) []byte {
 		dst = append(dst, x.Request.Target...)
 	}
 	return append(dst, "\r\n"...)
-}
-
-func withoutPort(host string) string {
-	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
-		return host[:i]
-	}
-	return host
 }

@@ -5,6 +5,7 @@ import (
 
 	"roost"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
 )
 
 // AppendRequest appends the request head for the chosen node. The client's fields keep their order
@@ -19,6 +20,7 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 	dst = append(dst, ' ')
 	dst = x.appendTarget(dst)
 	dst = append(dst, " HTTP/1.1\r\n"...)
+	start := len(dst)
 	if !h.HasHost {
 		// Only HTTP/1.0 requests can lack Host. Fall back to the node's address, which a direct
 		// client would send.
@@ -49,7 +51,7 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 		dst = x.appendTraceparent(dst)
 	}
 	dst = x.appendForwarding(dst)
-	return x.appendControl(dst)
+	return x.appendControl(x.editRequest(dst, start))
 }
 
 // appendTarget appends the request target in origin form, or "*" (RFC 9112, 3.2.1 and 3.2.4).
@@ -58,10 +60,29 @@ func (x *Exchange) appendTarget(dst []byte) []byte {
 	switch {
 	case h.Form == h1.AsteriskForm, h.Form == h1.AbsoluteForm && origin == "" && h.Method == h1.OPTIONS:
 		return append(dst, '*')
+	case x.Record.Route.Rewrite != nil:
+		dst, _ = x.appendTemplate(dst, x.Record.Route.Rewrite) // Accept has checked it
+		return dst
 	case origin == "" || origin[0] != '/':
 		dst = append(dst, '/')
 	}
 	return append(dst, origin...)
+}
+
+func (x *Exchange) appendTemplate(dst []byte, t *roost.Template) (_ []byte, ok bool) {
+	return route.AppendTarget(dst, t, &x.Record.Route.Match, &x.Request, x.scheme())
+}
+
+// hasSafeTarget reports whether t yields a target for this request. It must be called before the
+// key is extracted, because it uses the key's buffer.
+func (x *Exchange) hasSafeTarget(t *roost.Template) (ok bool) {
+	x.scratch, ok = x.appendTemplate(x.scratch[:0], t)
+	x.scratch = x.scratch[:0]
+	return ok
+}
+
+func unsafePathReply() LocalReply {
+	return LocalReply{400, "path_unsafe", "the new path would have a dot segment or begin with two slashes"}
 }
 
 // hostOf returns the Host value for a request that has no Host field.

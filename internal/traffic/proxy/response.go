@@ -151,6 +151,7 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64
 		return dst
 	}
 	dst = x.appendStatus(dst, h, text)
+	start := len(dst)
 	dst = x.appendFields(dst, h, text)
 	if via := x.listener.Settings.Via; via != "" {
 		version := "1.1"
@@ -165,6 +166,10 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64
 	}
 	if !h.Seen.Has(h1.Date) {
 		dst = appendDate(dst, now) // a proxy must add a missing Date (RFC 9110, 6.6.1)
+	}
+	dst = x.editResponse(dst, start)
+	if x.flags.setsCookie {
+		dst = x.appendCookie(dst, start)
 	}
 	switch {
 	case x.ResBody.Chunked:

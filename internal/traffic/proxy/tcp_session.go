@@ -47,7 +47,7 @@ func (x *TCPSession) Accept(s *roost.Snapshot, p *Peer, first string, final bool
 	}
 	r.Host = r.SNI
 	x.Record.Host = r.Host
-	if reply, ok := x.matchRoute(s); !ok {
+	if reply, ok := x.useRoute(s, route.Match(x.listener, r)); !ok {
 		return Reject, reply
 	}
 	if !final && route.NeedsMoreBytes(x.Record.Route, r, x.scratch, now/1e9) {

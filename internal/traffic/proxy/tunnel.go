@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"net/netip"
+	"strings"
 
 	"roost"
 )
@@ -45,7 +46,8 @@ const (
 	tunnelSpilled tunnelFlags = 1 << iota
 	tunnelPanic
 	tunnelAddressed // client holds a valid address
-	tunnelTraced    // packedStrings ends with the trace ID
+	tunnelTraced    // the relaying peer in packedStrings is followed by the trace ID
+	tunnelLogged    // packedStrings ends with the output of packForLog
 )
 
 func (f tunnelFlags) has(flag tunnelFlags) bool { return f&flag != 0 }
@@ -89,16 +91,34 @@ func (x *attempts) startTunnel(to *Tunnel) {
 	if r.TraceID != (roost.TraceID{}) {
 		trace, to.flags = r.TraceID[:], to.flags|tunnelTraced
 	}
+	forLog := ""
+	if x.listener.Settings.Logged && r.Method != "" {
+		forLog, to.flags = packForLog(r), to.flags|tunnelLogged
+	}
 	via := r.Via[:min(len(r.Via), math.MaxUint8)]
 	method, value := r.Method[:min(len(r.Method), math.MaxUint8)], x.value()
 	if bytes.Equal(value, r.Key) {
 		value = nil
 	}
-	to.packedStrings = string(r.Key) + string(value) + r.Host + method + r.Target + string(via) + string(trace)
+	to.packedStrings = string(r.Key) + string(value) + r.Host + method + r.Target + string(via) + string(trace) + forLog
 	to.methodLen, to.viaLen, to.program = uint8(len(method)), uint8(len(via)), x.program
 	to.keyEnd, to.valueEnd = uint16(len(r.Key)), uint16(len(r.Key)+len(value))
 	to.hostEnd = uint32(to.valueEnd) + uint32(len(r.Host))
 	to.Live.Conns.Add(1)
+}
+
+// packForLog returns the fields that only the access log needs, each after a line break, which none
+// of them can contain. They are truncated to a little more than the log shows.
+func packForLog(r *roost.Record) string {
+	const most = 520
+	return "\n" + string(r.RequestID.AppendTo(nil)) + "\n" + r.UserAgent[:min(len(r.UserAgent), most)] + "\n" + r.Referer[:min(len(r.Referer), most)]
+}
+
+// cutLine removes the last line from packedStrings, and returns it.
+func (r *Tunnel) cutLine() (line string) {
+	i := strings.LastIndexByte(r.packedStrings, '\n')
+	r.packedStrings, line = r.packedStrings[:i], r.packedStrings[i+1:]
+	return line
 }
 
 // Key returns the tunnel's key, or "" if it has none.
@@ -122,6 +142,10 @@ func (r *Tunnel) Redirect(s *roost.Snapshot) *roost.Redirect {
 // Finish removes the tunnel from its node's count and fills in rec. in and out are the byte counts
 // from and to the client. The engine then adds how the tunnel ended.
 func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
+	var id, agent, referer string
+	if r.flags.has(tunnelLogged) {
+		referer, agent, id = r.cutLine(), r.cutLine(), r.cutLine()
+	}
 	var trace roost.TraceID
 	if r.flags.has(tunnelTraced) {
 		end := len(r.packedStrings) - len(trace)
@@ -133,6 +157,7 @@ func (r *Tunnel) Finish(rec *roost.Record, in, out, now int64) {
 	*rec = roost.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
 		Node: r.node, Via: roost.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Upgraded: upgraded,
 		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
+		RequestID: roost.RequestID{Given: id}, UserAgent: agent, Referer: referer,
 		Host: r.packedStrings[r.valueEnd:r.hostEnd], Method: r.packedStrings[r.hostEnd:methodEnd], Target: r.packedStrings[methodEnd:target],
 		ClientPort: r.port, Status: r.status, BytesIn: in, BytesOut: out, Nanos: now - r.start, NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}
 	rec.Proto = roost.ProtoTCP

@@ -48,12 +48,14 @@ func (x *Exchange) AppendSwitch(dst []byte, now int64) []byte {
 	copy(salted[:], fieldValue(x.head, x.text, keyField))
 	copy(salted[keySize:], acceptSalt)
 	sum := sha1.Sum(salted[:])
-	dst = append(dst, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: "...)
+	dst = append(dst, "HTTP/1.1 101 Switching Protocols\r\n"...)
+	start := len(dst)
+	dst = append(dst, "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: "...)
 	dst = append(base64.StdEncoding.AppendEncode(dst, sum[:]), "\r\n"...)
 	if x.Subprotocol != "" {
 		dst = h1.AppendField(dst, "Sec-WebSocket-Protocol", x.Subprotocol)
 	}
-	return append(appendDate(dst, now), "\r\n"...)
+	return append(x.editResponse(appendDate(dst, now), start), "\r\n"...)
 }
 
 // chooseSubprotocol returns the first offered subprotocol whose name suggests the format that the

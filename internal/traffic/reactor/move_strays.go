@@ -9,7 +9,7 @@ import (
 	"roost"
 	"roost/internal/traffic/census"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/route"
 )
 
 // A stray is a long connection that is not on the owner of its key, or that has no key and is on a
@@ -202,7 +202,7 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 		owner, urgency := roost.NoNode, n.keyless
 		if *key != noKey {
 			owner, urgency = pick.Stray(pool.view, *key, n.ref)
-			if name := pool.counter.Add(*key, urgency != pick.AtHome); name && !warm.ReadsSecrets(s.slab.at(index).route()) {
+			if name := pool.counter.Add(*key, urgency != pick.AtHome); name && !route.ReadsSecrets(s.slab.at(index).route()) {
 				pool.counter.Name(*key, strings.Clone(s.slab.at(index).key()))
 			}
 		}

@@ -11,33 +11,66 @@ import (
 // names. It also returns want, extended by any names that were missing. Call it for each of a
 // listener's routes in turn. If the slots run out, the error names a field that did not fit.
 func Bind(rt *roost.Route, want []string) (*roost.Route, []string, error) {
-	var err error
-	slot := func(name string) int {
-		i := slices.Index(want, name)
-		if i >= 0 {
-			return i
-		}
-		if len(want) == roost.MaxWant {
-			err = fmt.Errorf("cannot use field %q: the routes of one listener can use at most %d header fields", name, roost.MaxWant)
-			return 0
-		}
-		want = append(want, name)
-		return len(want) - 1
-	}
+	b := binder{want: want}
 	bound := *rt
 	bound.Match.Fields = slices.Clone(rt.Match.Fields)
 	for i := range bound.Match.Fields {
-		bound.Match.Fields[i].Want = slot(bound.Match.Fields[i].Name)
+		bound.Match.Fields[i].Want = b.slot(bound.Match.Fields[i].Name)
 	}
 	bound.Keys = slices.Clone(rt.Keys)
 	for i := range bound.Keys {
-		ops := slices.Clone(bound.Keys[i].Ops)
-		for j := range ops {
-			if ops[j].Field != "" {
-				ops[j].Index = slot(ops[j].Field)
-			}
-		}
-		bound.Keys[i].Ops = ops
+		bound.Keys[i].Ops = b.ops(bound.Keys[i].Ops)
 	}
-	return &bound, want, err
+	bound.Headers = b.headers(rt.Headers)
+	return &bound, b.want, b.err
+}
+
+// BindHeaders is like Bind, for the header rules of a listener.
+func BindHeaders(h roost.HeaderRules, want []string) (roost.HeaderRules, []string, error) {
+	b := binder{want: want}
+	h = b.headers(h)
+	return h, b.want, b.err
+}
+
+type binder struct {
+	want []string
+	err  error
+}
+
+func (b *binder) slot(name string) int {
+	if i := slices.Index(b.want, name); i >= 0 {
+		return i
+	}
+	if len(b.want) == roost.MaxWant {
+		b.err = fmt.Errorf("cannot use field %q: the routes of one listener can use at most %d header fields", name, roost.MaxWant)
+		return 0
+	}
+	b.want = append(b.want, name)
+	return len(b.want) - 1
+}
+
+func (b *binder) ops(ops []roost.KeyOp) []roost.KeyOp {
+	ops = slices.Clone(ops)
+	for i := range ops {
+		if ops[i].Field != "" {
+			ops[i].Index = b.slot(ops[i].Field)
+		}
+	}
+	return ops
+}
+
+func (b *binder) headers(h roost.HeaderRules) roost.HeaderRules {
+	return roost.HeaderRules{Request: b.rules(h.Request), Response: b.rules(h.Response)}
+}
+
+func (b *binder) rules(rules []roost.HeaderRule) []roost.HeaderRule {
+	rules = slices.Clone(rules)
+	for i := range rules {
+		values := slices.Clone(rules[i].Values)
+		for j := range values {
+			values[j].Ops = b.ops(values[j].Ops)
+		}
+		rules[i].Values = values
+	}
+	return rules
 }

@@ -2,6 +2,7 @@ package route
 
 import (
 	"iter"
+	"slices"
 	"strings"
 
 	"roost"
@@ -23,12 +24,7 @@ type orderKey struct{ host, path string }
 func NewOrder(routes []*roost.Route) *Order {
 	o := &Order{routes: routes, literal: make([]string, len(routes)), places: map[orderKey][]int{}}
 	for i, rt := range routes {
-		for _, seg := range rt.Match.Path {
-			if seg.Rest || seg.Capture >= 0 {
-				break
-			}
-			o.literal[i] += "/" + seg.Literal
-		}
+		o.literal[i] = commonPrefix(&rt.Match)
 		add := func(host string) {
 			k := orderKey{host, o.literal[i]}
 			o.places[k] = append(o.places[k], i)
@@ -41,6 +37,17 @@ func NewOrder(routes []*roost.Route) *Order {
 		}
 	}
 	return o
+}
+
+// commonPrefix returns the literal segments with which all patterns of m begin.
+func commonPrefix(m *roost.Match) (prefix string) {
+	for i, seg := range m.Path {
+		if seg.Rest || seg.Capture >= 0 || seg.Choice || slices.ContainsFunc(m.Paths, func(p roost.Pattern) bool { return i >= len(p.Path) || p.Path[i] != seg }) {
+			break
+		}
+		prefix += "/" + seg.Literal
+	}
+	return prefix
 }
 
 // Before returns the earlier routes that match all of route i's requests for host, which must be
@@ -78,7 +85,23 @@ func Covering(routes []*roost.Route, m *roost.Match) *roost.Route {
 
 // covers reports whether a matches every request that b matches, ignoring hosts.
 func covers(a, b *roost.Match) bool {
-	return coversMethods(a.Methods, b.Methods) && coversFields(a.Fields, b.Fields) && (a.Text == "" || b.Text != "" && coversPath(a.Path, b.Path))
+	return coversMethods(a.Methods, b.Methods) && coversFields(a.Fields, b.Fields) && coversFields(a.Query, b.Query) && coversPaths(a, b)
+}
+
+func coversPaths(a, b *roost.Match) bool {
+	if a.Text == "" || b.Text == "" {
+		return a.Text == ""
+	}
+next:
+	for j := range b.PathCount() {
+		for i := range a.PathCount() {
+			if coversPath(a.PathAt(i).Path, b.PathAt(j).Path) {
+				continue next
+			}
+		}
+		return false
+	}
+	return true
 }
 
 func coversMethods(a, b []string) bool {
@@ -94,7 +117,7 @@ func coversFields(a, b []roost.FieldMatch) bool {
 next:
 	for i := range a {
 		for j := range b {
-			if a[i].Name == b[j].Name && (a[i].Exact == "" || a[i].Exact == b[j].Exact) {
+			if a[i].Name == b[j].Name && a[i].Absent == b[j].Absent && (a[i].Exact == "" || a[i].Exact == b[j].Exact) {
 				continue next
 			}
 		}
@@ -117,9 +140,19 @@ func coversPath(a, b []roost.Segment) bool {
 			if b[i].Capture < 0 && b[i].Literal == "" {
 				return false
 			}
-		case b[i].Capture >= 0 || a[i].Literal != b[i].Literal:
+		case b[i].Capture >= 0 || !coversLiteral(&a[i], &b[i]):
 			return false
 		}
 	}
 	return len(a) == len(b)
+}
+
+func coversLiteral(a, b *roost.Segment) bool {
+	if !a.Choice {
+		return !b.Choice && a.Literal == b.Literal
+	}
+	if !b.Choice {
+		return isChoice(a.Literal, b.Literal)
+	}
+	return !slices.ContainsFunc(strings.Split(b.Literal, "|"), func(choice string) bool { return !isChoice(a.Literal, choice) })
 }

@@ -1,5 +1,5 @@
-// Package route finds a request's route and extracts its key. Routes are compiled once from the
-// operator's configuration into data that is interpreted for each request.
+// Package route finds a request's route, extracts its key, and builds its new target and header
+// fields. Routes are compiled once from the operator's configuration into data that is interpreted for each request.
 //
 // The same route and request yield the same key on every balancer and at any time, except for the
 // time claims in a JWT. Matching and key extraction take no locks and retain no memory. They
@@ -17,6 +17,7 @@
 // resolved, a node that does not resolve them would see a different path from the one that was
 // matched. Well-behaved clients resolve them before sending (RFC 3986, 5.2.4), so nothing is lost.
 //
-// Routes are not access control. A node may serve the same page under paths that differ here
-// (//admin, /ADMIN, %252e), so the node must enforce access itself.
+// A node may serve the same page under paths that differ here, such as //admin and /ADMIN. A route
+// that refuses a client therefore also matches every path that a node could take for one of its
+// own; see access.go.
 package route

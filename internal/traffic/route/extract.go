@@ -52,17 +52,64 @@ func ListedGroup(p *roost.KeyProgram, value []byte) string {
 
 func runProgram(p *roost.KeyProgram, r *roost.Request, dst []byte, now int64) (key []byte, ok bool) {
 	for i := range p.Ops {
-		if dst, ok = appendPart(dst, &p.Ops[i], r, now); !ok {
+		op, start := &p.Ops[i], len(dst)
+		if dst, ok = appendPart(dst, op, r, now); !ok {
 			return nil, false
+		}
+		if p.Decode && op.From != roost.FromQuery && op.From != roost.FromLiteral {
+			dst = decodeFrom(dst, start)
 		}
 	}
 	if p.Regexp != nil {
 		dst = append(dst[:0], findGroup(p.Regexp, dst)...)
 	}
+	if p.Lower {
+		dst = toLower(dst)
+	}
 	if p.Lookup != nil && isText(dst) { // a line may end in CR, and a fixed-size field in spaces
 		dst = append(dst[:0], bytes.TrimSpace(dst)...)
 	}
 	return dst, len(dst) > 0
+}
+
+// decodeFrom percent-decodes key[start:] in place. Unlike in a query, a plus sign is not a space.
+func decodeFrom(key []byte, start int) []byte {
+	out := key[:start]
+	for i := start; i < len(key); i++ {
+		c := key[i]
+		if v, ok := hexOctet(key[i+1:]); c == '%' && ok {
+			c, i = v, i+2
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// toLower converts key to lower case in place. It keeps invalid UTF-8, and the two letters whose
+// lower-case form is longer (U+023A and U+023E).
+func toLower(key []byte) []byte {
+	out := key[:0]
+	for rest := key; len(rest) > 0; {
+		r, size := utf8.DecodeRune(rest)
+		if low := unicode.ToLower(r); low != r && utf8.RuneLen(low) <= size {
+			out = utf8.AppendRune(out, low)
+		} else {
+			out = append(out, rest[:size]...)
+		}
+		rest = rest[size:]
+	}
+	return out
+}
+
+// StickyCookie returns the name of the cookie that on_missing_key: set_cookie sets, or "". It is
+// the first key that consists of a whole cookie.
+func StickyCookie(rt *roost.Route) string {
+	for i := range rt.Keys {
+		if k := &rt.Keys[i]; len(k.Ops) == 1 && k.Ops[0].From == roost.FromCookie && k.Regexp == nil && k.Lookup == nil {
+			return k.Ops[0].Name
+		}
+	}
+	return ""
 }
 
 // isText reports whether a key is UTF-8 without interior control characters. In other keys, bytes
@@ -194,15 +241,21 @@ func field(r *roost.Request, slot int) string {
 // query returns the raw value of the first parameter with the given name in a form-encoded query
 // (WHATWG URL, 5).
 func query(raw, name string) string {
+	value, _ := findParam(raw, name)
+	return value
+}
+
+// findParam is like query, and also reports whether the parameter is present.
+func findParam(raw, name string) (value string, ok bool) {
 	for raw != "" {
 		var pair string
 		pair, raw, _ = strings.Cut(raw, "&")
 		n, value, _ := strings.Cut(pair, "=")
 		if n == name || decodesTo(n, name) {
-			return value
+			return value, true
 		}
 	}
-	return ""
+	return "", false
 }
 
 // decodesTo reports whether the form-encoded raw decodes to text.

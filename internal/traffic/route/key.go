@@ -82,10 +82,21 @@ func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 		p.Ops = []roost.KeyOp{op}
 		return p, err
 	}
+	var err error
+	p.Ops, err = parseBraces(text, 0, "key", func(name string, off int) (roost.KeyOp, error) { return sc.source(name, off, true) })
+	if err == nil && !slices.ContainsFunc(p.Ops, func(op roost.KeyOp) bool { return op.From != roost.FromLiteral }) {
+		err = errorAt(0, "the key uses no part of the request, so every request would have the same key")
+	}
+	return p, err
+}
+
+// parseBraces compiles a text with placeholders in braces. The text starts at offset off, and what
+// names it in errors. source compiles one placeholder.
+func parseBraces(text string, off int, what string, source func(name string, off int) (roost.KeyOp, error)) (ops []roost.KeyOp, _ error) {
 	var literal strings.Builder
 	flush := func() {
 		if literal.Len() > 0 {
-			p.Ops = append(p.Ops, roost.KeyOp{From: roost.FromLiteral, Name: literal.String()})
+			ops = append(ops, roost.KeyOp{From: roost.FromLiteral, Name: literal.String()})
 			literal.Reset()
 		}
 	}
@@ -102,28 +113,25 @@ func ParseKey(text string, sc Scope) (roost.KeyProgram, error) {
 			continue
 		}
 		if c == '}' {
-			return p, errorAt(i, "unmatched closing brace; write }} for a brace in the key")
+			return ops, errorAt(off+i, "unmatched closing brace; write }} for a brace in the %s", what)
 		}
 		name, _, ok := strings.Cut(text[i+1:], "}")
 		if !ok {
-			return p, errorAt(i, "this brace is never closed; write {{ for a brace in the key")
+			return ops, errorAt(off+i, "this brace is never closed; write {{ for a brace in the %s", what)
 		}
-		op, err := sc.source(name, i+1, true)
+		op, err := source(name, off+i+1)
 		if err != nil {
-			return p, err
+			return ops, err
 		}
 		if parts++; parts > maxParts {
-			return p, errorAt(i, "a key has at most %d parts", maxParts)
+			return ops, errorAt(off+i, "a %s has at most %d parts", what, maxParts)
 		}
 		flush()
-		p.Ops = append(p.Ops, op)
+		ops = append(ops, op)
 		i += len(name) + 1
 	}
 	flush()
-	if parts == 0 {
-		return p, errorAt(0, "the key uses no part of the request, so every request would have the same key")
-	}
-	return p, nil
+	return ops, nil
 }
 
 // source compiles one source, which starts at offset off in the key's text.

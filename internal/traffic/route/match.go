@@ -7,67 +7,114 @@ import (
 )
 
 // Match returns the first of the listener's routes that matches r, or nil. It sets r.Path and
-// r.Query from r.Target, and sets r.Captures for the returned route.
+// r.Query from r.Target, and sets r.Captures and r.Pattern for the returned route.
+//
+// A route that refuses the client also matches other spellings of its paths; see resembles.
 func Match(lv *roost.ListenerView, r *roost.Request) *roost.Route {
-	r.Path, r.Query, _ = strings.Cut(r.Target, "?")
-	r.Path = normalize(r.Path)
-	host, dotted := Hostname(r.Host), false
-	if lv.ByHost != nil {
-		return matchIndexed(lv, r, host)
+	return (&matcher{}).run(lv, r)
+}
+
+// MatchBeforeRedirect is like Match, for a request that the listener would redirect to HTTPS. It
+// returns only a route that names the listener, and only if no earlier route refuses the client.
+func MatchBeforeRedirect(lv *roost.ListenerView, r *roost.Request) *roost.Route {
+	if rt := (&matcher{beforeRedirect: true}).run(lv, r); rt != nil && rt.NamesListener {
+		return rt
 	}
-	for _, rt := range lv.Routes {
-		m := &rt.Match
-		if (matchesHost(m.Host, host) || m.Hosts != nil && matchesAny(m.Hosts, host)) && matchesRest(m, r, &dotted) {
-			return rt
-		}
-	}
-	clear(r.Captures[:])
 	return nil
 }
 
-// matchIndexed uses the host index to find the same route that a linear search would.
-func matchIndexed(lv *roost.ListenerView, r *roost.Request, host string) *roost.Route {
+// matcher holds the state of the search for one request's route.
+type matcher struct {
+	beforeRedirect bool
+	dotted         bool // the path has a dot segment, which no pattern matches
+}
+
+func (s *matcher) run(lv *roost.ListenerView, r *roost.Request) (rt *roost.Route) {
+	r.Path, r.Query, _ = strings.Cut(r.Target, "?")
+	r.Path = normalize(r.Path)
+	host := Hostname(r.Host)
+	if lv.ByHost != nil {
+		rt = s.indexed(lv, r, host)
+	} else {
+		rt = s.linear(lv, r, host)
+	}
+	switch {
+	case rt == nil:
+		clear(r.Captures[:])
+	case lv.Settings.Restricted:
+		rt = checkLaterRestrictions(lv, rt, r, host)
+	}
+	return rt
+}
+
+func (s *matcher) linear(lv *roost.ListenerView, r *roost.Request, host string) *roost.Route {
+	for _, rt := range lv.Routes {
+		m := &rt.Match
+		if (matchesHost(m.Host, host) || m.Hosts != nil && matchesAny(m.Hosts, host)) && s.matchesRest(rt, r) {
+			return rt
+		}
+	}
+	return nil
+}
+
+// indexed uses the host index to find the same route that a linear search would.
+func (s *matcher) indexed(lv *roost.ListenerView, r *roost.Request, host string) *roost.Route {
 	var c candidates
 	c.find(lv.ByHost, host)
-	dotted := false
 	for {
 		span, until := c.earliest()
 		if span < 0 {
-			clear(r.Captures[:])
 			return nil
 		}
-		for s := &c.spans[span]; s.From < s.To && c.places[s.From] <= until; s.From++ {
-			rt := lv.Routes[c.places[s.From]]
+		for left := &c.spans[span]; left.From < left.To && c.places[left.From] <= until; left.From++ {
+			rt := lv.Routes[c.places[left.From]]
 			m := &rt.Match
-			if (span > 0 || matchesHost(m.Host, host) || matchesAny(m.Hosts, host)) && matchesRest(m, r, &dotted) {
+			if (span > 0 || matchesHost(m.Host, host) || matchesAny(m.Hosts, host)) && s.matchesRest(rt, r) {
 				return rt
 			}
 		}
 	}
 }
 
-// matchesRest matches everything except the host. On success it sets r.Captures. It sets *dotted
-// once it finds a dot segment in the path, which no pattern matches.
-func matchesRest(m *roost.Match, r *roost.Request, dotted *bool) bool {
-	if !matchesMethod(m.Methods, r.Method) || !matchesFields(m.Fields, r) {
+// matchesRest matches everything except the host. On success it sets r.Captures.
+func (s *matcher) matchesRest(rt *roost.Route, r *roost.Request) bool {
+	m := &rt.Match
+	if s.beforeRedirect && !rt.NamesListener && !refuses(rt, r.Client) ||
+		!matchesMethod(m.Methods, r.Method) || !matchesFields(m.Fields, r) || m.Query != nil && !matchesQuery(m.Query, r.Query) {
 		return false
 	}
-	if m.Text == "" {
-		clear(r.Captures[:])
+	if m.Text != "" {
+		if !s.dotted && matchesPaths(m, r) {
+			s.dotted = hasDotSegment(r.Path)
+			if !s.dotted {
+				return true
+			}
+		}
+		if !Restricts(rt) || !refuses(rt, r.Client) || !resemblesAny(m, r.Path) {
+			return false
+		}
+	}
+	clear(r.Captures[:])
+	r.Pattern = 0
+	return true
+}
+
+// matchesPaths matches r.Path against each pattern of m. On success it sets r.Captures and
+// r.Pattern.
+func matchesPaths(m *roost.Match, r *roost.Request) bool {
+	if n, ok := matchesPath(m.Path, r.Path, &r.Captures); ok {
+		clear(r.Captures[n:])
+		r.Pattern = 0
 		return true
 	}
-	if *dotted {
-		return false
+	for i := range m.Paths {
+		clear(r.Captures[:])
+		if _, ok := matchesPath(m.Paths[i].Path, r.Path, &r.Captures); ok {
+			r.Pattern = uint16(i + 1)
+			return true
+		}
 	}
-	n, ok := matchesPath(m.Path, r.Path, &r.Captures)
-	if ok {
-		*dotted = hasDotSegment(r.Path)
-	}
-	if !ok || *dotted {
-		return false
-	}
-	clear(r.Captures[n:])
-	return true
+	return false
 }
 
 // Hostname returns the host of an authority, without the port, the brackets of an IPv6 address, or
@@ -121,7 +168,17 @@ func matchesMethod(methods []string, method string) bool {
 func matchesFields(fields []roost.FieldMatch, r *roost.Request) bool {
 	for i := range fields {
 		f := &fields[i]
-		if r.Has&(1<<f.Want) == 0 || f.Exact != "" && r.Want[f.Want] != f.Exact {
+		if has := r.Has&(1<<f.Want) != 0; has == f.Absent || f.Exact != "" && r.Want[f.Want] != f.Exact {
+			return false
+		}
+	}
+	return true
+}
+
+func matchesQuery(params []roost.FieldMatch, raw string) bool {
+	for i := range params {
+		p := &params[i]
+		if value, has := findParam(raw, p.Name); has == p.Absent || p.Exact != "" && !decodesTo(value, p.Exact) {
 			return false
 		}
 	}
@@ -145,7 +202,7 @@ func matchesPath(pattern []roost.Segment, path string, captures *[roost.MaxCaptu
 			part, rest, more = strings.Cut(rest, "/")
 		}
 		if seg.Capture < 0 {
-			if part != seg.Literal {
+			if !seg.Choice && part != seg.Literal || seg.Choice && !isChoice(seg.Literal, part) {
 				return n, false
 			}
 			continue
@@ -157,6 +214,16 @@ func matchesPath(pattern []roost.Segment, path string, captures *[roost.MaxCaptu
 		n++
 	}
 	return n, !more
+}
+
+// isChoice reports whether part is one of the alternatives in list.
+func isChoice(list, part string) bool {
+	for choice := range strings.SplitSeq(list, "|") {
+		if choice == part {
+			return true
+		}
+	}
+	return false
 }
 
 // equalFold compares two strings, ignoring ASCII case. strings.EqualFold is unsuitable because it

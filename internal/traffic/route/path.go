@@ -60,7 +60,7 @@ func firstAbnormal(path string) int {
 }
 
 // hexOctet decodes the two hex digits at the start of s.
-func hexOctet(s string) (v byte, ok bool) {
+func hexOctet[T string | []byte](s T) (v byte, ok bool) {
 	if len(s) < 2 {
 		return 0, false
 	}

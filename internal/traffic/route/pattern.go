@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 
 	"roost"
@@ -27,8 +28,8 @@ func errorAt(off int, format string, args ...any) error {
 // request. It is far more than real configurations need.
 const MaxText = 1024
 
-// ParsePattern compiles a path pattern. Each slash-separated segment is a literal or a capture
-// {name}. The last segment may also be {name...}, which captures the rest of the path, or *, which
+// ParsePattern compiles a path pattern. Each slash-separated segment is a literal, a choice
+// (a|b) or a capture {name}. The last segment may also be {name...}, which captures the rest of the path, or *, which
 // matches the preceding path and everything below it. Literals may be percent-encoded or not.
 // Errors are of type *SyntaxError.
 func ParsePattern(text string) ([]roost.Segment, error) {
@@ -36,7 +37,7 @@ func ParsePattern(text string) ([]roost.Segment, error) {
 		return nil, missingSlash(text)
 	}
 	if i := strings.Index(text, ",/"); i >= 0 {
-		return nil, errorAt(i, "only one path pattern is allowed here; write a route for each")
+		return nil, errorAt(i, "write several paths as a list: [ /a, /b ]")
 	}
 	if len(text) > MaxText {
 		return nil, errorAt(MaxText, "a path pattern has at most %d bytes", MaxText)
@@ -103,6 +104,9 @@ func parseSegment(part string, off int, before []roost.Segment) (seg roost.Segme
 	case strings.Contains(part, "*"):
 		return seg, errorAt(off+strings.IndexByte(part, '*'), "* cannot match part of a segment; write it as the last segment, as in /api/* for /api and all paths below, or write {name} for one segment")
 	}
+	if strings.HasPrefix(part, "(") && strings.HasSuffix(part, ")") && strings.Contains(part, "|") {
+		return parseChoice(part[1:len(part)-1], off+1)
+	}
 	name, ok := strings.CutPrefix(part, "{")
 	if !ok {
 		seg.Literal, err = parseLiteral(part, off)
@@ -133,6 +137,23 @@ func parseSegment(part string, off int, before []roost.Segment) (seg roost.Segme
 	return seg, nil
 }
 
+// parseChoice parses the alternatives between the parentheses of a segment.
+func parseChoice(list string, off int) (roost.Segment, error) {
+	choices := strings.Split(list, "|")
+	for i, text := range choices {
+		if text == "" {
+			return roost.Segment{}, errorAt(off, "an alternative cannot be empty; write a list of paths instead")
+		}
+		var err error
+		choices[i], err = parseLiteral(text, off)
+		if err != nil {
+			return roost.Segment{}, err
+		}
+		off += len(text) + 1
+	}
+	return roost.Segment{Literal: strings.Join(choices, "|"), Choice: true}, nil
+}
+
 func parseLiteral(part string, off int) (string, error) {
 	var b strings.Builder
 	for i := range len(part) {
@@ -140,7 +161,7 @@ func parseLiteral(part string, off int) (string, error) {
 		case c == '{' || c == '}':
 			return "", errorAt(off+i, "a capture must be a whole segment, as in /a/{name}/b")
 		case c == '?' || c == '#':
-			return "", errorAt(off+i, "a path ends before %q; queries are not matched, but a key can be taken from one", c)
+			return "", errorAt(off+i, "a path ends before %q; to match a query, write match.query", c)
 		case c <= ' ' || c == 0x7f:
 			return "", errorAt(off+i, "a path cannot contain spaces or control characters; write %%%02X", c)
 		case c >= 0x80: // clients send such bytes percent-encoded
@@ -164,15 +185,43 @@ func parseLiteral(part string, off int) (string, error) {
 	return literal, nil
 }
 
-// Captures lists a pattern's capture names by slot.
-func Captures(pattern []roost.Segment) []string {
+// Captures lists the capture names of a pattern and its alternatives, by slot.
+func Captures(pattern []roost.Segment, alternatives ...roost.Pattern) []string {
 	var names []string
-	for i := range pattern {
-		if pattern[i].Capture >= 0 {
-			names = append(names, pattern[i].Name)
+	for _, p := range append([]roost.Pattern{{Path: pattern}}, alternatives...) {
+		for _, seg := range p.Path {
+			if seg.Capture >= len(names) {
+				names = append(names, seg.Name)
+			}
 		}
 	}
 	return names
+}
+
+// AddPattern compiles a path pattern and adds it to those of m. Errors are of type *SyntaxError.
+func AddPattern(m *roost.Match, text string) error {
+	segs, err := ParsePattern(text)
+	if err != nil {
+		return err
+	}
+	if m.Text == "" {
+		m.Path, m.Text = segs, text
+		return nil
+	}
+	names := Captures(m.Path, m.Paths...)
+	for i := range segs {
+		if seg := &segs[i]; seg.Capture >= 0 {
+			if !slices.Contains(names, seg.Name) {
+				names = append(names, seg.Name)
+			}
+			seg.Capture = slices.Index(names, seg.Name)
+		}
+	}
+	if len(names) > roost.MaxCaptures {
+		return errorAt(0, "the paths of a route have at most %d different captures", roost.MaxCaptures)
+	}
+	m.Paths = append(m.Paths, roost.Pattern{Path: segs, Text: text})
+	return nil
 }
 
 // ParseHost compiles a host pattern and returns it in the form that Match.Host holds. A pattern is

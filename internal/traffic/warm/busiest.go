@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strings"
 
 	"roost"
+	"roost/internal/traffic/route"
 )
 
 const (
@@ -58,7 +58,7 @@ func (b *busiest) add(m *timing) {
 		set(&b.keys, m.key, k)
 	}
 	if b.route != m.route {
-		b.route, b.secret = m.route, ReadsSecrets(m.route)
+		b.route, b.secret = m.route, route.ReadsSecrets(m.route)
 	}
 	k.secret = k.secret || b.secret
 	k.add(m)
@@ -120,28 +120,4 @@ func (b *busiest) report(seconds float64) (keys []BusyKey) {
 	}
 	slices.SortFunc(keys, func(x, y BusyKey) int { return cmp.Or(cmp.Compare(y.Busy, x.Busy), cmp.Compare(x.Hash, y.Hash)) })
 	return keys
-}
-
-// ReadsSecrets reports whether a key of the route could be used to impersonate a client. That is
-// the case if the key comes from a cookie, a token, or a value whose name suggests a credential.
-func ReadsSecrets(r *roost.Route) bool {
-	for i := range r.Keys {
-		for _, op := range r.Keys[i].Ops {
-			switch op.From {
-			case roost.FromCookie, roost.FromJWT:
-				return true
-			case roost.FromField, roost.FromQuery, roost.FromJSON, roost.FromMQTT, roost.FromCapture:
-				if namesSecret(op.Field) || namesSecret(op.Name) {
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
-
-func namesSecret(name string) bool {
-	name = strings.ToLower(name)
-	return slices.ContainsFunc([]string{"auth", "cookie", "token", "sess", "secret", "passw", "apikey", "api-key", "api_key"},
-		func(word string) bool { return strings.Contains(name, word) }) || name == "sid"
 }

@@ -1,0 +1,182 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/traffic/route"
+)
+
+const (
+	// maxPaths limits the patterns of one route, which are tried one by one. Synapse lists about 60
+	// for its largest worker.
+	maxPaths = 256
+	// maxParams limits the query parameters of one match. Each is searched for separately.
+	maxParams = 16
+)
+
+// readMatch declares the settings of a match. ok is false if the path is invalid, in which case its
+// captures are unknown.
+func (r *routeDraft) readMatch(d *decoder, v value) (ok bool) {
+	ok = true
+	d.section(v,
+		setting{name: "listener", kind: "name of a listener, or a list", read: func(v value) { r.listeners = d.listenerNames(v) },
+			doc: "The listeners that the request may come in on. The default is all."},
+		setting{name: "host", kind: "host or *.host, or a list", read: func(v value) { r.readHosts(d, v) },
+			doc: "The host that the client asks for, without port. With a list, any of them matches; see [Hosts](#hosts). With `protocol: tcp` it is the name that a TLS client asks for (SNI). `*.example.com` matches every name below `example.com`, at any depth, but not `example.com` itself."},
+		setting{name: "path", kind: "path pattern, or a list", read: func(v value) { ok = r.readPaths(d, v) },
+			doc: "A pattern for the path. In `/r/{app}/{fn...}`, `{app}` captures one segment, and `{fn...}` the rest. `/api/*` matches `/api` and everything below it, and the segment `(r0|v3)` either word. With a list, any pattern matches. Letter case and trailing slashes matter. See [Paths](#paths)."},
+		setting{name: "methods", kind: "methods", read: func(v value) {
+			r.http = append(r.http, reference{v, "methods"})
+			d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) { r.readMethod(d, v) })
+		}, doc: "The methods that the request may have. `GET` includes `HEAD`."},
+		setting{name: "headers", kind: "values by name", nested: true, read: func(v value) {
+			if v.written() {
+				r.http = append(r.http, reference{v, "headers"})
+			}
+			d.eachEntry(v, "NAME", roost.MaxWant, func(key, v value) { r.readField(d, key, v) })
+		}, doc: "Headers that the request must have, each with exactly this value. An empty value allows any, and `false` means that the header must be absent; quote it to match the word. If a header occurs several times, the first one counts."},
+		setting{name: "query", kind: "values by name", nested: true, read: func(v value) {
+			if v.written() {
+				r.http = append(r.http, reference{v, "query"})
+			}
+			d.eachEntry(v, "NAME", maxParams, func(key, v value) { r.readParam(d, key, v) })
+		}, doc: "Query parameters that the request must have, written like `headers`. Names and values are compared after decoding."},
+	)
+	return ok
+}
+
+func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
+	r.http = append(r.http, reference{v, "path"})
+	m, before := &r.rt.Match, d.found.count(Error)
+	ok = true
+	read := func(v value) {
+		text, written := d.text(v)
+		if !written || !d.checkLookalikes(v, text) {
+			ok = false
+		} else if err := route.AddPattern(m, text); err != nil {
+			d.failSyntax(v, CodePattern, err)
+			ok = false
+		} else if slices.ContainsFunc(m.PathAt(m.PathCount()-1).Path, hasStrayBar) {
+			d.warn(v.atOffset(strings.IndexByte(text, '|')), CodePattern, "write whole segments, as in /(v1|v2)/x, or a list of paths",
+				"this | is compared literally, because its segment is not in parentheses as a whole")
+		}
+	}
+	if isNull(v.n) {
+		read(v) // reports the empty value
+	} else {
+		d.oneOrMore(v, maxPaths, read)
+	}
+	if m.Text == "" && ok && d.found.count(Error) == before { // an empty list would match every request
+		d.fail(v, CodeMissing, "leave the setting out for any path", "no path is given")
+	}
+	return ok && m.Text != ""
+}
+
+func hasStrayBar(seg roost.Segment) bool { return !seg.Choice && strings.Contains(seg.Literal, "|") }
+
+func (d *decoder) listenerNames(v value) (names []reference) {
+	d.oneOrMore(d.splitList(v, maxListeners), maxListeners, func(v value) {
+		if name, ok := d.text(v); ok {
+			names = append(names, reference{v, name})
+		}
+	})
+	return names
+}
+
+func (r *routeDraft) readHosts(d *decoder, v value) {
+	m := &r.rt.Match
+	before := d.found.count(Error)
+	r.hosts = d.splitList(v, maxHosts)
+	d.oneOrMore(r.hosts, maxHosts, func(v value) {
+		text, ok := d.text(v)
+		if !ok || !d.checkLookalikes(v, text) {
+			return
+		}
+		host, err := route.ParseHost(strings.Trim(text, spaces))
+		switch {
+		case err != nil:
+			d.failSyntax(v, CodePattern, err)
+		case m.Host == "":
+			m.Host = host
+		default:
+			m.Hosts = append(m.Hosts, host)
+		}
+	})
+	// An empty list would match every request.
+	if v.written() && m.Host == "" && d.found.count(Error) == before {
+		d.fail(v, CodeMissing, "leave the setting out for any host", "no host is given")
+	}
+}
+
+func (r *routeDraft) readMethod(d *decoder, v value) {
+	text, ok := d.text(v)
+	switch {
+	case !ok:
+	case text == "*" || strings.EqualFold(text, "any") || strings.EqualFold(text, "all"):
+		d.fail(v, CodeValue, "leave methods out to match all methods", "%s is not a method", quoted(text))
+	case !isToken(text):
+		d.fail(v, CodeValue, "", "%s is not a method", quoted(text))
+	case strings.EqualFold(text, "CONNECT"):
+		d.fail(v, CodeForbidden, "", "CONNECT is never forwarded")
+	// Methods are case-sensitive, so correct the case of a standard method.
+	case text != strings.ToUpper(text) && isStandard(strings.ToUpper(text)):
+		r.rt.Match.Methods = append(r.rt.Match.Methods, strings.ToUpper(text))
+		v.setEffective(strings.ToUpper(text))
+	default:
+		r.rt.Match.Methods = append(r.rt.Match.Methods, text)
+	}
+}
+
+func isStandard(method string) bool {
+	switch method {
+	case "GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "TRACE", "PATCH", "CONNECT":
+		return true
+	}
+	return false
+}
+
+func (r *routeDraft) readField(d *decoder, key, v value) {
+	if d.collect != nil {
+		return
+	}
+	name, err := route.ParseField(key.n.Value)
+	if err != nil {
+		d.failSyntax(key, CodeValue, err)
+		return
+	}
+	if m, ok := d.condition(v, name, "the header's value, empty for any, or false"); ok {
+		r.rt.Match.Fields = append(r.rt.Match.Fields, m)
+	}
+}
+
+func (r *routeDraft) readParam(d *decoder, key, v value) {
+	if d.collect != nil {
+		return
+	}
+	if key.n.Value == "" {
+		d.fail(key, CodeMissing, "", "the query parameter has no name")
+	} else if m, ok := d.condition(v, key.n.Value, "the parameter's value, empty for any, or false"); ok {
+		r.rt.Match.Query = append(r.rt.Match.Query, m)
+	}
+}
+
+// condition reads the required value of a header field or query parameter.
+func (d *decoder) condition(v value, name, kind string) (m roost.FieldMatch, ok bool) {
+	m.Name, v.kind = name, kind
+	if isNull(v.n) {
+		v.setEffectiveNull()
+		return m, true
+	}
+	m.Exact, ok = d.text(v)
+	switch {
+	case !ok || lowerASCII(m.Exact) != "false":
+	case v.n.ShortTag() == "!!bool":
+		m.Exact, m.Absent = "", true
+		v.setEffective("false")
+	case v.effective != nil:
+		v.effective.Tag = "!!str" // keeps the quotes
+	}
+	return m, ok
+}

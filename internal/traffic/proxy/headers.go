@@ -1,0 +1,147 @@
+package proxy
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+
+	"roost"
+	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
+)
+
+// maxGivenID limits the length of a request ID from a trusted proxy. A UUID has 36 bytes.
+const maxGivenID = 128
+
+// identify gives the request an ID. It keeps the X-Request-ID of a trusted proxy.
+func (x *Exchange) identify() {
+	id := &x.Record.RequestID
+	if x.flags.trusted {
+		if given := fieldValue(x.head, x.text, "x-request-id"); isRequestID(given) {
+			id.Given = given
+			return
+		}
+	}
+	id.Random = x.randomBytes()
+}
+
+func isRequestID(s string) bool {
+	for i := range len(s) {
+		if s[i] <= ' ' || s[i] >= 0x7f {
+			return false
+		}
+	}
+	return s != "" && len(s) <= maxGivenID
+}
+
+func (x *Exchange) randomBytes() (b [16]byte) {
+	binary.BigEndian.PutUint64(b[:8], x.Random())
+	binary.BigEndian.PutUint64(b[8:], max(x.Random(), 1))
+	return b
+}
+
+// scheme returns the scheme that the client used, possibly towards a trusted proxy.
+func (x *Exchange) scheme() string {
+	if x.cameByHTTPS() {
+		return "https"
+	}
+	return "http"
+}
+
+// editRequest applies the request header rules to the field lines in dst[start:].
+func (x *Exchange) editRequest(dst []byte, start int) []byte {
+	ofListener, ofRoute := x.listener.Settings.Headers.Request, x.Record.Route.Headers.Request
+	if ofListener == nil && ofRoute == nil {
+		return dst
+	}
+	return x.edit(dst, start, ofListener, ofRoute)
+}
+
+// editResponse applies the response header rules to the field lines in dst[start:].
+func (x *Exchange) editResponse(dst []byte, start int) []byte {
+	var ofRoute []roost.HeaderRule
+	if x.Record.Route != nil {
+		ofRoute = x.Record.Route.Headers.Response
+	}
+	ofListener := x.listener.Settings.Headers.Response
+	if ofListener == nil && ofRoute == nil {
+		return dst
+	}
+	return x.edit(dst, start, ofListener, ofRoute)
+}
+
+func (x *Exchange) edit(dst []byte, start int, ofListener, ofRoute []roost.HeaderRule) []byte {
+	f := route.Facts{Request: &x.Request, ID: &x.Record.RequestID, Scheme: x.scheme(), Now: x.Record.Start / 1e9}
+	if ofListener != nil {
+		dst = route.EditFields(dst, start, ofListener, &f)
+	}
+	if ofRoute != nil {
+		dst = route.EditFields(dst, start, ofRoute, &f)
+	}
+	return dst
+}
+
+// findKey extends attempts.findKey by on_missing_key: set_cookie.
+func (x *Exchange) findKey(now int64) (reply LocalReply, ok bool) {
+	reply, ok = x.attempts.findKey(now)
+	if !x.keyed && x.Record.Route.OnMissing == roost.MissingSetCookie && !x.Switched {
+		random := x.randomBytes()
+		x.useValue(hex.AppendEncode(x.scratch[:0], random[:]), -1)
+		x.flags.setsCookie = true
+	}
+	return reply, ok
+}
+
+// appendCookie adds the generated key to the response's field lines in dst[start:]. It makes the
+// response private, because a shared cache would give all clients the same key.
+func (x *Exchange) appendCookie(dst []byte, start int) []byte {
+	end := len(dst)
+	dst = append(dst, "Cache-Control: private"...)
+	for line := range bytes.Lines(dst[start:end]) {
+		if name, value, _ := bytes.Cut(line, []byte(":")); route.SameField(name, "cache-control") {
+			dst = appendClientDirectives(dst, value)
+		}
+	}
+	dst = append(dst, "\r\n"...)
+	// CDNs prefer these fields to Cache-Control (RFC 9213).
+	shared := [...]roost.HeaderRule{{Name: "cache-control"}, {Name: "cdn-cache-control"}, {Name: "cloudflare-cdn-cache-control"}, {Name: "surrogate-control"}}
+	dst = append(route.RemoveFields(dst[:end], start, shared[:]), dst[end:]...)
+
+	dst = append(append(append(dst, "Set-Cookie: "...), route.StickyCookie(x.Record.Route)...), '=')
+	dst = append(append(dst, x.Record.Key...), "; Path=/; HttpOnly; SameSite=Lax"...)
+	if x.cameByHTTPS() {
+		dst = append(dst, "; Secure"...)
+	}
+	return append(dst, "\r\n"...)
+}
+
+// appendClientDirectives appends the directives of a Cache-Control value, except those that concern
+// shared caches.
+func appendClientDirectives(dst, value []byte) []byte {
+	for len(value) > 0 {
+		end, quoted := 0, false
+		for ; end < len(value) && (quoted || value[end] != ','); end++ {
+			quoted = quoted != (value[end] == '"')
+		}
+		directive := bytes.TrimSpace(value[:end])
+		value = value[min(end+1, len(value)):]
+		name, _, _ := bytes.Cut(directive, []byte("="))
+		if len(name) > 0 && !route.SameField(name, "public") && !route.SameField(name, "private") && !route.SameField(name, "s-maxage") {
+			dst = append(append(dst, ", "...), directive...)
+		}
+	}
+	return dst
+}
+
+// noteForLog records the fields that only the access log needs.
+func (x *Exchange) noteForLog() {
+	for i := range x.head.Fields {
+		switch f := &x.head.Fields[i]; {
+		case f.ID != h1.Other:
+		case equalFold(f.Name.In(x.text), "user-agent"):
+			x.Record.UserAgent = f.Value.In(x.text)
+		case equalFold(f.Name.In(x.text), "referer"):
+			x.Record.Referer = f.Value.In(x.text)
+		}
+	}
+}

@@ -1,0 +1,188 @@
+package route
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+
+	"roost"
+)
+
+// maxValue limits the text of a header value. Content security policies are the longest in
+// practice, and servers accept about 8 KiB per field.
+const maxValue = 8 << 10
+
+// ParseHeaderRule compiles the name of a header rule, which has a leading + if the rule appends.
+// Errors are of type *SyntaxError.
+func ParseHeaderRule(text string) (roost.HeaderRule, error) {
+	name, appends := strings.CutPrefix(text, "+")
+	off := len(text) - len(name)
+	switch {
+	case name == "":
+		return roost.HeaderRule{}, errorAt(off, "the header has no name")
+	case name[0] == '-':
+		return roost.HeaderRule{}, errorAt(off, `to remove a header, write %s: ""`, name[1:])
+	}
+	if err := checkToken("header", name, off); err != nil {
+		return roost.HeaderRule{}, err
+	}
+	for _, own := range []string{"connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "content-length",
+		"upgrade", "http2-settings", "expect", "sec-websocket-key", "sec-websocket-accept"} {
+		if SameField(name, own) {
+			return roost.HeaderRule{}, errorAt(off, "%s cannot be changed, because it controls framing or the connection; Roost writes it itself, also for WebSockets", name)
+		}
+	}
+	return roost.HeaderRule{Name: name, Append: appends}, nil
+}
+
+// ParseValue compiles a header value. It is literal text, with the placeholders of a key and with
+// {request_id} and {scheme}. Errors are of type *SyntaxError.
+func ParseValue(text string, sc Scope) (roost.Template, error) {
+	if len(text) > maxValue {
+		return roost.Template{}, errorAt(maxValue, "a header value has at most %d bytes", maxValue)
+	}
+	if i := strings.IndexFunc(text, func(r rune) bool { return r < 0x80 && isControl(byte(r)) }); i >= 0 {
+		return roost.Template{}, errorAt(i, "a header value cannot contain line breaks or control characters")
+	}
+	ops, err := parseBraces(text, 0, "value", sc.valueSource)
+	return roost.Template{Text: text, Ops: ops}, err
+}
+
+func (sc Scope) valueSource(name string, off int) (roost.KeyOp, error) {
+	switch {
+	case slices.Contains(sc.Captures, name):
+	case SameField(name, "request_id"):
+		return roost.KeyOp{From: roost.FromRequestID}, nil
+	case equalFold(name, "scheme"):
+		return roost.KeyOp{From: roost.FromScheme}, nil
+	case strings.HasPrefix(strings.TrimSpace(name), `"`):
+		return roost.KeyOp{}, errorAt(off-1, "braces enclose a part of the request; write {{ and }} for braces in the value")
+	}
+	op, err := sc.source(name, off, true)
+	if se, ok := errors.AsType[*SyntaxError](err); ok && se.Got == name {
+		se.Known = append(se.Known, "request_id", "scheme")
+	}
+	if err == nil && (op.From == roost.FromBytes || op.From == roost.FromMQTT || op.From == roost.FromJSON) {
+		return op, errorAt(off, "a header cannot use {%s}, because it is not in the request's head", name)
+	}
+	return op, err
+}
+
+// UsesSource reports whether a value of the rules has a part from the given source.
+func UsesSource(h *roost.HeaderRules, from roost.KeySource) bool {
+	for _, rule := range slices.Concat(h.Request, h.Response) {
+		for _, value := range rule.Values {
+			if slices.ContainsFunc(value.Ops, func(op roost.KeyOp) bool { return op.From == from }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Facts holds what header values can use.
+type Facts struct {
+	Request *roost.Request
+	ID      *roost.RequestID
+	Scheme  string // as the client used it, possibly towards a trusted proxy
+	Now     int64  // Unix seconds
+}
+
+// EditFields applies rules to the HTTP/1.1 field lines in dst[start:].
+//
+// A rule that sets a field removes the existing ones even if it has no value for this request, so
+// that a client cannot supply its own.
+func EditFields(dst []byte, start int, rules []roost.HeaderRule, f *Facts) []byte {
+	dst = RemoveFields(dst, start, rules)
+next:
+	for i := range rules {
+		rule, line := &rules[i], len(dst)
+		dst = append(append(dst, rule.Name...), ": "...)
+		for j := range rule.Values {
+			var ok bool
+			if dst, ok = appendValue(dst, &rule.Values[j], f); ok {
+				dst = append(dst, "\r\n"...)
+				continue next
+			}
+		}
+		if len(rule.Values) > 0 && equalFold(rule.Name, "host") { // a request must have one
+			dst = append(append(dst, f.Request.Host...), "\r\n"...)
+		} else {
+			dst = dst[:line]
+		}
+	}
+	return dst
+}
+
+// RemoveFields removes the field lines in dst[start:] that the rules set or remove.
+func RemoveFields(dst []byte, start int, rules []roost.HeaderRule) []byte {
+	kept := start
+	for at := start; at < len(dst); {
+		line := dst[at : at+bytes.IndexByte(dst[at:], '\n')+1]
+		if !isReplaced(line, rules) {
+			if kept != at {
+				copy(dst[kept:], line)
+			}
+			kept += len(line)
+		}
+		at += len(line)
+	}
+	return dst[:kept]
+}
+
+func isReplaced(line []byte, rules []roost.HeaderRule) bool {
+	for i := range rules {
+		if n := len(rules[i].Name); n < len(line) && line[n] == ':' && !rules[i].Append && SameField(line[:n], rules[i].Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// SameField reports whether two field names are equal for some node. Case is ignored, and an
+// underscore equals a dash, because CGI and WSGI map both to the same variable name.
+func SameField[T string | []byte](a T, b string) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for i := range len(b) {
+		if x, y := lower(a[i]), lower(b[i]); x != y && (x != '_' && x != '-' || y != '_' && y != '-') {
+			return false
+		}
+	}
+	return true
+}
+
+// appendValue appends the value of t. It appends nothing and reports false if a part is missing,
+// would be truncated, or contains a line break or another control character.
+func appendValue(dst []byte, t *roost.Template, f *Facts) (_ []byte, ok bool) {
+	start := len(dst)
+	for i := range t.Ops {
+		at := len(dst)
+		switch op := &t.Ops[i]; op.From {
+		case roost.FromLiteral:
+			dst = append(dst, op.Name...)
+		case roost.FromScheme:
+			dst = append(dst, f.Scheme...)
+		case roost.FromRequestID:
+			dst = f.ID.AppendTo(dst)
+		case roost.FromClientIP:
+			dst = f.Request.Client.Unmap().WithZone("").AppendTo(dst)
+		case roost.FromField: // may be longer than a key, and the parser has checked it
+			dst = append(dst, field(f.Request, op.Index)...)
+		default:
+			dst = slices.Grow(dst, roost.MaxKey)
+			part, ok := appendPart(dst[at:], op, f.Request, f.Now)
+			if ok && len(part) < roost.MaxKey && !slices.ContainsFunc(part, isControl) {
+				dst = append(dst, part...)
+			}
+		}
+		if len(dst) == at {
+			return dst[:start], false
+		}
+	}
+	return dst, true
+}
+
+func isControl(c byte) bool { return c < ' ' && c != '\t' || c == 0x7f }

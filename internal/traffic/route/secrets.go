@@ -1,0 +1,82 @@
+package route
+
+import (
+	"slices"
+
+	"roost"
+)
+
+// ReadsSecrets reports whether a key of the route could be used to impersonate a client. That is
+// the case if the key comes from a cookie, a token, or a value whose name suggests a credential.
+func ReadsSecrets(r *roost.Route) bool {
+	for i := range r.Keys {
+		for j := range r.Keys[i].Ops {
+			switch op := &r.Keys[i].Ops[j]; op.From {
+			case roost.FromCookie, roost.FromJWT:
+				return true
+			case roost.FromField, roost.FromQuery, roost.FromJSON, roost.FromMQTT, roost.FromCapture:
+				if namesSecret(op.Field) || namesSecret(op.Name) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// IsSecretParam reports whether the query parameter with the given raw name may hold a credential:
+// its name suggests so, or the route reads a JWT from it. r may be nil.
+func IsSecretParam(r *roost.Route, raw string) bool {
+	var buf [64]byte
+	name := buf[:0]
+	for rest := raw; rest != "" && len(name) < len(buf); {
+		var c byte
+		c, rest = decodeOctet(rest)
+		name = append(name, c)
+	}
+	if namesSecret(name) {
+		return true
+	}
+	for i := 0; r != nil && i < len(r.Keys); i++ {
+		for j := range r.Keys[i].Ops {
+			if t := &r.Keys[i].Ops[j].Token; t.From == roost.FromQuery && decodesTo(raw, t.Name) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// HasSecretCapture reports whether IsSecretSegment is true for any segment.
+func HasSecretCapture(r *roost.Route) bool {
+	for n := 0; r != nil && n < r.Match.PathCount(); n++ {
+		if slices.ContainsFunc(r.Match.PathAt(n).Path, func(seg roost.Segment) bool { return namesSecret(seg.Name) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// IsSecretSegment reports whether a pattern of the route captures the i-th segment of a path under
+// a name that suggests a credential. r may be nil.
+func IsSecretSegment(r *roost.Route, i int) bool {
+	for n := 0; r != nil && n < r.Match.PathCount(); n++ {
+		pattern := r.Match.PathAt(n).Path
+		if seg := &pattern[min(i, len(pattern)-1)]; (i < len(pattern) || seg.Rest) && namesSecret(seg.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+func namesSecret[T string | []byte](name T) bool {
+	words := [...]string{"auth", "cookie", "token", "sess", "secret", "passw", "apikey", "api-key"}
+	for i := range len(name) {
+		for _, word := range words {
+			if lower(name[i]) == word[0] && i+len(word) <= len(name) && SameField(name[i:i+len(word)], word) {
+				return true
+			}
+		}
+	}
+	return SameField(name, "sid")
+}
