@@ -59,7 +59,7 @@ func examples(t *testing.T) []string {
 	write("keys/idp.jwks", fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","use":"sig","x":%q}]}`, base64.RawURLEncoding.EncodeToString(pub)))
 	write("keys/gossip.key", []byte(gossipKey(1)))
 	write("keys/hmac.secret", bytes.Repeat([]byte("k"), 32))
-	for _, name := range []string{"hosts.tmpl", "meters.csv"} {
+	for _, name := range []string{"hosts.tmpl", "meters.csv", "matrix.json", "sorry.html"} {
 		text, err := os.ReadFile("../../examples/" + name)
 		if err != nil {
 			t.Fatal(err)

@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/cookiejar"
+	"testing"
+)
+
+func TestStickyCookieWorksAcrossBalancers(t *testing.T) {
+	t.Parallel()
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 4)...))
+	for _, m := range ms {
+		m.more = `routes: [ { key: "cookie:lb", on_missing_key: set_cookie } ]`
+	}
+	boot(t, ms...)
+	agree(t, ms)
+	client, moved := newClient(t, false), few{t: t}
+	defer moved.close()
+	cookies, visitors := map[string]bool{}, map[string]int{}
+	for i := range 1000 {
+		client.Jar, _ = cookiejar.New(nil) // cookies ignore ports, so the three balancers count as one site
+		first, _ := get(t, client, ms[i%3].url("/first"))
+		second, _ := get(t, client, ms[(i+1+i/3%2)%3].url("/second"))
+		if a, b := first.Header.Get("Node"), second.Header.Get("Node"); a != b || len(second.Cookies()) > 0 {
+			moved.Errorf("visitor %d went to %s and then to %s (%s), with new cookies %v", i, a, b, second.Header.Get("Roost-Why"), second.Cookies())
+		}
+		cookies[first.Header.Get("Set-Cookie")] = true
+		visitors[first.Header.Get("Node")]++
+	}
+	if len(cookies) != 1000 || len(visitors) != 4 {
+		t.Errorf("1,000 visitors received %d different cookies, and went to %v", len(cookies), visitors)
+	}
+}
+
+func TestChromiumKeepsTheStickyCookie(t *testing.T) {
+	t.Parallel()
+	browser := startChromium(t)
+	secure := serveExample(t, "edge.yaml")
+	plain := serveExample(t, "edge.yaml", ", redirect: https", "", "cookie:lb", "cookie:plain")
+	for name, site := range map[string]string{"lb": "https://" + secure.addrs["web"], "plain": "http://" + plain.addrs["plain"]} {
+		p := browser.newTab(t).open(site + "/first")
+		p.await(`document.body.innerText.includes("/first")`)
+		var first seen
+		p.eval(`JSON.parse(document.querySelector("pre").textContent)`, &first)
+		var key string
+		for i := range 10 {
+			var next seen
+			p.eval(fmt.Sprintf(`fetch("/next%d").then(r => r.json())`, i), &next)
+			cookie, err := (&http.Request{Header: next.Header}).Cookie(name)
+			if err != nil || next.Node != first.Node || i > 0 && cookie.Value != key {
+				t.Fatalf("%s: request %d went to %s with cookies %q; the page came from %s", site, i, next.Node, next.Header["Cookie"], first.Node)
+			}
+			key = cookie.Value
+		}
+		p.await(`document.cookie == ""`) // HttpOnly
+	}
+}
