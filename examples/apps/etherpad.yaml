@@ -1,0 +1,22 @@
+# Etherpad with several servers. A pad lives in one server's memory, so its page and its socket must reach that server.
+# The page has the pad's name in its path, and the socket has it in the query. Set `trustProxy: true` in Etherpad.
+tls: { certificates: [ { cert: certs/example.com.pem, key: certs/example.com.key } ] }
+listeners:
+  plain: { address: ":80", redirect: https }
+  web: { address: ":443", tls: true, request_headers: { X-Real-IP: "{client_ip}" } }
+
+routes:
+  - { name: admin, match: { path: "/(admin|admin-auth)/*" }, allow: 10.0.0.0/8, key: client_ip }
+  # `lower` covers Etherpad's lowerCasePadIds. Without that setting it only puts Notes and notes on the same server.
+  - { name: page, match: { path: "/p/{pad}/*" }, key: { from: "{pad}", decode: true, lower: true } }
+  - name: socket # and the HTTP API, which writes padID
+    key: [ { from: "query:padId", lower: true }, { from: "query:padID", lower: true } ]
+    on_missing_key: client_ip
+
+pools:
+  pads:
+    nodes: [ "10.0.1.1:9001", "10.0.1.2:9001", "10.0.1.3:9001", "10.0.1.4:9001" ]
+    owner: available
+    moves: when_idle # an open pad stays when servers join or drain
+    health: { probe: /health }
+    limits: { idle_timeout: 4s } # Node.js closes idle connections after 5 s
