@@ -31,6 +31,10 @@ type Case struct {
 	GRPC bool `json:"grpc,omitempty"`
 	// NodeTLS makes the proxy use HTTP/1.1 over TLS 1.3 to the nodes, and verify their certificate.
 	NodeTLS bool `json:"node_tls,omitempty"`
+	// Rewrite puts appPrefix before Path. The proxy removes it, sets the request headers X-Real-IP
+	// and X-Script-Name and the response header Strict-Transport-Security, and generates an
+	// X-Request-ID.
+	Rewrite bool `json:"rewrite,omitempty"`
 	// PerRequest opens a new connection for each request.
 	PerRequest bool `json:"per_request,omitempty"`
 	// Upgrade requests a WebSocket upgrade instead of a body.
@@ -92,6 +96,12 @@ const (
 	pathEcho  = "/echo" // upgrades to a tunnel that echoes its input
 )
 
+// Values for cases with Rewrite.
+const (
+	appPrefix = "/app"
+	hsts      = "max-age=31536000"
+)
+
 var bodyPaths = []string{pathSmall, path32K, path64K, path1M}
 
 // bodySize returns the size of the upstream's response body for a path.
@@ -145,6 +155,8 @@ var cases = []Case{
 		Post: 16 << 10, Goal: Goal{CPU, 0.75, 0.60}},
 	{Name: "connperreq", About: "a connection per 100 B GET, 64 at once, one core", Pinned: true, Threads: 1, Conns: 64, Path: pathSmall,
 		PerRequest: true, Goal: Goal{CPU, 1, 0.85}},
+	{Name: "rewrite", About: "100 B keep-alive GET with a rewrite, three headers and a request ID, 64 connections, one core", Pinned: true,
+		Threads: 1, Conns: 64, Path: pathSmall, Rewrite: true, Goal: Goal{CPU, 0.80, 0.80}},
 
 	{Name: "apps-300", About: "100 B keep-alive GET of 300 applications, each with its host, route and pool, 300 connections, one core", Pinned: true,
 		Threads: 1, Conns: 300, Path: pathSmall, Apps: 300, Goal: Goal{CPU, 1.10, 1.05}},

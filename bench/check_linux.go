@@ -39,7 +39,7 @@ func (t target) dial(ctx context.Context, i int) (*client, error) {
 	if t.http2 {
 		return &client{conn: conn, to: t, session: newSession(conn, false)}, nil
 	}
-	return &client{conn: conn, r: bufio.NewReader(conn)}, nil
+	return &client{conn: conn, to: t, r: bufio.NewReader(conn)}, nil
 }
 
 // do sends one request and returns the responding node and the body.
@@ -47,22 +47,29 @@ func (c *client) do(cs Case, key string) (node string, content []byte, err error
 	if c.session != nil {
 		return c.do2(cs, key)
 	}
-	if _, err := c.conn.Write(request(cs, key)); err != nil {
-		return "", nil, err
+	cs.Rewrite = c.to.rewrite
+	header, content, err := c.roundTrip(request(cs, key))
+	return header.Get("X-Node"), content, err
+}
+
+// roundTrip sends an HTTP/1.1 request and reads the response, which must be a 200.
+func (c *client) roundTrip(req []byte) (header http.Header, content []byte, err error) {
+	if _, err := c.conn.Write(req); err != nil {
+		return nil, nil, err
 	}
 	resp, err := http.ReadResponse(c.r, nil)
 	if err != nil {
-		return "", nil, err
+		return nil, nil, err
 	}
 	defer resp.Body.Close()
 	content, err = io.ReadAll(resp.Body)
 	if err != nil {
-		return "", nil, err
+		return nil, nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return "", nil, fmt.Errorf("status %s: %.200s", resp.Status, content)
+		return nil, nil, fmt.Errorf("status %s: %.200s", resp.Status, content)
 	}
-	return resp.Header.Get("X-Node"), content, nil
+	return resp.Header, content, nil
 }
 
 // do2 is do for HTTP/2.
@@ -117,7 +124,49 @@ func check(ctx context.Context, t target, front Front) error {
 	if err := checkHead(one); err != nil {
 		return err
 	}
+	if t.rewrite {
+		if err := checkRewrite(one); err != nil {
+			return err
+		}
+	}
 	return checkAffinity(ctx, one, t)
+}
+
+// checkRewrite checks the headers of a case with Rewrite. They must replace those that the client
+// sent. The path needs no check, because the upstream has no paths below appPrefix.
+func checkRewrite(c *client) error {
+	forged := bytes.Replace(request(Case{Path: pathHead, Rewrite: true}, "seen"), headEnd,
+		[]byte("\r\nX-Real-IP: forged\r\nX-Script-Name: forged\r\nX-Request-ID: forged\r\n\r\n"), 1)
+	var lastID string
+	for range 2 {
+		header, content, err := c.roundTrip(forged)
+		if err != nil {
+			return fmt.Errorf("%s: %w", pathHead, err)
+		}
+		_, text, _ := strings.Cut(string(content), "\r\n")
+		req, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
+		if err != nil {
+			return fmt.Errorf("parse the request that a node received: %w", err)
+		}
+		for _, f := range []struct {
+			header     http.Header
+			name, want string
+		}{
+			{req.Header, "X-Real-IP", netip.AddrFrom4(source(0)).String()},
+			{req.Header, "X-Script-Name", appPrefix},
+			{header, "Strict-Transport-Security", hsts},
+		} {
+			if got := f.header.Values(f.name); len(got) != 1 || got[0] != f.want {
+				return fmt.Errorf("%s is %q, want %q", f.name, got, f.want)
+			}
+		}
+		ids := req.Header.Values("X-Request-ID")
+		if len(ids) != 1 || len(ids[0]) < 32 || ids[0] == lastID {
+			return fmt.Errorf("X-Request-ID is %q, want a new ID of at least 32 characters", ids)
+		}
+		lastID = ids[0]
+	}
+	return nil
 }
 
 // checkHead checks the request head that a node receives.

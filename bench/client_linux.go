@@ -13,14 +13,15 @@ import (
 
 // target holds a proxy's port and the protocol to use.
 type target struct {
-	port  int // on loopback
-	tls   *tls.Config
-	http2 bool
-	grpc  bool
+	port    int // on loopback
+	tls     *tls.Config
+	http2   bool
+	grpc    bool
+	rewrite bool
 }
 
 func (c Case) target(port int, roots *x509.CertPool) target {
-	t := target{port: port, http2: c.Streams > 0, grpc: c.GRPC}
+	t := target{port: port, http2: c.Streams > 0, grpc: c.GRPC, rewrite: c.Rewrite}
 	if c.Front == TLS {
 		t.tls = clientTLS(roots)
 		if t.http2 {

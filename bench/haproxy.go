@@ -38,7 +38,21 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 	} else if s.c.Streams > 0 {
 		b.WriteString(" proto h2")
 	}
-	fmt.Fprintf(&b, "\n  maxconn %d\n  default_backend nodes\nbackend nodes\n  hash-type consistent\n", s.conns())
+	fmt.Fprintf(&b, "\n  maxconn %d\n", s.conns())
+	if s.c.Rewrite {
+		// bytes removes the prefix without the cost of a regular expression.
+		fmt.Fprintf(&b, `  use_backend nodes if { path_beg %[1]s/ }
+backend nodes
+  http-request set-path %%[path,bytes(%[2]d)]
+  http-request set-header X-Real-IP %%[src]
+  http-request set-header X-Script-Name %[1]s
+  http-request set-header X-Request-ID %%[uuid]
+  http-response set-header Strict-Transport-Security %[3]s
+`, appPrefix, len(appPrefix), hsts)
+	} else {
+		b.WriteString("  default_backend nodes\nbackend nodes\n")
+	}
+	b.WriteString("  hash-type consistent\n")
 	if s.c.Front == Relay {
 		b.WriteString("  balance source\n")
 	} else {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"fmt"
 	"hash/fnv"
 	"io"
@@ -42,7 +43,7 @@ func TestLoadAndUpstreamAgreeOnEveryCase(t *testing.T) {
 	h := testHarness(t, 0.1)
 	ports := startUpstream(t, h)
 	for _, c := range cases {
-		if c.Kind != Loaded || c.Front == TLS || c.Share > 0 || c.Streams > 0 || c.NodeTLS {
+		if c.Kind != Loaded || c.Front == TLS || c.Share > 0 || c.Streams > 0 || c.NodeTLS || c.Rewrite {
 			continue
 		}
 		c.Conns = min(c.Conns, 8)
@@ -186,6 +187,29 @@ func TestCheckAcceptsOnlyCorrectProxies(t *testing.T) {
 		err := check(t.Context(), target{port: serve(t, c.handler)}, HTTP)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
+		}
+	}
+}
+
+func TestCheckDetectsIncompleteRewrite(t *testing.T) {
+	ports := startUpstream(t, testHarness(t, 0.1))
+	next := http.StripPrefix(appPrefix, proxy(t, ports, func(key string) int { return int(key[len(key)-1]) % nodes }))
+	for _, omitted := range []string{"", "X-Real-IP", "X-Script-Name", "X-Request-ID", "Strict-Transport-Security"} {
+		port := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			set := func(h http.Header, name, value string) {
+				if name != omitted {
+					h.Set(name, value)
+				}
+			}
+			set(r.Header, "X-Real-IP", "127.0.0.2")
+			set(r.Header, "X-Script-Name", appPrefix)
+			set(r.Header, "X-Request-ID", rand.Text()+rand.Text())
+			set(w.Header(), "Strict-Transport-Security", hsts)
+			next.ServeHTTP(w, r)
+		}))
+		err := check(t.Context(), target{port: port, rewrite: true}, HTTP)
+		if (err == nil) != (omitted == "") || err != nil && !strings.HasPrefix(err.Error(), omitted) {
+			t.Errorf("without %q: %v", omitted, err)
 		}
 	}
 }

@@ -87,6 +87,16 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 		fmt.Fprintf(b, "  proxy_ssl_verify on;\n  proxy_ssl_trusted_certificate %s;\n  proxy_ssl_name %s;\n  proxy_ssl_protocols TLSv1.3;\n"+
 			"  proxy_ssl_conf_command Ciphersuites %s;\n", s.tls.cert, host, suite)
 	}
+	location := "/"
+	if s.c.Rewrite {
+		// A URI in proxy_pass replaces the location's prefix, without the cost of a regular expression.
+		location = appPrefix + "/"
+		pass += fmt.Sprintf(`/;
+      proxy_set_header X-Real-IP $remote_addr;
+      proxy_set_header X-Script-Name %s;
+      proxy_set_header X-Request-ID $request_id;
+      add_header Strict-Transport-Security %s always`, appPrefix, hsts)
+	}
 	connection := `""`
 	if s.c.Upgrade {
 		b.WriteString("  map $http_upgrade $connection_upgrade { default upgrade; '' ''; }\n")
@@ -101,7 +111,7 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
   }
   server {
     listen %s;
-    location / {
+    location %s {
       %s;
       proxy_http_version 1.1;
       proxy_set_header Connection %s;
@@ -110,7 +120,7 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
     }
   }
 }
-`, listen, pass, connection)
+`, listen, location, pass, connection)
 }
 
 // streamModule finds the path of the stream module in the output of nginx -V. If dynamic is false,

@@ -19,9 +19,18 @@ func roost(s setup) ([]string, map[string]string, []string) {
 	case TLS:
 		fmt.Fprintf(&b, "    tls: { certificates: [ { cert: %q, key: %q } ], min_version: \"1.3\" }\n", s.tls.cert, s.tls.key)
 	}
-	if s.c.Apps == 0 {
+	switch {
+	case s.c.Rewrite:
+		fmt.Fprintf(&b, `routes:
+  - match: { path: %[1]s/* }
+    key: %[2]q
+    rewrite: /*
+    request_headers: { X-Real-IP: "{client_ip}", X-Script-Name: %[1]s, X-Request-ID: "{request_id}" }
+    response_headers: { Strict-Transport-Security: %[3]s }
+`, appPrefix, key, hsts)
+	case s.c.Apps == 0:
 		fmt.Fprintf(&b, "routes: [ { key: %q } ]\n", key)
-	} else {
+	default:
 		b.WriteString("routes:\n")
 	}
 	for i := range s.c.Apps {

@@ -65,6 +65,9 @@ func requestTo(host string, c Case, key string) []byte {
 	if c.Post > 0 {
 		method = "POST"
 	}
+	if c.Rewrite {
+		c.Path = appPrefix + c.Path
+	}
 	b := fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: bench/1.0\r\nAccept: */*\r\nAccept-Encoding: gzip\r\n"+
 		"X-Key: %s\r\nCookie: sid=0123456789abcdef\r\n", method, c.Path, host, key)
 	if c.Upgrade {
