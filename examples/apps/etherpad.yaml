@@ -1,5 +1,6 @@
 # Etherpad with several servers. A pad lives in one server's memory, so its page and its socket must reach that server.
 # The page has the pad's name in its path, and the socket has it in the query. Set `trustProxy: true` in Etherpad.
+# A read-only link has its own ID, which Roost cannot map to the pad, so its viewers may reach another server.
 tls: { certificates: [ { cert: certs/example.com.pem, key: certs/example.com.key } ] }
 listeners:
   plain: { address: ":80", redirect: https }
