@@ -221,7 +221,7 @@ func accessLogFields(t *testing.T) string {
 		"listener":     "the listener that accepted the client",
 		"route":        "the route that matched",
 		"pool":         "the route's pool",
-		"key":          "the key, cut after 256 bytes",
+		"key":          "the key, cut after 256 bytes; [a hash](MONITORING.md#requests-in-the-access-log) if it may be a credential",
 		"node":         "the node of the last attempt",
 		"via":          "the balancer that relayed that attempt",
 		"why":          "why that node was chosen: " + names(roost.WhyNone, roost.WhyPanic) + ". `spill` is an overflow, and `panic` means that no node was healthy",
@@ -232,7 +232,7 @@ func accessLogFields(t *testing.T) string {
 		"fault":        "how the last attempt failed: " + names(roost.FaultRefused, roost.FaultRelay),
 		"method":       "the request's method",
 		"host":         "the request's host",
-		"target":       "the request's path and query, cut after 2,048 bytes",
+		"target":       "the request's path and query, cut after 2,048 bytes; values that may be credentials are hashed",
 		"proto":        "the client's HTTP version, or `TCP`",
 		"client":       "the client's address; behind a trusted proxy, the one that the proxy reports",
 		"client_port":  "the client's port, unless its address is from a forwarding header",
@@ -252,6 +252,9 @@ func accessLogFields(t *testing.T) string {
 		"closed_by":    "the side that ended a long connection: " + names(roost.ClosedByClient, roost.ClosedByRoost),
 		"end":          "when a long connection ended",
 		"trace_id":     "the W3C trace ID, if tracing is on and the request has one",
+		"request_id":   "the [request's ID](ROUTES.md#request-ids), if the listener or one of its routes uses `{request_id}`",
+		"user_agent":   "the `User-Agent` header, cut after 512 bytes",
+		"referer":      "the `Referer` header, cut after 512 bytes; query parameters that may be credentials are hashed",
 		"dropped":      "only in a line of its own, with `ts`: how many lines were lost because the log was too slow",
 	}
 	field := regexp.MustCompile(`[{,]"(\w+)":`)
