@@ -36,6 +36,9 @@ listeners:
     http2: true
     upgrades: [ websocket ]
     debug_header: false
+    request_headers: { X-Real-IP: "{client_ip}", X-Debug: "" } # sets; removes
+    response_headers: { X-Request-ID: "{request_id}" }
+    error_page: sorry.html
   inner: { address: "unix:/run/roost/web.sock" }
   edge: { address: ":8443", tls: true }
   shop: { address: ":8081", service: shop } # the service's program accepts connections directly
@@ -62,9 +65,17 @@ routes:
       path: "/r/{app}/{fn...}"
       methods: [ GET, POST ]
       headers: { X-Stage: live, X-Request-Id: } # exactly this value; any value
-    key: "{app}/{fn}"
-    on_missing_key: balance # balance, reject, client_ip
+      query: { debug: false } # absent
+    allow: [ 10.0.0.0/8, 192.0.2.7 ]
+    key: { from: "{app}/{fn}", decode: true, lower: false }
+    on_missing_key: balance # balance, reject, client_ip, set_cookie
     pool: fn
+    rewrite: "/invoke/{app}/{fn}"
+    request_headers: { X-Org: [ "{header:X-Org}", public ] } # the first value that is present
+    response_headers: { +Vary: X-Org } # appends
+  - { match: { path: [ /ping, "/(v1|v2)/ping" ] }, respond: { status: 200, text: pong } }
+  - { match: { path: /.well-known/matrix/server }, respond: { file: matrix.json } }
+  - { match: { path: /old/* }, redirect: { to: /new/*, status: 308 } }
   - name: sensors
     match: { listener: web, path: /mqtt }
     key:

@@ -9,7 +9,7 @@ listeners:
 routes:
   - name: rooms
     match: { path: "/rooms/{room}/ws" }
-    key: "{room}"
+    key: { from: "{room}", decode: true } # every spelling of a name gives the same key
     pool: realtime
 
   - name: tenants

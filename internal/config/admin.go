@@ -55,7 +55,7 @@ func (a *adminDraft) read(d *decoder, v value, cfg *roost.Config) {
 		setting{name: "metrics_listen", kind: "host:port, :port or [v6]:port, or off", def: off, read: func(v value) { a.readMetricsListen(d, v, conf) },
 			doc: "A second TCP address, for Prometheus and the kubelet. It serves only `/metrics`, `/healthz` and `/readyz`, in clear text and without a token, so anyone who can reach it can read the names of pools and nodes."},
 		choice(d, "show_keys", "auto", []string{"auto", "all", "none"}, []roost.ShowKeys{roost.ShowKeysAuto, roost.ShowKeysAll, roost.ShowKeysNone}, &conf.ShowKeys,
-			"Which of the busiest keys `roost top` and the web page show in full; the others appear as a short hash. `auto` hides keys from cookies and from `Authorization`, because they can be credentials. Write `none` if other keys are secret too, such as those from a query."),
+			"Which keys `roost top`, the web page and the access log show in full; the others appear as a short hash. Except with `all`, the log also hides query parameters and captures whose names suggest a credential. `auto` hides keys from cookies and from `Authorization`, because they can be credentials. Write `none` if other keys are secret too, such as those from a query."),
 	)
 	if d.collect == nil && a.parsed.text != "" {
 		conf.Address = a.parsed.text

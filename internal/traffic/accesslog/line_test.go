@@ -61,7 +61,7 @@ func records() []*roost.Record {
 func TestLinesAreAsInTheGoldenFile(t *testing.T) {
 	var got []byte
 	for _, r := range records() {
-		got = appendLine(got, r, "web")
+		got = appendLine(got, r, "web", Mask{})
 	}
 	got = appendDropped(got, time.Unix(0, start), 17)
 	const golden = "testdata/lines.golden"
@@ -90,7 +90,7 @@ func TestNoClientCanForgeAField(t *testing.T) {
 		Key, Host, Target, Client string
 		Status                    int
 	}
-	if err := json.Unmarshal(appendLine(nil, hostile, "web"), &got); err != nil {
+	if err := json.Unmarshal(appendLine(nil, hostile, "web", Mask{}), &got); err != nil {
 		t.Fatal(err)
 	}
 	if got.Status != 200 || got.Host != hostile.Host || got.Target != hostile.Target || got.Client != "fe80::1" ||
@@ -100,7 +100,7 @@ func TestNoClientCanForgeAField(t *testing.T) {
 }
 
 func TestAMoveNamesTheNewNode(t *testing.T) {
-	if line := string(appendLine(nil, &roost.Record{Moved: true, MovedTo: "b2"}, "")); !strings.HasSuffix(line, `,"moved":true,"moved_to":"b2"}`+"\n") {
+	if line := string(appendLine(nil, &roost.Record{Moved: true, MovedTo: "b2"}, "", Mask{})); !strings.HasSuffix(line, `,"moved":true,"moved_to":"b2"}`+"\n") {
 		t.Error(line)
 	}
 }
@@ -110,12 +110,13 @@ func TestLongestLineFitsMaxLine(t *testing.T) {
 	r := &roost.Record{
 		Start: math.MaxInt64, Route: &roost.Route{Name: bad}, Pool: roost.PoolID(bad), Key: []byte(bad), Node: roost.NodeID(bad),
 		Why: roost.WhySuccessor, Tries: math.MaxUint8, Proto: bad, Method: bad, Host: bad, Target: bad, Status: math.MaxUint16,
+		RequestID: roost.RequestID{Given: bad}, UserAgent: bad, Referer: bad,
 		Reason: bad, Cause: bad, Fault: roost.FaultClientFrames, Client: netip.MustParseAddr(strings.Repeat("ffff:", 7) + "ffff"),
 		BytesIn: math.MinInt64, BytesOut: math.MinInt64, Nanos: math.MaxInt64, NodeNanos: math.MaxInt64, Queued: math.MaxInt64, Wait: math.MaxInt64,
 		Spilled: true, Panic: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: roost.NodeID(bad), Via: roost.MemberID(bad),
 		TraceID: roost.TraceID{1}, ClientPort: math.MaxUint16, MoveCause: roost.MovedByKeyChange, ClosedBy: roost.ClosedByClient,
 	}
-	line := appendLine(nil, r, bad)
+	line := appendLine(nil, r, bad, Mask{})
 	if !json.Valid(line) {
 		t.Fatalf("not JSON: %s", line)
 	}

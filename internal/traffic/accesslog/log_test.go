@@ -123,12 +123,12 @@ func TestSingleLineIsFlushed(t *testing.T) {
 	run(t, l)
 	lines := bufio.NewReader(reader)
 	for range 3 {
-		l.Write(full(), "web")
+		l.Write(full(), "web", Mask{})
 		line, err := lines.ReadBytes('\n')
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := appendLine(nil, full(), "web"); !bytes.Equal(line, want) {
+		if want := appendLine(nil, full(), "web", Mask{}); !bytes.Equal(line, want) {
 			t.Fatalf("line %s, want %s", line, want)
 		}
 	}
@@ -143,7 +143,7 @@ func TestConcurrentLinesAreNotInterleaved(t *testing.T) {
 	for range writers {
 		all.Go(func() {
 			for range each {
-				l.Write(full(), "web")
+				l.Write(full(), "web", Mask{})
 			}
 		})
 	}
@@ -178,7 +178,7 @@ func TestBlockedLogDropsAndCountsLines(t *testing.T) {
 		if written > 2*bufferBytes/200 {
 			t.Fatal("the buffers have no limit")
 		}
-		l.Write(full(), "web")
+		l.Write(full(), "web", Mask{})
 	}
 	// Every buffer was filled before a line was dropped, the one in Run's hands excepted.
 	if least := bufferBytes / 2 / 420; written-1000 < least {
@@ -216,7 +216,7 @@ func TestBlockedLogDoesNotPreventShutdown(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error)
 			go func() { done <- l.Run(ctx) }()
-			l.Write(full(), "web")
+			l.Write(full(), "web", Mask{})
 			if busy {
 				<-time.After(time.Minute) // of the bubble's clock
 			}
@@ -245,7 +245,7 @@ func TestReplacingLogAccountsForEveryLine(t *testing.T) {
 	for range writers {
 		all.Go(func() {
 			for range each {
-				current.Load().Write(full(), "web")
+				current.Load().Write(full(), "web", Mask{})
 			}
 		})
 	}
@@ -267,7 +267,7 @@ func TestReplacingLogAccountsForEveryLine(t *testing.T) {
 		t.Errorf("%d lines written or counted as dropped, want %d", sum, writers*each)
 	}
 	before := logs[0].Dropped()
-	logs[0].Write(full(), "web")
+	logs[0].Write(full(), "web", Mask{})
 	if logs[0].Dropped() != before+1 {
 		t.Error("a line that came too late was not counted")
 	}
@@ -282,7 +282,7 @@ func TestReopenedLogContinuesInNewFile(t *testing.T) {
 	old := func(i int) string { return fmt.Sprint(path, ".", i) }
 	for i := range rotations {
 		for range i + 1 {
-			l.Write(full(), "web")
+			l.Write(full(), "web", Mask{})
 		}
 		if err := os.Rename(path, old(i)); err != nil {
 			t.Fatal(err)
@@ -290,7 +290,7 @@ func TestReopenedLogContinuesInNewFile(t *testing.T) {
 		l.Reopen()
 		j.wait(t, "access log reopened")
 	}
-	l.Write(full(), "web")
+	l.Write(full(), "web", Mask{})
 	stop()
 	for i := range rotations {
 		if got := read(t, old(i)); got.lines != i+1 {
@@ -316,7 +316,7 @@ func TestALogThatCannotBeReopenedStaysInTheOldFile(t *testing.T) {
 	}
 	l.Reopen()
 	j.wait(t, "no such file")
-	l.Write(full(), "web")
+	l.Write(full(), "web", Mask{})
 	stop()
 	if got := read(t, filepath.Join(dir, "old", "access.log")); got.lines != 1 {
 		t.Errorf("%d lines, want 1", got.lines)
@@ -336,7 +336,7 @@ func TestAFullDiskLosesLinesAndIsSurvived(t *testing.T) {
 	l := openLog(t, path, j)
 	stop := run(t, l)
 	for range 3 {
-		l.Write(full(), "web")
+		l.Write(full(), "web", Mask{})
 	}
 	j.wait(t, "no space left on device")
 	if err := errors.Join(os.Remove(path), os.Symlink(roomy, path)); err != nil {
@@ -344,7 +344,7 @@ func TestAFullDiskLosesLinesAndIsSurvived(t *testing.T) {
 	}
 	l.Reopen()
 	j.wait(t, "access log reopened")
-	l.Write(full(), "web")
+	l.Write(full(), "web", Mask{})
 	j.wait(t, "access log writes have recovered")
 	stop()
 	if got := read(t, roomy); got.lines+got.dropped != 4 || got.dropped != int(l.Dropped()) || got.lines == 0 {
@@ -370,15 +370,15 @@ func (w *narrow) Write(p []byte) (int, error) {
 
 func TestATornLineDoesNotSpoilTheNext(t *testing.T) {
 	l := openLog(t, os.DevNull, make(journal, 1000))
-	line := appendLine(nil, full(), "web")
+	line := appendLine(nil, full(), "web", Mask{})
 	out := &narrow{room: len(line) + 10}
 	l.out = out
 	for range 3 {
-		l.Write(full(), "web")
+		l.Write(full(), "web", Mask{})
 	}
 	l.flush()
 	out.room = 1 << 20
-	l.Write(full(), "web")
+	l.Write(full(), "web", Mask{})
 	l.flush()
 	var whole, torn int
 	for got := range bytes.Lines(out.Bytes()) {
@@ -399,7 +399,7 @@ func TestATornLineDoesNotSpoilTheNext(t *testing.T) {
 func TestDisabledLogCostsNothing(t *testing.T) {
 	for _, l := range []*Log{{}, openLog(t, "off", make(journal)), openLog(t, "", make(journal))} {
 		stop := run(t, l)
-		l.Write(full(), "web")
+		l.Write(full(), "web", Mask{})
 		stop()
 		if l.Dropped() != 0 {
 			t.Error("a line that nobody wants was counted")
@@ -419,7 +419,7 @@ func TestOpenErrorIncludesCause(t *testing.T) {
 func TestWritingALineAllocatesNothing(t *testing.T) {
 	l := openLog(t, os.DevNull, make(journal, 1000))
 	for i, r := range records() {
-		if n := testing.AllocsPerRun(100, func() { l.Write(r, "web") }); n != 0 {
+		if n := testing.AllocsPerRun(100, func() { l.Write(r, "web", Mask{}) }); n != 0 {
 			t.Errorf("record %d: %v allocations", i, n)
 		}
 	}
@@ -436,7 +436,7 @@ func BenchmarkWrite(b *testing.B) {
 			r := records()[r]
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				if l.Write(r, "web"); i%1000 == 0 {
+				if l.Write(r, "web", Mask{}); i%1000 == 0 {
 					l.flush()
 				}
 			}
@@ -454,7 +454,7 @@ func BenchmarkWriteParallel(b *testing.B) {
 	b.RunParallel(func(pb *testing.PB) {
 		r := full()
 		for i := 0; pb.Next(); i++ {
-			if l.Write(r, "web"); i%1000 == 0 && flushing.TryLock() {
+			if l.Write(r, "web", Mask{}); i%1000 == 0 && flushing.TryLock() {
 				l.flush()
 				flushing.Unlock()
 			}

@@ -16,7 +16,7 @@ const maxGivenID = 128
 // identify gives the request an ID. It keeps the X-Request-ID of a trusted proxy.
 func (x *Exchange) identify() {
 	id := &x.Record.RequestID
-	if x.flags.trusted {
+	if x.flags.trusted { // never set without a head
 		if given := fieldValue(x.head, x.text, "x-request-id"); isRequestID(given) {
 			id.Given = given
 			return

@@ -1,0 +1,93 @@
+package config
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+)
+
+func TestMistakesInRouteActionsAreExplained(t *testing.T) {
+	for text, want := range map[string]string{
+		`allow: []`:                                      "error: no network is given",
+		`match: { path: [] }`:                            "error: no path is given",
+		`match: { path: "/(a|)" }`:                       "error: an alternative cannot be empty",
+		`match: { path: "/v(1|2)" }`:                     "warning: this | is compared literally",
+		`respond: 404, pool: fn`:                         "error: pool has no effect",
+		`respond: 404, redirect: /`:                      "error: a route cannot have both",
+		`respond: ok`:                                    `error: "ok" is not a status`,
+		`respond: 301`:                                   "error: a response with status 301 needs a destination",
+		`respond: { status: 204, text: x }`:              "error: a response with status 204 has no body",
+		`respond: { file: absent.json }`:                 "error: the file cannot be read",
+		`redirect: https`:                                "https://{host}/*",
+		`match: { path: /a }, rewrite: /*`:               "error: * stands for the rest",
+		`on_missing_key: set_cookie`:                     "error: set_cookie needs a key that is a whole cookie",
+		`request_headers: { Content_Length: 1 }`:         "error: Content_Length cannot be changed",
+		`response_headers: { +Connection: close }`:       "error: Connection cannot be changed",
+		`request_headers: { Host: "" }`:                  "error: a request must have exactly one Host",
+		`request_headers: { A: "x\r\nB: y" }`:            "error: a header value cannot contain line breaks",
+		`request_headers: { X-A: a, x_a: b }`:            "appears twice",
+		`request_headers: { A: "{requestid}" }`:          "request_id",
+		`request_headers: { A: "{json:a}" }`:             "error: a header cannot use",
+		`request_headers: { A: $remote_addr }`:           `write "{client_ip}"`,
+		`request_headers: { A: "{jwt:sub}" }`:            "warning: the JWT is not verified",
+		`response_headers: { Vary: [ Accept, Origin ] }`: "warning: this value is never used",
+		`gzip: on`: "does not compress", `root: /srv`: "does not serve folders", `cache: on`: "does not cache",
+		`stripPrefix: /a`: "rewrite: /*", `backup: b`: "fallback: POOL", `balance: source`: "key: none",
+	} {
+		_, found := parse("roost.yaml", []byte(onePool+"routes: [ { "+text+" }, { match: { host: a } } ]"), testWorld(t))
+		var got string
+		for _, g := range found {
+			if g.Path != "routes[1]" {
+				got += string(g.Severity) + ": " + g.Message + "; " + g.Fix + "\n"
+			}
+		}
+		if !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestOnlyAllowAppliesToTCP(t *testing.T) {
+	for text, valid := range map[string]bool{"allow: 10.0.0.0/8": true, "respond: 403": false, "rewrite: /": false,
+		"request_headers: { A: b }": false, "match: { query: { a: b } }": false} {
+		cfg, found := parse("roost.yaml", []byte(onePool+"listeners: { db: { protocol: tcp } }\nroutes: [ { "+text+" } ]"), testWorld(t))
+		if (cfg != nil) != valid {
+			t.Errorf("%s: %+v", text, found)
+		}
+	}
+}
+
+func TestRoutesWithoutAPoolSurviveTheEffectiveConfiguration(t *testing.T) {
+	cfg, found := parse("roost.yaml", []byte(`
+listeners: { plain: { redirect: https, response_headers: { Server: , +A: [ "{query:a}", "1" ] } } }
+routes:
+  - { match: { headers: { A: false, B: "false" }, query: { c: false, d: } }, respond: { text: '{"a":1}' } }
+  - { redirect: "https://www.{host}/*" }
+  - { match: { listener: plain, path: [ /a, "/(b|c)" ] }, respond: 404 }
+`), testWorld(t))
+	if len(found) > 0 {
+		t.Fatalf("%+v", found)
+	}
+	first, f := cfg.Routes[0], cfg.Routes[0].Match.Fields
+	if first.Reply.Type != "application/json" || !f[0].Absent || f[1].Absent || f[1].Exact != "false" || cfg.Routes[2].Name != "respond-2" ||
+		!cfg.Listeners[0].Settings.Restricted {
+		t.Errorf("%s", cfg.Effective)
+	}
+	again, found := parse("roost.yaml", cfg.Effective, testWorld(t))
+	if again == nil || !reflect.DeepEqual(again.Listeners, cfg.Listeners) {
+		t.Errorf("%+v in:\n%s", found, cfg.Effective)
+	}
+}
+
+func TestCaptureAndQueryKeysForOneOwnerDrawAWarning(t *testing.T) {
+	for _, c := range []struct {
+		key, owner string
+		warnings   int
+	}{{`"{pad}"`, "available", 1}, {`"{pad}"`, "none", 0}, {`{ from: "{pad}", decode: true }`, "available", 0}} {
+		_, found := parse("roost.yaml", []byte(`routes: [ { match: { path: "/p/{pad}" }, key: `+c.key+` }, { key: "query:padId" } ]
+pools: { pads: { nodes: "a:1", owner: `+c.owner+` } }`), testWorld(t))
+		if len(found) != c.warnings || found.Failed() {
+			t.Errorf("%+v: %+v", c, found)
+		}
+	}
+}

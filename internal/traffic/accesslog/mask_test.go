@@ -1,0 +1,36 @@
+package accesslog
+
+import (
+	"encoding/json"
+	"fmt"
+	"testing"
+
+	"roost"
+	"roost/internal/traffic/route"
+)
+
+func TestCredentialsAreHashed(t *testing.T) {
+	hash := &roost.Hash{Algo: roost.SipHash13, Key: [16]byte{1}}
+	hidden := func(s string) string { return fmt.Sprintf("#%08x", uint64(hash.Sum([]byte(s)))>>32) } // as in roost top
+	token, _ := route.ParseToken("query:t")
+	key, _ := route.ParseKey("jwt:sub", route.Scope{Token: token})
+	r := full()
+	r.Route.Keys = []roost.KeyProgram{key}
+	route.AddPattern(&r.Route.Match, "/reset/{token}/*")
+	r.Key, r.Target, r.Referer = []byte("k"), "/reset/a/b?Access_%74oken=c&page=2&t=d&api_key=&sid", "https://h/?x=1&password=e"
+	masked := "/reset/" + hidden("a") + "/b?Access_%74oken=" + hidden("c") + "&page=2&t=" + hidden("d") + "&api_key=&sid"
+	type fields struct{ Key, Target, Referer string }
+	for show, want := range map[roost.ShowKeys]fields{
+		roost.ShowKeysAuto: {hidden("k"), masked, "https://h/?x=1&password=" + hidden("e")},
+		roost.ShowKeysAll:  {"k", r.Target, r.Referer},
+	} {
+		var got fields
+		mask, line := Mask{Show: show, Hash: hash}, make([]byte, 0, maxLine)
+		if err := json.Unmarshal(appendLine(line, r, "web", mask), &got); err != nil || got != want {
+			t.Errorf("got %+v, want %+v; error %v", got, want, err)
+		}
+		if n := testing.AllocsPerRun(10, func() { appendLine(line, r, "web", mask) }); n != 0 {
+			t.Errorf("%v allocations", n)
+		}
+	}
+}

@@ -1,0 +1,175 @@
+package proxy
+
+import (
+	"net/netip"
+	"regexp"
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/traffic/h1"
+	"roost/internal/traffic/route"
+)
+
+func (w *world) route() *roost.Route { return w.snap.Listeners[0].Routes[0] }
+
+// rules compiles alternating names and values.
+func (w *world) rules(pairs ...string) (all []roost.HeaderRule) {
+	for i := 0; i < len(pairs); i += 2 {
+		rule, err := route.ParseHeaderRule(pairs[i])
+		value, valueErr := route.ParseValue(pairs[i+1], route.Scope{})
+		if err != nil || valueErr != nil {
+			w.t.Fatal(err, valueErr)
+		}
+		if pairs[i+1] != "" {
+			rule.Values = []roost.Template{value}
+		}
+		all = append(all, rule)
+	}
+	return all
+}
+
+// reply returns the local reply to a request.
+func (w *world) reply(text string) string {
+	w.t.Helper()
+	parse(w.t, h1.Request, text, &w.req)
+	r, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon)
+	if ok {
+		w.t.Fatalf("%q was accepted", text)
+	}
+	return string(w.x.AppendReply(nil, r, noon))
+}
+
+func wantLines(t *testing.T, got string, want ...string) {
+	t.Helper()
+	for _, line := range want {
+		if absent, ok := strings.CutPrefix(line, "!"); strings.Contains(got, absent) == ok {
+			t.Errorf("want %q in:\n%s", line, got)
+		}
+	}
+}
+
+func TestRouteHeadersApplyAfterThoseOfTheListener(t *testing.T) {
+	w := newWorld(t)
+	w.set().Headers = roost.HeaderRules{Request: w.rules("A", "listener", "B", "listener", "X-Forwarded-Proto", "https"), Response: w.rules("Server", "", "C", "listener")}
+	w.route().Headers = roost.HeaderRules{Request: w.rules("A", "route", "+B", "route"), Response: w.rules("C", "")}
+	wantLines(t, w.request(lines("GET / HTTP/1.1", "Host: h", "Connection: A")),
+		"A: route\r\n", "!A: listener", "B: listener\r\n", "B: route\r\n", "X-Forwarded-Proto: https\r\n", "!X-Forwarded-Proto: http\r\n")
+	_, got := w.respond(lines("HTTP/1.1 200 OK", "Server: x", "C: node", "Content-Length: 0"))
+	wantLines(t, got, "!Server", "!C: ", "Content-Length: 0\r\n")
+	wantLines(t, string(w.x.AppendReply(nil, w.x.RejectLate(w.snap, &w.peer, noon), noon)), "C: listener\r\n")
+}
+
+func TestRequestIDIsKeptOnlyFromTrustedProxies(t *testing.T) {
+	for _, c := range []struct{ trust, given, want string }{
+		{"192.0.2.0/24", "abc-1", "abc-1"}, {"10.0.0.0/8", "abc-1", "[0-9a-f]{32}"},
+		{"192.0.2.0/24", "a b", "[0-9a-f]{32}"}, {"192.0.2.0/24", strings.Repeat("x", maxGivenID+1), "[0-9a-f]{32}"},
+	} {
+		w := newWorld(t)
+		w.set().Trust, w.set().RequestIDs = []netip.Prefix{netip.MustParsePrefix(c.trust)}, true
+		w.set().Headers.Request = w.rules("X-Request-ID", "{request_id}")
+		got := w.request(lines("GET / HTTP/1.1", "Host: h", "X-Request-Id: "+c.given))
+		id := string(w.x.Record.RequestID.AppendTo(nil))
+		if !regexp.MustCompile("^" + c.want + "$").MatchString(id) {
+			t.Errorf("%+v: got %q", c, id)
+		}
+		wantLines(t, got, "X-Request-ID: "+id+"\r\n", "!X-Request-Id")
+	}
+}
+
+func TestErrorPageIsEscapedAndOnlyForBrowsers(t *testing.T) {
+	w := newWorld(t)
+	w.set().Trust, w.set().RequestIDs = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}, true
+	w.set().ErrorPage = "p{color:red} {{status}} {code} {request_id} {host} {"
+	w.route().Allow = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	const page = "p{color:red} {403} address_forbidden &#60;b&#62;&#34; h {"
+	wantLines(t, w.reply(lines("GET / HTTP/1.1", "Host: h", "Accept: text/html", `X-Request-ID: <b>"`)), "text/html", "Content-Length: 57\r\n\r\n"+page)
+	wantLines(t, w.reply(lines("GET / HTTP/1.1", "Host: h", "Accept: */*")), "403 Forbidden", `{"error":{"code":"address_forbidden"`)
+}
+
+func TestRouteRepliesAreFramed(t *testing.T) {
+	w := newWorld(t)
+	w.snap.Pools = nil
+	w.route().Reply = &roost.Reply{Status: 503, Type: "text/plain", Body: "later"}
+	w.route().Headers.Response = w.rules("Content-Type", "text/x")
+	wantLines(t, w.reply(lines("GET / HTTP/1.1", "Host: h")), "!text/plain", "!Retry-After", "Content-Type: text/x\r\nContent-Length: 5\r\n\r\nlater")
+	wantLines(t, w.reply(lines("HEAD / HTTP/1.1", "Host: h")), "Content-Length: 5\r\n", "!later")
+	w.route().Reply = &roost.Reply{Status: 204}
+	wantLines(t, w.reply(lines("GET / HTTP/1.1", "Host: h")), "204 No Content", "!Content-Length")
+	if w.x.Record.Reason != "" {
+		t.Errorf("counted as the refusal %q", w.x.Record.Reason)
+	}
+}
+
+func TestCookieIsMadeOnceAndMakesTheResponsePrivate(t *testing.T) {
+	w := newWorld(t)
+	w.peer.TLS, w.snap.Listeners[0].Want = true, []string{"cookie"}
+	w.route().Keys, w.route().OnMissing = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromCookie, Name: "lb"}}}}, roost.MissingSetCookie
+	w.route().Headers.Response = w.rules("+Cache-Control", "public, s-maxage=9")
+	w.request(lines("GET / HTTP/1.1", "Host: h"))
+	key := string(w.x.Key.Bytes)
+	w.x.End(roost.StageConnect, roost.FaultRefused, nil, noon)
+	w.x.tried = roost.Tried{} // there is only one node
+	w.x.Choose(2, noon)
+	answer := lines("HTTP/1.1 200 OK", `Cache-Control: Public, max-age=60, private="a, b"`, "CDN-Cache-Control: max-age=60", "Set-Cookie: app=1", "Content-Length: 0")
+	_, got := w.respond(answer)
+	wantLines(t, got, "\r\nCache-Control: private, max-age=60\r\n", "!ublic", "!CDN", "Set-Cookie: app=1\r\n",
+		"Set-Cookie: lb="+key+"; Path=/; HttpOnly; SameSite=Lax; Secure\r\n")
+
+	w.request(lines("GET / HTTP/1.1", "Host: h", "Cookie: lb="+key))
+	if _, got = w.respond(answer); string(w.x.Key.Bytes) != key || len(key) != 32 {
+		t.Errorf("the keys are %q and %q", key, w.x.Key.Bytes)
+	}
+	wantLines(t, got, "!lb=", "Public")
+}
+
+func TestTunnelKeepsTheFieldsForTheLog(t *testing.T) {
+	w := newWorld(t)
+	w.set().Logged, w.set().RequestIDs = true, true
+	w.request(lines("GET /ws HTTP/1.1", "Host: h", "Connection: upgrade", "Upgrade: websocket", "User-Agent: app/1"))
+	id := string(w.x.Record.RequestID.AppendTo(nil))
+	w.respond(lines("HTTP/1.1 101 Switching", "Connection: upgrade", "Upgrade: websocket"))
+	var tunnel Tunnel
+	var r roost.Record
+	w.x.StartTunnel(&tunnel)
+	if tunnel.Finish(&r, 0, 0, noon); r.Target != "/ws" || r.UserAgent != "app/1" || r.Referer != "" || r.RequestID.Given != id {
+		t.Errorf("%+v", r)
+	}
+}
+
+// changingWorld has a rewrite, three headers and a request ID.
+func changingWorld(t testing.TB) *world {
+	w := newWorld(t)
+	var err error
+	w.route().Rewrite, err = route.ParseRewrite("/v2/*", &w.route().Match)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.set().RequestIDs = true
+	w.set().Headers = roost.HeaderRules{Request: w.rules("X-Real-IP", "{client_ip}", "X-Request-ID", "{request_id}"),
+		Response: w.rules("Strict-Transport-Security", "max-age=31536000")}
+	parse(t, h1.Request, aRequest, &w.req)
+	parse(t, h1.Response, anAnswer, &w.res)
+	return w
+}
+
+func TestChangingARequestAllocatesNothing(t *testing.T) {
+	w, buf := changingWorld(t), make([]byte, 0, 8192)
+	w.set().Logged, w.set().Restricted = true, true
+	w.route().Keys, w.route().OnMissing = []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromCookie, Name: "lb"}}}}, roost.MissingSetCookie
+	closed := &roost.Route{Reply: &roost.Reply{Status: 403}}
+	route.AddPattern(&closed.Match, "/(admin|metrics)/*")
+	w.snap.Listeners[0].Routes = []*roost.Route{closed, w.route()}
+	if n := testing.AllocsPerRun(200, func() { w.keepAlive(aRequest, anAnswer, buf) }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+// Compare with BenchmarkKeepAliveExchange.
+func BenchmarkChangedExchange(b *testing.B) {
+	w, buf := changingWorld(b), make([]byte, 0, 4096)
+	b.ReportAllocs()
+	for b.Loop() {
+		w.keepAlive(aRequest, anAnswer, buf)
+	}
+}

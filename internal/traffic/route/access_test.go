@@ -1,0 +1,175 @@
+package route
+
+import (
+	"net/netip"
+	"net/url"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"roost"
+)
+
+// routeFor returns a route that is named after its patterns.
+func routeFor(t testing.TB, patterns ...string) *roost.Route {
+	t.Helper()
+	rt := &roost.Route{Name: strings.Join(patterns, " ")}
+	for _, p := range patterns {
+		if err := AddPattern(&rt.Match, p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return rt
+}
+
+func restricted(rt *roost.Route) *roost.Route {
+	rt.Allow = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	return rt
+}
+
+func listenerWith(routes ...*roost.Route) *roost.ListenerView {
+	return &roost.ListenerView{Routes: append(routes, &roost.Route{Name: "last"}), Settings: roost.ListenerSettings{Restricted: true}}
+}
+
+func TestRestrictedRouteMatchesOtherSpellings(t *testing.T) {
+	for _, c := range []struct{ pattern, refused, open string }{
+		{"/admin/*", `/admin /admin/x /x/../admin/x /admin/./x //admin/x /admin%2Fx /admin%2fx /ADMIN/x /admin;a/x /;a/admin /%61dmin /admin\x
+			/admin%5Cx /admin%252Fx /admin./x /admin%20/x /admin%09 /admin%00.png /admin%3Fx /x/..;/admin /x/%2e%2e/admin /x/%252e%252e/admin /admin/../x`,
+			`/ /administrator /admin%20guide /x/admin //x/admin /x%2Fy/admin /x/../y /admin.json`},
+		{"/metrics", `/metrics/ //metrics// /Metrics /metrics;x /metrics/. /metrics/x/..`, `/metrics/x /metrics2`},
+		{"/api/(v1|v2)/keys", `/api/V2/keys /api//v1%2Fkeys`, `/api/v3/keys /api/v1/x/keys /api/v1`},
+		{"/t/{tenant}/admin/*", `/t/a/ADMIN /t/a%2Fb/Admin /t/a%2Fadmin /t//admin /t/a;x/admin;y`, `/t/a/b/admin /t/admin /t/a%2Fb/c`},
+		{"/a%2Fb/c:d", `/a/b/c%3Ad`, `/a/c:d`},
+	} {
+		lv := listenerWith(restricted(routeFor(t, c.pattern)))
+		for want, targets := range map[string]string{c.pattern: c.refused, "last": c.open} {
+			for target := range strings.FieldsSeq(targets) {
+				if got := Match(lv, request("GET", "h", target, nil)).Name; got != want {
+					t.Errorf("%s: %s matches %s, want %s", c.pattern, target, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestAllowedClientsMatchOnlyThePatternItself(t *testing.T) {
+	lv, r := listenerWith(restricted(routeFor(t, "/admin/*"))), request("GET", "h", "/ADMIN/x", nil)
+	r.Client = netip.MustParseAddr("::ffff:10.1.2.3")
+	if got := Match(lv, r).Name; got != "last" {
+		t.Errorf("matches %s", got)
+	}
+	if Allows(lv.Routes[0], netip.Addr{}) {
+		t.Error("a client without an address is allowed")
+	}
+}
+
+func TestEarlierRouteIsNoWayAroundARestriction(t *testing.T) {
+	closed := routeFor(t, "/rooms/*")
+	closed.Reply = &roost.Reply{Status: 404}
+	lv := listenerWith(routeFor(t, "/admin/public/*"), routeFor(t, "/{page}"), routeFor(t, "/rooms/{alias}"), restricted(routeFor(t, "/admin/*")), closed)
+	for target, want := range map[string]string{
+		"/admin/public/a%2Fb": "/admin/public/*", "/admin/public/%252e%252e/x": "/admin/*", "/admin/public/..%2Fx": "/admin/*",
+		"/admin%2Fx": "/admin/*", "/about%2Fus": "/{page}", "/rooms/%23a%2Fb": "/rooms/{alias}", "/ROOMS/a/b": "/rooms/*",
+	} {
+		if got := Match(lv, request("GET", "h", target, nil)).Name; got != want {
+			t.Errorf("%s matches %s, want %s", target, got, want)
+		}
+	}
+}
+
+// A model of a node applies any of the usual transformations, in any order.
+func TestNoReadingOfAPathGetsAroundARestriction(t *testing.T) {
+	params := regexp.MustCompile(`;[^/]*`)
+	readings := []func(string) string{
+		func(p string) string { decoded, _ := url.PathUnescape(p); return decoded },
+		func(p string) string { return strings.ReplaceAll(p, `\`, "/") },
+		func(p string) string { return params.ReplaceAllString(p, "") },
+		func(p string) string { return strings.ReplaceAll(p, "//", "/") },
+		func(p string) string { before, _, _ := strings.Cut(p, "?"); return before },
+		strings.ToLower,
+		path.Clean,
+	}
+	pieces := []string{"/", "/", "/", "/a", "/b", "/x", "/A", "a", "b", "/..", "/.", "%2F", "%252F", `\`, "%5C", ";", ";p", "%3B", "%3F", "%2e", "%252e"}
+	rapid.Check(t, func(t *rapid.T) {
+		rt := restricted(&roost.Route{})
+		AddPattern(&rt.Match, rapid.SampledFrom([]string{"/a/*", "/a", "/a/b", "/a/{x}/b/*", "/{x}/a", "/(a|b)/x"}).Draw(t, "pattern"))
+		for range 50 {
+			target := "/" + strings.Join(rapid.SliceOfN(rapid.SampledFrom(pieces), 0, 6).Draw(t, "target"), "")
+			seen := target
+			for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(readings)-1), 0, 6).Draw(t, "readings") {
+				seen = readings[i](seen)
+			}
+			_, reaches := matchesPath(rt.Match.Path, seen, new([roost.MaxCaptures]string))
+			if reaches && Match(listenerWith(rt), request("GET", "h", target, nil)) != rt {
+				t.Fatalf("%s is not refused, but a node may read it as %s", target, seen)
+			}
+		}
+	})
+}
+
+func TestOnlyRoutesThatNameTheListenerPrecedeItsRedirect(t *testing.T) {
+	named := routeFor(t, "/.well-known/*", "/admin/*")
+	named.NamesListener = true
+	lv := listenerWith(&roost.Route{Name: "all"}, restricted(routeFor(t, "/admin/*")), named)
+	for target, want := range map[string]*roost.Route{"/.well-known/x": named, "/x": nil, "/admin/x": nil} {
+		if got := MatchBeforeRedirect(lv, request("GET", "h", target, nil)); got != want {
+			t.Errorf("%s: got %+v", target, got)
+		}
+	}
+}
+
+func TestPathListsChoicesAndQueryConditions(t *testing.T) {
+	rt := routeFor(t, "/(r0|v3)/{user}/{room}", "/x/{room}")
+	rt.Match.Query = []roost.FieldMatch{{Name: "since", Absent: true}, {Name: "a b", Exact: "c d"}, {Name: "any"}}
+	const query = "?a+b=c%20d&any"
+	for target, want := range map[string]string{
+		"/r0/u/r" + query: "u r", "/v3/u/r" + query: "u r", "/x/r" + query: " r",
+		"/v1/u/r" + query: "none", "/r0|v3/u/r" + query: "none", "/x/r" + query + "&since=": "none", "/x/r?any": "none", "/x/r?a+b=c&any": "none",
+	} {
+		r, got := request("GET", "h", target, nil), "none"
+		if Match(listenerWith(rt), r) == rt {
+			got = r.Captures[0] + " " + r.Captures[1]
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", target, got, want)
+		}
+	}
+	for _, c := range []struct {
+		a, b string
+		want bool
+	}{{"/(a|b)/*", "/a/x /b", true}, {"/a /b", "/b", true}, {"/(a|b)", "/(b|c)", false}, {"/a", "/a /b", false}, {"/{x}", "/(a|b)", true}} {
+		order := NewOrder([]*roost.Route{routeFor(t, strings.Fields(c.a)...), routeFor(t, strings.Fields(c.b)...)})
+		got := false
+		for range order.Before(1, "") {
+			got = true
+		}
+		if got != c.want {
+			t.Errorf("%s covers %s: %v", c.a, c.b, got)
+		}
+	}
+}
+
+func TestDecodeAndLowerGiveOneKeyForEverySpelling(t *testing.T) {
+	rt, _ := compile(t, roost.Match{Text: "/p/{pad...}"}, "query:pad", "{pad}")
+	for i := range rt.Keys {
+		rt.Keys[i].Decode, rt.Keys[i].Lower = true, true
+	}
+	for want, targets := range map[string]string{
+		"größe ä": "/p/Gr%C3%B6%C3%9Fe%20%C3%84 /p/gr%c3%b6%c3%9fe%20%c3%a4 /p/?pad=GR%C3%96%C3%9FE+%C3%A4",
+		"a+b":     "/p/a+b /p/a%2Bb /p/?pad=a%2Bb",
+		"100%41":  "/p/100%2541 /p/?pad=100%2541",
+		"5%":      "/p/5% /p/5%25 /p/?pad=5%",
+		"\xffk":   "/p/%FF%E2%84%AA",
+	} {
+		for target := range strings.FieldsSeq(targets) {
+			r := request("GET", "h", target, nil)
+			Match(listenerWith(rt), r)
+			if key, _ := Extract(rt, r, nil, 0); string(key) != want {
+				t.Errorf("%s: got %q, want %q", target, key, want)
+			}
+		}
+	}
+}
