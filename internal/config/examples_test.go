@@ -91,7 +91,7 @@ func TestEveryExampleLoads(t *testing.T) {
 				t.Errorf("%s: listener %s has no routes", filepath.Base(name), l.Name)
 			}
 			for _, r := range l.Routes {
-				if cfg.Pools[r.Pool].ID != r.PoolID {
+				if r.Reply == nil && cfg.Pools[r.Pool].ID != r.PoolID {
 					t.Errorf("%s: listener %d: route %s leads to pool %d, which is not %s", filepath.Base(name), i, r.Name, r.Pool, r.PoolID)
 				}
 			}

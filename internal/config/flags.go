@@ -25,7 +25,7 @@ type Flags struct {
 	Homes     int      // --homes
 	HomesSet  bool     // --homes was given, so 0 is an error, not the default
 	Key       string   // --key: as in a file
-	OnMissing string   // --on-missing-key: balance, reject or client_ip
+	OnMissing string   // --on-missing-key: balance, reject, client_ip or set_cookie
 	Health    string   // --health: a path, tcp, mqtt or none
 	Protocol  string   // --protocol: auto, http1 or h2c
 	TLSCert   string   // --tls-cert and --tls-key: apply to all listeners
