@@ -44,9 +44,9 @@ func renderText(name string, cfg *roost.Config) (*render.Output, error) {
 	case i >= 0:
 		return render.File(&cfg.Render[i], cfg, deploy.Inspect(cfg, &cfg.Render[i]))
 	case name == roost.Nginx:
-		return render.Nginx(cfg, deploy.Inspect(cfg, &roost.Render{Name: name})), nil
+		return render.Nginx(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}))
 	case name == roost.HAProxy:
-		return render.HAProxy(cfg, deploy.Inspect(cfg, &roost.Render{Name: name})), nil
+		return render.HAProxy(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}))
 	}
 	return nil, fmt.Errorf("the configuration has no %q under render", name)
 }

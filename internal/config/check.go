@@ -50,6 +50,10 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 		s.Logged, s.ShowKeys = cfg.Log.Access != "" && cfg.Log.Access != off, cfg.Admin.ShowKeys
 		deriveFromRoutes(&cfg.Listeners[i])
 	}
+	d.checkRenderedRules(f, cfg)
+	if d.found.Failed() {
+		return nil, d.found.sorted()
+	}
 	return cfg, d.found.sorted()
 }
 

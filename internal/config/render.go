@@ -174,6 +174,25 @@ func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 	}
 }
 
+// checkRenderedRules rejects rules that the file for another program could not enforce. It needs the
+// complete configuration.
+func (d *decoder) checkRenderedRules(f *configDraft, cfg *roost.Config) {
+	if len(f.renders) == 0 || !render.HasMandatoryRules(cfg) {
+		return
+	}
+	for _, r := range f.renders {
+		_, err := render.File(&r.conf, cfg, render.Machine{})
+		broken, _ := errors.AsType[render.RuleErrors](err) // other errors may depend on the nodes
+		for _, e := range broken {
+			at := r.at
+			if i := slices.IndexFunc(f.routes, func(rt *routeDraft) bool { return rt.rt.Name == e.Route }); i >= 0 {
+				at = f.routes[i].at
+			}
+			d.fail(at, CodeConflict, fmt.Sprintf("change the rule, or name only other listeners in render.%s.listeners", r.conf.Name), "for %s, %v", r.conf.Name, e)
+		}
+	}
+}
+
 func (r *renderDraft) findListeners(d *decoder, all []*listenerDraft) (found []*listenerDraft) {
 	var known []string
 	for _, l := range all {

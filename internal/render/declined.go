@@ -7,6 +7,27 @@ import (
 	"roost"
 )
 
+// Reasons why a route cannot be rendered.
+const (
+	onlyHostAndPath = "nginx matches routes only by host and path"
+	unusualPath     = "its path has unusual characters, or is too long"
+	unusualHost     = "one of its hosts is an IPv6 address, or has unusual characters"
+)
+
+// declinedRedirect is the format of the note for a redirect that is not a simpleTarget.
+const declinedRedirect = "route %s: its redirect cannot be rendered, so its requests get a 503: " + complexTarget
+
+// declineBody adds a note for a reply whose body cannot be rendered, and returns the status to send
+// without it.
+func declineBody(w *writer, indent string, r *roost.Route) (status uint16) {
+	status = r.Reply.Status
+	if status < 400 {
+		status = 503
+	}
+	w.note(indent, "route %s: its body is binary or too long to be rendered, so its requests get a %d without it", r.Name, status)
+	return status
+}
+
 // noteIgnoredListenerSettings adds a note for each non-default listener setting that is rendered
 // for neither nginx nor HAProxy.
 func noteIgnoredListenerSettings(w *writer, l *roost.Listener, indent string) {
@@ -19,6 +40,7 @@ func noteIgnoredListenerSettings(w *writer, l *roost.Listener, indent string) {
 		{"via", s.Via != ""},
 		{"http2: only", s.HTTP2Only},
 		{"debug_header", s.DebugHeader},
+		{"error_page", s.ErrorPage != ""},
 		{"tcp_keepalive", s.KeepAlive != 0},
 		{"limits.tls_record", s.MaxRecord != 0},
 		{"tls.ciphers", l.TLS != nil && len(l.TLS.Ciphers) > 0},
@@ -28,6 +50,9 @@ func noteIgnoredListenerSettings(w *writer, l *roost.Listener, indent string) {
 		if setting.set {
 			w.note(indent, "listener %s: %s is not applied", l.Name, setting.name)
 		}
+	}
+	if len(s.Trust) > 0 && valuesUse(l, roost.FromRequestID) {
+		w.note(indent, "listener %s: request_id is always a new ID, even if a trusted proxy sent one", l.Name)
 	}
 }
 

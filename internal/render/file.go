@@ -17,7 +17,7 @@ import (
 const MarkHost = "roost.invalid"
 
 // markPlaceholder is the placeholder for the mark until it is computed. No rendered value can
-// contain its angle brackets.
+// contain it: names have no angle brackets, and texts are escaped.
 const markPlaceholder = "<mark>"
 
 // File renders the file that Roost keeps up to date for the program r.
@@ -28,11 +28,17 @@ func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
 	case r.TemplateFile != "":
 		return fromTemplate(r, &own, m)
 	case r.Name == roost.Nginx:
-		out := writeNginx(&own, m, true)
+		out, err := writeNginx(&own, m, true)
+		if err != nil {
+			return nil, err
+		}
 		out.setMark(out.Text)
 		return out, nil
 	}
-	out, frame := writeHAProxy(&own, m, true)
+	out, frame, err := writeHAProxy(&own, m, true)
+	if err != nil {
+		return nil, err
+	}
 	if r.Socket == "" {
 		frame = out.Text
 	}

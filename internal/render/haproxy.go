@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"roost"
+	"roost/internal/traffic/route"
 )
 
 // HAProxy renders a configuration file for HAProxy 2.6 and later. It can be loaded alongside other
@@ -17,16 +18,16 @@ import (
 // Each listener becomes a frontend, and each pool a backend. A frontend's rules find the first
 // matching route, as Roost does, store its number and key in variables, and then select the
 // backend.
-func HAProxy(cfg *roost.Config, m Machine) *Output {
-	out, _ := writeHAProxy(cfg, m, false)
-	return out
+func HAProxy(cfg *roost.Config, m Machine) (*Output, error) {
+	out, _, err := writeHAProxy(cfg, m, false)
+	return out, err
 }
 
 // writeHAProxy renders the file. It also returns the frame: the part of the configuration that the
 // runtime API cannot change.
-func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame []byte) {
+func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame []byte, err error) {
 	out = &Output{Backends: map[string][]Server{}}
-	cfg = splitPorts(cfg)
+	cfg = splitPaths(splitPorts(cfg))
 	h := &haproxy{out: out, marked: marked, machine: m, writer: writer{notes: &out.Notes}, cfg: cfg, names: poolNames(cfg)}
 	h.line("# Made by roost render haproxy. The next render overwrites this file.")
 	h.line("defaults roost\n\tmode http\n\toption redispatch\n\ttimeout connect 2s\n\ttimeout client 30s\n\ttimeout server 60s\n\ttimeout tunnel 24d\n\toption tcpka")
@@ -40,13 +41,16 @@ func writeHAProxy(cfg *roost.Config, m Machine, marked bool) (out *Output, frame
 	for _, i := range byName(cfg.Pools, func(p *roost.Pool) string { return string(p.ID) }) {
 		h.backend(i)
 	}
+	if len(h.broken) > 0 {
+		return nil, nil, h.broken
+	}
 	out.Text = h.Bytes()
 	for line := range bytes.Lines(out.Text) {
 		if !bytes.HasPrefix(line, []byte("\tserver ")) {
 			frame = append(frame, line...)
 		}
 	}
-	return out, append(frame, h.fixed.Bytes()...)
+	return out, append(frame, h.fixed.Bytes()...), nil
 }
 
 type haproxy struct {
@@ -57,6 +61,9 @@ type haproxy struct {
 	marked  bool
 	machine Machine
 	fixed   writer // server properties that belong to the frame
+	broken  RuleErrors
+
+	allowLists map[string]string // ACLs of the current frontend, by their networks
 }
 
 func (h *haproxy) frontend(name string, l *roost.Listener) {
@@ -96,14 +103,57 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 	if h.marked && h.out.addListener(l) {
 		h.line("\thttp-request return status 200 content-type text/plain string %s if { req.hdr(host) -m str %s }", markPlaceholder, MarkHost)
 	}
+	h.saveFacts(l)
 	h.forwarding(l)
-	for i, r := range l.Routes {
-		h.route(i+1, r)
+	h.routes(l)
+}
+
+// routes writes the rules that select a route, apply it, and select its backend.
+func (h *haproxy) routes(l *roost.Listener) {
+	before := h.broken
+	h.allowLists = map[string]string{}
+	restricted := slices.ContainsFunc(l.Routes, route.Restricts)
+	matches := make([]haproxyMatch, len(l.Routes))
+	for i := range matches {
+		matches[i] = h.match(l, i+1, restricted)
 	}
-	h.line("\thttp-request return status 404 if !{ var(txn.roost_route) -m found }")
+	if restricted { // the guards need all ACLs
+		for i := range matches {
+			h.WriteString(matches[i].acls)
+			matches[i].acls = ""
+		}
+		h.rejectAmbiguous()
+		h.guards(l, matches)
+	}
 	for i, r := range l.Routes {
-		if int(r.Pool) < len(h.names) {
-			h.line("\tuse_backend %s if { var(txn.roost_route) -m int %d }", h.names[r.Pool], i+1)
+		m := &matches[i]
+		h.WriteString(m.acls)
+		if m.ok {
+			h.line("\thttp-request set-var(txn.roost_route) int(%d) if%s", i+1, unrouted+m.scheme+m.host+m.path+m.rest)
+			h.answer(l, i+1, r)
+			h.key(i+1, r)
+		}
+	}
+	if hasRoutesBeforeRedirect(l) {
+		h.line("\t%s if%s%s", haproxyRedirect(l), unrouted, isClear)
+	}
+	h.line("\thttp-request return status 404 if%s", unrouted)
+	if redirectsAll(l) {
+		h.broken = before // no request reaches the routes
+	}
+	h.headers(l, nil, "")
+	for i, r := range l.Routes {
+		if !matches[i].ok || redirectsAll(l) {
+			continue
+		}
+		if r.Rewrite != nil {
+			h.rewrite(i+1, r)
+		}
+		h.headers(l, r, " if"+routedTo(i+1))
+	}
+	for i, r := range l.Routes {
+		if r.Reply == nil && int(r.Pool) < len(h.names) {
+			h.line("\tuse_backend %s if%s", h.names[r.Pool], routedTo(i+1))
 		}
 	}
 }
@@ -132,17 +182,33 @@ func (h *haproxy) forwarding(l *roost.Listener) {
 	h.line("\thttp-request set-src var(txn.roost_client) if { var(txn.roost_client) -m found }")
 }
 
-// redirect writes the rules that redirect a listener's clients to HTTPS.
+// redirect writes the rules that redirect a listener's clients to HTTPS. If routes come before the
+// redirect, it only prepares it.
 func (h *haproxy) redirect(l *roost.Listener) {
+	const saveHost = "\thttp-request set-var(txn.roost_host) req.hdr(host),regsub(:[0-9]*$,)"
+	if hasRoutesBeforeRedirect(l) {
+		h.line(saveHost)
+		h.line("\thttp-request set-header X-Forwarded-Proto %%[var(txn.roost_scheme)]")
+		return
+	}
 	unless := ""
 	if len(l.Settings.Trust) > 0 {
-		h.line("\tacl by_https req.fhdr(x-forwarded-proto) -i -m reg %s", protoIsHTTPS)
-		h.line("\tacl by_https req.fhdr(forwarded) -i -m reg %s", forwardedIsHTTPS)
+		h.httpsACL("by_https")
 		unless = " unless trusted by_https"
 	}
-	h.line("\thttp-request set-var(txn.roost_host) req.hdr(host),regsub(:[0-9]*$,)")
-	h.line("\thttp-request redirect code 308 location https://%%[var(txn.roost_host)]%s%%[pathq]%s", redirectPort(l), unless)
+	h.line(saveHost)
+	h.line("\t%s%s", haproxyRedirect(l), unless)
 	h.line("\thttp-request set-header X-Forwarded-Proto https")
+}
+
+func haproxyRedirect(l *roost.Listener) string {
+	return "http-request redirect code 308 location https://%[var(txn.roost_host)]" + redirectPort(l) + "%[pathq]"
+}
+
+// httpsACL defines an ACL for requests whose forwarding headers specify HTTPS.
+func (h *haproxy) httpsACL(name string) {
+	h.line("\tacl %s req.fhdr(x-forwarded-proto) -i -m reg %s", name, protoIsHTTPS)
+	h.line("\tacl %s req.fhdr(forwarded) -i -m reg %s", name, forwardedIsHTTPS)
 }
 
 // bind returns a listener's bind addresses and their common options, or the reason why the listener
@@ -207,62 +273,15 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 	return addresses, text, ""
 }
 
-// route writes the rules that match a route and extract its key.
-func (h *haproxy) route(number int, r *roost.Route) {
-	expr, ok := pathRegexp(&r.Match, func(_ int, what string) string { return what })
-	for _, m := range r.Match.Methods {
-		ok = ok && isPlain(m, "-")
-	}
-	for _, f := range r.Match.Fields {
-		ok = ok && isPlain(f.Name, "-_") && (f.Exact == "" || isPlain(f.Exact, "/._:=@-"))
-	}
-	if !ok {
-		h.note("\t", "route %s is left out: its match cannot be rendered", r.Name)
+// key writes the rules that extract a route's key.
+func (h *haproxy) key(number int, r *roost.Route) {
+	if r.Reply != nil {
 		return
 	}
-	h.comment("\t", "route %s", r.Name)
-	conditions := " !{ var(txn.roost_route) -m found }"
-	if r.Match.HostCount() > 0 {
-		hosts := 0
-		for i := range r.Match.HostCount() {
-			host := strings.ToLower(r.Match.HostAt(i))
-			switch {
-			case !isHost(host):
-				h.note("\t", "route %s: its host %s cannot be rendered", r.Name, host)
-				continue
-			case host[0] == '*':
-				h.line("\tacl host_%d req.hdr(host),field(1,:),lower -m end -- %s", number, host[1:])
-			default:
-				h.line("\tacl host_%d req.hdr(host),field(1,:),lower -m str -- %s", number, host)
-			}
-			hosts++
-		}
-		if hosts == 0 {
-			return
-		}
-		conditions += fmt.Sprintf(" host_%d", number)
-	}
-	if expr != "" {
-		conditions += " { path,url_dec -m reg -- " + expr + " }"
-	}
-	if len(r.Match.Methods) > 0 {
-		for _, m := range r.Match.Methods {
-			h.line("\tacl method_%d method -- %s", number, m)
-			if m == "GET" {
-				h.line("\tacl method_%d method HEAD", number)
-			}
-		}
-		conditions += fmt.Sprintf(" method_%d", number)
-	}
-	for _, f := range r.Match.Fields {
-		if f.Exact == "" {
-			conditions += " { req.fhdr(" + f.Name + ") -m found }"
-		} else {
-			conditions += " { req.fhdr(" + f.Name + ") -m str -- " + f.Exact + " }"
-		}
-	}
-	h.line("\thttp-request set-var(txn.roost_route) int(%d) if%s", number, conditions)
-	keys, reject := keysOf(&h.writer, r, "\t", func(op *roost.KeyOp) (string, bool) { return haproxyKeyPart(op, r) })
+	keys, reject := keysOf(&h.writer, r, "\t", func(p *roost.KeyProgram, op *roost.KeyOp) (string, bool) {
+		text, ok := haproxyKeyPart(op, r)
+		return h.converted(text, r, p, op), ok
+	})
 	found := fmt.Sprintf("{ var(txn.roost_route) -m int %d }", number)
 	keyless := found + " !{ var(txn.roost_key) -m found }"
 	for i, key := range keys {
@@ -279,6 +298,31 @@ func (h *haproxy) route(number int, r *roost.Route) {
 	if reject {
 		h.line("\thttp-request return status 400 if %s", keyless)
 	}
+}
+
+// converted applies a key's decode and lower to the text of one of its parts.
+func (h *haproxy) converted(text string, r *roost.Route, p *roost.KeyProgram, op *roost.KeyOp) string {
+	if op.From == roost.FromLiteral {
+		if p.Lower {
+			return strings.ToLower(text)
+		}
+		return text
+	}
+	// Roost always decodes a query. That matters here only if another key of the pool is decoded.
+	decodes := func(other *roost.Route) bool {
+		return usesPool(other, int(r.Pool)) && slices.ContainsFunc(other.Keys, func(k roost.KeyProgram) bool { return k.Decode })
+	}
+	text = strings.TrimSuffix(text, "]")
+	switch {
+	case op.From == roost.FromQuery && slices.ContainsFunc(h.cfg.Routes, decodes):
+		text += ",url_dec(1)"
+	case p.Decode:
+		text += ",url_dec"
+	}
+	if p.Lower {
+		text += ",lower"
+	}
+	return text + "]"
 }
 
 // haproxyKeyPart returns one part of a key in HAProxy's format string syntax.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/traffic/route"
 )
 
 // Nginx renders a file for nginx's http context, such as one in conf.d.
@@ -18,14 +19,15 @@ import (
 // locations, which nginx also tries in order.
 //
 // nginx also selects certificates by server block, not by the names in them.
-func Nginx(cfg *roost.Config, m Machine) *Output {
+func Nginx(cfg *roost.Config, m Machine) (*Output, error) {
 	return writeNginx(cfg, m, false)
 }
 
-func writeNginx(cfg *roost.Config, m Machine, marked bool) *Output {
+func writeNginx(cfg *roost.Config, m Machine, marked bool) (*Output, error) {
 	out := &Output{}
-	cfg = splitPorts(cfg)
-	n := &nginx{out: out, marked: marked, cfg: cfg, machine: m, names: poolNames(cfg), omitReasons: make([]string, len(cfg.Pools)), segments: map[int]bool{}}
+	cfg = splitPaths(splitPorts(cfg))
+	n := &nginx{out: out, marked: marked, cfg: cfg, machine: m, names: poolNames(cfg), omitReasons: make([]string, len(cfg.Pools)),
+		segments: map[int]bool{}, allowLists: map[string]string{}}
 	for _, w := range []*writer{&n.head, &n.upstreams, &n.servers} {
 		w.notes = &out.Notes
 	}
@@ -36,13 +38,20 @@ func writeNginx(cfg *roost.Config, m Machine, marked bool) *Output {
 	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
 		n.listener(&cfg.Listeners[i])
 	}
+	if len(n.broken) > 0 {
+		return nil, n.broken
+	}
+	if n.escapes {
+		n.head.line(`geo $roost_dollar { default "$"; }`)
+		n.head.line(`geo $roost_less { default "<"; }`)
+	}
 	n.head.line("map $http_upgrade $roost_connection { default upgrade; \"\" \"\"; }")
 	n.head.line("map \"\" $roost_key { default \"\"; }")
 	for _, i := range slices.Sorted(maps.Keys(n.segments)) {
 		n.head.line("map $uri %s { default \"\"; %s $1; }", segmentVar(i), segmentRegexp(i))
 	}
 	out.Text = slices.Concat(n.head.Bytes(), n.upstreams.Bytes(), n.servers.Bytes())
-	return out
+	return out, nil
 }
 
 type nginx struct {
@@ -54,8 +63,17 @@ type nginx struct {
 	segments                 map[int]bool
 	out                      *Output
 	marked                   bool
-	trustListeners           int  // listeners with trusted proxies so far; numbers their variables
-	redirects                bool // the variables shared by their redirects have been written
+	trustListeners           int // listeners with trusted proxies so far; numbers their variables
+	broken                   RuleErrors
+	allowLists               map[string]string // variables, by the content of their geo block
+
+	// These record which shared variables have been written or, for escapes, are needed.
+	detectsHTTPS, comparesHosts, escapes bool
+
+	// These describe the listener that is being written.
+	scheme  string // variable for the scheme that the client used
+	values  headerWriter
+	headers nginxHeaders
 }
 
 func (n *nginx) upstream(i int) {
@@ -125,9 +143,15 @@ func (n *nginx) listener(l *roost.Listener) {
 	}
 	noteIgnoredListenerSettings(w, l, "")
 	head += n.proxySettings(l)
-	locations := make([]string, len(l.Routes))
-	for i, r := range l.Routes {
-		locations[i] = n.location(l, i, r)
+	if redirectsAll(l) {
+		before := n.broken
+		defer func() { n.broken = before }() // no request reaches the routes
+	} else if slices.ContainsFunc(l.Routes, route.Restricts) {
+		head += n.sameHost()
+	}
+	routes := make([]nginxRoute, len(l.Routes))
+	for i := range routes {
+		routes[i] = n.route(l, i)
 	}
 	var certs []roost.CertFile
 	var certified []string
@@ -150,8 +174,11 @@ func (n *nginx) listener(l *roost.Listener) {
 			w.line("\tssl_certificate_key %s;", certs[cert].Key)
 		}
 	}
-	redirect := n.redirect(l)
-	for _, s := range serversOf(w, l.Routes, certified, certOf) {
+	redirect, otherwise := n.redirect(l), "return 404;"
+	if isClearOnly(l) {
+		redirect, otherwise = "", redirect
+	}
+	for _, s := range serversOf(w, &n.broken, l.Routes, certified, certOf) {
 		begin(s.cert)
 		for _, host := range s.hosts {
 			w.line("\tserver_name %s;", host)
@@ -163,15 +190,16 @@ func (n *nginx) listener(l *roost.Listener) {
 			w.line("}")
 			continue
 		}
+		n.writeGuards(routes, s.routes)
 		open := true // false once a route matches all paths
 		for _, i := range s.routes {
 			if open {
-				w.WriteString(locations[i])
-				open = !strings.Contains(locations[i], "\tlocation / {")
+				w.WriteString(routes[i].location)
+				open = !strings.Contains(routes[i].location, "\tlocation / {")
 			}
 		}
 		if open {
-			w.line("\tlocation / { return 404; }")
+			w.line("\tlocation / { %s }", otherwise)
 		}
 		w.line("}")
 	}
@@ -187,18 +215,32 @@ func (n *nginx) redirect(l *roost.Listener) string {
 	if l.Settings.RedirectPort == 0 {
 		return ""
 	}
-	directive := "return 308 https://$host" + redirectPort(l) + "$request_uri;"
+	directive := httpsRedirect(l)
 	if len(l.Settings.Trust) == 0 {
 		return directive
 	}
 	w := &n.servers
-	if !n.redirects {
-		n.redirects = true
-		w.line("map $http_forwarded $roost_forwarded { default 0; ~*%s 1; }", forwardedIsHTTPS)
-		w.line("map $http_x_forwarded_proto $roost_https { default $roost_forwarded; ~*%s 1; }", protoIsHTTPS)
+	for _, r := range l.Routes {
+		if r.NamesListener {
+			w.note("", "route %s does not come before the redirect of listener %s, which has trusted proxies", r.Name, l.Name)
+		}
 	}
+	n.httpsVariable()
 	w.line("map $roost_trusted_%d$roost_https $roost_redirect_%[1]d { default 1; 11 0; }", n.trustListeners)
 	return fmt.Sprintf("if ($roost_redirect_%d) { %s }", n.trustListeners, directive)
+}
+
+func httpsRedirect(l *roost.Listener) string {
+	return "return 308 https://$host" + redirectPort(l) + "$request_uri;"
+}
+
+// httpsVariable defines $roost_https, which is 1 if the forwarding headers specify HTTPS.
+func (n *nginx) httpsVariable() {
+	if !n.detectsHTTPS {
+		n.detectsHTTPS = true
+		n.servers.line("map $http_forwarded $roost_forwarded { default 0; ~*%s 1; }", forwardedIsHTTPS)
+		n.servers.line("map $http_x_forwarded_proto $roost_https { default $roost_forwarded; ~*%s 1; }", protoIsHTTPS)
+	}
 }
 
 // listen returns the directives that start each of a listener's server blocks, or the reason why
@@ -277,16 +319,21 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 // route's requests from those of later routes.
 func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	after := l.Routes[index+1:]
-	if len(r.Match.Methods) > 0 || len(r.Match.Fields) > 0 {
+	if hasConditions(&r.Match) {
 		if !samePool(r, after) {
 			n.servers.note("", "route %s is left out: nginx matches routes only by host and path. Its requests go to the routes after it", r.Name)
+			n.broken.omit(r, onlyHostAndPath)
 			return ""
 		}
 		n.servers.note("", "route %s matches any method and headers: nginx matches routes only by host and path", r.Name)
+		if len(r.Match.Query) > 0 {
+			n.servers.note("", "route %s matches any query: nginx matches routes only by host and path", r.Name)
+		}
 	}
 	expr, ok := pathRegexp(&r.Match, func(slot int, what string) string { return fmt.Sprintf("(?<roost_%d>%s)", slot, what) })
 	if !ok {
 		n.servers.note("", "route %s is left out: its path %s cannot be rendered", r.Name, r.Match.Text)
+		n.broken.omit(r, unusualPath)
 		return ""
 	}
 	b := &writer{notes: n.servers.notes}
@@ -295,11 +342,43 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	} else {
 		b.line("\tlocation ~ %s {", expr)
 	}
+	if r.Allow != nil {
+		b.line("\t\tif (%s) { return 403; }", n.outside(l, r))
+	}
+	headers, directives := n.withRules(n.headers, b, "\t\t", r), ""
+	if r.Reply != nil {
+		n.reply(b, r, headers)
+		b.line("\t}")
+		return b.String()
+	}
+	if len(r.Headers.Request) > 0 {
+		directives = headers.requestDirectives("\t\t")
+	}
+	if len(r.Headers.Response) > 0 {
+		directives += headers.responseDirectives("\t\t")
+	}
+	uri := ""
+	if r.Rewrite != nil {
+		if t, ok := simpleTarget(r.Rewrite, &r.Match); ok {
+			uri = n.target(b, t)
+		} else {
+			n.broken.add(l, r, "rewrite", complexTarget)
+		}
+	}
+	b.WriteString(directives)
 	if int(r.Pool) >= len(n.cfg.Pools) || n.omitReasons[r.Pool] != "" {
 		b.line("\t\treturn 503;\n\t}")
 		return b.String()
 	}
-	keys, reject := keysOf(b, r, "\t\t", n.keyPart)
+	for _, k := range r.Keys {
+		if k.Decode {
+			b.note("\t\t", "route %s: decode is not applied to its key %s. nginx always decodes the path, and never the query or headers", r.Name, k.Text)
+		}
+		if k.Lower {
+			b.note("\t\t", "route %s: lower is not applied to its key %s", r.Name, k.Text)
+		}
+	}
+	keys, reject := keysOf(b, r, "\t\t", func(_ *roost.KeyProgram, op *roost.KeyOp) (string, bool) { return n.keyPart(op) })
 	for i, key := range keys {
 		if i == 0 {
 			b.line("\t\tset $roost_key %s;", strings.Join(key, ""))
@@ -316,16 +395,18 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	if len(l.Settings.Upgrades) > 0 {
 		b.line("\t\tif ($http_upgrade) { error_page 418 = @roost_upgrade_%d; return 418; }", index)
 	}
-	n.proxyPass(b, r.Pool, max(settings.HeadTimeout, settings.BodyTimeout))
+	n.proxyPass(b, r.Pool, uri, max(settings.HeadTimeout, settings.BodyTimeout))
 	if len(l.Settings.Upgrades) > 0 {
 		b.line("\tlocation @roost_upgrade_%d {", index)
-		n.proxyPass(b, r.Pool, 0)
+		b.WriteString(directives)
+		n.proxyPass(b, r.Pool, uri, 0)
 	}
 	return b.String()
 }
 
-// proxyPass writes the proxy directives and closes the location. A timeout of 0 means no timeout.
-func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, timeout time.Duration) {
+// proxyPass writes the proxy directives and closes the location. If uri is empty, nodes get the
+// client's target. A timeout of 0 means no timeout.
+func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, uri string, timeout time.Duration) {
 	p, scheme := &n.cfg.Pools[pool], "http"
 	if t := p.Settings.TLS; t != nil {
 		scheme = "https"
@@ -334,21 +415,22 @@ func (n *nginx) proxyPass(b *writer, pool roost.PoolRef, timeout time.Duration) 
 			b.line("\t\tproxy_ssl_name %s;", t.ServerName)
 		}
 	}
-	b.line("\t\tproxy_pass %s://%s;", scheme, n.names[pool])
+	b.line("\t\tproxy_pass %s://%s%s;", scheme, n.names[pool], uri)
 	b.line("\t\tproxy_connect_timeout %s;", duration(p.Settings.ConnectTimeout))
 	b.line("\t\tproxy_read_timeout %s;", duration(timeout))
 	b.line("\t\tproxy_next_upstream_tries %d;", max(p.Settings.MaxTries, 1))
 	b.line("\t}")
 }
 
-// samePool reports whether all requests that fail r's method or header conditions go to the same
-// pool anyway. If so, r may take them: they get a different key, but the same set of nodes.
+// samePool reports whether all requests that fail r's method, header or query conditions go to the
+// same pool anyway, unchanged. If so, r may take them: they get a different key, but the same set of
+// nodes.
 func samePool(r *roost.Route, after []*roost.Route) bool {
 	for _, next := range after {
-		if next.Pool != r.Pool {
+		if next.Pool != r.Pool || !onlyForwards(r) || !onlyForwards(next) {
 			return false
 		}
-		if m := &next.Match; m.Text == "" && m.HostCount() == 0 && len(m.Methods) == 0 && len(m.Fields) == 0 {
+		if m := &next.Match; m.Text == "" && m.HostCount() == 0 && !hasConditions(m) {
 			return true
 		}
 	}

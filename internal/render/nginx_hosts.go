@@ -23,7 +23,7 @@ func isCertified(names []string, host string) bool {
 
 // serversOf groups routes by host. The first server is the default for all other hosts. Hosts in
 // certified always get a server, even without routes of their own.
-func serversOf(w *writer, routes []*roost.Route, certified []string, certOf func(host string) int) []server {
+func serversOf(w *writer, broken *RuleErrors, routes []*roost.Route, certified []string, certOf func(host string) int) []server {
 	at := map[string][]int{}
 	for _, host := range certified {
 		if host = strings.ToLower(host); isHost(host) {
@@ -40,6 +40,7 @@ func serversOf(w *writer, routes []*roost.Route, certified []string, certOf func
 				at[host] = append(at[host], i)
 			} else {
 				w.note("", "route %s: its host %s cannot be rendered", r.Name, host)
+				broken.omit(r, unusualHost)
 			}
 		}
 	}

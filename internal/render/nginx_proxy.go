@@ -19,7 +19,9 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	line("proxy_busy_buffers_size 128k")
 	line("proxy_temp_file_write_size 128k")
 	line("proxy_socket_keepalive on")
-	line("proxy_set_header Host $http_host")
+	var headers nginxHeaders
+	send := func(field, value string) { headers.set = append(headers.set, headerEdit{name: field, value: value}) }
+	send("Host", "$http_host")
 
 	w, trusts := &n.servers, len(l.Settings.Trust) > 0
 	// Use $remote_addr behind a PROXY header too, because its sender passes on whatever headers the
@@ -45,11 +47,11 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 			w.line("map $roost_trusted_%d$http_%s %s { default %s; ~^1(?<roost_sent>.+) $roost_sent%s; }", n.trustListeners, name, variable, own, suffix)
 			own = variable
 		}
-		line("proxy_set_header %s %s", field, own)
+		send(field, own)
 	}
 	set("X-Forwarded-For", peer, ","+peer)
-	if l.Settings.RedirectPort != 0 {
-		line("proxy_set_header X-Forwarded-Proto https") // all other requests are redirected
+	if l.Settings.RedirectPort != 0 && !isClearOnly(l) {
+		send("X-Forwarded-Proto", "https") // all other requests are redirected
 	} else {
 		set("X-Forwarded-Proto", "$scheme", "")
 	}
@@ -60,10 +62,18 @@ func (n *nginx) proxySettings(l *roost.Listener) string {
 	w.comment("", "listener %s: nginx passes on X-Forwarded-* headers other than those below, even from untrusted clients", l.Name)
 
 	if len(l.Settings.Upgrades) > 0 {
-		line("proxy_set_header Upgrade $http_upgrade")
-		line("proxy_set_header Connection $roost_connection")
+		send("Upgrade", "$http_upgrade")
+		send("Connection", "$roost_connection")
 	} else {
-		line(`proxy_set_header Connection ""`)
+		send("Connection", `""`)
 	}
-	return b.String()
+	n.scheme = "${scheme}"
+	if trusts && valuesUse(l, roost.FromScheme) {
+		n.httpsVariable()
+		w.line("map $roost_trusted_%d$roost_https $roost_scheme_%[1]d { default $scheme; 11 https; }", n.trustListeners)
+		n.scheme = fmt.Sprintf("${roost_scheme_%d}", n.trustListeners)
+	}
+	n.values = headerWriter{listener: l, broken: &n.broken, part: n.valuePart}
+	n.headers = n.withRules(headers, w, "", nil)
+	return b.String() + n.headers.requestDirectives("\t") + n.headers.responseDirectives("\t")
 }

@@ -24,7 +24,7 @@ func splitPorts(cfg *roost.Config) *roost.Config {
 	repoint := func(routes []*roost.Route) []*roost.Route {
 		routes = slices.Clone(routes)
 		for i, r := range routes {
-			if r == nil || r.Port == "" {
+			if r == nil || r.Reply != nil || r.Port == "" {
 				continue
 			}
 			t := target{r.Pool, r.Port}

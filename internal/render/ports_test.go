@@ -31,7 +31,7 @@ pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
 			}
 		}
 	}
-	if s := render.HAProxy(cfg, render.Machine{}).Backends["roost_p.api"][0]; !strings.HasSuffix(s.Options, " port 9") {
+	if s := mustHAProxy(cfg, render.Machine{}).Backends["roost_p.api"][0]; !strings.HasSuffix(s.Options, " port 9") {
 		t.Errorf("another port is probed than in Roost: %+v", s)
 	}
 	out, err := render.File(&roost.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}{{range .Pool.Nodes}} {{.Port}}{{end}};{{end}}"}, cfg, render.Machine{})

@@ -3,7 +3,10 @@
 //
 // A single invalid value would take down all sites of those programs. Values are therefore
 // restricted to a small set of safe characters. Anything else is omitted, with a comment in the
-// output.
+// output. Header values and bodies are quoted instead.
+//
+// A restriction, a rewrite, or a rule that replaces a header is never omitted: rendering fails with
+// [RuleErrors].
 package render
 
 import (
@@ -249,7 +252,7 @@ func nodeNames(nodes []node) []string {
 // services have a single path.
 func hasKeys(cfg *roost.Config, pool int) bool {
 	return slices.ContainsFunc(cfg.Routes, func(r *roost.Route) bool {
-		return int(r.Pool) == pool && !(r.DefaultKey && cfg.Pools[pool].Announced) && (len(r.Keys) > 0 || r.OnMissing == roost.MissingClientIP)
+		return usesPool(r, pool) && !(r.DefaultKey && cfg.Pools[pool].Announced) && (len(r.Keys) > 0 || r.OnMissing == roost.MissingClientIP)
 	})
 }
 
@@ -274,7 +277,7 @@ func safeNames(prefix string, n int, name func(int) string) []string {
 func isServed(cfg *roost.Config, pool int) bool {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		if l.Service == "" && l.Settings.Protocol == roost.ServesHTTP && slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return int(r.Pool) == pool }) {
+		if l.Service == "" && l.Settings.Protocol == roost.ServesHTTP && slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return usesPool(r, pool) }) {
 			return true
 		}
 	}
@@ -321,10 +324,12 @@ func pathRegexp(m *roost.Match, capture func(slot int, what string) string) (exp
 			expr += "/" + capture(s.Capture, ".*")
 		case s.Capture >= 0:
 			expr += "/" + capture(s.Capture, "[^/]+")
-		case s.Literal != "" && !isPlain(s.Literal, "._~:@=-"):
-			return "", false
 		default:
-			expr += "/" + strings.ReplaceAll(s.Literal, ".", "[.]")
+			literal, ok := literalRegexp(s)
+			if !ok {
+				return "", false
+			}
+			expr += "/" + literal
 		}
 	}
 	return expr + "$", len(expr) < 1000
@@ -337,10 +342,13 @@ func canBeMissing(op *roost.KeyOp) bool {
 
 // keysOf returns those keys of a route that the program can compute, each as a list of rendered
 // parts. reject reports whether requests without any key must be rejected.
-func keysOf(w *writer, r *roost.Route, indent string, part func(*roost.KeyOp) (string, bool)) (keys [][]string, reject bool) {
+func keysOf(w *writer, r *roost.Route, indent string, part func(*roost.KeyProgram, *roost.KeyOp) (string, bool)) (keys [][]string, reject bool) {
 	reject = r.OnMissing == roost.MissingReject
 	if r.Redirect != nil {
 		w.note(indent, "route %s: its redirect_to_node is not applied", r.Name)
+	}
+	if r.OnMissing == roost.MissingSetCookie {
+		w.note(indent, "route %s: set_cookie is not applied, so clients without the cookie are not kept on one node", r.Name)
 	}
 	programs := r.Keys
 	if r.OnMissing == roost.MissingClientIP {
@@ -352,7 +360,7 @@ next:
 		var texts []string
 		missing := false
 		for j := range p.Ops {
-			text, ok := part(&p.Ops[j])
+			text, ok := part(p, &p.Ops[j])
 			if !ok || p.Regexp != nil || p.Lookup != nil {
 				w.note(indent, "route %s: its key %s cannot be rendered", r.Name, p.Text)
 				reject = false

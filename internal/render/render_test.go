@@ -25,7 +25,7 @@ import (
 var update = flag.Bool("update", false, "write the golden files")
 
 var programs = map[string]func(*roost.Config) *render.Output{
-	"haproxy": func(cfg *roost.Config) *render.Output { return render.HAProxy(cfg, render.Machine{}) },
+	"haproxy": func(cfg *roost.Config) *render.Output { return mustHAProxy(cfg, render.Machine{}) },
 	"nginx": func(cfg *roost.Config) *render.Output {
 		certified := map[string][]string{}
 		for _, l := range cfg.Listeners {
@@ -35,8 +35,20 @@ var programs = map[string]func(*roost.Config) *render.Output{
 				}
 			}
 		}
-		return render.Nginx(cfg, render.Machine{Certified: certified})
+		return mustNginx(cfg, render.Machine{Certified: certified})
 	},
+}
+
+func mustNginx(cfg *roost.Config, m render.Machine) *render.Output { return must(render.Nginx(cfg, m)) }
+func mustHAProxy(cfg *roost.Config, m render.Machine) *render.Output {
+	return must(render.HAProxy(cfg, m))
+}
+
+func must(out *render.Output, err error) *render.Output {
+	if err != nil {
+		panic(err)
+	}
+	return out
 }
 
 // load reads an example, with certificates beside it.

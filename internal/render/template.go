@@ -19,11 +19,13 @@ const maxTemplateOutput = 64 << 20
 type (
 	templateData struct {
 		Listeners []templateListener
-		Routes    []*templateRoute
 		Pools     []*templatePool
 		Mark      string
 		IPv6      bool
 		Nginx     int
+
+		routes []*templateRoute
+		broken RuleErrors // rules that routes lacks
 	}
 	templateListener struct {
 		Name string
@@ -55,6 +57,36 @@ type (
 	}
 )
 
+// Routes returns the routes of all listeners, including those that the program does not serve. It
+// fails if that would drop a rule.
+func (d *templateData) Routes() ([]*templateRoute, error) {
+	if len(d.broken) > 0 {
+		return nil, d.broken
+	}
+	return d.routes, nil
+}
+
+const notInTemplates = "templates cannot express this rule"
+
+// checkTemplateListeners returns an error if a listener that the program serves has a rule that must
+// not be dropped.
+func checkTemplateListeners(cfg *roost.Config) error {
+	var broken RuleErrors
+	for i := range cfg.Listeners {
+		l := &cfg.Listeners[i]
+		if setting := mandatoryHeaders(&l.Settings.Headers); setting != "" {
+			broken.add(l, nil, setting, notInTemplates)
+		}
+		for _, r := range l.Routes {
+			broken.omit(r, notInTemplates)
+		}
+	}
+	if len(broken) > 0 {
+		return broken
+	}
+	return nil
+}
+
 // ParseTemplate parses a user's template. Errors include the file name and line.
 func ParseTemplate(r *roost.Render) (*template.Template, error) {
 	if strings.TrimSpace(r.Template) == "" { // can happen while an editor saves the file
@@ -68,9 +100,12 @@ func fromTemplate(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error
 	if err != nil {
 		return nil, err
 	}
+	if err := checkTemplateListeners(cfg); err != nil {
+		return nil, err
+	}
 	out := &Output{}
 	var text boundedBuffer
-	data := newTemplateData(&writer{notes: &out.Notes}, splitPorts(cfg))
+	data := newTemplateData(&writer{notes: &out.Notes}, splitPaths(splitPorts(cfg)))
 	data.IPv6, data.Nginx = !m.NoIPv6, m.Nginx
 	if err := t.Execute(&text, data); err != nil {
 		return nil, err
@@ -107,16 +142,18 @@ func newTemplateData(w *writer, cfg *roost.Config) *templateData {
 		}
 		data.Pools = append(data.Pools, pools[i])
 	}
-	routes := map[string]*templateRoute{}
+	routes := map[string][]*templateRoute{} // by name; one for each path
 	names = safeNames("", len(cfg.Routes), func(i int) string { return cfg.Routes[i].Name })
 	for i, r := range cfg.Routes {
+		data.broken.omit(r, "the template uses .Routes, which cannot express this rule; use the Routes of each of .Listeners")
 		if route := newTemplateRoute(w, r); route != nil && int(r.Pool) < len(pools) {
 			route.Name, route.Pool = names[i], pools[r.Pool]
-			data.Routes, routes[r.Name] = append(data.Routes, route), route
+			data.routes, routes[r.Name] = append(data.routes, route), append(routes[r.Name], route)
 		}
 	}
 	names = safeNames("", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
 	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
+		noteIgnoredInTemplates(w, &cfg.Listeners[i])
 		if l, ok := newTemplateListener(names[i], &cfg.Listeners[i], routes); ok {
 			data.Listeners = append(data.Listeners, l)
 		} else {
@@ -126,7 +163,16 @@ func newTemplateData(w *writer, cfg *roost.Config) *templateData {
 	return data
 }
 
-func newTemplateListener(name string, l *roost.Listener, routes map[string]*templateRoute) (templateListener, bool) {
+func noteIgnoredInTemplates(w *writer, l *roost.Listener) {
+	if h := &l.Settings.Headers; len(h.Request)+len(h.Response) > 0 {
+		w.note("", "listener %s: the headers that it adds are not available to templates", l.Name)
+	}
+	if l.Settings.ErrorPage != "" {
+		w.note("", "listener %s: error_page is not available to templates", l.Name)
+	}
+}
+
+func newTemplateListener(name string, l *roost.Listener, routes map[string][]*templateRoute) (templateListener, bool) {
 	e, ok := parseEndpoint(l.Address)
 	listener := templateListener{Name: name, templateAddress: e.forTemplate(), RedirectPort: l.Settings.RedirectPort}
 	if l.TLS != nil {
@@ -135,9 +181,9 @@ func newTemplateListener(name string, l *roost.Listener, routes map[string]*temp
 			listener.Certificates = append(listener.Certificates, templateCertificate{c.Cert, c.Key})
 		}
 	}
-	for _, r := range l.Routes {
-		if route := routes[r.Name]; route != nil {
-			listener.Routes = append(listener.Routes, route)
+	for i, r := range l.Routes {
+		if i == 0 || r.Name != l.Routes[i-1].Name {
+			listener.Routes = append(listener.Routes, routes[r.Name]...)
 		}
 	}
 	return listener, ok
@@ -147,7 +193,17 @@ func newTemplateListener(name string, l *roost.Listener, routes map[string]*temp
 // requests than the route does in Roost.
 func newTemplateRoute(w *writer, r *roost.Route) *templateRoute {
 	expr, ok := pathRegexp(&r.Match, func(_ int, what string) string { return what })
-	if !ok || len(r.Match.Methods) > 0 || len(r.Match.Fields) > 0 {
+	if mandatoryRule(r) != "" {
+		return nil // an error, if the template would need it
+	}
+	if r.Reply != nil {
+		w.note("", "route %s is left out: templates support only routes with a pool", r.Name)
+		return nil
+	}
+	if !onlyForwards(r) {
+		w.note("", "route %s: the headers that it adds are not available to templates", r.Name)
+	}
+	if !ok || hasConditions(&r.Match) {
 		w.note("", "route %s is left out: templates support only routes that match by host and plain path", r.Name)
 		return nil
 	}

@@ -32,20 +32,20 @@ pools: { web: { nodes: [ "10.0.0.1:443" ], `+pool+` } }`))
 }
 
 func TestHAProxyFileDoesNotDependOnDefaultsThatChanged(t *testing.T) {
-	out := render.HAProxy(withTLS(t, "http2: false", "protocol: h2, tls: { verify: false }"), render.Machine{})
+	out := mustHAProxy(withTLS(t, "http2: false", "protocol: h2, tls: { verify: false }"), render.Machine{})
 	expectText(t, out, "frontend roost_web:in ", "backend roost_web ", " alpn http/1.1\n", "option disable-h2-upgrade", " proto h2 alpn h2 ")
 	accepts(t, "haproxy", out.Text)
 }
 
 func TestNginxFileSuitsItsVersion(t *testing.T) {
 	cfg := withTLS(t, "", "")
-	expectText(t, render.Nginx(cfg, render.Machine{Nginx: 1022001}), "listen 8443 ssl http2;", "!http2 on")
-	expectText(t, render.Nginx(cfg, render.Machine{Nginx: 1025001}), "listen 8443 ssl;", "http2 on;")
+	expectText(t, mustNginx(cfg, render.Machine{Nginx: 1022001}), "listen 8443 ssl http2;", "!http2 on")
+	expectText(t, mustNginx(cfg, render.Machine{Nginx: 1025001}), "listen 8443 ssl;", "http2 on;")
 }
 
 func TestFilesSuitAKernelWithoutIPv6(t *testing.T) {
 	cfg := withTLS(t, "", "")
-	for _, write := range []func(*roost.Config, render.Machine) *render.Output{render.Nginx, render.HAProxy} {
+	for _, write := range []func(*roost.Config, render.Machine) *render.Output{mustNginx, mustHAProxy} {
 		expectText(t, write(cfg, render.Machine{}), "[::]:8443")
 		expectText(t, write(cfg, render.Machine{NoIPv6: true}), "8443", "![::]")
 	}
@@ -68,8 +68,8 @@ func TestChangingOneWeightLeavesTheOthers(t *testing.T) {
 func TestAnnouncedServiceWithoutAKeyIsSpreadEvenly(t *testing.T) {
 	cfg := withPool(t, `nodes: [ "10.0.0.1:80", "10.0.0.2:80" ]`)
 	cfg.Pools[0].Announced = true
-	expectText(t, render.Nginx(cfg, render.Machine{}), "consistent")
+	expectText(t, mustNginx(cfg, render.Machine{}), "consistent")
 	cfg.Routes[0].DefaultKey = true
-	expectText(t, render.Nginx(cfg, render.Machine{}), "least_conn", "!consistent")
-	expectText(t, render.HAProxy(cfg, render.Machine{}), "leastconn", "!consistent")
+	expectText(t, mustNginx(cfg, render.Machine{}), "least_conn", "!consistent")
+	expectText(t, mustHAProxy(cfg, render.Machine{}), "leastconn", "!consistent")
 }

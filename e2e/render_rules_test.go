@@ -1,0 +1,292 @@
+package e2e
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"roost/internal/machine/porttest"
+)
+
+// hostileText has the syntax of both programs, and the placeholder of the file's checksum.
+const hostileText = `a "b" 'c' \n \ $uri ${HOME} %[src] 5% #d; <mark>  é if`
+
+// rulesConfig takes the addresses of its listeners, the node's address and hostileText.
+const rulesConfig = `
+listeners:
+  web:
+    address: %[1]q
+    trusted_proxies: [ 127.0.0.2, 10.9.0.0/16 ]
+    request_headers: { X-Client: "{client_ip} {scheme} {method} {host}", X_User: "", X-Both: listener }
+    response_headers: { X-Frame: deny, X-Powered-By: "" }
+  plain: { address: %[2]q, redirect: https }
+  proxied: { address: %[3]q, proxy_protocol: true, trusted_proxies: [ 127.0.0.1, 10.9.0.0/16 ] }
+routes:
+  - { match: { host: inner.test }, allow: 10.0.0.0/8 }
+  - { match: { path: /admin/public/* } }
+  - { match: { path: [ /admin/*, "/t/{tenant}/(keys|users)" ] }, allow: [ 10.0.0.0/8, 127.0.0.3, "2001:db8::/32" ] }
+  - { match: { path: /acme/secret }, respond: 404 }
+  - { match: { listener: plain, path: /acme/* } }
+  - { match: { path: /gone/* }, respond: { status: 410, text: gone }, response_headers: { X-Route: gone } }
+  - { match: { path: /text.html }, respond: { text: %[6]q } }
+  - { match: { path: /typed }, respond: { text: "{}" }, response_headers: { Content-Type: application/jrd+json } }
+  - { match: { path: [ /caldav, /carddav ] }, redirect: /dav/ }
+  - { match: { path: /old/* }, redirect: { to: /*, status: 301 } }
+  - { match: { path: /away/* }, redirect: "{scheme}://www.{host}/*" }
+  - { match: { path: /push/* }, rewrite: /* }
+  - { match: { path: "/u/{user}/*" }, rewrite: "/users/{user}/files/*" }
+  - match: { path: /edit }
+    request_headers: { X-Both: route, X-Text: %[5]q, +X-List: two, Host: node.test, X-Id: "{request_id}" }
+    response_headers: { X-Frame: "", X-Route: %[5]q, +X-Node: balancer }
+  - { match: { path: /bare }, response_headers: { X-Frame: "" } }
+  - { match: { path: "/{page}" } }
+  - {}
+pools:
+  app: { nodes: [ %[4]q ] }
+`
+
+// ruleRequest is sent to Roost and to the programs, which must respond alike.
+type ruleRequest struct {
+	target, fields string
+	host, from     string // by default a.test, and 127.0.0.1
+	listener       int    // index in rulesConfig
+	proxyFor       string // the client in a PROXY header
+	want           string // a part of Roost's result
+}
+
+func ruleRequests() []ruleRequest {
+	const proxy, forwardedFor, plain, proxied = "127.0.0.2", "X-Forwarded-For: ", 1, 2
+	const upgrade = "Connection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="
+	return []ruleRequest{
+		{target: "/", fields: "X-User: root\nX_User: root\nX-Both: client", want: "200 X-Frame=deny X-Node=node | a.test / X-Both=listener X-Client=127.0.0.1 http GET a.test"},
+		{target: "/", from: proxy, fields: forwardedFor + "192.0.2.7\nX-Forwarded-Proto: https", want: "X-Client=192.0.2.7 https"},
+		{target: "/admin", want: "403 X-Frame=deny"},
+		{target: "/admin/x", from: "127.0.0.3", want: "200"},
+		{target: "//admin/x", from: "127.0.0.3", want: "200"},
+		{target: "/admin/public/a%20b", want: "200"},
+		{target: "/administrator?/admin", want: "200"},
+		{target: "/x/admin", want: "200"},
+		{target: "/files/100%25;v=1", want: "200"},
+		{target: "/t/a/users", want: "403"},
+		{target: "/t/a/rooms", want: "200"},
+		{target: "/admin", fields: forwardedFor + "10.0.0.1", want: "403"},
+		{target: "/admin", from: proxy, want: "403"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "10.0.0.1", want: "200"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "2001:db8::1", want: "200"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "10.0.0.1, 192.0.2.7", want: "403"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "10.0.0.1\n" + forwardedFor + "192.0.2.7", want: "403"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "10.0.0.1, unknown", want: "403"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7, 10.9.0.1", want: "403"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7" + strings.Repeat(", 10.9.0.1", 12), want: "403"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7, 10.0.0.1, 10.9.0.1", want: "200"},
+		{target: "/admin", listener: proxied, proxyFor: "10.0.0.1", want: "200"},
+		{target: "/admin", listener: proxied, proxyFor: "192.0.2.7", fields: forwardedFor + "10.0.0.1", want: "403"},
+		{target: "/admin", listener: proxied, proxyFor: "10.9.0.1", fields: forwardedFor + "192.0.2.7", want: "403"},
+		{target: "/", host: "INNER.test.:80", want: "403"},
+		{target: "/gone/x", want: "410 X-Frame=deny X-Route=gone"},
+		{target: "//GONE/x", want: "| gone"},
+		{target: "/text.html", want: "Content-Type=text/plain; charset=utf-8 X-Frame=deny | " + hostileText + "\n}"},
+		{target: "/typed", want: "Content-Type=application/jrd+json"},
+		{target: "/carddav?a=%26", want: "307 Location=/dav/?a=%26"},
+		{target: "/old", want: "301 Location=/ "},
+		{target: "/old/a%2Fb/?c", want: "Location=/a%2Fb/?c"},
+		{target: `/old/\evil.example`, want: "400"},
+		{target: "/away/a", want: "Location=http://www.a.test/a "},
+		{target: "/push", want: "a.test / "},
+		{target: "/push/a%2Fb%41//c?d=%26", want: "a.test /a%2Fb%41//c?d=%26 "},
+		{target: "/push/a", fields: upgrade, want: "a.test /a "},
+		{target: "/u/a%20b", want: " /users/a%20b/files "},
+		{target: "/u/a/b/", want: " /users/a/files/b/ "},
+		{target: "/edit", fields: "X-List: one\nX-Text: client\nX-User: root", want: "X-Id=ID X-List=one,two X-Text=" + hostileText},
+		{target: "/edit", fields: upgrade, want: "X-Node=node,balancer X-Route=" + hostileText + " | node.test /edit X-Both=route"},
+		{target: "/bare", want: "200 X-Node=node |"},
+		{target: "/acme/token", listener: plain, want: "200"},
+		{target: "/acme/secret", listener: plain, want: "308 Location=https://a.test/acme/secret"},
+		{target: "/admin", listener: plain, want: "308"},
+		{target: "/text.html", listener: plain, want: "308"},
+		{target: "/acme/token", listener: plain, host: "inner.test", want: "308"},
+	}
+}
+
+// restrictedSpellings returns other spellings of the paths that rulesConfig restricts.
+func restrictedSpellings() (targets []string) {
+	for _, before := range []string{"/", "//", "/x/../", "/./", "/admin/public/../../", "/admin/public/%2e%2e%2f..;/", "/x/..%5c", `/\`, "/%2f", "/;a/"} {
+		for _, name := range []string{"admin", "ADMIN", "%61dmin", "%2541dmin", "%25%36%31dmin", "admin.", "admin%20", "t/a/keys", "t//a/Users", "t%2Fa%2Fkeys"} {
+			for _, after := range []string{"", "/", "/./x", "%2Fx", "%252fx", ";a/x", `\x`, "%3Fx", "?x", "/a%20b"} {
+				targets = append(targets, before+name+after)
+			}
+		}
+	}
+	return append(targets, strings.Repeat("/", 7000)+"admin", "/"+strings.Repeat("x/../", 1400)+"admin")
+}
+
+var renderedRequestID = regexp.MustCompile(`X-Id=[0-9a-f-]{32,36}`)
+
+func rulesNode(t *testing.T) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Powered-By", "node")
+		w.Header().Set("X-Node", "node")
+		w.Header().Set("X-Frame", "node")
+		fmt.Fprint(w, r.Host, " ", r.RequestURI, renderedRequestID.ReplaceAllString(ruleFields(r.Header), "X-Id=ID"))
+	}))
+	t.Cleanup(s.Close)
+	return s.Listener.Addr().String()
+}
+
+// ruleFields lists the fields that the rules in rulesConfig may change.
+func ruleFields(h http.Header) string {
+	var fields []string
+	for name, values := range h {
+		if name[0] == 'X' && !strings.HasPrefix(name, "X-Forwarded-") || name == "Location" {
+			fields = append(fields, " "+name+"="+strings.Join(values, ","))
+		}
+	}
+	slices.Sort(fields)
+	return strings.Join(fields, "")
+}
+
+// send returns the status and the fields of the response, and its body unless that is an error page.
+func (q ruleRequest) send(t *testing.T, addresses [3]string) string {
+	t.Helper()
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(cmp.Or(q.from, "127.0.0.1"))}}
+	c, err := dialer.DialContext(t.Context(), "tcp", addresses[q.listener])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	c.SetDeadline(time.Now().Add(patience))
+	head := strings.TrimSpace(fmt.Sprintf("GET %s HTTP/1.1\nHost: %s\n%s", q.target, cmp.Or(q.host, "a.test"), q.fields)) + "\n\n"
+	if q.proxyFor != "" {
+		head = "PROXY TCP4 " + q.proxyFor + " 127.0.0.1 1000 80\n" + head
+	}
+	io.WriteString(c, strings.ReplaceAll(head, "\n", "\r\n"))
+	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		t.Fatalf("%s: %v", q.target, err)
+	}
+	body, _ := io.ReadAll(resp.Body)
+	result := fmt.Sprint(resp.StatusCode)
+	switch {
+	case resp.StatusCode >= 300 && resp.StatusCode != http.StatusGone:
+		body = nil
+	case resp.StatusCode == http.StatusOK && resp.Header.Get("X-Node") == "":
+		result += " Content-Type=" + resp.Header.Get("Content-Type")
+	}
+	return result + ruleFields(resp.Header) + " | " + string(body)
+}
+
+func TestRenderedFilesKeepTheRulesOfRoutes(t *testing.T) {
+	t.Parallel()
+	if ln, err := net.Listen("tcp", "127.0.0.2:0"); err != nil {
+		missing(t, "this system has a single loopback address")
+	} else {
+		ln.Close()
+	}
+	node := rulesNode(t)
+	configure := func() (a [3]string, conf string) {
+		a = [3]string{porttest.Free(t), porttest.Free(t), porttest.Free(t)}
+		value := strings.NewReplacer("${", "$${{", "{", "{{", "}", "}}").Replace(hostileText)
+		return a, fmt.Sprintf(rulesConfig, a[0], a[1], a[2], node, value, strings.ReplaceAll(hostileText, "${", "$${")+"\n}")
+	}
+	own, conf := configure()
+	serveConfig(t, 1, `admin: { listen: "ADMIN" }`+conf)
+	results := map[ruleRequest]string{}
+	for _, q := range ruleRequests() {
+		results[q] = q.send(t, own)
+		if !strings.Contains(results[q], q.want) {
+			t.Errorf("%+v: Roost gives %q", q, results[q])
+		}
+	}
+	refused := slices.DeleteFunc(restrictedSpellings(), func(target string) bool {
+		return !strings.HasPrefix(ruleRequest{target: target}.send(t, own), "403")
+	})
+	if len(refused) < 800 {
+		t.Errorf("Roost refuses only %d spellings", len(refused))
+	}
+	for _, name := range []string{"nginx", "haproxy"} {
+		t.Run(name, func(t *testing.T) {
+			addresses, conf := configure()
+			startRendered(t, name, addresses[0], t.TempDir(), conf)
+			for _, q := range ruleRequests() {
+				if got := q.send(t, addresses); got != results[q] {
+					t.Errorf("%+v\n  got %s\nRoost %s", q, got, results[q])
+				}
+			}
+			rejected := []ruleRequest{{target: "http://a.test/", host: "inner.test"}, {target: "/old//evil.example"}, {target: "/push/..%2Fx/../push/x"}, {target: "/u/a/.%2e/a"}}
+			for _, target := range refused {
+				rejected = append(rejected, ruleRequest{target: target})
+			}
+			for _, q := range rejected {
+				if got := q.send(t, addresses); !strings.HasPrefix(got, "403") && !strings.HasPrefix(got, "400") {
+					t.Errorf("%.100s: %.100s", q.target, got)
+				}
+			}
+		})
+	}
+}
+
+func TestRenderedHAProxyMatchesQueriesAndConvertsKeys(t *testing.T) {
+	t.Parallel()
+	var nodes []string
+	for i := range 4 {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, i) }))
+		t.Cleanup(s.Close)
+		nodes = append(nodes, s.Listener.Addr().String())
+	}
+	addresses := [3]string{porttest.Free(t)}
+	startRendered(t, "haproxy", addresses[0], t.TempDir(), fmt.Sprintf(`
+listeners: { web: { address: %q } }
+routes:
+  - { match: { query: { mode: debug } }, respond: 403 }
+  - { match: { path: /sync, query: { since: false }, headers: { X-Old: false } }, respond: 204 }
+  - { match: { path: "/p/{pad}" }, key: { from: "{pad}", decode: true, lower: true } }
+  - { key: { from: "query:pad", lower: true } }
+pools: { pads: { nodes: [ "%s" ] } }
+`, addresses[0], strings.Join(nodes, `", "`)))
+	for _, q := range []ruleRequest{
+		{target: "/?a&%6Dode=d%65bug", want: "403"}, {target: "/?mode=debugger", want: "200"}, {target: "/?mode&mode=debug", want: "200"},
+		{target: "/?amode=debug", want: "200"}, {target: "/sync", want: "204"}, {target: "/sync?a=since", want: "204"},
+		{target: "/sync?a&since", want: "200"}, {target: "/sync", fields: "X-Old: 1", want: "200"},
+	} {
+		if got := q.send(t, addresses); !strings.HasPrefix(got, q.want) {
+			t.Errorf("%+v: %s", q, got)
+		}
+	}
+	for i := range 20 {
+		page, socket := ruleRequest{target: fmt.Sprint("/p/My%20Pad", i)}, ruleRequest{target: fmt.Sprint("/socket?pad=my+pad", i)}
+		if a, b := page.send(t, addresses), socket.send(t, addresses); a != b {
+			t.Errorf("pad %d: %s and %s", i, a, b)
+		}
+	}
+}
+
+func TestRenderAndCheckFailForARestrictionThatWouldBeDropped(t *testing.T) {
+	t.Parallel()
+	const conf = `
+routes:
+  - { name: writes, match: { methods: PUT }, allow: 10.0.0.0/8 }
+  - {}
+pools: { app: { nodes: [ "127.0.0.1:9" ] } }
+`
+	dir := t.TempDir()
+	for verb, more := range map[string]string{"render nginx -c": "", "check": "render: { nginx: { file: roost.conf } }"} {
+		if err := os.WriteFile(filepath.Join(dir, "roost.yaml"), []byte(conf+more), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		out, errs, code := command(t, patience, dir, roostBinary(t), append(strings.Fields(verb), "roost.yaml")...)
+		if code != 1 || strings.Contains(out, "server") || !strings.Contains(out+errs, "route writes: allow cannot be rendered: nginx matches routes only by host and path") {
+			t.Errorf("%s: exit code %d\n%s%s", verb, code, out, errs)
+		}
+	}
+}

@@ -1,0 +1,110 @@
+package render
+
+import (
+	"fmt"
+	"strings"
+
+	"roost"
+)
+
+// haproxyMatch holds the conditions of a route, each with a leading space.
+type haproxyMatch struct {
+	ok                       bool // false if the route is left out
+	acls                     string
+	scheme, host, path, rest string
+}
+
+// match converts the conditions of a route. If restricted is set, a host also matches with a
+// trailing dot, as in Roost.
+func (h *haproxy) match(l *roost.Listener, number int, restricted bool) (m haproxyMatch) {
+	r := l.Routes[number-1]
+	b := &writer{notes: h.notes}
+	defer func() { m.acls = b.String() }()
+	expr, ok := pathRegexp(&r.Match, func(_ int, what string) string { return what })
+	for _, method := range r.Match.Methods {
+		ok = ok && isPlain(method, "-")
+	}
+	for _, f := range r.Match.Fields {
+		ok = ok && isPlain(f.Name, "-_") && (f.Exact == "" || isPlain(f.Exact, "/._:=@-"))
+	}
+	for _, p := range r.Match.Query {
+		ok = ok && isPlain(p.Name, "._-") && (p.Exact == "" || isPlain(p.Exact, "/._:@-"))
+	}
+	if !ok {
+		b.note("\t", "route %s is left out: its match cannot be rendered", r.Name)
+		h.broken.omit(r, "its match has unusual characters, or is too long")
+		return m
+	}
+	b.comment("\t", "route %s", r.Name)
+	if hasRoutesBeforeRedirect(l) && !r.NamesListener {
+		m.scheme = isNotClear
+	}
+	if r.Match.HostCount() > 0 {
+		if !h.hostACL(b, number, r, restricted) {
+			return m
+		}
+		m.host = fmt.Sprintf(" host_%d", number)
+	}
+	if expr != "" {
+		m.path = " { path,url_dec -m reg -- " + expr + " }"
+	}
+	if len(r.Match.Methods) > 0 {
+		for _, method := range r.Match.Methods {
+			b.line("\tacl method_%d method -- %s", number, method)
+			if method == "GET" {
+				b.line("\tacl method_%d method HEAD", number)
+			}
+		}
+		m.rest += fmt.Sprintf(" method_%d", number)
+	}
+	for _, f := range r.Match.Fields {
+		switch {
+		case f.Absent:
+			m.rest += " !{ req.fhdr(" + f.Name + ") -m found }"
+		case f.Exact == "":
+			m.rest += " { req.fhdr(" + f.Name + ") -m found }"
+		default:
+			m.rest += " { req.fhdr(" + f.Name + ") -m str -- " + f.Exact + " }"
+		}
+	}
+	for i, p := range r.Match.Query {
+		b.line("\tacl query_%d_%d query -m reg '%s'", number, i+1, paramRegexp(p))
+		m.rest += fmt.Sprintf(" %squery_%d_%d", map[bool]string{true: "!"}[p.Absent], number, i+1)
+	}
+	m.ok = true
+	return m
+}
+
+// hostACL defines the ACL for a route's hosts, and reports whether it has any.
+func (h *haproxy) hostACL(b *writer, number int, r *roost.Route, restricted bool) (defined bool) {
+	fetch := "req.hdr(host),field(1,:),lower"
+	if restricted {
+		fetch += ",rtrim(.)"
+	}
+	for i := range r.Match.HostCount() {
+		host := strings.ToLower(r.Match.HostAt(i))
+		switch {
+		case !isHost(host):
+			b.note("\t", "route %s: its host %s cannot be rendered", r.Name, host)
+			h.broken.omit(r, unusualHost)
+			continue
+		case host[0] == '*':
+			b.line("\tacl host_%d %s -m end -- %s", number, fetch, host[1:])
+		default:
+			b.line("\tacl host_%d %s -m str -- %s", number, fetch, host)
+		}
+		defined = true
+	}
+	return defined
+}
+
+// paramRegexp returns an expression for a query whose first parameter named p.Name has the value
+// p.Exact, or any value if that is empty. HAProxy's url_param does not decode names, and misses a
+// parameter without an equals sign.
+func paramRegexp(p roost.FieldMatch) string {
+	name := encodings(p.Name, "%", false)
+	if p.Exact == "" {
+		return "(?:^|&)" + name + "(?:[=&]|$)"
+	}
+	return "^(?>.*?(?<![^&])" + name + "(?![^=&]))=" + encodings(p.Exact, "%", false) + "(?:&|$)"
+}

@@ -1,0 +1,189 @@
+package render
+
+// This file renders the rules by which a route restricts, answers or rewrites requests in nginx.
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/traffic/route"
+)
+
+// nginxRoute holds the directives of a route. They are repeated in each server that has the route.
+type nginxRoute struct {
+	location string // "" if the route is left out
+	// guard refuses the route's paths in all spellings. It runs before nginx selects a location,
+	// because a location sees only the normalized path.
+	guard   string
+	refusal string // the internal location to which guard sends requests, if it needs one
+	exempt  string // skips the guards of later routes; "" if the location is not exactly the route
+}
+
+const skipGuards = "\tbreak;\n"
+
+// writeGuards writes the guards of a server's routes, and the exemptions that precede them.
+func (n *nginx) writeGuards(routes []nginxRoute, indexes []int) {
+	var guards, exemptions, refusals string
+	for _, i := range indexes {
+		r := &routes[i]
+		if r.guard != "" {
+			guards, exemptions, refusals = guards+exemptions+r.guard, "", refusals+r.refusal
+		}
+		if r.exempt == skipGuards {
+			break
+		}
+		exemptions += r.exempt
+	}
+	n.servers.WriteString(guards + refusals)
+}
+
+// sameHost returns a directive that rejects a request whose target names another host than its Host
+// field. nginx would select the server by the former, and send the latter to the node.
+func (n *nginx) sameHost() string {
+	if !n.comparesHosts {
+		n.comparesHosts = true
+		n.servers.line(`map "$host $http_host" $roost_other_host { default 1; "~*^([^ ]*) (\1[.]?(:[0-9]*)?)?$" 0; }`)
+	}
+	return "\tif ($roost_other_host) { return 400; }\n"
+}
+
+// route converts the route at the given index of l.
+func (n *nginx) route(l *roost.Listener, index int) (out nginxRoute) {
+	r := l.Routes[index]
+	redirected := isClearOnly(l) && !r.NamesListener
+	if !redirected {
+		out.location = n.location(l, index, r)
+	}
+	_, isPlainPath := pathRegexp(&r.Match, func(_ int, what string) string { return what })
+	if out.location != "" && !hasConditions(&r.Match) {
+		out.exempt = skipGuards
+		if expr := exactPath(&r.Match); expr != "" {
+			out.exempt = fmt.Sprintf("\tif ($request_uri ~ \"%s\") { break; }\n", expr)
+		}
+	}
+	if !route.Restricts(r) {
+		return out
+	}
+	exprs, ok := resemblingPaths(&r.Match)
+	switch {
+	case hasConditions(&r.Match):
+		n.broken.omit(r, onlyHostAndPath)
+		return out
+	case !ok || !isPlainPath:
+		n.broken.omit(r, unusualPath)
+		return out
+	}
+	b := &writer{notes: n.servers.notes}
+	b.comment("\t", "route %s refuses these paths in any spelling", r.Name)
+	outside, action := "", "return 403;"
+	if r.Reply == nil || r.Reply.Status < 400 {
+		outside = n.outside(l, r)
+	} else if !redirected {
+		path := fmt.Sprintf("/%s/%d", MarkHost, index)
+		action = "rewrite ^ " + path + " last;"
+		out.refusal = "\tlocation = " + path + " {\n\t\tinternal;\n" + out.location[strings.IndexByte(out.location, '\n')+1:]
+	}
+	if redirected {
+		action = httpsRedirect(l)
+	}
+	subject, prefix := "$request_uri", "^"
+	switch {
+	case exprs == nil && outside == "":
+		b.line("\t%s", action)
+		out.exempt = skipGuards // no request gets further
+	case exprs == nil:
+		b.line("\tif (%s) { %s }", outside, action)
+	case outside != "":
+		b.line("\tset $roost_guarded %s$request_uri;", outside)
+		subject, prefix = "$roost_guarded", "^1"
+	}
+	for _, expr := range exprs {
+		b.line("\tif (%s ~ \"%s%s\") { %s }", subject, prefix, expr, action)
+	}
+	out.guard = b.String()
+	return out
+}
+
+// isClearOnly reports whether l serves only the routes that precede its redirect to HTTPS.
+func isClearOnly(l *roost.Listener) bool {
+	return hasRoutesBeforeRedirect(l) && len(l.Settings.Trust) == 0
+}
+
+// outside returns a variable that is 1 for the clients that r does not allow, and otherwise 0.
+func (n *nginx) outside(l *roost.Listener, r *roost.Route) string {
+	if why := unknownClient(l); why != "" {
+		n.broken.add(l, r, "allow", why)
+	}
+	var b strings.Builder
+	b.WriteString("\tdefault 1;\n")
+	if l.Settings.ProxyProtocol { // realip stops at the PROXY header, whose client may be a proxy too
+		for _, from := range l.Settings.Trust {
+			fmt.Fprintf(&b, "\tproxy %s;\n", from)
+		}
+		b.WriteString("\tproxy_recursive;\n")
+	}
+	allowed := slices.Clone(r.Allow)
+	slices.SortFunc(allowed, netip.Prefix.Compare)
+	for _, from := range slices.Compact(allowed) {
+		fmt.Fprintf(&b, "\t%s 0;\n", from)
+	}
+	if strings.HasPrefix(l.Address, "unix:") { // geo uses this address for clients without one
+		b.WriteString("\t255.255.255.255/32 1;\n")
+	}
+	if n.allowLists[b.String()] == "" {
+		name := fmt.Sprintf("$roost_outside_%d", len(n.allowLists)+1)
+		n.allowLists[b.String()] = name
+		n.servers.line("geo %s {\n%s}", name, &b)
+	}
+	return n.allowLists[b.String()]
+}
+
+// reply writes the response of a route without a pool.
+func (n *nginx) reply(b *writer, r *roost.Route, headers nginxHeaders) {
+	reply := r.Reply
+	contentType, _ := n.escape(reply.Type)
+	contentType = `"` + contentType + `"`
+	if i := slices.IndexFunc(headers.add, func(e headerEdit) bool { return dashed(e.name) == "content-type" }); i >= 0 {
+		contentType, headers.add = headers.add[i].value, withoutField(headers.add, "content-type")
+	}
+	b.WriteString(headers.responseDirectives("\t\t"))
+	if reply.Location != nil {
+		t, ok := simpleTarget(reply.Location, &r.Match)
+		if !ok {
+			b.note("\t\t", declinedRedirect, r.Name)
+			b.line("\t\treturn 503;")
+			return
+		}
+		location := n.target(b, t)
+		b.line("\t\tabsolute_redirect off;\n\t\treturn %d %s;", reply.Status, location)
+		return
+	}
+	body, ok := n.escape(reply.Body)
+	switch {
+	case !ok || len(body) > maxToken || strings.Contains(contentType, "$"):
+		b.line("\t\treturn %d;", declineBody(b, "\t\t", r))
+	case body == "":
+		b.line("\t\treturn %d;", reply.Status)
+	default:
+		b.line("\t\ttypes {}\n\t\tdefault_type %s;\n\t\treturn %d \"%s\";", contentType, reply.Status, body)
+	}
+}
+
+// target writes the directive that takes the raw path apart, and returns the text of t.
+func (n *nginx) target(b *writer, t *target) string {
+	if t.match.Text != "" {
+		expr := t.source(func(segment int, expr string) string { return fmt.Sprintf("(?<roost_raw_%d>%s)", segment, expr) })
+		b.line("\t\tif ($request_uri !~ \"%s\") { return 400; }", expr)
+	}
+	return t.text(func(p targetPart) string {
+		if p.from == roost.FromCapture || p.from == roost.FromRest {
+			return fmt.Sprintf("${roost_raw_%d}", p.segment)
+		}
+		variable := map[roost.KeySource]string{roost.FromScheme: n.scheme, roost.FromHost: "${host}"}
+		return cmp.Or(variable[p.from], p.text)
+	}) + "$is_args$args"
+}

@@ -1,0 +1,158 @@
+package render
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/traffic/route"
+)
+
+// RuleError describes a rule that a file cannot enforce: a restriction, a rewrite, or a header rule
+// that sets or removes a field. Other settings are declined with a note, but a file without one of
+// these would expose the nodes.
+type RuleError struct {
+	Route    string // "" for a rule of the listener
+	Listener string
+	Setting  string // as named in the configuration file
+	Reason   string
+}
+
+func (e RuleError) Error() string {
+	owner := "route " + e.Route
+	if e.Route == "" {
+		owner = "listener " + e.Listener
+	}
+	return fmt.Sprintf("%s: %s cannot be rendered: %s", owner, e.Setting, e.Reason)
+}
+
+// RuleErrors is the error for a configuration with rules that a file cannot enforce.
+type RuleErrors []RuleError
+
+func (all RuleErrors) Error() string {
+	texts := make([]string, len(all))
+	for i, e := range all {
+		texts[i] = e.Error()
+	}
+	return strings.Join(texts, "; ")
+}
+
+// add records a rule of route r or, if r is nil, of listener l.
+func (all *RuleErrors) add(l *roost.Listener, r *roost.Route, setting, reason string) {
+	e := RuleError{Setting: setting, Reason: reason}
+	if r != nil {
+		e.Route = r.Name
+	} else {
+		e.Listener = l.Name
+	}
+	if !slices.Contains(*all, e) {
+		*all = append(*all, e)
+	}
+}
+
+// omit records that a route is left out, which is an error if it has a mandatory rule.
+func (all *RuleErrors) omit(r *roost.Route, reason string) {
+	if setting := mandatoryRule(r); setting != "" {
+		all.add(nil, r, setting, reason)
+	}
+}
+
+// mandatoryRule returns the name of a setting of r that must not be dropped, or "".
+func mandatoryRule(r *roost.Route) string {
+	switch {
+	case r.Allow != nil:
+		return "allow"
+	case route.Restricts(r):
+		return "respond"
+	case r.Rewrite != nil:
+		return "rewrite"
+	case r.Reply != nil: // its headers belong to a response that is dropped with the route
+		return ""
+	}
+	return mandatoryHeaders(&r.Headers)
+}
+
+func mandatoryHeaders(h *roost.HeaderRules) string {
+	replaces := func(rule roost.HeaderRule) bool { return !rule.Append }
+	switch {
+	case slices.ContainsFunc(h.Request, replaces):
+		return requestHeaders
+	case slices.ContainsFunc(h.Response, replaces):
+		return responseHeaders
+	}
+	return ""
+}
+
+// HasMandatoryRules reports whether rendering cfg can fail with [RuleErrors].
+func HasMandatoryRules(cfg *roost.Config) bool {
+	return slices.ContainsFunc(cfg.Routes, func(r *roost.Route) bool { return mandatoryRule(r) != "" || mandatoryHeaders(&r.Headers) != "" }) ||
+		slices.ContainsFunc(cfg.Listeners, func(l roost.Listener) bool { return mandatoryHeaders(&l.Settings.Headers) != "" })
+}
+
+// usesPool reports whether r sends requests to a pool. The Pool of a route with a Reply is 0, and
+// means nothing.
+func usesPool(r *roost.Route, pool int) bool { return r.Reply == nil && int(r.Pool) == pool }
+
+// onlyForwards reports whether r passes all its requests to its pool unchanged.
+func onlyForwards(r *roost.Route) bool {
+	return r.Allow == nil && r.Reply == nil && r.Rewrite == nil && len(r.Headers.Request)+len(r.Headers.Response) == 0
+}
+
+// hasConditions reports whether m depends on more than host and path.
+func hasConditions(m *roost.Match) bool { return len(m.Methods)+len(m.Fields)+len(m.Query) > 0 }
+
+// hasRoutesBeforeRedirect reports whether l redirects to HTTPS, except for routes that name it.
+func hasRoutesBeforeRedirect(l *roost.Listener) bool {
+	return l.Settings.RedirectPort != 0 && slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return r.NamesListener })
+}
+
+// redirectsAll reports whether no request reaches the routes of l.
+func redirectsAll(l *roost.Listener) bool {
+	return l.Settings.RedirectPort != 0 && len(l.Settings.Trust) == 0 && !hasRoutesBeforeRedirect(l)
+}
+
+// unknownClient returns the reason why the programs cannot find the address of l's clients as Roost
+// does, or "".
+func unknownClient(l *roost.Listener) string {
+	switch s := &l.Settings; {
+	case len(s.Trust) > 0 && (s.Forwarded == roost.ForwardRFC || s.Forwarded == roost.ForwardBoth):
+		return fmt.Sprintf("listener %s takes the client's address from Forwarded, but only X-Forwarded-For is supported", l.Name)
+	case len(s.Trust) == 0 && s.ProxyProtocol:
+		return fmt.Sprintf("listener %s has no trusted proxies to accept PROXY headers from", l.Name)
+	}
+	return ""
+}
+
+// splitPaths returns a copy of cfg in which a route with several paths is replaced by one route for
+// each. The copies keep the route's name.
+func splitPaths(cfg *roost.Config) *roost.Config {
+	split := *cfg
+	split.Routes, split.Listeners = routePerPath(cfg.Routes), slices.Clone(cfg.Listeners)
+	for i := range split.Listeners {
+		split.Listeners[i].Routes = routePerPath(cfg.Listeners[i].Routes)
+	}
+	return &split
+}
+
+func routePerPath(routes []*roost.Route) (split []*roost.Route) {
+	for _, r := range routes {
+		if r == nil || len(r.Match.Paths) == 0 {
+			split = append(split, r)
+			continue
+		}
+		for i := range r.Match.PathCount() {
+			one, p := *r, r.Match.PathAt(i)
+			one.Match.Path, one.Match.Text, one.Match.Paths = p.Path, p.Text, nil
+			lacksCapture := func(op roost.KeyOp) bool { return op.From == roost.FromCapture && captureAt(p.Path, op.Index) < 0 }
+			one.Keys = slices.DeleteFunc(slices.Clone(r.Keys), func(k roost.KeyProgram) bool { return slices.ContainsFunc(k.Ops, lacksCapture) })
+			split = append(split, &one)
+		}
+	}
+	return split
+}
+
+// captureAt returns the index of the segment that has the given capture, or -1.
+func captureAt(pattern []roost.Segment, slot int) int {
+	return slices.IndexFunc(pattern, func(s roost.Segment) bool { return s.Capture == slot })
+}

@@ -1,0 +1,92 @@
+package render
+
+import (
+	"strings"
+
+	"roost"
+)
+
+// target is a rewrite, or the destination of a redirect, in a form that both programs can build. The
+// client's query follows it.
+type target struct {
+	match *roost.Match
+	parts []targetPart
+}
+
+type targetPart struct {
+	from    roost.KeySource // FromLiteral, FromScheme, FromHost, FromCapture or FromRest
+	text    string          // for FromLiteral
+	segment int             // index in the pattern, for FromCapture and FromRest
+	// bare is set for a rest that follows the target's first slash. Otherwise a rest includes the
+	// slash before it, so that /a/* to /b/* turns /a into /b.
+	bare bool
+}
+
+const complexTarget = "only a path of plain text, whole segments and a final * is supported"
+
+// simpleTarget converts t for the requests that match m. ok is false if t has a query, a fragment or
+// unusual characters, or a placeholder that is only a part of a segment.
+func simpleTarget(t *roost.Template, m *roost.Match) (_ *target, ok bool) {
+	out := &target{match: m}
+	if n := len(t.Ops); n < 2 || t.Ops[n-1].From != roost.FromRawQuery || t.Ops[n-1].Name != "?" {
+		return nil, false
+	}
+	ops, written := t.Ops[:len(t.Ops)-1], ""
+	for i, op := range ops {
+		part := targetPart{from: op.From, text: op.Name}
+		switch op.From {
+		case roost.FromLiteral:
+			if !isPlain(op.Name, "/._~:@=%+,-") {
+				return nil, false
+			}
+			written += op.Name
+		case roost.FromScheme, roost.FromHost:
+			written += "x"
+		case roost.FromCapture, roost.FromRest:
+			part.segment = len(m.Path) - 1
+			if op.From == roost.FromCapture {
+				part.segment = captureAt(m.Path, op.Index)
+			}
+			isLast := i == len(ops)-1
+			if part.segment < 0 || !strings.HasSuffix(written, "/") || !isLast && (m.Path[part.segment].Rest || !strings.HasPrefix(ops[i+1].Name, "/")) {
+				return nil, false
+			}
+			if m.Path[part.segment].Rest {
+				_, path, _ := strings.Cut(written[strings.Index(written, "//")+1:], "/")
+				part.from, part.bare = roost.FromRest, written == "/" || written[0] != '/' && strings.Count(path, "/") == 1
+				if !part.bare {
+					out.parts[i-1].text = strings.TrimSuffix(out.parts[i-1].text, "/")
+				}
+			}
+			written += "x"
+		default:
+			return nil, false
+		}
+		out.parts = append(out.parts, part)
+	}
+	return out, true
+}
+
+// source returns an expression for the raw paths from which the target can be built. Other paths
+// could leave the new prefix or name another site, and must be rejected. group wraps the expression
+// for a segment of the pattern.
+func (t *target) source(group func(segment int, expr string) string) string {
+	return rawPath(t.match, func(i int, s roost.Segment) string {
+		switch {
+		case !s.Rest:
+			return `/(?!\x5c)` + group(i, `[^/?]+`)
+		case t.parts[len(t.parts)-1].bare:
+			return `(?:/|(?![^?]))(?![/\x5c])` + group(i, `[^?]*`)
+		}
+		return group(i, `(?:/[^?]*)?`)
+	})
+}
+
+// text joins the parts of the target, as converted by f.
+func (t *target) text(f func(targetPart) string) string {
+	var b strings.Builder
+	for _, part := range t.parts {
+		b.WriteString(f(part))
+	}
+	return b.String()
+}
