@@ -49,6 +49,7 @@ routes:
   - match: { path: /edit }
     request_headers: { X-Both: route, X-Text: %[5]q, +X-List: two, Host: node.test, X-Id: "{request_id}" }
     response_headers: { X-Frame: "", X-Route: %[5]q, +X-Node: balancer }
+  - { match: { path: "/p/{pad}" }, request_headers: { X-Pad: "" } }
   - { match: { path: /bare }, response_headers: { X-Frame: "" } }
   - { match: { path: "/{page}" } }
   - {}
@@ -221,6 +222,11 @@ func TestRenderedFilesKeepTheRulesOfRoutes(t *testing.T) {
 			for _, q := range ruleRequests() {
 				if got := q.send(t, addresses); got != results[q] {
 					t.Errorf("%+v\n  got %s\nRoost %s", q, got, results[q])
+				}
+			}
+			for _, target := range []string{"/p/a", "/p/a%2Fb", "/%70/a%2fb"} {
+				if got := (ruleRequest{target: target, fields: "X-Pad: forged"}).send(t, addresses); strings.Contains(got, "forged") {
+					t.Errorf("%s: %s", target, got)
 				}
 			}
 			rejected := []ruleRequest{{target: "http://a.test/", host: "inner.test"}, {target: "/old//evil.example"}, {target: "/push/..%2Fx/../push/x"}, {target: "/u/a/.%2e/a"}}

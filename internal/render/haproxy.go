@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"roost"
-	"roost/internal/traffic/route"
 )
 
 // HAProxy renders a configuration file for HAProxy 2.6 and later. It can be loaded alongside other
@@ -112,12 +111,12 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 func (h *haproxy) routes(l *roost.Listener) {
 	before := h.broken
 	h.allowLists = map[string]string{}
-	restricted := slices.ContainsFunc(l.Routes, route.Restricts)
+	strict := hasMandatoryRoutes(l)
 	matches := make([]haproxyMatch, len(l.Routes))
 	for i := range matches {
-		matches[i] = h.match(l, i+1, restricted)
+		matches[i] = h.match(l, i+1, strict)
 	}
-	if restricted { // the guards need all ACLs
+	if strict { // the guards need all ACLs
 		for i := range matches {
 			h.WriteString(matches[i].acls)
 			matches[i].acls = ""
@@ -130,6 +129,7 @@ func (h *haproxy) routes(l *roost.Listener) {
 		h.WriteString(m.acls)
 		if m.ok {
 			h.line("\thttp-request set-var(txn.roost_route) int(%d) if%s", i+1, unrouted+m.scheme+m.host+m.path+m.rest)
+			h.selectByRawPath(i+1, r, m)
 			h.answer(l, i+1, r)
 			h.key(i+1, r)
 		}

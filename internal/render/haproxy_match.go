@@ -14,9 +14,9 @@ type haproxyMatch struct {
 	scheme, host, path, rest string
 }
 
-// match converts the conditions of a route. If restricted is set, a host also matches with a
+// match converts the conditions of a route. If strict is set, a host also matches with a
 // trailing dot, as in Roost.
-func (h *haproxy) match(l *roost.Listener, number int, restricted bool) (m haproxyMatch) {
+func (h *haproxy) match(l *roost.Listener, number int, strict bool) (m haproxyMatch) {
 	r := l.Routes[number-1]
 	b := &writer{notes: h.notes}
 	defer func() { m.acls = b.String() }()
@@ -40,7 +40,7 @@ func (h *haproxy) match(l *roost.Listener, number int, restricted bool) (m hapro
 		m.scheme = isNotClear
 	}
 	if r.Match.HostCount() > 0 {
-		if !h.hostACL(b, number, r, restricted) {
+		if !h.hostACL(b, number, r, strict) {
 			return m
 		}
 		m.host = fmt.Sprintf(" host_%d", number)
@@ -76,9 +76,9 @@ func (h *haproxy) match(l *roost.Listener, number int, restricted bool) (m hapro
 }
 
 // hostACL defines the ACL for a route's hosts, and reports whether it has any.
-func (h *haproxy) hostACL(b *writer, number int, r *roost.Route, restricted bool) (defined bool) {
+func (h *haproxy) hostACL(b *writer, number int, r *roost.Route, strict bool) (defined bool) {
 	fetch := "req.hdr(host),field(1,:),lower"
-	if restricted {
+	if strict {
 		fetch += ",rtrim(.)"
 	}
 	for i := range r.Match.HostCount() {

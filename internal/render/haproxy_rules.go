@@ -52,7 +52,7 @@ func (h *haproxy) rejectAmbiguous() {
 // its path. They precede the routing, which sees only the decoded path. matches holds the conditions
 // of each route.
 func (h *haproxy) guards(l *roost.Listener, matches []haproxyMatch) {
-	exemptions := ""
+	exemptions := "" // written only if a guard follows
 	for i, r := range l.Routes {
 		m := &matches[i]
 		if !m.ok {
@@ -116,6 +116,16 @@ func (h *haproxy) allowList(l *roost.Listener, r *roost.Route) string {
 		}
 	}
 	return h.allowLists[networks]
+}
+
+// selectByRawPath selects a route for the requests that its decoded path misses, such as /p/a%2Fb for
+// /p/{pad}. A later route would forward them without the route's rewrite or header rules.
+func (h *haproxy) selectByRawPath(number int, r *roost.Route, m *haproxyMatch) {
+	if m.path == "" || r.Reply != nil || r.Rewrite == nil && mandatoryHeaders(&r.Headers) == "" {
+		return
+	}
+	expr, _ := undecodedPath(&r.Match) // HAProxy accepts long lines
+	h.line("\thttp-request set-var(txn.roost_route) int(%d) if%s { path -m reg '%s' }", number, unrouted+m.scheme+m.host+m.rest, expr)
 }
 
 // answer writes the rules by which a selected route responds itself.

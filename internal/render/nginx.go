@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/traffic/route"
 )
 
 // Nginx renders a file for nginx's http context, such as one in conf.d.
@@ -146,7 +145,7 @@ func (n *nginx) listener(l *roost.Listener) {
 	if redirectsAll(l) {
 		before := n.broken
 		defer func() { n.broken = before }() // no request reaches the routes
-	} else if slices.ContainsFunc(l.Routes, route.Restricts) {
+	} else if hasMandatoryRoutes(l) {
 		head += n.sameHost()
 	}
 	routes := make([]nginxRoute, len(l.Routes))

@@ -65,6 +65,9 @@ func (n *nginx) route(l *roost.Listener, index int) (out nginxRoute) {
 			out.exempt = fmt.Sprintf("\tif ($request_uri ~ \"%s\") { break; }\n", expr)
 		}
 	}
+	if out.location != "" && r.Reply == nil && (r.Rewrite != nil || mandatoryHeaders(&r.Headers) != "") {
+		out.guard = n.keepInLocation(r)
+	}
 	if !route.Restricts(r) {
 		return out
 	}
@@ -104,8 +107,27 @@ func (n *nginx) route(l *roost.Listener, index int) (out nginxRoute) {
 	for _, expr := range exprs {
 		b.line("\tif (%s ~ \"%s%s\") { %s }", subject, prefix, expr, action)
 	}
-	out.guard = b.String()
+	out.guard = b.String() + out.guard
 	return out
+}
+
+// keepInLocation returns directives that reject the requests of r that its location misses, such as
+// /p/a%2Fb for /p/{pad}. A later route would forward them without r's rewrite or header rules.
+func (n *nginx) keepInLocation(r *roost.Route) string {
+	if !slices.ContainsFunc(r.Match.Path, func(s roost.Segment) bool { return s.Capture >= 0 }) {
+		return ""
+	}
+	decoded, _ := pathRegexp(&r.Match, func(_ int, what string) string { return what })
+	raw, ok := undecodedPath(&r.Match)
+	if !ok {
+		n.broken.omit(r, unusualPath)
+	}
+	b := &writer{}
+	b.line("\tset $roost_missed 0;")
+	b.line("\tif ($request_uri ~ \"%s\") { set $roost_missed 1; }", raw)
+	b.line("\tif ($uri ~ \"%s\") { set $roost_missed 0; }", decoded)
+	b.line("\tif ($roost_missed) { return 400; }")
+	return b.String()
 }
 
 // isClearOnly reports whether l serves only the routes that precede its redirect to HTTPS.

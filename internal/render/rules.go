@@ -90,6 +90,11 @@ func HasMandatoryRules(cfg *roost.Config) bool {
 		slices.ContainsFunc(cfg.Listeners, func(l roost.Listener) bool { return mandatoryHeaders(&l.Settings.Headers) != "" })
 }
 
+// hasMandatoryRoutes reports whether a client could evade a rule of l by getting another route.
+func hasMandatoryRoutes(l *roost.Listener) bool {
+	return slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return mandatoryRule(r) != "" })
+}
+
 // usesPool reports whether r sends requests to a pool. The Pool of a route with a Reply is 0, and
 // means nothing.
 func usesPool(r *roost.Route, pool int) bool { return r.Reply == nil && int(r.Pool) == pool }

@@ -115,8 +115,32 @@ func exactPath(m *roost.Match) string {
 	})
 }
 
+// undecodedPath returns an expression for the paths that match m in Roost, where an encoded slash
+// does not end a segment. m must have a path.
+func undecodedPath(m *roost.Match) (expr string, ok bool) {
+	expr = "^"
+	for _, s := range m.Path {
+		switch {
+		case s.Rest && s.Capture < 0:
+			expr += `(?:/[^?]*)?`
+		case s.Rest:
+			expr += `/[^?]*`
+		case s.Capture >= 0:
+			expr += `/[^/?]+`
+		default:
+			var names []string
+			for _, name := range alternatives(s) {
+				names = append(names, encodings(name, "%", false))
+			}
+			expr += "/(?:" + strings.Join(names, "|") + ")"
+		}
+	}
+	return expr + pathEnd, len(expr) <= maxToken
+}
+
 // rawPath returns an expression for the paths that match m as they are written, and have no dot
-// segment. variable returns the expression for a capture or star, including the slash before it.
+// segment. m must have a path. variable returns the expression for a capture or star, including the
+// slash before it.
 func rawPath(m *roost.Match, variable func(i int, s roost.Segment) string) string {
 	expr := "^" + noDots
 	for i, s := range m.Path {
@@ -126,9 +150,6 @@ func rawPath(m *roost.Match, variable func(i int, s roost.Segment) string) strin
 			literal, _ := literalRegexp(s)
 			expr += "/" + literal
 		}
-	}
-	if m.Text == "" {
-		return "^"
 	}
 	return expr + pathEnd
 }

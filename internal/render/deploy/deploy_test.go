@@ -159,6 +159,15 @@ func TestFailedChangeIsRolledBack(t *testing.T) {
 	}
 }
 
+func TestFileIsKeptIfARestrictionCannotBeRendered(t *testing.T) {
+	f := newFixture(t)
+	f.expect("a", roost.RenderInForce, "a", "a")
+	f.setting.Listeners = []string{"web"}
+	f.config.Listeners = []roost.Listener{{Name: "web", Routes: []*roost.Route{{Name: "closed", Reply: &roost.Reply{Status: 403}}}}}
+	f.expect("b", roost.RenderFailed, "a", "a")
+	f.says("route closed: respond cannot be rendered")
+}
+
 func TestManualEditIsOverwrittenAndFileModeKept(t *testing.T) {
 	f := newFixture(t)
 	f.expect("a", roost.RenderInForce, "a", "a")

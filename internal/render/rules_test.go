@@ -1,0 +1,143 @@
+package render_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/config"
+	"roost/internal/render"
+)
+
+// withRule returns a configuration with the given listener settings, and a route before one that
+// takes all other requests.
+func withRule(t *testing.T, listener, route string) *roost.Config {
+	t.Helper()
+	cfg, diags := config.Parse("roost.yaml", []byte(`
+listeners: { web: { address: "127.0.0.1:8080", `+listener+` } }
+routes: [ { name: r, `+route+` }, { name: rest, pool: app } ]
+pools: { first: { nodes: [ "10.0.0.9:80" ] }, app: { nodes: [ "10.0.0.1:80" ] } }`))
+	if cfg == nil {
+		t.Fatal(diags)
+	}
+	return cfg
+}
+
+var renders = map[string]roost.Render{
+	"nginx":    {Name: roost.Nginx},
+	"haproxy":  {Name: roost.HAProxy},
+	"template": {TemplateFile: "t", Template: "{{range .Pools}}{{.Name}}{{end}}"},
+}
+
+func TestRulesAreRenderedOrAnError(t *testing.T) {
+	const all, admin, allow = "nginx haproxy template", "match: { path: /admin/* }, pool: app, ", "pool: app, allow: 10.0.0.0/8"
+	for _, c := range []struct{ listener, route, fails, want string }{
+		{"", "match: { path: /admin/* }, " + allow, "template", "route r: allow"},
+		{"", "match: { path: /admin/* }, respond: 404", "template", "route r: respond"},
+		{"", "match: { methods: PUT }, " + allow, "nginx template", "route r: allow"},
+		{"", "match: { query: { debug: } }, respond: 403", "nginx template", "route r: respond"},
+		{"", "match: { headers: { X-Key: false } }, respond: 401", "nginx template", "route r: respond"},
+		{"", "match: { headers: { X-Forwarded-User: false } }, respond: 401", all, "route r: respond"},
+		{"", "match: { headers: { X-Key: a b } }, " + allow, all, "route r: allow"},
+		{"", "match: { path: [ /a, /$metadata ] }, " + allow, all, "route r: allow"},
+		{"", "match: { path: /" + strings.Repeat("a", 200) + " }, " + allow, all, "route r: allow"},
+		{"", `match: { host: [ a.test, "::1" ] }, ` + allow, all, "route r: allow"},
+		{"trusted_proxies: 10.0.0.1, forwarded: rfc7239", "match: { path: /a }, " + allow, all, "route r: allow"},
+		{"", admin + "rewrite: /*", "template", "route r: rewrite"},
+		{"", admin + `rewrite: "/index.php?p=*"`, all, "route r: rewrite"},
+		{"", admin + "rewrite: /a-*", all, "route r: rewrite"},
+		{"", "match: { methods: PUT }, pool: app, rewrite: /put", "nginx template", "route r: rewrite"},
+		{"", `match: { methods: PUT }, pool: app, request_headers: { X-User: "" }`, "nginx template", "route r: request_headers"},
+		{"", admin + `request_headers: { X-User: "{cookie:user}" }`, all, "route r: request_headers"},
+		{"", admin + "response_headers: { Server: mine }", "nginx template", "route r: response_headers"},
+		{`response_headers: { X-A: "{query:a}" }`, admin + "key: none", all, "listener web: response_headers"},
+		{"", admin + `request_headers: { +X-User: "{cookie:user}" }`, "", ""},
+		{"", "match: { methods: OPTIONS }, respond: 204", "", ""},
+		{"", `match: { path: /a/* }, redirect: "/b?c=*"`, "", ""},
+		{"redirect: https", "match: { methods: PUT }, " + allow, "template", "route r: allow"},
+		{"redirect: https, trusted_proxies: 10.0.0.1", "match: { listener: web, path: /a }, " + allow, "template", "route r: allow"},
+	} {
+		cfg := withRule(t, c.listener, c.route)
+		for program, r := range renders {
+			r.Listeners = []string{"web"}
+			out, err := render.File(&r, cfg, render.Machine{})
+			_, isRule := errors.AsType[render.RuleErrors](err)
+			switch fails := strings.Contains(c.fails, program); {
+			case fails != (err != nil), fails && (!isRule || !strings.Contains(err.Error(), c.want) || !render.HasMandatoryRules(cfg)):
+				t.Errorf("%s with { %s } and { %s }: error %v", program, c.listener, c.route, err)
+			case !fails && program != "template":
+				accepts(t, program, out.Text)
+			}
+		}
+	}
+}
+
+func TestRouteWithoutAPoolIsNotTakenForOneOfTheFirstPool(t *testing.T) {
+	cfg := withRule(t, "", "match: { path: /ping }, respond: 204")
+	for _, write := range programs {
+		expectText(t, write(cfg), "204", "!roost_first")
+	}
+	out := file(t, roost.Render{TemplateFile: "t", Template: "{{range .Routes}}{{.Name}}:{{.Pool.Name}} {{end}}"}, cfg)
+	if string(out.Text) != "rest:app " || len(out.Notes) != 1 {
+		t.Errorf("%q, notes %q", out.Text, out.Notes)
+	}
+}
+
+func TestTemplateGetsOneRouteForEachPath(t *testing.T) {
+	r := roost.Render{TemplateFile: "t", Template: "{{range .Listeners}}{{range .Routes}}{{.Name}}={{.PathRegexp}} {{end}}{{end}}"}
+	got := file(t, r, withRule(t, "", `match: { path: [ /a, "/(b|c.d)/*" ] }, pool: first`)).Text
+	if want := "r=^/a$ r_2=^/(b|c[.]d)(/|$) rest= "; string(got) != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestTemplateCannotListRoutesOfOtherListenersWithoutTheirRestrictions(t *testing.T) {
+	cfg := withRule(t, "", "match: { path: /admin/* }, respond: 403")
+	for text, fails := range map[string]bool{"{{range .Pools}}{{.Name}}{{end}}": false, "{{range .Routes}}{{.Name}}{{end}}": true} {
+		_, err := render.File(&roost.Render{TemplateFile: "t", Template: text}, cfg, render.Machine{})
+		if _, isRule := errors.AsType[render.RuleErrors](err); isRule != fails {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestDeclinedSettingsOfRoutesAreNoted(t *testing.T) {
+	for route, want := range map[string]string{
+		`key: "cookie:lb", on_missing_key: set_cookie, pool: app`: "set_cookie is not applied",
+		`redirect: "/b#c"`:         "its redirect cannot be rendered, so its requests get a 503",
+		`respond: { text: "a\0" }`: "get a 503 without it",
+		"respond: { status: 410, text: " + strings.Repeat("a", 5000) + " }": "get a 410 without it",
+		`pool: app, response_headers: { +X-A: "{path}" }`:                   "does not add X-A",
+	} {
+		for program, write := range programs {
+			out := write(withRule(t, "", "match: { path: /a }, "+route))
+			if !strings.Contains(strings.Join(out.Notes, "\n"), want) {
+				t.Errorf("%s: want %q in %q", program, want, out.Notes)
+			}
+			accepts(t, program, out.Text)
+		}
+	}
+}
+
+func TestBodyIsNotTakenForTheMark(t *testing.T) {
+	cfg := withRule(t, "", `match: { path: /a }, respond: { text: "<mark>" }`)
+	for program := range programs {
+		out := file(t, roost.Render{Name: program}, cfg)
+		if n := strings.Count(string(out.Text), out.Mark); n != 1 {
+			t.Errorf("%s has the mark %d times:\n%s", program, n, out.Text)
+		}
+	}
+}
+
+func TestTCPListenerWithAllowIsLeftOutOrAnError(t *testing.T) {
+	cfg := withRule(t, "protocol: tcp", "match: { host: a.test }, pool: app, allow: 10.0.0.0/8")
+	for _, write := range programs {
+		expectText(t, write(cfg), "listener web is left out", "!8080")
+	}
+	r := renders["template"]
+	r.Listeners = []string{"web"}
+	if _, err := render.File(&r, cfg, render.Machine{}); err == nil {
+		t.Error("a template got a TCP listener without its allow list")
+	}
+}
