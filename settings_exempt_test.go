@@ -21,6 +21,14 @@ func under(prefixes, paths string) string {
 // bothPools are the places of a roost.Pool in the configuration.
 const bothPools = "Pools Announced.Pool"
 
+// The places of a roost.Template in the configuration.
+const (
+	listenerValues = "Listeners.Settings.Headers.Request.Values Listeners.Settings.Headers.Response.Values"
+	routeValues    = "Routes.Headers.Request.Values Routes.Headers.Response.Values"
+	headerValues   = listenerValues + " " + routeValues
+	targets        = "Routes.Reply.Location Routes.Rewrite"
+)
+
 // notSettings are the fields that no consumer reads, because users do not set them.
 func notSettings() []exemption {
 	return []exemption{
@@ -28,6 +36,10 @@ func notSettings() []exemption {
 		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced Routes.DefaultKey"},
 		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.Hello Pools.UsedPorts"},
 		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
+		{reason: "a copy of Log.Access and Admin.ShowKeys, for the access log", paths: "Listeners.Settings.Logged Listeners.Settings.ShowKeys"},
+		{reason: "derived from the header rules and the error page", paths: "Listeners.Settings.RequestIDs"},
+		{reason: "derived from the routes' Allow and Reply", paths: "Listeners.Settings.Restricted"},
+		{reason: "only header fields have slots", paths: "Routes.Match.Query.Want"},
 		{reason: "only agents, services and the API set it", paths: under("Pools.Intent.Nodes", "Host Sleeps Sources Sources.* Holds Holds.Cause Holds.Deadline Holds.Since.*")},
 	}
 }
@@ -38,7 +50,9 @@ func notCompared() []exemption {
 		{reason: "a reload that changes it is refused, and it is each balancer's own", paths: "State Store"},
 		{reason: "compiled from the routes", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
 		{reason: "compiled from PoolID", paths: "Routes.Pool"},
-		{reason: "compiled from Match.Text", paths: "Routes.Match.Path " + under("Routes.Match.Path", "Literal Capture Name Rest")},
+		{reason: "compiled from Match.Text", paths: "Routes.Match.Path " + under("Routes.Match.Path", "Literal Capture Name Rest Choice")},
+		{reason: "compiled from the pattern's Text", paths: "Routes.Match.Paths.Path Routes.Match.Paths.Path.*"},
+		{reason: "compiled from the template's Text", paths: under(headerValues+" "+targets, "Ops Ops.*")},
 		{reason: "compiled from the key's Text", paths: under("Routes.Keys.Ops", "Index End Name Token.From")},
 		{reason: "compiled from the key's Text; only a JWT adds details", paths: "Routes.Keys.Ops.From", partly: true},
 		{reason: "covered by the TLS settings' ID", paths: under(bothPools, "Settings.TLS.CA Settings.TLS.Cert Settings.TLS.Key")},
@@ -59,6 +73,7 @@ func notInDigest() []exemption {
 	return append(notCompared(), []exemption{
 		{reason: "each balancer has its own", paths: `Listeners Listeners.* Services Services.* Render Render.* Admin.* Log.* Tracing.* Gossip.*
 			Engine Loops Announced.Listeners Routes.Keys.Lookup.File Routes.Redirect.Balancer ` + under(bothPools, "Settings.Source")},
+		{reason: "says which of each balancer's own listeners the route is on", paths: "Routes.NamesListener"},
 		{reason: "balancers merge their nodes", paths: "Pools.Intent.Nodes Pools.Intent.Nodes.* Pools.Sources Pools.Sources.*"},
 
 		// Balancers can differ in the following without a report. A fix would change the digest of files that releases accept.
@@ -75,7 +90,9 @@ func notPerRequest() []exemption {
 		{reason: "read by the supervisor; listeners and pools name their service", paths: "Services Services.*"},
 		{reason: "read by deploy", paths: "Render Render.*"},
 		{reason: "announced services arrive as ordinary routes and pools", paths: "Announced Announced.*"},
-		{reason: "captures are found by number", paths: "Routes.Match.Path.Name"},
+		{reason: "captures are found by number", paths: "Routes.Match.Path.Name Routes.Match.Paths.Path.Name"},
+		{reason: "the compiled Ops are used", paths: under(headerValues+" "+targets, "Text")},
+		{reason: "a target has no headers, tokens or bytes", paths: under(targets, "Ops.End Ops.Field Ops.Token.* Ops.Verify")},
 		{reason: "a label for operators", paths: "Pools.Intent.Nodes.Zone"},
 	}...)
 }
@@ -88,6 +105,7 @@ func notRendered() []exemption {
 		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
 		{reason: "the pool is found by Routes.Pool", paths: "Routes.PoolID"},
 		{reason: "a note declines the whole key", paths: "Routes.Keys.Lookup.* " + under("Routes.Keys.Ops", "End Verify Token.*")},
+		{reason: "a value with such a part is an error, or declined as a whole", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
 		{reason: "a note declines the whole redirect", paths: "Routes.Redirect.* Pools.Intent.Nodes.Public"},
 		{reason: "a note declines all pins", paths: "Pools.Intent.Pins.*"},
 		{reason: "a note declines the whole pool, by Cert", paths: "Pools.Settings.TLS.Key"},
@@ -104,7 +122,7 @@ func notRendered() []exemption {
 func notInNginx() []exemption {
 	return append(notRendered(), []exemption{
 		{reason: "nginx keeps its own defaults", paths: under("Listeners.Settings", "MaxConns HeadTimeout IdleTimeout BodyTimeout")},
-		{reason: "a note declines the whole match on headers", paths: "Routes.Match.Fields.Name Routes.Match.Fields.Exact"},
+		{reason: "a note declines the whole match on headers or the query", paths: under("Routes.Match.Fields Routes.Match.Query", "Name Exact Absent")},
 		{reason: "a note declines the whole pool, by Insecure", paths: "Pools.Settings.TLS.CA"},
 		{reason: "upstream servers have no names", paths: "Pools.Intent.Nodes.ID"},
 		{reason: "nginx has no active health checks", paths: under("Pools.Health", "Host Expect MinVersion Interval Timeout Rise SlowStart Port")},
@@ -123,13 +141,15 @@ func notInExplain() []exemption {
 		{reason: "applies before the request is parsed, where explain starts", paths: "Listeners.Address Listeners.TLS Listeners.TLS.* " +
 			under("Listeners.Settings", "ProxyProtocol HTTP2 HTTP2Only KeepAlive MaxRecord MaxConns MaxStreams MaxHead MaxFields HeadTimeout IdleTimeout")},
 		{reason: "applies after the node is chosen, where explain ends", paths: under("Listeners.Settings",
-			"MaxBody BodyTimeout SendTimeout MinBodyRate Forwarded Via Upgrades DebugHeader") + " " + under("Pools.Settings",
+			"MaxBody BodyTimeout SendTimeout MinBodyRate Via Upgrades DebugHeader") + " " + under("Pools.Settings",
 			`Protocol SendProxy TLS TLS.* Source AllowLinkLocal ConnectTimeout HeadTimeout BodyTimeout IdleConns IdleTimeout
 			MaxTries ReplayBody RetryOn503 RetryOnTimeout QueueLen QueueTimeout Moves.*`)},
 		{reason: "shapes the redirect after the node is chosen", paths: "Routes.Redirect Pools.Intent.Nodes.Public " +
 			under("Routes.Redirect", "Text Ask Timeout Balancer")},
 		{reason: "a note says that the lookup is not made", paths: "Routes.Keys.Lookup.Timeout Routes.Keys.Lookup.Cache"},
 		{reason: "headers are found by their slot in Want", paths: "Routes.Match.Fields.Name Routes.Keys.Ops.Field"},
+		{reason: "evaluated by route.EditFields, with the code that Routes.Keys.Ops covers here", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
+		{reason: "the compiled Path is used", paths: "Routes.Match.Paths.Text"},
 		{reason: "a reference between routes and pools; changing one end is an error", paths: "Routes.Pool Routes.PoolID Pools Pools.ID"},
 		{reason: "the caller passes the service's instances to control as nodes", paths: "Pools.Service"},
 		{reason: "explain shows the resulting health of a running balancer's nodes", paths: "Pools.Intent.Policy.HoldFor Pools.Settings.Relay " +

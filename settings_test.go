@@ -58,7 +58,7 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		fix:    fix,
 		exempt: notInNginx(),
 		output: func(_, cfg *roost.Config) (string, error) {
-			return string(render.Nginx(cfg, render.Machine{}).Text), nil
+			return renderedOrRefused(render.Nginx(cfg, render.Machine{})), nil
 		},
 	}.check(t)
 	consumer{
@@ -66,10 +66,20 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		fix:    fix,
 		exempt: notInHAProxy(),
 		output: func(_, cfg *roost.Config) (string, error) {
-			return string(render.HAProxy(cfg, render.Machine{}).Text), nil
+			return renderedOrRefused(render.HAProxy(cfg, render.Machine{})), nil
 		},
 	}.check(t)
 }
+
+// renderedOrRefused returns the file, or the error for a rule that it cannot enforce. Both are effects of a setting.
+func renderedOrRefused(out *render.Output, err error) string {
+	if err != nil {
+		return refusedPrefix + err.Error()
+	}
+	return string(out.Text)
+}
+
+const refusedPrefix = "cannot render: "
 
 func TestSettingsAreExplainedOrDeclined(t *testing.T) {
 	t.Parallel()
@@ -108,8 +118,8 @@ func (c consumer) check(t *testing.T) {
 	t.Helper()
 	base, m := guardedConfig(t), newMutator(t)
 	first, err := c.output(base, base)
-	if again, _ := c.output(base, copyConfig(base)); err != nil || again != first {
-		t.Fatalf("%s must be the same for equal configurations: error %v, outputs\n%s\nand\n%s", c.name, err, first, again)
+	if again, _ := c.output(base, copyConfig(base)); err != nil || again != first || strings.HasPrefix(first, refusedPrefix) {
+		t.Fatalf("%s must exist, and be the same for equal configurations: error %v, outputs\n%s\nand\n%s", c.name, err, first, again)
 	}
 	exempt, unused := map[string]exemption{}, map[string]bool{}
 	for _, e := range c.exempt {
@@ -211,6 +221,12 @@ func explainRequests(cfg *roost.Config) (string, error) {
 		{Listener: "web", URL: "/devices/m1"},
 		{Listener: "web", URL: "/asked/m1"},
 		{Listener: "web", URL: "/secure"},
+		{Listener: "web", URL: "/lost"},
+		{Listener: "web", URL: "/moved/a/b?c"},
+		{Listener: "web", URL: "/within/A%20a/b/c", Fields: []string{"X-Forwarded-For: 10.1.1.1"}, Client: "10.0.0.9"},
+		{Listener: "web", URL: "/inner/a/b"},
+		{Listener: "web", URL: "/search?q=all"},
+		{Listener: "plain", URL: "/orgs?org=acme"},
 		{Listener: "plain", URL: "/orgs?org=acme", Fields: []string{"X-Forwarded-Proto: https"}, Client: "10.0.0.9"},
 		{Listener: "raw", URL: "tcp://raw.example.com", Given: []string{"bytes[0:4]=abcd"}},
 	}

@@ -1,6 +1,10 @@
 # The configuration that settings_test.go changes field by field. A field needs an example here only if its effect depends on others.
 listeners:
-  web: { address: ":1080", trusted_proxies: 10.0.0.0/8 }
+  web:
+    address: ":1080"
+    trusted_proxies: 10.0.0.0/8
+    request_headers: { X-Client: "at {client_ip}" }
+    response_headers: { X-Frame-Options: deny }
   plain: { address: ":1081", redirect: https, trusted_proxies: 10.0.0.0/8 }
   secure:
     address: ":1443"
@@ -32,6 +36,17 @@ routes:
   - { name: ports, match: { listener: web, path: "/ports/{id}" }, key: "{id}", pool: fleet, port: ws }
   - { name: secure, match: { listener: web, path: /secure }, pool: secure }
   - { name: unverified, match: { listener: web, path: /unverified }, pool: unverified }
+  - { name: gone, match: { listener: web, path: "/(gone|lost)" }, respond: { status: 410, text: gone } }
+  - { name: moved, match: { listener: web, path: "/moved/{a}/{b}" }, redirect: "/new/{a}" }
+  - name: inner
+    match: { listener: web, path: [ "/inner/{a}/{b}/*", "/(in|within)/{a}/{b}/*" ] }
+    allow: 10.0.0.0/8
+    key: "{a}"
+    rewrite: "/{a}/*"
+    request_headers: { X-Stage: inner }
+    response_headers: { X-Stage: inner }
+    pool: web
+  - { name: search, match: { listener: web, path: /search, query: { q: all } }, pool: web }
   - { name: raw, match: { listener: raw }, key: "bytes[0:4]", pool: web }
 
 pools:

@@ -141,7 +141,8 @@ func parts(c *roost.Config) []part {
 	}
 	ps := []part{{"cluster", settings("name", c.Cluster)}, {"process", settings("engine", c.Engine, "loops", c.Loops)},
 		{"gossip", settings("member", g.Member, "listen", g.Listen, "advertise", g.Advertise, "join", join, "key", keys)}}
-	on := map[string][]string{} // listener names by route name
+	on := map[string][]string{}     // listener names by route name
+	before := map[string][]string{} // of these, the listeners whose redirect to HTTPS the route precedes
 	for i := range c.Listeners {
 		conf := &c.Listeners[i]
 		name := "listener " + conf.Address
@@ -151,11 +152,15 @@ func parts(c *roost.Config) []part {
 		ps = append(ps, part{name, append(settings("name", conf.Name, "service", conf.Service, "served by", conf.ServedBy), append(tlsSettings(conf.TLS), listenerSettings(&conf.Settings)...)...)})
 		for _, r := range conf.Routes {
 			on[r.Name] = append(on[r.Name], conf.Name)
+			if r.NamesListener && conf.Settings.RedirectPort != 0 {
+				before[r.Name] = append(before[r.Name], conf.Name)
+			}
 		}
 	}
 	lookups := lookupTexts{}
 	for _, r := range c.Routes {
-		ps = append(ps, part{"route " + r.Name, slices.Concat(routeSettings(r, on[r.Name]), routeGroups(r, lookups), routeActions(r))})
+		ps = append(ps, part{"route " + r.Name, slices.Concat(routeSettings(r, on[r.Name]), routeGroups(r, lookups), routeActions(r),
+			settings("before the redirect of", before[r.Name]))})
 	}
 	for i := range c.Pools {
 		ps = append(ps, poolParts(&c.Pools[i])...)
@@ -380,7 +385,7 @@ func isMissingInReleases(s setting) bool { return s.name == "key.verify" || s.na
 
 // isLocal reports whether a setting may differ between the balancers of a cluster.
 func isLocal(s setting) bool {
-	return slices.Contains([]string{"listeners", "source", "key.look_up.file", "redirect_to_node.balancer", "secrets in URLs"}, s.name)
+	return slices.Contains([]string{"listeners", "before the redirect of", "source", "key.look_up.file", "redirect_to_node.balancer", "secrets in URLs"}, s.name)
 }
 
 // Service returns a digest of the settings that all balancers of a cluster should have in common.
