@@ -24,8 +24,9 @@ func explainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain [flags] URL",
 		Short: "Show where a request would go, and why",
-		Long: "Explain shows how the running balancer would handle a request now: its route, key, homes with their load, the chosen\n" +
-			"node, and why. With -c or --nodes it needs no balancer, and shows how a new one with that configuration would route.",
+		Long: "Explain shows how the running balancer would handle a request now: its route, allow list, response or redirect, or\n" +
+			"else its key, rewrite, headers, homes with their load, the chosen node, and why. With -c or --nodes it needs no balancer,\n" +
+			"and shows how a new one with that configuration would route.",
 		Example: "  roost explain -H 'X-Org: acme' http://localhost/rooms/7\n" +
 			"  roost explain -c roost.yaml http://localhost/rooms/7\n" +
 			"  roost explain --nodes a:9001,b:9002,c:9003 /r/app/hello",
@@ -41,7 +42,7 @@ func explainCommand() *cobra.Command {
 	cmd.Flags().StringArrayVar(&q.Given, "given", nil, "part of the key that is not in the URL, e.g. mqtt:username=acme/7 or cert:o=Acme; repeatable")
 	cmd.Flags().StringVarP(&q.Method, "method", "X", "GET", "method of the request")
 	cmd.Flags().StringVar(&q.Listener, "on", "", "name of the listener that receives the request (default the first that does not redirect)")
-	cmd.Flags().StringVar(&q.Client, "client", explain.DefaultClient, "address of the client")
+	cmd.Flags().StringVar(&q.Client, "client", explain.DefaultClient, "address of the client, or of a trusted proxy that names it in a header")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.URL = args[0]
 		c, err := o.client()

@@ -205,7 +205,7 @@ type Request struct {
 	Method   string   `json:"method,omitempty"`
 	URL      string   `json:"url" minLength:"1" example:"http://app.example.com/r/app/hello" doc:"http://host/path?query, or only /path"`
 	Fields   []string `json:"fields,omitempty" doc:"header fields, each as 'Name: value'"`
-	Client   string   `json:"client,omitempty" doc:"the client's address"`
+	Client   string   `json:"client,omitempty" doc:"the address that the request comes from, which may be a trusted proxy's"`
 	Listener string   `json:"listener,omitempty" doc:"name of the listener; defaults to the first"`
 	Given    []string `json:"given,omitempty" doc:"parts of the key that a URL cannot express, each as 'SOURCE=value'"`
 }
@@ -232,6 +232,30 @@ type Explanation struct {
 	Via        roost.MemberID `json:"via,omitempty" doc:"the balancer that relays to the chosen node; omitted if the node is reached directly"`
 	Why        string         `json:"why"`
 	Notes      []string       `json:"notes,omitempty"`
+
+	Client          string         `json:"client,omitempty" doc:"the client's address, after applying the listener's trusted proxies"`
+	BeforeRedirect  bool           `json:"before_redirect,omitempty" doc:"the route names the listener, and so comes before its redirect to HTTPS"`
+	Resembles       bool           `json:"resembles,omitempty" doc:"the path does not match the route, but a node could read it as one that the route restricts"`
+	Allowed         *bool          `json:"allowed,omitempty" doc:"whether the route's allow list admits the client; omitted if the route has none"`
+	Status          uint16         `json:"status,omitempty" doc:"status of the balancer's own response; omitted if a node responds, and for TCP"`
+	Location        string         `json:"location,omitempty" doc:"destination of the route's redirect"`
+	ContentType     string         `json:"content_type,omitempty" doc:"media type of the route's fixed response"`
+	BodyBytes       int            `json:"body_bytes,omitempty" doc:"length of the route's fixed response"`
+	KeyDecoded      bool           `json:"key_decoded,omitempty" doc:"the key has the option decode"`
+	KeyLowered      bool           `json:"key_lowered,omitempty" doc:"the key has the option lower"`
+	SetCookie       string         `json:"set_cookie,omitempty" doc:"name of the cookie that the response sets to a random key; key and choice are then an example"`
+	Target          string         `json:"target,omitempty" doc:"the path and query that the node gets; omitted if the route has no rewrite"`
+	RequestHeaders  []HeaderChange `json:"request_headers,omitempty" doc:"in the order in which the rules apply"`
+	ResponseHeaders []HeaderChange `json:"response_headers,omitempty" doc:"in the order in which the rules apply"`
+}
+
+// HeaderChange is the effect of one header rule on the request of an Explanation, or on its response.
+type HeaderChange struct {
+	From   string `json:"from" doc:"listener or route"`
+	Action string `json:"action" doc:"set, add or remove; skip if a rule that adds a header has no value for this request"`
+	Name   string `json:"name"`
+	Value  string `json:"value,omitempty"`
+	Hidden bool   `json:"hidden,omitempty" doc:"the value is omitted, because the name suggests a credential"`
 }
 
 // Candidate is one node of an Explanation. Candidates are listed in the order they would be tried.

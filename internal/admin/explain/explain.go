@@ -1,27 +1,23 @@
-// Package explain reports how a request would be routed and why: its route, key, slot, homes and
-// chosen node. It also reports the placement of a key and the contents of a pool's table.
+// Package explain reports how a request would be handled and why: its route, the route's rules, and
+// its key, slot, homes and chosen node. It also reports the placement of a key and the contents of a
+// pool's table.
 //
-// It calls the same functions as the data path (route.Match, route.Extract, Table.Walk,
-// pick.Begin), so its results cannot differ from the balancer's. It changes no counters in the
-// snapshot, so a running balancer may pass its own. Load changes constantly, so an explanation is
-// valid only for the moment it was made.
+// It calls the same functions as the data path (route.Match, route.AppendTarget, route.EditFields,
+// route.Extract, Table.Walk, pick.Begin), so its results cannot differ from the balancer's. It
+// changes no counters in the snapshot, so a running balancer may pass its own. Load changes
+// constantly, so an explanation is valid only for the moment it was made.
 package explain
 
 import (
 	"cmp"
 	"fmt"
 	"math"
-	"net/netip"
-	"net/url"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/proxy"
 	"roost/internal/traffic/route"
 )
 
@@ -45,26 +41,43 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 	if err != nil {
 		return nil, err
 	}
-	a := &api.Explanation{Listener: lv.Name, Live: live, Candidates: []api.Candidate{}}
-	if isRedirected(lv, r, q.Fields) {
-		a.Why = "https_required"
-		a.Notes = append(a.Notes, "the listener redirects to HTTPS; "+outcome(lv, 308, a.Why))
-		return a, nil
-	}
-	rt := route.Match(lv, r)
-	if rt == nil {
-		a.Why = "no_route"
-		a.Notes = append(a.Notes, "no route matches; "+outcome(lv, 404, "no_route"))
-		return a, nil
-	}
-	if rt, err = withGiven(rt, q.Given); err != nil {
+	origin, err := findOrigin(lv, r, q.Fields)
+	if err != nil {
 		return nil, err
+	}
+	a := &api.Explanation{Listener: lv.Name, Live: live, Client: origin.Client.String(), Candidates: []api.Candidate{}}
+	if origin.Client != r.Client.Unmap() {
+		a.Notes = append(a.Notes, fmt.Sprintf("%s is a trusted proxy, so the client is %s", r.Client, origin.Client))
+	}
+	r.Client = origin.Client
+	now := time.Now()
+	id := roost.RequestID{Given: cmp.Or(origin.RequestID, newRequestID)}
+	s := steps{a: a, lv: lv, facts: route.Facts{Request: r, ID: &id, Scheme: origin.Scheme, Now: now.Unix()}}
+	rt := s.findRoute()
+	if rt != nil {
+		a.Route = rt.Name
+		if s.admit(rt) && !s.reply(rt) && s.rewrite(rt) {
+			if err := s.forward(snap, rt, q.Given, now); err != nil {
+				return nil, err
+			}
+		}
+	}
+	s.editResponse(rt)
+	return a, nil
+}
+
+// forward explains the key, the request's headers, the pool and the node.
+func (s *steps) forward(snap *roost.Snapshot, rt *roost.Route, given []string, now time.Time) error {
+	a := s.a
+	rt, err := withGiven(rt, given)
+	if err != nil {
+		return err
 	}
 	p := copyPool(pick.Pool(snap, rt))
 	for i := range p.Nodes {
 		p.Nodes[i].Addr = p.Nodes[i].AddrOf(rt.Port)
 	}
-	a.Route, a.Pool = rt.Name, p.ID
+	a.Pool = p.ID
 	switch {
 	case p.ID != rt.PoolID:
 		a.Notes = append(a.Notes, fmt.Sprintf("pool %s has no healthy node, so the request goes to its fallback pool", rt.PoolID))
@@ -74,13 +87,16 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 		a.Notes = append(a.Notes, "if no node is healthy, the request is refused")
 	}
 	a.Epoch, a.Digest, a.Slots = p.Table.Epoch.String(), p.Table.Digest.String(), p.Table.Slots()
-	now := time.Now()
-	key := findKey(a, rt, r, now.Unix())
-	if !a.HasKey && rt.OnMissing == roost.MissingReject {
-		a.Why = "key_missing"
-		a.Notes = append(a.Notes, "the request has no key; "+outcome(lv, 400, "key_missing"))
-		return a, nil
+	key := findKey(a, rt, s.facts.Request, now.Unix())
+	switch {
+	case a.HasKey:
+	case rt.OnMissing == roost.MissingReject:
+		s.refuse(400, "key_missing", "the request has no key")
+		return nil
+	case rt.OnMissing == roost.MissingSetCookie:
+		key = useNewCookie(a, rt)
 	}
+	a.RequestHeaders = s.headerChanges(s.lv.Settings.Headers.Request, rt.Headers.Request)
 	choose(a, p, key, now.UnixNano())
 	if rt.Port != "" {
 		a.Notes = append(a.Notes, "the route uses the node's port named "+rt.Port)
@@ -88,101 +104,11 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 	if rt.Redirect != nil && rt.Redirect.AtStart {
 		a.Notes = append(a.Notes, "a client that supports redirects is redirected to this node and connects to it directly")
 	}
-	return a, nil
-}
-
-func isRedirected(lv *roost.ListenerView, r *roost.Request, fields []string) bool {
-	trusted := slices.ContainsFunc(lv.Settings.Trust, func(p netip.Prefix) bool { return p.Contains(r.Client) })
-	saysHTTPS := slices.ContainsFunc(fields, func(field string) bool {
-		name, value, _ := strings.Cut(field, ":")
-		return proxy.SaysHTTPS(strings.TrimSpace(name), value)
-	})
-	return lv.Settings.RedirectPort != 0 && !(trusted && saysHTTPS)
-}
-
-// outcome describes how the listener rejects a request.
-func outcome(lv *roost.ListenerView, status int, code string) string {
-	if lv.Settings.Protocol == roost.ServesTCP {
-		return "the connection is closed with code " + code
-	}
-	return fmt.Sprintf("the response is %d %s", status, code)
+	return nil
 }
 
 func badRequest(format string, args ...any) error {
 	return &roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf(format, args...)}
-}
-
-// findListener returns the configured listener with the given name. If name is empty, it returns
-// the first listener, preferring one that does not redirect.
-func findListener(snap *roost.Snapshot, name string) (*roost.ListenerView, error) {
-	var names []string
-	var first *roost.ListenerView
-	for i := range snap.Listeners {
-		lv := &snap.Listeners[i]
-		if lv.Name == "" || lv.Retired {
-			continue
-		}
-		if name == "" && lv.Settings.RedirectPort == 0 || lv.Name == name {
-			return lv, nil
-		}
-		names, first = append(names, lv.Name), cmp.Or(first, lv)
-	}
-	if name == "" && first != nil {
-		return first, nil
-	}
-	return nil, badRequest("there is no listener %q; available: %s", name, strings.Join(names, ", "))
-}
-
-// parseRequest converts q to the Request that the engine would build from the request head.
-func parseRequest(lv *roost.ListenerView, q api.Request) (*roost.Request, error) {
-	u, err := url.Parse(q.URL)
-	if err != nil {
-		return nil, badRequest("invalid URL: %v", err)
-	}
-	if u.Opaque != "" || (u.Host == "" && !strings.HasPrefix(q.URL, "/")) {
-		return nil, badRequest("invalid URL %q: expected http://host/path or /path", q.URL)
-	}
-	r := &roost.Request{Method: q.Method, Scheme: u.Scheme, Host: u.Host, Target: u.EscapedPath()}
-	if q.Client == "" {
-		q.Client = DefaultClient
-	}
-	r.Client, err = netip.ParseAddr(q.Client)
-	if err != nil {
-		return nil, badRequest("invalid client: %q is not an IP address", q.Client)
-	}
-	if r.Method == "" {
-		r.Method = "GET"
-	}
-	if r.Scheme == "https" || lv.Settings.Protocol == roost.ServesTCP {
-		r.SNI = route.Hostname(r.Host)
-	}
-	if lv.Settings.Protocol == roost.ServesTCP {
-		r.Method, r.Host, r.Target = "", r.SNI, ""
-		return r, nil
-	}
-	if r.Target == "" {
-		r.Target = "/"
-	}
-	if u.RawQuery != "" {
-		r.Target += "?" + u.RawQuery
-	}
-	for _, f := range q.Fields {
-		name, value, ok := strings.Cut(f, ":")
-		if !ok {
-			return nil, badRequest("invalid header field %q: expected 'Name: value'", f)
-		}
-		name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
-		if name == "host" {
-			r.Host = value
-		}
-		for i, w := range lv.Want {
-			if w == name && r.Has&(1<<i) == 0 {
-				r.Want[i] = value
-				r.Has |= 1 << i
-			}
-		}
-	}
-	return r, nil
 }
 
 // copyPool copies the counters that pick reads and updates, so that Explain does not affect the

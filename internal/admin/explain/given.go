@@ -2,6 +2,7 @@ package explain
 
 import (
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -38,6 +39,9 @@ func replacePart(keys []roost.KeyProgram, part *roost.KeyOp, value string) (foun
 			// For a header field, Index is a slot assigned by the listener, so it is not compared.
 			if op.From == part.From && op.Name == part.Name && op.End == part.End && (op.Field != "" || op.Index == part.Index) {
 				keys[i].Ops[j], found = roost.KeyOp{From: roost.FromLiteral, Name: value}, true
+				if decoded, err := url.PathUnescape(value); err == nil && keys[i].Decode && op.From != roost.FromQuery {
+					keys[i].Ops[j].Name = decoded // Extract does not decode literals
+				}
 			}
 		}
 	}
@@ -63,6 +67,16 @@ func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) [
 	return key
 }
 
+// exampleCookie stands for the random key of set_cookie, so that explanations are repeatable.
+const exampleCookie = "0123456789abcdef0123456789abcdef"
+
+// useNewCookie returns the key of a request that gets a cookie.
+func useNewCookie(a *api.Explanation, rt *roost.Route) []byte {
+	a.Key, a.HasKey, a.KeyProgram, a.SetCookie = exampleCookie, true, "set_cookie (on_missing_key)", route.StickyCookie(rt)
+	a.Notes = append(a.Notes, fmt.Sprintf("the request has no key, so the response sets the cookie %s to a random one; the key and the node shown are an example", a.SetCookie))
+	return []byte(exampleCookie)
+}
+
 func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) {
 	for _, p := range rt.Keys {
 		lookup := p.Lookup
@@ -71,6 +85,7 @@ func findKeyProgram(a *api.Explanation, rt *roost.Route, r *roost.Request, now i
 		}
 		if value, ok := route.Extract(&roost.Route{Keys: []roost.KeyProgram{p}}, r, nil, now); ok {
 			a.KeyProgram, a.Unverified = p.Text, p.Unverified()
+			a.KeyDecoded, a.KeyLowered = p.Decode, p.Lower
 			if lookup != nil {
 				a.Notes = append(a.Notes, lookupNote(lookup, string(value)))
 			}

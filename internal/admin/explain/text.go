@@ -1,32 +1,26 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/format/human"
 )
 
 // Text writes an explanation in human-readable form.
 func Text(w io.Writer, a *api.Explanation) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "listener\t%s\n", a.Listener)
-	if a.Route == "" {
-		fmt.Fprintf(tw, "route\tnone\n")
-	} else {
-		fmt.Fprintf(tw, "route\t%s\n", a.Route)
+	fmt.Fprintf(tw, "route\t%s\n", cmp.Or(a.Route, "none"))
+	writeSteps(tw, a)
+	if a.Pool != "" {
 		fmt.Fprintf(tw, "pool\t%s\n", a.Pool)
 		fmt.Fprintf(tw, "table\tversion %s, %d slots\n", a.Epoch, a.Slots)
-	}
-	switch {
-	case a.HasKey && a.Unverified:
-		fmt.Fprintf(tw, "key\t%q by %s (unverified token)\n", a.Key, a.KeyProgram)
-	case a.HasKey:
-		fmt.Fprintf(tw, "key\t%q by %s\n", a.Key, a.KeyProgram)
-	case a.Route != "":
-		fmt.Fprintf(tw, "key\tnone\n")
 	}
 	if a.HasKey {
 		fmt.Fprintf(tw, "slot\t%d", a.Slot)
@@ -62,13 +56,71 @@ func Text(w io.Writer, a *api.Explanation) {
 		}
 		tw.Flush()
 	}
-	if a.Choice != "" {
+	switch {
+	case a.Choice != "":
 		fmt.Fprintf(w, "\nchoice: %s, because %s\n", a.Choice, describeWhy(a.Why))
-	} else {
+	case a.Why == whyRespond || a.Why == whyRedirect:
+		fmt.Fprintf(w, "\nno choice: the route responds itself\n")
+	default:
 		fmt.Fprintf(w, "\nno choice: %s\n", a.Why)
 	}
 	for _, n := range a.Notes {
 		fmt.Fprintf(w, "note: %s\n", n)
+	}
+}
+
+// writeSteps writes the steps between the route and the pool, in the order in which they apply.
+func writeSteps(w io.Writer, a *api.Explanation) {
+	switch {
+	case a.Allowed == nil:
+	case *a.Allowed:
+		fmt.Fprintf(w, "allow\t%s is allowed\n", a.Client)
+	default:
+		fmt.Fprintf(w, "allow\t%s is not allowed\n", a.Client)
+	}
+	switch {
+	case a.Why == whyRedirect:
+		fmt.Fprintf(w, "redirect\t%d to %s\n", a.Status, a.Location)
+	case a.Why == whyRespond && a.BodyBytes > 0:
+		fmt.Fprintf(w, "respond\t%d with %s of %s\n", a.Status, human.Count(int64(a.BodyBytes), "byte"), a.ContentType)
+	case a.Why == whyRespond:
+		fmt.Fprintf(w, "respond\t%d\n", a.Status)
+	case a.HasKey:
+		fmt.Fprintf(w, "key\t%q by %s%s\n", a.Key, a.KeyProgram, keyOptions(a))
+	case a.Pool != "":
+		fmt.Fprintf(w, "key\tnone\n")
+	}
+	if a.Target != "" {
+		fmt.Fprintf(w, "rewrite\t%s\n", a.Target)
+	}
+	writeHeaders(w, "request", a.RequestHeaders)
+	writeHeaders(w, "response", a.ResponseHeaders)
+}
+
+func keyOptions(a *api.Explanation) (text string) {
+	if a.KeyDecoded {
+		text += ", decoded"
+	}
+	if a.KeyLowered {
+		text += ", in lower case"
+	}
+	if a.Unverified {
+		text += " (unverified token)"
+	}
+	return text
+}
+
+func writeHeaders(w io.Writer, label string, changes []api.HeaderChange) {
+	for _, c := range changes {
+		value := ""
+		switch {
+		case c.Hidden:
+			value = ": (hidden)"
+		case c.Value != "":
+			value = ": " + strings.ReplaceAll(c.Value, "\t", " ")
+		}
+		fmt.Fprintf(w, "%s\t%s %s%s (%s)\n", label, c.Action, c.Name, value, c.From)
+		label = ""
 	}
 }
 

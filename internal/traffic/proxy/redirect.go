@@ -22,16 +22,16 @@ func (x *Exchange) cameByHTTPS() bool {
 	}
 	for i := range x.head.Fields {
 		f := &x.head.Fields[i]
-		if (f.ID == h1.XForwardedProto || f.ID == h1.Forwarded) && SaysHTTPS(f.Name.In(x.text), f.Value.In(x.text)) {
+		if (f.ID == h1.XForwardedProto || f.ID == h1.Forwarded) && saysHTTPS(f.Name.In(x.text), f.Value.In(x.text)) {
 			return true
 		}
 	}
 	return false
 }
 
-// SaysHTTPS reports whether a header field indicates that the client reached the first proxy over
+// saysHTTPS reports whether a header field indicates that the client reached the first proxy over
 // HTTPS.
-func SaysHTTPS(name, value string) bool {
+func saysHTTPS(name, value string) bool {
 	first, _ := cutList(value)
 	if equalFold(name, "forwarded") {
 		return equalFold(forwardedParam(first, "proto"), "https")

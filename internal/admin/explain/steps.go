@@ -1,0 +1,160 @@
+package explain
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/traffic/route"
+)
+
+// Values of Explanation.Why for a route without a pool.
+const (
+	whyRespond  = "respond"
+	whyRedirect = "redirect"
+)
+
+// newRequestID stands for a request ID that the balancer would generate.
+const newRequestID = "<random>"
+
+// steps applies the rules of a listener and its routes to one request, in the order of
+// proxy.Exchange.Accept, and records the results in a.
+type steps struct {
+	a     *api.Explanation
+	lv    *roost.ListenerView
+	facts route.Facts
+}
+
+// refuse records that the balancer responds with an error of its own.
+func (s *steps) refuse(status uint16, code, cause string) {
+	s.a.Why = code
+	if s.lv.Settings.Protocol == roost.ServesTCP {
+		s.a.Notes = append(s.a.Notes, cause+"; the connection is closed with code "+code)
+		return
+	}
+	s.a.Status = status
+	s.a.Notes = append(s.a.Notes, fmt.Sprintf("%s; the response is %d %s", cause, status, code))
+}
+
+// findRoute returns the request's route, or nil if the listener responds.
+func (s *steps) findRoute() *roost.Route {
+	if s.lv.Settings.RedirectPort == 0 || s.facts.Scheme == "https" {
+		rt := route.Match(s.lv, s.facts.Request)
+		if rt == nil {
+			s.refuse(404, "no_route", "no route matches")
+		}
+		return rt
+	}
+	rt := route.MatchBeforeRedirect(s.lv, s.facts.Request)
+	if rt == nil {
+		s.refuse(308, "https_required", "the listener redirects to HTTPS")
+		return nil
+	}
+	s.a.BeforeRedirect = true
+	s.a.Notes = append(s.a.Notes, "the route names the listener, so it comes before the redirect to HTTPS")
+	return rt
+}
+
+// admit reports whether the route's allow list admits the client.
+func (s *steps) admit(rt *roost.Route) bool {
+	r := *s.facts.Request
+	unrestricted := roost.ListenerView{Routes: []*roost.Route{{Match: rt.Match}}}
+	if route.Match(&unrestricted, &r) == nil {
+		s.a.Resembles = true
+		s.a.Notes = append(s.a.Notes, "the path does not match the route as it is written, but a node could read it as one that the route restricts")
+	}
+	if rt.Allow == nil {
+		return true
+	}
+	s.a.Allowed = new(route.Allows(rt, r.Client))
+	if !*s.a.Allowed {
+		s.refuse(403, "address_forbidden", "the client is not in the route's allow list")
+	}
+	return *s.a.Allowed
+}
+
+// reply reports whether the route responds itself.
+func (s *steps) reply(rt *roost.Route) bool {
+	switch reply := rt.Reply; {
+	case reply == nil:
+		return false
+	case reply.Location == nil:
+		s.a.Why, s.a.Status, s.a.ContentType, s.a.BodyBytes = whyRespond, reply.Status, reply.Type, len(reply.Body)
+	default:
+		if location, ok := s.target(rt, reply.Location); ok {
+			s.a.Why, s.a.Status, s.a.Location = whyRedirect, reply.Status, location
+		}
+	}
+	return true
+}
+
+// rewrite reports whether the request has a target that may be sent to a node.
+func (s *steps) rewrite(rt *roost.Route) (ok bool) {
+	if rt.Rewrite == nil {
+		return true
+	}
+	s.a.Target, ok = s.target(rt, rt.Rewrite)
+	return ok
+}
+
+func (s *steps) target(rt *roost.Route, t *roost.Template) (text string, ok bool) {
+	target, ok := route.AppendTarget(nil, t, &rt.Match, s.facts.Request, s.facts.Scheme)
+	switch {
+	case ok:
+	case s.facts.Request.Host == "" && slices.Contains(t.Ops, roost.KeyOp{From: roost.FromHost}):
+		s.refuse(400, "path_unsafe", t.Text+" needs a host, but the URL has none")
+	default:
+		s.refuse(400, "path_unsafe", t.Text+" would have a dot segment or begin with two slashes")
+	}
+	return string(target), ok
+}
+
+// editResponse records the changes to the response, whether that comes from a node or not. rt may
+// be nil.
+func (s *steps) editResponse(rt *roost.Route) {
+	var ofRoute []roost.HeaderRule
+	if rt != nil {
+		ofRoute = rt.Headers.Response
+	}
+	s.a.ResponseHeaders = s.headerChanges(s.lv.Settings.Headers.Response, ofRoute)
+	if s.a.Status >= 400 && s.a.BodyBytes == 0 && s.lv.Settings.ErrorPage != "" {
+		s.a.Notes = append(s.a.Notes, "browsers get the listener's error_page with this response")
+	}
+}
+
+func (s *steps) headerChanges(ofListener, ofRoute []roost.HeaderRule) (changes []api.HeaderChange) {
+	for i, rule := range slices.Concat(ofListener, ofRoute) {
+		c := api.HeaderChange{From: "listener", Name: rule.Name}
+		if i >= len(ofListener) {
+			c.From = "route"
+		}
+		line := route.EditFields(nil, 0, []roost.HeaderRule{rule}, &s.facts)
+		_, value, written := strings.Cut(strings.TrimSuffix(string(line), "\r\n"), ": ")
+		switch {
+		case written && rule.Append:
+			c.Action = "add"
+		case written:
+			c.Action = "set"
+		case rule.Append:
+			c.Action = "skip"
+		default:
+			c.Action = "remove"
+		}
+		c.Hidden = written && suggestsCredential(rule.Name)
+		if !c.Hidden {
+			c.Value = value
+		}
+		changes = append(changes, c)
+	}
+	return changes
+}
+
+// suggestsCredential reports whether a header's value should be hidden. Explanations end up in
+// tickets and chats, so the list is wider than that of the access log.
+func suggestsCredential(name string) bool {
+	name = strings.ToLower(name)
+	return route.IsSecretParam(nil, name) ||
+		slices.ContainsFunc([]string{"key", "sign", "cred", "jwt", "hmac", "pass"}, func(word string) bool { return strings.Contains(name, word) })
+}
