@@ -371,10 +371,10 @@ func (n *nginx) location(l *roost.Listener, index int, r *roost.Route) string {
 	}
 	for _, k := range r.Keys {
 		if k.Decode {
-			b.note("\t\t", "route %s: decode is not applied to its key %s. nginx always decodes the path, and never the query or headers", r.Name, k.Text)
+			b.note("\t\t", "route %s: decode is not applied. nginx always decodes the path, and never the query or headers", r.Name)
 		}
 		if k.Lower {
-			b.note("\t\t", "route %s: lower is not applied to its key %s", r.Name, k.Text)
+			b.note("\t\t", "route %s: lower is not applied", r.Name)
 		}
 	}
 	keys, reject := keysOf(b, r, "\t\t", func(_ *roost.KeyProgram, op *roost.KeyOp) (string, bool) { return n.keyPart(op) })
