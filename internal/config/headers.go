@@ -26,7 +26,7 @@ func (d *decoder) headerRules(name string, into *[]roost.HeaderRule, r *routeDra
 				return
 			}
 			before := d.found.count(Error)
-			rule.Values = d.headerValues(v, r.scope(), *pathOK)
+			rule.Values = d.headerValues(v, rule.Name, r.scope(), *pathOK)
 			sets := func(o roost.HeaderRule) bool { return !o.Append && !rule.Append && route.SameField(o.Name, rule.Name) }
 			switch {
 			case d.found.count(Error) > before:
@@ -60,7 +60,7 @@ func (r *routeDraft) scope() (sc route.Scope) {
 	return sc
 }
 
-func (d *decoder) headerValues(v value, sc route.Scope, pathOK bool) (values []roost.Template) {
+func (d *decoder) headerValues(v value, name string, sc route.Scope, pathOK bool) (values []roost.Template) {
 	v.kind = "the header's value, a list of values, or empty to remove it"
 	if isNull(v.n) {
 		v.setEffective("")
@@ -71,6 +71,9 @@ func (d *decoder) headerValues(v value, sc route.Scope, pathOK bool) (values []r
 		text, ok := d.text(v)
 		if text = strings.Trim(text, spaces); !ok || text == "" {
 			return
+		}
+		if v.effective != nil && route.IsSecretField(name) && strings.Contains(v.n.Value, "${") {
+			v.effective.Value = v.n.Value // shows the variable instead of the credential
 		}
 		t, err := route.ParseValue(text, sc)
 		if err != nil {

@@ -91,3 +91,15 @@ pools: { pads: { nodes: "a:1", owner: `+c.owner+` } }`), testWorld(t))
 		}
 	}
 }
+
+func TestCredentialFromAVariableStaysOutOfTheEffectiveConfiguration(t *testing.T) {
+	w := testWorld(t)
+	w.env = func(string) (string, bool) { return "hush", true }
+	cfg, found := parse("roost.yaml", []byte(onePool+`routes: [ { request_headers: { Authorization: "Bearer ${TOKEN}" } } ]`), w)
+	if cfg == nil || cfg.Routes[0].Headers.Request[0].Values[0].Text != "Bearer hush" {
+		t.Fatalf("%+v", found)
+	}
+	if text := string(cfg.Effective); strings.Contains(text, "hush") || !strings.Contains(text, "Bearer ${TOKEN}") {
+		t.Error(text)
+	}
+}

@@ -142,19 +142,11 @@ func (s *steps) headerChanges(ofListener, ofRoute []roost.HeaderRule) (changes [
 		default:
 			c.Action = "remove"
 		}
-		c.Hidden = written && suggestsCredential(rule.Name)
+		c.Hidden = written && route.IsSecretField(rule.Name)
 		if !c.Hidden {
 			c.Value = value
 		}
 		changes = append(changes, c)
 	}
 	return changes
-}
-
-// suggestsCredential reports whether a header's value should be hidden. Explanations end up in
-// tickets and chats, so the list is wider than that of the access log.
-func suggestsCredential(name string) bool {
-	name = strings.ToLower(name)
-	return route.IsSecretParam(nil, name) ||
-		slices.ContainsFunc([]string{"key", "sign", "cred", "jwt", "hmac", "pass"}, func(word string) bool { return strings.Contains(name, word) })
 }

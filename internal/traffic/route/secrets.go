@@ -2,6 +2,7 @@ package route
 
 import (
 	"slices"
+	"strings"
 
 	"roost"
 )
@@ -45,6 +46,14 @@ func IsSecretParam(r *roost.Route, raw string) bool {
 		}
 	}
 	return false
+}
+
+// IsSecretField reports whether a header's name suggests that a configured value is a credential.
+// It errs on the side of hiding more than IsSecretParam does.
+func IsSecretField(name string) bool {
+	name = strings.ToLower(name)
+	return namesSecret(name) ||
+		slices.ContainsFunc([]string{"key", "sign", "cred", "jwt", "hmac", "pass"}, func(word string) bool { return strings.Contains(name, word) })
 }
 
 // HasSecretCapture reports whether IsSecretSegment is true for any segment.
