@@ -25,8 +25,8 @@ func explainCommand() *cobra.Command {
 		Use:   "explain [flags] URL",
 		Short: "Show where a request would go, and why",
 		Long: "Explain shows how the running balancer would handle a request now: its route, allow list, response or redirect, or\n" +
-			"else its key, rewrite, headers, homes with their load, the chosen node, and why. With -c or --nodes it needs no balancer,\n" +
-			"and shows how a new one with that configuration would route.",
+			"else its key, rewrite, headers, homes with their load, the chosen node, and why. With -c or --nodes it needs no\n" +
+			"balancer, and shows how a new one with that configuration would route.",
 		Example: "  roost explain -H 'X-Org: acme' http://localhost/rooms/7\n" +
 			"  roost explain -c roost.yaml http://localhost/rooms/7\n" +
 			"  roost explain --nodes a:9001,b:9002,c:9003 /r/app/hello",
