@@ -41,6 +41,8 @@ func (p *cannedKernel) wait(events []event, _ time.Duration, _ bool) (n int, _ s
 	return n, 0
 }
 
+func (p *cannedKernel) setOptions(int32) {}
+
 func (p *cannedKernel) listen(int32, token) syscall.Errno { return 0 }
 
 func (p *cannedKernel) watch(fd int32, t token) syscall.Errno {
