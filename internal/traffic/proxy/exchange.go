@@ -159,7 +159,7 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	if rt.Reply != nil {
 		return x.routeReply(), false
 	}
-	if rt.Rewrite != nil && !x.hasSafeTarget(rt.Rewrite) {
+	if rt.Rewrite != nil && !route.IsPlainPath(r) && !x.hasSafeTarget(rt.Rewrite) {
 		return unsafePathReply(), false
 	}
 	x.KeyInMessage = x.needsMessage(now)

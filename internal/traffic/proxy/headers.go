@@ -54,11 +54,54 @@ func (x *Exchange) editRequest(dst []byte, start int) []byte {
 	if ofListener == nil && ofRoute == nil {
 		return dst
 	}
+	if !mayReplace(ofListener, x.head, x.text) && !mayReplace(ofRoute, x.head, x.text) {
+		start = len(dst)
+	}
 	return x.edit(dst, start, ofListener, ofRoute)
 }
 
-// editResponse applies the response header rules to the field lines in dst[start:].
-func (x *Exchange) editResponse(dst []byte, start int) []byte {
+// mayReplace reports whether one of the rules may replace a field of a forwarded head: one of h, or
+// one that this proxy adds. That is rare, and much cheaper to rule out here than in the text.
+func mayReplace(rules []roost.HeaderRule, h *h1.Head, text string) bool {
+	if rules == nil {
+		return false
+	}
+	var lengths uint64
+	for i := range rules {
+		if isOwnField(rules[i].Name) {
+			return true
+		}
+		lengths |= 1 << (uint(len(rules[i].Name)) % 64)
+	}
+	fields := h.Fields
+	for j := range fields {
+		if name := fields[j].Name; lengths>>((name.End-name.Off)%64)&1 != 0 {
+			for i := range rules {
+				if route.SameField(name.In(text), rules[i].Name) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// isOwnField is true for the fields that this proxy adds to a forwarded head, and for a few others.
+func isOwnField(name string) bool {
+	switch lower(name[0]) {
+	case 'x':
+		return len(name) > 2 && lower(name[2]) == 'f' // X-Forwarded-*
+	case 's':
+		return len(name) == len(protocolField)
+	case 'd', 'f', 'h', 'r', 't', 'v': // Date, Forwarded, Host, Roost-*, traceparent, Via
+		return true
+	}
+	return false
+}
+
+// editResponse applies the response header rules to the field lines in dst[start:]. h is the node's
+// head, or nil for a local reply.
+func (x *Exchange) editResponse(dst []byte, start int, h *h1.Head, text string) []byte {
 	var ofRoute []roost.HeaderRule
 	if x.Record.Route != nil {
 		ofRoute = x.Record.Route.Headers.Response
@@ -66,6 +109,9 @@ func (x *Exchange) editResponse(dst []byte, start int) []byte {
 	ofListener := x.listener.Settings.Headers.Response
 	if ofListener == nil && ofRoute == nil {
 		return dst
+	}
+	if h != nil && !mayReplace(ofListener, h, text) && !mayReplace(ofRoute, h, text) {
+		start = len(dst)
 	}
 	return x.edit(dst, start, ofListener, ofRoute)
 }

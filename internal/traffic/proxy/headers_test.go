@@ -60,6 +60,29 @@ func TestRouteHeadersApplyAfterThoseOfTheListener(t *testing.T) {
 	wantLines(t, string(w.x.AppendReply(nil, w.x.RejectLate(w.snap, &w.peer, noon), noon)), "C: listener\r\n")
 }
 
+func TestRulesReplaceTheProxysOwnFields(t *testing.T) {
+	w := newWorld(t)
+	w.set().Forwarded, w.set().DebugHeader, w.set().Trace, w.set().TraceSample = roost.ForwardBoth, true, true, 1
+	exchange := func() string {
+		text := lines("GET / HTTP/1.0")
+		parse(t, h1.Request, text, &w.req)
+		w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon)
+		w.x.BeginTrace(w.x.Random)
+		w.x.Choose(1, noon)
+		request := string(w.x.AppendRequest(nil))
+		_, response := w.respond(lines("HTTP/1.1 204 No Content"))
+		return request + response
+	}
+	for _, m := range regexp.MustCompile(`\n([\w-]+): `).FindAllStringSubmatch(exchange(), -1) {
+		if name := m[1]; name != "Connection" {
+			w.set().Headers = roost.HeaderRules{Request: w.rules(name, "new"), Response: w.rules(name, "new")}
+			if got := exchange(); strings.Count(got, "\n"+name+": ") != 2 {
+				t.Errorf("%s is not replaced:\n%s", name, got)
+			}
+		}
+	}
+}
+
 func TestRequestIDIsKeptOnlyFromTrustedProxies(t *testing.T) {
 	for _, c := range []struct{ trust, given, want string }{
 		{"192.0.2.0/24", "abc-1", "abc-1"}, {"10.0.0.0/8", "abc-1", "[0-9a-f]{32}"},

@@ -65,7 +65,7 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 	start, form := len(dst), x.formOf(r)
 	dst = x.appendReplyFields(appendDate(dst, now), r)
 	dst = x.appendContentFields(x.appendPersistence(dst), form)
-	dst = x.editResponse(dst, start)
+	dst = x.editResponse(dst, start, nil, "")
 	if r.Status == 204 || r.Status == 304 { // these have neither content nor a length
 		return append(dst, "\r\n"...)
 	}

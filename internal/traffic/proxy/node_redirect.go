@@ -22,7 +22,7 @@ func (x *Exchange) AppendNodeRedirect(dst []byte, address string, now int64) []b
 		dst = append(dst, 's')
 	}
 	dst = append(x.appendTarget(append(append(dst, "://"...), address...)), "\r\n"...)
-	dst = x.editResponse(append(x.appendPersistence(dst), "Cache-Control: no-store\r\n"...), start)
+	dst = x.editResponse(append(x.appendPersistence(dst), "Cache-Control: no-store\r\n"...), start, nil, "")
 	if x.flags.setsCookie {
 		dst = x.appendCookie(dst, start)
 	}

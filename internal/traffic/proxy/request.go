@@ -61,7 +61,7 @@ func (x *Exchange) appendTarget(dst []byte) []byte {
 	case h.Form == h1.AsteriskForm, h.Form == h1.AbsoluteForm && origin == "" && h.Method == h1.OPTIONS:
 		return append(dst, '*')
 	case x.Record.Route.Rewrite != nil:
-		dst, _ = x.appendTemplate(dst, x.Record.Route.Rewrite) // Accept has checked it
+		dst, _ = route.AppendUnchecked(dst, x.Record.Route.Rewrite, &x.Record.Route.Match, &x.Request, "") // Accept has checked it
 		return dst
 	case origin == "" || origin[0] != '/':
 		dst = append(dst, '/')

@@ -167,7 +167,7 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now int64
 	if !h.Seen.Has(h1.Date) {
 		dst = appendDate(dst, now) // a proxy must add a missing Date (RFC 9110, 6.6.1)
 	}
-	dst = x.editResponse(dst, start)
+	dst = x.editResponse(dst, start, h, text)
 	if x.flags.setsCookie {
 		dst = x.appendCookie(dst, start)
 	}

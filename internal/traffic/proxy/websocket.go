@@ -55,7 +55,7 @@ func (x *Exchange) AppendSwitch(dst []byte, now int64) []byte {
 	if x.Subprotocol != "" {
 		dst = h1.AppendField(dst, "Sec-WebSocket-Protocol", x.Subprotocol)
 	}
-	return append(x.editResponse(appendDate(dst, now), start), "\r\n"...)
+	return append(x.editResponse(appendDate(dst, now), start, nil, ""), "\r\n"...)
 }
 
 // chooseSubprotocol returns the first offered subprotocol whose name suggests the format that the

@@ -3,6 +3,7 @@ package route
 import (
 	"bytes"
 	"errors"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -94,7 +95,9 @@ type Facts struct {
 // A rule that sets a field removes the existing ones even if it has no value for this request, so
 // that a client cannot supply its own.
 func EditFields(dst []byte, start int, rules []roost.HeaderRule, f *Facts) []byte {
-	dst = RemoveFields(dst, start, rules)
+	if start < len(dst) {
+		dst = RemoveFields(dst, start, rules)
+	}
 next:
 	for i := range rules {
 		rule, line := &rules[i], len(dst)
@@ -168,7 +171,7 @@ func appendValue(dst []byte, t *roost.Template, f *Facts) (_ []byte, ok bool) {
 		case roost.FromRequestID:
 			dst = f.ID.AppendTo(dst)
 		case roost.FromClientIP:
-			dst = f.Request.Client.Unmap().WithZone("").AppendTo(dst)
+			dst = AppendAddr(dst, f.Request.Client)
 		case roost.FromField: // may be longer than a key, and the parser has checked it
 			dst = append(dst, field(f.Request, op.Index)...)
 		default:
@@ -183,6 +186,25 @@ func appendValue(dst []byte, t *roost.Template, f *Facts) (_ []byte, ok bool) {
 		}
 	}
 	return dst, true
+}
+
+// AppendAddr appends an address without its zone, and an IPv4-mapped one as IPv4. It appends nothing
+// for the zero address. It is about twice as fast as netip.Addr.AppendTo for IPv4.
+func AppendAddr(dst []byte, a netip.Addr) []byte {
+	if !a.Is4() {
+		return a.Unmap().WithZone("").AppendTo(dst)
+	}
+	for _, n := range a.As4() {
+		switch {
+		case n >= 100:
+			dst = append(dst, '0'+n/100, '0'+n/10%10, '0'+n%10, '.')
+		case n >= 10:
+			dst = append(dst, '0'+n/10, '0'+n%10, '.')
+		default:
+			dst = append(dst, '0'+n, '.')
+		}
+	}
+	return dst[:len(dst)-1]
 }
 
 func isControl(c byte) bool { return c < ' ' && c != '\t' || c == 0x7f }

@@ -1,6 +1,8 @@
 package route
 
 import (
+	"encoding/hex"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -74,4 +76,14 @@ func FuzzHeaderValue(f *testing.F) {
 			t.Fatalf("got %q", got)
 		}
 	})
+}
+
+func TestAddressesAndIDsAreFormattedAsByTheStandardLibrary(t *testing.T) {
+	for n := range 256 {
+		a := netip.AddrFrom4([4]byte{byte(n), 0, 10, byte(255 - n)})
+		id := roost.RequestID{Random: [16]byte{0: byte(n), 5: 0x9a, 15: byte(255 - n)}}
+		if got, want := string(id.AppendTo(AppendAddr(nil, a))), a.String()+hex.EncodeToString(id.Random[:]); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
 }

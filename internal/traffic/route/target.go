@@ -61,6 +61,9 @@ func ParseLocation(text string, m *roost.Match) (*roost.Template, error) {
 	return parseTarget(text, end, origin, m)
 }
 
+// inQuery is the KeyOp.End of a placeholder in the query of a target.
+const inQuery = 1
+
 // parseTarget compiles text[off:], and appends the result to ops.
 func parseTarget(text string, off int, ops []roost.KeyOp, m *roost.Match) (*roost.Template, error) {
 	if len(text) > MaxText {
@@ -100,10 +103,17 @@ func parseTarget(text string, off int, ops []roost.KeyOp, m *roost.Match) (*roos
 		}
 		ops = append(ops, roost.KeyOp{Name: "#" + fragment})
 	}
+	literals := ""
 	for i := range ops {
-		if ops[i].From == roost.FromLiteral {
-			ops[i].Name = escapeNonASCII(ops[i].Name)
+		if op := &ops[i]; op.From == roost.FromLiteral {
+			op.Name = escapeNonASCII(op.Name)
+			literals += op.Name
+		} else if strings.Contains(literals, "?") {
+			op.End = inQuery
 		}
+	}
+	if path, _, _ := strings.Cut(literals, "?"); strings.HasPrefix(text, "/") && (hasDots(path) || strings.HasPrefix(path, "///")) {
+		return nil, errorAt(0, `with empty placeholders, the target would have a "." or ".." segment, or begin with two slashes`)
 	}
 	return &roost.Template{Text: text, Ops: ops}, nil
 }
@@ -173,71 +183,83 @@ func patternWithout(m *roost.Match, f func(roost.Segment) bool) string {
 // ok is false if the result would be unsafe: a dot segment could leave the new prefix, and a client
 // would take two leading slashes for the start of a host.
 func AppendTarget(dst []byte, t *roost.Template, m *roost.Match, r *roost.Request, scheme string) (_ []byte, ok bool) {
-	path := strings.TrimSuffix(r.Target[:len(r.Target)-len(r.Query)], "?")
-	pattern := m.PathAt(int(r.Pattern)).Path
-	start, inQuery := len(dst), false
-	for i := range t.Ops {
-		switch op := &t.Ops[i]; op.From {
-		case roost.FromLiteral:
-			dst, inQuery = append(dst, op.Name...), inQuery || strings.IndexByte(op.Name, '?') >= 0
-		case roost.FromScheme:
-			dst = append(dst, scheme...)
-		case roost.FromHost:
-			if r.Host == "" {
-				return dst[:start], false
-			}
-			dst = append(dst, WithoutPort(r.Host)...)
-		case roost.FromRawQuery:
-			if r.Query != "" {
-				dst = append(append(dst, op.Name...), r.Query...)
-			}
-		case roost.FromRest:
-			rest, found := rawSegments(path, max(len(pattern)-1, 0))
-			if !found && !inQuery && len(dst) > start+1 { // /a/* has matched /a, so /b/* yields /b
-				dst = bytes.TrimSuffix(dst, []byte("/"))
-			}
-			dst = appendRaw(dst, rest, inQuery)
-		case roost.FromCapture:
-			at := slices.IndexFunc(pattern, func(seg roost.Segment) bool { return seg.Capture == op.Index })
-			part, _ := rawSegments(path, at)
-			if !pattern[at].Rest {
-				part, _, _ = strings.Cut(part, "/")
-			}
-			dst = appendRaw(dst, part, inQuery)
-		}
-	}
-	return checkTarget(dst, start)
-}
-
-// checkTarget checks the path of the target or URL in dst[start:]. If a matched part begins with a
-// slash and follows the leading slash, checkTarget removes the leading one.
-func checkTarget(dst []byte, start int) (_ []byte, ok bool) {
-	at := start
-	if dst[at] != '/' {
-		at += bytes.Index(dst[at:], []byte("://")) + len("://")
-		end := bytes.IndexAny(dst[at:], "/?#")
-		if end < 0 {
-			return dst, true
-		}
-		at += end
-	}
-	if len(dst) > at+1 && dst[at+1] == '/' && dst[at] == '/' {
-		dst = slices.Delete(dst, at, at+1)
-	}
+	start := len(dst)
+	dst, at := AppendUnchecked(dst, t, m, r, scheme)
 	path := dst[at:]
-	ok = len(path) < 2 || path[1] != '/' && path[1] != '\\'
-	suspect := false
-	for i, c := range path {
-		if c == '?' || c == '#' {
-			path = path[:i]
-			break
-		}
-		suspect = suspect || c == '.' || c == '%'
+	if end := bytes.IndexAny(path, "?#"); end >= 0 {
+		path = path[:end]
 	}
-	if !ok || suspect && hasDots(path) {
+	lacksHost := r.Host == "" && slices.Contains(t.Ops, roost.KeyOp{From: roost.FromHost})
+	if lacksHost || len(path) > 1 && (path[1] == '/' || path[1] == '\\') || hasDots(path) {
 		return dst[:start], false
 	}
 	return dst, true
+}
+
+// IsPlainPath reports whether every rewrite of a request's path is safe, so that AppendUnchecked
+// suffices. That holds for most paths.
+func IsPlainPath(r *roost.Request) bool {
+	for i, c := range []byte(r.Target) {
+		switch {
+		case c > '\\': // most bytes are lower-case letters
+		case c == '?':
+			return true
+		case c == '/', c == '.':
+			if i > 0 && r.Target[i-1] == '/' {
+				return false
+			}
+		case c == '%', c == ';', c == '\\', c == '#':
+			return false
+		}
+	}
+	return true
+}
+
+// AppendUnchecked is like AppendTarget, for a request whose result is known to be safe. path is the
+// index in the result at which the path begins.
+func AppendUnchecked(dst []byte, t *roost.Template, m *roost.Match, r *roost.Request, scheme string) (_ []byte, path int) {
+	raw := strings.TrimSuffix(r.Target[:len(r.Target)-len(r.Query)], "?")
+	pattern := m.PathAt(int(r.Pattern)).Path
+	start := len(dst)
+	for i := range t.Ops {
+		switch op := &t.Ops[i]; op.From {
+		case roost.FromLiteral:
+			dst = append(dst, op.Name...)
+		case roost.FromScheme:
+			dst = append(dst, scheme...)
+		case roost.FromHost:
+			dst = append(dst, WithoutPort(r.Host)...)
+		case roost.FromRawQuery:
+			if r.Query != "" {
+				dst = append(append(dst, op.Name[0]), r.Query...)
+			}
+		case roost.FromRest:
+			rest, found := rawSegments(raw, max(len(pattern)-1, 0))
+			if !found && op.End != inQuery && len(dst) > start+1 { // /a/* has matched /a, so /b/* yields /b
+				dst = bytes.TrimSuffix(dst, []byte("/"))
+			}
+			dst = appendRaw(dst, rest, op.End == inQuery)
+		case roost.FromCapture:
+			at := slices.IndexFunc(pattern, func(seg roost.Segment) bool { return seg.Capture == op.Index })
+			part, _ := rawSegments(raw, at)
+			if !pattern[at].Rest {
+				part, _, _ = strings.Cut(part, "/")
+			}
+			dst = appendRaw(dst, part, op.End == inQuery)
+		}
+	}
+	path = start
+	if dst[path] != '/' { // skip the scheme and the host
+		path += bytes.Index(dst[path:], []byte("://")) + len("://")
+		for path < len(dst) && dst[path] != '/' && dst[path] != '?' && dst[path] != '#' {
+			path++
+		}
+	}
+	// If a matched part begins with a slash, it takes the place of the leading one.
+	if len(dst) > path+1 && dst[path] == '/' && dst[path+1] == '/' {
+		dst = slices.Delete(dst, path, path+1)
+	}
+	return dst, path
 }
 
 // rawSegments returns a raw path from its i-th segment on. Normalization keeps all slashes, so i is

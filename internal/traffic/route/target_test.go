@@ -30,7 +30,6 @@ func TestTargetsKeepWhatTheyMatched(t *testing.T) {
 		{"/old/*", "/*", `/old//\evil.example`, unsafe},
 		{"/foo/*", "/bar/*", "/foo/%252e%252e/admin", unsafe},
 		{"", "/bar/*", "/..%2Fadmin", unsafe},
-		{"/a/{x...}", "/b/..{x}", "/a/", unsafe},
 	} {
 		rt := routeFor(t, strings.Fields(c.patterns)...)
 		to, err := ParseLocation(c.to, &rt.Match)
@@ -46,6 +45,9 @@ func TestTargetsKeepWhatTheyMatched(t *testing.T) {
 }
 
 func TestInvalidTargetsAreRejected(t *testing.T) {
+	if _, err := ParseRewrite("/b/..{x}", &routeFor(t, "/a/{x...}").Match); err == nil {
+		t.Error("a dot segment is accepted beside a capture that may be empty")
+	}
 	m := &routeFor(t, "/a/{x}/*", "/b/{y}").Match
 	for text, want := range map[string]string{
 		"new": "a path or a URL", "//host/x": "one slash", `/\x`: "backslashes", "/a b": "spaces", "/%2": "two hex digits", "/$1": "numbered groups",
@@ -62,7 +64,7 @@ func TestInvalidTargetsAreRejected(t *testing.T) {
 func FuzzTarget(f *testing.F) {
 	for _, target := range []string{"/old/a%2Fb?c", "/old//evil", `/old/\evil`, "/old", "/old/..%2Fx", "/old/%2/e", "/old/a/%252e", "/old/?"} {
 		f.Add("/old/*", "/*", target)
-		f.Add("/old/{a}/*", "/n/.{a}*?q={a}", target)
+		f.Add("/old/{a}/*", "/n/x.{a}*?q={a}", target)
 		f.Add("", "/new/*", target)
 	}
 	f.Fuzz(func(t *testing.T, pattern, text, target string) {
@@ -78,6 +80,9 @@ func FuzzTarget(f *testing.F) {
 			return
 		}
 		out, ok := AppendTarget(nil, to, &rt.Match, r, "http")
+		if !ok && IsPlainPath(r) {
+			t.Fatal("a plain path has an unsafe result")
+		}
 		if !ok {
 			return
 		}
