@@ -141,6 +141,7 @@ const (
 // they change.
 type TLS struct {
 	Certificates []CertFile
+	ACME         *ACME  // obtains certificates for the names that Certificates do not cover; nil for none
 	MinVersion   uint16 // as in crypto/tls
 	ClientAuth   ClientAuth
 	ClientCA     []string // PEM files of the CAs that sign client certificates

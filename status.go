@@ -22,6 +22,7 @@ type Status struct {
 
 	Services   []ServiceStatus `json:"services,omitempty"` // omits details that need a lookup; see 'GET /services'
 	StaleFiles []StaleFile     `json:"stale_files,omitempty"`
+	ACME       *ACMEStatus     `json:"acme,omitempty"` // nil if no listener has automatic certificates
 
 	Announced []AnnouncedStatus `json:"announced,omitempty"`
 	Render    []RenderStatus    `json:"render,omitempty"`

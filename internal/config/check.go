@@ -26,6 +26,9 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	d.bind(f)
 	d.resolveAnnounced(f)
 	d.assignListeners(f)
+	if !d.found.Failed() {
+		d.checkACME(f)
+	}
 	if d.found.Failed() {
 		return nil, d.found.sorted()
 	}
@@ -35,7 +38,7 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	d.checkSpellings(f)
 	d.checkServices(f)
 	d.checkReachability(f)
-	if shared := func(l *listenerDraft) bool { return l.shared.written() }; len(f.tls.Certificates) > 0 && !slices.ContainsFunc(f.listeners, shared) {
+	if shared := func(l *listenerDraft) bool { return l.shared.written() }; hasCertificates(&f.tls) && !slices.ContainsFunc(f.listeners, shared) {
 		d.warn(f.tlsAt, CodeUnusedTLS, "write tls: true in a listener", "no listener uses these certificates: each uses clear text or has its own")
 	}
 	cfg := f.config(roost.Digest(d.digest.Sum(nil)))
@@ -185,7 +188,7 @@ func (d *decoder) resolve(f *configDraft) {
 			continue
 		}
 		l.conf.TLS = &shared
-		if len(f.tls.Certificates) == 0 && !d.hasErrorIn(f.tlsAt) {
+		if !hasCertificates(&f.tls) && !d.hasErrorIn(f.tlsAt) {
 			d.fail(l.shared, CodeMissing, "write tls: { certificates: [ { cert: FILE, key: FILE } ] } at the top level", "this listener has no certificate")
 		}
 	}

@@ -184,8 +184,8 @@ func (l *listenerDraft) readTLS(d *decoder, v value) {
 	default:
 		before := d.found.count(Error)
 		l.conf.TLS = &roost.TLS{}
-		if d.readTLS(v, l.conf.TLS); len(l.conf.TLS.Certificates) == 0 && d.found.count(Error) == before {
-			d.fail(v, CodeMissing, "", "TLS needs certificates: [ { cert: FILE, key: FILE } ]")
+		if d.readTLS(v, l.conf.TLS); !hasCertificates(l.conf.TLS) && d.found.count(Error) == before {
+			d.fail(v, CodeMissing, "", "TLS needs acme: EMAIL, or certificates: [ { cert: FILE, key: FILE } ]")
 		}
 	}
 }

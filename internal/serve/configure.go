@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/cluster/certs"
 	"roost/internal/discover/announced"
 	"roost/internal/plan/control"
 )
@@ -81,6 +82,7 @@ func (b *Balancer) publish(ctx context.Context, update announced.Update, listed 
 		if err := b.control.Configure(ctx, cfg, slices.Concat(listed, update.Listings)...); err != nil {
 			return err
 		}
+		b.certs.Configure(certs.SettingsOf(update.Config))
 	}
 	b.announced.Commit(update)
 	return nil

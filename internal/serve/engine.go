@@ -62,7 +62,7 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.headroom = headroom.Watcher{Snapshot: &b.snapshot, Clients: b.open, Log: b.log}
-	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
+	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
 		Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory()})
 	return err
 }

@@ -72,6 +72,7 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 			return nil, fmt.Errorf("create the state directory: %w", err)
 		}
 	}
+	b.certs = b.newCertificates(cfg)
 	b.services = services.New(cfg, services.Options{Version: o.Version, Log: b.log, Go: b.support.start, Refuse: b.refuse, Moved: b.moveInstances, Temporary: o.TemporaryState,
 		Tolerant: true})
 	b.sources = discover.New(discover.Options{State: cfg.State, Log: b.log, Go: b.support.start, List: b.List,
@@ -149,6 +150,8 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 		}}
 	if b.sharesStore {
 		origin.Store, others.Store = s.ID(), s
+		secret := s.Secret()
+		b.storeSecret = secret[:]
 	} else {
 		others.Merge = b.merge
 	}
@@ -161,7 +164,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	if err := b.openEngine(keys); err != nil {
 		return err
 	}
-	others.Stream = b.relay.Take
+	others.Stream, others.Certificates, others.BalancersChanged = b.relay.Take, b.certs.Answer, b.certs.MembersChanged
 	others.Announced = func() []roost.AnnouncedStatus { return b.Status().Announced }
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
@@ -307,7 +310,7 @@ func (b *Balancer) prepare(cfg *roost.Config, open func(address string, n int, l
 			}
 			l = &listener{id: conf.ID, socket: listen.Track(ln), tls: listen.NewTLSState()}
 		}
-		s, err := l.tls.Prepare(conf.TLS, listen.Protocols(&conf.Settings), listen.CertOptions{Log: b.log, Permits: b.engine.permits})
+		s, err := l.tls.Prepare(conf.TLS, listen.Protocols(&conf.Settings), listen.CertOptions{Log: b.log, Permits: b.engine.permits, Automatic: b.certs})
 		if err != nil {
 			fail("listeners."+conf.Name+".tls", fmt.Errorf("listener %s: %w", conf.Name, err))
 		}

@@ -99,6 +99,7 @@ func (b *Balancer) start() error {
 	b.logTracingHint()
 	b.support.start("render", func(context.Context) error { b.rendered.Run(b.hurried); return nil })
 	context.AfterFunc(b.ending, b.rendered.Stop)
+	context.AfterFunc(b.ending, b.support.start("automatic certificates", b.certs.Run))
 	b.changeLock.unlock() // locked by Open, so that changes wait for startup
 	b.log.Info("proxy started; its event loops carry all client connections", "loops", b.engine.loops)
 	if b.watchesFiles {

@@ -25,6 +25,7 @@ import (
 	"roost/internal/admin"
 	"roost/internal/admin/logging"
 	"roost/internal/admin/view"
+	"roost/internal/cluster/certs"
 	"roost/internal/cluster/peers"
 	"roost/internal/cluster/relay"
 	"roost/internal/config"
@@ -144,6 +145,8 @@ type Balancer struct {
 	announced   *announced.Services
 	sources     *discover.Sources
 	rendered    *deploy.Files
+	certs       *certs.Manager
+	storeSecret []byte // nil unless the store is shared
 	older       upgrade.OlderProcesses
 
 	metrics *admin.Metrics

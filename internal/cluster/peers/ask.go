@@ -64,7 +64,7 @@ func (p *Peers) hasLatest() bool {
 			return false
 		}
 	}
-	return p.balancers > 0 && len(p.epochs) == p.balancers
+	return len(p.balancers) > 0 && len(p.epochs) == len(p.balancers)
 }
 
 // Fetch schedules a fetch of the tables in effect on another balancer. It never blocks, provided
@@ -254,6 +254,8 @@ func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte
 		return json.Marshal(p.fingerprints())
 	case q.Announced && p.o.Announced != nil:
 		return json.Marshal(announcedBy(from, p.o.Announced()))
+	case q.Certificates != nil && p.o.Certificates != nil:
+		return p.o.Certificates(ctx, q.Certificates)
 	case q.Forget != "":
 		return nil, p.control.Handle(ctx, control.MemberForgotten{Member: q.Forget})
 	}

@@ -170,3 +170,18 @@ func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring
 	}
 	return ring, err
 }
+
+// Balancers returns the other reachable members that claim to be balancers.
+func (p *Peers) Balancers() (ids []roost.MemberID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range p.balancers {
+		ids = append(ids, m.ID)
+	}
+	return ids
+}
+
+// AskCertificates sends a message about certificates to one of Balancers, and returns its response.
+func (p *Peers) AskCertificates(ctx context.Context, to roost.MemberID, sealed []byte) ([]byte, error) {
+	return p.ask(ctx, to, wire.Question{Certificates: sealed})
+}

@@ -53,6 +53,10 @@ type Options struct {
 	Merge     func(context.Context, *roost.Edits) error // merges a peer's edits; nil if edits are shared through Store
 	Announced func() []roost.AnnouncedStatus            // returns the announced services, for agents' queries
 	Found     func(rev uint64)                          // called with the revision that a peer reports
+	// Certificates answers a peer's AskCertificates, and BalancersChanged is called when the result
+	// of Balancers has changed. Both may be nil.
+	Certificates     func(context.Context, []byte) ([]byte, error)
+	BalancersChanged func()
 	// Store is the shared store, or nil if there is none. Balancers find each other's addresses in
 	// it, and take the gossip key from it unless one is configured.
 	Store store.Store
@@ -71,7 +75,7 @@ type Peers struct {
 	mu        sync.Mutex                        // guards the fields below
 	cluster   *gossip.Cluster                   // nil if gossip is disabled or the port is not bound yet
 	unsent    map[string][]byte                 // messages buffered by topic until cluster is set
-	balancers int                               // number of other reachable balancers
+	balancers []roost.Member                    // the other reachable balancers
 	epochs    map[roost.Incarnation]roost.Epoch // manifest version on each reachable peer
 	edits     map[roost.MemberID]roost.Digest   // digest of each peer's edits
 	ownEdits  roost.Digest
@@ -258,11 +262,12 @@ func (p *Peers) Tell(say any) {
 // membersChanged handles a new list of reachable members, which includes this balancer.
 func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 	p.mu.Lock()
-	p.balancers = 0
+	was := p.balancers
+	p.balancers = nil
 	epochs := map[roost.Incarnation]roost.Epoch{}
 	for _, m := range all {
 		if m.ID != p.o.Self.ID && m.Roles&roost.Balancer != 0 {
-			p.balancers++
+			p.balancers = append(p.balancers, m)
 			if e, ok := p.epochs[m.Incarnation]; ok {
 				epochs[m.Incarnation] = e
 			}
@@ -272,8 +277,12 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 	maps.DeleteFunc(p.edits, func(id roost.MemberID, _ roost.Digest) bool {
 		return !slices.ContainsFunc(all, func(m roost.Member) bool { return m.ID == id })
 	})
+	same := slices.EqualFunc(was, p.balancers, func(a, b roost.Member) bool { return a.Incarnation == b.Incarnation })
 	p.mu.Unlock()
 	p.handle(ctx, control.MembersChanged{Members: all})
+	if !same && p.o.BalancersChanged != nil {
+		p.o.BalancersChanged()
+	}
 }
 
 // receiveTopic handles a topic that another member has published.

@@ -149,7 +149,7 @@ func parts(c *roost.Config) []part {
 		if strings.HasSuffix(conf.Address, ":0") { // several listeners may use port 0
 			name += " " + conf.Name
 		}
-		ps = append(ps, part{name, append(settings("name", conf.Name, "service", conf.Service, "served by", conf.ServedBy), append(tlsSettings(conf.TLS), listenerSettings(&conf.Settings)...)...)})
+		ps = append(ps, part{name, append(settings("name", conf.Name, "service", conf.Service, "served by", conf.ServedBy), slices.Concat(tlsSettings(conf.TLS), acmeSettings(conf.TLS), listenerSettings(&conf.Settings))...)})
 		for _, r := range conf.Routes {
 			on[r.Name] = append(on[r.Name], conf.Name)
 			if r.NamesListener && conf.Settings.RedirectPort != 0 {
@@ -234,6 +234,22 @@ func tlsSettings(t *roost.TLS) []setting {
 	return settings("tls", "on", "tls.certificates", strings.Join(files, ", "), "tls.min_version", version(t.MinVersion),
 		"tls.client_auth", [...]string{"off", "optional", "required"}[t.ClientAuth], "tls.client_ca", t.ClientCA,
 		"tls.client_crl", t.ClientCRL, "tls.ciphers", ciphers, "tls.ticket_keys", t.TicketKeys)
+}
+
+func acmeSettings(t *roost.TLS) []setting {
+	a, on := &roost.ACME{}, t != nil && t.ACME != nil
+	if on {
+		a = t.ACME
+	}
+	fingerprint := func(s roost.Secret) string {
+		if s == nil {
+			return ""
+		}
+		return s.Fingerprint()
+	}
+	return settings("tls.acme", on, "tls.acme.email", a.Email, "tls.acme.names", a.Names, "tls.acme.directory", a.Directory, "tls.acme.ca", contentText(a.CA),
+		"tls.acme.challenge", a.Challenge, "tls.acme.orders_per_hour", a.MaxOrders, "tls.acme.account_id", a.AccountID,
+		"tls.acme.account_key", fingerprint(a.AccountKey), "tls.acme.balancer_key", fingerprint(a.BalancerKey))
 }
 
 func fallback(s *roost.PoolSettings) string {

@@ -62,7 +62,11 @@ func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) ma
 	warnings := map[roost.ServiceID][]string{}
 	for _, l := range listeners {
 		at := slices.IndexFunc(cfg.Listeners, func(c roost.Listener) bool { return c.Name == l.Name })
-		if at < 0 || l.Retired || len(l.Certificates) == 0 {
+		if at < 0 || l.Retired || !l.TLS || cfg.Listeners[at].TLS == nil {
+			continue
+		}
+		automatic := cfg.Listeners[at].TLS.ACME != nil
+		if len(l.Certificates) == 0 && !automatic {
 			continue
 		}
 		names := map[string]bool{}
@@ -75,6 +79,9 @@ func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) ma
 			id := roost.ServiceID(r.PoolID)
 			for i := range r.Match.HostCount() {
 				host := r.Match.HostAt(i)
+				if automatic && !strings.HasPrefix(host, "*") {
+					continue
+				}
 				_, parent, _ := strings.Cut(host, ".")
 				if r.Reply == nil && cfg.Pools[r.Pool].Announced && !names[host] && !names["*."+parent] && len(warnings[id]) < maxWarnings {
 					warnings[id] = append(warnings[id], fmt.Sprintf("listener %s has no certificate for %s", l.Name, host))

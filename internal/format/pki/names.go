@@ -60,3 +60,15 @@ func invalidRune(upper bool) func(rune) bool {
 		return !plain && (!upper || c < 'A' || c > 'Z')
 	}
 }
+
+// Covers reports whether a name in a server certificate, which may be a wildcard, is valid for host.
+func Covers(name, host string) bool {
+	if parent, wildcard := strings.CutPrefix(name, "*."); wildcard {
+		_, host, _ = strings.Cut(host, ".")
+		name = parent
+	}
+	return strings.EqualFold(name, host)
+}
+
+// ACMEProtocol is the ALPN protocol of an authority that validates a name (RFC 8737).
+const ACMEProtocol = "acme-tls/1"

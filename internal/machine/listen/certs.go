@@ -20,15 +20,16 @@ import (
 
 // Certs holds the certificates of one listener, along with its client CAs and session ticket keys.
 //
-// A certificate is selected by SNI: exact names come first, then single-label wildcards, then the
-// first certificate. If a name has several certificates, such as RSA and ECDSA, the first that the
+// A certificate is selected by SNI: exact names come first, then single-label wildcards, then
+// automatic certificates, then the first certificate. If a name has several certificates, such as RSA and ECDSA, the first that the
 // client supports is used.
 type Certs struct {
 	current atomic.Pointer[selection]
 	stale   atomic.Pointer[[]roost.StaleFile]
 	opts    CertOptions
 
-	mu          sync.Mutex // guards the next four fields; handshakes never take it
+	mu          sync.Mutex // guards the next five fields; handshakes never take it
+	automatic   Automatic  // nil without ACME
 	pairs       []*pair    // in configuration order
 	authorities reloadable[*x509.CertPool]
 	revoked     reloadable[pki.Revoked]
@@ -44,6 +45,17 @@ type CertOptions struct {
 	// that share it. A signature takes 20 µs to 1 ms of CPU, and handshakes must not take all CPUs
 	// from the event loops. nil means no limit.
 	Permits chan struct{}
+	// Automatic supplies the certificates of a listener with roost.TLS.ACME.
+	Automatic Automatic
+}
+
+// Automatic is a source of certificates that change without a file. Its methods must not block.
+type Automatic interface {
+	// Certificate returns the certificate for a lower-case name, or nil. The name "" stands for the
+	// default certificate.
+	Certificate(name string) *tls.Certificate
+	// ChallengeCertificate returns the response to a pending TLS-ALPN-01 challenge, or nil.
+	ChallengeCertificate(name string) *tls.Certificate
 }
 
 // datesEvery is how often validity periods are checked, to warn about certificates that clients no
@@ -54,6 +66,7 @@ const datesEvery = time.Minute
 type selection struct {
 	all         []*tls.Certificate
 	names       map[string][]*tls.Certificate // keys are lower case; "*.example.com" is ".example.com"
+	automatic   Automatic                     // may be nil
 	status      []roost.CertStatus
 	authorities *x509.CertPool
 	revoked     pki.Revoked
@@ -75,7 +88,11 @@ func OpenCerts(t *roost.TLS, o CertOptions) (*Certs, error) {
 // Replace switches to the files of t, starting with the next handshake. If any file is unusable, it
 // changes nothing.
 func (c *Certs) Replace(t *roost.TLS) error {
-	if len(t.Certificates) == 0 {
+	var automatic Automatic
+	if t.ACME != nil {
+		automatic = c.opts.Automatic
+	}
+	if len(t.Certificates) == 0 && automatic == nil {
 		return errors.New("TLS needs at least one certificate")
 	}
 	var pairs []*pair
@@ -97,7 +114,7 @@ func (c *Certs) Replace(t *roost.TLS) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pairs, c.authorities, c.revoked, c.tickets = pairs, authorities, revoked, tickets
+	c.automatic, c.pairs, c.authorities, c.revoked, c.tickets = automatic, pairs, authorities, revoked, tickets
 	c.updateStaples()
 	c.publish()
 	c.warnDates()
@@ -157,8 +174,11 @@ func (c *Certs) TLS(minVersion uint16, auth roost.ClientAuth, protocols []string
 		conf *tls.Config
 	}
 	var last atomic.Pointer[inner]
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		s := c.current.Load()
+		if conf := s.challengeConfig(hello); conf != nil {
+			return conf, nil
+		}
 		in := last.Load()
 		if in == nil || in.of != s { // concurrent handshakes may build the same config
 			in = &inner{s, s.config(minVersion, auth, protocols)}
@@ -189,8 +209,24 @@ func (s *selection) config(minVersion uint16, auth roost.ClientAuth, protocols [
 	return conf
 }
 
+// challengeConfig returns the configuration for an authority that validates a name, or nil for any
+// other client. It asks for no client certificate, so the engine must close such a connection after
+// the handshake.
+func (s *selection) challengeConfig(hello *tls.ClientHelloInfo) *tls.Config {
+	if s.automatic == nil || len(hello.SupportedProtos) != 1 || hello.SupportedProtos[0] != pki.ACMEProtocol {
+		return nil
+	}
+	cert := s.automatic.ChallengeCertificate(hello.ServerName)
+	if cert == nil {
+		return nil
+	}
+	return &tls.Config{Certificates: []tls.Certificate{*cert}, NextProtos: []string{pki.ACMEProtocol}, SessionTicketsDisabled: true}
+}
+
 // Status lists the certificates in use, the default first.
 func (c *Certs) Status() []roost.CertStatus { return slices.Clone(c.current.Load().status) }
+
+var errNoCertificate = errors.New("no certificate has been obtained yet; see 'roost certs'")
 
 // getCertificate is called by handshakes. It takes no lock and does no I/O.
 func (s *selection) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -199,8 +235,19 @@ func (s *selection) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate
 	if dot := strings.IndexByte(name, '.'); fit == nil && dot > 0 {
 		fit = s.names[name[dot:]]
 	}
+	if fit == nil && name != "" && s.automatic != nil {
+		if cert := s.automatic.Certificate(name); cert != nil {
+			return cert, nil
+		}
+	}
 	if fit == nil {
 		fit = s.all
+	}
+	if fit == nil {
+		if cert := s.automatic.Certificate(""); cert != nil {
+			return cert, nil
+		}
+		return nil, errNoCertificate
 	}
 	if len(fit) > 1 {
 		able := *hello
@@ -266,7 +313,7 @@ func (c *Certs) updateStaples() (changed bool) {
 
 // publish makes the loaded certificates and keys available to handshakes.
 func (c *Certs) publish() {
-	s := &selection{names: map[string][]*tls.Certificate{}, authorities: c.authorities.value, revoked: c.revoked.value, tickets: c.tickets.value}
+	s := &selection{automatic: c.automatic, names: map[string][]*tls.Certificate{}, authorities: c.authorities.value, revoked: c.revoked.value, tickets: c.tickets.value}
 	for _, p := range c.pairs {
 		s.all = append(s.all, p.cert)
 		known := names(p.cert)

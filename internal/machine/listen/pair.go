@@ -61,6 +61,14 @@ func readPair(f roost.CertFile, permits chan struct{}) (*pair, error) {
 	return p, nil
 }
 
+// LimitSigner returns a key that holds one of permits while it signs. See CertOptions.Permits.
+func LimitSigner(key crypto.Signer, permits chan struct{}) crypto.Signer {
+	if permits == nil {
+		return key
+	}
+	return limitedSigner{key, permits}
+}
+
 // limitedSigner is a private key that holds a permit while signing. The rest of the handshake runs
 // without a permit, because it waits for the client.
 type limitedSigner struct {

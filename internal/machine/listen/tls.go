@@ -101,7 +101,7 @@ func Protocols(set *roost.ListenerSettings) []string {
 }
 
 func sameFiles(a, b *roost.TLS) bool {
-	return slices.Equal(a.Certificates, b.Certificates) && slices.Equal(a.ClientCA, b.ClientCA) && slices.Equal(a.ClientCRL, b.ClientCRL) &&
+	return (a.ACME == nil) == (b.ACME == nil) && slices.Equal(a.Certificates, b.Certificates) && slices.Equal(a.ClientCA, b.ClientCA) && slices.Equal(a.ClientCRL, b.ClientCRL) &&
 		slices.Equal(a.TicketKeys, b.TicketKeys)
 }
 

@@ -102,6 +102,8 @@ type Question struct {
 	// Announced gets the status of the requesting agent's services, as a JSON array of
 	// roost.AnnouncedStatus.
 	Announced bool `json:"Announced,omitempty"`
+	// Certificates is a sealed message of package renewal. So is the response.
+	Certificates []byte `json:"Certificates,omitempty"`
 }
 
 // Tables lists the tables that the requester already has.

@@ -44,8 +44,7 @@ type Exchange struct {
 	Switched    bool
 	Subprotocol string // subprotocol selected in that upgrade
 
-	// Random returns unpredictable numbers, for request IDs and cookies. The engine sets it once.
-	Random func() uint64
+	Env *Env // set once by the engine
 
 	Trace      *roost.Trace // nil unless the exchange is sampled; see BeginTrace
 	spareTrace *roost.Trace // reused for later requests
@@ -60,6 +59,12 @@ type Exchange struct {
 	status   uint16         // status of the node's response
 	interims uint8
 	flags    flags
+}
+
+// Env holds the functions that all exchanges of an engine share. They must not block.
+type Env struct {
+	Random    func() uint64             // unpredictable numbers, for request IDs and cookies
+	Challenge func(token string) string // the response to a pending ACME challenge, or ""; may be nil
 }
 
 // flags holds facts discovered while a request is processed.
@@ -77,6 +82,7 @@ type flags struct {
 	declined       bool // after Switched, the node's response was incompatible with our 101
 	probed         bool // see AppendProbe
 	sentAhead      bool // the first byte of the next status line was already sent to the client
+	challenge      bool // the local reply answers an ACME challenge
 	setsCookie     bool // the key was generated, and the response must carry it
 	routeReplies   bool // the local reply is the route's own Reply
 	noBody         bool // a HEAD request was rejected before it was parsed; its reply has no content (RFC 9110, 9.3.2)
@@ -127,6 +133,9 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	}
 	if set.RequestIDs {
 		x.identify()
+	}
+	if reply, ok := x.answerChallenge(); ok {
+		return reply, false
 	}
 	var rt *roost.Route
 	mustRedirect := set.RedirectPort != 0 && !x.cameByHTTPS()
@@ -215,9 +224,9 @@ func overLimitReply() LocalReply {
 }
 
 func (x *Exchange) reset(s *roost.Snapshot, p *Peer, start int64) {
-	scratch, trace, random := x.scratch, x.spareTrace, x.Random
+	scratch, trace, env := x.scratch, x.spareTrace, x.Env
 	*x = Exchange{Replayable: true} // drop all references to the previous exchange
-	x.spareTrace, x.Random = trace, random
+	x.spareTrace, x.Env = trace, env
 	x.begin(scratch, s, p, start)
 }
 

@@ -35,8 +35,8 @@ func isRequestID(s string) bool {
 }
 
 func (x *Exchange) randomBytes() (b [16]byte) {
-	binary.BigEndian.PutUint64(b[:8], x.Random())
-	binary.BigEndian.PutUint64(b[8:], max(x.Random(), 1))
+	binary.BigEndian.PutUint64(b[:8], x.Env.Random())
+	binary.BigEndian.PutUint64(b[8:], max(x.Env.Random(), 1))
 	return b
 }
 

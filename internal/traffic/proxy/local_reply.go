@@ -122,6 +122,7 @@ type bodyForm uint8
 const (
 	noContent bodyForm = iota
 	routeContent
+	challengeResponse
 	errorPage
 	errorText
 	errorJSON
@@ -130,6 +131,9 @@ const (
 func (x *Exchange) formOf(r LocalReply) bodyForm {
 	if x.flags.routeReplies && x.Record.Route.Reply.Body != "" {
 		return routeContent
+	}
+	if x.flags.challenge {
+		return challengeResponse
 	}
 	html, plain := x.acceptedText()
 	switch {
@@ -151,7 +155,7 @@ func (x *Exchange) appendContentFields(dst []byte, form bodyForm) []byte {
 		return h1.AppendField(dst, "Content-Type", x.Record.Route.Reply.Type)
 	case errorPage:
 		dst = append(dst, "Content-Type: text/html; charset=utf-8\r\n"...)
-	case errorText:
+	case errorText, challengeResponse:
 		dst = append(dst, "Content-Type: text/plain; charset=utf-8\r\n"...)
 	case errorJSON:
 		dst = append(dst, "Content-Type: application/json\r\n"...)
@@ -163,6 +167,8 @@ func (x *Exchange) appendBody(dst []byte, r LocalReply, form bodyForm) []byte {
 	switch form {
 	case routeContent:
 		return append(dst, x.Record.Route.Reply.Body...)
+	case challengeResponse:
+		return append(dst, r.Text...)
 	case errorPage:
 		return x.appendErrorPage(dst, r)
 	case errorText:

@@ -38,7 +38,7 @@ func newWorld(t testing.TB) *world {
 		Settings: roost.PoolSettings{MaxTries: 3, ReplayBody: 1 << 16},
 		Nodes:    []roost.NodeView{{ID: "n1", Addr: "10.0.0.1:80", Weight: roost.WeightOne, Verdict: roost.Well, Live: &roost.Live{}}}}
 	rt := &roost.Route{Name: "r", PoolID: "p", Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromPath}}}}}
-	return &world{t: t, x: Exchange{Random: rand.Uint64}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &roost.Snapshot{
+	return &world{t: t, x: Exchange{Env: &Env{Random: rand.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &roost.Snapshot{
 		Listeners: []roost.ListenerView{{Name: "main", Routes: []*roost.Route{rt}, Want: []string{"x-tenant"},
 			Settings: roost.ListenerSettings{Via: "roost", Upgrades: []string{"websocket"}}}},
 		Pools: []roost.PoolView{pool}}}

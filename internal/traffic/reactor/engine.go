@@ -23,6 +23,8 @@ type Options struct {
 	// Record, if not nil, is called after each exchange. Loops call it concurrently. It must not
 	// retain the record.
 	Record func(*roost.Record)
+	// Challenge returns the response to a pending HTTP-01 challenge, or "". It may be nil.
+	Challenge func(token string) string
 	// Trace is like Record, but is called for sampled exchanges, and for upgrades when they
 	// complete.
 	Trace func(*roost.Record, *roost.Trace)

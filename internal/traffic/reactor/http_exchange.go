@@ -98,7 +98,7 @@ func (l *loop) newExchange(client *conn) *exchange {
 		l.freeExchanges = l.freeExchanges[:n-1]
 	} else {
 		ex = &exchange{}
-		ex.Random = rand.Uint64 // unlike l.random, it is unpredictable
+		ex.Env = &l.env
 	}
 	ex.client, client.exchange = client, ex
 	ex.snapshot, ex.start = l.engine.opts.Snapshot.Load(), l.now

@@ -1,6 +1,7 @@
 package reactor
 
 import (
+	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"roost"
 	"roost/internal/traffic/h2"
+	"roost/internal/traffic/proxy"
 )
 
 // A loop repeatedly waits for events and handles them. One iteration is called a turn:
@@ -93,6 +95,7 @@ type loop struct {
 
 	exchanges       []*exchange // exchanges in progress
 	freeExchanges   []*exchange
+	env             proxy.Env
 	freeTCPSessions []*tcpSession
 	longConns       map[*roost.Live]*longList       // long connections by node
 	idleConns       idleByNode                      // idle connections by node
@@ -165,6 +168,7 @@ func newLoop(e *Engine, id int, k kernel) *loop {
 	l := &loop{engine: e, id: id, kernel: k, readBuf: make([]byte, readBufSize), writeBuf: make([]byte, 0, writeBufSize), tlsReadBuf: make([]byte, readBufSize),
 		prefetchBuf: make([]byte, maxPrefetched*prefetchSize), idleConns: idleByNode{}, queues: map[*roost.PoolLive][]*exchange{},
 		longConns: map[*roost.Live]*longList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
+	l.env = proxy.Env{Random: rand.Uint64, Challenge: e.opts.Challenge} // unlike l.random, rand is unpredictable
 	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[roost.MemberID]*relayPeer{}, map[int32]*bridge{}
 	l.throttle = newThrottle(l)
 	l.strays = newStraySearch(l, &l.slab, l.longConns)

@@ -23,6 +23,9 @@ type handshakeLog struct {
 	skipped atomic.Int64 // failures suppressed since the last info message
 }
 
+// errChallengeAnswered ends the connection of an ACME authority, which needs only the handshake.
+var errChallengeAnswered = errors.New("answered a TLS-ALPN-01 challenge")
+
 func (l *loop) countFailedHandshake(ln *listener, err error) {
 	l.stats.handshakesFailed.Add(1)
 	ln.failedHandshakes.Add(1)
@@ -31,6 +34,9 @@ func (l *loop) countFailedHandshake(ln *listener, err error) {
 
 // handshakeFailed counts and logs the failure of a client's handshake.
 func (l *loop) handshakeFailed(ln *listener, client netip.AddrPort, err error) {
+	if errors.Is(err, errChallengeAnswered) {
+		return
+	}
 	l.countFailedHandshake(ln, err)
 	log, bound := l.engine.opts.Log, &l.engine.handshakeLog
 	if bound.period.due(l.mono) {

@@ -200,6 +200,9 @@ func (h *handshake) compute() (err error) {
 		return err
 	}
 	state := t.tls.ConnectionState()
+	if state.NegotiatedProtocol == pki.ACMEProtocol {
+		return errChallengeAnswered
+	}
 	t.sni, t.alpn, t.cert = state.ServerName, state.NegotiatedProtocol, pki.Names(state.VerifiedChains)
 	t.version, t.resumed = state.Version, state.DidResume
 	return nil

@@ -1,0 +1,235 @@
+package certs
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"roost"
+	"roost/internal/cluster/certs/renewal"
+)
+
+const (
+	// orderTimeout limits a whole order. Let's Encrypt needs a few seconds, and others up to a minute.
+	orderTimeout   = 3 * time.Minute
+	requestTimeout = 30 * time.Second
+	// maxError limits an error text, which is stored and shown.
+	maxError = 500
+)
+
+// newClient returns a client for the authority. The caller must close its idle connections.
+func (m *Manager) newClient(conf *roost.ACME) *acme.Client {
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}
+	if conf.CA != "" {
+		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
+		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(conf.CA))
+	}
+	return &acme.Client{Directory: conf.Directory, UserAgent: "roost/" + m.o.Version, HTTPClient: &http.Client{Transport: transport, Timeout: requestTimeout}}
+}
+
+// order obtains a certificate for r's name, with one order and one challenge. Successive attempts
+// alternate between the challenge types.
+func (m *Manager) order(ctx context.Context, s Settings, r *renewal.Record) (*renewal.Record, error) {
+	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+	defer cancel()
+	client := m.newClient(s.ACME)
+	defer client.HTTPClient.CloseIdleConnections()
+	account, err := m.openAccount(ctx, client, s.ACME)
+	if err != nil {
+		return nil, err
+	}
+	request := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: r.Name}}}
+	// Only the first attempt names the old certificate, because an authority may allow that once.
+	if old, err := r.Certificate(); err == nil && r.Account == account.Location && r.Attempts == 1 {
+		if directory, err := client.GetDirectory(ctx); err == nil && directory.RenewalInfo != "" {
+			request.Replaces, _ = acme.ARIUniqueIdentifier(old.Leaf) // optional
+		}
+	}
+	order, err := client.NewOrder(ctx, account, request)
+	if problem, ok := errors.AsType[acme.Problem](err); ok && problem.Type == acme.ProblemTypeAccountDoesNotExist {
+		m.dropAccount(account.Location)
+	}
+	if err != nil {
+		return nil, err
+	}
+	kind := s.Challenges[(r.Attempts-1)%len(s.Challenges)]
+	for _, url := range order.Authorizations {
+		if err := m.authorize(ctx, client, account, url, r.Name, kind); err != nil {
+			return nil, err
+		}
+	}
+	file, err := finalize(ctx, client, account, order, r.Name)
+	if err != nil {
+		return nil, err
+	}
+	cert, err := (&renewal.Record{Name: r.Name, PEM: file}).Certificate()
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("the authority sent an unusable certificate: %w", err)
+	case time.Now().After(cert.Leaf.NotAfter):
+		return nil, errors.New("the new certificate has already expired; check this machine's clock")
+	case len(file) > renewal.MaxRecord/2:
+		return nil, fmt.Errorf("the authority sent a chain of %d bytes", len(file))
+	}
+	return r.Succeed(time.Now(), s.ACME.Directory, account.Location, cert.Leaf, file), nil
+}
+
+// authorize proves control of name, unless the authority remembers an earlier proof.
+func (m *Manager) authorize(ctx context.Context, client *acme.Client, account acme.Account, url, name, kind string) error {
+	authz, err := client.GetAuthorization(ctx, account, url)
+	if err != nil || authz.Status == acme.StatusValid {
+		return err
+	}
+	i := slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Type == kind })
+	if i < 0 {
+		return fmt.Errorf("the authority does not offer the challenge %s", kind)
+	}
+	c := &renewal.Challenge{Type: kind, Name: name, Token: authz.Challenges[i].Token, Response: authz.Challenges[i].KeyAuthorization}
+	if err := m.prepare(ctx, c); err != nil {
+		return err
+	}
+	// Continue even if a peer has failed, because the authority may not reach that one either.
+	m.eachPeer(func(peer roost.MemberID) error { return m.exchange(ctx, peer, renewal.Message{Challenge: c}) })
+	if _, err = client.InitiateChallenge(ctx, account, authz.Challenges[i]); err == nil {
+		_, err = client.PollAuthorization(ctx, account, authz)
+	}
+	if problem, ok := errors.AsType[acme.Problem](err); ok {
+		problem.Detail = kind + ": " + problem.Detail
+		return problem
+	}
+	return err
+}
+
+// prepare makes this balancer's listeners answer a challenge.
+func (m *Manager) prepare(ctx context.Context, c *renewal.Challenge) error {
+	err := m.present(c)
+	if _, thumbprint, _ := strings.Cut(c.Response, "."); err == nil && c.Type == httpChallenge && m.o.Prepare != nil {
+		err = m.o.Prepare(ctx, thumbprint)
+	}
+	return err
+}
+
+// finalize generates a key, and returns it with its certificate chain as PEM.
+func finalize(ctx context.Context, client *acme.Client, account acme.Account, order acme.Order, name string) ([]byte, error) {
+	key, der, err := newKey()
+	if err != nil {
+		return nil, err
+	}
+	request, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{DNSNames: []string{name}}, key)
+	if err != nil {
+		return nil, err
+	}
+	order, err = client.FinalizeOrder(ctx, account, order, request)
+	if err != nil {
+		return nil, err
+	}
+	chains, err := client.GetCertificateChain(ctx, account, order.Certificate)
+	if err != nil || len(chains) == 0 {
+		return nil, cmp.Or(err, errors.New("the authority sent no certificate"))
+	}
+	return slices.Concat(bytes.TrimSpace(chains[0].ChainPEM), []byte("\n"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), nil
+}
+
+func newKey() (key *ecdsa.PrivateKey, pkcs8 []byte, err error) {
+	key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err == nil {
+		pkcs8, err = x509.MarshalPKCS8PrivateKey(key)
+	}
+	return key, pkcs8, err
+}
+
+// openAccount returns the cluster's account, and registers it if there is none.
+func (m *Manager) openAccount(ctx context.Context, client *acme.Client, conf *roost.ACME) (acme.Account, error) {
+	m.registering.Lock()
+	defer m.registering.Unlock()
+	if account, ok := m.currentAccount(conf.Directory); ok {
+		return account, nil
+	}
+	key, der, err := newKey()
+	account := acme.Account{PrivateKey: key, TermsOfServiceAgreed: true}
+	if conf.Email != "" {
+		account.Contact = []string{"mailto:" + conf.Email}
+	}
+	if err == nil && conf.AccountID != "" {
+		err = account.SetExternalAccountBinding(ctx, client, acme.EAB{KeyID: conf.AccountID, MACKey: base64.RawURLEncoding.EncodeToString(conf.AccountKey)})
+	}
+	if err == nil {
+		account, err = client.NewAccount(ctx, account)
+	}
+	if err != nil {
+		return account, err
+	}
+	m.o.Log.Info("registered an account for automatic certificates", "account", account.Location)
+	m.takeAccount(&renewal.Account{Directory: conf.Directory, URL: account.Location, Key: der})
+	return account, nil
+}
+
+func (m *Manager) currentAccount(directory string) (_ acme.Account, ok bool) {
+	m.mu.Lock()
+	a := m.account
+	m.mu.Unlock()
+	if a == nil || a.Directory != directory {
+		return acme.Account{}, false
+	}
+	parsed, _ := x509.ParsePKCS8PrivateKey(a.Key)
+	key, ok := parsed.(crypto.Signer)
+	if !ok {
+		m.dropAccount(a.URL)
+	}
+	return acme.Account{Location: a.URL, PrivateKey: key, Status: acme.StatusValid}, ok
+}
+
+// dropAccount stops using an account that no longer works, so that the next attempt registers one.
+func (m *Manager) dropAccount(url string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.account != nil && m.account.URL == url {
+		m.account, m.droppedAccount = nil, m.account
+	}
+}
+
+// Thumbprint identifies the account's key, or is "" if there is no account yet. The response to an
+// HTTP-01 challenge is its token, a dot and the thumbprint, so another program can answer all
+// challenges with one rule.
+func (m *Manager) Thumbprint() string {
+	s := m.current()
+	if s.ACME == nil {
+		return ""
+	}
+	account, ok := m.currentAccount(s.ACME.Directory)
+	if !ok {
+		return ""
+	}
+	thumbprint, _ := account.Thumbprint() // fails only for key types that Roost does not generate
+	return thumbprint
+}
+
+// describe returns the text for a failed order, and whether one of the authority's rate limits
+// caused it.
+func describe(err error) (why string, limited bool) {
+	why = err.Error()
+	if problem, ok := errors.AsType[acme.Problem](err); ok {
+		why, limited = cmp.Or(problem.Detail, problem.Type), problem.Type == acme.ProblemTypeRateLimited
+		for _, sub := range problem.Subproblems {
+			why += "; " + sub.Detail
+		}
+	}
+	why = strings.Join(strings.Fields(why), " ")
+	return strings.ToValidUTF8(why[:min(len(why), maxError)], ""), limited
+}

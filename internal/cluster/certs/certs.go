@@ -1,0 +1,232 @@
+// Package certs obtains and renews certificates by ACME, and shares them between the balancers of a
+// cluster.
+//
+// Only the leader orders, so no lock is needed. It sends each challenge to all balancers before the
+// authority checks it, and each result afterwards. A balancer that has missed a result asks for it
+// by name. Every balancer keeps all certificates in its state directory and in memory, so a
+// handshake never waits.
+package certs
+
+import (
+	"context"
+	"crypto"
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"roost"
+	"roost/internal/cluster/certs/renewal"
+)
+
+// Options configures a Manager.
+type Options struct {
+	Dir     string // holds the keys; created when it is first needed
+	Cluster string
+	Version string // of Roost
+	Log     *slog.Logger
+	// StoreSecret is the secret of the shared store, or nil. It stands in for a missing
+	// roost.ACME.BalancerKey.
+	StoreSecret func() []byte
+
+	Leads func() bool             // reports whether this balancer may order
+	Peers func() []roost.MemberID // the other reachable balancers
+	Ask   func(context.Context, roost.MemberID, []byte) ([]byte, error)
+
+	Signer  func(crypto.Signer) crypto.Signer // wraps the private keys that handshakes use; may be nil
+	Changed func()                            // called when a certificate or the account has changed; may be nil
+	// Prepare waits until the other programs that serve this balancer's listeners can answer
+	// HTTP-01 challenges for the account; see Thumbprint. It may be nil.
+	Prepare func(ctx context.Context, thumbprint string) error
+}
+
+// Settings is the part of a configuration that a Manager follows. See SettingsOf.
+type Settings struct {
+	ACME       *roost.ACME // nil turns the manager off
+	Wants      map[string]renewal.Want
+	Challenges []string // the types that the listeners can answer, best first
+}
+
+// Manager keeps the automatic certificates of one balancer. Call Configure before any handshake,
+// and Run once.
+type Manager struct {
+	o    Options
+	wake struct{ orders, peers, info chan struct{} } // one for each loop in run.go and authority.go
+
+	// Handshakes and requests read these without locking.
+	served     sync.Map // name to *served
+	fallback   atomic.Pointer[served]
+	challenges atomic.Pointer[[]challenge]
+
+	registering sync.Mutex // lets only one order register the account
+	saving      sync.Mutex // orders the writes to Dir; taken before mu
+
+	mu             sync.Mutex // guards the fields below, and changes to those above
+	settings       Settings
+	sealer         *renewal.Sealer            // nil if there is no secret to share certificates with
+	records        map[string]*renewal.Record // the records are immutable; nil until Dir has been read
+	account        *renewal.Account
+	droppedAccount *renewal.Account // unknown to the authority; peers may still offer it
+	orders         []renewal.Order
+	mustSync       bool // peers may have records that this balancer lacks
+	throttled      bool
+	notShared      map[roost.MemberID]bool
+	saveError      string
+	status         *roost.ACMEStatus // nil if it is out of date
+}
+
+// New returns a Manager without any names.
+func New(o Options) *Manager {
+	m := &Manager{o: o, notShared: map[roost.MemberID]bool{}}
+	m.wake.orders, m.wake.peers, m.wake.info = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	return m
+}
+
+// Configure sets the authority and the names. The first call with an authority reads the stored
+// certificates.
+func (m *Manager) Configure(s Settings) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if reflect.DeepEqual(s, m.settings) {
+		return
+	}
+	was := m.settings
+	m.settings, m.sealer, m.mustSync = s, nil, true
+	defer m.notify()
+	if s.ACME == nil {
+		return
+	}
+	if m.records == nil {
+		m.load()
+	}
+	if was.ACME == nil || was.ACME.Directory != s.ACME.Directory {
+		m.account = m.readAccount(s.ACME.Directory)
+	}
+	if was.ACME != nil && !reflect.DeepEqual(was.ACME, s.ACME) { // the operator may have fixed the cause of failures
+		for name, r := range m.records {
+			if r.Error != "" && s.Wants[name].Service == "" {
+				m.records[name] = r.Hurry(time.Now())
+			}
+		}
+	}
+	secret := []byte(s.ACME.BalancerKey)
+	if secret == nil {
+		secret = m.o.StoreSecret()
+	}
+	if secret != nil {
+		var err error
+		m.sealer, err = renewal.NewSealer(secret, m.o.Cluster)
+		if err != nil {
+			m.o.Log.Error("cannot derive the key for sharing certificates", "error", err)
+		}
+	}
+	m.chooseFallback()
+}
+
+// MembersChanged makes the manager compare its certificates with those of its peers.
+func (m *Manager) MembersChanged() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mustSync = true
+	m.notify()
+}
+
+// notify wakes Run after a change. The caller holds mu.
+func (m *Manager) notify() {
+	m.status = nil
+	signal(m.wake.orders)
+	if m.mustSync {
+		signal(m.wake.peers)
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Renew makes the order for a name due now, regardless of its backoff. The hourly limit still
+// applies.
+func (m *Manager) Renew(ctx context.Context, name string) error {
+	m.mu.Lock()
+	_, wanted := m.settings.Wants[name]
+	r := m.records[name]
+	m.mu.Unlock()
+	if !wanted {
+		return &roost.ChangeError{Code: roost.CodeBadChange, Text: fmt.Sprintf("%q is not a name with an automatic certificate; see 'roost certs'", name)}
+	}
+	if r != nil {
+		m.publish(ctx, r.Hurry(time.Now()))
+	}
+	return nil
+}
+
+// Status returns nil if the manager is off. The result must not be modified.
+func (m *Manager) Status() *roost.ACMEStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.status != nil || m.settings.ACME == nil {
+		return m.status
+	}
+	optional := func(t time.Time) *time.Time {
+		if t.IsZero() {
+			return nil
+		}
+		return &t
+	}
+	s := &roost.ACMEStatus{Directory: m.settings.ACME.Directory, NotShared: slices.Sorted(maps.Keys(m.notShared)), SaveError: m.saveError,
+		Certificates: make([]roost.AutoCertStatus, 0, len(m.settings.Wants))}
+	now := time.Now()
+	for _, name := range slices.Sorted(maps.Keys(m.settings.Wants)) {
+		r := m.records[name]
+		due := r.Due(s.Directory)
+		c := roost.AutoCertStatus{Name: name, Service: m.settings.Wants[name].Service, NextOrder: optional(due), Throttled: m.throttled && due.Before(now)}
+		if r != nil {
+			c.Issuer, c.NotAfter, c.Error, c.FailingSince = r.Issuer, optional(r.NotAfter), r.Error, optional(r.FailingSince)
+		}
+		s.Certificates = append(s.Certificates, c)
+	}
+	m.status = s
+	return s
+}
+
+// take stores and serves a record, unless the present one is as new.
+func (m *Manager) take(r *renewal.Record) {
+	m.saving.Lock()
+	defer m.saving.Unlock()
+	m.mu.Lock()
+	was := m.records[r.Name]
+	m.mu.Unlock()
+	if !r.Version().After(was.Version()) {
+		return
+	}
+	m.save(renewal.FileName(r.Name), r.Encode()) // first, so that other programs find the file
+	renewed := r.PEM != nil && !r.Obtained.Equal(was.Version().Obtained)
+	m.mu.Lock()
+	m.records[r.Name] = r
+	if renewed {
+		m.served.Store(r.Name, &served{record: r})
+		if f := m.fallback.Load(); f == nil || f.record.Name >= r.Name || m.settings.Wants[f.record.Name].Service != "" {
+			m.chooseFallback()
+		}
+	}
+	m.notify()
+	m.mu.Unlock()
+	if renewed {
+		m.o.Log.Info("automatic certificate is in use", "name", r.Name, "issuer", r.Issuer, "expires", r.NotAfter)
+		signal(m.wake.info)
+		m.changed()
+	}
+}
+
+func (m *Manager) changed() {
+	if m.o.Changed != nil {
+		m.o.Changed()
+	}
+}

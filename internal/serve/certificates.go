@@ -1,0 +1,33 @@
+package serve
+
+import (
+	"context"
+	"crypto"
+	"path/filepath"
+
+	"roost"
+	"roost/internal/cluster/certs"
+	"roost/internal/machine/listen"
+)
+
+// newCertificates returns the manager of automatic certificates. Listeners refer to it before the
+// other components exist, but it uses those only once it is configured.
+func (b *Balancer) newCertificates(cfg *roost.Config) *certs.Manager {
+	return certs.New(certs.Options{Dir: filepath.Join(cfg.State, "certificates"), Cluster: cfg.Cluster, Version: b.o.Version, Log: b.log,
+		StoreSecret: func() []byte { return b.storeSecret },
+		Leads:       b.leads,
+		Peers:       func() []roost.MemberID { return b.peers.Balancers() },
+		Ask: func(ctx context.Context, to roost.MemberID, sealed []byte) ([]byte, error) {
+			return b.peers.AskCertificates(ctx, to, sealed)
+		},
+		Signer: func(key crypto.Signer) crypto.Signer { return listen.LimitSigner(key, b.engine.permits) }})
+}
+
+// leads reports whether this process decides for the cluster.
+func (b *Balancer) leads() bool {
+	if b.acceptsChanges() != nil {
+		return false
+	}
+	m := b.control.Status().Members
+	return b.peers.Alone() || m.Leader != "" && m.Leader == m.Self
+}
