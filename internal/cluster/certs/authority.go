@@ -223,7 +223,7 @@ func (m *Manager) Thumbprint() string {
 // describe returns the text for a failed order, and whether one of the authority's rate limits
 // caused it.
 func describe(err error) (why string, limited bool) {
-	why = err.Error()
+	why, _, _ = strings.Cut(err.Error(), ": JSON-decoding problem details") // the response to HEAD has none
 	if problem, ok := errors.AsType[acme.Problem](err); ok {
 		why, limited = cmp.Or(problem.Detail, problem.Type), problem.Type == acme.ProblemTypeRateLimited
 		for _, sub := range problem.Subproblems {

@@ -1,0 +1,246 @@
+package certs
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/cluster/certs/acmetest"
+	"roost/internal/cluster/certs/renewal"
+)
+
+const name = "shop.test"
+
+// balancer is a Manager with a listener for HTTP-01.
+type balancer struct {
+	*Manager
+	http  string
+	leads atomic.Bool
+	peer  atomic.Pointer[balancer]
+	stop  func()
+}
+
+func settingsFor(a *acmetest.Authority, key string, names ...string) Settings {
+	s := Settings{ACME: &roost.ACME{Directory: a.Directory, CA: a.CA, MaxOrders: 90, BalancerKey: roost.Secret(key)},
+		Wants: map[string]renewal.Want{}, Challenges: []string{httpChallenge}}
+	for _, name := range names {
+		s.Wants[name] = renewal.Want{Name: name}
+	}
+	return s
+}
+
+func newBalancer(t testing.TB, dir string, s Settings) *balancer {
+	b := &balancer{}
+	b.Manager = New(Options{Dir: dir, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), StoreSecret: func() []byte { return nil }, Leads: b.leads.Load,
+		Peers: func() []roost.MemberID {
+			if b.peer.Load() == nil {
+				return nil
+			}
+			return []roost.MemberID{"peer"}
+		},
+		Ask: func(ctx context.Context, _ roost.MemberID, q []byte) ([]byte, error) {
+			return b.peer.Load().Answer(ctx, q)
+		}})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, b.ChallengeResponse(path.Base(r.URL.Path)))
+	}))
+	t.Cleanup(server.Close)
+	b.http = server.Listener.Addr().String()
+	b.Configure(s)
+	return b
+}
+
+func (b *balancer) run(t *testing.T, leads bool) *balancer {
+	b.leads.Store(leads)
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { b.Run(ctx) })
+	b.stop = func() { cancel(); running.Wait() }
+	t.Cleanup(b.stop)
+	return b
+}
+
+func eventually(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	poll, limit := time.NewTicker(10*time.Millisecond), time.After(time.Minute)
+	defer poll.Stop()
+	for !holds() {
+		select {
+		case <-poll.C:
+		case <-limit:
+			t.Fatal("timed out waiting for", what)
+		}
+	}
+}
+
+// await waits for a certificate other than old, which may be nil.
+func (b *balancer) await(t *testing.T, old *x509.Certificate) *x509.Certificate {
+	t.Helper()
+	eventually(t, "a certificate", func() bool { c := b.Certificate(name); return c != nil && !c.Leaf.Equal(old) })
+	return b.Certificate(name).Leaf
+}
+
+// obtain returns a running leader that has a certificate.
+func obtain(t *testing.T, a *acmetest.Authority, dir string) (*balancer, *x509.Certificate) {
+	b := newBalancer(t, dir, settingsFor(a, "k", name))
+	a.ValidateAt(b.http, "")
+	return b, b.run(t, true).await(t, nil)
+}
+
+func (b *balancer) due() int {
+	due, _ := b.dueOrders(time.Now())
+	return len(due)
+}
+
+func TestRestartOrdersNothingAndReplacesOnlyADamagedFile(t *testing.T) {
+	t.Parallel()
+	a, dir := acmetest.Start(t, acmetest.Options{}), filepath.Join(t.TempDir(), "certificates")
+	b, first := obtain(t, a, dir)
+	b.stop()
+	files, _ := os.ReadDir(dir)
+	for _, f := range files {
+		if info, _ := f.Info(); info.Mode() != 0o600 || len(files) != 3 {
+			t.Errorf("%s, one of %d files, has mode %v", f.Name(), len(files), info.Mode())
+		}
+	}
+	b = newBalancer(t, dir, settingsFor(a, "k", name))
+	if c := b.Certificate(name); c == nil || !c.Leaf.Equal(first) || b.Certificate("") != c || b.due() != 0 {
+		t.Fatalf("after a restart: %+v", b.Status())
+	}
+
+	file, _ := b.File(name)
+	text, _ := os.ReadFile(file)
+	os.WriteFile(file, text[:len(text)-100], 0o600)
+	obtain(t, a, dir)
+	if a.Orders() != 2 || a.Accounts() != 1 {
+		t.Errorf("%d orders by %d accounts", a.Orders(), a.Accounts())
+	}
+}
+
+func TestOutageKeepsTheCertificateAndTheBackoffSurvivesARestart(t *testing.T) {
+	t.Parallel()
+	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	b, first := obtain(t, a, dir)
+	a.Down.Store(true)
+	b.Renew(t.Context(), name)
+	eventually(t, "the failure", func() bool { return b.Status().Certificates[0].Error != "" })
+	failed := b.Status().Certificates[0]
+	b.stop()
+	b = newBalancer(t, dir, settingsFor(a, "k", name))
+	if s := b.Status().Certificates[0]; !strings.Contains(s.Error, "HTTP 503") || !s.NextOrder.Equal(*failed.NextOrder) ||
+		s.NextOrder.Sub(*s.FailingSince) != 10*time.Second || !b.Certificate(name).Leaf.Equal(first) {
+		t.Errorf("%+v", s)
+	}
+	a.Down.Store(false)
+	a.ValidateAt(b.http, "")
+	b.run(t, true).Renew(t.Context(), name)
+	if b.await(t, first); b.Status().Certificates[0].Error != "" {
+		t.Errorf("%+v", b.Status())
+	}
+}
+
+func TestRenewalInformationMovesTheRenewal(t *testing.T) {
+	t.Parallel()
+	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	b, first := obtain(t, a, dir)
+	b.stop()
+	start := time.Now().Add(48 * time.Hour).Truncate(time.Second)
+	if err := a.SuggestRenewal(first, start, start.Add(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	b = newBalancer(t, dir, settingsFor(a, "k", name)).run(t, true)
+	eventually(t, "the new time", func() bool { at := b.Status().Certificates[0].NextOrder; return at.Sub(start).Abs() <= time.Hour })
+}
+
+func TestPeersShareCertificatesOnlyWithTheSameKey(t *testing.T) {
+	t.Parallel()
+	a := acmetest.Start(t, acmetest.Options{})
+	holder, first := obtain(t, a, t.TempDir())
+	holder.leads.Store(false)
+
+	// A member with only the gossip key gets nothing, and cannot plant a certificate or a challenge.
+	other := acmetest.Start(t, acmetest.Options{})
+	agent, _ := obtain(t, other, t.TempDir())
+	agent.Configure(settingsFor(other, "gossip key", name))
+	sealer, _ := renewal.NewSealer([]byte("gossip key"), "")
+	planted, _ := os.ReadFile(filepath.Join(agent.o.Dir, renewal.FileName(name)))
+	response, _ := holder.Answer(t.Context(), sealer.Seal(&renewal.Message{Want: map[string]renewal.Version{name: {}}, Records: [][]byte{planted},
+		Challenge: &renewal.Challenge{Type: httpChallenge, Name: name, Token: "t", Response: "r"}}, newNonce(), nil))
+	holder.peer.Store(agent)
+	holder.MembersChanged()
+	eventually(t, "the report", func() bool { return len(holder.Status().NotShared) == 1 })
+	if len(response) > 0 || !holder.Certificate(name).Leaf.Equal(first) || holder.ChallengeResponse("t") != "" {
+		t.Errorf("the agent got %q, or changed something", response)
+	}
+
+	// A new leader fetches the certificate and the account, and its peer answers the next challenge.
+	next := newBalancer(t, t.TempDir(), settingsFor(a, "k", name))
+	next.peer.Store(holder)
+	holder.peer.Store(next)
+	if !next.run(t, true).await(t, nil).Equal(first) {
+		t.Error("the new leader has ordered again")
+	}
+	holder.Renew(t.Context(), name)
+	if !next.await(t, first).Equal(holder.await(t, first)) || a.Orders() != 2 || a.Accounts() != 1 {
+		t.Errorf("%d orders by %d accounts", a.Orders(), a.Accounts())
+	}
+}
+
+func TestHourlyLimitSurvivesARestart(t *testing.T) {
+	t.Parallel()
+	a, dir := acmetest.Start(t, acmetest.Options{AccountID: "id", AccountKey: bytes.Repeat([]byte{1}, 32)}), t.TempDir()
+	s := settingsFor(a, "k", name, "x.test", "y.test")
+	s.ACME.MaxOrders, s.ACME.AccountID, s.ACME.AccountKey = 1, "id", bytes.Repeat([]byte{1}, 32)
+	for range 2 {
+		b := newBalancer(t, dir, s)
+		a.ValidateAt(b.http, "")
+		b.run(t, true).await(t, nil)
+		eventually(t, "the limit", func() bool { return b.Status().Certificates[2].Throttled })
+		b.stop()
+	}
+	if a.Orders() != 1 {
+		t.Errorf("%d orders", a.Orders())
+	}
+}
+
+func TestNothingIsOrderedWithoutAPlaceToSaveIt(t *testing.T) {
+	t.Parallel()
+	a := acmetest.Start(t, acmetest.Options{})
+	b := newBalancer(t, filepath.Join(a.CAFile, "below a file"), settingsFor(a, "k", name)).run(t, true)
+	eventually(t, "the failure", func() bool { return b.Status().Certificates[0].Error != "" })
+	if a.Requests() != 0 || b.Status().SaveError == "" {
+		t.Errorf("%d requests, %+v", a.Requests(), b.Status())
+	}
+}
+
+func TestNamesAndChallengesFollowTheListeners(t *testing.T) {
+	route := func(pool roost.PoolRef, hosts ...string) *roost.Route {
+		return &roost.Route{Pool: pool, PoolID: "app", Match: roost.Match{Host: hosts[0], Hosts: hosts[1:]}}
+	}
+	cfg := &roost.Config{Pools: []roost.Pool{{}, {Announced: true}}, Listeners: []roost.Listener{
+		{TLS: &roost.TLS{ACME: &roost.ACME{Names: []string{"listed.test"}}},
+			Routes: []*roost.Route{route(1, "app.test", "both.test"), route(0, "both.test", "*.test", "10.0.0.1"), route(0, "")}},
+		{Address: ":80", Routes: []*roost.Route{route(0, "plain.test")}}}}
+	const want = "map[app.test:{app.test app} both.test:{both.test } listed.test:{listed.test }] [http-01 tls-alpn-01]"
+	if s := SettingsOf(cfg); fmt.Sprint(s.Wants, " ", s.Challenges) != want {
+		t.Errorf("%+v", s)
+	}
+	cfg.Listeners = cfg.Listeners[:1]
+	if s := SettingsOf(cfg); fmt.Sprint(s.Challenges) != "[tls-alpn-01]" {
+		t.Errorf("%+v", s)
+	}
+}

@@ -1,0 +1,137 @@
+package renewal
+
+import (
+	"bytes"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+)
+
+const day = 24 * time.Hour
+
+func noon() time.Time { return time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC) }
+
+func issued(name string, at time.Time) *Record {
+	return (&Record{Name: name}).Succeed(at, "ca", "account", &x509.Certificate{NotAfter: at.Add(90 * day)}, []byte("pem"))
+}
+
+func TestRetriesBackOffEvenIfEveryAttemptCrashes(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		r, inHour, inDay := &Record{Name: "a"}, 0, 0
+		for now := noon(); now.Before(noon().Add(day)); now = r.Due("ca") {
+			r, _ = Decode(r.Begin(now).Encode())
+			if !crashes {
+				r = r.Fail(now, "no", false)
+			}
+			if inDay++; now.Before(noon().Add(time.Hour)) {
+				inHour++
+			}
+		}
+		if inHour != 5 || inDay != 13 {
+			t.Errorf("%d attempts in the first hour, and %d in the first day", inHour, inDay)
+		}
+	}
+	if r := (&Record{}).Begin(noon()).Fail(noon(), "too many", true); r.Due("ca") != noon().Add(time.Hour) {
+		t.Errorf("after a rate limit: %v", r.Due("ca"))
+	}
+}
+
+func TestRenewalFollowsTheAuthorityWithinBounds(t *testing.T) {
+	r := issued("a", noon())
+	if r.Due("ca") != noon().Add(60*day) || !r.Due("another").IsZero() || r.Hurry(noon()).Due("ca") != noon() {
+		t.Errorf("%+v", r)
+	}
+	for _, c := range []struct{ start, end, want time.Duration }{
+		{59 * day, 61 * day, 60 * day}, {10 * day, 12 * day, 10 * day}, {70 * day, 72 * day, 70 * day},
+		{-2 * day, -day, time.Hour}, {100 * day, 101 * day, 81 * day},
+	} {
+		start, end := noon().Add(c.start), noon().Add(c.end)
+		next := r.Suggest(noon(), start, end, start)
+		if next.Due("ca") != noon().Add(c.want) || next.Suggest(noon(), start, end, start) != next {
+			t.Errorf("%v: due at %v", c, next.Due("ca"))
+		}
+	}
+}
+
+func TestLaterRecordsWinDespiteASlowClock(t *testing.T) {
+	old, behind := issued("a", noon()), noon().Add(-day)
+	failed := old.Begin(behind).Fail(behind, "no", false)
+	renewed := old.Succeed(behind, "ca", "", &x509.Certificate{NotAfter: noon().Add(99 * day)}, []byte("pem"))
+	newsOfOld := failed.Fail(noon().Add(day), "no", false)
+	if !failed.Version().After(old.Version()) || !renewed.Version().After(newsOfOld.Version()) || old.Version().After(old.Version()) {
+		t.Errorf("%+v, %+v, %+v", old, failed, renewed)
+	}
+}
+
+func TestAnAgentCannotUseUpTheOrders(t *testing.T) {
+	due := []Candidate{{Want: Want{"zz.test", "modest"}}, {Want: Want{Name: "www.test"}}, {Want{"old.test", "greedy"}, issued("old.test", noon())}}
+	for i := range 1000 {
+		due = append(due, Candidate{Want: Want{fmt.Sprintf("n%03d.test", i), "greedy"}})
+	}
+	var log []Order
+	var names []string
+	for i := Choose(due, log, 90); i >= 0; i = Choose(due, log, 90) {
+		log, names, due = append(log, due[i].OrderFor(noon())), append(names, due[i].Name), slices.Delete(due, i, i+1)
+	}
+	if want := []string{"old.test", "www.test", "n000.test", "zz.test"}; len(names) != 32 || !slices.Equal(names[:4], want) {
+		t.Errorf("ordered %v", names)
+	}
+	configured := []Candidate{{Want: Want{Name: "new.test"}}}
+	if Choose(configured, log, 90) != 0 || Choose(configured, log, 32) != -1 || len(Recent(log, noon().Add(time.Hour))) != 0 {
+		t.Error("the rest of the limit is not available, or not enforced")
+	}
+}
+
+func TestOnlyHostNamesBecomeFiles(t *testing.T) {
+	long := strings.Repeat("abc.", 62) + "test"
+	for name, want := range map[string]bool{"a.test": true, "xn--a_1": true, long: true, "": false, "*.a": false, "../a": false, "a/b": false,
+		"a..b": false, "A.test": false, "10.0.0.1": false, "::1": false, "a\n": false, "a/a": false} {
+		if IsName(name) != want {
+			t.Errorf("%q: want %v", name, want)
+		}
+	}
+	if file := FileName(long); len(file) > 210 || file == FileName(long+"x") {
+		t.Error(file)
+	}
+}
+
+func TestMessagesNeedTheSecretAndTheirRequest(t *testing.T) {
+	s, _ := NewSealer(roost.Secret("balancers"), "c")
+	other, _ := NewSealer(roost.Secret("gossip"), "c")
+	m := &Message{Account: &Account{Key: []byte("private")}, Challenge: &Challenge{Name: "private"}}
+	request, later := s.Seal(&Message{}, Nonce{1}, nil), s.Seal(&Message{}, Nonce{2}, nil)
+	response := s.Seal(m, Nonce{3}, request)
+	if got, err := s.Open(response, request); err != nil || !reflect.DeepEqual(got, m) || bytes.Contains(response, []byte("private")) {
+		t.Errorf("%+v, %v", got, err)
+	}
+	for _, c := range []struct {
+		s               *Sealer
+		sealed, request []byte
+	}{{other, request, nil}, {nil, request, nil}, {s, response, later}, {s, response, nil}, {s, nil, request}, {s, response[:20], request}} {
+		if _, err := c.s.Open(c.sealed, c.request); !errors.Is(err, ErrOtherKey) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func FuzzRecord(f *testing.F) {
+	f.Add(issued("a.test", noon()).Encode())
+	f.Add((&Record{Name: "a"}).Begin(noon()).Fail(noon(), "two\nlines", false).Encode())
+	f.Fuzz(func(t *testing.T, file []byte) {
+		r, err := Decode(file)
+		if err != nil || len(file) > MaxRecord/8 {
+			return
+		}
+		r.Certificate()
+		if again, err := Decode(r.Encode()); err != nil || !bytes.Equal(again.Encode(), r.Encode()) || strings.ContainsAny(FileName(r.Name), "/\x00") {
+			t.Fatalf("%+v became %+v, %v", r, again, err)
+		}
+	})
+}
