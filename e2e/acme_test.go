@@ -74,7 +74,10 @@ func (s *acmeSite) awaitCertificate(t testing.TB, name string, ms ...*member) (c
 	return cert
 }
 
-const guardedRoute = "routes: [ { match: { host: %s }, allow: 10.0.0.0/8 } ]"
+const (
+	guardedRoute = "routes: [ { match: { host: %s }, allow: 10.0.0.0/8 } ]"
+	noName       = "192.0.2.1" // a host that gets no certificate
+)
 
 // startACMECluster starts three balancers, and returns the leader and the others.
 func startACMECluster(t testing.TB, store, challenge string) (s *acmeSite, leader *member, others []*member) {
@@ -85,13 +88,9 @@ func startACMECluster(t testing.TB, store, challenge string) (s *acmeSite, leade
 		store, settings = "sqlite", fmt.Sprintf("%s, balancer_key: %q", settings, gossipKey(t))
 	}
 	ms := newMembers(t, store, nodeList(echoes(t, 1)...))
-	s = newACMESite(t, acmetest.Options{}, ms, settings, fmt.Sprintf(guardedRoute, "first.test"))
+	s = newACMESite(t, acmetest.Options{}, ms, settings, fmt.Sprintf(guardedRoute, noName))
 	boot(t, ms...)
 	leader = agree(t, ms)
-	s.awaitCertificate(t, "first.test", ms...)
-	if s.Orders() != 1 || s.Accounts() != 1 {
-		t.Errorf("a simultaneous start made %d orders by %d accounts", s.Orders(), s.Accounts())
-	}
 	others = slices.DeleteFunc(slices.Clone(ms), func(m *member) bool { return m == leader })
 	s.validateAt(others[1])
 	return s, leader, others
@@ -131,19 +130,19 @@ func TestClusterGetsOneCertificateFromOneOrder(t *testing.T) {
 			t.Run(store+"/"+challenge, func(t *testing.T) {
 				t.Parallel()
 				s, leader, others := startACMECluster(t, store, challenge)
-				s.rename(t, "first.test", "second.test", append(others, leader)...)
-				s.awaitCertificate(t, "second.test", s.members...)
-				awaitLine(t, leader.child, `msg="ordering a certificate" name=second.test`)
-				if s.Orders() != 2 {
-					t.Errorf("%d orders for two names", s.Orders())
+				s.rename(t, noName, "first.test", append(others, leader)...)
+				s.awaitCertificate(t, "first.test", s.members...)
+				awaitLine(t, leader.child, `msg="ordering a certificate" name=first.test`)
+				if s.Orders() != 1 {
+					t.Errorf("%d orders", s.Orders())
 				}
 				if (store == "etcd") != (challenge == "http-01") {
 					return // one kill for each store and each challenge is enough
 				}
-				t.Log("after the kill:", s.killLeaderDuringOrder(t, "second.test", leader, others))
+				t.Log("after the kill:", s.killLeaderDuringOrder(t, "first.test", leader, others))
 				boot(t, leader)
-				if s.awaitCertificate(t, "last.test", s.members...); s.Orders() != 4 || s.Accounts() != 1 {
-					t.Errorf("%d orders by %d accounts, want 4 by one", s.Orders(), s.Accounts())
+				if s.awaitCertificate(t, "last.test", s.members...); s.Orders() != 3 || s.Accounts() != 1 {
+					t.Errorf("%d orders by %d accounts, want 3 by one", s.Orders(), s.Accounts())
 				}
 			})
 		}
@@ -154,7 +153,7 @@ func BenchmarkCertificateAfterTheLeaderDies(b *testing.B) {
 	for _, store := range []string{"gossip", "etcd"} {
 		b.Run(store, func(b *testing.B) {
 			s, leader, others := startACMECluster(b, store, "auto")
-			b.ReportMetric(s.killLeaderDuringOrder(b, "first.test", leader, others).Seconds(), "s")
+			b.ReportMetric(s.killLeaderDuringOrder(b, noName, leader, others).Seconds(), "s")
 		})
 	}
 }

@@ -73,6 +73,7 @@ type Manager struct {
 	droppedAccount *renewal.Account // unknown to the authority; peers may still offer it
 	orders         []renewal.Order
 	mustSync       bool // peers may have records that this balancer lacks
+	membersChanged time.Time
 	throttled      bool
 	notShared      map[roost.MemberID]bool
 	saveError      string
@@ -131,7 +132,7 @@ func (m *Manager) Configure(s Settings) {
 func (m *Manager) MembersChanged() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mustSync = true
+	m.mustSync, m.membersChanged = true, time.Now()
 	m.notify()
 }
 

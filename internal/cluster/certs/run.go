@@ -15,6 +15,9 @@ const (
 	maxConcurrent = 4
 	// leaderPoll is how often a balancer with due orders checks whether it has become the leader.
 	leaderPoll = time.Second
+	// settleTime is how long orders wait after a change of members. When balancers start together, the
+	// first majority may not know the one that the authority will reach.
+	settleTime = 2 * time.Second
 	// A failed comparison with the peers is repeated after minSync, and then less and less often. A
 	// successful one is repeated after maxSync, in case the result of an order was lost.
 	minSync, maxSync = time.Second, time.Hour
@@ -86,7 +89,10 @@ func (s *scheduler) step(ctx context.Context, settings Settings) time.Duration {
 	due = slices.DeleteFunc(due, func(c renewal.Candidate) bool { return s.busy[c.Name] })
 	throttled := false
 	defer func() { s.setThrottled(throttled) }()
-	if len(due) > 0 && !s.o.Leads() {
+	s.mu.Lock()
+	settled := now.Sub(s.membersChanged) >= settleTime
+	s.mu.Unlock()
+	if len(due) > 0 && (!settled || !s.o.Leads()) {
 		return min(next, leaderPoll)
 	}
 	for len(due) > 0 && len(s.busy) < maxConcurrent {
