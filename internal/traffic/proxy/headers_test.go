@@ -67,7 +67,7 @@ func TestRulesReplaceTheProxysOwnFields(t *testing.T) {
 		text := lines("GET / HTTP/1.0")
 		parse(t, h1.Request, text, &w.req)
 		w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon)
-		w.x.BeginTrace(w.x.Random)
+		w.x.BeginTrace(w.x.Env.Random)
 		w.x.Choose(1, noon)
 		request := string(w.x.AppendRequest(nil))
 		_, response := w.respond(lines("HTTP/1.1 204 No Content"))

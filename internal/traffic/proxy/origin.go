@@ -17,7 +17,7 @@ type Origin struct {
 // FindOrigin returns the Origin that an Exchange would find for a parsed request head. It is for
 // explaining requests, and is not used on the data path.
 func FindOrigin(lv *roost.ListenerView, p *Peer, h *h1.Head, text string) Origin {
-	x := &Exchange{head: h, text: text, Random: func() uint64 { return 0 }}
+	x := &Exchange{head: h, text: text, Env: &Env{Random: func() uint64 { return 0 }}}
 	x.listener, x.peer = lv, p
 	client := x.findClient()
 	x.identify()
