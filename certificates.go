@@ -23,6 +23,8 @@ type ACME struct {
 type ACMEStatus struct {
 	Directory    string           `json:"directory"`
 	Certificates []AutoCertStatus `json:"certificates"` // sorted by name
+	// Thumbprint identifies the account's key (RFC 7638). It is "" until there is an account.
+	Thumbprint string `json:"thumbprint,omitempty"`
 	// NotShared lists the reachable balancers with which certificates cannot be exchanged.
 	NotShared []MemberID `json:"not_shared,omitempty"`
 	SaveError string     `json:"save_error,omitempty"` // why the last write to the state directory failed
@@ -33,6 +35,7 @@ type AutoCertStatus struct {
 	Name     string     `json:"name"`
 	Service  ServiceID  `json:"service,omitempty"` // set for an announced name
 	Issuer   string     `json:"issuer,omitempty"`
+	Obtained *time.Time `json:"obtained,omitempty"`
 	NotAfter *time.Time `json:"not_after,omitempty"` // nil until there is a certificate
 	// NextOrder is the time of the next renewal or retry. It is nil if the first order is due.
 	NextOrder *time.Time `json:"next_order,omitempty"`
@@ -40,4 +43,9 @@ type AutoCertStatus struct {
 
 	Error        string     `json:"error,omitempty"` // why the last order failed, in the authority's words
 	FailingSince *time.Time `json:"failing_since,omitempty"`
+}
+
+// IsValid reports whether the name has a certificate that has not expired.
+func (c *AutoCertStatus) IsValid(now time.Time) bool {
+	return c.NotAfter != nil && !now.After(*c.NotAfter)
 }

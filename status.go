@@ -199,6 +199,7 @@ type GossipStats struct {
 type CertStatus struct {
 	File     string    `json:"file"`
 	Names    []string  `json:"names"` // SNI names for which it is chosen
+	Issuer   string    `json:"issuer,omitempty"`
 	NotAfter time.Time `json:"not_after"`
 }
 

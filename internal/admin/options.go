@@ -36,6 +36,9 @@ type Options struct {
 	ChangeAsShown func(ctx context.Context, c roost.Change, etag string) (api.Changed, error)
 	// Rebalance starts or stops rebalancing a pool. It returns the same errors as Change.
 	Rebalance func(ctx context.Context, pool roost.PoolID, stop bool) error
+	// RenewCertificate makes the order for a name due now. It returns a *roost.ChangeError if the
+	// name has no automatic certificate.
+	RenewCertificate func(ctx context.Context, name string) error
 
 	// Key, Table and Explain return a *roost.ChangeError if the pool does not exist. Other errors
 	// indicate an invalid request.

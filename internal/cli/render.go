@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/client"
+	"roost/internal/cluster/certs/renewal"
 	"roost/internal/config"
 	"roost/internal/format/human"
 	"roost/internal/render"
@@ -38,17 +40,40 @@ func renderCommand() *cobra.Command {
 }
 
 // renderText renders the configuration file for another program, using its entry under render if
-// there is one.
-func renderText(name string, cfg *roost.Config) (*render.Output, error) {
+// there is one. acme is nil unless a running balancer has automatic certificates.
+func renderText(name string, cfg *roost.Config, acme *roost.ACMEStatus) (*render.Output, error) {
+	automatic := slices.IndexFunc(cfg.Listeners, func(l roost.Listener) bool { return l.TLS != nil && l.TLS.ACME != nil })
 	switch i := slices.IndexFunc(cfg.Render, func(r roost.Render) bool { return strings.EqualFold(r.Name, name) }); {
+	case i >= 0 && acme != nil:
+		return render.File(&cfg.Render[i], cfg, deploy.Inspect(cfg, &cfg.Render[i], reportedCertificates{acme, cfg}))
+	case automatic >= 0:
+		return nil, fmt.Errorf("listener %s has automatic certificates, and a printed file cannot keep them up to date: "+
+			"run 'roost serve' with %s under render in its configuration", cfg.Listeners[automatic].Name, name)
 	case i >= 0:
-		return render.File(&cfg.Render[i], cfg, deploy.Inspect(cfg, &cfg.Render[i]))
+		return render.File(&cfg.Render[i], cfg, deploy.Inspect(cfg, &cfg.Render[i], nil))
 	case name == roost.Nginx:
-		return render.Nginx(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}))
+		return render.Nginx(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}, nil))
 	case name == roost.HAProxy:
-		return render.HAProxy(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}))
+		return render.HAProxy(cfg, deploy.Inspect(cfg, &roost.Render{Name: name}, nil))
 	}
 	return nil, fmt.Errorf("the configuration has no %q under render", name)
+}
+
+// reportedCertificates is a deploy.Automatic for the certificates of a running balancer.
+type reportedCertificates struct {
+	status *roost.ACMEStatus
+	cfg    *roost.Config
+}
+
+func (r reportedCertificates) Thumbprint() string { return r.status.Thumbprint }
+
+func (r reportedCertificates) File(name string) (path string, obtained time.Time) {
+	all := r.status.Certificates
+	i, found := slices.BinarySearchFunc(all, name, func(c roost.AutoCertStatus, name string) int { return cmp.Compare(c.Name, name) })
+	if !found || all[i].Obtained == nil {
+		return "", time.Time{}
+	}
+	return filepath.Join(r.cfg.State, "certificates", renewal.FileName(name)), *all[i].Obtained
 }
 
 func renderFor(name, program, what string) *cobra.Command {
@@ -63,8 +88,8 @@ func renderFor(name, program, what string) *cobra.Command {
 	}
 	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, instead of the running balancer's")
 	cmd.Flags().StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: auto-detected)")
-	print := func(cmd *cobra.Command, cfg *roost.Config) error {
-		out, err := renderText(cmp.Or(cmd.Flags().Arg(0), name), cfg)
+	print := func(cmd *cobra.Command, cfg *roost.Config, acme *roost.ACMEStatus) error {
+		out, err := renderText(cmp.Or(cmd.Flags().Arg(0), name), cfg, acme)
 		if err != nil {
 			return &failure{code: exitFail, err: err}
 		}
@@ -87,7 +112,11 @@ func renderFor(name, program, what string) *cobra.Command {
 					diags.Text(cmd.ErrOrStderr())
 					return &failure{code: exitFail}
 				}
-				return print(cmd, cfg)
+				s, err := c.Status(cmd.Context())
+				if err != nil {
+					return err
+				}
+				return print(cmd, cfg, s.ACME)
 			})(cmd, args)
 		}
 		if o.socket != "" {
@@ -101,7 +130,7 @@ func renderFor(name, program, what string) *cobra.Command {
 		if diags.Failed() {
 			return &failure{code: exitFail}
 		}
-		return print(cmd, cfg)
+		return print(cmd, cfg, nil)
 	}
 	return cmd
 }

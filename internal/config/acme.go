@@ -160,10 +160,16 @@ func (d *decoder) checkACMESetup(f *configDraft, l *listenerDraft) {
 	clearText := func(l *listenerDraft) bool {
 		return l.conf.TLS == nil && l.conf.Service == "" && l.conf.Settings.Protocol == roost.ServesHTTP
 	}
+	terminatesTLS := func(l *listenerDraft) bool {
+		return l.conf.TLS != nil && l.conf.TLS.ACME != nil && l.conf.ServedBy == ""
+	}
+	onlyRendered := !slices.ContainsFunc(f.listeners, terminatesTLS)
 	switch {
 	case f.cfg.State == "":
 		d.fail(l.at, CodeMissing, "write state: DIRECTORY", "automatic certificates need a state directory, or they would be ordered again at every start")
-	case a.Challenge == "http-01" && !slices.ContainsFunc(f.listeners, clearText):
+	case onlyRendered && a.Challenge == "tls-alpn-01":
+		d.fail(l.at, CodeConflict, "use the challenge http-01", "the challenge tls-alpn-01 is supported only by Roost itself, but %s serves listener %s", l.conf.ServedBy, l.conf.Name)
+	case (onlyRendered || a.Challenge == "http-01") && !slices.ContainsFunc(f.listeners, clearText):
 		d.fail(l.at, CodeMissing, `add the listener plain: { address: ":80", redirect: https }`, "the challenge http-01 needs an HTTP listener without TLS")
 	case slices.ContainsFunc(gossip.Keys, func(key roost.Secret) bool { return bytes.Equal(key, a.BalancerKey) }):
 		d.fail(l.at, CodeConflict, "make another key with roost keygen", "balancer_key is the gossip key, so every agent could read the private keys")

@@ -32,7 +32,7 @@ func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
 		if err != nil {
 			return nil, err
 		}
-		out.setMark(out.Text)
+		out.setMark(out.Text, m.TLSVersion)
 		return out, nil
 	}
 	out, frame, err := writeHAProxy(&own, m, true)
@@ -42,13 +42,15 @@ func File(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error) {
 	if r.Socket == "" {
 		frame = out.Text
 	}
-	out.setMark(frame)
+	out.setMark(frame, m.TLSVersion)
 	return out, nil
 }
 
-// setMark computes the mark from the non-comment lines of text, and substitutes it into o.Text.
-func (o *Output) setMark(text []byte) {
+// setMark computes the mark from the non-comment lines of text and from Machine.TLSVersion, and
+// substitutes it into o.Text.
+func (o *Output) setMark(text []byte, tlsVersion string) {
 	sum := sha256.New()
+	sum.Write([]byte(tlsVersion))
 	for line := range bytes.Lines(text) {
 		if !bytes.HasPrefix(bytes.TrimLeft(line, "\t"), []byte("#")) {
 			sum.Write(line)

@@ -102,6 +102,9 @@ func (h *haproxy) frontend(name string, l *roost.Listener) {
 	if h.marked && h.out.addListener(l) {
 		h.line("\thttp-request return status 200 content-type text/plain string %s if { req.hdr(host) -m str %s }", markPlaceholder, MarkHost)
 	}
+	if thumbprint := h.machine.thumbprint(l); thumbprint != "" {
+		h.line("\thttp-request return status 200 content-type text/plain lf-string %%[path,field(-1,/)].%s if { path -m reg %s }", thumbprint, challengePath)
+	}
 	h.saveFacts(l)
 	h.forwarding(l)
 	h.routes(l)
@@ -239,14 +242,18 @@ func (h *haproxy) bind(l *roost.Listener) (addresses []string, text, why string)
 		return addresses, text, ""
 	}
 	text += " ssl"
+	certs := h.machine.certificatesOf(&h.writer, l)
+	if !arePaths(certs) {
+		return nil, "", "the file names of its certificates cannot be rendered"
+	}
 	for _, c := range t.Certificates {
-		if !isPath(c.Cert) || !isPath(c.Key) {
-			return nil, "", "the file names of its certificates cannot be rendered"
-		}
 		text += " crt " + c.Cert
 		if c.Key != c.Cert && c.Key != c.Cert+".key" {
 			h.note("", "HAProxy looks for the key beside the certificate: ln -s %s %s.key", c.Key, c.Cert)
 		}
+	}
+	if automatic := certs[len(t.Certificates):]; len(automatic) > 0 {
+		text += " crt-list " + h.out.addList(h.machine.Automatic.Dir, automatic)
 	}
 	if t.MinVersion >= tls.VersionTLS13 {
 		text += " ssl-min-ver TLSv1.3"

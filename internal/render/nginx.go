@@ -135,7 +135,8 @@ func (n *nginx) upstream(i int) {
 func (n *nginx) listener(l *roost.Listener) {
 	w := &n.servers
 	w.line("")
-	head, why := n.listen(l)
+	certs := n.machine.certificatesOf(w, l)
+	head, why := n.listen(l, certs)
 	if why != "" {
 		w.note("", "listener %s is left out: %s", l.Name, why)
 		return
@@ -152,18 +153,9 @@ func (n *nginx) listener(l *roost.Listener) {
 	for i := range routes {
 		routes[i] = n.route(l, i)
 	}
-	var certs []roost.CertFile
-	var certified []string
-	if l.TLS != nil {
-		certs = l.TLS.Certificates
-	}
+	var index certificateIndex
 	if len(certs) > 1 {
-		for _, c := range certs {
-			certified = append(certified, n.machine.Certified[c.Cert]...)
-		}
-	}
-	certOf := func(host string) int {
-		return max(0, slices.IndexFunc(certs, func(c roost.CertFile) bool { return isCertified(n.machine.Certified[c.Cert], host) }))
+		index = indexCertificates(certs)
 	}
 	begin := func(cert int) {
 		w.line("server {")
@@ -177,10 +169,13 @@ func (n *nginx) listener(l *roost.Listener) {
 	if isClearOnly(l) {
 		redirect, otherwise = "", redirect
 	}
-	for _, s := range serversOf(w, &n.broken, l.Routes, certified, certOf) {
+	for _, s := range serversOf(w, &n.broken, l.Routes, index.names(), index.of) {
 		begin(s.cert)
 		for _, host := range s.hosts {
 			w.line("\tserver_name %s;", host)
+		}
+		if thumbprint := n.machine.thumbprint(l); thumbprint != "" { // a location would come after the redirect
+			w.line("\tif ($uri ~ \"%s\") { return 200 $1.%s; }", challengePath, thumbprint)
 		}
 		if redirect != "" {
 			w.line("\t%s", redirect)
@@ -244,7 +239,7 @@ func (n *nginx) httpsVariable() {
 
 // listen returns the directives that start each of a listener's server blocks, or the reason why
 // the listener is omitted.
-func (n *nginx) listen(l *roost.Listener) (text, why string) {
+func (n *nginx) listen(l *roost.Listener, certs []certificate) (text, why string) {
 	e, ok := parseEndpoint(l.Address)
 	switch {
 	case l.Service != "":
@@ -281,10 +276,8 @@ func (n *nginx) listen(l *roost.Listener) (text, why string) {
 		line("http2 %s", map[bool]string{true: "on", false: "off"}[l.Settings.HTTP2])
 	}
 	if t := l.TLS; t != nil {
-		for _, c := range t.Certificates {
-			if !isPath(c.Cert) || !isPath(c.Key) {
-				return "", "the file names of its certificates cannot be rendered"
-			}
+		if !arePaths(certs) {
+			return "", "the file names of its certificates cannot be rendered"
 		}
 		line("ssl_protocols%s TLSv1.3", map[bool]string{true: " TLSv1.2"}[t.MinVersion <= tls.VersionTLS12])
 		if t.ClientAuth != roost.ClientAuthOff {

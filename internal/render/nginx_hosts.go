@@ -16,11 +16,6 @@ type server struct {
 	cert   int
 }
 
-func isCertified(names []string, host string) bool {
-	_, parent, _ := strings.Cut(host, ".")
-	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, host) || strings.EqualFold(name, "*."+parent) })
-}
-
 // serversOf groups routes by host. The first server is the default for all other hosts. Hosts in
 // certified always get a server, even without routes of their own.
 func serversOf(w *writer, broken *RuleErrors, routes []*roost.Route, certified []string, certOf func(host string) int) []server {

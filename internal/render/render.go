@@ -27,6 +27,8 @@ import (
 type Output struct {
 	Text  []byte
 	Notes []string // unsupported or differing behavior; also in Text, as comments
+	// Lists holds the files that Text refers to and that must be written first, by path.
+	Lists map[string][]byte
 
 	// The remaining fields are set only by File.
 
@@ -41,6 +43,11 @@ type Machine struct {
 	Certified map[string][]string // names in each certificate, by file
 	NoIPv6    bool                // the kernel lacks IPv6
 	Nginx     int                 // nginx version, such as 1025001 for 1.25.1; 0 if unknown
+
+	Automatic Automatic
+	// TLSVersion changes whenever a certificate, key or revocation list of the rendered listeners does.
+	// It is a part of Output.Mark, because the program reads those files only when it is reloaded.
+	TLSVersion string
 }
 
 // nginxHTTP2 is the first version of nginx that expects "http2 on" instead of "listen ... http2".

@@ -24,6 +24,8 @@ type (
 		IPv6      bool
 		Nginx     int
 
+		Thumbprint string
+
 		routes []*templateRoute
 		broken RuleErrors // rules that routes lacks
 	}
@@ -34,8 +36,11 @@ type (
 		RedirectPort uint16
 		Routes       []*templateRoute
 	}
-	templateCertificate struct{ Cert, Key string }
-	templateRoute       struct {
+	templateCertificate struct {
+		Cert, Key string
+		Names     []string
+	}
+	templateRoute struct {
 		Name       string
 		Hosts      []string
 		PathRegexp string
@@ -105,15 +110,18 @@ func fromTemplate(r *roost.Render, cfg *roost.Config, m Machine) (*Output, error
 	}
 	out := &Output{}
 	var text boundedBuffer
-	data := newTemplateData(&writer{notes: &out.Notes}, splitPaths(splitPorts(cfg)))
+	data := newTemplateData(&writer{notes: &out.Notes}, splitPaths(splitPorts(cfg)), &m)
 	data.IPv6, data.Nginx = !m.NoIPv6, m.Nginx
+	if isPlain(m.Automatic.Thumbprint, "-_") {
+		data.Thumbprint = m.Automatic.Thumbprint
+	}
 	if err := t.Execute(&text, data); err != nil {
 		return nil, err
 	}
 	out.Text = text.buffer.Bytes()
-	out.Mark = fmt.Sprintf("%x", sha256.Sum256(out.Text))
+	out.Mark = fmt.Sprintf("%x", sha256.Sum256(out.Text)) + m.TLSVersion
 	if bytes.Contains(out.Text, []byte(markPlaceholder)) {
-		out.setMark(out.Text)
+		out.setMark(out.Text, m.TLSVersion)
 		for i := range cfg.Listeners {
 			out.addListener(&cfg.Listeners[i])
 		}
@@ -130,7 +138,7 @@ func (b *boundedBuffer) Write(p []byte) (int, error) {
 	return b.buffer.Write(p)
 }
 
-func newTemplateData(w *writer, cfg *roost.Config) *templateData {
+func newTemplateData(w *writer, cfg *roost.Config, m *Machine) *templateData {
 	data := &templateData{Mark: markPlaceholder}
 	pools := make([]*templatePool, len(cfg.Pools))
 	names := safeNames("", len(pools), func(i int) string { return string(cfg.Pools[i].ID) })
@@ -154,7 +162,7 @@ func newTemplateData(w *writer, cfg *roost.Config) *templateData {
 	names = safeNames("", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })
 	for _, i := range byName(cfg.Listeners, func(l *roost.Listener) string { return l.Name }) {
 		noteIgnoredInTemplates(w, &cfg.Listeners[i])
-		if l, ok := newTemplateListener(names[i], &cfg.Listeners[i], routes); ok {
+		if l, ok := newTemplateListener(names[i], &cfg.Listeners[i], m.certificatesOf(w, &cfg.Listeners[i]), routes); ok {
 			data.Listeners = append(data.Listeners, l)
 		} else {
 			w.note("", "listener %s is left out: its address or its certificates cannot be rendered", cfg.Listeners[i].Name)
@@ -172,21 +180,19 @@ func noteIgnoredInTemplates(w *writer, l *roost.Listener) {
 	}
 }
 
-func newTemplateListener(name string, l *roost.Listener, routes map[string][]*templateRoute) (templateListener, bool) {
+func newTemplateListener(name string, l *roost.Listener, certs []certificate, routes map[string][]*templateRoute) (templateListener, bool) {
 	e, ok := parseEndpoint(l.Address)
 	listener := templateListener{Name: name, templateAddress: e.forTemplate(), RedirectPort: l.Settings.RedirectPort}
-	if l.TLS != nil {
-		for _, c := range l.TLS.Certificates {
-			ok = ok && isPath(c.Cert) && isPath(c.Key)
-			listener.Certificates = append(listener.Certificates, templateCertificate{c.Cert, c.Key})
-		}
+	for _, c := range certs {
+		names := slices.DeleteFunc(slices.Clone(c.names), func(name string) bool { return !isHost(name) })
+		listener.Certificates = append(listener.Certificates, templateCertificate{c.Cert, c.Key, names})
 	}
 	for i, r := range l.Routes {
 		if i == 0 || r.Name != l.Routes[i-1].Name {
 			listener.Routes = append(listener.Routes, routes[r.Name]...)
 		}
 	}
-	return listener, ok
+	return listener, ok && arePaths(certs)
 }
 
 // newTemplateRoute converts a route for templates. It returns nil if the result would match more

@@ -20,6 +20,10 @@ func (b *Balancer) newCertificates(cfg *roost.Config) *certs.Manager {
 		Ask: func(ctx context.Context, to roost.MemberID, sealed []byte) ([]byte, error) {
 			return b.peers.AskCertificates(ctx, to, sealed)
 		},
+		Changed: func() { b.rendered.CertificatesChanged() },
+		Prepare: func(ctx context.Context, thumbprint string) error {
+			return b.rendered.AwaitChallengeRule(ctx, thumbprint)
+		},
 		Signer: func(key crypto.Signer) crypto.Signer { return listen.LimitSigner(key, b.engine.permits) }})
 }
 
@@ -30,4 +34,15 @@ func (b *Balancer) leads() bool {
 	}
 	m := b.control.Status().Members
 	return b.peers.Alone() || m.Leader != "" && m.Leader == m.Self
+}
+
+// certificateStatus returns nil if no listener has automatic certificates.
+func (b *Balancer) certificateStatus() *roost.ACMEStatus {
+	shared := b.certs.Status()
+	if shared == nil {
+		return nil
+	}
+	s := *shared
+	s.Thumbprint = b.certs.Thumbprint()
+	return &s
 }

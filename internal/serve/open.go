@@ -179,7 +179,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	b.metrics = admin.NewMetrics(sources)
 	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
 		Counters: b.metrics, Lookups: b.engine.FailingLookups, Services: b.services.List, ServiceLogs: b.services.Logs})
-	o := admin.Options{Leave: b.Leave, Mend: b.Mend, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
+	o := admin.Options{Leave: b.Leave, Mend: b.Mend, RenewCertificate: b.certs.Renew, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Node: config.NodeWithPorts, Change: b.Change,
 		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
 		Services: b.services.List, AskService: b.services.Ask, ServiceLogs: b.services.Logs, View: b.view.View, FollowView: b.view.Follow}
@@ -194,7 +194,8 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Tell: b.peers.Tell, ReportLoad: b.peers.ReportLoad, Fetch: b.peers.Fetch,
 		Listeners: b.metrics.Configure, Condition: b.condition, Census: b.census,
 		Announced: b.announced.Take, Published: b.sources.HealthMayHaveChanged})
-	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Heard: b.o.Heard, Rendered: b.o.Rendered})
+	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Automatic: b.certs,
+		Heard: b.o.Heard, Rendered: b.o.Rendered})
 	return b.peers.Open(b.support.ctx, b.control)
 }
 

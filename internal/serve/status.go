@@ -30,7 +30,7 @@ func (b *Balancer) Status() roost.Status {
 	b.older.AddMoves(s.Pools)
 	b.sources.Describe(s.Pools)
 	b.announced.Describe(&s)
-	s.Services, s.Render, s.ACME = b.services.Known(), b.rendered.Status(), b.certs.Status()
+	s.Services, s.Render, s.ACME = b.services.Known(), b.rendered.Status(), b.certificateStatus()
 	if cluster := b.peers.Cluster(); cluster != nil { // control has only this balancer's name, not its address
 		s.Members.Members = slices.Clone(s.Members.Members)
 		for i := range s.Members.Members {

@@ -190,6 +190,7 @@ func (m *Manager) Status() *roost.ACMEStatus {
 		c := roost.AutoCertStatus{Name: name, Service: m.settings.Wants[name].Service, NextOrder: optional(due), Throttled: m.throttled && due.Before(now)}
 		if r != nil {
 			c.Issuer, c.NotAfter, c.Error, c.FailingSince = r.Issuer, optional(r.NotAfter), r.Error, optional(r.FailingSince)
+			c.Obtained = optional(r.Obtained)
 		}
 		s.Certificates = append(s.Certificates, c)
 	}

@@ -206,7 +206,7 @@ func (b *Balancer) print() {
 	if b.member.file.Generator == roost.Nginx {
 		cfg, pools := b.loaded.Load(), b.o.Status().Pools
 		render.TakeDownDead(pools)
-		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), deploy.Inspect(cfg, &cfg.Render[0]))
+		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), deploy.Inspect(cfg, &cfg.Render[0], nil))
 		if err != nil {
 			b.member.log.Error("failed to print the nginx configuration", "error", err)
 			return

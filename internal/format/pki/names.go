@@ -70,5 +70,13 @@ func Covers(name, host string) bool {
 	return strings.EqualFold(name, host)
 }
 
+// Issuer returns the organization and the common name of a certificate's issuer.
+func Issuer(c *x509.Certificate) string {
+	if len(c.Issuer.Organization) == 0 {
+		return c.Issuer.CommonName
+	}
+	return strings.TrimSpace(c.Issuer.Organization[0] + " " + c.Issuer.CommonName)
+}
+
 // ACMEProtocol is the ALPN protocol of an authority that validates a name (RFC 8737).
 const ACMEProtocol = "acme-tls/1"

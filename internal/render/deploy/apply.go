@@ -19,7 +19,10 @@ func (t *target) apply(ctx context.Context) {
 	p := newProgram(t.conf, os.Geteuid() == 0)
 	loaded, changed := t.isLoaded(ctx, p), !t.file.isGood(t.wanted.Text)
 	if changed || !loaded {
-		err := t.file.try(t.wanted.Text)
+		err := t.writeOwnFiles()
+		if err == nil {
+			err = t.file.try(t.wanted.Text)
+		}
 		if err == nil {
 			err = p.test(ctx)
 		}
@@ -41,7 +44,11 @@ func (t *target) apply(ctx context.Context) {
 		t.status.Updates++
 		t.log.Info("rendered file applied", "reloaded", false)
 	}
-	t.succeed(errors.Join(socketErr, t.file.commit(t.wanted.Text)))
+	commitErr := t.file.commit(t.wanted.Text, t.machine.TLSVersion)
+	if commitErr == nil {
+		t.removeOldLists()
+	}
+	t.succeed(errors.Join(socketErr, commitErr))
 }
 
 // isLoaded reports whether the program can serve the wanted configuration without a reload.
@@ -52,7 +59,7 @@ func (t *target) isLoaded(ctx context.Context, p *program) bool {
 	case p.reportsMark(t.wanted):
 		return p.checkServing(ctx, t.wanted) == nil
 	}
-	return t.file.isGood(t.wanted.Text) // trust the state left by the previous process
+	return t.file.isGood(t.wanted.Text) && t.file.hasTLSVersion(t.machine.TLSVersion) // trust the state left by the previous process
 }
 
 // reload makes the program load the file that is on trial, and reports whether it is now serving

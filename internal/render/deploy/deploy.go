@@ -26,6 +26,8 @@ type Options struct {
 	Config func() *roost.Config // returns the current configuration
 	Status func() roost.Status  // provides nodes, node sources and cluster members
 
+	Automatic Automatic // may be nil
+
 	// Heard reports whether everything that supplies nodes has responded. Until then, a file with
 	// servers is not replaced by one without. If Heard is nil, the condition is that all node
 	// sources have responded and, in a cluster, that a peer is reachable.

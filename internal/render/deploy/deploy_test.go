@@ -209,11 +209,11 @@ func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
 func TestInspectReadsTheVersionOfNginx(t *testing.T) {
 	f := newFixture(t)
 	f.setting.Name, f.setting.Test = roost.Nginx, []string{f.write("nginx", "#!/bin/sh\necho nginx version: nginx/1.25.1 '(Ubuntu)' >&2\n"), "-t"}
-	if got := Inspect(&f.config, f.setting).Nginx; got != 1025001 {
+	if got := Inspect(&f.config, f.setting, nil).Nginx; got != 1025001 {
 		t.Errorf("version %d", got)
 	}
 	f.setting.Test = []string{"docker", "exec", "web", "nginx", "-t"}
-	if got := Inspect(&f.config, f.setting).Nginx; got != 0 {
+	if got := Inspect(&f.config, f.setting, nil).Nginx; got != 0 {
 		t.Errorf("version %d of an nginx in a container", got)
 	}
 }

@@ -22,6 +22,7 @@ type file struct {
 	good     string // copy of the last good text; absent if there was no file
 	trial    string // marker that exists while path is unverified
 	unread   string // marker that exists while the program may not have loaded path
+	tls      string // render.Machine.TLSVersion of the last good text; absent if that is ""
 	inPlace  bool   // directory is unwritable; bookkeeping is in the state directory
 	restored bool   // openFile rolled back an unfinished trial
 	lock     *os.File
@@ -39,7 +40,7 @@ func openFile(path, state string) (*file, error) {
 		}
 		f.inPlace, own = true, filepath.Join(state, "render"+url.PathEscape(path))
 	}
-	f.good, f.trial, f.unread = own+".good", own+".trial", own+".unread"
+	f.good, f.trial, f.unread, f.tls = own+".good", own+".trial", own+".unread", own+".tls"
 	var err error
 	f.lock, err = os.OpenFile(own+".lock", os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -95,9 +96,21 @@ func (f *file) try(text []byte) error {
 // beginReload records that, until commit, it is unknown which text the program has loaded.
 func (f *file) beginReload() error { return f.write(f.unread, nil) }
 
-// commit makes the text on trial the last good text.
-func (f *file) commit(text []byte) error {
-	return errors.Join(f.write(f.good, text), f.endTrial(), remove(f.unread))
+// commit makes the text on trial the last good text, and records the certificates that the program
+// has loaded with it.
+func (f *file) commit(text []byte, tlsVersion string) error {
+	var err error
+	if tlsVersion == "" {
+		err = remove(f.tls)
+	} else {
+		err = f.write(f.tls, []byte(tlsVersion))
+	}
+	return errors.Join(err, f.write(f.good, text), f.endTrial(), remove(f.unread))
+}
+
+// hasTLSVersion reports whether the last commit was for the given certificates.
+func (f *file) hasTLSVersion(version string) bool {
+	return version == "" || fileEquals(f.tls, []byte(version))
 }
 
 func (f *file) endTrial() error { return remove(f.trial) }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -12,13 +11,13 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/format/pki"
 	"roost/internal/render"
 )
 
-// Inspect gathers the facts about this machine that are needed to render the file r.
-func Inspect(cfg *roost.Config, r *roost.Render) render.Machine {
-	m := render.Machine{Certified: certificateNames(cfg)}
+// Inspect gathers the facts about this machine that are needed to render the file r. automatic
+// may be nil if no listener has automatic certificates.
+func Inspect(cfg *roost.Config, r *roost.Render, automatic Automatic) render.Machine {
+	m := inspectCertificates(cfg, r, automatic)
 	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_STREAM, 0)
 	m.NoIPv6 = errors.Is(err, syscall.EAFNOSUPPORT)
 	if err == nil {
@@ -50,23 +49,4 @@ func nginxVersion(r *roost.Render) int {
 		return 0
 	}
 	return major*1_000_000 + minor*1000 + patch
-}
-
-// certificateNames returns the DNS names of all certificates, keyed by file. Unreadable files are
-// skipped.
-func certificateNames(cfg *roost.Config) map[string][]string {
-	names := map[string][]string{}
-	for i := range cfg.Listeners {
-		if cfg.Listeners[i].TLS == nil {
-			continue
-		}
-		for _, c := range cfg.Listeners[i].TLS.Certificates {
-			text, err := os.ReadFile(c.Cert)
-			if err != nil {
-				continue
-			}
-			names[c.Cert] = pki.LeafNames(text)
-		}
-	}
-	return names
 }

@@ -24,7 +24,8 @@ const (
 	maxNotes      = 100             // limit on the notes in a status
 )
 
-// target decides when to update one file. Other goroutines may use only name, path, stop and shown.
+// target decides when to update one file. Other goroutines may use only name, path, stop and
+// the atomic fields.
 type target struct {
 	o          *Options
 	log        *slog.Logger
@@ -39,6 +40,11 @@ type target struct {
 	pools   []roost.Pool   // pools of cfg, with their current nodes
 	wanted  *render.Output // rendered from the above; nil if the template fails
 	applied *render.Output // configuration that the program is serving; nil if unknown
+
+	machine             render.Machine // from which wanted was rendered
+	inspectedAt         time.Time      // when the certificates were last compared with machine
+	certificatesChanged atomic.Bool
+	rule                atomic.Pointer[challengeRule] // nil until a file is in force
 
 	mayEmptyAt time.Time // when an empty node list may be written; zero if not yet known
 	pace       pace
@@ -102,8 +108,8 @@ func (t *target) lock(began time.Time) bool {
 	return true
 }
 
-// rerender renders the text again if routes or nodes have changed, and reports whether there is a
-// new text.
+// rerender renders the text again if routes, nodes or certificates have changed, and reports
+// whether there is a new configuration.
 func (t *target) rerender() bool {
 	cfg, status := t.o.Config(), t.o.Status()
 	i := slices.IndexFunc(cfg.Render, t.isFor)
@@ -114,17 +120,20 @@ func (t *target) rerender() bool {
 	t.setEmptyDeadline(cfg, &status)
 	render.TakeDownDead(status.Pools)
 	inForce := render.WithNodes(cfg, status.Pools)
-	if cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes) {
+	if cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes) && !t.hasNewCertificates(cfg) {
 		return false
 	}
 	t.cfg, t.pools, t.retryAt = cfg, inForce.Pools, time.Time{}
-	out, err := render.File(&t.conf, inForce, Inspect(cfg, &t.conf))
+	thumbprint := t.machine.Automatic.Thumbprint
+	t.machine, t.inspectedAt = Inspect(cfg, &t.conf, t.o.Automatic), time.Now()
+	out, err := render.File(&t.conf, inForce, t.machine)
 	if err != nil {
 		t.wanted = nil
 		t.fail(roost.RenderFailed, fmt.Errorf("cannot render, so the file is unchanged: %w", err))
 		return false
 	}
-	if t.wanted != nil && bytes.Equal(out.Text, t.wanted.Text) && slices.Equal(out.Notes, t.wanted.Notes) {
+	if t.wanted != nil && bytes.Equal(out.Text, t.wanted.Text) && slices.Equal(out.Notes, t.wanted.Notes) &&
+		out.Mark == t.wanted.Mark && thumbprint == t.machine.Automatic.Thumbprint {
 		return false
 	}
 	t.wanted, t.status.Notes = out, out.Notes[:min(len(out.Notes), maxNotes)]
@@ -193,6 +202,7 @@ func (t *target) mustHold() bool {
 // succeed records that the wanted configuration is in effect. problem is a non-fatal error, or nil.
 func (t *target) succeed(problem error) {
 	t.applied, t.retryPause, t.auditedAt = t.wanted, 0, time.Now()
+	t.publishRule()
 	t.show(roost.RenderInForce, problem)
 }
 

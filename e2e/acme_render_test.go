@@ -1,0 +1,102 @@
+package e2e
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/cluster/certs/acmetest"
+	"roost/internal/machine/porttest"
+)
+
+func TestRenderedProgramsServeAutomaticCertificates(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"nginx", "haproxy"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, authority, secure := startFrontProxy(t, name), acmetest.Start(t, acmetest.Options{}), porttest.Free(t)
+			authority.ValidateAt(f.addr, "")
+			f.listeners = fmt.Sprintf("plain: { address: %q, redirect: https }, web: { address: %q, tls: { acme: { directory: %q, ca: %q } } }",
+				f.addr, secure, authority.Directory, authority.CAFile)
+			f.configure(t, "routes: [ { match: { host: [ a.test, b.test ] }, allow: 192.0.2.0/24 } ]\n"+onlyNode, nodeThatSays(t, "a"))
+			await := func(host string, old *x509.Certificate) (cert *x509.Certificate) {
+				t.Helper()
+				eventually(t, patience, func() string {
+					var err error
+					if cert, err = authority.Handshake(secure, host); err != nil || cert.Equal(old) {
+						return fmt.Sprintf("%s has no new certificate: %v", host, err)
+					}
+					return ""
+				})
+				return cert
+			}
+			first := await("a.test", nil)
+			await("b.test", nil)
+			f.must(t, "certs", "renew", "A.test")
+			await("a.test", first)
+			if s := f.await(t, roost.RenderInForce, ""); s.Failures > 0 || authority.Orders() != 3 {
+				t.Errorf("%d orders, want 3, and %+v", authority.Orders(), s)
+			}
+
+			var listed api.Certificates
+			if err := json.Unmarshal([]byte(f.must(t, "certs", "-o", "json")), &listed); err != nil || len(listed.ACME.Certificates) != 2 {
+				t.Fatalf("%+v, %v", listed, err)
+			}
+			const challenges = "/.well-known/acme-challenge/"
+			if _, body := get(t, newClient(t, false), "http://"+f.addr+challenges+"a-B_9"); body != "a-B_9."+listed.ACME.Thumbprint {
+				t.Errorf("the response to a challenge is %q", body)
+			}
+			if got := askPath(t, f.addr, challenges+"%3Cb%3E"); got != 308 {
+				t.Errorf("a token that is not base64url gets the status %d, want the redirect", got)
+			}
+			if printed := f.must(t, "render", name); printed != f.text(t) {
+				t.Errorf("roost render prints\n%s\nbut the file has\n%s", printed, f.text(t))
+			}
+			if lists, _ := filepath.Glob(filepath.Join(f.state, "render", "*.list")); len(lists) > 1 {
+				t.Errorf("old lists remain: %v", lists)
+			}
+			if _, stderr, code := command(t, patience, f.dir, roostBinary(t), "render", name, "-c", "roost.yaml"); code != 1 || !strings.Contains(stderr, "cannot keep them up to date") {
+				t.Errorf("roost render -c: exit code %d: %s", code, stderr)
+			}
+		})
+	}
+}
+
+// askPath returns the status of a response, without following a redirect.
+func askPath(t *testing.T, addr, path string) int {
+	t.Helper()
+	c := newClient(t, false)
+	c.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return statusOf(t, c, "http://"+addr+path)
+}
+
+func TestRenewedCertificateFileReloadsRenderedPrograms(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"nginx", "haproxy"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, authority := startFrontProxy(t, name), newCA(t)
+			p := authority.issue(t, 1, "a.test")
+			if err := os.Symlink(p.key, p.cert+".key"); err != nil { // for HAProxy
+				t.Fatal(err)
+			}
+			f.listeners = fmt.Sprintf("web: { address: %q, tls: { certificates: [ { cert: %q, key: %q } ] } }", f.addr, p.cert, p.key)
+			f.configure(t, onlyNode, nodeThatSays(t, "a"))
+			f.await(t, roost.RenderInForce, "")
+			authority.issue(t, 2, "a.test")
+			eventually(t, patience, func() string {
+				if got, err := serialOf(f.addr, "a.test", authority.trust()); got != "2" {
+					return fmt.Sprintf("certificate %q: %v", got, err)
+				}
+				return ""
+			})
+		})
+	}
+}
