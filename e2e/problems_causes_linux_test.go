@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/machine/porttest"
 	"roost/internal/store/etcdtest"
@@ -292,6 +293,39 @@ func cutOffNode(t *testing.T) *balancer {
 	ms[1].more = `routes: [ { key: "query:room" } ]`
 	boot(t, ms...)
 	return ms[0].balancer
+}
+
+// stopAuthority starts a balancer that has two names, and may place one order with an authority that
+// is down.
+func stopAuthority(t *testing.T) *balancer {
+	authority := acmetest.Start(t, acmetest.Options{})
+	authority.Down.Store(true)
+	return serveConfig(t, 1, fmt.Sprintf(`
+admin: { listen: ADMIN }
+listeners: { web: { address: "127.0.0.1:0", tls: { acme: { names: [ a.test, b.test ], directory: %q, ca: %q, orders_per_hour: 1 } } } }
+pools: { app: { nodes: [ "n1=%s" ] } }
+`, authority.Directory, authority.CAFile, echoes(t, 1)[0]))
+}
+
+// isolateCertificates starts two balancers that have no balancer_key, and a file in place of their
+// directory of certificates. It returns the first that has tried to order.
+func isolateCertificates(t *testing.T) (leader *balancer) {
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))[:2]
+	for _, m := range ms {
+		m.config = strings.Replace(memberConfig, "debug_header: true", `tls: { acme: { names: a.test, directory: "https://`+porttest.Free(t)+`/" } }`, 1)
+		files(m.state).write(t, "certificates", nil)
+	}
+	boot(t, ms...)
+	eventually(t, patience, func() string {
+		for _, m := range ms {
+			if m.status(t).ACME.SaveError != "" {
+				leader = m.balancer
+				return ""
+			}
+		}
+		return "no balancer has tried to save a certificate"
+	})
+	return leader
 }
 
 func loseSharedStore(t *testing.T) *balancer {

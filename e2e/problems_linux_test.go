@@ -63,6 +63,14 @@ func problemScenarios() map[string]problemScenario {
 			{"certificate_expiring", "warn", "certificate ...expiring...", "The certificate ... of listener secure expires in ...."},
 			{"store_unavailable", "warn", "balancer", "The store cannot accept changes: ...newer version...."},
 		}},
+		"authority": {stopAuthority, []wantedProblem{
+			{"acme_failing", "error", "certificate a.test", "No certificate can be obtained for a.test: ...down for maintenance...."},
+			{"acme_waiting", "warn", "balancer", "The hourly limit of orders delays the certificates for ...b.test."},
+		}},
+		"certificate storage": {isolateCertificates, []wantedProblem{
+			{"acme_not_saved", "warn", "balancer", "Automatic certificates cannot be saved, so this balancer orders none: ...not a directory."},
+			{"acme_not_shared", "warn", "member lb...", "Automatic certificates are not shared with member lb..., because the two have no common secret."},
+		}},
 		"groups": {disturbGroups, []wantedProblem{
 			{"groups_waiting", "warn", "pool waiting w1", "Node w1 in pool waiting has failed, and its 1 group waits for it until moves.grace is over: ...."},
 			{"node_full", "warn", "pool full f1", "Node f1 in pool full uses 80 % of its memory, and gets no new groups."},

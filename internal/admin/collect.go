@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -119,6 +120,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	m.collectMembers(ch, &st.Members)
 	collectCerts(ch, st.Listeners)
+	collectACME(ch, st.ACME, time.Now())
 	collectStreamLimits(ch, st.Listeners)
 	collectStale(ch, st.StaleFiles)
 	collectRender(ch, st.Render)

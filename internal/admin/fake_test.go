@@ -119,9 +119,10 @@ func (f *fake) options() Options {
 			}
 			return len(addresses) - 1, errors.New("join lb9:7946: no such host")
 		},
-		Rebalance: func(context.Context, roost.PoolID, bool) error { return f.refuse },
-		Forget:    func(context.Context, roost.MemberID) error { return f.refuse },
-		Leave:     func(context.Context) error { return f.refuse },
+		Rebalance:        func(context.Context, roost.PoolID, bool) error { return f.refuse },
+		RenewCertificate: func(context.Context, string) error { return f.refuse },
+		Forget:           func(context.Context, roost.MemberID) error { return f.refuse },
+		Leave:            func(context.Context) error { return f.refuse },
 		Mend: func(context.Context) (api.Mended, error) {
 			return api.Mended{Merges: true, Changes: []string{"pool fn: weight of node n2"}, Revision: 43}, f.refuse
 		},

@@ -52,6 +52,11 @@ func state() roost.Status {
 				{File: "/etc/roost/a.pem", Names: []string{"a.example"}, NotAfter: at.Add(720 * time.Hour)},
 			}},
 		},
+		ACME: &roost.ACMEStatus{Directory: "https://ca.example/acme", Certificates: []roost.AutoCertStatus{
+			{Name: "b.example", Issuer: "CA", NotAfter: new(at.AddDate(100, 0, 0))},
+			{Name: "c.example", Issuer: "CA", NotAfter: new(at.AddDate(-10, 0, 0)), Error: "no such host"},
+			{Name: "d.example"},
+		}},
 		StaleFiles: []roost.StaleFile{{Listener: "public", Setting: "certificates", File: "/etc/roost/a.pem", Since: at}, {Listener: "public", Setting: "certificates", File: "/etc/roost/a.pem", Since: at}},
 		Services: []roost.ServiceStatus{
 			{ID: "shop", State: "frozen", Since: at, Starts: 2, Wakes: 9, Started: &at, Woken: &at, WakeSeconds: 0.0007, Address: "0.0.0.0:80", Port: 3000, Connections: 3, Instances: 1},

@@ -66,6 +66,8 @@ var good = map[string]struct{ target, body string }{
 	"POST /api/v1/store/mend":                        {"/api/v1/store/mend", ""},
 	"GET /api/v1/keyring":                            {"/api/v1/keyring", ""},
 	"PATCH /api/v1/keyring":                          {"/api/v1/keyring", `{"use":"0123456789ab"}`},
+	"GET /api/v1/certificates":                       {"/api/v1/certificates", ""},
+	"POST /api/v1/certificates/{name}/renew":         {"/api/v1/certificates/b.example/renew", ""},
 	"GET /api/v1/announced":                          {"/api/v1/announced", ""},
 	"GET /api/v1/services":                           {"/api/v1/services", ""},
 	"GET /api/v1/services/{service}":                 {"/api/v1/services/shop", ""},

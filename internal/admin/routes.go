@@ -63,6 +63,7 @@ func New(o Options) *Server {
 	r.rebalanceRoutes()
 	r.memberRoutes()
 	r.serviceRoutes()
+	r.certificateRoutes()
 	r.processRoutes()
 	r.get("openapi", root+"/openapi.json", "This document", page{kind: jsonType}, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", jsonType)

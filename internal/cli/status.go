@@ -96,6 +96,7 @@ func showStatus(w io.Writer, s *roost.Status, now time.Time) error {
 	if len(s.Members.Members) > 0 {
 		fmt.Fprintf(&b, "cluster %s: %s\n", clean(s.Cluster), clean(s.Members.Summary))
 	}
+	showACME(&b, s.ACME, now)
 	showRendered(&b, s.Render, now)
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write: %w", err)

@@ -46,6 +46,12 @@ type Flags struct {
 	LogFormat string   // --log-format
 	Tracing   string   // --tracing: off, on or a URL
 
+	ACME            string   // --acme: an e-mail address, or true; applies to all listeners
+	ACMENames       []string // --acme-names: a list, like Listen
+	ACMEDirectory   string   // --acme-directory: a URL or staging
+	ACMECA          string   // --acme-ca: a file
+	ACMEBalancerKey string   // --acme-balancer-key: a file
+
 	// Command holds the arguments after --: a program that replaces the pool. If it is set, the
 	// fields below apply, and Nodes and the other pool flags do not.
 	Command []string
@@ -127,7 +133,22 @@ func fromFlags(f Flags, w system) (*roost.Config, Diagnostics) {
 		d.add(Diagnostic{Code: CodeMissing, Path: given, Message: "needs " + missing + " too"})
 		f.TLSCert, f.TLSKey = "", ""
 	}
+	d.checkACMEFlags(&f)
 	return d.decode(d.document(f))
+}
+
+// checkACMEFlags reports flags for automatic certificates that need another flag, and clears f.ACME
+// unless it is to be used.
+func (d *decoder) checkACMEFlags(f *Flags) {
+	switch details := f.ACMEDirectory + f.ACMECA + f.ACMEBalancerKey; {
+	case f.ACME == "" && (details != "" || len(f.ACMENames) > 0):
+		d.add(Diagnostic{Code: CodeMissing, Path: "--acme", Message: "is missing, and the other --acme flags need it"})
+	case isOff(f.ACME):
+		f.ACME = ""
+	case f.ACME != "" && len(f.ACMENames) == 0:
+		d.add(Diagnostic{Code: CodeMissing, Path: "--acme", Message: "needs --acme-names too"})
+		f.ACME = ""
+	}
 }
 
 // document builds the YAML document equivalent to f.
@@ -168,6 +189,9 @@ func (d *decoder) document(f Flags) *yaml.Node {
 	listeners := block("--listen")
 	if len(f.Listen) == 0 {
 		f.Listen = []string{":8080"}
+		if f.ACME != "" {
+			f.Listen = []string{":443"} // authorities validate names at this port
+		}
 	}
 	name := serviceName(f)
 	service := func() *yaml.Node {
@@ -187,7 +211,7 @@ func (d *decoder) document(f Flags) *yaml.Node {
 		if i > 0 {
 			name += strconv.Itoa(i + 1)
 		}
-		entry(listeners, name, block("--listen", "service", service(), "protocol", protocol(), "address", text("--listen", address), "tls", text("--tls-cert", strconv.FormatBool(f.TLSCert != ""))))
+		entry(listeners, name, block("--listen", "service", service(), "protocol", protocol(), "address", text("--listen", address), "tls", text("--tls-cert", strconv.FormatBool(f.TLSCert != "" || f.ACME != ""))))
 	}
 	nodes := list("--nodes")
 	for _, n := range f.Nodes {
@@ -202,6 +226,18 @@ func (d *decoder) document(f Flags) *yaml.Node {
 	}
 	if f.TLSCert != "" {
 		certificates = list("--tls-cert", block("--tls-cert", "cert", text("--tls-cert", f.TLSCert), "key", text("--tls-key", f.TLSKey)))
+	}
+	var acme *yaml.Node
+	if f.ACME != "" {
+		names, email := list("--acme-names"), text("--acme", f.ACME)
+		for _, name := range splitFlagLists(f.ACMENames) {
+			names.Content = append(names.Content, text("--acme-names", name))
+		}
+		if isOn(f.ACME) {
+			email = nil
+		}
+		acme = block("--acme", "email", email, "names", names, "directory", optional("--acme-directory", f.ACMEDirectory),
+			"ca", optional("--acme-ca", f.ACMECA), "balancer_key", optional("--acme-balancer-key", f.ACMEBalancerKey))
 	}
 	var seeds *yaml.Node
 	if len(f.Join) > 0 {
@@ -248,6 +284,6 @@ func (d *decoder) document(f Flags) *yaml.Node {
 		"admin", block("--admin", "listen", optional("--admin", f.Admin), "socket", optional("--admin-socket", f.Socket)),
 		"log", block("--log-level", "level", optional("--log-level", f.LogLevel), "format", optional("--log-format", f.LogFormat), "access", optional("--access-log", f.Access)),
 		"tracing", optional("--tracing", f.Tracing),
-		"tls", block("--tls-cert", "certificates", certificates),
+		"tls", block("--tls-cert", "certificates", certificates, "acme", acme),
 	)
 }

@@ -116,6 +116,17 @@ func (c *Client) Rebalance(ctx context.Context, pool roost.PoolID, verb string) 
 	return &m, c.call(ctx, callTimeout, http.MethodPost, poolPath(pool)+"/rebalance/"+verb, nil, &m)
 }
 
+// Certificates returns the automatic certificates and the certificate files.
+func (c *Client) Certificates(ctx context.Context) (*api.Certificates, error) {
+	return get[api.Certificates](ctx, c, "/certificates")
+}
+
+// RenewCertificate makes the order for an automatic certificate due now.
+func (c *Client) RenewCertificate(ctx context.Context, name string) (*roost.AutoCertStatus, error) {
+	var s roost.AutoCertStatus
+	return &s, c.call(ctx, callTimeout, http.MethodPost, "/certificates/"+url.PathEscape(name)+"/renew", nil, &s)
+}
+
 // Where returns the current placement of a key.
 func (c *Client) Where(ctx context.Context, pool roost.PoolID, key string) (*api.Key, error) {
 	return get[api.Key](ctx, c, poolPath(pool)+"/keys/where?key="+url.QueryEscape(key))

@@ -26,11 +26,11 @@ func Codes() []string {
 	return strings.Fields(`
 		shutting_down not_ready strict_minority render_failed
 		pool_empty no_healthy_node all_nodes_drained service_failing announced_service_down lookup_failing
-		certificate_expired connection_limit out_of_resources pool_full
+		acme_not_saved acme_not_shared acme_failing certificate_expired connection_limit out_of_resources pool_full
 		node_unhealthy groups_waiting node_full announced_node_down node_relayed node_degraded requests_failing
 		source_failing store_unavailable
 		no_leader no_majority duplicate_name store_differs member_unreachable tables_differ config_differs seeds_failing
-		reload_failed tls_file_unusable certificate_expiring
+		reload_failed tls_file_unusable acme_waiting certificate_expiring
 		handshakes_failing no_route key_missing requests_refused homes_busy groups_split rebalance_stopped
 		unknown_pool announcement_rejected announced_service_warning source_entry_ignored edit_ignored seeds_warning`)
 }
@@ -66,6 +66,7 @@ func Find(s *roost.Status, t *Traffic, now time.Time) []roost.Problem {
 	f.cluster()
 	f.listeners()
 	f.certificates()
+	f.automaticCertificates()
 	f.pools()
 	f.services()
 	if len(f.found) > 1 {

@@ -14,7 +14,7 @@ import (
 
 // overview lists all parts of the balancer, and sums up the listeners' traffic.
 func (s *scene) overview(v *api.View) {
-	v.Items = slices.Concat(s.listenerItems(), s.routeItems(), s.poolItems(), s.serviceItems(), s.certificateItems(), s.memberItems())
+	v.Items = slices.Concat(s.listenerItems(), s.routeItems(), s.poolItems(), s.serviceItems(), s.certificateItems(), s.automaticItems(), s.memberItems())
 	var requests, failed uint64
 	for _, item := range v.Items {
 		if item.Kind == api.KindListener {

@@ -1,0 +1,51 @@
+package problems_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/problems"
+)
+
+func findACME(all ...roost.AutoCertStatus) []roost.Problem {
+	s := healthy()
+	s.ACME = &roost.ACMEStatus{Certificates: all}
+	return problems.Find(s, &problems.Traffic{}, testTime())
+}
+
+func in(d time.Duration) *time.Time { return new(testTime().Add(d)) }
+
+func TestProblemsOfAnAutomaticCertificate(t *testing.T) {
+	for name, c := range map[string]struct {
+		status roost.AutoCertStatus
+		want   string
+	}{
+		"first order":     {roost.AutoCertStatus{}, ""},
+		"short lifetime":  {roost.AutoCertStatus{NotAfter: in(time.Hour), NextOrder: in(-time.Minute)}, ""},
+		"first fails":     {roost.AutoCertStatus{Error: "no"}, "error acme_failing"},
+		"renewal fails":   {roost.AutoCertStatus{NotAfter: in(time.Hour), Error: "no"}, "warn acme_failing"},
+		"failed too long": {roost.AutoCertStatus{NotAfter: in(-time.Hour), Error: "no"}, "error acme_failing"},
+		"expired":         {roost.AutoCertStatus{NotAfter: in(-time.Hour), NextOrder: in(-48 * time.Hour)}, "error certificate_expired, warn acme_waiting"},
+		"overdue":         {roost.AutoCertStatus{NotAfter: in(time.Hour), NextOrder: in(-time.Hour)}, "warn acme_waiting"},
+		"throttled":       {roost.AutoCertStatus{Throttled: true}, "warn acme_waiting"},
+	} {
+		if got := summary(findACME(c.status)); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestFailingOrdersAreBoundedAndUnservedNamesComeFirst(t *testing.T) {
+	var all []roost.AutoCertStatus
+	for i := range 10_000 {
+		all = append(all, roost.AutoCertStatus{Name: fmt.Sprintf("n%d.test", i), NotAfter: in(time.Hour), Error: "down for maintenance"})
+	}
+	all[9999].NotAfter = nil
+	got := findACME(all...)
+	if len(got) != 4 || got[0].Text != "No certificate can be obtained for n9999.test: down for maintenance." || !strings.HasSuffix(got[3].Text, "and 9995 more.") {
+		t.Errorf("%d problems, the first %+v", len(got), got[:min(len(got), 4)])
+	}
+}
