@@ -35,6 +35,7 @@ func notSettings() []exemption {
 		{reason: "describes the configuration as a whole", paths: "Digest Service Effective Files"},
 		{reason: "assigned while the balancer runs", paths: "Listeners.ID Listeners.Retry Pools.Intent.Rev Pools.Announced Routes.DefaultKey"},
 		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.Hello Pools.UsedPorts"},
+		{reason: "only traffic listeners have automatic certificates", paths: "Admin.TLS.ACME Admin.TLS.ACME.*"},
 		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
 		{reason: "a copy of Log.Access and Admin.ShowKeys, for the access log", paths: "Listeners.Settings.Logged Listeners.Settings.ShowKeys"},
 		{reason: "derived from the header rules and the error page", paths: "Listeners.Settings.RequestIDs"},
@@ -101,6 +102,7 @@ func notPerRequest() []exemption {
 func notRendered() []exemption {
 	return append(notPerRequest(), []exemption{
 		{reason: "seeds Roost's hash; the programs have their own", paths: "Cluster"},
+		{reason: "Roost orders the certificates, and deploy passes their files", paths: "Listeners.TLS.ACME.*"},
 		{reason: "render.File selects the listeners", paths: "Listeners.ServedBy"},
 		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
 		{reason: "the pool is found by Routes.Pool", paths: "Routes.PoolID"},

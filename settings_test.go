@@ -53,12 +53,14 @@ func TestSettingsAreInClusterDigest(t *testing.T) {
 func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 	t.Parallel()
 	const fix = "write it or a note that declines it in internal/render"
+	machine := render.Machine{Automatic: render.Automatic{Dir: "/state",
+		Certificates: map[string][]render.AutomaticCertificate{"secure": {{Name: "auto.example.com", File: "/state/auto.pem"}}}}}
 	consumer{
 		name:   "the file for nginx",
 		fix:    fix,
 		exempt: notInNginx(),
 		output: func(_, cfg *roost.Config) (string, error) {
-			return renderedOrRefused(render.Nginx(cfg, render.Machine{})), nil
+			return renderedOrRefused(render.Nginx(cfg, machine)), nil
 		},
 	}.check(t)
 	consumer{
@@ -66,7 +68,7 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		fix:    fix,
 		exempt: notInHAProxy(),
 		output: func(_, cfg *roost.Config) (string, error) {
-			return renderedOrRefused(render.HAProxy(cfg, render.Machine{})), nil
+			return renderedOrRefused(render.HAProxy(cfg, machine)), nil
 		},
 	}.check(t)
 }

@@ -11,6 +11,16 @@ listeners:
     tls: # `true` would use the certificates of the top-level tls
       certificates:
         - { cert: certs/example.com.pem, key: certs/example.com.key, ocsp: certs/example.com.ocsp }
+      acme: # or just the e-mail address, or true
+        email: ops@example.com
+        names: [ www.example.com ] # besides the hosts of routes and announced names
+        directory: https://ca.internal/acme/directory # the default is Let's Encrypt; or: staging
+        ca: certs/authority.pem
+        challenge: auto # http-01, tls-alpn-01
+        account_id: kid-1 # external account binding
+        account_key: keys/account.key
+        balancer_key: keys/balancer.key # shared by the balancers, and unknown to agents
+        orders_per_hour: 90
       min_version: "1.2"
       client_auth: optional # off, required
       client_ca: certs/clients.pem
@@ -216,6 +226,16 @@ tracing: # or: off, which is the default
 tls:
   certificates:
     - { cert: certs/example.org.pem, key: certs/example.org.key, ocsp: certs/example.org.ocsp }
+  acme: # listeners may differ only in names
+    email: ops@example.com
+    names: [ www.example.org, www.example.com ]
+    directory: https://ca.internal/acme/directory
+    ca: certs/authority.pem
+    challenge: auto
+    account_id: kid-1
+    account_key: keys/account.key
+    balancer_key: keys/balancer.key
+    orders_per_hour: 90
   min_version: "1.3"
   client_auth: required
   client_ca: [ certs/clients.pem ]

@@ -58,6 +58,9 @@ func examples(t *testing.T) []string {
 	write("keys/idp.pem", public(t, pub))
 	write("keys/idp.jwks", fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","use":"sig","x":%q}]}`, base64.RawURLEncoding.EncodeToString(pub)))
 	write("keys/gossip.key", []byte(gossipKey(1)))
+	write("keys/account.key", []byte(gossipKey(2)))
+	write("keys/balancer.key", []byte(gossipKey(3)))
+	write("certs/authority.pem", ca.PEM)
 	write("keys/hmac.secret", bytes.Repeat([]byte("k"), 32))
 	for _, name := range []string{"hosts.tmpl", "meters.csv", "matrix.json", "sorry.html"} {
 		text, err := os.ReadFile("../../examples/" + name)
