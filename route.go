@@ -19,6 +19,7 @@ type Route struct {
 	Redirect  *Redirect // if nil, a client is disconnected when its group moves
 
 	Allow   []netip.Prefix // networks whose clients may use the route; nil for all clients
+	Rates   []Rate         // all of them apply; nil for no limit
 	Reply   *Reply         // if set, the balancer responds itself, and the route has no pool or keys
 	Rewrite *Template      // the target that nodes get; nil for the client's
 	Headers HeaderRules    // applied after those of the listener

@@ -1,0 +1,129 @@
+package rate
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"roost"
+)
+
+// maxSkew is how early a request may take a token. Each event loop caches the time, so without it
+// the last request of a permitted burst could be refused by a loop whose clock is behind.
+const maxSkew = int64(10 * time.Millisecond)
+
+// Limiter holds a balancer's buckets. It is safe for concurrent use. Take and Refund neither block
+// nor allocate.
+type Limiter struct {
+	table  atomic.Pointer[table] // nil until Enable is called
+	secret [2]uint64
+	peers  atomic.Int64
+	busy   chan struct{}
+
+	_         [128]byte // avoids false sharing with the fields that every request reads
+	uncounted atomic.Uint64
+	lastFull  atomic.Int64
+	unshared  atomic.Uint64
+}
+
+// New returns a Limiter that admits all requests until Enable is called. secret must be random.
+func New(secret [2]uint64) *Limiter { return &Limiter{secret: secret, busy: make(chan struct{}, 1)} }
+
+// Enable allocates the table, unless it exists.
+func (l *Limiter) Enable() {
+	if !l.Enabled() {
+		l.table.CompareAndSwap(nil, newTable(l.secret))
+	}
+}
+
+// Enabled reports whether Enable was called.
+func (l *Limiter) Enabled() bool { return l.table.Load() != nil }
+
+// SetPeers sets the number of other balancers that are reachable.
+func (l *Limiter) SetPeers(n int) { l.peers.Store(int64(n)) }
+
+// Busy returns a channel that is signaled when a bucket becomes busy. The receiver should then call
+// [Sharer.Tick] until the Sharer is idle.
+func (l *Limiter) Busy() <-chan struct{} { return l.busy }
+
+// Take counts a request against those limits of the route whose ByKey equals byKey. If one of them
+// refuses the request, Take counts it against none, and returns the time until all would admit it.
+// Otherwise it returns 0.
+func (l *Limiter) Take(rt *roost.Route, byKey bool, who Subject, now int64) (wait time.Duration) {
+	t := l.table.Load()
+	if t == nil {
+		return 0
+	}
+	for i := range rt.Rates {
+		r := &rt.Rates[i]
+		if r.ByKey != byKey {
+			continue
+		}
+		b := t.find(who.bucket(r))
+		if b.slot == nil {
+			if b = t.claim(b.id, now); b.slot == nil {
+				l.uncounted.Add(1)
+				l.lastFull.Store(now)
+				continue
+			}
+		}
+		cost, most := costOf(r)
+		if short := b.spend(cost, most, now); short > 0 {
+			t.noteRefusal(b, rt, r, who)
+			l.refund(t, rt.Rates[:i], byKey, who, now)
+			return time.Duration(max(short, t.longestWait(rt.Rates[i+1:], byKey, who, now)))
+		}
+		if peers := l.peers.Load(); peers > 0 {
+			l.note(t, b, cost, most, peers, now)
+		}
+	}
+	return 0
+}
+
+// Refund undoes a successful call of Take, for a request that another limit has refused.
+func (l *Limiter) Refund(rt *roost.Route, byKey bool, who Subject, now int64) {
+	if t := l.table.Load(); t != nil {
+		l.refund(t, rt.Rates, byKey, who, now)
+	}
+}
+
+// costOf returns the cost of one request, and the size of the limit's buckets.
+func costOf(r *roost.Rate) (cost, size int64) {
+	cost = int64(r.Cost)
+	return cost, cost*int64(r.Burst) + min(cost/2, maxSkew)
+}
+
+func (l *Limiter) refund(t *table, rates []roost.Rate, byKey bool, who Subject, now int64) {
+	for i := range rates {
+		if b := t.find(who.bucket(&rates[i])); rates[i].ByKey == byKey && b.slot != nil {
+			cost, _ := costOf(&rates[i])
+			b.spend(-cost, math.MaxInt64, now)
+			if peers := l.peers.Load(); peers > 0 {
+				b.unnote(cost, peers)
+			}
+		}
+	}
+}
+
+func (t *table) longestWait(rates []roost.Rate, byKey bool, who Subject, now int64) (wait int64) {
+	for i := range rates {
+		if b := t.find(who.bucket(&rates[i])); rates[i].ByKey == byKey && b.slot != nil {
+			cost, most := costOf(&rates[i])
+			wait = max(wait, b.used(now)+cost-most)
+		}
+	}
+	return wait
+}
+
+// Status returns the limiter's counters, or nil if it is not enabled. start is the time at which the
+// limiter's clock was zero.
+func (l *Limiter) Status(start time.Time) *roost.RateStatus {
+	if !l.Enabled() {
+		return nil
+	}
+	s := &roost.RateStatus{Uncounted: l.uncounted.Load(), Unshared: l.unshared.Load()}
+	if s.Uncounted > 0 {
+		s.LastFull = new(start.Add(time.Duration(l.lastFull.Load())))
+	}
+	return s
+}

@@ -1,0 +1,334 @@
+package rate
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"roost"
+)
+
+const (
+	milli  = int64(time.Millisecond)
+	second = int64(time.Second)
+)
+
+func perSecond(n int) roost.Rate { return roost.Rate{Count: n, Per: time.Second, Burst: n} }
+
+func perMinute(n int) roost.Rate { return roost.Rate{Count: n, Per: time.Minute, Burst: n} }
+
+func routeWith(rates ...roost.Rate) *roost.Route {
+	rt := &roost.Route{Name: "r", Rates: rates}
+	Compile([]*roost.Route{rt})
+	return rt
+}
+
+func enabled(seed uint64) *Limiter {
+	r := rand.New(rand.NewPCG(seed, 1))
+	l := New([2]uint64{r.Uint64(), r.Uint64()})
+	l.Enable()
+	return l
+}
+
+func clientAt(text string) Subject { return Client(netip.MustParseAddr(text)) }
+
+func keyOf(text string) Subject {
+	var h roost.Hash
+	return Key(&roost.Key{Hash: h.Sum([]byte(text)), Bytes: []byte(text)})
+}
+
+func numbered(i int) Subject {
+	var b [4]byte
+	binary.BigEndian.PutUint32(b[:], uint32(i))
+	return Client(netip.AddrFrom4(b))
+}
+
+// admitted sends n requests at once, and returns how many pass.
+func admitted(l *Limiter, rt *roost.Route, who Subject, n int, now int64) (passed int) {
+	for range n {
+		if l.Take(rt, false, who, now) == 0 {
+			passed++
+		}
+	}
+	return passed
+}
+
+func TestBurstPassesAndWaitIsExact(t *testing.T) {
+	l, rt, who := enabled(1), routeWith(roost.Rate{Count: 2, Per: time.Second, Burst: 5}), clientAt("192.0.2.1")
+	if n := admitted(l, rt, who, 20, second); n != 5 {
+		t.Errorf("%d requests passed, want the burst of 5", n)
+	}
+	wait := int64(l.Take(rt, false, who, second))
+	if wait != 500*milli-maxSkew || admitted(l, rt, who, 1, second+wait-1) != 0 || admitted(l, rt, who, 3, second+wait) != 1 {
+		t.Errorf("exactly one request must pass after the wait of %v", time.Duration(wait))
+	}
+	if n := admitted(l, rt, who, 20, 1000*second); n != 5 {
+		t.Errorf("%d requests passed after a long pause, want 5", n)
+	}
+}
+
+func TestNoWindowExceedsBurstPlusRate(t *testing.T) {
+	for seed := range uint64(20) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		limit := roost.Rate{Count: 1 + r.IntN(100), Per: time.Duration(1+r.IntN(5)) * time.Second, Burst: 1 + r.IntN(50)}
+		l, rt, who := enabled(seed), routeWith(limit), clientAt("192.0.2.1")
+		cost := int64(limit.Per) / int64(limit.Count)
+		var times []int64
+		for now := int64(0); len(times) < 500; now += r.Int64N(cost) * int64(r.IntN(100)/99*30+r.IntN(2)) {
+			if l.Take(rt, false, who, now) == 0 {
+				times = append(times, now)
+			}
+		}
+		for i := range times {
+			for j := i; j < len(times); j++ {
+				if most := int64(limit.Burst) + (times[j]-times[i]+maxSkew)/cost; int64(j-i+1) > most {
+					t.Fatalf("seed %d, %s: %d requests passed in %v", seed, Describe(limit), j-i+1, time.Duration(times[j]-times[i]))
+				}
+			}
+		}
+	}
+}
+
+func TestRefusedRequestUsesNoLimit(t *testing.T) {
+	for _, rt := range []*roost.Route{routeWith(perSecond(2), perMinute(5)), routeWith(perMinute(5), perSecond(2))} {
+		l, who := enabled(1), clientAt("192.0.2.1")
+		for i, want := range []int{2, 2, 1, 0} {
+			if n := admitted(l, rt, who, 100, int64(i)*second); n != want {
+				t.Errorf("%v, second %d: %d passed, want %d", rt.Rates, i, n, want)
+			}
+		}
+	}
+}
+
+func TestWaitCoversAllLimits(t *testing.T) {
+	l, rt, who := enabled(1), routeWith(perSecond(1), perMinute(1)), clientAt("192.0.2.1")
+	l.Take(rt, false, who, 0)
+	if wait := l.Take(rt, false, who, 0); wait < 59*time.Second {
+		t.Errorf("wait = %v, want that of the longer limit", wait)
+	}
+}
+
+func TestSubjects(t *testing.T) {
+	for _, c := range []struct {
+		a, b Subject
+		same bool
+	}{
+		{clientAt("2001:db8:0:1::1"), clientAt("2001:db8:0:1:ffff::2"), true},
+		{clientAt("2001:db8:0:1::1"), clientAt("2001:db8:0:2::1"), false},
+		{clientAt("192.0.2.1"), clientAt("192.0.2.2"), false},
+		{clientAt("::1"), Client(netip.Addr{}), false},
+		{Client(netip.Addr{}), Client(netip.Addr{}), true},
+	} {
+		if same := c.a.id == c.b.id; same != c.same {
+			t.Errorf("%v and %v share a bucket: %v", c.a, c.b, same)
+		}
+	}
+}
+
+// Balancers of different releases must agree on IDs.
+func TestBucketIDsAreStable(t *testing.T) {
+	r := &routeWith(perSecond(12)).Rates[0]
+	got := fmt.Sprintf("%x %x %x", clientAt("192.0.2.1").bucket(r), clientAt("2001:db8::1").bucket(r), keyOf("acme").bucket(r))
+	if want := "d5ea90d3f6cf0771 f5eb629436cf0570 e8399e9c0c45eae4"; got != want {
+		t.Errorf("IDs = %s, want %s", got, want)
+	}
+}
+
+func TestIDDependsOnMatchAndLimitOnly(t *testing.T) {
+	route := func(name, host string, r roost.Rate) *roost.Route {
+		return &roost.Route{Name: name, Match: roost.Match{Host: host}, Rates: []roost.Rate{r}}
+	}
+	before := []*roost.Route{route("p", "a", perSecond(1))}
+	after := []*roost.Route{route("p", "b", perSecond(1)), route("p-2", "a", perSecond(2)), route("p-3", "a", perSecond(1)), route("p-4", "a", perSecond(1))}
+	Compile(before)
+	Compile(after)
+	for i, rt := range after {
+		if same := rt.Rates[0].ID == before[0].Rates[0].ID; same != (i == 2) {
+			t.Errorf("route %s has the ID of the old route: %v", rt.Name, same)
+		}
+	}
+}
+
+func TestIDsOfOneSetSpreadUnderAnotherSecret(t *testing.T) {
+	known, other, sets := enabled(1).table.Load(), enabled(2).table.Load(), map[*set]bool{}
+	for id, found := uint64(1), 0; found < 32; id++ {
+		if known.setOf(id) == known.setOf(0) {
+			found++
+			sets[other.setOf(id)] = true
+		}
+	}
+	if len(sets) < 28 {
+		t.Errorf("32 colliding IDs share %d sets under another secret", len(sets))
+	}
+}
+
+func TestMillionClientsPassWithoutAllocating(t *testing.T) {
+	l, rt, heavy := enabled(1), routeWith(perMinute(1)), clientAt("192.0.2.1")
+	l.SetPeers(2)
+	admitted(l, rt, heavy, 1, 0)
+	next, refused := 0, 0
+	allocs := testing.AllocsPerRun(1, func() { // runs twice
+		for range 500_000 {
+			next++
+			refused += 1 - admitted(l, rt, numbered(next), 1, second)
+		}
+	})
+	if allocs > 0 || refused > 0 {
+		t.Errorf("%v allocations, and %d new clients refused", allocs, refused)
+	}
+	start := time.Unix(1000, 0)
+	if s := l.Status(start); s.Uncounted != 1_000_001-Capacity || !s.LastFull.Equal(start.Add(time.Second)) {
+		t.Errorf("status of a full table: %+v", s)
+	}
+	if admitted(l, rt, heavy, 1, second) != 0 {
+		t.Error("new clients have displaced a limited one")
+	}
+	if n := admitted(l, rt, clientAt("192.0.2.2"), 3, 62*second); n != 1 {
+		t.Errorf("after the buckets have refilled, %d requests of a new client passed, want 1", n)
+	}
+}
+
+func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
+	l, peer, rt := enabled(1), enabled(2), routeWith(perSecond(1))
+	l.SetPeers(1)
+	sender, receiver := NewSharer(l), NewSharer(peer)
+	heapAfter := func(from, to int) int64 {
+		for i := from; i < to; i++ {
+			now := int64(i) * interval / 2000
+			l.Take(rt, false, numbered(i), now)
+			if i%2000 != 0 {
+				continue
+			}
+			reports := sender.Tick(now)
+			if len(reports) > maxReported/maxTotals {
+				t.Fatalf("%d packets in one tick", len(reports))
+			}
+			for _, r := range reports {
+				receiver.Receive(roost.Incarnation{1}, r, now)
+			}
+			receiver.Tick(now)
+		}
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	warm := heapAfter(0, 200_000)
+	if grown := heapAfter(200_000, 1_200_000) - warm; grown > 1<<20 {
+		t.Errorf("the heap grew by %d bytes", grown)
+	}
+	if l.Status(time.Time{}).Unshared == 0 {
+		t.Error("the buckets that did not fit were not counted")
+	}
+	runtime.KeepAlive([]*Sharer{sender, receiver})
+}
+
+func TestRefusalsAndRefundsDoNotAllocate(t *testing.T) {
+	l, rt, tenant := enabled(1), routeWith(perMinute(9), roost.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true}), keyOf("acme")
+	l.SetPeers(2)
+	if n := testing.AllocsPerRun(100, func() {
+		client := numbered(1)
+		if l.Take(rt, false, client, 0) > 0 {
+			t.Fatal("refunds were lost")
+		}
+		if l.Take(rt, true, tenant, 0) > 0 {
+			l.Refund(rt, false, client, 0)
+		}
+	}); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestConcurrentRequestsShareOneBucket(t *testing.T) {
+	l, rt := enabled(1), routeWith(perMinute(1000))
+	admitted(l, rt, numbered(1), 1, 0)
+	var passed atomic.Int64
+	var loops sync.WaitGroup
+	for i := range 4 {
+		loops.Go(func() {
+			for j := range 2000 {
+				passed.Add(int64(admitted(l, rt, numbered(1), 1, 0)))
+				admitted(l, rt, numbered(2+i+j), 1, 0)
+			}
+		})
+	}
+	loops.Wait()
+	if n := passed.Load(); n != 999 {
+		t.Errorf("%d requests passed, want 999", n)
+	}
+}
+
+func TestDisabledLimiterHasNoTable(t *testing.T) {
+	l := New([2]uint64{})
+	s := NewSharer(l)
+	s.Receive(roost.Incarnation{1}, Report{second, []Total{{1, second, second}}}, 0)
+	if admitted(l, routeWith(perSecond(1)), clientAt("192.0.2.1"), 5, 0) != 5 || l.Status(time.Time{}) != nil || !s.Idle() || s.Tick(0) != nil {
+		t.Error("a limiter that is not enabled must do nothing")
+	}
+}
+
+func TestRefusalsNameTheirSubjects(t *testing.T) {
+	l, rt := enabled(1), routeWith(perMinute(1), roost.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true})
+	long := strings.Repeat("k", 100)
+	admitted(l, rt, clientAt("2001:db8::1"), 4, 0)
+	for range 3 {
+		l.Take(rt, true, keyOf(long), 0)
+	}
+	var got []Refusal
+	for range 2 {
+		l.Refusals(func(r Refusal) { got = append(got, r) })
+	}
+	if len(got) != 2 || got[0].Client.String() != "2001:db8::/64" || got[0].Count != 3 ||
+		got[1].Key != long[:maxName] || !got[1].Cut || got[1].Hash != keyOf(long).key.Hash || got[1].Count != 2 {
+		t.Errorf("refusals: %+v", got)
+	}
+}
+
+func BenchmarkTake(b *testing.B) {
+	for _, c := range []struct {
+		name           string
+		clients, peers int
+		step           int64 // time between requests
+		byKey          bool
+	}{
+		{"one client", 1, 0, 10 * milli, false},
+		{"admitted", 1000, 0, milli, false},
+		{"refused", 1000, 0, 0, false},
+		{"by key", 1000, 0, milli, true},
+		{"in a cluster", 1000, 2, milli, false},
+		{"busy in a cluster", 1, 2, 10 * milli, false},
+		{"a million clients", 1_000_000, 0, milli / 100, false},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			l, rt := enabled(1), routeWith(roost.Rate{Count: 100, Per: time.Second, Burst: 100, ByKey: c.byKey})
+			l.SetPeers(c.peers)
+			keys, addrs := make([]*roost.Key, c.clients), make([]netip.Addr, c.clients)
+			for i := range c.clients {
+				addrs[i] = numbered(i + 1).Network().Addr()
+				if c.byKey {
+					keys[i] = keyOf(fmt.Sprint("tenant-", i)).key
+				}
+			}
+			i, now := 0, int64(0)
+			b.ReportAllocs()
+			for b.Loop() {
+				if i++; i == c.clients {
+					i = 0
+				}
+				now += c.step
+				if c.byKey {
+					l.Take(rt, true, Key(keys[i]), now)
+				} else {
+					l.Take(rt, false, Client(addrs[i]), now)
+				}
+			}
+		})
+	}
+}

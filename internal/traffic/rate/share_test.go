@@ -1,0 +1,239 @@
+package rate
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"roost"
+)
+
+// cluster simulates three balancers in steps of a millisecond. Their clocks and ticks are offset.
+type cluster struct {
+	t        *testing.T
+	rand     *rand.Rand
+	route    *roost.Route
+	who      Subject
+	members  [3]*member
+	now      int64
+	inFlight []packet
+	sent     int
+
+	loss     float64
+	maxDelay int64 // packets overtake each other if this exceeds the interval
+	isolated int   // index of a member that is cut off, or -1
+}
+
+type member struct {
+	*Sharer
+	id     roost.Incarnation
+	offset int64 // of its clock
+	passed int
+}
+
+type packet struct {
+	at   int64
+	from roost.Incarnation
+	to   int
+	body []byte
+}
+
+func newCluster(t *testing.T, seed uint64, limit roost.Rate) *cluster {
+	c := &cluster{t: t, rand: rand.New(rand.NewPCG(seed, 3)), route: routeWith(limit), who: clientAt("192.0.2.1"), maxDelay: 20 * milli, isolated: -1}
+	for i := range c.members {
+		c.restart(i)
+	}
+	return c
+}
+
+func (c *cluster) restart(i int) {
+	m := &member{Sharer: NewSharer(enabled(c.rand.Uint64())), offset: c.rand.Int64N(5000)*milli - c.now}
+	m.id[0], m.id[1] = byte(i), byte(c.now/second)
+	m.limiter.SetPeers(len(c.members) - 1)
+	c.members[i] = m
+}
+
+// run offers a multiple of the limit for some time, evenly spaced and to random members of to, or of
+// the cluster. It returns the share of the limit that passed, and the number of refused requests.
+func (c *cluster) run(d time.Duration, load float64, to ...int) (share float64, refused int) {
+	if to == nil {
+		to = []int{0, 1, 2}
+	}
+	limit := &c.route.Rates[0]
+	perMilli, due, passed := float64(limit.Count)/float64(limit.Per.Milliseconds()), 0.0, 0
+	for end := c.now + int64(d); c.now < end; c.now += milli {
+		for due += load * perMilli; due >= 1; due-- {
+			m := c.members[to[c.rand.IntN(len(to))]]
+			n := admitted(m.limiter, c.route, c.who, 1, c.now+m.offset)
+			m.passed, passed, refused = m.passed+n, passed+n, refused+1-n
+		}
+		c.exchange()
+	}
+	return float64(passed) / (perMilli * float64(d.Milliseconds())), refused
+}
+
+func (c *cluster) exchange() {
+	for i, m := range c.members {
+		if (c.now+m.offset)%interval != 0 || m.Idle() {
+			continue
+		}
+		for _, r := range m.Tick(c.now + m.offset) {
+			c.sent++
+			for to := range c.members {
+				if to != i && to != c.isolated && i != c.isolated && c.rand.Float64() >= c.loss {
+					c.inFlight = append(c.inFlight, packet{c.now + c.rand.Int64N(c.maxDelay), m.id, to, r.Encode()})
+				}
+			}
+		}
+	}
+	c.inFlight = slices.DeleteFunc(c.inFlight, func(p packet) bool {
+		if p.at > c.now {
+			return false
+		}
+		r, err := Decode(p.body)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		m := c.members[p.to]
+		for range 1 + c.rand.IntN(10)/9 { // some packets arrive twice
+			m.Receive(p.from, r, c.now+m.offset)
+		}
+		return true
+	})
+}
+
+// eachNetwork runs f for several seeds on a good network and on a bad one.
+func eachNetwork(t *testing.T, limit roost.Rate, f func(seed uint64, c *cluster)) {
+	for seed := range uint64(8) {
+		c := newCluster(t, seed, limit)
+		if seed%2 == 1 {
+			c.loss, c.maxDelay = 0.2, 150*milli
+		}
+		f(seed, c)
+	}
+}
+
+func TestClientBelowTheLimitIsNeverRefused(t *testing.T) {
+	for _, limit := range []roost.Rate{perSecond(12), perSecond(1000), perMinute(200), {Count: 100, Per: time.Second, Burst: 20}} {
+		for _, to := range [][]int{nil, {0}, {0, 0, 0, 0, 0, 1}} {
+			eachNetwork(t, limit, func(seed uint64, c *cluster) {
+				if _, refused := c.run(time.Minute, 0.98, to...); refused > 0 {
+					t.Errorf("%s, seed %d, members %v: %d requests refused", Describe(limit), seed, to, refused)
+				}
+			})
+		}
+	}
+}
+
+func TestSmallBurstIsNotUsedUpByLateReports(t *testing.T) {
+	for seed := range uint64(4) {
+		c := newCluster(t, seed, roost.Rate{Count: 100, Per: time.Second, Burst: 5})
+		if _, refused := c.run(time.Minute, 0.8); refused > 0 {
+			t.Errorf("seed %d: %d requests refused", seed, refused)
+		}
+	}
+}
+
+func TestOverloadGetsTheLimitOfOneBalancer(t *testing.T) {
+	for _, limit := range []roost.Rate{perSecond(12), perSecond(100), {Count: 100, Per: time.Second, Burst: 20}} {
+		for _, load := range []float64{1.2, 2, 10} {
+			lowest, highest := 2.0, 0.0
+			eachNetwork(t, limit, func(seed uint64, c *cluster) {
+				share, _ := c.run(time.Minute, load)
+				lowest, highest = min(lowest, share), max(highest, share)
+			})
+			t.Logf("%s at %v times the limit: %.1f to %.1f %% passed", Describe(limit), load, 100*lowest, 100*highest)
+			if lowest < 0.97 || highest > 1.05 {
+				t.Error("want 97 to 105 %")
+			}
+		}
+	}
+}
+
+func TestSlowLimitsHoldAcrossTheCluster(t *testing.T) {
+	for _, limit := range []roost.Rate{perMinute(200), perMinute(10)} {
+		for _, load := range []float64{1.3, 10} {
+			c := newCluster(t, 1, limit)
+			c.loss = 0.2
+			c.run(5*time.Minute, load) // uses up the burst
+			if share, _ := c.run(10*time.Minute, load); share < 0.95 || share > 1.05 {
+				t.Errorf("%s at %v times the limit: %.1f %% passed", Describe(limit), load, 100*share)
+			}
+		}
+	}
+}
+
+func TestBurstOnOneBalancerEmptiesTheOthers(t *testing.T) {
+	c := newCluster(t, 1, perMinute(30))
+	c.run(10*time.Second, 0)
+	a, b := c.members[0], c.members[1]
+	admitted(a.limiter, c.route, c.who, 30, c.now+a.offset)
+	c.run(200*time.Millisecond, 0)
+	if n := admitted(b.limiter, c.route, c.who, 30, c.now+b.offset); n != 0 {
+		t.Errorf("%d requests passed on the second balancer", n)
+	}
+}
+
+func TestEachSideOfACutCountsAlone(t *testing.T) {
+	eachNetwork(t, perSecond(100), func(seed uint64, c *cluster) {
+		c.run(5*time.Second, 10)
+		c.isolated, c.members[2].passed = 2, 0
+		share, _ := c.run(time.Minute, 10)
+		if alone := c.members[2].passed; share < 1.95 || share > 2.05 || alone < 5850 || alone > 6150 {
+			t.Errorf("seed %d: %.1f %% passed during the cut, %d requests on the isolated side", seed, 100*share, alone)
+		}
+		c.isolated = -1
+		if share, _ := c.run(20*time.Second, 10); share < 0.95 || share > 1.05 {
+			t.Errorf("seed %d: %.1f %% passed after the cut", seed, 100*share)
+		}
+	})
+}
+
+func TestCutsAndRestartsRefuseNobodyBelowTheLimit(t *testing.T) {
+	eachNetwork(t, perSecond(100), func(seed uint64, c *cluster) {
+		refused := 0
+		for _, cut := range []time.Duration{500 * time.Millisecond, 1900 * time.Millisecond, 30 * time.Second} {
+			c.isolated = 0
+			_, during := c.run(cut, 0.95)
+			c.isolated = -1
+			_, after := c.run(10*time.Second, 0.95)
+			c.restart(1)
+			refused += during + after
+		}
+		if refused > 0 {
+			t.Errorf("seed %d: %d requests refused", seed, refused)
+		}
+	})
+}
+
+func TestRestartedPeerIsCountedAgain(t *testing.T) {
+	eachNetwork(t, perSecond(100), func(seed uint64, c *cluster) {
+		c.run(10*time.Second, 10)
+		c.restart(1)
+		if share, _ := c.run(time.Minute, 10); share < 0.97 || share > 1.05 {
+			t.Errorf("seed %d: %.1f %% passed after the restart", seed, 100*share)
+		}
+	})
+}
+
+func TestOnlyBusyBucketsCauseMessages(t *testing.T) {
+	c := newCluster(t, 1, perSecond(100))
+	woken := func() bool {
+		return slices.ContainsFunc(c.members[:], func(m *member) bool { return len(m.limiter.Busy()) > 0 })
+	}
+	if c.run(time.Minute, 0.05); c.sent > 0 || woken() {
+		t.Errorf("a quiet client caused %d reports, or a wake-up", c.sent)
+	}
+	if c.run(time.Second, 2); c.sent == 0 || !woken() {
+		t.Error("a busy client caused no report, or no wake-up")
+	}
+	c.run(time.Second, 0)
+	c.sent = 0
+	c.run(5*time.Second, 0)
+	for i, m := range c.members {
+		if c.sent > 0 || !m.Idle() || len(m.byID) > 0 || m.reported != 0 {
+			t.Errorf("member %d is still active after the traffic has ended; %d reports", i, c.sent)
+		}
+	}
+}
