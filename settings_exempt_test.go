@@ -40,6 +40,7 @@ func notSettings() []exemption {
 		{reason: "a copy of Log.Access and Admin.ShowKeys, for the access log", paths: "Listeners.Settings.Logged Listeners.Settings.ShowKeys"},
 		{reason: "derived from the header rules and the error page", paths: "Listeners.Settings.RequestIDs"},
 		{reason: "derived from the routes' Allow and Reply", paths: "Listeners.Settings.Restricted"},
+		{reason: "derived from the limit and the route's match", paths: "Routes.Rates.ID Routes.Rates.Cost"},
 		{reason: "only header fields have slots", paths: "Routes.Match.Query.Want"},
 		{reason: "only agents, services and the API set it", paths: under("Pools.Intent.Nodes", "Host Sleeps Sources Sources.* Holds Holds.Cause Holds.Deadline Holds.Since.*")},
 	}
@@ -106,6 +107,7 @@ func notRendered() []exemption {
 		{reason: "render.File selects the listeners", paths: "Listeners.ServedBy"},
 		{reason: "compiled from the routes for Roost's engine", paths: "Listeners.ByHost Listeners.Want Routes.Match.Fields.Want"},
 		{reason: "the pool is found by Routes.Pool", paths: "Routes.PoolID"},
+		{reason: "every rate is an error", paths: under("Routes.Rates", "Count Per Burst ByKey")},
 		{reason: "a note declines the whole key", paths: "Routes.Keys.Lookup.* " + under("Routes.Keys.Ops", "End Verify Token.*")},
 		{reason: "a value with such a part is an error, or declined as a whole", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
 		{reason: "a note declines the whole redirect", paths: "Routes.Redirect.* Pools.Intent.Nodes.Public"},

@@ -13,8 +13,10 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"roost"
 	"roost/internal/admin/api"
@@ -89,15 +91,26 @@ func TestSettingsAreExplainedOrDeclined(t *testing.T) {
 		name:   "the output of explain",
 		fix:    "use it or add a note in internal/admin/explain, with a request in explainRequests that shows it",
 		exempt: notInExplain(),
+		extend: addRates,
 		output: func(_, cfg *roost.Config) (string, error) { return explainRequests(cfg) },
 	}.check(t)
+}
+
+// addRates gives all routes a rate limit. testdata/settings.yaml cannot have one, because it must be rendered.
+func addRates(cfg *roost.Config) {
+	for _, l := range cfg.Listeners {
+		for _, r := range slices.Concat(cfg.Routes, l.Routes) {
+			r.Rates = []roost.Rate{{Count: 12, Per: time.Second, Burst: 12}}
+		}
+	}
 }
 
 // A consumer turns a configuration into text.
 type consumer struct {
 	name, fix string
 	exempt    []exemption
-	exact     bool // every value of a field needs an output of its own; otherwise one difference is enough
+	exact     bool                // every value of a field needs an output of its own; otherwise one difference is enough
+	extend    func(*roost.Config) // if set, changes the configuration that the variants are made from
 	output    func(before, cfg *roost.Config) (string, error)
 }
 
@@ -119,6 +132,9 @@ const (
 func (c consumer) check(t *testing.T) {
 	t.Helper()
 	base, m := guardedConfig(t), newMutator(t)
+	if c.extend != nil {
+		c.extend(base)
+	}
 	first, err := c.output(base, base)
 	if again, _ := c.output(base, copyConfig(base)); err != nil || again != first || strings.HasPrefix(first, refusedPrefix) {
 		t.Fatalf("%s must exist, and be the same for equal configurations: error %v, outputs\n%s\nand\n%s", c.name, err, first, again)

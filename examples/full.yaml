@@ -79,11 +79,12 @@ routes:
     allow: [ 10.0.0.0/8, 192.0.2.7 ]
     key: { from: "{app}/{fn}", decode: true, lower: false }
     on_missing_key: balance # balance, reject, client_ip, set_cookie
+    rate: { limit: 2000/min, by: key, burst: 100 } # by: client, key
     pool: fn
     rewrite: "/invoke/{app}/{fn}"
     request_headers: { X-Org: [ "{header:X-Org}", public ] } # the first value that is present
     response_headers: { +Vary: X-Org } # appends
-  - { match: { path: [ /ping, "/(v1|v2)/ping" ] }, respond: { status: 200, text: pong } }
+  - { match: { path: [ /ping, "/(v1|v2)/ping" ] }, respond: { status: 200, text: pong }, rate: [ 12/s, 200/min ] }
   - { match: { path: /.well-known/matrix/server }, respond: { file: matrix.json } }
   - { match: { path: /old/* }, redirect: { to: /new/*, status: 308 } }
   - name: sensors

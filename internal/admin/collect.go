@@ -107,6 +107,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, buildDesc, 1, st.Version)
 	gauge(ch, configDesc, 1, st.Config)
 	collectProblems(ch, st.Problems)
+	collectRates(ch, st.Rates)
 	m.collectReloads(ch, &st.Reload)
 	gauge(ch, storeUpDesc, boolValue(st.Store.Fault == ""))
 	gauge(ch, revisionDesc, float64(st.Revision))

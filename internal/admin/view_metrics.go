@@ -49,7 +49,7 @@ func (p *poolCounts) add(r *roost.Record) {
 		p.node.add(r.NodeNanos)
 	case r.Reason != "":
 		p.refused.Add(1)
-		failed = failed || r.Proto == roost.ProtoTCP && r.Reason != "client_gone" && !r.Moved
+		failed = failed || r.Proto == roost.ProtoTCP && r.Reason != "client_gone" && r.Reason != "too_many_requests" && !r.Moved
 	}
 	if failed {
 		p.failed.Add(1)

@@ -23,6 +23,7 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	d.resolve(f)
 	d.checkFallbacks(f)
 	d.findServices(f)
+	f.compileRates()
 	d.bind(f)
 	d.resolveAnnounced(f)
 	d.assignListeners(f)
@@ -36,6 +37,7 @@ func (d *decoder) config(root *yaml.Node) (*roost.Config, Diagnostics) {
 	// unused.
 	d.checkPools(f)
 	d.checkSpellings(f)
+	d.checkRates(f)
 	d.checkServices(f)
 	d.checkReachability(f)
 	if shared := func(l *listenerDraft) bool { return l.shared.written() }; hasCertificates(&f.tls) && !slices.ContainsFunc(f.listeners, shared) {

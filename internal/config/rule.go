@@ -15,6 +15,7 @@ type routeDraft struct {
 	onMissing   value
 	port        value
 	redirect    value
+	rate        value
 	http        []reference // conditions that require HTTP
 	answer      string      // "respond" or "redirect", if the route has that setting and so no pool
 	broken      bool        // the route has errors
@@ -70,6 +71,7 @@ func (r *routeDraft) read(d *decoder, v value) {
 		forwarding(d.portName(&r.rt.Port, "Which of the nodes' `ports` the requests go to. You can leave it out if each node has a port in its address, or only one port.").storeIn(&r.port)),
 		forwarding(setting{name: "redirect_to_node", kind: "off, auto, a text, or a block of settings", words: []string{off, "auto"}, nested: true, read: func(v value) { r.readRedirect(d, v) },
 			doc: "How a client is redirected to its node, in a pool with an `owner`. `auto` uses the client's protocol: an MQTT 5 server reference, a WebSocket close, or HTTP 307. Off by default, because few clients follow: the connection is then closed when its group moves, and the next one goes to the new node."}.storeIn(&r.redirect)),
+		r.rates(d).storeIn(&r.rate),
 		forwarding(http(setting{name: "rewrite", kind: "path", read: func(v value) { r.readRewrite(d, v, pathOK) },
 			doc: "The path that nodes get. `*` and captures stand for what they matched, byte for byte, and the query is kept. With `path: /push/*`, `/*` removes the prefix. Routes and keys still see the client's path."})),
 		forwarding(http(d.headerRules("request_headers", &r.rt.Headers.Request, r, &pathOK, "Changes to the headers that nodes get, applied after those of the listener."))),

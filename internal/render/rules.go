@@ -58,11 +58,23 @@ func (all *RuleErrors) omit(r *roost.Route, reason string) {
 	}
 }
 
+// refuseRates records the rate limits of l. Both programs count for each machine, not for the cluster,
+// and treat bursts, IPv6 networks and missing keys differently.
+func (all *RuleErrors) refuseRates(l *roost.Listener) {
+	for _, r := range l.Routes {
+		if r.Rates != nil && !redirectsAll(l) {
+			all.add(l, r, "rate", "only Roost can count requests across a cluster; let Roost serve this listener")
+		}
+	}
+}
+
 // mandatoryRule returns the name of a setting of r that must not be dropped, or "".
 func mandatoryRule(r *roost.Route) string {
 	switch {
 	case r.Allow != nil:
 		return "allow"
+	case r.Rates != nil:
+		return "rate"
 	case route.Restricts(r):
 		return "respond"
 	case r.Rewrite != nil:
@@ -101,7 +113,7 @@ func usesPool(r *roost.Route, pool int) bool { return r.Reply == nil && int(r.Po
 
 // onlyForwards reports whether r passes all its requests to its pool unchanged.
 func onlyForwards(r *roost.Route) bool {
-	return r.Allow == nil && r.Reply == nil && r.Rewrite == nil && len(r.Headers.Request)+len(r.Headers.Response) == 0
+	return r.Allow == nil && r.Rates == nil && r.Reply == nil && r.Rewrite == nil && len(r.Headers.Request)+len(r.Headers.Response) == 0
 }
 
 // hasConditions reports whether m depends on more than host and path.

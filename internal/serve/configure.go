@@ -31,6 +31,7 @@ const announcementInterval = 100 * time.Millisecond
 // publishes cfg together with the nodes of those sources and of local services.
 func (b *Balancer) configure(was, cfg *roost.Config) error {
 	b.startTracing(cfg) // before any snapshot samples requests
+	b.enableRates(cfg)
 	listed, settle := b.sources.Follow(b.support.ctx, cfg.Pools)
 	err := b.publishConfig(cfg, append(b.services.Nodes(was, cfg), listed...))
 	settle(err == nil)

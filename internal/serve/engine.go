@@ -16,6 +16,7 @@ import (
 	"roost/internal/cluster/relay"
 	"roost/internal/machine/cgroup"
 	"roost/internal/machine/headroom"
+	"roost/internal/traffic/rate"
 	"roost/internal/traffic/reactor"
 	"roost/internal/traffic/warm"
 )
@@ -24,6 +25,7 @@ import (
 type engine struct {
 	*reactor.Engine
 	loops    int
+	rates    *rate.Limiter
 	permits  chan struct{} // semaphore for CPU-heavy work outside the event loops
 	headroom headroom.Watcher
 }
@@ -62,8 +64,9 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.headroom = headroom.Watcher{Snapshot: &b.snapshot, Clients: b.open, Log: b.log}
+	b.engine.rates = newLimiter()
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
-		Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory()})
+		Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory()})
 	return err
 }
 

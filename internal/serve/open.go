@@ -165,6 +165,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		return err
 	}
 	others.Stream, others.Certificates, others.BalancersChanged = b.relay.Take, b.certs.Answer, b.certs.MembersChanged
+	others.Rates, others.RatesStart = b.engine.rates, b.engine.Started()
 	others.Announced = func() []roost.AnnouncedStatus { return b.Status().Announced }
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
@@ -178,7 +179,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	}
 	b.metrics = admin.NewMetrics(sources)
 	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
-		Counters: b.metrics, Lookups: b.engine.FailingLookups, Services: b.services.List, ServiceLogs: b.services.Logs})
+		Counters: b.metrics, Lookups: b.engine.FailingLookups, Refusals: b.engine.rates.Refusals, Services: b.services.List, ServiceLogs: b.services.Logs})
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, RenewCertificate: b.certs.Renew, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Node: config.NodeWithPorts, Change: b.Change,
 		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,

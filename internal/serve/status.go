@@ -25,6 +25,7 @@ func (b *Balancer) Status() roost.Status {
 	s.Ready = b.ready() == nil
 	s.Members.Seeds = b.peers.Seeds()
 	s.Store = b.storage.Status()
+	s.Rates = b.engine.rates.Status(b.engine.Started())
 	s.Listeners, s.StaleFiles = b.older.AddListeners(b.listenerStatus()), b.staleFiles()
 	b.older.AddNodes(s.Pools)
 	b.older.AddMoves(s.Pools)

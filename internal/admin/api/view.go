@@ -48,6 +48,8 @@ type View struct {
 	Groups  *Groups      `json:"groups,omitempty" doc:"set for a pool with moves that has long connections or no requests; it matters more than keys and came_home"`
 	Origin  string       `json:"origin,omitempty" doc:"for the pool of an announced service, its domains and agents" example:"Announced for wiki.example.com by web1 and web2."`
 
+	Limited []Limited `json:"limited,omitempty" doc:"up to 20 keys and clients that rate limits have refused, most refusals first; on the screen of a pool, only those of its routes"`
+
 	Nodes     []ViewNode     `json:"nodes" doc:"the pool's nodes, sorted by name so that their indexes are stable"`
 	Keys      []BusyKey      `json:"keys" doc:"up to 20 keys, busiest first"`
 	Moves     []Move         `json:"moves" doc:"up to 8 key moves of the last hour, newest first"`

@@ -150,7 +150,7 @@ func (v *View) Clone() *View {
 	if v.Totals.CameHome != nil {
 		c.Totals.CameHome = new(*v.Totals.CameHome)
 	}
-	c.Items, c.Problems = slices.Clone(v.Items), slices.Clone(v.Problems)
+	c.Items, c.Problems, c.Limited = slices.Clone(v.Items), slices.Clone(v.Problems), slices.Clone(v.Limited)
 	for i, p := range v.Problems {
 		c.Problems[i].Details = slices.Clone(p.Details)
 	}

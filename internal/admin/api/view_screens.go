@@ -90,3 +90,14 @@ type Progress struct {
 	Text string  `json:"text" example:"Draining b3: 120 of 400 connections left"`
 	Done float64 `json:"done" doc:"0 to 1"`
 }
+
+// Limited is a key or client that a rate limit on this balancer has refused in the last ten seconds.
+type Limited struct {
+	By      string `json:"by" enum:"client,key"`
+	Name    string `json:"name" doc:"the key, or the client's address or IPv6 network"`
+	Masked  bool   `json:"masked,omitempty" doc:"name is hidden, or only a hash or prefix of the real key"`
+	Route   string `json:"route"`
+	Limit   string `json:"limit" example:"100/s"`
+	Refused int    `json:"refused" doc:"refused requests or connections; may be too low while more than 256 keys and clients are limited"`
+	Text    string `json:"text" example:"Key acme is over 100/s on route api: 2,310 refused in the last 10 s."`
+}

@@ -61,6 +61,7 @@ func Explain(snap *roost.Snapshot, q api.Request, live bool) (*api.Explanation, 
 				return nil, err
 			}
 		}
+		s.limit(rt)
 	}
 	s.editResponse(rt)
 	return a, nil
@@ -88,6 +89,8 @@ func (s *steps) forward(snap *roost.Snapshot, rt *roost.Route, given []string, n
 	}
 	a.Epoch, a.Digest, a.Slots = p.Table.Epoch.String(), p.Table.Digest.String(), p.Table.Slots()
 	key := findKey(a, rt, s.facts.Request, now.Unix())
+	_, program, _ := route.ExtractValue(rt, s.facts.Request, nil, now.Unix())
+	s.hasOwnKey = program >= 0
 	switch {
 	case a.HasKey:
 	case rt.OnMissing == roost.MissingReject:

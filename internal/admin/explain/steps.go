@@ -25,6 +25,8 @@ type steps struct {
 	a     *api.Explanation
 	lv    *roost.ListenerView
 	facts route.Facts
+
+	hasOwnKey bool // the key comes from the request, not from on_missing_key
 }
 
 // refuse records that the balancer responds with an error of its own.

@@ -78,6 +78,9 @@ func writeSteps(w io.Writer, a *api.Explanation) {
 	default:
 		fmt.Fprintf(w, "allow\t%s is not allowed\n", a.Client)
 	}
+	for _, limit := range a.Rates {
+		fmt.Fprintf(w, "rate\t%s\n", limit)
+	}
 	switch {
 	case a.Why == whyRedirect:
 		fmt.Fprintf(w, "redirect\t%d to %s\n", a.Status, a.Location)

@@ -72,7 +72,7 @@ func (f *finder) refusals(listener roost.Subject, code string, n, requests uint6
 func reportedElsewhere(code string) bool {
 	switch code {
 	case "client_gone", "https_required", "address_forbidden", "listener_retired", "too_many_connections", "clear_text_on_tls", "lookup_failed",
-		"service_unavailable", "pool_empty", "owner_unreachable", "relay_unreachable", "upgrade_refused":
+		"service_unavailable", "pool_empty", "owner_unreachable", "relay_unreachable", "upgrade_refused", "too_many_requests":
 		return true
 	}
 	return strings.HasPrefix(code, "node_")

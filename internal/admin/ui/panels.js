@@ -42,6 +42,7 @@ function showView() {
   $("main").className = layout;
   showHeader();
   showProblems();
+  showLimited();
   showEvents();
   ({ overview: showOverview, service: showService, groups: showGroups, keys: showKeys })[layout]();
   if (layout === "keys") showTotals();
@@ -157,6 +158,11 @@ function showKeys() {
     setText(row.cells[2], tilde(key.about) + number(key.busy * 100) + " %", "soft");
     setText(row.cells[3], tilde(key.about) + number(key.rate));
   });
+}
+
+function showLimited() {
+  $("limited").parentNode.hidden = !view.limited.length;
+  setChildren($("limited"), view.limited, (_, i) => i, () => element("li"), (item, l) => setProse(item, l.text));
 }
 
 function showEvents() {

@@ -164,7 +164,7 @@ function receive(kind, data) {
   if (!chosenScreen && data.start === OVERVIEW) return redirect(OVERVIEW);
   const old = view;
   view = kind === "view" ? data : applyChange(old, data);
-  for (const list of ["pools", "nodes", "keys", "moves", "events", "balancers", "problems", "items"]) view[list] ??= [];
+  for (const list of ["pools", "nodes", "keys", "moves", "events", "balancers", "problems", "items", "limited"]) view[list] ??= [];
   for (const node of view.nodes) for (const name of FIGURES) node[name] ??= 0;
   chosenScreen ||= screenOfView(view);
   const switched = !old || screenOfView(old) !== screenOfView(view);

@@ -21,6 +21,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/traffic/rate"
 	"roost/internal/traffic/warm"
 )
 
@@ -32,7 +33,7 @@ type Tracker interface {
 	Keys(roost.PoolID) iter.Seq2[roost.KeyHash, float64]
 }
 
-// Options holds the data sources of a Monitor. All fields are required.
+// Options holds the data sources of a Monitor. All fields except Refusals are required.
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
 	Warm     Tracker             // only the Monitor may call these methods
@@ -41,6 +42,7 @@ type Options struct {
 	Events   func(n int) []api.Event // returns the newest event first
 	Counters Counters
 	Lookups  func() []roost.SourceStatus // returns the look_up services that are failing
+	Refusals func(func(rate.Refusal))    // see [rate.Limiter.Refusals]; only the Monitor may call it
 
 	// Services and ServiceLogs query the supervisor. They are called only for a service's screen.
 	Services    func(context.Context) ([]roost.ServiceStatus, error)
@@ -56,8 +58,9 @@ type Monitor struct {
 	pools map[*roost.PoolLive]*poolMeter // only pools that have had requests
 	feeds map[api.Screen]*feed
 
-	traffic trafficMeter
-	onsets  problems.Onsets
+	traffic  trafficMeter
+	refusals refusalMeter
+	onsets   problems.Onsets
 }
 
 // New returns a Monitor. The caller must then call Run.
@@ -106,6 +109,7 @@ func (m *Monitor) sample(now time.Time) (watched []api.Screen, slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clock.advance(now)
+	m.refusals.advance(m.opts.Refusals)
 	s := m.snapshot()
 	for i := range s.Pools {
 		if p := m.read(&s.Pools[i]); p != nil {
@@ -164,7 +168,7 @@ func (m *Monitor) View(screen api.Screen) (*api.View, error) {
 }
 
 func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
-	s := scene{facts: f, screen: screen, now: time.Now(), clock: &m.clock, snapshot: m.snapshot(), pool: &roost.PoolView{}, meter: &poolMeter{}}
+	s := scene{facts: f, screen: screen, now: time.Now(), clock: &m.clock, refusals: &m.refusals, snapshot: m.snapshot(), pool: &roost.PoolView{}, meter: &poolMeter{}}
 	switch {
 	case screen.Overview:
 		s.recent = m.traffic.last(windowTicks*time.Second, readTraffic(m.opts.Counters, f.status.Listeners, s.now))

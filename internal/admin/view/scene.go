@@ -20,6 +20,7 @@ type scene struct {
 	screen   api.Screen
 	now      time.Time
 	clock    *clock
+	refusals *refusalMeter
 	snapshot *roost.Snapshot
 
 	// For the screen of a pool. On other screens they are empty, but not nil.
@@ -39,7 +40,7 @@ func (s *scene) view() *api.View {
 	s.standings, s.announced = standingsOf(s.status.Problems), problems.Announced(&s.status)
 	v := &api.View{Screen: api.ScreenPool, Start: api.ScreenOverview, Time: s.now.UTC().Truncate(time.Millisecond), Cluster: s.status.Cluster, Pool: s.pool.ID,
 		Problems: s.problems(), ProblemCount: len(s.status.Problems),
-		Pools: make([]api.ViewPool, len(s.status.Pools)), Keys: s.busyKeys(), Moves: s.moves(), Events: s.recentEvents()}
+		Pools: make([]api.ViewPool, len(s.status.Pools)), Keys: s.busyKeys(), Moves: s.moves(), Events: s.recentEvents(), Limited: s.limited()}
 	if len(s.status.Pools) == 1 && len(s.status.Services) == 0 {
 		v.Start = api.ScreenPool
 	}

@@ -66,11 +66,11 @@ func (s *state) title(mode string) line {
 func (s *state) totals() []line {
 	switch {
 	case s.onOverview():
-		return s.overviewTotals()
+		return append(s.overviewTotals(), s.limited()...)
 	case s.view.Service != nil:
 		return s.serviceTotals()
 	}
-	return s.poolTotals()
+	return append(s.poolTotals(), s.limited()...)
 }
 
 func (s *state) bodyRows() int { return s.height - len(s.summary()) - 1 }

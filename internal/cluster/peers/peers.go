@@ -28,6 +28,7 @@ import (
 	"roost/internal/plan/tablecache"
 	"roost/internal/plan/wire"
 	"roost/internal/store"
+	"roost/internal/traffic/rate"
 )
 
 const (
@@ -60,6 +61,9 @@ type Options struct {
 	// Store is the shared store, or nil if there is none. Balancers find each other's addresses in
 	// it, and take the gossip key from it unless one is configured.
 	Store store.Store
+
+	Rates      *rate.Limiter // its busy buckets are shared with the peers; may be nil
+	RatesStart time.Time     // when the clock of Rates was zero
 }
 
 // Peers manages communication with the other balancers. Call New, then Open, then Run once.
@@ -70,6 +74,7 @@ type Peers struct {
 	finder  *seeds.Finder       // nil if gossip is disabled
 	fetches chan roost.MemberID // next peer to fetch tables from; only the latest is kept
 	changed chan struct{}       // signaled when a peer's edits differ from ours
+	rates   chan rateReport     // received reports, for shareRates
 	saving  sync.Mutex          // serializes writes to the files
 
 	mu        sync.Mutex                        // guards the fields below
@@ -83,7 +88,8 @@ type Peers struct {
 
 // New returns a Peers. It sends and receives nothing until Run is called.
 func New(o Options) *Peers {
-	return &Peers{o: o, fetches: make(chan roost.MemberID, 1), changed: make(chan struct{}, 1), unsent: map[string][]byte{}, edits: map[roost.MemberID]roost.Digest{}}
+	return &Peers{o: o, fetches: make(chan roost.MemberID, 1), changed: make(chan struct{}, 1), rates: make(chan rateReport, maxRateReports),
+		unsent: map[string][]byte{}, edits: map[roost.MemberID]roost.Digest{}}
 }
 
 // Alone reports whether gossip is disabled.
@@ -110,7 +116,7 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 		Keys: file.read(configured), Log: p.o.Log, Seeds: p.seeds, Known: p.savedAddresses(),
 		Members:  func(all []roost.Member) { p.membersChanged(ctx, all) },
 		Told:     func(from roost.Member, topic string, body []byte) { p.receiveTopic(ctx, from, topic, body) },
-		Datagram: func(from roost.Incarnation, topic string, body []byte) { p.receiveLoad(ctx, from, topic, body) },
+		Datagram: func(from roost.Incarnation, topic string, body []byte) { p.receiveDatagram(ctx, from, topic, body) },
 		Answer:   p.answer,
 		Stream:   p.o.Stream,
 		Rekeyed: func(keys [][]byte) {
@@ -235,6 +241,9 @@ func (p *Peers) Run(ctx context.Context) error {
 	if p.o.Merge != nil {
 		asking.Go(func() { p.fetchEdits(ctx) })
 	}
+	if p.o.Rates != nil {
+		asking.Go(func() { p.shareRates(ctx) })
+	}
 	return p.Cluster().Run(ctx)
 }
 
@@ -274,6 +283,9 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 		}
 	}
 	p.epochs = epochs
+	if p.o.Rates != nil {
+		p.o.Rates.SetPeers(p.balancers)
+	}
 	maps.DeleteFunc(p.edits, func(id roost.MemberID, _ roost.Digest) bool {
 		return !slices.ContainsFunc(all, func(m roost.Member) bool { return m.ID == id })
 	})

@@ -389,7 +389,7 @@ func digestValue(s setting) string {
 	case setting{"retry.on_timeout", "false"}, setting{"service", "none"}, setting{"port", "none"}, setting{"key.look_up", "none"},
 		setting{"redirect_to_node", "none"}, setting{"ports", "none"}, setting{"health.port", "none"}, setting{"moves", "default"}, setting{"spread", "true"},
 		setting{"fallback", "try"}, setting{"match.query", "none"}, setting{"allow", "none"}, setting{"respond", "none"}, setting{"redirect", "none"},
-		setting{"rewrite", "none"}, setting{"request_headers", "none"}, setting{"response_headers", "none"}:
+		setting{"rewrite", "none"}, setting{"request_headers", "none"}, setting{"response_headers", "none"}, setting{"rate", "none"}:
 		return ""
 	}
 	return s.value

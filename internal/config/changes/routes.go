@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"roost"
+	"roost/internal/traffic/rate"
 )
 
 // routeActions lists the settings by which a route restricts, answers or changes requests.
@@ -22,8 +23,16 @@ func routeActions(r *roost.Route) []setting {
 	if r.Rewrite != nil {
 		rewrite = r.Rewrite.Text
 	}
-	return settings("match.query", conditions(r.Match.Query), "allow", r.Allow, "respond", respond, "redirect", redirect, "rewrite", rewrite,
+	return settings("match.query", conditions(r.Match.Query), "allow", r.Allow, "rate", ratesText(r.Rates), "respond", respond, "redirect", redirect, "rewrite", rewrite,
 		"request_headers", headerTexts(r.Headers.Request), "response_headers", headerTexts(r.Headers.Response))
+}
+
+func ratesText(rates []roost.Rate) string {
+	var texts []string
+	for _, r := range rates {
+		texts = append(texts, rate.Describe(r))
+	}
+	return strings.Join(texts, ", ")
 }
 
 func pathsText(m *roost.Match) string {

@@ -38,6 +38,7 @@ type attempts struct {
 	Attempt roost.Attempt
 	Record  roost.Record
 	Lookup  *roost.Lookup // if set, the engine must look up Key at its URL before the first attempt; see LookedUp
+	Rates   *Rates        // set once by the engine
 
 	listener *roost.ListenerView
 	peer     *Peer
@@ -51,6 +52,8 @@ type attempts struct {
 
 	Sent    bool // set by the engine once client data was sent to the node; cleared by Choose
 	Carried bool // set by the engine if the route redirects new clients, but this one is proxied
+
+	retryAfter uint32 // milliseconds until a rate limit would admit the request
 }
 
 // begin initializes x, which must be zero. scratch is the previous use's buffer, or nil.
@@ -85,14 +88,20 @@ func (x *attempts) useRoute(s *roost.Snapshot, rt *roost.Route) (reply LocalRepl
 	return LocalReply{}, true
 }
 
-// findKey extracts the key that the route specifies. If a required key is missing, it returns the
-// reply to send.
+// findKey extracts the key that the route specifies. If a required key is missing, or the key is over
+// its rate limit, it returns the reply to send.
 func (x *attempts) findKey(now int64) (reply LocalReply, ok bool) {
 	rt := x.Record.Route
 	value, index, ok := route.ExtractValue(rt, &x.Request, x.scratch, now/1e9)
 	if ok {
 		x.useValue(value, index)
-	} else if rt.OnMissing == roost.MissingReject {
+	}
+	if rt.Rates != nil && x.Lookup == nil {
+		if reply, admitted := x.limitKey(index >= 0); !admitted {
+			return reply, false
+		}
+	}
+	if !ok && rt.OnMissing == roost.MissingReject {
 		return LocalReply{400, "key_missing", "the request lacks the key that its route requires"}, false
 	}
 	return LocalReply{}, true
@@ -120,7 +129,8 @@ func (x *attempts) useValue(value []byte, index int) {
 func (x *attempts) value() []byte { return x.scratch[:x.valueLen] }
 
 // LookedUp takes the result of a URL lookup and makes group the key, unless group is empty. If err
-// is not nil, the right node is unknown, and LookedUp returns the reply to send.
+// is not nil, the right node is unknown, and LookedUp returns the reply to send. It also does so if
+// the key is over its rate limit.
 func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool) {
 	if err != nil {
 		x.Record.Cause = err.Error()
@@ -129,6 +139,9 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 	if group != "" {
 		x.Key = roost.Key{Bytes: append(x.scratch[:0], group...)}
 		x.Record.Key = x.Key.Bytes
+	}
+	if x.Record.Route.Rates != nil {
+		return x.limitKey(true)
 	}
 	return LocalReply{}, true
 }

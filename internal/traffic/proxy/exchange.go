@@ -165,6 +165,11 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 		x.Close = x.Close || x.listener.Name == "" // the listener is no longer served
 		return reply, false
 	}
+	if rt.Rates != nil {
+		if reply, ok = x.limitClient(); !ok {
+			return reply, false
+		}
+	}
 	if rt.Reply != nil {
 		return x.routeReply(), false
 	}
@@ -224,9 +229,9 @@ func overLimitReply() LocalReply {
 }
 
 func (x *Exchange) reset(s *roost.Snapshot, p *Peer, start int64) {
-	scratch, trace, env := x.scratch, x.spareTrace, x.Env
+	scratch, trace, env, rates := x.scratch, x.spareTrace, x.Env, x.Rates
 	*x = Exchange{Replayable: true} // drop all references to the previous exchange
-	x.spareTrace, x.Env = trace, env
+	x.spareTrace, x.Env, x.Rates = trace, env, rates
 	x.begin(scratch, s, p, start)
 }
 

@@ -130,7 +130,7 @@ func (x *Exchange) edit(dst []byte, start int, ofListener, ofRoute []roost.Heade
 // findKey extends attempts.findKey by on_missing_key: set_cookie.
 func (x *Exchange) findKey(now int64) (reply LocalReply, ok bool) {
 	reply, ok = x.attempts.findKey(now)
-	if !x.keyed && x.Record.Route.OnMissing == roost.MissingSetCookie && !x.Switched {
+	if ok && !x.keyed && x.Record.Route.OnMissing == roost.MissingSetCookie && !x.Switched {
 		random := x.randomBytes()
 		x.useValue(hex.AppendEncode(x.scratch[:0], random[:]), -1)
 		x.flags.setsCookie = true

@@ -59,6 +59,9 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now int64) []byte {
 	if x.listener.Settings.RequestIDs && x.head == nil {
 		x.identify()
 	}
+	if x.flags.grpc && r.Code == codeTooManyRequests {
+		return x.appendResourceExhausted(dst, r, now)
+	}
 	dst = x.appendVersion(dst)
 	dst = strconv.AppendInt(dst, int64(r.Status), 10)
 	dst = append(append(append(dst, ' '), reasonPhrase(r.Status)...), "\r\n"...)
@@ -102,6 +105,8 @@ func (x *Exchange) appendReplyFields(dst []byte, r LocalReply) []byte {
 		dst = x.appendLocation(dst)
 	case r.Status == 405:
 		dst = append(dst, "Allow: GET, HEAD, POST, PUT, DELETE, PATCH, OPTIONS\r\n"...)
+	case r.Status == 429:
+		dst = x.appendRetryAfter(dst)
 	case r.Status == 503:
 		after := int32(1)
 		if x.listener.Retry != nil {

@@ -53,6 +53,11 @@ func (x *TCPSession) Accept(s *roost.Snapshot, p *Peer, first string, final bool
 	if !final && route.NeedsMoreBytes(x.Record.Route, r, x.scratch, now/1e9) {
 		return NeedMore, LocalReply{}
 	}
+	if x.Record.Route.Rates != nil { // not earlier, because Accept is repeated until it has enough bytes
+		if reply, ok := x.limitClient(); !ok {
+			return Reject, reply
+		}
+	}
 	if reply, ok := x.findKey(now); !ok {
 		return Reject, reply
 	}
@@ -77,13 +82,13 @@ func (x *TCPSession) RejectOverLimit(s *roost.Snapshot, p *Peer, start int64) Lo
 
 func (x *TCPSession) reset(s *roost.Snapshot, p *Peer, start int64) {
 	scratch := x.scratch
-	*x = TCPSession{}
+	*x = TCPSession{attempts{Rates: x.Rates}}
 	x.begin(scratch, s, p, start)
 	x.Record.Proto = roost.ProtoTCP
 }
 
 // Reset clears a session that is kept for reuse, so that it retains no references.
-func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch}} }
+func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rates: x.Rates}} }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
 func (x *TCPSession) Choose(rnd uint64, now int64) roost.Refusal { return x.choose(rnd, now) }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/traffic/rate"
 	"roost/internal/traffic/warm"
 )
 
@@ -29,6 +30,7 @@ type Options struct {
 	// complete.
 	Trace func(*roost.Record, *roost.Trace)
 	Warm  *warm.Tracker    // records where keys are served; may be nil
+	Rates *rate.Limiter    // enforces rate limits, with times relative to Engine.Started; may be nil
 	Log   *slog.Logger     // nil discards the log
 	Now   func() time.Time // nil means time.Now
 	Loops int              // number of event loops; at least 1
@@ -83,6 +85,9 @@ type Engine struct {
 	// logged.
 	Panics atomic.Uint64
 }
+
+// Started returns the time at which the engine's monotonic clock was zero.
+func (e *Engine) Started() time.Time { return e.started }
 
 // warning rate-limits a log message that clients can trigger.
 type warning struct{ next atomic.Int64 }

@@ -98,7 +98,7 @@ func (l *loop) newExchange(client *conn) *exchange {
 		l.freeExchanges = l.freeExchanges[:n-1]
 	} else {
 		ex = &exchange{}
-		ex.Env = &l.env
+		ex.Env, ex.Rates = &l.env, &l.rates
 	}
 	ex.client, client.exchange = client, ex
 	ex.snapshot, ex.start = l.engine.opts.Snapshot.Load(), l.now

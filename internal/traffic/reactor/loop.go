@@ -44,6 +44,7 @@ type loop struct {
 
 	now       int64 // cached wall-clock time, in Unix nanoseconds
 	mono      int64 // cached monotonic time
+	rates     proxy.Rates
 	lastEvent int64
 	wakeAt    int64 // deadline of the next wait
 
@@ -170,6 +171,7 @@ func newLoop(e *Engine, id int, k kernel) *loop {
 		longConns: map[*roost.Live]*longList{}, dnsCache: map[string]*dnsEntry{}, seed: uint64(id)*0x9e3779b97f4a7c15 + uint64(e.opts.Now().UnixNano())}
 	l.env = proxy.Env{Random: rand.Uint64, Challenge: e.opts.Challenge} // unlike l.random, rand is unpredictable
 	l.relayedConns, l.relayPeers, l.bridges = idleByNode{}, map[roost.MemberID]*relayPeer{}, map[int32]*bridge{}
+	l.rates = proxy.Rates{Limiter: e.opts.Rates, Now: &l.mono}
 	l.throttle = newThrottle(l)
 	l.strays = newStraySearch(l, &l.slab, l.longConns)
 	l.redirects = newRedirector(l, e)

@@ -37,6 +37,7 @@ func (l *loop) newTCPSession(c *conn) *tcpSession {
 		l.freeTCPSessions = l.freeTCPSessions[:n-1]
 	} else {
 		tcp = &tcpSession{}
+		tcp.Rates = &l.rates
 	}
 	tcp.peer = c.peer()
 	return tcp

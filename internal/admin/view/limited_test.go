@@ -1,0 +1,52 @@
+package view
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/admin/api"
+	"roost/internal/traffic/rate"
+)
+
+func TestLimitedKeysAndClientsAreListedForTenSeconds(t *testing.T) {
+	inWorld(t, 2, 3, func(t *testing.T, w *world) {
+		open := &roost.Route{Name: "api", PoolID: "p0"}
+		secret := &roost.Route{Name: "app", PoolID: "p1", Keys: []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromCookie}}}}}
+		limit := roost.Rate{Count: 100, Per: time.Second}
+		w.opts.Refusals = func(report func(rate.Refusal)) {
+			report(rate.Refusal{Bucket: 1, Route: open, Rate: limit, Count: 5, Client: netip.MustParsePrefix("192.0.2.7/32")})
+			report(rate.Refusal{Bucket: 2, Route: open, Rate: limit, Count: 700, IsKey: true, Key: "acme", Hash: 1 << 32})
+			report(rate.Refusal{Bucket: 3, Route: secret, Rate: limit, Count: 1, IsKey: true, Key: "hush", Hash: 0xabcd1234 << 32})
+		}
+		names := func(screen api.Screen) string {
+			var all []string
+			for _, l := range w.show(screen).Limited {
+				all = append(all, l.Name)
+			}
+			return fmt.Sprint(all)
+		}
+		w.pass(2)
+		if got, want := w.look("p0").Limited[0].Text, "Key acme is over 100/s on route api: 1,400 refused in the last 10 s."; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		for show, want := range map[roost.ShowKeys]string{roost.ShowKeysAuto: "[acme 192.0.2.7 #abcd1234]", roost.ShowKeysAll: "[acme 192.0.2.7 hush]",
+			roost.ShowKeysNone: "[#00000001 (hidden) #abcd1234]"} {
+			w.settings.ShowKeys = show
+			if got := names(api.Screen{Overview: true}); got != want {
+				t.Errorf("show_keys %v: got %s, want %s", show, got, want)
+			}
+		}
+		w.settings.ShowKeys = roost.ShowKeysAuto
+		if got := names(api.Screen{Pool: "p1"}); got != "[#abcd1234]" {
+			t.Errorf("pool p1 lists %s", got)
+		}
+		w.opts.Refusals = nil
+		w.pass(windowTicks)
+		if got := names(api.Screen{Overview: true}); got != "[]" {
+			t.Errorf("still listed: %s", got)
+		}
+	})
+}

@@ -1,0 +1,157 @@
+package proxy
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/traffic/h1"
+	"roost/internal/traffic/rate"
+)
+
+func perMinute(n int, byKey bool) roost.Rate {
+	return roost.Rate{Count: n, Per: time.Minute, Burst: n, ByKey: byKey}
+}
+
+// limit gives the world's route rate limits, and the query parameter org as its key.
+func (w *world) limit(rates ...roost.Rate) *roost.Route {
+	rt := w.snap.Listeners[0].Routes[0]
+	rt.Rates, rt.Keys = rates, []roost.KeyProgram{{Ops: []roost.KeyOp{{From: roost.FromQuery, Name: "org"}}}}
+	rate.Compile([]*roost.Route{rt})
+	w.x.Rates = &Rates{Limiter: rate.New([2]uint64{1, 0x9e3779b97f4a7c15}), Now: new(int64)}
+	w.x.Rates.Limiter.Enable()
+	return rt
+}
+
+func (w *world) accept(text string) LocalReply {
+	parse(w.t, h1.Request, text, &w.req)
+	reply, _ := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon)
+	return reply
+}
+
+// statuses sends requests of the form "client target", and returns the statuses of their local replies.
+func (w *world) statuses(requests ...string) string {
+	var all []uint16
+	for _, r := range requests {
+		client, target, _ := strings.Cut(r, " ")
+		w.peer.Addr = netip.MustParseAddr(client)
+		all = append(all, w.accept(lines("GET "+target+" HTTP/1.1", "Host: h")).Status)
+	}
+	return fmt.Sprint(all)
+}
+
+func TestRequestRefusedByKeyKeepsItsClientsTokens(t *testing.T) {
+	w := newWorld(t)
+	w.limit(perMinute(2, false), perMinute(1, true))
+	got := w.statuses("::1 /?org=a", "::1 /?org=a", "::1 /?org=a", "::1 /?org=b", "::1 /?org=c", "192.0.2.1 /?org=c")
+	if want := "[0 429 429 0 429 0]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestRequestWithoutAKeyCountsByClient(t *testing.T) {
+	for missing, want := range map[roost.OnMissing]string{roost.MissingBalance: "[0 429 0]", roost.MissingClientIP: "[0 429 0]",
+		roost.MissingSetCookie: "[0 429 0]", roost.MissingReject: "[400 429 400]"} {
+		w := newWorld(t)
+		w.limit(perMinute(1, true)).OnMissing = missing
+		if got := w.statuses("2001:db8::1 /", "2001:db8::2 /", "2001:db8:1::1 /"); got != want {
+			t.Errorf("%v: got %s, want %s", missing, got, want)
+		}
+	}
+}
+
+func TestRateComesAfterAllowAndBeforeRespond(t *testing.T) {
+	w := newWorld(t)
+	rt := w.limit(perMinute(1, false))
+	rt.Allow, rt.Reply = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, &roost.Reply{Status: 204}
+	if got, want := w.statuses("192.0.2.1 /", "192.0.2.1 /", "10.0.0.1 /", "10.0.0.1 /"), "[403 403 204 429]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestLookedUpKeysCountByGroup(t *testing.T) {
+	w := newWorld(t)
+	w.limit(perMinute(1, true)).Keys[0].Lookup = &roost.Lookup{URL: "http://groups.test/{key}"}
+	for _, c := range []struct {
+		device, group string
+		want          uint16
+	}{{"a", "one", 0}, {"b", "one", 429}, {"a", "two", 0}} {
+		if got := w.statuses("::1 /?org=" + c.device); got != "[0]" {
+			t.Fatalf("%s was refused before its lookup: %s", c.device, got)
+		}
+		if reply, _ := w.x.LookedUp(c.group, nil); reply.Status != c.want {
+			t.Errorf("%+v: got %d", c, reply.Status)
+		}
+	}
+}
+
+func TestKeyInMessageIsCountedOnce(t *testing.T) {
+	w := newWorld(t)
+	w.limit(perMinute(2, true)).Keys[0].Ops[0] = roost.KeyOp{From: roost.FromJSON, Name: "org"}
+	for i, want := range []PeekResult{Ready, Ready, Reject} {
+		w.accept(lines("POST / HTTP/1.1", "Host: h", "Content-Length: 11"))
+		var p Peek
+		w.x.StartPeek(&p)
+		first, _ := w.x.FindMessageKey(&p, `{"or`, noon)
+		if got, _ := w.x.FindMessageKey(&p, `{"org":"a"}`, noon); first != NeedMore || got != want {
+			t.Errorf("request %d: got %v and %v, want %v", i, first, got, want)
+		}
+	}
+}
+
+func TestConnectionIsCountedOnceWhileItsKeyArrives(t *testing.T) {
+	w := newWorld(t)
+	w.limit(perMinute(2, false)).Keys[0].Ops[0] = roost.KeyOp{From: roost.FromBytes, End: 4}
+	x := TCPSession{attempts{Rates: w.x.Rates}}
+	for i, want := range []string{"", "", "too_many_requests"} {
+		for _, first := range []string{"", "ab", "abcd"} {
+			result, reply := x.Accept(w.snap, &w.peer, first, false, noon, noon)
+			if complete := len(first) == 4; complete == (result == NeedMore) || complete && reply.Code != want {
+				t.Errorf("connection %d after %q: %v, %+v", i, first, result, reply)
+			}
+			x.Reset()
+		}
+	}
+}
+
+func TestResponsesOverTheLimit(t *testing.T) {
+	for fields, want := range map[string][]string{
+		"Accept: */*":       {"HTTP/1.1 429 Too Many Requests\r\n", `"code":"too_many_requests"`},
+		"Accept: text/html": {"HTTP/1.1 429 ", "<p>429 too_many_requests"},
+		"TE: trailers\r\nContent-Type: application/grpc": {"HTTP/1.1 200 OK\r\n", "Grpc-Status: 8\r\n", "Grpc-Retry-Pushback-Ms: 59990\r\n", "Content-Length: 0\r\n\r\n"},
+	} {
+		w := newWorld(t)
+		w.set().ErrorPage = "<p>{status} {code}"
+		w.limit(perMinute(1, false)).Headers.Response = []roost.HeaderRule{{Name: "X-Site", Values: []roost.Template{{Ops: []roost.KeyOp{{Name: "shop"}}}}}}
+		text := lines("POST / HTTP/1.1", "Host: h", fields)
+		w.accept(text)
+		got := string(w.x.AppendReply(nil, w.accept(text), noon))
+		for _, part := range append(want, "Retry-After: 60\r\n", "X-Site: shop\r\n") {
+			if !strings.Contains(got, part) {
+				t.Errorf("%q is missing in\n%s", part, got)
+			}
+		}
+		if r := &w.x.Record; r.Status != 429 || r.Reason != "too_many_requests" {
+			t.Errorf("%s: recorded as %d %s", fields, r.Status, r.Reason)
+		}
+	}
+}
+
+func TestRateLimitsAllocateNothing(t *testing.T) {
+	w := newWorld(t)
+	w.limit(perMinute(1000, false), perMinute(50, true))
+	text, out := lines("GET /?org=acme HTTP/1.1", "Host: h"), make([]byte, 0, 1024)
+	w.accept(text)
+	if n := testing.AllocsPerRun(1, func() {
+		for range 40 { // the second run is refused midway
+			if reply, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
+				out = w.x.AppendReply(out[:0], reply, noon)
+			}
+		}
+	}); n > 0 || len(out) == 0 {
+		t.Errorf("%v allocations; last reply %q", n, out)
+	}
+}
