@@ -54,6 +54,9 @@ func problemScenarios() map[string]problemScenario {
 			{"requests_failing", "error", "pool failing", "In pool failing, 100 % of the requests fail...."},
 			{"homes_busy", "warn", "pool busy", "In pool busy, ... of the requests go to a cold node, because their homes are busy."},
 		}},
+		"rates": {fillRateTable, []wantedProblem{
+			{"rate_table_full", "warn", "balancer", "The table for rate limits is full, so some clients are not limited; ... passed uncounted."},
+		}},
 		"machine": {breakFilesAndPrograms, []wantedProblem{
 			{"service_failing", "error", "service crash", "Service crash refuses clients: ...."},
 			{"certificate_expired", "error", "certificate ...expired...", "The certificate ... of listener secure has expired."},

@@ -1,0 +1,191 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"roost/e2e/releasetest"
+)
+
+// tenantLimit is the number of requests per second that limitedCluster allows for each tenant.
+const tenantLimit = 40
+
+// limitedCluster starts three balancers with a limit by the query parameter org.
+func limitedCluster(t testing.TB) []*member {
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 2)...))
+	for _, m := range ms {
+		m.more = fmt.Sprintf(`routes: [ { key: "query:org", rate: { limit: %d/s, by: key } } ]`, tenantLimit)
+	}
+	boot(t, ms...)
+	agree(t, ms)
+	return ms
+}
+
+// tenantLoad is the result of offer.
+type tenantLoad struct {
+	passed, refused atomic.Int64
+	took            time.Duration
+}
+
+// shareOfLimit returns the requests that passed, relative to the limit.
+func (l *tenantLoad) shareOfLimit() float64 {
+	return float64(l.passed.Load()) / (tenantLimit * l.took.Seconds())
+}
+
+// offer sends a tenant's requests to the members in turn. After a stall of the machine, only a tenant
+// above the limit catches up, because a burst could take the other over it.
+func offer(t testing.TB, ms []*member, org string, perSecond int, d time.Duration) *tenantLoad {
+	l, client, began := &tenantLoad{}, newClient(t, false), time.Now()
+	var senders sync.WaitGroup
+	tick := time.NewTicker(time.Second / time.Duration(perSecond))
+	defer tick.Stop()
+	for i := 0; time.Since(began) < d; i++ {
+		senders.Go(func() {
+			switch resp, _, err := do(client, http.MethodGet, ms[i%len(ms)].url("/?org="+org), nil); {
+			case err != nil:
+				t.Error(err)
+			case resp.StatusCode == http.StatusOK:
+				l.passed.Add(1)
+			case resp.StatusCode == http.StatusTooManyRequests:
+				l.refused.Add(1)
+			default:
+				t.Errorf("status %s", resp.Status)
+			}
+		})
+		if behind := float64(i+1) < time.Since(began).Seconds()*float64(perSecond); !behind || perSecond <= tenantLimit {
+			<-tick.C
+		}
+	}
+	senders.Wait()
+	l.took = time.Since(began)
+	return l
+}
+
+// twoTenants runs a tenant at ten times the limit beside one at the given rate.
+func twoTenants(t testing.TB, ms []*member, quietRate int, d time.Duration) (noisy, quiet *tenantLoad) {
+	var beside sync.WaitGroup
+	beside.Go(func() { quiet = offer(t, ms, "quiet", quietRate, d) })
+	noisy = offer(t, ms, "noisy", 10*tenantLimit, d)
+	beside.Wait()
+	return noisy, quiet
+}
+
+func TestRateLimitHoldsAcrossThreeBalancers(t *testing.T) {
+	t.Parallel()
+	ms := limitedCluster(t)
+	noisy, quiet := twoTenants(t, ms, tenantLimit/2, 6*time.Second)
+	// The burst adds a sixth. Balancers that count alone would let 350 % through.
+	if share := noisy.shareOfLimit(); share < 0.5 || share > 2 || quiet.refused.Load() > 0 {
+		t.Errorf("the noisy tenant got %.0f %% of its limit, and the quiet one had %d refusals", 100*share, quiet.refused.Load())
+	}
+	t.Logf("%.1f %% of the limit passed", 100*noisy.shareOfLimit())
+	eventually(t, patience, func() string {
+		if out := ms[0].must(t, "top"); !strings.Contains(out, "Key noisy is over 40/s on route default") || strings.Contains(out, "Key quiet") {
+			return out
+		}
+		return ""
+	})
+	for _, p := range ms[0].status(t).Problems {
+		if p.Subject.Kind == "listener" || strings.HasPrefix(p.Code, "r") {
+			t.Errorf("being limited is reported as a problem: %+v", p)
+		}
+	}
+}
+
+// BenchmarkRateLimitForAMinute measures the figures in docs/BUDGET.md. Run it with -benchtime 1x.
+func BenchmarkRateLimitForAMinute(b *testing.B) {
+	noisy, quiet := twoTenants(b, limitedCluster(b), tenantLimit*95/100, time.Minute)
+	b.ReportMetric(float64(noisy.passed.Load()+noisy.refused.Load()), "noisy-sent")
+	b.ReportMetric(100*noisy.shareOfLimit(), "noisy-%-of-limit")
+	b.ReportMetric(100*quiet.shareOfLimit(), "quiet-%-of-limit")
+	b.ReportMetric(float64(quiet.refused.Load()), "quiet-refused")
+}
+
+func TestReleasedVersionIgnoresRateReports(t *testing.T) {
+	t.Parallel()
+	forReleases(t, releasetest.All(), func(t *testing.T, old string) {
+		ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))
+		ms[0].more, ms[1].more, ms[2].bin = "routes: [ { rate: 5/s } ]", "routes: [ { rate: 5/s } ]", old
+		boot(t, ms...)
+		agree(t, ms)
+		offer(t, ms[:2], "noisy", 50, time.Second)
+		ms[2].pinned(t, "/pinned", "n1")
+		agree(t, ms)
+	})
+}
+
+func TestRateLimitsOfOneBalancer(t *testing.T) {
+	t.Parallel()
+	m := newMember(t, "lb1", nodeList(echoes(t, 1)...), freePorts(t, 3))
+	m.gossip = ""
+	m.config = strings.Replace(memberConfig, "pools:", `  raw: { address: "127.0.0.1:0", protocol: tcp }`+"\npools:", 1)
+	const rules = `
+  - { match: { listener: raw }, rate: 2/h }
+  - { match: { listener: web, path: /grpc.testing.TestService/* }, respond: 204, rate: 1/h }
+  - { match: { listener: web }, rate: %d/h }`
+	m.more = "routes:" + fmt.Sprintf(rules, 2)
+	m.begin(t)
+	m.serving(t, 2)
+	client, web := newClient(t, false), "http://"+m.addrs["web"]
+	expect := func(t *testing.T, want ...int) {
+		t.Helper()
+		for i, status := range want {
+			resp, body, err := do(client, http.MethodGet, web, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			after, _ := strconv.Atoi(resp.Header.Get("Retry-After"))
+			if resp.StatusCode != status || status == 429 && (after < 600 || after > 1800 || !strings.Contains(body, "too_many_requests")) {
+				t.Fatalf("request %d: %s, Retry-After %d, %s", i, resp.Status, after, body)
+			}
+		}
+	}
+	t.Run("reload", func(t *testing.T) {
+		expect(t, 200, 200, 429)
+		m.more = "routes:\n  - { match: { listener: web, path: /new } }" + fmt.Sprintf(rules, 2) // renames the other routes
+		m.write(t)
+		m.must(t, "reload")
+		expect(t, 429)
+		m.more = "routes:" + fmt.Sprintf(rules, 3)
+		m.write(t)
+		m.must(t, "reload")
+		expect(t, 200, 200, 200, 429)
+	})
+	t.Run("TCP", func(t *testing.T) {
+		for i, want := range []bool{true, true, false} {
+			var answer []byte
+			if c, err := net.Dial("tcp", m.addrs["raw"]); err == nil { // the reset may arrive this early
+				c.SetDeadline(time.Now().Add(patience))
+				io.WriteString(c, "GET / HTTP/1.0\r\n\r\n")
+				answer, _ = io.ReadAll(c)
+				c.Close()
+			}
+			if served := len(answer) > 0; served != want {
+				t.Errorf("connection %d got %q", i, answer)
+			}
+		}
+	})
+	t.Run("gRPC", func(t *testing.T) {
+		statusOf(t, client, web+"/grpc.testing.TestService/x")
+		host, port, _ := net.SplitHostPort(m.addrs["web"])
+		for _, name := range []string{"large_unary", "server_streaming"} {
+			_, errs, _ := command(t, time.Minute, "", tool(t, "client"), "-server_host", host, "-server_port", port, "-test_case", name)
+			if !strings.Contains(errs, "code = ResourceExhausted desc = too_many_requests") {
+				t.Errorf("%s: %s", name, errs)
+			}
+		}
+	})
+	t.Run("page", func(t *testing.T) {
+		p := startChromium(t).newPage(t).open(m.loginLink(t).URL)
+		expect(t, 429)
+		p.awaitText("#limited", `Client 127\.0\.0\.1 is over 3/h on route default-2`)
+	})
+}
