@@ -45,10 +45,13 @@ func (l *tenantLoad) shareOfLimit() float64 {
 func offer(t testing.TB, ms []*member, org string, perSecond int, d time.Duration) *tenantLoad {
 	l, client, began := &tenantLoad{}, newClient(t, false), time.Now()
 	var senders sync.WaitGroup
+	inFlight := make(chan struct{}, 16) // so that catching up does not overload a slow machine
 	tick := time.NewTicker(time.Second / time.Duration(perSecond))
 	defer tick.Stop()
 	for i := 0; time.Since(began) < d; i++ {
+		inFlight <- struct{}{}
 		senders.Go(func() {
+			defer func() { <-inFlight }()
 			switch resp, _, err := do(client, http.MethodGet, ms[i%len(ms)].url("/?org="+org), nil); {
 			case err != nil:
 				t.Error(err)
