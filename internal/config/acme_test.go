@@ -1,12 +1,29 @@
 package config
 
 import (
+	"io/fs"
 	"reflect"
 	"strings"
 	"testing"
 
 	"roost"
 )
+
+// acmeWorld is testWorld with one.key, a file as 'roost keygen' prints it.
+func acmeWorld(t *testing.T) system {
+	w := testWorld(t)
+	read, stat := w.read, w.stat
+	w.read = func(name string) ([]byte, error) {
+		if strings.HasSuffix(name, "one.key") {
+			return []byte(gossipKey(1) + "\n"), nil
+		}
+		return read(name)
+	}
+	if stat != nil {
+		w.stat = func(name string) (fs.FileInfo, error) { return stat(strings.Replace(name, "one.key", "gossip.key", 1)) }
+	}
+	return w
+}
 
 // acmeFile returns a configuration with the given acme setting, a host, and more lines.
 func acmeFile(acme, more string) string {
@@ -18,13 +35,13 @@ func acmeFile(acme, more string) string {
 }
 
 func TestACMEIsReadInEveryFormAndItsEffectiveConfigurationLoads(t *testing.T) {
-	w := testWorld(t)
+	w := acmeWorld(t)
 	for text, want := range map[string]roost.ACME{
 		"true":                   {Directory: letsEncrypt, MaxOrders: 90},
 		"mailto:ops@example.com": {Email: "ops@example.com", Directory: letsEncrypt, MaxOrders: 90},
 		"{ names: 'B.example.com, c.example.com', directory: staging, challenge: tls-alpn-01, orders_per_hour: 5 }": {
 			Names: []string{"b.example.com", "c.example.com"}, Directory: letsEncryptStaging, Challenge: "tls-alpn-01", MaxOrders: 5},
-		"{ directory: 'https://ca.internal/acme', ca: other.pem, account_id: k1, account_key: gossip.key, balancer_key: gossip.key }": {
+		"{ directory: 'https://ca.internal/acme', ca: other.pem, account_id: k1, account_key: one.key, balancer_key: one.key }": {
 			Directory: "https://ca.internal/acme", AccountID: "k1", MaxOrders: 90},
 	} {
 		cfg, found := parse("roost.yaml", []byte(acmeFile(text, "")), w)
@@ -47,6 +64,7 @@ func TestACMEIsReadInEveryFormAndItsEffectiveConfigurationLoads(t *testing.T) {
 
 func TestACMEMistakesAreExplained(t *testing.T) {
 	const rendered = "render: { nginx: { file: /etc/roost/a.conf } }"
+	w := acmeWorld(t)
 	for _, c := range []struct{ text, want string }{
 		{acmeFile("ops", ""), "is not an e-mail address"},
 		{acmeFile("false", ""), "TLS needs acme: EMAIL"},
@@ -58,16 +76,16 @@ func TestACMEMistakesAreExplained(t *testing.T) {
 		{acmeFile("{ account_id: k1 }", ""), "needs both account_id and account_key"},
 		{acmeFile("{ balancer_key: good.pem }", ""), "the balancer key must be one line of base64, for at least 32 bytes"},
 		{acmeFile("{ challenge: http-01 }", ""), "needs an HTTP listener without TLS"},
-		{acmeFile("true", "state: off"), "need a state directory"},
+		{acmeFile("true", "state: off\nadmin: { listen: off }"), "need a state directory"},
 		{acmeFile("true", rendered), "needs an HTTP listener without TLS"},
 		{acmeFile("{ challenge: tls-alpn-01 }", rendered), "supported only by Roost itself, but nginx serves listener web"},
-		{acmeFile("{ balancer_key: gossip.key }", "gossip: { key: gossip.key, join: b }"), "balancer_key is the gossip key"},
-		{acmeFile("true", "gossip: { key: gossip.key, join: b }"), "other balancers will not get the certificates"},
+		{acmeFile("{ balancer_key: one.key }", "gossip: { key: one.key, join: b }"), "balancer_key is the gossip key"},
+		{acmeFile("true", "gossip: { key: one.key, join: b }"), "other balancers will not get the certificates"},
 		{acmeFile("true", "routes: [ { match: { host: '*.example.com' } } ]"), "cannot obtain a certificate for *.example.com"},
 		{acmeFile("true", "routes: [ { key: path } ]"), "acme has no name"},
 		{strings.Replace(acmeFile("true", ""), "web:", "other: { address: ':444', tls: { acme: a@example.com } }, web:", 1), "a balancer has one ACME account"},
 	} {
-		_, found := parse("roost.yaml", []byte(c.text), testWorld(t))
+		_, found := parse("roost.yaml", []byte(c.text), w)
 		var report strings.Builder
 		found.Text(&report)
 		if len(found) != 1 || !strings.Contains(report.String(), c.want) {
@@ -77,11 +95,11 @@ func TestACMEMistakesAreExplained(t *testing.T) {
 }
 
 func TestACMEFlagsAreEquivalentToFile(t *testing.T) {
-	w := testWorld(t)
+	w := acmeWorld(t)
 	got, found := fromFlags(Flags{Nodes: []string{"a:1"}, ACME: "ops@example.com", ACMENames: []string{"a.example.com,b.example.com"},
-		ACMEDirectory: "https://ca.internal/acme", ACMECA: "other.pem", ACMEBalancerKey: "gossip.key"}, w)
+		ACMEDirectory: "https://ca.internal/acme", ACMECA: "other.pem", ACMEBalancerKey: "one.key"}, w)
 	want, _ := parse("roost.yaml", []byte(acmeFile(
-		"{ email: ops@example.com, names: [ a.example.com, b.example.com ], directory: 'https://ca.internal/acme', ca: other.pem, balancer_key: gossip.key }", "")), w)
+		"{ email: ops@example.com, names: [ a.example.com, b.example.com ], directory: 'https://ca.internal/acme', ca: other.pem, balancer_key: one.key }", "")), w)
 	if got == nil || len(found) > 0 {
 		t.Fatal(found)
 	}
@@ -94,7 +112,7 @@ func TestACMEFlagsAreEquivalentToFile(t *testing.T) {
 }
 
 func TestACMEFlagsThatAreIncomplete(t *testing.T) {
-	names := []string{"a.example.com"}
+	w, names := acmeWorld(t), []string{"a.example.com"}
 	for want, f := range map[string]Flags{
 		"--acme: needs --acme-names too": {ACME: "true"},
 		"--acme: is missing":             {ACMENames: names},
@@ -102,7 +120,7 @@ func TestACMEFlagsThatAreIncomplete(t *testing.T) {
 		"--acme-names":                   {ACME: "true", ACMENames: []string{"*.example.com"}},
 	} {
 		f.Nodes = []string{"a:1"}
-		if cfg, found := fromFlags(f, testWorld(t)); cfg != nil || len(found) != 1 || !strings.Contains(found[0].String(), want) {
+		if cfg, found := fromFlags(f, w); cfg != nil || len(found) != 1 || !strings.Contains(found[0].String(), want) {
 			t.Errorf("want only %q, got %v", want, found)
 		}
 	}
