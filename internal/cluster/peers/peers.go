@@ -284,7 +284,7 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 	}
 	p.epochs = epochs
 	if p.o.Rates != nil {
-		p.o.Rates.SetPeers(p.balancers)
+		p.o.Rates.SetPeers(len(p.balancers))
 	}
 	maps.DeleteFunc(p.edits, func(id roost.MemberID, _ roost.Digest) bool {
 		return !slices.ContainsFunc(all, func(m roost.Member) bool { return m.ID == id })
