@@ -62,10 +62,10 @@ func missingCertWarnings(cfg *roost.Config, listeners []roost.ListenerStatus) ma
 	warnings := map[roost.ServiceID][]string{}
 	for _, l := range listeners {
 		at := slices.IndexFunc(cfg.Listeners, func(c roost.Listener) bool { return c.Name == l.Name })
-		if at < 0 || l.Retired || !l.TLS || cfg.Listeners[at].TLS == nil {
+		if at < 0 || l.Retired {
 			continue
 		}
-		automatic := cfg.Listeners[at].TLS.ACME != nil
+		automatic := cfg.Listeners[at].TLS != nil && cfg.Listeners[at].TLS.ACME != nil
 		if len(l.Certificates) == 0 && !automatic {
 			continue
 		}
