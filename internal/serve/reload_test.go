@@ -36,9 +36,9 @@ listeners: { one: { address: %q }, two: { address: %q } }
 pools: { fn: { nodes: [ %s ] } }
 `, a, b, node), testOptions{})
 	idle, busy, tunnel := dial(t, a), dial(t, a), dial(t, b)
-	idle.get("/x")
 	busy.ask("/slow")
 	lb.await("the request is at its node", func(s roost.Status) bool { return s.Pools[0].InFlight == 1 })
+	idle.get("/x") // only now, because it may still count as in flight when its response arrives
 	tunnel.upgrade("/ws")
 
 	other, _ := echo(t, "other")
