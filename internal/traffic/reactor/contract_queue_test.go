@@ -43,12 +43,11 @@ func (engine subject) TestRequestsOverHardLimitAreQueued(t *testing.T) {
 		})
 	}
 	// 2 run, 5 wait, 3 are too many; or 4, if some came while one was about to leave the line again.
-	for full.Load()+at.Load()+pool.Live.Waiting.Load() < 10 {
+	// Waiting briefly counts a request that is being refused, so it does not tell how many will run.
+	for full.Load() < 3 || full.Load()+at.Load()+pool.Live.Waiting.Load() < 10 {
 		<-time.After(time.Millisecond)
 	}
-	for range 10 - full.Load() {
-		release <- true
-	}
+	close(release)
 	all.Wait()
 	if full.Load() < 3 || full.Load() > 4 || ok.Load() != 10-full.Load() || most.Load() > 2 || pool.Live.Waiting.Load() != 0 {
 		t.Errorf("%d answered, %d refused, %d at once, %d still waiting", ok.Load(), full.Load(), most.Load(), pool.Live.Waiting.Load())
