@@ -17,13 +17,20 @@ const (
 	isolateFlag = "-isolate" // in a new network namespace
 )
 
-// guard runs a test binary and returns its exit code. It returns 1 if a process of the tests
-// outlives the binary.
+// cpuPrefix starts the line in which guard passes the CPU time to the report.
+const cpuPrefix = "CPU time of the tests: "
+
+// guard runs a test binary, prints the CPU time of all its processes, and returns its exit code. It
+// returns 1 if a process of the tests outlives the binary.
 func guard(args []string, isolate bool) int {
 	code, err := supervise(args, isolate, 5*time.Second)
 	if err != nil {
 		fmt.Println("FAIL:", err)
 		return 1
+	}
+	var usage syscall.Rusage
+	if syscall.Getrusage(syscall.RUSAGE_CHILDREN, &usage) == nil {
+		fmt.Printf("%s%.1fs\n", cpuPrefix, time.Duration(usage.Utime.Nano()+usage.Stime.Nano()).Seconds())
 	}
 	return code
 }

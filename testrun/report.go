@@ -57,6 +57,7 @@ func (r *report) follow(cmd *exec.Cmd) error {
 func (r *report) read(events io.Reader) (failed bool, err error) {
 	type subject struct{ pkg, test string }
 	output := map[subject][]string{} // output of unfinished tests and packages
+	running := map[subject]bool{}
 	for in := bufio.NewReader(events); ; {
 		line, err := in.ReadBytes('\n')
 		if err == io.EOF {
@@ -70,25 +71,42 @@ func (r *report) read(events io.Reader) (failed bool, err error) {
 		}
 		s := subject{cmp.Or(e.Package, e.ImportPath), e.Test}
 		switch e.Action {
+		case "run", "cont":
+			running[s] = true
+		case "pause":
+			delete(running, s)
 		case "output", "build-output":
+			// test2json gives the test that ended last all output up to the next test, such as
+			// the panic of a timeout. That output belongs to the package.
+			if n := len(output[s]); n > 0 && endOfTest.MatchString(output[s][n-1]) {
+				s.test = ""
+			}
 			if !strings.HasPrefix(e.Output, "=== ") {
 				output[s] = append(output[s], e.Output)
 			}
 		case "pass", "skip", "fail", "build-fail":
 			text := output[s]
 			delete(output, s)
-			if strings.HasSuffix(e.Action, "fail") {
-				failed = true
-				for other, unfinished := range output { // a panic or a timeout leaves tests without a result
-					if s.test == "" && other.pkg == s.pkg {
-						text = slices.Concat(unfinished, text)
+			delete(running, s)
+			failed = failed || strings.HasSuffix(e.Action, "fail")
+			if e.Action == "fail" && s.test == "" { // a panic or a timeout leaves tests without a result
+				var names []string
+				for other := range running {
+					if other.pkg == s.pkg {
+						text = slices.Concat(output[other], text)
+						names = append(names, "still running: "+other.test+"\n")
 					}
 				}
+				slices.Sort(names)
+				text = append(text, names...)
 			}
 			r.record(e, strings.Join(text, ""))
 		}
 	}
 }
+
+// endOfTest matches the last line of a test that did not fail.
+var endOfTest = regexp.MustCompile(`^\s*--- (PASS|SKIP): `)
 
 // logLine matches the start of a message of t.Log or t.Skip, and its first line.
 var logLine = regexp.MustCompile(`(?m)^\s+\S+\.go:\d+: (?:SKIP: )?(.*)$`)
@@ -105,7 +123,9 @@ func (r *report) record(e event, output string) {
 			fmt.Fprintf(r.out, "FAIL %6.1fs %s\n", e.Elapsed, cmp.Or(e.Package, e.ImportPath))
 		}
 	case e.Test == "":
-		fmt.Fprintf(r.out, "ok   %6.1fs %s\n", e.Elapsed, e.Package)
+		_, cpu, _ := strings.Cut(output, cpuPrefix)
+		cpu, _, _ = strings.Cut(cpu, "\n")
+		fmt.Fprintf(r.out, "ok   %6.1fs %7s CPU  %s\n", e.Elapsed, cpu, e.Package)
 	case e.Action == "pass":
 		r.passed[name] = true
 	default:

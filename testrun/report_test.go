@@ -12,6 +12,7 @@ const skipAndPass = `{"Action":"output","Package":"m/a","Test":"TestDB","Output"
 go: downloading something
 {"Action":"output","Package":"m/a","Test":"TestLong","Output":"    a_test.go:9: takes long\n"}
 {"Action":"skip","Package":"m/a","Test":"TestLong"}
+{"Action":"output","Package":"m/a","Output":"CPU time of the tests: 0.4s\n"}
 {"Action":"pass","Package":"m/a","Elapsed":1.5}
 {"Action":"pass","Package":"m/a","Test":"TestLong"}
 `
@@ -22,7 +23,7 @@ func TestSummaryNamesTestsThatNoSuiteRan(t *testing.T) {
 	if failed, err := r.read(strings.NewReader(skipAndPass)); failed || err != nil || !r.summarize() {
 		t.Fatal(failed, err)
 	}
-	const want = "ok      1.5s m/a\n\n1 tests and subtests passed, 1 were skipped\n  postgres is not installed\n      a.TestDB\n"
+	const want = "ok      1.5s    0.4s CPU  m/a\n\n1 tests and subtests passed, 1 were skipped\n  postgres is not installed\n      a.TestDB\n"
 	if out.String() != want {
 		t.Errorf("got:\n%s\nwant:\n%s", &out, want)
 	}
@@ -30,16 +31,39 @@ func TestSummaryNamesTestsThatNoSuiteRan(t *testing.T) {
 
 func TestEveryKindOfFailureIsReportedWithItsOutput(t *testing.T) {
 	for name, events := range map[string]string{
-		"test":    `{"Action":"output","Package":"a","Test":"T","Output":"cause"}` + "\n" + `{"Action":"fail","Package":"a","Test":"T"}`,
-		"timeout": `{"Action":"output","Package":"a","Test":"T","Output":"cause"}` + "\n" + `{"Action":"fail","Package":"a"}`,
-		"guard":   `{"Action":"output","Package":"a","Output":"cause"}` + "\n" + `{"Action":"fail","Package":"a"}`,
-		"build":   `{"Action":"build-output","ImportPath":"a","Output":"cause"}` + "\n" + `{"Action":"build-fail","ImportPath":"a"}`,
+		"test":  `{"Action":"output","Package":"a","Test":"T","Output":"cause"}` + "\n" + `{"Action":"fail","Package":"a","Test":"T"}`,
+		"guard": `{"Action":"output","Package":"a","Output":"cause"}` + "\n" + `{"Action":"fail","Package":"a"}`,
+		"build": `{"Action":"build-output","ImportPath":"a","Output":"cause"}` + "\n" + `{"Action":"build-fail","ImportPath":"a"}`,
 	} {
 		var out strings.Builder
 		r := newReport(&out)
 		if failed, err := r.read(strings.NewReader(events + "\n")); !failed || err != nil || r.summarize() || !strings.HasSuffix(out.String(), "cause") {
 			t.Errorf("%s: failed %v, %v\n%s", name, failed, err, &out)
 		}
+	}
+}
+
+const timeoutAfterPass = `{"Action":"run","Package":"a","Test":"TestHangs"}
+{"Action":"output","Package":"a","Test":"TestHangs","Output":"waiting\n"}
+{"Action":"run","Package":"a","Test":"TestPaused"}
+{"Action":"pause","Package":"a","Test":"TestPaused"}
+{"Action":"run","Package":"a","Test":"TestPasses"}
+{"Action":"output","Package":"a","Test":"TestPasses","Output":"--- PASS: TestPasses (0.00s)\n"}
+{"Action":"output","Package":"a","Test":"TestPasses","Output":"panic: test timed out\n"}
+{"Action":"output","Package":"a","Test":"TestPasses","Output":"goroutine 1\n"}
+{"Action":"pass","Package":"a","Test":"TestPasses"}
+{"Action":"fail","Package":"a"}
+`
+
+func TestTimeoutIsReportedWithItsStacksAndRunningTests(t *testing.T) {
+	var out strings.Builder
+	r := newReport(&out)
+	if failed, err := r.read(strings.NewReader(timeoutAfterPass)); !failed || err != nil || r.summarize() {
+		t.Fatal(failed, err)
+	}
+	const want = "Failures:\nwaiting\npanic: test timed out\ngoroutine 1\nstill running: TestHangs\n"
+	if !strings.HasSuffix(out.String(), want) {
+		t.Errorf("got:\n%s\nwant it to end with:\n%s", &out, want)
 	}
 }
 
