@@ -23,8 +23,8 @@ import (
 )
 
 func TestOpenAPIMatchesGoldenFile(t *testing.T) {
-	golden(t, "testdata/openapi.json", string(New(options()).document)+"\n")
-	if !bytes.Equal(New(Options{}).document, New(options()).document) {
+	golden(t, "testdata/openapi.json", string(New(options()).document())+"\n")
+	if !bytes.Equal(New(Options{}).document(), New(options()).document()) {
 		t.Error("the document depends on what a balancer offers")
 	}
 }

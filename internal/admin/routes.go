@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
@@ -65,16 +66,18 @@ func New(o Options) *Server {
 	r.serviceRoutes()
 	r.certificateRoutes()
 	r.processRoutes()
+	s.document = sync.OnceValue(func() []byte { // on first use, because encoding delays the start
+		text, err := json.MarshalIndent(a.OpenAPI(), "", "  ")
+		if err != nil {
+			panic(err) // the document depends only on this package
+		}
+		return text
+	})
 	r.get("openapi", root+"/openapi.json", "This document", page{kind: jsonType}, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", jsonType)
-		w.Write(s.document)
+		w.Write(s.document())
 	})
 	completeDocument(a.OpenAPI())
-	var err error
-	s.document, err = json.MarshalIndent(a.OpenAPI(), "", "  ")
-	if err != nil {
-		panic(err) // the document depends only on this package
-	}
 	return s
 }
 

@@ -43,7 +43,7 @@ type Server struct {
 	log        *slog.Logger
 	mux        *http.ServeMux
 	operations map[string]operation // keyed by mux pattern
-	document   []byte               // OpenAPI
+	document   func() []byte        // OpenAPI
 	streams    chan struct{}        // semaphore that limits open streams
 	refusals   refusals
 	links      links
