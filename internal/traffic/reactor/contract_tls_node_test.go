@@ -147,7 +147,10 @@ func (engine subject) TestNodeTLSFailureIsRetriedOnNextNode(t *testing.T) {
 			}
 			alone.Close()
 		}
-		p := engine.start(t, under, bad, good)
+		p := engine.start(t, func(s *Setup) {
+			under(s)
+			s.Pool.ConnectTimeout = max(s.Pool.ConnectTimeout, 2*time.Second) // it also applies to the good node
+		}, bad, good)
 		if status, body := p.ask(); status != 200 || body != "hello" || p.Wait(1).Tries != 2 {
 			t.Errorf("%s, with another node: %d %s", want, status, body)
 		}
