@@ -82,10 +82,7 @@ func testWorld(t testing.TB) system {
 	if err != nil {
 		t.Fatal(err)
 	}
-	weak, err := rsa.GenerateKey(rand.Reader, 1024)
-	if err != nil {
-		t.Fatal(err)
-	}
+	weak := &rsa.PublicKey{N: new(big.Int).SetBytes(bytes.Repeat([]byte{0xff}, 1024/8)), E: 65537}
 	files["ed.pub"] = public(t, pub)
 	files["both.pub"] = append(append([]byte("a comment\n"), files["ed.pub"]...), files["good.pem"]...)
 	files["ticket.48"], files["ticket.80"] = []byte(strings.Repeat("012345", 8)), []byte(strings.Repeat("0123456789", 8))
@@ -93,7 +90,7 @@ func testWorld(t testing.TB) system {
 	files["good.pem"], files["good.key"] = leaf.PEM, leaf.KeyPEM
 	files["good.ocsp"] = leaf.Staple(t, pkitest.Good, now.Add(-time.Hour), now.Add(time.Hour))
 	files["old.ocsp"] = leaf.Staple(t, pkitest.Good, now.AddDate(0, 0, -8), now.AddDate(0, 0, -1))
-	files["weak.pub"] = public(t, &weak.PublicKey)
+	files["weak.pub"] = public(t, weak)
 	files["gossip.key"] = []byte("# of all balancers\n" + gossipKey(1) + "\n" + gossipKey(2) + "\n")
 	files["meters.csv"], files["twice.csv"] = []byte("m1,acme\n"), []byte("m1,acme\nm2\nm1,globex\n")
 	w := system{
