@@ -38,7 +38,7 @@ image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_A
 
 .PHONY: release
 release: ## archives, deb, rpm, image, manifests, SBOM and checksums of a tagged commit, in OUT; see packaging/README.md
-	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)'
+	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)' $(ARGS)
 
 .PHONY: module
 module: ## rename the Go module, once: make module NAME=host/owner/roost
@@ -60,7 +60,7 @@ lint: ## format, vet, staticcheck, and the build for macOS
 	$(GO) vet -C packaging/release .
 	$(TOOL) staticcheck ./...
 	staticcheck=$$($(TOOL) -n staticcheck); cd packaging/release; "$$staticcheck" .
-	GOOS=darwin GOARCH=arm64 $(GO) build ./...
+	GOOS=darwin GOARCH=arm64 $(GO) build '-gcflags=all=-N -l -dwarf=false' ./...
 
 .PHONY: test
 test: ## unit and contract tests, and an end-to-end test of each feature; needs only Go

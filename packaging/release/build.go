@@ -18,8 +18,12 @@ func (r *release) binary(p platform) string { return filepath.Join(r.work, "roos
 
 // goFor runs the go command for p, overriding local settings that would affect the binary.
 func (r *release) goFor(p platform, args ...string) (string, error) {
+	flags := "-gcflags=all=-dwarf=false"
+	if r.trial && p != (platform{runtime.GOOS, runtime.GOARCH}) {
+		flags = "'-gcflags=all=-N -l -dwarf=false'" // .ci/compile has the same flags
+	}
 	return r.run([]string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off",
-		"GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false",
+		"GOFLAGS=-trimpath -buildvcs=false " + flags,
 		"GOEXPERIMENT=", "GOFIPS140=off", "TZ=UTC", "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.time.Unix(), 10)}, "go", args...)
 }
 
