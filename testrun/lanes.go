@@ -45,5 +45,19 @@ var (
 	// so the race suite leaves them out. Tests of the packages that call them concurrently, such as
 	// serve and control, still run their code with it.
 	sequentialPackages = []string{"./bench/replay", "./sim", "./internal/config", "./internal/render", "./internal/plan/intent",
-		"./internal/plan/place", "./internal/services/lifecycle", "./internal/traffic/h1"}
+		"./internal/plan/moves", "./internal/plan/place", "./internal/services/lifecycle", "./internal/traffic/h1"}
+
+	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
+	sequentialTests = map[string][]string{
+		"./.": {"TestLinksInDocsResolve", "TestTheArchitecturePageHasEveryPackage", "TestTidy", "TestArchitecture",
+			"TestTheRootPackageImportsOnlyTheStandardLibrary"},
+		"./internal/cli/top": {"FuzzScreen"},
+		"./internal/plan/control": {"TestProbesAreNotLeftToPeersThatDoNotReport", "TestPreviewMatchesTheAppliedChange",
+			"TestFailureReportsOfFiftyBalancersAreMergedOnce", "TestThousandNodeFailuresAreReportedTogether",
+			"TestNodeWithLiveConnectionsIsFullNotDead"},
+		"./internal/traffic/pick": {"TestBeginAgreesWithModel"},
+		"./internal/traffic/rate": {"TestMillionClientsDoNotGrowAClusterMember", "TestMillionClientsPassWithoutAllocating",
+			"TestClientBelowTheLimitIsNeverRefused", "TestOverloadGetsTheLimitOfOneBalancer"},
+		"./internal/traffic/warm": {"TestCameHomeShareIsAccurateAfterNodeFailure"},
+	}
 )

@@ -52,6 +52,26 @@ func TestSequentialPackagesStartNoGoroutine(t *testing.T) {
 	}
 }
 
+// The race suite skips these tests by name, in all packages.
+func TestSequentialTestsExistOnlyInTheirPackage(t *testing.T) {
+	t.Chdir("..")
+	dirs, err := packages()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir("testrun")
+	for _, dir := range dirs {
+		source := sources(t, dir+"/*_test.go")
+		for owner, names := range sequentialTests {
+			for _, name := range names {
+				if found := strings.Contains(source, "\nfunc "+name+"("); found != (dir == owner) {
+					t.Errorf("%s is listed for %s; found in %s: %v", name, owner, dir, found)
+				}
+			}
+		}
+	}
+}
+
 func TestLongTestsFollowsHelpersAndVariables(t *testing.T) {
 	dir := t.TempDir()
 	const source = `package p

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -73,7 +74,8 @@ func (r *runner) race(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cmd := r.goTest(ctx, append([]string{"-race", "-short", raceExclusion}, without(dirs, sequentialPackages)...)...)
+	skip := matching(slices.Concat(slices.Collect(maps.Values(sequentialTests))...))
+	cmd := r.goTest(ctx, append([]string{"-race", "-short", raceExclusion, "-skip", skip}, without(dirs, sequentialPackages)...)...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
 	return r.report.follow(cmd)
 }

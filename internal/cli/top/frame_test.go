@@ -176,7 +176,7 @@ func TestEscape(t *testing.T) {
 }
 
 // Whatever strangers send and the user types, a frame fills the window exactly, with printable characters.
-func FuzzFrame(f *testing.F) {
+func FuzzScreen(f *testing.F) {
 	for i, size := range [][2]uint8{{0, 0}, {1, 1}, {32, 8}, {33, 18}, {72, 17}, {81, 24}, {140, 8}, {141, 30}} {
 		for screen := range uint8(4) {
 			stranger := when((i+int(screen))%3 > 0, "\x1b[2J\u202e\x9b\n"+strings.Repeat("東", 30+i))
