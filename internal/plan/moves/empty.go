@@ -2,6 +2,7 @@ package moves
 
 import (
 	"slices"
+	"time"
 
 	"roost"
 )
@@ -9,6 +10,10 @@ import (
 // minRefill is the minimum deficit of empty slots at which a node is given more. It avoids churn in
 // a nearly full table, where the few empty slots keep changing.
 const minRefill = 16
+
+// censusLag is how long a new connection may be missing from the census. Counting, collecting the
+// counts, and sending them to the leader each happen twice a second.
+const censusLag = 1500 * time.Millisecond
 
 // moveEmptySlots steers new groups by reassigning empty slots. It takes them from nodes that are
 // full, unhealthy or draining, and returns them when those nodes recover.
@@ -29,6 +34,9 @@ func (p *Planner) moveEmptySlots() {
 		}
 		row := t.Row(slot)
 		first := p.nodes[row[0]]
+		if first.Unhealthy != "" && p.now-first.failedAt < int64(censusLag) {
+			continue // a group may have connected just before the failure
+		}
 		if u.lender != nil && takes(u.lender) && p.inRoster(u.lender) {
 			if first != u.lender {
 				p.step.Slots[slot] = u.lender.ref

@@ -80,6 +80,7 @@ type node struct {
 	serves    bool // the node can own keys
 	short     bool // the node is short of memory
 	healthyAt int64
+	failedAt  int64 // when Unhealthy was last set
 	arrived   bool  // joined or changed its weight; cleared by Arrived
 	joinedAt  int64 // time of its join or change of weight; 0 if the pool had no groups then
 	empty     bool  // healthy and open, but without groups of its own
@@ -136,6 +137,9 @@ func (p *Planner) observeNodes() {
 		n := known[r.ID]
 		if n == nil {
 			n = &node{healthyAt: p.now}
+		}
+		if n.Unhealthy == "" && p.pool.Nodes[i].Unhealthy != "" {
+			n.failedAt = p.now
 		}
 		wasThere, weight := n.serves && !n.Draining, n.weight
 		n.Node, n.ref, n.weight = p.pool.Nodes[i], roost.NodeRef(i), r.Share

@@ -283,3 +283,17 @@ func TestNodeThatJoinsDuringAnOutageKeepsAShareAfterIt(t *testing.T) {
 		t.Errorf("loads %v", f.loads())
 	}
 }
+
+func TestFullNodeKeepsGroupsThatTheCensusReportsLate(t *testing.T) {
+	counted, f := newFleet(t, 1, 2, times(20, 1)...), newFleet(t, 1, 2)
+	late, began := counted.groups, counted.owners()
+	f.Raw = true
+	f.Nodes[0] = Node{Unhealthy: roost.UnhealthyInGrace, Doubted: true}
+	f.run(time.Second)
+	f.groups, f.Nodes[0].Unhealthy = late, roost.UnhealthyServing
+	f.run(2 * time.Second)
+	f.wantOwners("after the census", began)
+	if got := f.shareOfNewKeys(0); got > 0.01 {
+		t.Errorf("the full node gets %.2f of new keys", got)
+	}
+}
