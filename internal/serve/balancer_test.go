@@ -302,10 +302,22 @@ func (c *client) ended() error {
 	return nil
 }
 
+// refused waits until addr refuses connections. A closed listener can stay open for a moment,
+// because a child that a parallel test has forked holds a copy of it until exec.
 func refused(t testing.TB, addr string) {
 	t.Helper()
-	if c, err := net.Dial("tcp", addr); err == nil {
+	retry, timeout := time.Tick(10*time.Millisecond), time.After(patience)
+	for {
+		c, err := net.Dial("tcp", addr)
+		if err != nil {
+			return
+		}
 		c.Close()
-		t.Errorf("%s still accepts connections", addr)
+		select {
+		case <-retry:
+		case <-timeout:
+			t.Errorf("%s still accepts connections", addr)
+			return
+		}
 	}
 }
