@@ -13,6 +13,7 @@ OUT = $(BIN)/release
 IMAGE = roost
 VERSION =
 ONLY =
+TRIAL =
 NAME =
 TRACES =
 ARGS =
@@ -38,7 +39,7 @@ image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_A
 
 .PHONY: release
 release: ## archives, deb, rpm, image, manifests, SBOM and checksums of a tagged commit, in OUT; see packaging/README.md
-	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)' $(ARGS)
+	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)' $(if $(TRIAL),-trial)
 
 .PHONY: module
 module: ## rename the Go module, once: make module NAME=host/owner/roost

@@ -50,7 +50,7 @@ func TestARelease(t *testing.T) {
 	}
 	source := checkout(t)
 	tag(t, source, "v1.2.3")
-	mustRun(t, source, "env", online("make", "release", "ARGS=-trial")...)
+	mustRun(t, source, "env", online("make", "release", "TRIAL=1")...)
 	release := filepath.Join(source, "bin/release")
 	unpacked := t.TempDir()
 	archives, _ := filepath.Glob(release + "/*.tar.gz")
@@ -60,7 +60,7 @@ func TestARelease(t *testing.T) {
 
 	t.Run("is the same from another folder", func(t *testing.T) {
 		other := t.TempDir()
-		mustRun(t, other, "sh", "-c", `umask 077 && git clone -q "$0" elsewhere && TZ=Asia/Tokyo GOARM64=v9.0 make -C elsewhere release ARGS=-trial OUT="$PWD/out"`, source)
+		mustRun(t, other, "sh", "-c", `umask 077 && git clone -q "$0" elsewhere && TZ=Asia/Tokyo GOARM64=v9.0 make -C elsewhere release TRIAL=1 OUT="$PWD/out"`, source)
 		mustRun(t, "", "diff", "-r", release, other+"/out")
 	})
 	t.Run("has checksums of all its files", func(t *testing.T) {
@@ -128,7 +128,7 @@ func TestARelease(t *testing.T) {
 		root := newDebian(t)
 		files(source).write(t, "packaging/linux/roost.yaml", []byte(readText(t, source, "packaging/linux/roost.yaml")+"# a later default\n"))
 		tag(t, source, "v1.2.4")
-		mustRun(t, source, "make", "release", "ARGS=-trial", "ONLY=packages", "OUT=bin/next")
+		mustRun(t, source, "make", "release", "TRIAL=1", "ONLY=packages", "OUT=bin/next")
 		testTheLifeOfAPackage(t, root, fmt.Sprintf("%s/roost_1.2.3_%s.deb", release, runtime.GOARCH), fmt.Sprintf("%s/bin/next/roost_1.2.4_%s.deb", source, runtime.GOARCH))
 	})
 }
