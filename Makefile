@@ -2,7 +2,6 @@
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 GO ?= go
-TOOL := $(GO) tool -modfile=tools/go.mod
 FUZZTIME ?= 5m
 SEEDS ?= 10000
 BIN ?= bin
@@ -19,7 +18,8 @@ TRACES =
 ARGS =
 
 # Use the release flags, so that builds, linters and tests share one set of compiled packages. Binaries are linked without debug
-# information, so the compiler need not write it.
+# information, so the compiler need not write it. "go tool" ignores these flags and would compile everything again, so tools are
+# built with "go build".
 export CGO_ENABLED = 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 
@@ -59,8 +59,9 @@ lint: ## format, vet, staticcheck, and the build for macOS
 	$(GO) vet ./...
 	$(GO) vet -tags manual ./cmd/roost
 	$(GO) vet -C packaging/release .
-	$(TOOL) staticcheck ./...
-	staticcheck=$$($(TOOL) -n staticcheck); cd packaging/release; "$$staticcheck" .
+	$(GO) build -modfile=tools/go.mod -o bin/staticcheck honnef.co/go/tools/cmd/staticcheck
+	bin/staticcheck ./...
+	cd packaging/release; ../../bin/staticcheck .
 	GOOS=darwin GOARCH=arm64 $(GO) build '-gcflags=all=-N -l -dwarf=false' ./...
 
 .PHONY: test

@@ -58,7 +58,8 @@ func incompatibleChanges(t *testing.T, oldDir, newDir string) string {
 		}
 		return string(out)
 	}
-	apidiff := strings.TrimSpace(run(".", "go", "tool", "-modfile=tools/go.mod", "-n", "apidiff"))
+	apidiff := filepath.Join(t.TempDir(), "apidiff")
+	run(".", "go", "build", "-modfile=tools/go.mod", "-o", apidiff, "golang.org/x/exp/cmd/apidiff")
 	oldAPI, newAPI := filepath.Join(t.TempDir(), "old"), filepath.Join(t.TempDir(), "new")
 	run(oldDir, apidiff, "-w", oldAPI, ".")
 	run(newDir, apidiff, "-w", newAPI, ".")

@@ -138,7 +138,7 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 	source := checkout(t)
 	goCommand := func(dir string, env []string, args ...string) (output string, code int) {
 		t.Helper()
-		out, errs, code := command(t, buildTime, dir, "env", online(slices.Concat([]string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false"}, env, []string{"go"}, args)...)...)
+		out, errs, code := command(t, buildTime, dir, "env", online(slices.Concat([]string{"CGO_ENABLED=0", "GOGC=400", "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false"}, env, []string{"go"}, args)...)...)
 		return out + errs, code
 	}
 	must := func(dir string, env []string, args ...string) string {

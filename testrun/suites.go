@@ -129,8 +129,14 @@ func (r *runner) shards(ctx context.Context, choose func(all []string) []string)
 	if len(tests) == 0 {
 		return nil
 	}
+	// "go tool test2json" would check on every call that the tool is up to date, which takes longer
+	// than many tests.
+	test2json := filepath.Join(r.dir, "test2json")
+	if _, err := lines(command(ctx, "go", "build", "-o", test2json, "cmd/test2json")); err != nil {
+		return err
+	}
 	shard := func(mode, label string, tests ...string) error {
-		cmd := command(ctx, "go", "tool", "test2json", "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
+		cmd := command(ctx, test2json, "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
 			"-test.timeout", hangLimit, "-test.run", matching(tests), "-programs", r.dir)
 		cmd.Dir = "e2e"
 		return r.report.follow(cmd)

@@ -13,7 +13,10 @@ func (r *release) writeArchives() error {
 	for _, p := range platforms {
 		name := fmt.Sprintf("roost_%s_%s_%s", r.number(), p.os, p.arch)
 		var packed bytes.Buffer
-		zip := gzip.NewWriter(&packed)
+		zip, err := gzip.NewWriterLevel(&packed, r.gzipLevel())
+		if err != nil {
+			return err
+		}
 		w := tar.NewWriter(zip)
 		for _, f := range r.contents(p) {
 			text, err := os.ReadFile(f.from)
@@ -32,4 +35,12 @@ func (r *release) writeArchives() error {
 		}
 	}
 	return nil
+}
+
+// gzipLevel returns the compression level of archives and packages.
+func (r *release) gzipLevel() int {
+	if r.trial {
+		return gzip.BestSpeed
+	}
+	return gzip.DefaultCompression
 }

@@ -24,7 +24,7 @@ func (r *release) goFor(p platform, args ...string) (string, error) {
 	}
 	return r.run([]string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off",
 		"GOFLAGS=-trimpath -buildvcs=false " + flags,
-		"GOEXPERIMENT=", "GOFIPS140=off", "TZ=UTC", "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.time.Unix(), 10)}, "go", args...)
+		"GOGC=400", "GOEXPERIMENT=", "GOFIPS140=off", "TZ=UTC", "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.time.Unix(), 10)}, "go", args...)
 }
 
 func (r *release) goHere(args ...string) (string, error) {

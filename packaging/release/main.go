@@ -21,7 +21,7 @@ func main() {
 	flag.StringVar(&r.source, "source", ".", "the `folder` of the source")
 	flag.StringVar(&r.version, "version", "", "the `version`, such as v1.2.3; default: the tag of the commit")
 	flag.StringVar(&r.image, "image", "roost", "the `name` under which Kubernetes finds the image, without a tag")
-	flag.BoolVar(&r.trial, "trial", false, "do not optimize the binaries of other platforms, which halves their build time; never publish the result")
+	flag.BoolVar(&r.trial, "trial", false, "save time: compress less, and do not optimize the binaries of other platforms; never publish the result")
 	out := flag.String("o", "bin/release", "the `folder` to make, relative to the source")
 	only := flag.String("only", "", "make one `part` alone: archives, packages, image, kubernetes, sbom or goproxy")
 	flag.Parse()

@@ -48,6 +48,10 @@ func (r *release) describe(p platform, debian bool) (*nfpm.Info, error) {
 		Maintainer: "The Roost authors", Description: description, License: "Apache-2.0", DisableGlobbing: true}
 	info.Scripts = nfpm.Scripts{PreInstall: script("preinstall"), PostInstall: script("postinstall"), PreRemove: script("preremove"), PostRemove: script("postremove")}
 	info.RPM.BuildHost = "localhost"
+	if r.trial {
+		level := fmt.Sprintf("gzip:%d", r.gzipLevel())
+		info.Deb.Compression, info.RPM.Compression = level, level
+	}
 	if debian { // for useradd
 		info.Deb.Predepends = []string{"passwd"}
 	} else {
