@@ -215,11 +215,22 @@ type Table struct {
 	Policy   Policy
 	Roster   []RosterNode
 	SlotBits uint8
-	Pages    []*Page
-	Digest   Digest // digest of all fields above except Epoch
+	Pages    []*Page // nil after SetRows; use Row to read rows
+	Digest   Digest  // digest of all fields above except Epoch
 	// Stride holds at most MaxStrides strides that are coprime to len(Roster). Past its row, a Walk
 	// uses one of them to visit every node once.
 	Stride []uint32
+
+	// rows and rowIndex replace Pages; see SetRows.
+	rows     []Row
+	rowIndex []uint8
+}
+
+// SetRows replaces the pages of a table that is not yet in use with a form for few nodes, which
+// takes one byte per slot: the row of a slot is rows[index[slot]]. The table then has no
+// exceptions. SetRows retains both slices.
+func (t *Table) SetRows(rows []Row, index []uint8) {
+	t.Pages, t.rows, t.rowIndex = nil, rows, index
 }
 
 // MaxStrides is the maximum number of strides in a table. It is large enough that the walks of two
@@ -234,11 +245,20 @@ func (t *Table) Slots() int { return 1 << t.SlotBits }
 func (t *Table) SlotOf(k KeyHash) uint32 { return uint32(uint64(k) >> (64 - t.SlotBits)) }
 
 // Row returns a slot's candidates. The caller must not modify the row.
-func (t *Table) Row(slot uint32) *Row { return &t.Pages[slot>>PageBits].Rows[slot&(PageSlots-1)] }
+func (t *Table) Row(slot uint32) *Row {
+	if page := uint(slot >> PageBits); page < uint(len(t.Pages)) { // doubles as the bounds check
+		return &t.Pages[page].Rows[slot&(PageSlots-1)]
+	}
+	return &t.rows[t.rowIndex[slot]]
+}
 
 // Exception returns the exception of a key, or nil.
 func (t *Table) Exception(k KeyHash) *Exception {
-	p := t.Pages[t.SlotOf(k)>>PageBits]
+	page := uint(t.SlotOf(k) >> PageBits)
+	if page >= uint(len(t.Pages)) {
+		return nil
+	}
+	p := t.Pages[page]
 	if p.has[k>>6&3]&(1<<(k&63)) == 0 {
 		return nil // the usual case
 	}

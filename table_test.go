@@ -22,6 +22,9 @@ func table(t testing.TB, rnd *rand.Rand, n, exceptions int) *roost.Table {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if exceptions > 0 {
+		tb = place.Paged(tb)
+	}
 	for i := range exceptions {
 		ex := roost.Exception{Key: tb.Hash.Sum(fmt.Append(nil, "exception ", i)), Cause: roost.Cause(1 + rnd.IntN(4))}
 		for _, ref := range rnd.Perm(n)[:min(n, 1+rnd.IntN(12))] {
@@ -173,7 +176,7 @@ func TestNodeFailureMovesOnlyItsOwnKeys(t *testing.T) {
 }
 
 func TestExceptionsAreFoundAtAnyPosition(t *testing.T) {
-	tb := table(t, rand.New(rand.NewPCG(1, 5)), 5, 0)
+	tb := place.Paged(table(t, rand.New(rand.NewPCG(1, 5)), 5, 0))
 	first, last := roost.KeyHash(0), ^roost.KeyHash(0)
 	near := roost.KeyHash(1) << 60
 	for _, k := range []roost.KeyHash{first, near - 1, near, near + 1, last} {

@@ -55,27 +55,62 @@ func (d *draft) nextHome(slot uint32) roost.NodeRef {
 // trim reduces nodes that hold more slots than limit to their fill limit. A node loses the slots in
 // which its hash is lowest, each to the next node that is not full.
 func (d *draft) trim(limit []int) {
-	own := make([][]uint32, len(d.slots)) // by NodeRef, the slots of nodes above the limit
+	var lowest []*lowestSlots // by NodeRef; nil for nodes within the limit
+	for ref, n := range d.slots {
+		if n > limit[ref] {
+			if lowest == nil {
+				lowest = make([]*lowestSlots, len(d.slots))
+			}
+			lowest[ref] = &lowestSlots{n: n - d.fillLimit[ref], cutoff: math.MaxUint64}
+		}
+	}
+	if lowest == nil {
+		return
+	}
 	for slot, home := range d.homes {
-		if home != roost.NoNode && d.slots[home] > limit[home] {
-			own[home] = append(own[home], uint32(slot))
+		if home != roost.NoNode && lowest[home] != nil {
+			lowest[home].add(uint32(slot), d.hash(uint32(slot), home))
 		}
 	}
 	var leave []uint32
-	for i, slots := range own {
-		if len(slots) == 0 {
+	for _, l := range lowest {
+		if l == nil {
 			continue
 		}
-		ref := roost.NodeRef(i)
-		slices.SortFunc(slots, func(a, b uint32) int {
-			return cmp.Or(cmp.Compare(d.hash(a, ref), d.hash(b, ref)), cmp.Compare(a, b))
-		})
-		leave = append(leave, slots[:len(slots)-d.fillLimit[ref]]...)
+		l.shorten()
+		for _, w := range l.list {
+			leave = append(leave, w.slot)
+		}
 	}
 	slices.Sort(leave) // the order of nodes must not matter
 	for _, slot := range leave {
 		d.changeHome(slot, d.nextHome(slot))
 	}
+}
+
+// lowestSlots selects the n slots with the lowest hashes, without sorting all slots. n must be
+// positive.
+type lowestSlots struct {
+	n      int
+	list   []slotRank
+	cutoff uint64 // higher hashes are not among the lowest n
+}
+
+func (l *lowestSlots) add(slot uint32, hash uint64) {
+	if hash > l.cutoff {
+		return
+	}
+	l.list = append(l.list, slotRank{slot: slot, hash: hash})
+	if len(l.list) == 2*l.n {
+		l.shorten()
+	}
+}
+
+// shorten reduces the list, which must have at least n slots, to the lowest n.
+func (l *lowestSlots) shorten() {
+	slices.SortFunc(l.list, func(a, b slotRank) int { return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.slot, b.slot)) })
+	l.list = l.list[:l.n]
+	l.cutoff = l.list[l.n-1].hash
 }
 
 // need is the minimum number of slots that a node should hold.

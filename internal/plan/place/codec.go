@@ -34,7 +34,10 @@ const (
 
 // Encode serializes a table for a store or another balancer. Any table from Build round-trips
 // through [Decode]. Stride is omitted because it follows from the roster's length.
-func Encode(t *roost.Table) []byte {
+func Encode(t *roost.Table) []byte { return new(Workspace).Encode(t) }
+
+// Encode is like the function [Encode].
+func (ws *Workspace) Encode(t *roost.Table) []byte {
 	w := writer{[]byte(magic)}
 	w.b = append(w.b, t.Digest[:]...)
 	w.head(t)
@@ -48,89 +51,107 @@ func Encode(t *roost.Table) []byte {
 	for i := range exceptions {
 		w.exception(&exceptions[i])
 	}
-	refs, guesses := encodeRows(t)
+	refs, guesses := ws.encodeRows(t)
 	w.text(string(refs))
 	w.b = append(w.b, guesses...)
 	return w.seal()
 }
 
-func encodeRows(t *roost.Table) (refs, guesses []byte) {
+func (ws *Workspace) encodeRows(t *roost.Table) (refs, guesses []byte) {
 	var out bytes.Buffer
-	deflate, err := flate.NewWriter(&out, flate.DefaultCompression)
-	if err != nil {
-		panic(err) // the compression level is a valid constant
+	if ws.deflate == nil {
+		ws.deflate, _ = flate.NewWriter(nil, flate.DefaultCompression) // fails only for an invalid level
 	}
+	ws.deflate.Reset(&out)
 	g := newGuesser(t)
 	var packed bitWriter
-	var page []byte
-	for slot := range uint32(t.Slots()) {
-		list := g.row(slot)
-		for _, ref := range t.Row(slot)[:g.rowLen] {
-			at := slices.Index(list, ref)
-			if at < 0 {
-				page = append(page, explicit)
-				packed.put(min(uint64(ref), uint64(len(t.Roster))), g.refBits)
-				continue
+	places := make([]byte, roost.PageSlots*g.rowLen)
+	for first := uint32(0); int(first) < t.Slots(); first += roost.PageSlots {
+		g.rankPage(first)
+		clear(places)
+		for s := range roost.PageSlots {
+			slot := first + uint32(s)
+			row := t.Row(slot)
+			if g.ranking != nil && *row == g.ranked[s] {
+				continue // the usual case: each entry is the first remaining prediction
 			}
-			page = append(page, byte(at))
-			list = slices.Delete(list, at, at+1)
+			list := g.row(slot, t.Row(splitFrom(slot)))
+			for i, ref := range row[:g.rowLen] {
+				at := slices.Index(list, ref)
+				if at < 0 {
+					places[s*g.rowLen+i] = explicit
+					packed.put(min(uint64(ref), uint64(len(t.Roster))), g.refBits)
+					continue
+				}
+				places[s*g.rowLen+i] = byte(at)
+				list = slices.Delete(list, at, at+1)
+			}
 		}
-		if slot%roost.PageSlots == roost.PageSlots-1 {
-			deflate.Write(page) // writes to a bytes.Buffer cannot fail
-			page = page[:0]
-		}
+		ws.deflate.Write(places) // writes to a bytes.Buffer cannot fail
 	}
-	deflate.Close()
+	ws.deflate.Close()
 	return packed.bytes(), out.Bytes()
 }
 
 // guesser predicts a slot's row from the data that precedes the row in an encoded table.
 type guesser struct {
-	t       *roost.Table
 	ranking *ranking // nil if the table exceeds maxRanked
+	ranked  pageRows // top-ranked nodes in the slots of the current page, if ranking is set
 	rowLen  int      // number of nodes in each row
 	refBits int      // width of an explicit NodeRef
-	list    []roost.NodeRef
+	list    [2 * roost.RowLen]roost.NodeRef
 }
 
 func newGuesser(t *roost.Table) *guesser {
 	k := newRanking(t)
-	g := &guesser{t: t, rowLen: min(len(k.nodes), roost.RowLen), refBits: bits.Len(uint(len(t.Roster)))}
+	g := &guesser{rowLen: min(len(k.nodes), roost.RowLen), refBits: bits.Len(uint(len(t.Roster)))}
 	if uint64(len(k.nodes))<<t.SlotBits <= maxRanked {
 		g.ranking = &k
 	}
 	return g
 }
 
-// row returns the predictions for a row, most likely first: the slot's top-ranked nodes, then the
-// row of the slot that it was last split from. The caller may modify the slice but must not retain
-// it.
-func (g *guesser) row(slot uint32) []roost.NodeRef {
-	var best [roost.RowLen]roost.NodeRef
-	n := 0
+// rankPage makes the page that begins at slot first the current page.
+func (g *guesser) rankPage(first uint32) {
 	if g.ranking != nil {
-		n = g.ranking.best(slot, best[:], none)
+		g.ranking.rank(first, g.ranked[:])
 	}
-	g.list = append(g.list[:0], best[:n]...)
+}
+
+// splitFrom returns the slot that a slot was last split from, or 0 for slot 0.
+func splitFrom(slot uint32) uint32 { return slot & (slot - 1) }
+
+// row returns the predictions for a row of the current page, most likely first: the slot's
+// top-ranked nodes, then parent, the row of splitFrom(slot). The caller may modify the slice but
+// must not retain it.
+func (g *guesser) row(slot uint32, parent *roost.Row) []roost.NodeRef {
+	var best []roost.NodeRef
+	if g.ranking != nil {
+		best = g.ranked[slot%roost.PageSlots][:g.rowLen]
+	}
+	list := append(g.list[:0], best...)
 	if slot > 0 {
-		for _, ref := range g.t.Row(slot & (slot - 1))[:g.rowLen] {
-			if !slices.Contains(best[:n], ref) {
-				g.list = append(g.list, ref)
+		for _, ref := range parent[:g.rowLen] {
+			if !slices.Contains(best, ref) {
+				list = append(list, ref)
 			}
 		}
 	}
-	return g.list
+	return list
 }
 
 // Decode parses the output of Encode. It is safe on arbitrary input, and returns an error if the
 // data is corrupt, has another version, or is not a usable table. It allocates at most 64 MiB for
 // rows plus a small multiple of len(b), and its ranking work is bounded by maxRanked.
-func Decode(b []byte) (*roost.Table, error) {
+func Decode(b []byte) (*roost.Table, error) { return new(Workspace).Decode(b) }
+
+// Decode is like the function [Decode].
+func (ws *Workspace) Decode(b []byte) (*roost.Table, error) {
 	body, err := unseal(magic, b)
 	if err != nil {
 		return nil, fmt.Errorf("decode table: %w", err)
 	}
-	t, err := decode(body)
+	t, err := ws.decode(body)
 	if err != nil {
 		return nil, fmt.Errorf("decode table: %w", err)
 	}
@@ -141,7 +162,7 @@ func Decode(b []byte) (*roost.Table, error) {
 }
 
 // decode parses the bytes between magic and checksum. It does not verify the digest.
-func decode(body []byte) (*roost.Table, error) {
+func (ws *Workspace) decode(body []byte) (*roost.Table, error) {
 	d := decoder{b: body}
 	t := &roost.Table{}
 	d.copy(t.Digest[:])
@@ -154,10 +175,7 @@ func decode(body []byte) (*roost.Table, error) {
 	exceptions := d.exceptions(len(t.Roster))
 	refs := d.take(d.num())
 	if d.err == nil {
-		d.err = decodeRows(t, refs, d.b)
-	}
-	if d.err == nil {
-		d.err = checkRows(t)
+		d.err = ws.decodeRows(t, refs, d.b, len(exceptions) == 0 && hasFewNodes(t))
 	}
 	if d.err != nil {
 		return nil, d.err
@@ -167,40 +185,77 @@ func decode(body []byte) (*roost.Table, error) {
 	return t, nil
 }
 
-func decodeRows(t *roost.Table, refs, guesses []byte) error {
-	g := newGuesser(t)
-	packed := bitReader{b: refs}
+// decodeRows sets the rows of t, in the packed form if asPacked is set, and verifies them.
+func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked bool) error {
 	rest := bytes.NewReader(guesses)
-	inflate := flate.NewReader(rest)
+	if ws.inflate == nil {
+		ws.inflate = flate.NewReader(rest)
+	} else if err := ws.inflate.(flate.Resetter).Reset(rest, nil); err != nil {
+		return err
+	}
+	g, checker := newGuesser(t), newRowChecker(t)
+	explicitRefs := bitReader{b: refs}
 	places := make([]byte, roost.PageSlots*g.rowLen)
-	for slot := range uint32(t.Slots()) {
-		if slot%roost.PageSlots == 0 {
-			if _, err := io.ReadFull(inflate, places); err != nil {
-				return fmt.Errorf("rows from slot %d: %w", slot, err)
-			}
-			t.Pages = append(t.Pages, new(roost.Page))
+	var p packer
+	for first := uint32(0); int(first) < t.Slots(); first += roost.PageSlots {
+		if _, err := io.ReadFull(ws.inflate, places); err != nil {
+			return fmt.Errorf("rows from slot %d: %w", first, err)
 		}
-		row := t.Row(slot)
-		*row = emptyRow()
-		list := g.row(slot)
-		for i, at := range places[int(slot%roost.PageSlots)*g.rowLen:][:g.rowLen] {
-			switch {
-			case int(at) < len(list):
-				row[i] = list[at]
-				list = slices.Delete(list, int(at), int(at)+1)
-			case at == explicit:
-				ref, ok := packed.take(g.refBits)
-				if !ok {
-					return fmt.Errorf("row of slot %d: entry %d is truncated", slot, i)
+		g.rankPage(first)
+		rows := g.ranked
+		for s := 0; s < roost.PageSlots; s++ {
+			if g.ranking != nil { // skip the rows that are as ranked
+				at := s * g.rowLen
+				for at < len(places) && places[at] == 0 {
+					at++
 				}
-				row[i] = roost.NodeRef(ref)
-			default:
-				return fmt.Errorf("row of slot %d: entry %d has index %d, but there are only %d candidates", slot, i, at, len(list))
+				if at == len(places) {
+					break
+				}
+				s = at / g.rowLen
 			}
+			slot, parent := first+uint32(s), &rows[splitFrom(uint32(s))]
+			if s == 0 && slot > 0 {
+				parent = t.Row(splitFrom(slot)) // on an earlier page
+			}
+			var err error
+			rows[s], err = decodeRow(g.row(slot, parent), places[s*g.rowLen:][:g.rowLen], &explicitRefs, g.refBits)
+			if err != nil {
+				return fmt.Errorf("row of slot %d: %w", slot, err)
+			}
+			if err := checker.check(slot, &rows[s]); err != nil {
+				return err
+			}
+		}
+		if asPacked {
+			p.add(t, rows[:])
+		} else {
+			t.Pages = append(t.Pages, &roost.Page{Rows: rows})
 		}
 	}
-	if n, err := inflate.Read(make([]byte, 1)); n > 0 || err != io.EOF || rest.Len() > 0 || !packed.empty() {
+	if n, err := ws.inflate.Read(make([]byte, 1)); n > 0 || err != io.EOF || rest.Len() > 0 || !explicitRefs.empty() {
 		return errors.New("trailing data after the last row")
 	}
 	return nil
+}
+
+// decodeRow returns the row whose entries have the given places among the predictions in list.
+func decodeRow(list []roost.NodeRef, places []byte, explicitRefs *bitReader, refBits int) (roost.Row, error) {
+	row := emptyRow()
+	for i, at := range places {
+		switch {
+		case int(at) < len(list):
+			row[i] = list[at]
+			list = slices.Delete(list, int(at), int(at)+1)
+		case at == explicit:
+			ref, ok := explicitRefs.take(refBits)
+			if !ok {
+				return row, fmt.Errorf("entry %d is truncated", i)
+			}
+			row[i] = roost.NodeRef(ref)
+		default:
+			return row, fmt.Errorf("entry %d has index %d, but there are only %d candidates", i, at, len(list))
+		}
+	}
+	return row, nil
 }

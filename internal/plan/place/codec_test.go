@@ -98,6 +98,7 @@ func histories(t *testing.T, visit func(prev, next *roost.Table) *roost.Table) {
 			}
 			next.Epoch = roost.Epoch{Era: rnd.Uint64(), Term: rnd.Uint64N(9), Seq: rnd.Uint64(), Leader: roost.Incarnation{byte(step), 15: 7}}
 			if n := len(next.Roster); n > 0 && step%3 == 0 { // as a leader adds them
+				next = Paged(next)
 				for i := range 8 {
 					ex := roost.Exception{Key: roost.KeyHash(rnd.Uint64()), Cause: roost.Cause(1 + rnd.IntN(4)), Name: strings.Repeat("n", i)}
 					for _, ref := range rnd.Perm(n)[:min(n, rnd.IntN(40))] {
@@ -172,6 +173,7 @@ func TestRoundTripWithTooManyNodesToRank(t *testing.T) {
 func TestTablesOfEarlierVersionsDecode(t *testing.T) {
 	for name, want := range map[string]struct{ digest, epoch, pins string }{
 		"empty": {"81def65acbcf", roost.Epoch{}.String(), ""},
+		"three": {"a3255886461d", roost.Epoch{}.String(), ""},                                                       // decodes to the packed form
 		"split": {"af6e9600b654", roost.Epoch{Era: 1, Term: 2, Seq: 3, Leader: roost.Incarnation{4}}.String(), "k"}, // grown from 60 nodes to 70
 	} {
 		b, err := os.ReadFile(filepath.Join("testdata", "encoded", name))
@@ -253,7 +255,7 @@ func TestDecodeRejectsInvalidTables(t *testing.T) {
 		},
 		"cause is 5": func(t *roost.Table) { t.Pages[0].SetExceptions([]roost.Exception{{Cause: 5}}) },
 	} {
-		tb := follow(t, follow(t, nil, names(0, 4)), names(0, 3))
+		tb := Paged(follow(t, follow(t, nil, names(0, 4)), names(0, 3)))
 		change(tb)
 		tb.Digest = digest(tb)
 		if _, err := Decode(Encode(tb)); err == nil || !strings.Contains(err.Error(), want) {
@@ -265,7 +267,7 @@ func TestDecodeRejectsInvalidTables(t *testing.T) {
 	if _, err := Decode(Encode(tb)); err == nil || !strings.Contains(err.Error(), "checksum") {
 		t.Errorf("with another digest: %v", err)
 	}
-	if _, err := decode(append(body(tb), 0)); err == nil || !strings.Contains(err.Error(), "trailing data") {
+	if _, err := new(Workspace).decode(append(body(tb), 0)); err == nil || !strings.Contains(err.Error(), "trailing data") {
 		t.Errorf("with a byte more: %v", err)
 	}
 }
@@ -277,7 +279,7 @@ func FuzzDecode(f *testing.F) {
 		if _, err := Decode(b); err == nil {
 			t.Fatal("what has no magic decodes")
 		}
-		tb, err := decode(b)
+		tb, err := new(Workspace).decode(b)
 		if err != nil {
 			return
 		}

@@ -181,7 +181,7 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 		return nil, d.err
 	}
 
-	own := inheritPages(old, t)
+	own := inheritPages(Paged(old), t)
 	if err := patchRows(old, t, own, d.b); err != nil {
 		return nil, err
 	}
@@ -201,6 +201,7 @@ func patch(old *roost.Table, body []byte) (*roost.Table, error) {
 	}
 	slices.SortFunc(exceptions, func(a, b roost.Exception) int { return byKey(a, b.Key) })
 	setExceptions(t, exceptions, own)
+	pack(t)
 	t.Stride = strides(len(t.Roster))
 	return t, nil
 }

@@ -20,7 +20,7 @@ func patched(t testing.TB, old, next *roost.Table) *roost.Table {
 	if err := same(got, next); err != nil {
 		t.Fatal(err)
 	}
-	if old.SlotBits == next.SlotBits {
+	if len(old.Pages) == len(next.Pages) {
 		for i := range old.Pages {
 			if a, b := got.Pages[i] == old.Pages[i], next.Pages[i] == old.Pages[i]; b && !a {
 				t.Fatalf("page %d did not change and is not shared", i)
@@ -95,7 +95,7 @@ func TestPatchRejectsCorruptDeltas(t *testing.T) {
 }
 
 func TestPatchRejectsInvalidDeltas(t *testing.T) {
-	old := follow(t, nil, names(0, 4))
+	old := Paged(follow(t, nil, names(0, 4)))
 	pinned := *old
 	page := *old.Pages[0]
 	page.SetExceptions([]roost.Exception{{Key: 4, Cause: roost.Pin, Homes: []roost.NodeRef{3}}})
@@ -130,7 +130,8 @@ func TestPatchRejectsInvalidDeltas(t *testing.T) {
 			}
 		}},
 	} {
-		next := comesBack(t, c.from) // nothing shared
+		next := Paged(follow(t, nil, names(0, 4))) // nothing shared
+		setExceptions(next, exceptionsOf(c.from), func(page uint32) *roost.Page { return next.Pages[page] })
 		c.change(next)
 		if next.SlotBits > roost.MaxSlotBits { // what has no rows cannot be compared
 			if _, err := patch(old, append(changesBefore(old, next), 0)); err == nil || !strings.Contains(err.Error(), c.want) {

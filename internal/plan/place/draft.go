@@ -39,19 +39,26 @@ const (
 )
 
 // emptyRow returns a row without nodes.
-func emptyRow() (r roost.Row) {
-	for i := range r {
-		r[i] = roost.NoNode
-	}
-	return r
+func emptyRow() roost.Row {
+	const x = roost.NoNode
+	return roost.Row{x, x, x, x, x, x, x, x}
 }
 
-func newDraft(t *roost.Table) *draft {
+// newDraft returns a draft in which no slot has a home. Its rows are undefined until buildFirst or
+// inherit sets them.
+func (ws *Workspace) newDraft(t *roost.Table) *draft {
 	n := len(t.Roster)
+	if len(ws.rows) != t.Slots() {
+		ws.rows, ws.homes = make([]roost.Row, t.Slots()), make([]roost.NodeRef, t.Slots())
+	}
+	homes := ws.homes
+	for slot := range homes {
+		homes[slot] = roost.NoNode
+	}
 	return &draft{
 		ranking:   newRanking(t),
-		rows:      slices.Repeat([]roost.Row{emptyRow()}, t.Slots()),
-		homes:     slices.Repeat([]roost.NodeRef{roost.NoNode}, t.Slots()),
+		rows:      ws.rows,
+		homes:     homes,
 		slots:     make([]int, n),
 		fairShare: make([]int, n),
 		fillLimit: make([]int, n),
@@ -85,8 +92,8 @@ func (d *draft) setLimits(in func(roost.NodeRef) bool) {
 // node would get too many or too few slots.
 func (d *draft) buildFirst() {
 	d.setLimits(func(roost.NodeRef) bool { return true })
+	d.rank(0, d.rows)
 	for slot := range d.rows {
-		d.best(uint32(slot), d.rows[slot][:], none)
 		d.setHome(uint32(slot), d.rows[slot][0])
 	}
 	d.trim(d.fillLimit)
@@ -106,11 +113,10 @@ func none(roost.NodeRef) bool { return false }
 // remains.
 func (d *draft) inherit(prev *roost.Table, changed []roost.NodeRef) bool {
 	lives := func(ref roost.NodeRef) bool { return ref != roost.NoNode && d.roster[ref].Share > 0 }
-	left := func(p *roost.Page) bool {
-		return slices.ContainsFunc(p.Rows[:], func(r roost.Row) bool { return lives(r[0]) })
-	}
-	if !slices.ContainsFunc(prev.Pages, left) {
-		return false
+	for slot := uint32(0); !lives(prev.Row(slot)[0]); slot++ {
+		if int(slot) == prev.Slots()-1 {
+			return false
+		}
 	}
 	var nodes []candidate
 	for _, ref := range changed {
@@ -121,12 +127,14 @@ func (d *draft) inherit(prev *roost.Table, changed []roost.NodeRef) bool {
 	}
 	reranked := newGroup(nodes)
 	for slot := range d.rows {
-		row := *prev.Row(uint32(slot) >> (d.bits - prev.SlotBits))
-		d.rows[slot] = row
+		row := prev.Row(uint32(slot) >> (d.bits - prev.SlotBits))
+		d.rows[slot] = *row
 		if lives(row[0]) {
 			d.setHome(uint32(slot), row[0])
 		}
-		d.rebuildRow(uint32(slot), &reranked)
+		if len(changed) > 0 {
+			d.rebuildRow(uint32(slot), &reranked)
+		}
 	}
 	clear(d.reranked)
 	return true

@@ -14,6 +14,7 @@ func Move(prev *roost.Table, slots map[uint32]roost.NodeRef, keys map[roost.KeyH
 	if len(slots)+len(keys) == 0 {
 		return prev
 	}
+	prev = Paged(prev)
 	t := *prev
 	t.Pages = slices.Clone(prev.Pages)
 	open := func(slot uint32) *roost.Page {
@@ -42,6 +43,7 @@ func Move(prev *roost.Table, slots map[uint32]roost.NodeRef, keys map[roost.KeyH
 		}
 		page.SetExceptions(exceptions)
 	}
+	pack(&t)
 	t.Digest = digest(&t)
 	return &t
 }
@@ -55,6 +57,7 @@ func Divide(prev *roost.Table, bits uint8) *roost.Table {
 	}
 	t := *prev
 	t.SlotBits = bits
+	t.SetRows(nil, nil)
 	t.Pages = make([]*roost.Page, t.Slots()/roost.PageSlots)
 	for i := range t.Pages {
 		t.Pages[i] = new(roost.Page)
@@ -63,6 +66,7 @@ func Divide(prev *roost.Table, bits uint8) *roost.Table {
 		*t.Row(slot) = *prev.Row(slot >> (bits - prev.SlotBits))
 	}
 	setExceptions(&t, exceptionsOf(prev), func(page uint32) *roost.Page { return t.Pages[page] })
+	pack(&t)
 	t.Digest = digest(&t)
 	return &t
 }

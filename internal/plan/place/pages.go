@@ -136,30 +136,61 @@ func setExceptions(t *roost.Table, exceptions []roost.Exception, open func(page 
 	}
 }
 
-// checkRows verifies that a table's rows are usable for routing. Each row must hold as many nodes
-// as fit, with no duplicates and no removed nodes.
-func checkRows(t *roost.Table) error {
-	live, nodes := make([]bool, len(t.Roster)), 0
+// rowChecker verifies that rows are usable for routing. Each row must hold as many nodes as fit,
+// with no duplicates and no removed nodes.
+type rowChecker struct {
+	live  []bool // by NodeRef
+	nodes int    // number of live nodes
+}
+
+func newRowChecker(t *roost.Table) rowChecker {
+	c := rowChecker{live: make([]bool, len(t.Roster))}
 	for ref := range t.Roster {
-		live[ref] = t.Roster[ref].Share > 0
-		if live[ref] {
-			nodes++
+		c.live[ref] = t.Roster[ref].Share > 0
+		if c.live[ref] {
+			c.nodes++
 		}
 	}
-	for slot := range uint32(t.Slots()) {
-		row := t.Row(slot)
-		for i, ref := range row {
-			if i < nodes && (int(ref) >= len(live) || !live[ref] || slices.Contains(row[:i], ref)) || i >= nodes && ref != roost.NoNode {
-				return fmt.Errorf("row of slot %d: entry %d is invalid", slot, i)
-			}
+	return c
+}
+
+func (c *rowChecker) check(slot uint32, row *roost.Row) error {
+	for i, ref := range row {
+		if i < c.nodes && (int(ref) >= len(c.live) || !c.live[ref] || slices.Contains(row[:i], ref)) || i >= c.nodes && ref != roost.NoNode {
+			return fmt.Errorf("row of slot %d: entry %d is invalid", slot, i)
 		}
 	}
 	return nil
 }
 
+// checkRows verifies all rows of a table.
+func checkRows(t *roost.Table) error {
+	c := newRowChecker(t)
+	for slot := range uint32(t.Slots()) {
+		if err := c.check(slot, t.Row(slot)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sameContent reports whether two tables of a pool would have the same digest. It is much faster
+// than computing one.
+func sameContent(a, b *roost.Table) bool {
+	if a.Hash != b.Hash || a.Policy != b.Policy || a.SlotBits != b.SlotBits || !slices.Equal(a.Roster, b.Roster) {
+		return false
+	}
+	for slot := range uint32(a.Slots()) {
+		if *a.Row(slot) != *b.Row(slot) {
+			return false
+		}
+	}
+	return slices.EqualFunc(exceptionsOf(a), exceptionsOf(b), sameException)
+}
+
 // reusePages makes t share identical pages with prev, to save memory while both tables are in use.
 func reusePages(t, prev *roost.Table) {
-	if prev == nil || prev.SlotBits != t.SlotBits {
+	if prev == nil || len(prev.Pages) != len(t.Pages) {
 		return
 	}
 	for i, p := range t.Pages {
@@ -172,7 +203,7 @@ func reusePages(t, prev *roost.Table) {
 // digest returns the SHA-256 of the whole table except its epoch. Numbers are hashed big-endian,
 // and strings and lists are length-prefixed.
 func digest(t *roost.Table) (sum roost.Digest) {
-	e := encoder{sum: sha256.New()}
+	e := encoder{sum: sha256.New(), buf: make([]byte, 0, pageBytes+512)}
 	e.text("roost table v1")
 	e.text(string(t.Pool))
 	e.num(uint64(t.Hash.Algo))
@@ -189,12 +220,14 @@ func digest(t *roost.Table) (sum roost.Digest) {
 		e.text(n.Zone)
 	}
 	e.num(uint64(t.SlotBits))
-	for _, p := range t.Pages {
-		for i := range p.Rows {
-			e.row(&p.Rows[i])
+	for page := range t.Slots() / roost.PageSlots {
+		e.rows(t, uint32(page)*roost.PageSlots)
+		var exceptions []roost.Exception
+		if t.Pages != nil {
+			exceptions = t.Pages[page].Exceptions
 		}
-		e.num(uint64(len(p.Exceptions)))
-		for _, ex := range p.Exceptions {
+		e.num(uint64(len(exceptions)))
+		for _, ex := range exceptions {
 			e.num(uint64(ex.Key))
 			e.num(uint64(ex.Cause))
 			e.text(ex.Name)
@@ -227,16 +260,21 @@ func (e *encoder) text(s string) {
 	e.buf = append(e.buf, s...)
 }
 
-// row is a specialized version of refs, because rows make up nearly all of a table.
-func (e *encoder) row(row *roost.Row) {
-	var b [2 * roost.RowLen]byte
-	for i, ref := range row {
-		binary.BigEndian.PutUint16(b[2*i:], uint16(ref))
+// pageBytes is the size of the encoded rows of a page.
+const pageBytes = roost.PageSlots * roost.RowLen * 2
+
+// rows writes the rows of the page that begins at slot first. It is a specialized version of refs,
+// because rows make up nearly all of a table.
+func (e *encoder) rows(t *roost.Table, first uint32) {
+	n := len(e.buf)
+	e.buf = slices.Grow(e.buf, pageBytes)[:n+pageBytes]
+	page := (*[pageBytes]byte)(e.buf[n:])
+	for i := range roost.PageSlots {
+		r, b := t.Row(first+uint32(i)), page[16*i:16*i+16]
+		binary.BigEndian.PutUint64(b, uint64(r[0])<<48|uint64(r[1])<<32|uint64(r[2])<<16|uint64(r[3]))
+		binary.BigEndian.PutUint64(b[8:], uint64(r[4])<<48|uint64(r[5])<<32|uint64(r[6])<<16|uint64(r[7]))
 	}
-	e.buf = append(e.buf, b[:]...)
-	if len(e.buf) >= 1<<12 {
-		e.flush()
-	}
+	e.flush()
 }
 
 // refs writes no length prefix. Callers write one where the length is variable.

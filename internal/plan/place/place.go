@@ -10,8 +10,10 @@ package place
 
 import (
 	"cmp"
+	"compress/flate"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"math/bits"
 	"slices"
 
@@ -39,6 +41,16 @@ func HashFor(cluster string) roost.Hash {
 	sum := sha256.Sum256([]byte("roost hash key v1\x00" + cluster))
 	copy(h.Key[:], sum[:])
 	return h
+}
+
+// Workspace holds buffers for building, encoding and decoding many tables in a row. For a small
+// table, allocating them costs more than the work itself. The zero value is ready for use. A
+// Workspace is not safe for concurrent use.
+type Workspace struct {
+	rows    []roost.Row
+	homes   []roost.NodeRef
+	deflate *flate.Writer
+	inflate io.Reader
 }
 
 // Build returns the table that follows prev, or a first table if prev is nil. It returns prev
@@ -69,21 +81,26 @@ func HashFor(cluster string) roost.Hash {
 // A first table examines every node in every slot. Since slots grow with nodes, the cost is
 // quadratic: 1 s of CPU time for 3,000 nodes and 10 s for 10,000. A later table costs little more
 // than one pass over the slots if few nodes change, and about as much as a first table if most do.
-func Build(prev *roost.Table, in Input) (*roost.Table, error) {
+func Build(prev *roost.Table, in Input) (*roost.Table, error) { return new(Workspace).Build(prev, in) }
+
+// Build is like the function [Build].
+func (ws *Workspace) Build(prev *roost.Table, in Input) (*roost.Table, error) {
 	if prev != nil && prev.Pool != in.Pool {
 		return nil, fmt.Errorf("build table of pool %q: the previous table belongs to pool %q", in.Pool, prev.Pool)
 	}
-	t, err := build(prev, &in)
+	t, err := ws.build(prev, &in)
 	if err != nil {
 		return nil, fmt.Errorf("build table of pool %q: %w", in.Pool, err)
 	}
-	if prev != nil && t.Digest == prev.Digest {
+	if prev != nil && sameContent(t, prev) {
 		return prev, nil
 	}
+	t.Digest = digest(t)
 	return t, nil
 }
 
-func build(prev *roost.Table, in *Input) (*roost.Table, error) {
+// build returns the next table without its digest.
+func (ws *Workspace) build(prev *roost.Table, in *Input) (*roost.Table, error) {
 	if err := check(in); err != nil {
 		return nil, err
 	}
@@ -103,19 +120,23 @@ func build(prev *roost.Table, in *Input) (*roost.Table, error) {
 		t.Epoch = prev.Epoch
 		t.SlotBits = max(t.SlotBits, prev.SlotBits)
 	}
-	d := newDraft(t)
+	d := ws.newDraft(t)
 	if prev == nil || prev.Hash != in.Hash || !d.inherit(prev, changed) {
 		d.buildFirst()
 	} else if len(changed) > 0 || in.Policy.Owner == roost.Shared || reopens(prev, t) {
 		// Skipped in an exclusive pool whose nodes are unchanged, to preserve the effects of Move.
 		d.rebalance(prev)
 	}
+	if hasFewNodes(t) && len(in.Pins) == 0 && (prev == nil || prev.Pages == nil) {
+		new(packer).add(t, d.rows) // there can be no exceptions
+		return t, nil
+	}
 	t.Pages = d.pages()
 	if err := placeExceptions(t, prev, in.Pins); err != nil {
 		return nil, err
 	}
 	reusePages(t, prev)
-	t.Digest = digest(t)
+	pack(t)
 	return t, nil
 }
 

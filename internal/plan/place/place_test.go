@@ -313,7 +313,7 @@ func TestWeightMovesOnlyTheExcess(t *testing.T) {
 }
 
 func TestStartingOrEndingADrainMovesNoSlot(t *testing.T) {
-	ns := many(5)
+	ns := many(6) // enough for a table with pages
 	before := build(t, nil, input(ns))
 	for _, kind := range []roost.HoldKind{roost.Draining, roost.Down} {
 		held := slices.Clone(ns)
@@ -411,7 +411,7 @@ func TestPins(t *testing.T) {
 }
 
 func TestOtherExceptionsOutliveABuildButNotAPin(t *testing.T) {
-	prev := build(t, nil, input(many(4)))
+	prev := place.Paged(build(t, nil, input(many(4))))
 	hash := prev.Hash.Sum([]byte("hot"))
 	page := *prev.Pages[prev.SlotOf(hash)>>roost.PageBits]
 	page.SetExceptions([]roost.Exception{{Key: hash, Cause: roost.MovedGroup, Homes: []roost.NodeRef{1, 2, 3}}})

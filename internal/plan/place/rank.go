@@ -169,6 +169,85 @@ func (k *ranking) beats(slot uint32, a, b roost.NodeRef) bool {
 	return k.ranksBefore(&x, &y)
 }
 
+// rank sets rows to the top-ranked nodes of the slots that begin at first.
+func (k *ranking) rank(first uint32, rows []roost.Row) {
+	if len(k.nodes) <= roost.RowLen {
+		k.rankAll(first, rows)
+		return
+	}
+	for i := range rows {
+		k.best(first+uint32(i), rows[i][:], none)
+	}
+}
+
+// rankAll implements rank for nodes that all fit in a row. A node's position is the number of nodes
+// that beat it. Unlike sorting, counting has no branches that depend on the random order.
+func (k *ranking) rankAll(first uint32, rows []roost.Row) {
+	var hashes [roost.RowLen][roost.PageSlots]uint64
+	var seeds [roost.PageSlots]uint64
+	for rows := range slices.Chunk(rows, roost.PageSlots) {
+		var positions [roost.RowLen][roost.PageSlots]uint8
+		for s := range seeds {
+			seeds[s] = k.slotSeed(first + uint32(s))
+		}
+		for i, a := range k.nodes {
+			for s := range seeds {
+				hashes[i][s] = mix(a.seed ^ seeds[s])
+			}
+			for j, b := range k.nodes[:i] {
+				k.countLosses(a, b, &hashes[i], &hashes[j], &positions[i], &positions[j])
+			}
+		}
+		empty := emptyRow()
+		for s := range rows {
+			rows[s] = empty
+		}
+		for i, a := range k.nodes {
+			for s, at := range positions[i][:len(rows)] {
+				rows[s][at%roost.RowLen] = a.ref
+			}
+		}
+		first += roost.PageSlots
+	}
+}
+
+// countLosses compares two nodes in each slot of a page, and increments the loser's count.
+func (k *ranking) countLosses(a, b candidate, hashesA, hashesB *[roost.PageSlots]uint64, lossesA, lossesB *[roost.PageSlots]uint8) {
+	if a.weight == b.weight && a.seed != b.seed { // mix is a bijection, so there are no ties
+		for s := range hashesA {
+			_, lost := bits.Sub64(hashesA[s], hashesB[s], 0)
+			lossesA[s] += uint8(lost)
+			lossesB[s] += uint8(1 - lost)
+		}
+		return
+	}
+	for s := range hashesA {
+		leastA, mostA := costBounds(hashesA[s])
+		leastB, mostB := costBounds(hashesB[s])
+		_, won := bits.Sub64(mostA*uint64(b.weight), leastB*uint64(a.weight), 0)
+		_, lost := bits.Sub64(mostB*uint64(a.weight), leastA*uint64(b.weight), 0)
+		if won == lost { // the bounds overlap, in about one slot of a hundred
+			x, y := k.scoreOf(a, hashesA[s]), k.scoreOf(b, hashesB[s])
+			if k.ranksBefore(&y, &x) {
+				lost = 1
+			}
+		}
+		lossesA[s] += uint8(lost)
+		lossesB[s] += uint8(1 - lost)
+	}
+}
+
+// costSteps holds negLog2 of the lowest hash with each top byte, and then 0. It is read-only.
+var costSteps = func() (steps [257]uint64) {
+	for top := range uint64(256) {
+		steps[top] = negLog2(top << 56)
+	}
+	return steps
+}()
+
+// costBounds returns bounds for negLog2(hash), at a small fraction of its cost.
+func costBounds(hash uint64) (least, most uint64) { return costSteps[hash>>56+1], costSteps[hash>>56] }
+
 // best fills dst with a slot's top-ranked nodes, omitting those for which skip returns true, and
 // returns their number.
 func (k *ranking) best(slot uint32, dst []roost.NodeRef, skip func(roost.NodeRef) bool) int {

@@ -51,9 +51,18 @@ func (c *Cache) add(tables []*roost.Table) {
 	}
 	for _, t := range tables {
 		if c.tables[t.Digest] == nil {
-			c.tables[t.Digest] = &Table{t, sync.OnceValue(func() []byte { return place.Encode(t) })}
+			c.tables[t.Digest] = &Table{t, sync.OnceValue(func() []byte { return encode(t) })}
 		}
 	}
+}
+
+// workspaces holds idle buffers for encoding, each of about 1 MB.
+var workspaces = sync.Pool{New: func() any { return new(place.Workspace) }}
+
+func encode(t *roost.Table) []byte {
+	ws := workspaces.Get().(*place.Workspace)
+	defer workspaces.Put(ws)
+	return ws.Encode(t)
 }
 
 // Put sets the manifest in effect. tables holds the tables that were not in the previous manifest.

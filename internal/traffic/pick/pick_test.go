@@ -447,7 +447,7 @@ func TestDrainingOwnerHandsOver(t *testing.T) {
 
 // with adds an exception for a key to a pool's table.
 func with(p *roost.PoolView, k *roost.Key, cause roost.Cause, homes ...roost.NodeRef) {
-	t := *p.Table
+	t := *place.Paged(p.Table)
 	t.Pages = slices.Clone(t.Pages)
 	hash := t.Hash.Sum(k.Bytes)
 	page := *t.Pages[t.SlotOf(hash)>>roost.PageBits]

@@ -1,0 +1,91 @@
+package place
+
+import (
+	"slices"
+
+	"roost"
+)
+
+// maxPacked is the largest number of nodes in a packed table. A row of such a table is one of the
+// 120 orders of its nodes, so a slot needs one byte instead of 16; see [roost.Table.SetRows].
+// Exceptions are stored in pages, so a table that has any is not packed.
+const maxPacked = 5
+
+// pageRows holds the rows of one page.
+type pageRows = [roost.PageSlots]roost.Row
+
+// hasFewNodes reports whether at most maxPacked nodes of t have a share.
+func hasFewNodes(t *roost.Table) bool {
+	nodes := 0
+	for i := range t.Roster {
+		if t.Roster[i].Share > 0 {
+			nodes++
+		}
+	}
+	return nodes <= maxPacked
+}
+
+// packer builds the packed form of a table's rows.
+type packer struct {
+	distinct []roost.Row
+	index    []uint8 // by slot
+	// known is a hash table of the distinct rows, with linear probing. A Go map would take longer
+	// than ranking the nodes.
+	known [256]struct {
+		key   uint64
+		index uint8
+		used  bool
+	}
+}
+
+// add appends rows to those of t, which must have at most maxPacked nodes. The rows must be valid.
+func (p *packer) add(t *roost.Table, rows []roost.Row) {
+	if p.index == nil {
+		p.index = make([]uint8, 0, t.Slots())
+	}
+	first := len(p.index)
+	p.index = p.index[:first+len(rows)]
+	index := p.index[first:]
+	for i := range rows {
+		r := &rows[i]
+		key := uint64(r[0]) | uint64(r[1])<<16 | uint64(r[2])<<32 | uint64(r[3])<<48 // four nodes determine the fifth
+		at := uint8(key * 0x9e3779b97f4a7c15 >> 56)
+		for p.known[at].used && p.known[at].key != key {
+			at++
+		}
+		e := &p.known[at]
+		if !e.used {
+			e.key, e.index, e.used = key, uint8(len(p.distinct)), true
+			p.distinct = append(p.distinct, *r)
+		}
+		index[i] = e.index
+	}
+	t.SetRows(p.distinct, p.index)
+}
+
+// pack replaces the pages of t with the packed form, if t can be packed.
+func pack(t *roost.Table) {
+	if !hasFewNodes(t) || slices.ContainsFunc(t.Pages, func(p *roost.Page) bool { return len(p.Exceptions) > 0 }) {
+		return
+	}
+	var p packer
+	for _, page := range t.Pages {
+		p.add(t, page.Rows[:])
+	}
+}
+
+// Paged returns t if it has pages, and otherwise a copy that has them.
+func Paged(t *roost.Table) *roost.Table {
+	if t.Pages != nil {
+		return t
+	}
+	paged := *t
+	paged.SetRows(nil, nil)
+	for slot := range uint32(t.Slots()) {
+		if slot%roost.PageSlots == 0 {
+			paged.Pages = append(paged.Pages, new(roost.Page))
+		}
+		*paged.Row(slot) = *t.Row(slot)
+	}
+	return &paged
+}

@@ -1,0 +1,103 @@
+package place
+
+import (
+	"math/rand/v2"
+	"runtime"
+	"testing"
+
+	"roost"
+)
+
+func TestTablesWithFewNodesAndNoExceptionsArePacked(t *testing.T) {
+	check := func(what string, tb *roost.Table, packed bool) {
+		t.Helper()
+		if (tb.Pages == nil) != packed {
+			t.Errorf("%s has %d pages", what, len(tb.Pages))
+		}
+		if tb.Digest != digest(Paged(tb)) {
+			t.Errorf("%s has another digest with pages", what)
+		}
+		comesBack(t, tb)
+	}
+	var prev *roost.Table
+	for _, n := range []int{0, 1, 2, maxPacked, maxPacked + 1, maxPacked, 3} {
+		next := follow(t, prev, names(0, n))
+		check("a built table", next, n <= maxPacked)
+		if prev != nil {
+			patched(t, prev, next)
+		}
+		prev = next
+	}
+	moved := Move(prev, map[uint32]roost.NodeRef{7: prev.Row(7)[2]}, map[roost.KeyHash]roost.NodeRef{9: 1})
+	check("a table with a moved group", moved, false)
+	check("its successor", follow(t, moved, names(0, 4)), false)
+	returned := Move(moved, nil, map[roost.KeyHash]roost.NodeRef{9: roost.NoNode})
+	check("a table whose group has returned", returned, true)
+	check("a divided table", Divide(returned, returned.SlotBits+1), true)
+	patched(t, prev, moved)
+	patched(t, moved, returned)
+}
+
+func TestRankAllMatchesScan(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	for round := range 8 * roost.RowLen {
+		tb := &roost.Table{Hash: HashFor("rank"), SlotBits: roost.MinSlotBits}
+		for _, n := range names(round, round+1+round%roost.RowLen) {
+			most := []int{1, 2, 1000, roost.MaxWeight}[round/roost.RowLen%4]
+			tb.Roster = append(tb.Roster, roost.RosterNode{ID: n.ID, Share: uint32(1 + rnd.IntN(most))})
+		}
+		k, rows := newRanking(tb), make([]roost.Row, tb.Slots())
+		k.rankAll(0, rows)
+		for slot, got := range rows {
+			want := emptyRow()
+			k.best(uint32(slot), want[:], none)
+			if got != want {
+				t.Fatalf("%v, slot %d: got %v, want %v", tb.Roster, slot, got, want)
+			}
+		}
+	}
+}
+
+func TestReusedWorkspaceGivesSameResults(t *testing.T) {
+	var ws Workspace
+	var prev *roost.Table
+	for _, n := range []int{2, 70, 0, 3, 9, 1} {
+		for _, from := range []*roost.Table{prev, nil} {
+			want := follow(t, from, names(n, 2*n))
+			got, err := ws.Build(from, Input{Pool: want.Pool, Hash: want.Hash, Policy: want.Policy, Nodes: names(n, 2*n)})
+			if err == nil {
+				ws.decode(body(got)[:len(body(got))-3]) // fails in the middle of the rows
+				got, err = ws.Decode(ws.Encode(got))
+			}
+			if err == nil {
+				err = same(got, want)
+			}
+			if err != nil {
+				t.Fatalf("%d nodes: %v", n, err)
+			}
+			prev = got
+		}
+	}
+}
+
+func TestWorkspaceAllocatesLittleForSmallTables(t *testing.T) {
+	const rounds, budget = 20, 64 << 10 // the rows alone would take as much, and a compressor 1 MB
+	var ws Workspace
+	var before, after runtime.MemStats
+	for i := range rounds + 1 {
+		if i == 1 {
+			runtime.ReadMemStats(&before)
+		}
+		tb, err := ws.Build(nil, Input{Pool: "p", Hash: HashFor("test"), Policy: roost.Policy{Homes: 1}, Nodes: names(i, i+2)})
+		if err == nil {
+			_, err = ws.Decode(ws.Encode(tb))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	runtime.ReadMemStats(&after)
+	if got := (after.TotalAlloc - before.TotalAlloc) / rounds; got > budget {
+		t.Errorf("building, encoding and decoding a table allocates %d bytes, want at most %d", got, budget)
+	}
+}
