@@ -9,6 +9,11 @@ import (
 	"roost"
 )
 
+// maxManifest is the maximum size of a manifest in bytes. It has room for the tables of 10,000
+// pools and of a few hundred removed ones, all with the longest names, and fits in an etcd request
+// of 1.5 MiB.
+const maxManifest = 1_400_000
+
 // manifestValue is the stored form of a manifest. Older versions of Roost reject fields that newer
 // versions add.
 type manifestValue struct {
@@ -25,17 +30,17 @@ type epochValue struct {
 	Leader roost.Incarnation `json:"leader"`
 }
 
-// EncodeManifest encodes a manifest deterministically as a JSON object of at most MaxValue bytes.
-// It returns an error if [DecodeManifest] could not restore the manifest, or if the epoch is zero,
-// which is never published.
+// EncodeManifest encodes a manifest deterministically as a JSON object of at most maxManifest
+// bytes. It returns an error if [DecodeManifest] could not restore the manifest, or if the epoch is
+// zero, which is never published.
 func EncodeManifest(m *roost.Manifest) ([]byte, error) {
 	v := manifestValue{epochValue(m.Epoch), m.Voters, m.Silent, m.Tables}
 	if err := v.check(); err != nil {
 		return nil, fmt.Errorf("encode the manifest of version %s: %w", m.Epoch, err)
 	}
 	encoded, err := json.Marshal(v)
-	if err == nil && len(encoded) > MaxValue {
-		err = fmt.Errorf("encode the manifest of version %s: it has %d bytes, at most %d can be stored", m.Epoch, len(encoded), MaxValue)
+	if err == nil && len(encoded) > maxManifest {
+		err = fmt.Errorf("encode the manifest of version %s: it has %d bytes, at most %d can be stored", m.Epoch, len(encoded), maxManifest)
 	}
 	return encoded, err
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -28,6 +29,16 @@ func TestManifestEncodingIsStable(t *testing.T) {
 	}
 	if e, err := DecodeEpoch("it", EncodeEpoch(m.Epoch)); err != nil || e != m.Epoch {
 		t.Errorf("the epoch came back as %+v, %v", e, err)
+	}
+}
+
+func TestManifestHasRoomForAllPools(t *testing.T) {
+	m := &roost.Manifest{Epoch: roost.Epoch{Era: 1, Term: 1, Seq: 1}, Tables: map[roost.PoolID]roost.Digest{}}
+	for i := range 10_300 {
+		m.Tables[roost.PoolID(fmt.Sprintf("%063d", i))] = roost.Digest{1}
+	}
+	if _, err := EncodeManifest(m); err != nil {
+		t.Error(err)
 	}
 }
 

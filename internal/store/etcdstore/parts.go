@@ -18,9 +18,9 @@ import (
 // A part that becomes referenced later was therefore written after c, or else its writer fails.
 // This is why unreferenced parts are always written, even if they already exist.
 
-// sweepBatch is the number of parts deleted per transaction. etcd allows 128 operations, including
-// nested ones.
-const sweepBatch = 60
+// partBatch is the number of parts written or deleted per transaction. etcd allows 128 operations,
+// including nested ones.
+const partBatch = 60
 
 func (d *database) putPart(ctx context.Context, doing, key, value string) error {
 	part := keyPut{Key: []byte(d.prefix + key), Value: []byte(value)}
@@ -48,7 +48,7 @@ func (d *database) dropParts(ctx context.Context, below string, named map[string
 			}})
 		}
 	}
-	for batch := range slices.Chunk(drops, sweepBatch) {
+	for batch := range slices.Chunk(drops, partBatch) {
 		txn := transaction{Then: batch}
 		if d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/txn", txn, &struct{}{}) }) != nil {
 			return

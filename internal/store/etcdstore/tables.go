@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 
 	"roost"
 	"roost/internal/store"
@@ -15,6 +16,9 @@ import (
 const tablePart = 1 << 20
 
 func digestName(digest roost.Digest) string { return hex.EncodeToString(digest[:]) }
+
+// tableKey returns the prefix of the keys of a table's parts.
+func tableKey(digest roost.Digest) string { return keyTables + digestName(digest) + "/" }
 
 func (d *database) manifest(now *view) (*roost.Manifest, error) {
 	text := now.value(keyManifest)
@@ -41,24 +45,42 @@ func (d *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 
 // tables reads, at etcd revision rev, the tables of m that the caller does not have.
 func (d *database) tables(ctx context.Context, m *roost.Manifest, rev int64, have func(roost.Digest) bool) (map[roost.Digest][]byte, error) {
-	tables := map[roost.Digest][]byte{}
-	for pool, digest := range m.Tables {
-		if _, read := tables[digest]; read || have(digest) {
-			continue
+	const doing = "load tables"
+	var wanted []roost.Digest
+	for _, digest := range m.Tables {
+		if !have(digest) {
+			wanted = append(wanted, digest)
 		}
-		key := keyTables + digestName(digest) + "/"
-		parts, err := d.list(ctx, fmt.Sprintf("load the table of pool %q", pool), key, rev)
+	}
+	tables := map[roost.Digest][]byte{}
+	for digests := range slices.Chunk(wanted, listed) {
+		// Get the first part of several tables at once. Few tables have more.
+		var txn transaction
+		for _, digest := range digests {
+			first := rangeOf(d.prefix + tableKey(digest))
+			first.Revision, first.Limit = rev, 1
+			txn.Then = append(txn.Then, operation{Range: first})
+		}
+		found, err := d.ranges(ctx, doing, txn)
 		if err != nil {
 			return nil, err
 		}
-		if len(parts) == 0 {
-			return nil, d.corrupt(key, errors.New("key is missing"))
+		for i, digest := range digests {
+			parts := found.Responses[i].Range.KVs
+			if found.Responses[i].Range.More {
+				if parts, err = d.list(ctx, doing, tableKey(digest), rev); err != nil {
+					return nil, err
+				}
+			}
+			if len(parts) == 0 {
+				return nil, d.corrupt(tableKey(digest), errors.New("key is missing"))
+			}
+			encoded := []byte{}
+			for _, kv := range parts {
+				encoded = append(encoded, kv.Value...)
+			}
+			tables[digest] = encoded
 		}
-		encoded := []byte{}
-		for _, kv := range parts {
-			encoded = append(encoded, kv.Value...)
-		}
-		tables[digest] = encoded
 	}
 	return tables, nil
 }
@@ -79,10 +101,8 @@ func (d *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest
 			if err != nil || p.Manifest == nil {
 				return nil, err
 			}
-			for _, digest := range p.New {
-				if err := d.putTable(ctx, doing, digest, tables[digest]); err != nil {
-					return nil, err
-				}
+			if err := d.putTables(ctx, doing, p.New, tables); err != nil {
+				return nil, err
 			}
 			return []change{{key: keyManifest, value: string(p.Manifest)}, {key: keyEpoch, value: store.EncodeEpoch(m.Epoch)}}, nil
 		})
@@ -97,13 +117,26 @@ func (d *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest
 	})
 }
 
-func (d *database) putTable(ctx context.Context, doing string, digest roost.Digest, encoded []byte) error {
-	for part := 0; part == 0 || len(encoded) > 0; part++ {
-		n := min(len(encoded), tablePart)
-		if err := d.putPart(ctx, doing, fmt.Sprintf("%s%s/%06d", keyTables, digestName(digest), part), string(encoded[:n])); err != nil {
+// putTables writes the parts of the tables with the given digests. Small parts share a request,
+// because each request waits for etcd's disk.
+func (d *database) putTables(ctx context.Context, doing string, digests []roost.Digest, tables map[roost.Digest][]byte) error {
+	var batches []transaction
+	size := 0 // of the values in the last batch
+	for _, digest := range digests {
+		for part, rest := 0, tables[digest]; part == 0 || len(rest) > 0; part++ {
+			n := min(len(rest), tablePart)
+			if len(batches) == 0 || len(batches[len(batches)-1].Then) == partBatch || size+n > tablePart {
+				batches, size = append(batches, transaction{}), 0
+			}
+			last := &batches[len(batches)-1]
+			last.Then = append(last.Then, operation{Put: &keyPut{Key: fmt.Appendf(nil, "%s%s%06d", d.prefix, tableKey(digest), part), Value: rest[:n]}})
+			size, rest = size+n, rest[n:]
+		}
+	}
+	for _, txn := range batches {
+		if err := d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/txn", txn, &struct{}{}) }); err != nil {
 			return err
 		}
-		encoded = encoded[n:]
 	}
 	return nil
 }

@@ -37,11 +37,7 @@ func (d *database) get(ctx context.Context, doing string, keys ...string) (*view
 	for _, key := range keys {
 		txn.Then = append(txn.Then, operation{Range: rangeOf(d.prefix + key)})
 	}
-	var got transactionResponse
-	err := d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/txn", txn, &got) })
-	if err == nil && len(got.Responses) != len(keys) {
-		err = d.storeError(ctx, doing, errors.New("not an etcd response"))
-	}
+	got, err := d.ranges(ctx, doing, txn)
 	if err != nil {
 		return nil, err
 	}
@@ -64,6 +60,15 @@ func (d *database) get(ctx context.Context, doing string, keys ...string) (*view
 		return nil, &store.Error{Kind: store.Unavailable, Store: d.name, Err: fmt.Errorf("%s: %w", doing, err)}
 	}
 	return v, nil
+}
+
+// ranges runs a transaction that only reads, and returns a response for each of its operations.
+func (d *database) ranges(ctx context.Context, doing string, txn transaction) (got transactionResponse, err error) {
+	err = d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/txn", txn, &got) })
+	if err == nil && len(got.Responses) != len(txn.Then) {
+		err = d.storeError(ctx, doing, errors.New("not an etcd response"))
+	}
+	return got, err
 }
 
 // readConsistent reads keys and calls read, which lists the parts that they reference at the same

@@ -29,21 +29,17 @@ func (s *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 		if m, err = s.inForce(ctx, tx); m == nil || err != nil {
 			return err
 		}
-		tables = map[roost.Digest][]byte{}
+		var wanted []roost.Digest
+		for _, d := range m.Tables {
+			if !have(d) {
+				wanted = append(wanted, d)
+			}
+		}
+		if tables, err = s.readTables(ctx, tx, wanted); err != nil {
+			return err
+		}
 		for pool, d := range m.Tables {
-			if have(d) {
-				continue
-			}
-			err := s.each(ctx, tx, "SELECT encoded FROM roost_tables WHERE digest = ?", func(rows *sql.Rows) error {
-				var encoded []byte
-				err := rows.Scan(&encoded)
-				tables[d] = append([]byte{}, encoded...) // non-nil even for an empty table
-				return err
-			}, hex.EncodeToString(d[:]))
-			if err != nil {
-				return err
-			}
-			if tables[d] == nil {
+			if encoded, wanted := tables[d]; wanted && encoded == nil {
 				return &store.Error{Kind: store.Corrupt, Err: fmt.Errorf("the table %s of pool %q is missing", d, pool)}
 			}
 		}
@@ -53,6 +49,56 @@ func (s *database) Published(ctx context.Context, have func(roost.Digest) bool) 
 		return nil, nil, err
 	}
 	return m, tables, nil
+}
+
+// whereDigestIn returns a WHERE clause that selects the given tables, and its arguments.
+func whereDigestIn(digests []roost.Digest) (where string, args []any) {
+	for _, d := range digests {
+		args = append(args, hex.EncodeToString(d[:]))
+	}
+	return " WHERE digest IN (?" + strings.Repeat(", ?", len(args)-1) + ")", args
+}
+
+// readTables returns the encoded tables with the given digests. A missing table has a nil entry.
+func (s *database) readTables(ctx context.Context, tx querier, wanted []roost.Digest) (map[roost.Digest][]byte, error) {
+	tables := make(map[roost.Digest][]byte, len(wanted))
+	for _, d := range wanted {
+		tables[d] = nil
+	}
+	for digests := range slices.Chunk(wanted, batch) {
+		where, args := whereDigestIn(digests)
+		err := s.each(ctx, tx, "SELECT digest, encoded FROM roost_tables"+where, func(rows *sql.Rows) error {
+			var name string
+			var encoded sql.RawBytes
+			var d roost.Digest
+			err := rows.Scan(&name, &encoded)
+			if err == nil {
+				err = unhex(d[:], name)
+			}
+			tables[d] = append([]byte{}, encoded...) // non-nil even for an empty table
+			return err
+		}, args...)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return tables, nil
+}
+
+// insertTables writes the tables with the given digests.
+func (s *database) insertTables(ctx context.Context, tx querier, digests []roost.Digest, tables map[roost.Digest][]byte) error {
+	for len(digests) > 0 {
+		n := batchLen(digests, func(d roost.Digest) int { return len(tables[d]) })
+		var args []any
+		for _, d := range digests[:n] {
+			args = append(args, hex.EncodeToString(d[:]), tables[d])
+		}
+		if err := s.exec(ctx, tx, "INSERT INTO roost_tables (digest, encoded) VALUES (?, ?)"+strings.Repeat(", (?, ?)", n-1), args...); err != nil {
+			return err
+		}
+		digests = digests[n:]
+	}
+	return nil
 }
 
 func (s *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
@@ -69,16 +115,14 @@ func (s *database) Publish(ctx context.Context, l store.Lease, m *roost.Manifest
 			return err
 		}
 		// New tables can already exist after a backup was partially restored.
-		for _, d := range append(p.Gone, p.New...) {
-			if err := s.exec(ctx, tx, "DELETE FROM roost_tables WHERE digest = ?", hex.EncodeToString(d[:])); err != nil {
+		for digests := range slices.Chunk(append(p.Gone, p.New...), batch) {
+			where, args := whereDigestIn(digests)
+			if err := s.exec(ctx, tx, "DELETE FROM roost_tables"+where, args...); err != nil {
 				return err
 			}
 		}
-		for _, d := range p.New {
-			err := s.exec(ctx, tx, "INSERT INTO roost_tables (digest, encoded) VALUES (?, ?)", hex.EncodeToString(d[:]), tables[d])
-			if err != nil {
-				return err
-			}
+		if err := s.insertTables(ctx, tx, p.New, tables); err != nil {
+			return err
 		}
 		return s.exec(ctx, tx, "UPDATE roost_store SET epoch = ?, manifest = ? WHERE one = 1", store.EncodeEpoch(m.Epoch), string(p.Manifest))
 	})

@@ -138,12 +138,23 @@ func (s *database) Save(ctx context.Context, prev, next *roost.Edits) error {
 }
 
 const (
-	// batch is the maximum number of records that one statement, and so one round trip, changes.
+	// batch is the maximum number of rows that one statement, and so one round trip, names.
 	batch = 50
 	// batchBytes limits the total size of a batch's values, unless it has only one. MariaDB accepts
 	// statements of up to 16 MiB.
 	batchBytes = 1 << 20
 )
+
+// batchLen returns how many of the first values one statement inserts. It is at least one.
+func batchLen[T any](values []T, size func(T) int) int {
+	n, bytes := 1, size(values[0])
+	for ; n < min(len(values), batch); n++ {
+		if bytes += size(values[n]); bytes > batchBytes {
+			break
+		}
+	}
+	return n
+}
 
 // replace deletes removed and changed records, and then inserts the new ones. The databases have no
 // common upsert syntax.
@@ -167,10 +178,8 @@ func (s *database) replace(ctx context.Context, tx querier, d *store.Delta) erro
 	}
 	for next := d.New; len(next) > 0; {
 		var args []any
-		n := 0
-		for bytes := 0; n < min(len(next), batch) && (n == 0 || bytes+len(next[n].Value) <= batchBytes); n++ {
-			r := next[n]
-			bytes += len(r.Value)
+		n := batchLen(next, func(r store.Record) int { return len(r.Value) })
+		for _, r := range next[:n] {
 			args = append(args, r.Kind, string(r.Pool), r.Name, r.Value)
 		}
 		err := s.exec(ctx, tx, "INSERT INTO roost_edits (kind, pool, name, value) VALUES (?, ?, ?, ?)"+strings.Repeat(", (?, ?, ?, ?)", n-1), args...)

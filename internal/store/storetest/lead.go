@@ -124,6 +124,24 @@ func publishes(t *testing.T, s store.Store) {
 	}
 }
 
+// publishesMany publishes more tables than a store writes or reads in one request, and then replaces
+// most of them.
+func publishesMany(t *testing.T, s store.Store) {
+	var all [][]byte
+	for i := range 250 {
+		all = append(all, fmt.Append(nil, "table ", i))
+	}
+	for i, encoded := range [][][]byte{all[:140], all[110:]} {
+		m := manifest(roost.Epoch{Term: 1, Seq: uint64(i + 1), Leader: incarnation(1)}, encoded...)
+		if err := s.Publish(t.Context(), store.Lease{}, m, tablesOf(encoded...)); err != nil {
+			t.Fatal(err)
+		}
+		if err := inForce(s, t, m, tablesOf(encoded...)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func ordersEpochs(t *testing.T, s store.Store) {
 	one, two := []byte("one"), []byte("two")
 	now := manifest(roost.Epoch{Era: 1, Term: 4, Seq: 2, Leader: incarnation(3)}, one)

@@ -31,6 +31,7 @@ func Run(t *testing.T, open func(*testing.T) store.Store) {
 		"edits that cannot be stored change nothing":   refuses,
 		"a peek tells what changed":                    peeks,
 		"what is published is in force":                publishes,
+		"many tables are published at once":            publishesMany,
 		"the later epoch wins":                         ordersEpochs,
 		"only who leads publishes":                     leases,
 		"a lease ends by itself":                       leasesEnd,
