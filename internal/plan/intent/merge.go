@@ -35,10 +35,7 @@ const maxNotes = 50
 // whose deadline has passed becomes Down.
 func Merge(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, now int64) (pools []roost.Pool, notes map[roost.PoolID][]string) {
 	pools, notes = make([]roost.Pool, len(cfg.Pools)), map[roost.PoolID][]string{}
-	in := map[roost.PoolID][]roost.Listing{}
-	for _, l := range listed {
-		in[l.Pool] = append(in[l.Pool], l)
-	}
+	in := byPool(listed)
 	for i := range cfg.Pools {
 		id := cfg.Pools[i].ID
 		m := merge(&cfg.Pools[i], editsOf(e, id), in[id], now)
@@ -48,6 +45,14 @@ func Merge(cfg *roost.Config, e *roost.Edits, listed []roost.Listing, now int64)
 		}
 	}
 	return pools, notes
+}
+
+func byPool(listed []roost.Listing) map[roost.PoolID][]roost.Listing {
+	in := map[roost.PoolID][]roost.Listing{}
+	for _, l := range listed {
+		in[l.Pool] = append(in[l.Pool], l)
+	}
+	return in
 }
 
 // Beaten holds the configured or listed values of a pool that edits override.
@@ -60,13 +65,16 @@ type Beaten struct {
 // Beat returns the values that edits override, by pool. Pools without overridden values are
 // omitted.
 func Beat(cfg *roost.Config, e *roost.Edits, listed []roost.Listing) map[roost.PoolID]Beaten {
-	all := map[roost.PoolID]Beaten{}
+	all, in := map[roost.PoolID]Beaten{}, byPool(listed)
 	for i := range cfg.Pools {
 		conf, of := &cfg.Pools[i], editsOf(e, cfg.Pools[i].ID)
+		if isEmpty(of) {
+			continue
+		}
 		b := Beaten{Weights: map[roost.NodeID]uint32{}}
 		if len(of.Weights)+len(of.Nodes) > 0 {
 			inForce, says := map[roost.NodeID]uint32{}, map[roost.NodeID]listedNode{}
-			for _, o := range listedNodes(conf, of, slices.DeleteFunc(slices.Clone(listed), func(l roost.Listing) bool { return l.Pool != conf.ID })) {
+			for _, o := range listedNodes(conf, of, in[conf.ID]) {
 				if inForce[o.ID] == 0 {
 					inForce[o.ID] = cmp.Or(of.Weights[o.ID], o.Weight)
 				}
@@ -117,7 +125,6 @@ func merge(conf *roost.Pool, e roost.PoolEdits, listed []roost.Listing, now int6
 	m := merger{pool: *conf}
 	// With node sources, pins may name nodes that are not listed yet, so a full merge is needed.
 	if len(listed) == 0 && isEmpty(e) && len(conf.Sources) == 0 && conf.Service == "" {
-		m.indexNodes()
 		return m
 	}
 	m.mergeNodes(listedNodes(conf, e, listed))
@@ -306,6 +313,9 @@ func (m *merger) indexNodes() {
 
 // node returns the listed node with the given ID, or nil.
 func (m *merger) node(id roost.NodeID) *roost.Node {
+	if m.indexOf == nil {
+		m.indexNodes()
+	}
 	if i, ok := m.indexOf[id]; ok {
 		return &m.pool.Intent.Nodes[i]
 	}
