@@ -116,15 +116,22 @@ const firstAnswer = 3 * time.Second
 func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roost.Listing, settle func(applied bool)) {
 	s.mu.Lock()
 	all := s.followers
-	before := all
+	type key struct {
+		pool roost.PoolID
+		conf roost.NodeSource
+	}
+	unused := make(map[key]*follower, len(all))
+	for _, f := range all {
+		unused[key{f.pool, f.conf}] = f
+	}
+	kept := map[*follower]bool{}
 	s.followers = nil
 	var added []*follower
 	for i := range pools {
 		for _, conf := range pools[i].Sources {
-			j := slices.IndexFunc(before, func(f *follower) bool { return f.pool == pools[i].ID && f.conf == conf })
-			if j >= 0 {
-				s.followers = append(s.followers, before[j])
-				before = slices.Delete(slices.Clone(before), j, j+1)
+			if f := unused[key{pools[i].ID, conf}]; f != nil {
+				delete(unused, key{f.pool, conf})
+				s.followers, kept[f] = append(s.followers, f), true
 				continue
 			}
 			f := newFollower(s, pools[i].ID, conf)
@@ -134,6 +141,7 @@ func (s *Sources) Follow(ctx context.Context, pools []roost.Pool) (listed []roos
 	}
 	s.saved = nil // stale from now on
 	s.mu.Unlock()
+	before := slices.DeleteFunc(slices.Clone(all), func(f *follower) bool { return kept[f] })
 	for _, f := range before {
 		listed = append(listed, roost.Listing{Source: f.listing().Source, Pool: f.pool})
 	}

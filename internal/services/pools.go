@@ -75,10 +75,15 @@ func (s *Services) leavingInstances(wanted []roost.Service) (all []roost.Service
 func (s *Services) Nodes(was, cfg *roost.Config) (all []roost.Listing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	hadService := map[roost.PoolID]bool{}
+	for i := range was.Pools {
+		if p := &was.Pools[i]; p.Service != "" {
+			hadService[p.ID] = true
+		}
+	}
 	for i := range cfg.Pools {
 		p := &cfg.Pools[i]
-		used := func(old roost.Pool) bool { return old.ID == p.ID && old.Service != "" }
-		if p.Service == "" && !slices.ContainsFunc(was.Pools, used) {
+		if p.Service == "" && !hadService[p.ID] {
 			continue
 		}
 		l := roost.Listing{Source: roost.Source{Kind: "service"}, Pool: p.ID}
