@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -202,16 +203,14 @@ func (w *writer) published(unreadable func(roost.PoolID, error) error) (m *roost
 	stored := map[roost.Digest]bool{}
 	if m != nil {
 		readable := &roost.Manifest{Epoch: m.Epoch, Voters: m.Voters, Silent: m.Silent, Tables: map[roost.PoolID]roost.Digest{}}
-		for _, id := range slices.Sorted(maps.Keys(m.Tables)) {
-			d := m.Tables[id]
-			t, err := w.read(id, d, encoded[d])
-			if err != nil {
-				if err = unreadable(id, err); err != nil {
+		for _, r := range w.readAll(m, encoded) {
+			if r.err != nil {
+				if err := unreadable(r.pool, r.err); err != nil {
 					return nil, nil, err
 				}
 				continue
 			}
-			tables, readable.Tables[id], stored[d] = append(tables, t), d, true
+			tables, readable.Tables[r.pool], stored[r.table.Digest] = append(tables, r.table), r.table.Digest, true
 		}
 		m = readable
 	}
@@ -221,11 +220,43 @@ func (w *writer) published(unreadable func(roost.PoolID, error) error) (m *roost
 	return m, tables, nil
 }
 
-func (w *writer) read(pool roost.PoolID, d roost.Digest, encoded []byte) (*roost.Table, error) {
+// tableResult is the result of reading the table of a pool.
+type tableResult struct {
+	pool  roost.PoolID
+	table *roost.Table
+	err   error
+}
+
+// tablesPerCore is the number of tables to decode that justifies another core. Only a start
+// usually has that many.
+const tablesPerCore = 100
+
+// readAll reads the tables of m, and returns the results sorted by pool.
+func (w *writer) readAll(m *roost.Manifest, encoded map[roost.Digest][]byte) []tableResult {
+	results := make([]tableResult, len(m.Tables))
+	for i, id := range slices.Sorted(maps.Keys(m.Tables)) {
+		results[i].pool = id
+	}
+	cores := min(runtime.GOMAXPROCS(0), len(encoded)/tablesPerCore+1)
+	var workers sync.WaitGroup
+	for share := range slices.Chunk(results, len(results)/cores+1) {
+		workers.Go(func() {
+			var ws place.Workspace
+			for i := range share {
+				r, d := &share[i], m.Tables[share[i].pool]
+				r.table, r.err = w.read(&ws, r.pool, d, encoded[d])
+			}
+		})
+	}
+	workers.Wait()
+	return results
+}
+
+func (w *writer) read(ws *place.Workspace, pool roost.PoolID, d roost.Digest, encoded []byte) (*roost.Table, error) {
 	if t := w.o.Tables.Get(d); t != nil {
 		return t.Table, nil
 	}
-	t, err := place.Decode(encoded)
+	t, err := ws.Decode(encoded)
 	if err == nil && (t.Pool != pool || t.Digest != d) {
 		err = fmt.Errorf("found table %v of pool %q instead", t.Digest, t.Pool)
 	}
