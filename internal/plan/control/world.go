@@ -38,6 +38,7 @@ type World struct {
 	nextDrainEnd     int64
 	listeners        []roost.ListenerView
 	pools            []*pool // in the order of cfg.Pools, so indexed by PoolRef
+	poolsByID        map[roost.PoolID]*pool
 	removedPools     []*pool // no longer configured, but with requests in flight
 	facts            *Facts
 	seq              uint64 // Seq of the last snapshot
