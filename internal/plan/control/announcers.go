@@ -70,12 +70,19 @@ func (c *clusterState) givenUpAt(id roost.MemberID) int64 {
 // unknownPools returns, for each agent, the pools in which it lists nodes but that no balancer has
 // configured. all holds the pools of all balancers.
 func (c *clusterState) unknownPools(all *roost.Config) (unknown map[roost.MemberID][]roost.PoolID) {
+	var configured map[roost.PoolID]bool
 	for id, p := range c.peers {
 		if p.lists == nil || p.member.Roles&roost.Balancer != 0 {
 			continue
 		}
+		if configured == nil {
+			configured = make(map[roost.PoolID]bool, len(all.Pools))
+			for i := range all.Pools {
+				configured[all.Pools[i].ID] = !all.Pools[i].Announced
+			}
+		}
 		for _, l := range p.lists.Listings {
-			if !slices.ContainsFunc(all.Pools, func(p roost.Pool) bool { return p.ID == l.Pool && !p.Announced }) {
+			if !configured[l.Pool] {
 				if unknown == nil {
 					unknown = map[roost.MemberID][]roost.PoolID{}
 				}

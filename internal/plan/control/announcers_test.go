@@ -79,7 +79,8 @@ func TestANodeThatIsNoLongerAnnouncedIsNoLastResort(t *testing.T) {
 		steps(t, w, Configured{cfg})
 		p, signed := w.pools[0], cfg.Pools[0]
 		signed.Intent.Nodes = []roost.Node{{ID: "c", Addr: "10.0.0.3:80", Weight: roost.WeightOne}}
-		w.updatePool(2, p, &signed, p.table, nil)
+		p.configure(&signed)
+		w.updatePool(2, p, nil)
 		for _, key := range []*roost.Key{nil, {Hash: 1}} {
 			if a, refusal := pick.Begin(&p.view, key, &roost.Tried{}, 1, 2); refusal == roost.NotRefused {
 				t.Errorf("owner %v, key %v: the request goes to %s", owner, key, a.Addr)

@@ -113,10 +113,10 @@ func (c *clusterState) isSuspect(key nodeKey) bool {
 // every new machine has a unique name.
 func (w *World) clearSuspects() {
 	maps.DeleteFunc(w.cluster.suspects, func(key nodeKey, _ int64) bool {
-		i := slices.IndexFunc(w.pools, func(p *pool) bool { return p.conf.ID == key.pool })
-		gone := i < 0
+		p := w.poolOf(key.pool)
+		gone := p == nil
 		if !gone {
-			p, n := w.pools[i], w.pools[i].allNodes[key.node]
+			n := p.allNodes[key.node]
 			gone = n == nil || !n.listed || int(n.ref) >= len(p.nodes) || p.nodes[n.ref] != n
 		}
 		w.reportsPending = w.reportsPending || gone
@@ -180,7 +180,7 @@ func (c *clusterState) knowsPool(p *peer, pool roost.PoolID) bool {
 	if p.state != (State{}) && p.state.Store != c.store {
 		return false
 	}
-	return p.member.ID == c.self.ID || p.lists != nil && slices.ContainsFunc(p.lists.Pools, func(l PoolList) bool { return l.ID == pool })
+	return p.member.ID == c.self.ID || p.lists != nil && p.lists.hasPool(pool)
 }
 
 // frozen reports whether an apparently dead node in an exclusive pool keeps its keys for now. That

@@ -15,6 +15,19 @@ type Lists struct {
 	Listings []roost.Listing `json:"Listed"`
 	// KnowsPorts is true if the balancer can read edits with Node.Ports and Node.Public.
 	KnowsPorts bool `json:"KnowsPorts,omitempty"`
+
+	poolIDs map[roost.PoolID]bool // index of Pools, built by hasPool
+}
+
+// hasPool reports whether Pools has the given pool.
+func (l *Lists) hasPool(id roost.PoolID) bool {
+	if l.poolIDs == nil {
+		l.poolIDs = make(map[roost.PoolID]bool, len(l.Pools))
+		for i := range l.Pools {
+			l.poolIDs[l.Pools[i].ID] = true
+		}
+	}
+	return l.poolIDs[id]
 }
 
 // PoolList is a pool as defined in one balancer's configuration.

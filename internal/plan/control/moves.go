@@ -37,12 +37,6 @@ type mover struct {
 	recent    recentUse
 }
 
-func takesRawConnections(cfg *roost.Config, pool roost.PoolID) bool {
-	return slices.ContainsFunc(cfg.Listeners, func(l roost.Listener) bool {
-		return l.Settings.Protocol == roost.ServesTCP && slices.ContainsFunc(l.Routes, func(r *roost.Route) bool { return r.PoolID == pool })
-	})
-}
-
 func (w *World) moveGroups(now int64) {
 	if now < w.nextStep {
 		return
@@ -318,11 +312,4 @@ func (w *World) logLargeMoves(p *pool) {
 		w.log(slog.LevelInfo, "large group moves to another node", append(attrs, slog.String("key_hash", fmt.Sprintf("%016x", uint64(m.Key))),
 			slog.Int("connections", m.Connections), slog.String("from", string(m.From)), slog.String("to", string(m.To)), slog.String("cause", string(m.Cause)))...)
 	}
-}
-
-func (w *World) poolOf(id roost.PoolID) *pool {
-	if i := slices.IndexFunc(w.pools, func(p *pool) bool { return p.conf.ID == id }); i >= 0 {
-		return w.pools[i]
-	}
-	return nil
 }

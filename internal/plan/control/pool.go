@@ -56,51 +56,116 @@ type node struct {
 	via             *roost.Way // relay through a peer; nil if there is none
 }
 
-// reusePool removes and returns the pool with the given ID from old or removedPools, or creates it.
-// A pool that returns thus keeps its live counters.
-func (w *World) reusePool(old *[]*pool, id roost.PoolID) *pool {
-	for _, from := range []*[]*pool{old, &w.removedPools} {
-		for i, p := range *from {
-			if p.conf.ID == id {
-				*from = append((*from)[:i:i], (*from)[i+1:]...)
-				return p
+// maxTableLogs is the number of new tables that one rebuild logs at level Info. Further ones are
+// only counted at that level, so that a start with thousands of pools does not flood the log.
+const maxTableLogs = 20
+
+func (w *World) poolOf(id roost.PoolID) *pool { return w.poolsByID[id] }
+
+// assignPools sets w.pools to the state for confs, and retires the other pools. A pool that returns
+// after it was removed keeps its live counters.
+func (w *World) assignPools(confs []roost.Pool) {
+	old := slices.Concat(w.removedPools, w.pools)
+	unused := make(map[roost.PoolID]*pool, len(old))
+	for _, p := range old {
+		unused[p.conf.ID] = p
+	}
+	w.pools, w.poolsByID, w.removedPools = make([]*pool, len(confs)), make(map[roost.PoolID]*pool, len(confs)), nil
+	for i := range confs {
+		p := unused[confs[i].ID]
+		if p == nil {
+			p = &pool{live: &roost.PoolLive{}, allNodes: map[roost.NodeID]*node{}}
+		}
+		delete(unused, confs[i].ID)
+		p.configure(&confs[i])
+		w.pools[i], w.poolsByID[p.conf.ID] = p, p
+	}
+	for _, p := range old {
+		if unused[p.conf.ID] != nil {
+			p.retire()
+			w.removedPools = append(w.removedPools, p)
+		}
+	}
+}
+
+// updatePools applies the current tables to all pools. plans has provisional tables for pools that
+// have none until there is a leader.
+func (w *World) updatePools(now int64, plans map[roost.PoolID]*plan, notes map[roost.PoolID][]string) {
+	raw, newTables := rawPools(w.cfg), 0
+	for _, p := range w.pools {
+		id := p.conf.ID
+		p.updateMover(now, raw[id])
+		t := w.cluster.tables[id]
+		if t == nil {
+			t = plans[id].table
+		}
+		if t != p.table {
+			level := slog.LevelDebug
+			if p.setTable(now, t) {
+				if newTables++; newTables <= maxTableLogs {
+					level = slog.LevelInfo
+				}
+			}
+			w.logTable(level, p)
+		}
+		w.updatePool(now, p, notes[id])
+	}
+	if newTables > maxTableLogs {
+		w.log(slog.LevelInfo, "more tables took effect; the debug level lists them", slog.Int("tables", newTables-maxTableLogs))
+	}
+}
+
+// rawPools returns the pools that get raw TCP connections.
+func rawPools(cfg *roost.Config) map[roost.PoolID]bool {
+	raw := map[roost.PoolID]bool{}
+	for i := range cfg.Listeners {
+		if l := &cfg.Listeners[i]; l.Settings.Protocol == roost.ServesTCP {
+			for _, r := range l.Routes {
+				raw[r.PoolID] = true
 			}
 		}
 	}
-	return &pool{live: &roost.PoolLive{}, allNodes: map[roost.NodeID]*node{}}
+	return raw
 }
 
-// updatePool applies a configuration and a table to a pool.
-func (w *World) updatePool(now int64, p *pool, conf *roost.Pool, t *roost.Table, notes []string) {
-	p.configure(conf)
-	if conf.Settings.Moves.Rate == 0 {
+// updateMover creates or removes the pool's mover, according to its configuration.
+func (p *pool) updateMover(now int64, raw bool) {
+	if p.conf.Settings.Moves.Rate == 0 {
 		p.mover = nil
 		p.live.Used.Store(nil)
-	} else {
-		if p.mover == nil {
-			p.mover = &mover{checkedAt: now, status: &roost.MovesStatus{Rebalance: Idle.String(), Nodes: []roost.NodeLoad{}}}
-			p.live.Used.Store(new(roost.KeyRangeSet))
-		}
-		p.mover.raw = takesRawConnections(w.cfg, conf.ID)
+		return
 	}
-	if t != p.table {
-		was, pins, level := p.table, p.pins, slog.LevelInfo
-		p.table, p.tableAt = t, now
-		p.homeSlots, p.pins = countSlots(t)
-		if p.mover != nil && was != nil && pins == p.pins && slices.Equal(was.Roster, t.Roster) {
-			level = slog.LevelDebug // one of many small steps
-		}
-		message := "new table"
-		if w.restored[t.Digest] {
-			message = "table restored: every key stays where it was"
-			delete(w.restored, t.Digest)
-		}
-		w.log(level, message, slog.String("pool", string(conf.ID)), slog.String("epoch", t.Epoch.String()),
-			slog.String("digest", t.Digest.String()), slog.Int("nodes", len(conf.Intent.Nodes)), slog.Int("slots", t.Slots()), slog.Int("pins", p.pins))
+	if p.mover == nil {
+		p.mover = &mover{checkedAt: now, status: &roost.MovesStatus{Rebalance: Idle.String(), Nodes: []roost.NodeLoad{}}}
+		p.live.Used.Store(new(roost.KeyRangeSet))
 	}
+	p.mover.raw = raw
+}
+
+// setTable adopts a new table. It returns false if the table is only one of many small steps that
+// move groups.
+func (p *pool) setTable(now int64, t *roost.Table) (notable bool) {
+	was, pins := p.table, p.pins
+	p.table, p.tableAt = t, now
+	p.homeSlots, p.pins = countSlots(t)
+	return p.mover == nil || was == nil || pins != p.pins || !slices.Equal(was.Roster, t.Roster)
+}
+
+func (w *World) logTable(level slog.Level, p *pool) {
+	t, message := p.table, "new table"
+	if w.restored[t.Digest] {
+		message = "table restored: every key stays where it was"
+		delete(w.restored, t.Digest)
+	}
+	w.log(level, message, slog.String("pool", string(p.conf.ID)), slog.String("epoch", t.Epoch.String()),
+		slog.String("digest", t.Digest.String()), slog.Int("nodes", len(p.conf.Intent.Nodes)), slog.Int("slots", t.Slots()), slog.Int("pins", p.pins))
+}
+
+// updatePool updates a pool's nodes and view from its configuration and table.
+func (w *World) updatePool(now int64, p *pool, notes []string) {
 	for _, note := range notes {
 		if !slices.Contains(p.notes, note) {
-			w.log(slog.LevelWarn, "cannot apply a pool setting", slog.String("pool", string(conf.ID)), slog.String("note", note))
+			w.log(slog.LevelWarn, "cannot apply a pool setting", slog.String("pool", string(p.conf.ID)), slog.String("note", note))
 		}
 	}
 	p.notes = notes

@@ -163,22 +163,8 @@ func (w *World) rebuild(now int64, cfg *roost.Config, e *roost.Edits, listings [
 	w.cfg, w.edits, w.listings, w.nextDrainEnd = cfg, e, listings, firstDrainEnd(merged)
 	w.overridden, w.unknownPools = intent.Beat(all, e, sources), w.cluster.unknownPools(all)
 	w.installOrPropose(now, plans)
-	old := w.pools
-	w.pools = make([]*pool, len(cfg.Pools))
-	for i := range cfg.Pools {
-		id := merged[i].ID
-		p := w.reusePool(&old, id)
-		t := w.cluster.tables[id]
-		if t == nil {
-			t = plans[id].table // provisional, until there is a leader
-		}
-		w.updatePool(now, p, &merged[i], t, notes[id])
-		w.pools[i] = p
-	}
-	for _, p := range old {
-		p.retire()
-		w.removedPools = append(w.removedPools, p)
-	}
+	w.assignPools(merged[:len(cfg.Pools)])
+	w.updatePools(now, plans, notes)
 	w.clearSuspects()
 	w.facts = nil
 	if asked || !w.isPublished() {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"runtime"
 	"slices"
+	"sync"
 
 	"roost"
 	"roost/internal/plan/place"
@@ -26,7 +28,7 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 	leads := w.cluster.leads(now)
 	hash := place.HashFor(cluster)
 	plans := make(map[roost.PoolID]*plan, len(pools))
-	var errs []error
+	jobs := make([]tableJob, 0, len(pools))
 	for i := range pools {
 		id := pools[i].ID
 		current := w.cluster.tables[id]
@@ -38,7 +40,16 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
 			base.groups, base.prev = groups, prev
 		}
-		made, err := base.plan(&pools[i])
+		jobs = append(jobs, tableJob{conf: &pools[i], own: i < own, base: base})
+	}
+	if w.cfg == nil {
+		runJobsInParallel(jobs) // there is no traffic yet that would need the other cores
+	} else {
+		runJobs(jobs)
+	}
+	var errs []error
+	for i := range jobs {
+		id, base, made, err := jobs[i].conf.ID, &jobs[i].base, jobs[i].made, jobs[i].err
 		if err != nil && base.prev != nil && w.restored[base.prev.Digest] {
 			w.log(slog.LevelWarn, "cannot build on the restored table; placing keys from scratch", slog.String("pool", string(id)), slog.Any("error", err))
 			made.table, err = place.Build(nil, base.input(id, &made.intent))
@@ -46,13 +57,40 @@ func (w *World) planTables(now int64, cluster string, pools []roost.Pool, own in
 		switch {
 		case err == nil:
 			plans[id] = made
-		case i < own:
+		case jobs[i].own:
 			errs = append(errs, err) // err names the pool
 		default:
 			w.log(slog.LevelError, "failed to build the table of a pool that is configured on other balancers", slog.Any("error", err))
 		}
 	}
 	return plans, errors.Join(errs...)
+}
+
+// tableJob is the planning of one pool's table. Jobs share no mutable state.
+type tableJob struct {
+	conf *roost.Pool
+	own  bool // the pool is in this balancer's configuration
+	base tableBase
+	made *plan
+	err  error
+}
+
+func runJobs(jobs []tableJob) {
+	var ws place.Workspace
+	for i := range jobs {
+		j := &jobs[i]
+		j.made, j.err = j.base.plan(&ws, j.conf)
+	}
+}
+
+// runJobsInParallel divides the jobs among the cores, and waits for them. The results are the same
+// as those of runJobs.
+func runJobsInParallel(jobs []tableJob) {
+	var workers sync.WaitGroup
+	for share := range slices.Chunk(jobs, len(jobs)/runtime.GOMAXPROCS(0)+1) {
+		workers.Go(func() { runJobs(share) })
+	}
+	workers.Wait()
 }
 
 // tableBase holds the inputs to a pool's next table other than the intent.
@@ -76,7 +114,7 @@ func (w *World) tableBase(id roost.PoolID, hash roost.Hash) tableBase {
 
 // plan builds the next table, for both real changes and previews. On error, only the plan's intent
 // is set.
-func (b *tableBase) plan(conf *roost.Pool) (*plan, error) {
+func (b *tableBase) plan(ws *place.Workspace, conf *roost.Pool) (*plan, error) {
 	want := conf.Intent
 	if b.current != nil && b.unconfirmed && !conf.Announced {
 		want.Nodes = keepUnconfirmed(b.current, want.Nodes)
@@ -88,7 +126,7 @@ func (b *tableBase) plan(conf *roost.Pool) (*plan, error) {
 		// Skip the build, which is slow and would delay probe results.
 		return &plan{intent: want, table: b.prev}, nil
 	}
-	t, err := place.Build(b.prev, b.input(conf.ID, &want))
+	t, err := ws.Build(b.prev, b.input(conf.ID, &want))
 	if err == nil && b.groups != nil {
 		t = b.groups.keepGroups(t)
 	}
@@ -147,11 +185,11 @@ func fromRoster(r *roost.RosterNode) roost.Node {
 // change, because other balancers may concurrently change the rest or have different configuration
 // files. It returns true for a pool that this balancer does not have.
 func (w *World) inForce(c roost.Change) bool {
-	i := slices.IndexFunc(w.pools, func(p *pool) bool { return p.conf.ID == c.On() })
-	if i < 0 {
+	p := w.poolOf(c.On())
+	if p == nil {
 		return true
 	}
-	current, want := w.cluster.tables[c.On()], &w.pools[i].conf.Intent
+	current, want := w.cluster.tables[c.On()], &p.conf.Intent
 	if current == nil {
 		return false
 	}
@@ -187,7 +225,7 @@ func (w *World) inForce(c roost.Change) bool {
 	case roost.SetWeight:
 		node(c.Node)
 	case roost.SetHold:
-		if m := w.pools[i].mover; m != nil && c.Hold.Kind == roost.Draining && m.DelaysDrain(c.Node) {
+		if m := p.mover; m != nil && c.Hold.Kind == roost.Draining && m.DelaysDrain(c.Node) {
 			return true // the table closes the node only after its last group has left
 		}
 		node(c.Node)

@@ -85,7 +85,7 @@ func (f *fork) try() (*preview.Trial, error) {
 		return t, nil
 	}
 	if !f.leads {
-		own, err := f.base.plan(before)
+		own, err := f.base.plan(new(place.Workspace), before)
 		t.Differs = err != nil || !own.explains(f.base.prev)
 		if !t.Differs {
 			// Mirror the leader, which does not rebuild while the intent is unchanged.
@@ -93,7 +93,7 @@ func (f *fork) try() (*preview.Trial, error) {
 		}
 	}
 	after := f.merge(next)
-	made, err := f.base.plan(after)
+	made, err := f.base.plan(new(place.Workspace), after)
 	if err != nil {
 		return nil, &roost.ChangeError{Code: roost.CodeBadChange, Text: err.Error()}
 	}

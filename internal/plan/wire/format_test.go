@@ -102,7 +102,7 @@ func fill(t *testing.T, v reflect.Value, name string) {
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
 			tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if tag != "-" {
+			if tag != "-" && f.IsExported() {
 				fill(t, v.Field(i), name+"."+cmp.Or(tag, f.Name))
 			}
 		}
