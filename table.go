@@ -221,16 +221,34 @@ type Table struct {
 	// uses one of them to visit every node once.
 	Stride []uint32
 
-	// rows and rowIndex replace Pages; see SetRows.
-	rows     []Row
-	rowIndex []uint8
+	// These fields replace Pages; see SetRows.
+	rows      []Row
+	rowIndex  []uint64 // for each slot, an index into rows
+	indexBits uint32   // width of an index: 1, 2, 4 or 8, so that none spans two words
+	indexMask uint64
 }
 
 // SetRows replaces the pages of a table that is not yet in use with a form for few nodes, which
-// takes one byte per slot: the row of a slot is rows[index[slot]]. The table then has no
-// exceptions. SetRows retains both slices.
+// takes one to eight bits per slot: the row of a slot is rows[index[slot]]. The table then has no
+// exceptions. SetRows retains rows.
 func (t *Table) SetRows(rows []Row, index []uint8) {
-	t.Pages, t.rows, t.rowIndex = nil, rows, index
+	width := uint32(1)
+	for 1<<width < len(rows) && width < 8 {
+		width *= 2
+	}
+	t.Pages, t.rows, t.rowIndex, t.indexBits, t.indexMask = nil, rows, nil, 0, 0
+	if len(index) == 0 {
+		return
+	}
+	t.rowIndex, t.indexBits, t.indexMask = make([]uint64, (len(index)*int(width)+63)/64), width, 1<<width-1
+	for word := range t.rowIndex {
+		var packed uint64
+		entries := index[:min(len(index), int(64/width))]
+		for i, row := range entries {
+			packed |= uint64(row) << (uint32(i) * width % 64)
+		}
+		t.rowIndex[word], index = packed, index[len(entries):]
+	}
 }
 
 // MaxStrides is the maximum number of strides in a table. It is large enough that the walks of two
@@ -249,7 +267,8 @@ func (t *Table) Row(slot uint32) *Row {
 	if page := uint(slot >> PageBits); page < uint(len(t.Pages)) { // doubles as the bounds check
 		return &t.Pages[page].Rows[slot&(PageSlots-1)]
 	}
-	return &t.rows[t.rowIndex[slot]]
+	bit := slot * t.indexBits
+	return &t.rows[t.rowIndex[bit/64]>>(bit%64)&t.indexMask]
 }
 
 // Exception returns the exception of a key, or nil.

@@ -268,3 +268,23 @@ func TestEpochsAreOrderedByEraTermSequenceAndLeader(t *testing.T) {
 		t.Errorf("as text: %s", got)
 	}
 }
+
+func TestSetRowsKeepsEachSlotsRow(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 6))
+	for _, n := range []int{1, 2, 3, 4, 5, 16, 17, 256} {
+		tb := &roost.Table{SlotBits: roost.MinSlotBits}
+		rows, index := make([]roost.Row, n), make([]uint8, tb.Slots())
+		for slot := range index {
+			index[slot] = uint8(rnd.IntN(n))
+		}
+		tb.SetRows(rows, index)
+		for slot, i := range index {
+			if tb.Row(uint32(slot)) != &rows[i] {
+				t.Fatalf("%d rows: slot %d does not have row %d", n, slot, i)
+			}
+		}
+		if ex := tb.Exception(1); ex != nil {
+			t.Errorf("%d rows: found exception %v", n, ex)
+		}
+	}
+}

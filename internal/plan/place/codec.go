@@ -197,6 +197,11 @@ func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked b
 	explicitRefs := bitReader{b: refs}
 	places := make([]byte, roost.PageSlots*g.rowLen)
 	var p packer
+	earlierRow := t.Row
+	if asPacked {
+		p = newPacker(t)
+		earlierRow = p.row
+	}
 	for first := uint32(0); int(first) < t.Slots(); first += roost.PageSlots {
 		if _, err := io.ReadFull(ws.inflate, places); err != nil {
 			return fmt.Errorf("rows from slot %d: %w", first, err)
@@ -216,7 +221,7 @@ func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked b
 			}
 			slot, parent := first+uint32(s), &rows[splitFrom(uint32(s))]
 			if s == 0 && slot > 0 {
-				parent = t.Row(splitFrom(slot)) // on an earlier page
+				parent = earlierRow(splitFrom(slot)) // on an earlier page
 			}
 			var err error
 			rows[s], err = decodeRow(g.row(slot, parent), places[s*g.rowLen:][:g.rowLen], &explicitRefs, g.refBits)
@@ -228,13 +233,16 @@ func (ws *Workspace) decodeRows(t *roost.Table, refs, guesses []byte, asPacked b
 			}
 		}
 		if asPacked {
-			p.add(t, rows[:])
+			p.add(rows[:])
 		} else {
 			t.Pages = append(t.Pages, &roost.Page{Rows: rows})
 		}
 	}
 	if n, err := ws.inflate.Read(make([]byte, 1)); n > 0 || err != io.EOF || rest.Len() > 0 || !explicitRefs.empty() {
 		return errors.New("trailing data after the last row")
+	}
+	if asPacked {
+		p.finish(t)
 	}
 	return nil
 }

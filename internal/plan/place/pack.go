@@ -7,7 +7,7 @@ import (
 )
 
 // maxPacked is the largest number of nodes in a packed table. A row of such a table is one of the
-// 120 orders of its nodes, so a slot needs one byte instead of 16; see [roost.Table.SetRows].
+// 120 orders of its nodes, so a slot needs at most one byte instead of 16; see [roost.Table.SetRows].
 // Exceptions are stored in pages, so a table that has any is not packed.
 const maxPacked = 5
 
@@ -38,11 +38,16 @@ type packer struct {
 	}
 }
 
-// add appends rows to those of t, which must have at most maxPacked nodes. The rows must be valid.
-func (p *packer) add(t *roost.Table, rows []roost.Row) {
-	if p.index == nil {
-		p.index = make([]uint8, 0, t.Slots())
-	}
+func newPacker(t *roost.Table) packer { return packer{index: make([]uint8, 0, t.Slots())} }
+
+// row returns the row of a slot that has been added.
+func (p *packer) row(slot uint32) *roost.Row { return &p.distinct[p.index[slot]] }
+
+// finish gives t the rows that have been added.
+func (p *packer) finish(t *roost.Table) { t.SetRows(p.distinct, p.index) }
+
+// add appends the rows of the next slots. They must be valid rows of at most maxPacked nodes.
+func (p *packer) add(rows []roost.Row) {
 	first := len(p.index)
 	p.index = p.index[:first+len(rows)]
 	index := p.index[first:]
@@ -60,18 +65,18 @@ func (p *packer) add(t *roost.Table, rows []roost.Row) {
 		}
 		index[i] = e.index
 	}
-	t.SetRows(p.distinct, p.index)
 }
 
 // pack replaces the pages of t with the packed form, if t can be packed.
 func pack(t *roost.Table) {
-	if !hasFewNodes(t) || slices.ContainsFunc(t.Pages, func(p *roost.Page) bool { return len(p.Exceptions) > 0 }) {
+	if t.Pages == nil || !hasFewNodes(t) || slices.ContainsFunc(t.Pages, func(p *roost.Page) bool { return len(p.Exceptions) > 0 }) {
 		return
 	}
-	var p packer
+	p := newPacker(t)
 	for _, page := range t.Pages {
-		p.add(t, page.Rows[:])
+		p.add(page.Rows[:])
 	}
+	p.finish(t)
 }
 
 // Paged returns t if it has pages, and otherwise a copy that has them.

@@ -128,7 +128,9 @@ func (ws *Workspace) build(prev *roost.Table, in *Input) (*roost.Table, error) {
 		d.rebalance(prev)
 	}
 	if hasFewNodes(t) && len(in.Pins) == 0 && (prev == nil || prev.Pages == nil) {
-		new(packer).add(t, d.rows) // there can be no exceptions
+		p := newPacker(t) // there can be no exceptions
+		p.add(d.rows)
+		p.finish(t)
 		return t, nil
 	}
 	t.Pages = d.pages()
