@@ -9,8 +9,11 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"reflect"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"roost"
 )
@@ -29,9 +32,13 @@ type setting struct{ name, value string }
 // settings builds settings from alternating names and values. The names are those of the
 // configuration file.
 func settings(pairs ...any) []setting {
-	s := make([]setting, 0, len(pairs)/2)
+	return appendSettings(make([]setting, 0, len(pairs)/2), pairs...)
+}
+
+// appendSettings is like settings, but appends to s.
+func appendSettings(s []setting, pairs ...any) []setting {
 	for i := 0; i < len(pairs); i += 2 {
-		value := fmt.Sprint(pairs[i+1])
+		value := valueText(pairs[i+1])
 		if value == "" || value == "[]" {
 			value = "none"
 		}
@@ -40,16 +47,61 @@ func settings(pairs ...any) []setting {
 	return s
 }
 
+// valueText is like fmt.Sprint, but faster for the most common values.
+func valueText(v any) string {
+	switch v := v.(type) {
+	case string:
+		return v
+	case roost.PoolID:
+		return string(v)
+	case bool:
+		return strconv.FormatBool(v)
+	case int:
+		return strconv.Itoa(v)
+	case time.Duration:
+		return v.String()
+	case []string:
+		if len(v) == 0 {
+			return ""
+		}
+		return "[" + strings.Join(v, " ") + "]"
+	}
+	return fmt.Sprint(v)
+}
+
+// withoutEqualPools returns copies of two configurations without the pools that are identical in
+// both. Comparing a pool is much faster than describing it.
+func withoutEqualPools(was, now roost.Config) (_, _ *roost.Config) {
+	before, equal := make(map[roost.PoolID]*roost.Pool, len(was.Pools)), make(map[roost.PoolID]bool, len(was.Pools))
+	for i := range was.Pools {
+		before[was.Pools[i].ID] = &was.Pools[i]
+	}
+	for i := range now.Pools {
+		equal[now.Pools[i].ID] = reflect.DeepEqual(before[now.Pools[i].ID], &now.Pools[i])
+	}
+	for _, c := range []*roost.Config{&was, &now} {
+		var differing []roost.Pool
+		for i := range c.Pools {
+			if !equal[c.Pools[i].ID] {
+				differing = append(differing, c.Pools[i])
+			}
+		}
+		c.Pools = differing
+	}
+	return &was, &now
+}
+
 // Between returns one line for each difference between two configurations: an added part, a removed
 // part, or a changed setting.
 func Between(was, now *roost.Config) []string {
+	was, now = withoutEqualPools(*was, *now)
 	before, after := map[string]part{}, map[string]bool{}
-	wasParts := parts(was)
+	wasParts := parts(was, true)
 	for _, p := range wasParts {
 		before[p.name] = p
 	}
 	var lines []string
-	for _, p := range parts(now) {
+	for _, p := range parts(now, true) {
 		after[p.name] = true
 		old, known := before[p.name]
 		if !known {
@@ -129,7 +181,7 @@ func sameOrder(a, b []string) bool {
 }
 
 // parts lists a configuration's parts. Listeners are identified by address, as their sockets are.
-func parts(c *roost.Config) []part {
+func parts(c *roost.Config, withNodes bool) []part {
 	g := &c.Gossip
 	var keys []string
 	for _, k := range g.Keys {
@@ -158,12 +210,20 @@ func parts(c *roost.Config) []part {
 		}
 	}
 	lookups := lookupTexts{}
+	ps = slices.Grow(ps, len(c.Routes)+len(c.Pools))
+	var s []setting
 	for _, r := range c.Routes {
-		ps = append(ps, part{"route " + r.Name, slices.Concat(routeSettings(r, on[r.Name]), routeGroups(r, lookups), routeActions(r),
-			settings("before the redirect of", before[r.Name]))})
+		s = routeSettings(make([]setting, 0, len(s)), r, on[r.Name]) // all routes have as many settings
+		s = routeActions(routeGroups(s, r, lookups), r)
+		s = appendSettings(s, "before the redirect of", before[r.Name])
+		ps = append(ps, part{"route " + r.Name, s})
 	}
 	for i := range c.Pools {
-		ps = append(ps, poolParts(&c.Pools[i])...)
+		p := &c.Pools[i]
+		if i == 0 || !sameSettings(c.Pools[i-1], *p) { // a file with many pools usually repeats their settings
+			s = poolSettings(p)
+		}
+		ps = appendPoolParts(ps, p, s, withNodes)
 	}
 	for i := range c.Announced {
 		r := &c.Announced[i]
@@ -175,7 +235,7 @@ func parts(c *roost.Config) []part {
 		for _, pin := range r.Pool.Intent.Pins {
 			pins = append(pins, fmt.Sprintf("%q:%v/%d", pin.Key, pin.Nodes, pin.Homes))
 		}
-		ps = append(ps, part{"announced " + strings.Join(r.Domains, ", "), append(settings("listeners", r.Listeners, "token", tokens, "pool.pins", pins), poolParts(&r.Pool)[0].settings...)})
+		ps = append(ps, part{"announced " + strings.Join(r.Domains, ", "), append(settings("listeners", r.Listeners, "token", tokens, "pool.pins", pins), poolSettings(&r.Pool)...)})
 	}
 	for i := range c.Services {
 		s := &c.Services[i]
@@ -298,7 +358,7 @@ func listenerSettings(s *roost.ListenerSettings) []setting {
 		"request_headers", headerTexts(s.Headers.Request), "response_headers", headerTexts(s.Headers.Response), "error_page", contentText(s.ErrorPage))
 }
 
-func routeSettings(r *roost.Route, listeners []string) []setting {
+func routeSettings(s []setting, r *roost.Route, listeners []string) []setting {
 	m := &r.Match
 	var keys []string
 	for i := range r.Keys {
@@ -308,7 +368,7 @@ func routeSettings(r *roost.Route, listeners []string) []setting {
 	if len(m.Hosts) > 0 {
 		hosts = append([]string{m.Host}, m.Hosts...)
 	}
-	return settings("listeners", listeners, "match.host", hosts, "match.path", pathsText(m), "match.methods", m.Methods, "match.headers", conditions(m.Fields),
+	return appendSettings(s, "listeners", listeners, "match.host", hosts, "match.path", pathsText(m), "match.methods", m.Methods, "match.headers", conditions(m.Fields),
 		"key", strings.Join(keys, ", "), "key.verify", verifiers(r), "on_missing_key", r.OnMissing, "pool", r.PoolID)
 }
 
@@ -345,10 +405,15 @@ func keyText(k *roost.KeyProgram) string {
 	return text
 }
 
-func poolParts(p *roost.Pool) []part {
-	name := "pool " + string(p.ID)
+// sameSettings reports whether two pools differ at most in their names, nodes and pins.
+func sameSettings(a, b roost.Pool) bool {
+	b.ID, b.Intent.Nodes, b.Sources, b.Intent.Pins = a.ID, a.Intent.Nodes, a.Sources, a.Intent.Pins
+	return reflect.DeepEqual(&a, &b)
+}
+
+func poolSettings(p *roost.Pool) []setting {
 	in, h, s := &p.Intent, &p.Health, &p.Settings
-	ps := []part{{name, settings(
+	list := settings(
 		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "fallback", fallback(s), "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
 		"allow_link_local", s.AllowLinkLocal || h.AllowLinkLocal, "protocol", [...]string{"auto", "http1", "h2c"}[max(s.Protocol, h.Protocol)],
 		"tls", describeNodeTLS(cmp.Or(s.TLS, h.TLS)), "health.probe", [...]string{"tcp", h.Path, "none", "mqtt"}[h.Kind], "health.host", h.Host, "health.expect", h.Expect,
@@ -357,9 +422,15 @@ func poolParts(p *roost.Pool) []part {
 		"limits.in_flight", s.MaxInFlight, "limits.connect_timeout", s.ConnectTimeout, "limits.head_timeout", s.HeadTimeout,
 		"limits.body_timeout", s.BodyTimeout, "limits.idle_connections", s.IdleConns, "limits.idle_timeout", s.IdleTimeout,
 		"queue.length", s.QueueLen, "queue.timeout", s.QueueTimeout, "retry.tries", s.MaxTries, "retry.body", s.ReplayBody,
-		"retry.on_503", [...]string{"idempotent", "true", "false"}[s.RetryOn503], "retry.on_timeout", s.RetryOnTimeout, "relay", [...]string{"auto", "always", "off"}[s.Relay], "send_proxy", [...]string{"off", "v1", "v2"}[max(s.SendProxy, h.SendProxy)])}}
-	ps[0].settings = append(ps[0].settings, poolGroups(p)...)
-	for i := range in.Nodes {
+		"retry.on_503", [...]string{"idempotent", "true", "false"}[s.RetryOn503], "retry.on_timeout", s.RetryOnTimeout, "relay", [...]string{"auto", "always", "off"}[s.Relay], "send_proxy", [...]string{"off", "v1", "v2"}[max(s.SendProxy, h.SendProxy)])
+	return append(list, poolGroups(p)...)
+}
+
+// appendPoolParts appends the parts of a pool, whose own settings are given.
+func appendPoolParts(ps []part, p *roost.Pool, own []setting, withNodes bool) []part {
+	name, in := "pool "+string(p.ID), &p.Intent
+	ps = append(ps, part{name, own})
+	for i := 0; withNodes && i < len(in.Nodes); i++ {
 		n := &in.Nodes[i]
 		ps = append(ps, part{fmt.Sprintf("%s: node %s", name, n.ID),
 			settings("address", n.Addr, "zone", n.Zone, "weight", float64(n.Weight)/roost.WeightOne, "ports", portList(n.Ports), "public", n.Public)})
@@ -407,17 +478,30 @@ func isLocal(s setting) bool {
 // Service returns a digest of the settings that all balancers of a cluster should have in common.
 func Service(c *roost.Config) roost.Digest {
 	h := sha256.New()
-	for _, p := range parts(c) {
+	var name, lines []byte
+	for _, p := range parts(c, false) { // balancers merge their node lists
 		if strings.Contains(p.name, ": node ") {
-			continue // balancers merge their node lists
+			continue // a pin with such a key, which releases omit too
 		}
 		if strings.HasPrefix(p.name, "cluster") || strings.HasPrefix(p.name, "route ") || strings.HasPrefix(p.name, "pool ") || strings.HasPrefix(p.name, "announced ") {
+			name, lines = appendQuoted(name[:0], p.name, ' '), lines[:0]
 			for _, s := range p.settings {
 				if value := digestValue(s); value != "" && !isLocal(s) && !isMissingInReleases(s) {
-					fmt.Fprintf(h, "%q %q %q\n", p.name, s.name, value)
+					lines = appendQuoted(appendQuoted(append(lines, name...), s.name, ' '), value, '\n')
 				}
 			}
+			h.Write(lines)
 		}
 	}
 	return roost.Digest(h.Sum(nil))
+}
+
+// appendQuoted appends s as formatted by %q, and then end.
+func appendQuoted(b []byte, s string, end byte) []byte {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return append(strconv.AppendQuote(b, s), end)
+		}
+	}
+	return append(append(append(b, '"'), s...), '"', end)
 }

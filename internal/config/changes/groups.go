@@ -46,8 +46,8 @@ func publicPart(text string) string {
 	return u.Scheme + "://" + u.Host + u.Path
 }
 
-// routeGroups lists a route's settings for device groups.
-func routeGroups(r *roost.Route, known lookupTexts) []setting {
+// routeGroups appends a route's settings for device groups.
+func routeGroups(s []setting, r *roost.Route, known lookupTexts) []setting {
 	var lookups, files, urls []string
 	for i := range r.Keys {
 		if l := r.Keys[i].Lookup; l != nil {
@@ -68,7 +68,7 @@ func routeGroups(r *roost.Route, known lookupTexts) []setting {
 			secrets = append(secrets, fmt.Sprintf("%x", sum[:2])) // too short to confirm a guess
 		}
 	}
-	return settings("port", r.Port, "key.look_up", strings.Join(lookups, ", "), "key.look_up.file", files,
+	return appendSettings(s, "port", r.Port, "key.look_up", strings.Join(lookups, ", "), "key.look_up.file", files,
 		"redirect_to_node", redirect, "redirect_to_node.balancer", balancer, "secrets in URLs", secrets)
 }
 

@@ -9,8 +9,8 @@ import (
 	"roost/internal/traffic/rate"
 )
 
-// routeActions lists the settings by which a route restricts, answers or changes requests.
-func routeActions(r *roost.Route) []setting {
+// routeActions appends the settings by which a route restricts, answers or changes requests.
+func routeActions(s []setting, r *roost.Route) []setting {
 	var respond, redirect, rewrite string
 	if reply := r.Reply; reply != nil {
 		if reply.Location != nil {
@@ -23,7 +23,7 @@ func routeActions(r *roost.Route) []setting {
 	if r.Rewrite != nil {
 		rewrite = r.Rewrite.Text
 	}
-	return settings("match.query", conditions(r.Match.Query), "allow", r.Allow, "rate", ratesText(r.Rates), "respond", respond, "redirect", redirect, "rewrite", rewrite,
+	return appendSettings(s, "match.query", conditions(r.Match.Query), "allow", r.Allow, "rate", ratesText(r.Rates), "respond", respond, "redirect", redirect, "rewrite", rewrite,
 		"request_headers", headerTexts(r.Headers.Request), "response_headers", headerTexts(r.Headers.Response))
 }
 
