@@ -228,12 +228,15 @@ func TestTheOrderOfAnnouncementsDoesNotMatter(t *testing.T) {
 }
 
 func TestAtALimitTheYoungestServiceIsLeftOut(t *testing.T) {
-	for format, n := range map[string]int{"1 s%d s%[1]d.internal key=header:h%[1]d": roost.MaxWant, "1 s%d s%[1]d.internal": maxPools - 1} {
+	// With four pools and three routes, the limit on pools is reached first.
+	config := strings.NewReplacer(`"/.well-known/*" }, pool: site`, `"/.well-known/*" }, pool: acme`, "site: {", "site: { fallback: a,").Replace(announcingConfig) +
+		"  acme: { nodes: 10.0.0.1:80, fallback: b }\n  a: { nodes: 10.0.0.1:80 }\n  b: { nodes: 10.0.0.1:80 }\n"
+	for format, n := range map[string]int{"1 s%d s%[1]d.internal key=header:h%[1]d": roost.MaxWant, "1 s%d s%[1]d.internal": maxPools - 4} {
 		var lines []string
 		for i := n; i >= 0; i-- {
 			lines = append(lines, fmt.Sprintf(format, i))
 		}
-		if x := baseOf(t, announcingConfig).Extend(announcers(lines...)); len(x.Applications) != n || x.Status[0].ID != "s0" || len(x.Status[0].LeftOut) != 1 {
+		if x := baseOf(t, config).Extend(announcers(lines...)); len(x.Applications) != n || x.Status[0].ID != "s0" || len(x.Status[0].LeftOut) != 1 {
 			t.Errorf("%s: %d are served, want %d; %+v", format, len(x.Applications), n, x.Status[0])
 		}
 	}

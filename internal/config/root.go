@@ -35,8 +35,8 @@ const (
 	maxRoutes = 10_000
 	// maxHosts limits the hosts of a route. It is more than fit in a file.
 	maxHosts = 1_000_000
-	// maxPools limits the number of tables, each of which takes at least 64 KiB.
-	maxPools = 4096
+	// maxPools limits the number of tables. The manifest that names them must fit in a store.
+	maxPools = 10_000
 	// maxLoops keeps a typo from creating thousands of event loops. Each has a thread, and a socket
 	// per listener.
 	maxLoops = 256
