@@ -136,7 +136,7 @@ func (d *decoder) agentService(v value) (s AgentService) {
 		settings[i].required = false
 	}
 	protocol := choice(d, "protocol", "http", serviceProtocols(), serviceProtocols(), &s.Protocol, "")
-	readProtocol := protocol.read
+	readProtocol := protocol.reader()
 	protocol.read = func(v value) {
 		if v.n.Kind == yaml.ScalarNode && strings.EqualFold(v.n.Value, "https") {
 			d.fail(v, CodeUnknown, `write http if the program serves plain HTTP and the balancer terminates TLS, or tcp if the program has its own certificate`,
@@ -165,7 +165,8 @@ func (d *decoder) agentService(v value) (s AgentService) {
 				block.Line, block.Column = v.n.Line, v.n.Column
 				v.n = block
 			}
-			d.section(v, append(pool.probeSettings(d, &at), d.duration("timeout", "1s", 10*time.Millisecond, time.Minute, &pool.conf.Health.Timeout, ""))...)
+			kind, host, expect, version := pool.probeSettings(d, &at)
+			d.section(v, kind, host, expect, version, d.duration("timeout", "1s", 10*time.Millisecond, time.Minute, &pool.conf.Health.Timeout, ""))
 			pool.checkProbe(d, &at)
 			probe = at.probe
 		}},

@@ -384,6 +384,7 @@ func (s listenerSet) without(t listenerSet) listenerSet {
 func (f *configDraft) config(digest roost.Digest) *roost.Config {
 	cfg := f.cfg // a copy, so that the result does not keep the drafts alive
 	cfg.Digest, cfg.Effective = digest, effective(f.at.effective)
+	cfg.Pools = slices.Grow(cfg.Pools, len(f.pools))
 	for _, p := range f.pools {
 		cfg.Pools = append(cfg.Pools, p.conf)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -14,7 +15,7 @@ import (
 )
 
 // maxValues limits the number of values read, because nested aliases can expand to any number. It
-// is five times the number in the largest files.
+// is five times the number in the largest files. Defaults do not count.
 const maxValues = 1 << 19
 
 // maxText limits the total size of all values after alias expansion, because the effective
@@ -37,6 +38,24 @@ type decoder struct {
 	found      Diagnostics
 	wrong      map[*yaml.Node]bool // scalars with an error, to suppress follow-up errors
 	collect    *[]setting          // if non-nil, collect settings instead of decoding
+
+	// Thousands of pools and routes declare the same settings, so their parts are made only once.
+	keys     map[string]*yaml.Node // by name; keys of the effective configuration
+	defaults map[defaultKey]*defaultNodes
+	kinds    map[valueRange]string
+}
+
+// cached returns (*m)[key], which it first sets to the result of create if it is missing.
+func cached[K comparable, V any](m *map[K]V, key K, create func(K) V) V {
+	v, ok := (*m)[key]
+	if !ok {
+		if *m == nil {
+			*m = map[K]V{}
+		}
+		v = create(key)
+		(*m)[key] = v
+	}
+	return v
 }
 
 // value is the YAML value of one setting, with the context needed for diagnostics.
@@ -160,11 +179,22 @@ type setting struct {
 	nested   bool     // section or collection; read even if omitted, for its defaults
 	words    []string // keywords, in any spelling; defaults to off if kind lists it
 	read     func(value)
+	// readPlain is used if read is nil. It does not retain its value, and records an effective value
+	// that depends only on the text. All uses of the default can therefore share that node.
+	readPlain func(value)
+}
+
+// reader returns the function that reads the setting's value.
+func (s *setting) reader() func(value) {
+	if s.read != nil {
+		return s.read
+	}
+	return s.readPlain
 }
 
 // storeIn returns a setting that also stores its value in at, for later checks.
 func (s setting) storeIn(at *value) setting {
-	read := s.read
+	read := s.reader()
 	s.read = func(v value) {
 		*at = v
 		read(v)
@@ -185,6 +215,76 @@ func (d *decoder) section(v value, settings ...setting) {
 		d.collectSettings(v, settings)
 		return
 	}
+	var written []member
+	if v.written() {
+		written = d.knownMembers(v, settings)
+	}
+	if v.effective != nil {
+		v.effective.Content = slices.Grow(v.effective.Content, 2*len(settings))
+	}
+	for i := range settings {
+		s := &settings[i]
+		name, m, ok := d.findSetting(written, s)
+		if !ok && s.def == "" && !s.nested {
+			if s.required {
+				d.fail(value{parent: v.position(), path: v.path}, CodeMissing, "", "%q is missing; expected: %s", s.name, s.kind)
+			}
+			continue
+		}
+		if !ok {
+			d.readDefault(v, s)
+			continue
+		}
+		m.value.effective = v.effectiveEntry(cached(&d.keys, name, textNode), nil)
+		s.readValue(m.value)
+	}
+}
+
+// readValue reads v as the value of s.
+func (s *setting) readValue(v value) {
+	v.kind, v.words = s.kind, s.words
+	if s.words == nil && (strings.HasSuffix(s.kind, "or "+off) || strings.HasPrefix(s.kind, off+",")) {
+		v.words = []string{off}
+	}
+	s.reader()(v)
+}
+
+// defaultKey identifies the default of a setting.
+type defaultKey struct{ name, kind, def string }
+
+// defaultNodes holds the nodes that all uses of a default share.
+type defaultNodes struct {
+	key       *yaml.Node
+	value     *yaml.Node // nil for an omitted section
+	effective *yaml.Node // set by the first use of a setting with readPlain
+}
+
+func newDefaultNodes(k defaultKey) *defaultNodes {
+	nodes := &defaultNodes{key: textNode(k.name)}
+	if k.def != "" {
+		nodes.value = &yaml.Node{Kind: yaml.ScalarNode, Value: k.def}
+		nodes.value.Tag = nodes.value.ShortTag() // otherwise each call of ShortTag parses the text
+	}
+	return nodes
+}
+
+// readDefault reads a setting that the given section omits.
+func (d *decoder) readDefault(section value, s *setting) {
+	nodes := cached(&d.defaults, defaultKey{s.name, s.kind, s.def}, newDefaultNodes)
+	v := value{n: nodes.value, parent: section.position(), path: section.path, preset: true}
+	if s.read == nil && nodes.effective != nil {
+		section.effectiveEntry(nodes.key, nodes.effective)
+	} else {
+		v.path, v.effective = join(section.path, s.name), section.effectiveEntry(nodes.key, nil)
+		if s.read == nil {
+			nodes.effective = v.effective
+		}
+	}
+	s.readValue(v)
+}
+
+// knownMembers returns the members of a section, and reports those that are not among its settings.
+func (d *decoder) knownMembers(v value, settings []setting) []member {
 	names := make([]string, len(settings))
 	for i := range settings {
 		names[i] = settings[i].name
@@ -193,7 +293,7 @@ func (d *decoder) section(v value, settings ...setting) {
 		}
 	}
 	taken := map[string]bool{}
-	written := d.members(v, func(key value) bool {
+	return d.members(v, func(key value) bool {
 		for _, n := range names {
 			if !sameName(n, key.n.Value) {
 				continue
@@ -211,28 +311,6 @@ func (d *decoder) section(v value, settings ...setting) {
 		d.fail(key, CodeUnknown, fix, "unknown setting %s", quoted(key.n.Value))
 		return false
 	})
-	for i := range settings {
-		s := &settings[i]
-		name, m, ok := d.findSetting(written, s)
-		if !ok {
-			m.value = value{parent: v.position(), path: join(v.path, s.name), preset: true}
-		}
-		m.value.kind, m.value.words, m.value.effective = s.kind, s.words, v.effectiveMember(name)
-		if s.words == nil && (strings.HasSuffix(s.kind, "or "+off) || strings.HasPrefix(s.kind, off+",")) {
-			m.value.words = []string{off}
-		}
-		switch {
-		case ok:
-			s.read(m.value)
-		case s.def != "":
-			m.value.n = &yaml.Node{Kind: yaml.ScalarNode, Value: s.def}
-			s.read(m.value)
-		case s.nested:
-			s.read(m.value)
-		case s.required:
-			d.fail(value{parent: v.position(), path: v.path}, CodeMissing, "", "%q is missing; expected: %s", s.name, s.kind)
-		}
-	}
 }
 
 // findSetting finds a setting by its current or former name. It returns the name that the file
@@ -256,7 +334,7 @@ func (d *decoder) findSetting(written []member, s *setting) (name string, m memb
 // collectSettings recursively collects a section's setting declarations instead of decoding them.
 func (d *decoder) collectSettings(v value, settings []setting) {
 	for _, s := range settings {
-		read, name := s.read, s.name
+		read, name := s.reader(), s.name
 		s.name = join(v.path, name)
 		*d.collect = append(*d.collect, s)
 		if s.nested {
@@ -311,9 +389,9 @@ func join(path, name string) string {
 type member struct{ key, value value }
 
 func find(ms []member, name string) (member, bool) {
-	for _, m := range ms {
-		if sameName(name, m.key.n.Value) {
-			return m, true
+	for i := range ms {
+		if sameName(name, ms[i].key.n.Value) {
+			return ms[i], true
 		}
 	}
 	return member{}, false
@@ -352,7 +430,7 @@ func (d *decoder) members(v value, known func(key value) bool) []member {
 		d.wrongKind(v)
 		return nil
 	}
-	var ms []member
+	ms := make([]member, 0, len(v.n.Content)/2)
 	seen := map[string]int{}
 	for i := 0; i+1 < len(v.n.Content); i += 2 {
 		k, n := v.n.Content[i], v.n.Content[i+1]
@@ -447,6 +525,9 @@ func (d *decoder) value(n *yaml.Node, path string) value {
 
 // countValue counts a value against maxValues, and checks it with checkPlain.
 func (d *decoder) countValue(v value) bool {
+	if v.preset {
+		return true
+	}
 	d.valuesLeft--
 	if d.valuesLeft == 0 {
 		d.fail(v, CodeTooLarge, "", "the aliases expand to more than %d values", maxValues)

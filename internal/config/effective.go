@@ -1,7 +1,6 @@
 package config
 
 import (
-	"bytes"
 	"strconv"
 	"strings"
 
@@ -20,12 +19,20 @@ func (v value) setEffective(text string) {
 		return
 	}
 	n := yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.ReplaceAll(text, "${", "$${")}
-	if _, err := strconv.ParseUint(text, 10, 64); err == nil || text == "true" || text == "false" {
+	if isUint(text) || text == "true" || text == "false" {
 		// Unambiguous numbers and booleans need no quotes. Text that only some YAML parsers treat
 		// as such stays quoted.
 		n.Tag = ""
 	}
 	*v.effective = n
+}
+
+func isUint(text string) bool {
+	if strings.ContainsFunc(text, func(r rune) bool { return r < '0' || r > '9' }) {
+		return false // without allocating an error
+	}
+	_, err := strconv.ParseUint(text, 10, 64)
+	return err == nil
 }
 
 // setEffectiveNull records that v was deliberately left empty.
@@ -59,12 +66,20 @@ func (v value) setEffectiveList() {
 // effectiveMember returns a new node for the effective value of the setting name inside v. The
 // setting is omitted unless the node is filled in.
 func (v value) effectiveMember(name string) *yaml.Node {
+	return v.effectiveEntry(textNode(name), nil)
+}
+
+// effectiveEntry is like effectiveMember, with nodes that may be shared. If n is nil, it creates
+// the node for the value.
+func (v value) effectiveEntry(key, n *yaml.Node) *yaml.Node {
 	if v.effective == nil {
 		return nil
 	}
-	n := &yaml.Node{}
+	if n == nil {
+		n = &yaml.Node{}
+	}
 	v.effective.Kind = yaml.MappingNode
-	v.effective.Content = append(v.effective.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: name}, n)
+	v.effective.Content = append(v.effective.Content, key, n)
 	return n
 }
 
@@ -82,7 +97,7 @@ func (v value) effectiveItem() *yaml.Node {
 func pruneEmpty(n *yaml.Node) bool {
 	switch n.Kind {
 	case yaml.SequenceNode:
-		var kept []*yaml.Node
+		kept := n.Content[:0]
 		for _, c := range n.Content {
 			if pruneEmpty(c) {
 				kept = append(kept, c)
@@ -90,7 +105,7 @@ func pruneEmpty(n *yaml.Node) bool {
 		}
 		n.Content = kept
 	case yaml.MappingNode:
-		var kept []*yaml.Node
+		kept := n.Content[:0]
 		for i := 0; i < len(n.Content); i += 2 {
 			if pruneEmpty(n.Content[i+1]) {
 				kept = append(kept, n.Content[i], n.Content[i+1])
@@ -105,74 +120,5 @@ func pruneEmpty(n *yaml.Node) bool {
 // effective returns the effective configuration as text.
 func effective(root *yaml.Node) []byte {
 	pruneEmpty(root)
-	return appendNode(nil, root, "")
-}
-
-// maxDumped limits the nodes passed to the YAML library at once, because it holds a few hundred
-// bytes per node until it returns.
-const maxDumped = 4096
-
-// appendNode appends n as YAML, with indent before each line. Large nodes are encoded in pieces.
-func appendNode(dst []byte, n *yaml.Node, indent string) []byte {
-	if countNodes(n, maxDumped) < maxDumped {
-		return appendSmall(dst, n, indent)
-	}
-	part := yaml.Node{Kind: n.Kind}
-	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
-		key, val := n.Content[i], n.Content[i+1]
-		if countNodes(val, maxDumped) < maxDumped {
-			part.Content = n.Content[i : i+2]
-			dst = appendSmall(dst, &part, indent)
-			continue
-		}
-		dst = appendSmall(dst, key, indent)
-		dst = append(dst[:len(dst)-1], ":\n"...)
-		if val.Kind == yaml.MappingNode {
-			dst = appendNode(dst, val, indent+"  ")
-		} else {
-			dst = appendNode(dst, val, indent)
-		}
-	}
-	for i := 0; n.Kind == yaml.SequenceNode && i < len(n.Content); {
-		end := i
-		for room := maxDumped; end < len(n.Content); end++ {
-			if room -= countNodes(n.Content[end], maxDumped); room <= 0 {
-				break
-			}
-		}
-		if end > i {
-			part.Content = n.Content[i:end]
-			dst = appendSmall(dst, &part, indent)
-			i = end
-			continue
-		}
-		at := len(dst) + len(indent)
-		dst = appendNode(dst, n.Content[i], indent+"  ")
-		dst[at] = '-'
-		i++
-	}
-	return dst
-}
-
-func appendSmall(dst []byte, n *yaml.Node, indent string) []byte {
-	text, err := yaml.Dump(n, yaml.WithV4Defaults())
-	if err != nil {
-		panic("config: dump the effective configuration: " + err.Error()) // cannot happen for plain nodes
-	}
-	if indent == "" {
-		return append(dst, text...)
-	}
-	for line := range bytes.Lines(text) {
-		dst = append(append(dst, indent...), line...)
-	}
-	return dst
-}
-
-// countNodes counts n and its descendants. It stops when the count reaches the given limit.
-func countNodes(n *yaml.Node, most int) int {
-	count := 1
-	for i := 0; i < len(n.Content) && count < most; i++ {
-		count += countNodes(n.Content[i], most-count)
-	}
-	return count
+	return yamlText(root)
 }

@@ -307,5 +307,5 @@ func (x *Extended) Effective() []byte {
 		memberNode(text, "nodes", yaml.SequenceNode).Style = yaml.FlowStyle
 		pools.Content = append(pools.Content, textNode(string(p.ID)), text)
 	}
-	return appendNode(nil, root, "")
+	return yamlText(root)
 }

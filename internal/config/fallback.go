@@ -24,26 +24,28 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 
 // checkFallbacks checks that each fallback pool can serve the routes of the pool that names it.
 func (d *decoder) checkFallbacks(f *configDraft) {
+	if !slices.ContainsFunc(f.pools, func(p *poolDraft) bool { return p.conf.Settings.Fallback != "" }) {
+		return
+	}
+	pools, routes := map[roost.PoolID]*poolDraft{}, map[roost.PoolID][]*routeDraft{}
+	known := []string{"try", "refuse"}
+	for _, p := range f.pools {
+		pools[p.conf.ID], known = p, append(known, string(p.conf.ID))
+	}
+	for _, r := range f.routes {
+		routes[r.rt.PoolID] = append(routes[r.rt.PoolID], r)
+	}
 	for _, p := range f.pools {
 		name := p.conf.Settings.Fallback
-		if name == "" {
-			continue
-		}
-		i := slices.IndexFunc(f.pools, func(o *poolDraft) bool { return o.conf.ID == name })
-		switch {
-		case i < 0:
-			known := []string{"try", "refuse"}
-			for _, o := range f.pools {
-				known = append(known, string(o.conf.ID))
-			}
+		switch fallback := pools[name]; {
+		case name == "":
+		case fallback == nil:
 			d.fail(p.fallback, CodePool, d.suggest(string(name), known), "there is no pool %s", quoted(string(name)))
-		case f.pools[i].conf.Settings.Fallback != "":
+		case fallback.conf.Settings.Fallback != "":
 			d.fail(p.fallback, CodeConflict, "", "pool %s has its own fallback pool, and fallbacks cannot be chained", name)
 		default:
-			for _, r := range f.routes {
-				if r.rt.PoolID == p.conf.ID {
-					f.pools[i].checkRoutePort(d, r)
-				}
+			for _, r := range routes[p.conf.ID] {
+				fallback.checkRoutePort(d, r)
 			}
 		}
 	}

@@ -16,7 +16,8 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 	h := &p.conf.Health
 	var at probeValues
 	var timeout, port value
-	d.section(v, append(p.probeSettings(d, &at),
+	probe, host, expect, version := p.probeSettings(d, &at)
+	d.section(v, probe, host, expect, version,
 		d.portName(&h.Port, "Which of the `ports` the health check uses. The result counts for the whole node. The default is the port in the node's address, or else the first by name.").storeIn(&port),
 		d.duration("interval", "2s", 100*time.Millisecond, time.Hour, &h.Interval, "The time between two health checks of a node. After a failed check the next one follows at once, so with `fall: 3` an unresponsive node is unhealthy after about 5 s. Checks are cheap."),
 		d.duration("timeout", "1s", 10*time.Millisecond, time.Minute, &h.Timeout, "How long a health check may take. It cannot be longer than `interval`; if `interval` is shorter than 1 s, that is the default. A healthy server responds much sooner.").storeIn(&timeout),
@@ -25,7 +26,7 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 		d.duration("slow_start", "10s", 0, time.Hour, &h.SlowStart, "How long a recovered node takes to rise from a tenth of its weight to its full weight, while its caches warm up. `0s` gives it the full weight at once."),
 		d.count("burst", "5", 0, 1000, &h.Burst, "The number of responses with status 500 to 599 in a row that eject a node at once. If the node serves several keys, each key counts once, so that one failing function does not eject the node. `0` means never."),
 		d.duration("eject", "10s", 0, time.Hour, &h.Eject, "How long a node stays ejected after such a burst. After that, health checks decide whether it comes back; without them, it gets requests again on trial. If it keeps failing the time doubles, up to 32 times the setting."),
-	)...)
+	)
 	if d.collect != nil {
 		return
 	}
@@ -53,46 +54,45 @@ func (p *poolDraft) readHealth(d *decoder, v value) {
 type probeValues struct{ probe, host, expect, version value }
 
 // probeSettings declares the settings for a health check's request and expected response.
-func (p *poolDraft) probeSettings(d *decoder, at *probeValues) []setting {
+func (p *poolDraft) probeSettings(d *decoder, at *probeValues) (probe, host, expect, version setting) {
 	h := &p.conf.Health
-	return []setting{
-		setting{name: "probe", kind: "tcp, mqtt, none, or a path", words: []string{"tcp", "mqtt", "none"}, def: "tcp", read: func(v value) {
-			switch text, ok := d.text(v); {
-			case !ok:
-			case text == "tcp":
-				h.Kind = roost.HealthTCP
-			case text == "mqtt":
-				h.Kind = roost.HealthMQTT
-			case text == "none":
-				h.Kind = roost.HealthNone
-			case !strings.HasPrefix(text, "/"):
-				d.fail(v, CodeValue, didYouMean(text, v.words), "%s is not tcp, mqtt, none or a path such as /healthz", quoted(text))
-			case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }):
-				d.fail(v, CodeValue, "write it percent-encoded", "%s is not a valid request path", quoted(text))
-			default:
-				h.Kind, h.Path = roost.HealthHTTP, text
+	probe = setting{name: "probe", kind: "tcp, mqtt, none, or a path", words: []string{"tcp", "mqtt", "none"}, def: "tcp", read: func(v value) {
+		switch text, ok := d.text(v); {
+		case !ok:
+		case text == "tcp":
+			h.Kind = roost.HealthTCP
+		case text == "mqtt":
+			h.Kind = roost.HealthMQTT
+		case text == "none":
+			h.Kind = roost.HealthNone
+		case !strings.HasPrefix(text, "/"):
+			d.fail(v, CodeValue, didYouMean(text, v.words), "%s is not tcp, mqtt, none or a path such as /healthz", quoted(text))
+		case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }):
+			d.fail(v, CodeValue, "write it percent-encoded", "%s is not a valid request path", quoted(text))
+		default:
+			h.Kind, h.Path = roost.HealthHTTP, text
+		}
+	}, doc: "The kind of health check. `tcp` opens a connection to the node. `mqtt` sends a CONNECT and waits for the response, which detects a hung broker. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` calls the gRPC health service over HTTP/2; add `?service=NAME` to check one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`, because a check would wake programs."}.storeIn(&at.probe)
+	host = setting{name: "host", kind: "host", read: func(v value) {
+		if text, ok := d.text(v); ok {
+			if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`/\?#@`, r) }) || text == "" {
+				d.fail(v, CodeValue, "", "%s is not a host", quoted(text))
 			}
-		}, doc: "The kind of health check. `tcp` opens a connection to the node. `mqtt` sends a CONNECT and waits for the response, which detects a hung broker. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` calls the gRPC health service over HTTP/2; add `?service=NAME` to check one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`, because a check would wake programs."}.storeIn(&at.probe),
-		setting{name: "host", kind: "host", read: func(v value) {
-			if text, ok := d.text(v); ok {
-				if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`/\?#@`, r) }) || text == "" {
-					d.fail(v, CodeValue, "", "%s is not a host", quoted(text))
-				}
-				h.Host = text
+			h.Host = text
+		}
+	}, doc: "The `Host` header of the health check. The default is the node's address."}.storeIn(&at.host)
+	expect = setting{name: "expect", kind: "statuses, such as 200-299, 401", def: "200-299", read: func(v value) {
+		d.oneOrMore(v, maxList, func(v value) { p.readExpect(d, v) })
+	}, doc: "Response statuses that mean that the node is healthy. Any other status fails the check."}.storeIn(&at.expect)
+	version = setting{name: "min_version", kind: "version, such as 0.0.235", read: func(v value) {
+		if text, ok := d.text(v); ok {
+			if !isVersion(text) {
+				d.fail(v, CodeValue, "write MAJOR.MINOR.PATCH", "%s is not a version", quoted(text))
 			}
-		}, doc: "The `Host` header of the health check. The default is the node's address."}.storeIn(&at.host),
-		setting{name: "expect", kind: "statuses, such as 200-299, 401", def: "200-299", read: func(v value) {
-			d.oneOrMore(v, maxList, func(v value) { p.readExpect(d, v) })
-		}, doc: "Response statuses that mean that the node is healthy. Any other status fails the check."}.storeIn(&at.expect),
-		setting{name: "min_version", kind: "version, such as 0.0.235", read: func(v value) {
-			if text, ok := d.text(v); ok {
-				if !isVersion(text) {
-					d.fail(v, CodeValue, "write MAJOR.MINOR.PATCH", "%s is not a version", quoted(text))
-				}
-				h.MinVersion = text
-			}
-		}, doc: "fnlb's version check: the response must be JSON with a `version` of at least this. Off by default, because other servers have none."}.storeIn(&at.version),
-	}
+			h.MinVersion = text
+		}
+	}, doc: "fnlb's version check: the response must be JSON with a `version` of at least this. Off by default, because other servers have none."}.storeIn(&at.version)
+	return probe, host, expect, version
 }
 
 func (p *poolDraft) checkProbe(d *decoder, at *probeValues) {

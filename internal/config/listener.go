@@ -109,7 +109,7 @@ const auto = "auto"
 // orWords makes a setting accept the given keywords as well. take, if not nil, is called with the
 // matched keyword.
 func orWords(s setting, take func(word string), words ...string) setting {
-	read := s.read
+	read := s.reader()
 	s.kind, s.words = s.kind+", or "+strings.Join(words, " or "), words
 	s.read = func(v value) {
 		word, ok := findWord(words, trimBlank(v.n.Value))
@@ -138,7 +138,7 @@ func (l *listenerDraft) servesDevices(pools []roost.Pool) bool {
 // httpOnly marks a setting as HTTP-only. On a TCP listener, setting it is an error, and the
 // effective configuration omits it.
 func (l *listenerDraft) httpOnly(d *decoder, s setting) setting {
-	read := s.read
+	read := s.reader()
 	s.read = func(v value) {
 		switch {
 		case l.conf.Settings.Protocol == roost.ServesHTTP:

@@ -69,7 +69,7 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 
 // orOff makes a setting accept off, which leaves its value zero.
 func (d *decoder) orOff(s setting) setting {
-	read := s.read
+	read := s.reader()
 	s.kind += ", or " + off
 	s.read = func(v value) {
 		if text, ok := d.text(v); ok && text != off {

@@ -25,7 +25,7 @@ const maxContent = 1 << 20
 
 func (r *routeDraft) allow(d *decoder) setting {
 	s := d.networks("allow", maxNetworks, &r.rt.Allow, "The clients that may use the route. All others get a 403, or are disconnected with `protocol: tcp`; they do not go on to a later route. This also holds for other spellings of the route's paths, such as `//admin` and `/ADMIN`. Behind a proxy, set the listener's `trusted_proxies`. The default is all clients.")
-	read := s.read
+	read := s.reader()
 	s.read = func(v value) {
 		before := d.found.count(Error)
 		if read(v); len(r.rt.Allow) == 0 && d.found.count(Error) == before { // an empty list would allow everybody
@@ -101,7 +101,7 @@ func (r *routeDraft) readRespond(d *decoder, v value) {
 			d.fail(v, CodeValue, "write a number, or a block such as { status: 200, text: ok }", "%s is not a status", quoted(t))
 			return
 		}
-		status.read(v)
+		status.reader()(v)
 	} else {
 		d.section(v, status,
 			setting{name: "text", kind: "text", read: func(v value) { text = v },

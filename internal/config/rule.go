@@ -82,7 +82,7 @@ func (r *routeDraft) read(d *decoder, v value) {
 
 // onlyWithPool marks a setting that a route with respond or redirect cannot have.
 func (r *routeDraft) onlyWithPool(d *decoder, s setting) setting {
-	read := s.read
+	read := s.reader()
 	s.read = func(v value) {
 		if r.answer == "" {
 			read(v)
@@ -95,7 +95,7 @@ func (r *routeDraft) onlyWithPool(d *decoder, s setting) setting {
 
 // needsHTTP marks a setting that a route of a TCP listener cannot have.
 func (r *routeDraft) needsHTTP(s setting) setting {
-	read := s.read
+	read := s.reader()
 	s.read = func(v value) {
 		if v.written() {
 			r.http = append(r.http, reference{v, s.name})

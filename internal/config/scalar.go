@@ -90,9 +90,20 @@ func isVariable(name string) bool {
 	return name != ""
 }
 
+// valueRange is the range of a numeric setting.
+type valueRange struct {
+	what   string
+	lo, hi int64
+}
+
+// rangeKind returns the description of the values from lo to hi.
+func rangeKind[T ~int | ~int64](d *decoder, what string, lo, hi T, format func(T) string) string {
+	return cached(&d.kinds, valueRange{what, int64(lo), int64(hi)}, func(valueRange) string { return what + ", " + format(lo) + " to " + format(hi) })
+}
+
 // duration declares a setting that is a duration from lo to hi.
 func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Duration, doc string) setting {
-	return setting{name: name, kind: fmt.Sprintf("duration, %s to %s", human.DurationExact(lo), human.DurationExact(hi)), def: def, doc: doc, read: func(v value) {
+	return setting{name: name, kind: rangeKind(d, "duration", lo, hi, human.DurationExact), def: def, doc: doc, readPlain: func(v value) {
 		text, ok := d.text(v)
 		if !ok {
 			return
@@ -117,7 +128,7 @@ func (d *decoder) duration(name, def string, lo, hi time.Duration, into *time.Du
 
 // count declares a setting that is a whole number from lo to hi.
 func (d *decoder) count(name, def string, lo, hi int, into *int, doc string) setting {
-	return setting{name: name, kind: fmt.Sprintf("whole number, %d to %d", lo, hi), def: def, doc: doc, read: func(v value) {
+	return setting{name: name, kind: rangeKind(d, "whole number", lo, hi, strconv.Itoa), def: def, doc: doc, readPlain: func(v value) {
 		if text, ok := d.text(v); ok {
 			*into, _ = d.number(v, text, lo, hi)
 		}
@@ -147,12 +158,12 @@ const unlimited = "unlimited"
 // size declares a setting that is a number of bytes from lo to hi. If open is set, it also accepts
 // unlimited, which is stored as 0.
 func (d *decoder) size(name, def string, lo, hi int64, open bool, into *int64, doc string) setting {
-	kind := fmt.Sprintf("size, %s to %s", human.BytesExact(lo), human.BytesExact(hi))
+	kind := rangeKind(d, "size", lo, hi, human.BytesExact)
 	var words []string
 	if open {
 		kind, words = kind+", or "+unlimited, []string{unlimited}
 	}
-	return setting{name: name, kind: kind, words: words, def: def, doc: doc, read: func(v value) {
+	return setting{name: name, kind: kind, words: words, def: def, doc: doc, readPlain: func(v value) {
 		text, ok := d.text(v)
 		if !ok {
 			return
@@ -182,7 +193,7 @@ func (d *decoder) size(name, def string, lo, hi int64, open bool, into *int64, d
 
 // toggle declares a setting that is true or false.
 func (d *decoder) toggle(name, def string, into *bool, doc string) setting {
-	return setting{name: name, kind: "true or false", def: def, doc: doc, read: func(v value) {
+	return setting{name: name, kind: "true or false", def: def, doc: doc, readPlain: func(v value) {
 		if b, ok := d.boolean(v); ok {
 			*into = b
 		}
@@ -211,7 +222,7 @@ func (d *decoder) boolean(v value) (b, ok bool) {
 // choice declares a setting that is one of words. It stores the element of values at the same
 // index.
 func choice[T any](d *decoder, name, def string, words []string, values []T, into *T, doc string) setting {
-	return setting{name: name, kind: strings.Join(words, ", "), words: words, def: def, doc: doc, read: func(v value) {
+	return setting{name: name, kind: strings.Join(words, ", "), words: words, def: def, doc: doc, readPlain: func(v value) {
 		text, ok := d.text(v)
 		if !ok {
 			return
@@ -230,7 +241,7 @@ func choice[T any](d *decoder, name, def string, words []string, values []T, int
 
 // named declares a setting that is a name, as defined by isName.
 func (d *decoder) named(name, def string, into *string, doc string) setting {
-	return setting{name: name, kind: "name", def: def, doc: doc, read: func(v value) {
+	return setting{name: name, kind: "name", def: def, doc: doc, readPlain: func(v value) {
 		if text, ok := d.text(v); ok && d.isName(v, text) {
 			*into = text
 		}

@@ -66,7 +66,7 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 		func() setting {
 			var port int
 			c := d.count("port", "", 1, 65535, &port, "The port that the program binds. Roost puts the listener's socket in its place, so this port is never actually opened.")
-			read := c.read
+			read := c.reader()
 			c.required, c.read = true, func(v value) { read(v); s.conf.Port = uint16(port) }
 			return c
 		}(),
@@ -314,7 +314,7 @@ func (s *serviceDraft) readIdle(d *decoder, v value) {
 func (d *decoder) durationOrOff(name, def string, lo, hi time.Duration, into *time.Duration, doc string) setting {
 	s := d.duration(name, def, lo, hi, into, doc)
 	s.kind += ", or " + off
-	read := s.read
+	read := s.reader()
 	s.read = func(v value) {
 		if v.written() && v.n.Kind == yaml.ScalarNode {
 			if word, ok := findWord(v.words, strings.Trim(v.n.Value, spaces)); ok {
@@ -331,7 +331,7 @@ func (d *decoder) durationOrOff(name, def string, lo, hi time.Duration, into *ti
 // notWithService marks a listener setting as invalid on the listener of a local service, whose
 // program accepts connections itself.
 func (l *listenerDraft) notWithService(d *decoder, s setting) setting {
-	read := s.read
+	read := s.reader()
 	s.read = func(v value) {
 		if l.conf.Service == "" {
 			read(v)

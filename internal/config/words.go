@@ -62,6 +62,9 @@ func findWord(words []string, text string) (word string, ok bool) {
 // canonicalWord returns the keyword that text spells, or else text itself. It rejects "on" for a
 // setting that can be off, because "on" does not specify a value.
 func (d *decoder) canonicalWord(v value, text string) (string, bool) {
+	if len(v.words) == 0 || slices.Contains(v.words, text) {
+		return text, true
+	}
 	bare := strings.Trim(text, spaces)
 	word, ok := findWord(v.words, bare)
 	switch {
