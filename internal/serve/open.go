@@ -53,7 +53,7 @@ type openStore func(*roost.Config, *slog.Logger) (store.Store, *sqlstore.Claim, 
 
 func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	broken := make(chan error, 1)
-	b := &Balancer{o: o, startConfig: cfg, logs: logging.New(o.LogTo, cfg.Log), changeLock: make(changeLock, 1),
+	b := &Balancer{o: o, startConfig: withoutRouting(*cfg), logs: logging.New(o.LogTo, cfg.Log), changeLock: make(changeLock, 1),
 		lifecycle: lifecycle{started: time.Now(), failed: broken, watchesFiles: o.Load != nil, support: newGroup(broken), traffic: newGroup(broken), replaced: make(chan struct{})}}
 	b.o.Drain, b.o.UpgradeDrain = cmp.Or(o.Drain, DefaultDrain), cmp.Or(o.UpgradeDrain, DefaultUpgradeDrain)
 	b.endRequested, b.requestEnd = context.WithCancel(context.Background())
@@ -111,6 +111,13 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	return b, nil
 }
 
+// withoutRouting returns cfg without the parts that grow with routes and pools, so that retaining
+// it does not keep them in memory after a reload.
+func withoutRouting(cfg roost.Config) *roost.Config {
+	cfg.Listeners, cfg.Routes, cfg.Pools, cfg.Effective = nil, nil, nil, nil
+	return &cfg
+}
+
 // openStorage opens the store, loads the state saved by a previous process, and builds the
 // balancer's components from it. It does not run them yet.
 func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendingConfig) error {
@@ -142,7 +149,7 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 	if origin.Manifest != nil {
 		b.tables.Put(origin.Manifest, origin.Tables)
 	}
-	others := peers.Options{Config: cfg, Self: self, Replacing: b.o.Parent != nil, Replaced: b.replaced, Tables: b.tables, Log: b.log, Edits: b.edits.given.Load,
+	others := peers.Options{Config: b.startConfig, Self: self, Replacing: b.o.Parent != nil, Replaced: b.replaced, Tables: b.tables, Log: b.log, Edits: b.edits.given.Load,
 		Found: func(rev uint64) {
 			if served := b.edits.served.Load(); served != nil && rev > served.Rev {
 				b.storage.Look()
