@@ -1,0 +1,135 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"roost"
+	"roost/internal/store"
+)
+
+// manyPools returns a configuration of n pools with two nodes and a host route each. No two pools
+// have the same nodes. One node of the first pool has the given port. Nothing connects to the nodes.
+func manyPools(n, port int) string {
+	var b strings.Builder
+	b.WriteString("listeners: { web: { address: \"127.0.0.1:0\" } }\nadmin: off\nroutes:\n")
+	for i := range n {
+		fmt.Fprintf(&b, "  - { match: { host: site%d.example.com }, pool: site%[1]d }\n", i)
+	}
+	b.WriteString("pools:\n")
+	for i := range n {
+		fmt.Fprintf(&b, "  site%d: { nodes: [ \"127.1.%d.%d:%d\", \"127.2.%[2]d.%[3]d:80\" ], health: { probe: none } }\n", i, i/256, i%256, port)
+		port = 80
+	}
+	return b.String()
+}
+
+// countingStore counts the tables that are published.
+type countingStore struct {
+	*faultyStore
+	tables atomic.Int64
+}
+
+func (s *countingStore) Publish(ctx context.Context, l store.Lease, m *roost.Manifest, tables map[roost.Digest][]byte) error {
+	s.tables.Add(int64(len(tables)))
+	return s.faultyStore.Publish(ctx, l, m, tables)
+}
+
+func (lb *testBalancer) mustReload() {
+	lb.t.Helper()
+	if r := lb.Reload(lb.t.Context(), BySignal, false); !r.OK {
+		lb.t.Fatalf("reload failed: %+v", r.Errors)
+	}
+}
+
+func TestOnlyChangedTablesAreReplacedAndStored(t *testing.T) {
+	const pools = 120 // enough to be decoded on two cores
+	s := &countingStore{faultyStore: newFaultyStore()}
+	expectStored := func(lb *testBalancer, when string, want int64) {
+		t.Helper()
+		lb.storage.Settle(t.Context())
+		if got := s.tables.Swap(0); got != want {
+			t.Errorf("%s stored %d tables, want %d", when, got, want)
+		}
+	}
+	lb := start(t, manyPools(pools, 80), testOptions{store: s})
+	expectStored(lb, "the first start", pools)
+	if log := lb.log.String(); strings.Count(log, "new table") != 20 || !strings.Contains(log, "tables=100") {
+		t.Error("the log does not list 20 new tables and count the others")
+	}
+
+	before := lb.snapshot.Load()
+	lb.write(manyPools(pools, 81))
+	lb.mustReload()
+	expectStored(lb, "the reload", 1)
+	for i, p := range lb.snapshot.Load().Pools {
+		if replaced := p.Table != before.Pools[i].Table; replaced != (i == 0) {
+			t.Errorf("pool %s: table replaced: %v", p.ID, replaced)
+		}
+	}
+
+	lb.end()
+	expectStored(start(t, manyPools(pools, 81), testOptions{store: s}), "the restart", 0)
+}
+
+// heapStats returns the live heap and the total of all allocations so far, in bytes.
+func heapStats() (live, allocated int64) {
+	runtime.GC()
+	runtime.GC() // the second collection empties each sync.Pool
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc), int64(m.TotalAlloc)
+}
+
+// The test is not parallel, because it measures the heap of the process.
+func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
+	const pools, maxLive, maxAllocated = 300, 15_000, 60_000
+	lb := start(t, manyPools(1, 80), testOptions{})
+	empty, _ := heapStats()
+	lb.write(manyPools(pools, 80))
+	lb.mustReload()
+	lb.write(manyPools(pools, 81))
+	_, before := heapStats()
+	lb.mustReload()
+	live, after := heapStats()
+	live, allocated := (live-empty)/pools, (after-before)/pools
+	t.Logf("per pool: %d bytes live, %d bytes allocated by a reload", live, allocated)
+	if live > maxLive || allocated > maxAllocated {
+		t.Errorf("the budgets are %d and %d bytes", maxLive, maxAllocated)
+	}
+}
+
+// BenchmarkManyPools measures a balancer with a SQLite store. A start includes the shutdown.
+func BenchmarkManyPools(b *testing.B) {
+	for _, pools := range []int{3000, 10_000} {
+		text := func(state string, port int) string {
+			return fmt.Sprintf("%sstate: %q\nlog: { level: warn }\n", manyPools(pools, port), state)
+		}
+		b.Run(fmt.Sprint("start/", pools), func(b *testing.B) {
+			for b.Loop() {
+				start(b, text(b.TempDir(), 80), testOptions{}).end()
+			}
+		})
+		b.Run(fmt.Sprint("restart/", pools), func(b *testing.B) {
+			config := text(b.TempDir(), 80)
+			start(b, config, testOptions{}).end()
+			for b.Loop() {
+				start(b, config, testOptions{}).end()
+			}
+		})
+		b.Run(fmt.Sprint("reload/", pools), func(b *testing.B) {
+			state := b.TempDir()
+			configs := []string{text(state, 80), text(state, 81)}
+			lb := start(b, configs[0], testOptions{})
+			lb.storage.Settle(b.Context())
+			for i := 1; b.Loop(); i++ {
+				lb.write(configs[i%2])
+				lb.mustReload()
+			}
+		})
+	}
+}
