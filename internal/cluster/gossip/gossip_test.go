@@ -99,7 +99,8 @@ func TestACrashIsNoticedSoonAndAGoodbyeAtOnce(t *testing.T) {
 	}
 }
 
-// The load's figures: 95 of 100 members have news within 200 ms, 999 of 1,000 within 1 s, at 1 ms there and back and 1 % loss.
+// With a round trip of 1 ms and 1 % loss, 95 % of updates arrive within 200 ms, and 99.9 % within 1 s.
+// The second figure needs more than 1,000 deliveries of each size.
 func TestUpdatesReachFiftyMembersQuickly(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes ten seconds")
@@ -111,7 +112,7 @@ func TestUpdatesReachFiftyMembersQuickly(t *testing.T) {
 			return hear(all, 50)
 		})
 		time.Sleep(10 * time.Second)
-		for size, times := range map[int]int{500: 40, 200_000: 10} {
+		for size, times := range map[int]int{500: 40, 200_000: 21} {
 			var took []time.Duration
 			for i := range times {
 				from := all[rand.IntN(len(all))]
