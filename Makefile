@@ -96,8 +96,8 @@ fuzz: ## every fuzz target for FUZZTIME, one after the other
 	    echo "== $$f $$t"; $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime $(FUZZTIME) $$f; done; done
 
 .PHONY: bench
-bench: ## CPU per request compared with HAProxy and nginx, in one interleaved run
-	$(GO) run ./bench
+bench: ## CPU and memory compared with HAProxy and nginx, in one interleaved run; ARGS=-help lists the flags
+	$(GO) run ./bench $(ARGS)
 
 .PHONY: replay
 replay: ## cold starts, load and delay compared with HAProxy's rule, on the traces in the folder TRACES or on generated ones

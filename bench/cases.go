@@ -47,7 +47,13 @@ type Case struct {
 	// Tuned also runs tuned variants of the peers, for cases in which their defaults are known to
 	// be slow.
 	Tuned bool `json:"-"`
-	Goal  Goal `json:"goal"`
+	// Longer multiplies the length of a run, so that a low rate yields enough requests.
+	Longer int `json:"longer,omitempty"`
+	// Members is the number of balancers in a gossip cluster. If it is set, only Roost runs.
+	Members int `json:"members,omitempty"`
+
+	Goal      Goal   `json:"goal"`
+	MoreGoals []Goal `json:"more_goals,omitempty"`
 }
 
 // Kind selects how a case is measured.
@@ -58,6 +64,7 @@ const (
 	Idle    Kind = "idle"  // memory use of Conns connections that are idle after one exchange
 	Slow    Kind = "slow"  // like Loaded, run twice: without and with Slow clients
 	Flooded Kind = "flood" // Conns connections against a limit of Limit
+	Resting Kind = "rest"  // CPU, wake-ups and memory of a proxy without clients
 )
 
 // Front is the protocol between the clients and the proxy.
@@ -67,23 +74,6 @@ const (
 	HTTP  Front = ""
 	TLS   Front = "tls" // HTTP over TLS 1.3, terminated by the proxy
 	Relay Front = "tcp" // raw TCP, keyed by the client's address
-)
-
-// Goal holds the required and the desired result for Roost in a case. Zero means no goal.
-type Goal struct {
-	Of   Figure  `json:"of,omitempty"`
-	Must float64 `json:"must,omitempty"`
-	Aim  float64 `json:"aim,omitempty"`
-}
-
-// Figure selects the metric that is judged. All are ratios to the better peer, except memory, which
-// is in KiB.
-type Figure string
-
-const (
-	CPU    Figure = ""
-	P99    Figure = "p99"
-	Memory Figure = "memory"
 )
 
 // The upstream's paths.
@@ -143,10 +133,14 @@ var cases = []Case{
 	{Name: "small-c512", About: "100 B keep-alive GET, 512 connections, one core", Pinned: true, Threads: 1, Conns: 512, Path: pathSmall,
 		Goal: Goal{CPU, 0.75, 0.60}},
 	{Name: saturation, About: "100 B keep-alive GET, 64 connections, two cores shared by all", Threads: 2, Conns: 64, Path: pathSmall},
+	{Name: "open-46", About: "100 B GET at 46 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 46, Path: pathSmall, Longer: 4,
+		Goal: Goal{CPU, 1, 1}},
+	{Name: "open-500", About: "100 B GET at 500 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 500, Path: pathSmall, Longer: 2,
+		Goal: Goal{CPU, 0.75, 0.70}},
 	{Name: "open-2k", About: "100 B GET at 2,000 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 2000, Path: pathSmall,
-		Goal: Goal{CPU, 0.90, 0.70}},
+		Goal: Goal{CPU, 0.75, 0.70}},
 	{Name: "open-10k", About: "100 B GET at 10,000 req/s, two cores shared by all", Threads: 2, Conns: 64, Rate: 10000, Path: pathSmall,
-		Goal: Goal{CPU, 0.90, 0.70}},
+		Goal: Goal{CPU, 0.75, 0.70}},
 	{Name: "64k", About: "64 KiB keep-alive GET, 64 connections, one core", Pinned: true, Threads: 1, Conns: 64, Path: path64K, Tuned: true,
 		Goal: Goal{CPU, 0.80, 0.60}},
 	{Name: "1m", About: "1 MiB keep-alive GET, 32 connections, one core", Pinned: true, Threads: 1, Conns: 32, Path: path1M, Tuned: true,
@@ -154,7 +148,7 @@ var cases = []Case{
 	{Name: "post16k", About: "16 KiB keep-alive POST, 64 connections, one core", Pinned: true, Threads: 1, Conns: 64, Path: pathSmall,
 		Post: 16 << 10, Goal: Goal{CPU, 0.75, 0.60}},
 	{Name: "connperreq", About: "a connection per 100 B GET, 64 at once, one core", Pinned: true, Threads: 1, Conns: 64, Path: pathSmall,
-		PerRequest: true, Goal: Goal{CPU, 1, 0.85}},
+		PerRequest: true, Goal: Goal{CPU, 0.85, 0.85}},
 	{Name: "rewrite", About: "100 B keep-alive GET with a rewrite, three headers and a request ID, 64 connections, one core", Pinned: true,
 		Threads: 1, Conns: 64, Path: pathSmall, Rewrite: true, Goal: Goal{CPU, 0.80, 0.80}},
 
@@ -194,6 +188,11 @@ var cases = []Case{
 		Share: 0.50, Path: pathSmall, Goal: Goal{P99, 1.10, 0.90}},
 	{Name: "p99-75", About: "100 B GET at 75 % of the slowest peer's saturation, two cores shared by all", Threads: 2, Conns: 64,
 		Share: 0.75, Path: pathSmall, Goal: Goal{P99, 1.10, 0.90}},
+
+	{Name: "rest", About: "no clients and no health checks", Kind: Resting, Threads: 2,
+		Goal: Goal{IdleCPU, 0.3, 0.3}, MoreGoals: []Goal{{Wakeups, 5, 5}}},
+	{Name: "rest-cluster", About: "no clients and no health checks, per balancer of a gossip cluster of three", Kind: Resting, Threads: 2,
+		Members: 3, Goal: Goal{IdleCPU, 1.5, 1.5}},
 
 	{Name: "idle-tcp", About: "idle connections through a TCP relay", Kind: Idle, Front: Relay, Threads: 2, Conns: idleConns, Path: pathSmall,
 		Goal: Goal{Memory, 0.6, 0.3}},

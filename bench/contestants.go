@@ -29,6 +29,10 @@ type setup struct {
 	said  string
 	tls   certificate
 	self  string // path of the bench binary
+
+	member int    // index of this balancer in gossip
+	gossip []int  // gossip ports of all balancers, in a case with Members
+	secret string // their gossip key
 }
 
 // conns returns the limit of client connections to configure in the proxy.

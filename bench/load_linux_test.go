@@ -47,7 +47,7 @@ func TestLoadAndUpstreamAgreeOnEveryCase(t *testing.T) {
 			continue
 		}
 		c.Conns = min(c.Conns, 8)
-		c.Rate = min(c.Rate, 500)
+		c.Rate, c.Longer = min(c.Rate, 500), 0
 		s := h.steady(t, c, ports[1])
 		if s.Requests == 0 || s.Errors != 0 || s.Wrong != 0 || s.P50 <= 0 || s.P999 < s.P50 || s.Max < s.P999 || s.RSS == 0 {
 			t.Errorf("%s: %+v", c.Name, s)

@@ -32,6 +32,8 @@ type options struct {
 	only    []string
 	rounds  int
 	seconds float64
+	settle  float64 // seconds before a proxy at rest is measured
+	rest    float64 // seconds for which it is measured
 	json    bool
 	roost   string
 	before  string
@@ -92,6 +94,7 @@ func isChild(args []string) bool {
 const (
 	maxRounds  = 100 // more rounds do not improve the median
 	maxSeconds = 60  // per run; enough to reach a steady state, and limits the total time
+	maxRest    = 600 // seconds; covers several of the Go runtime's periodic collections
 )
 
 func parse(args []string, errs io.Writer) (options, error) {
@@ -102,6 +105,8 @@ func parse(args []string, errs io.Writer) (options, error) {
 	only := fs.String("only", "", "contestants to run, by comma ("+strings.Join(contestantNames(), ", ")+"); all when empty")
 	fs.IntVar(&o.rounds, "rounds", 3, "rounds of each case; medians are taken over them")
 	fs.Float64Var(&o.seconds, "seconds", 1.5, "length of one run, after a warm-up of a quarter of it")
+	fs.Float64Var(&o.settle, "settle", 8, "seconds from the last request until a proxy at rest is measured")
+	fs.Float64Var(&o.rest, "rest", 20, "seconds for which a proxy at rest is measured")
 	fs.BoolVar(&o.json, "json", false, "print JSON instead of tables")
 	fs.StringVar(&o.roost, "roost", "", "a built roost to run, instead of building ./cmd/roost")
 	fs.StringVar(&o.before, "before", "", "another built roost to compare with, as the contestant "+roostBefore)
@@ -124,6 +129,12 @@ func parse(args []string, errs io.Writer) (options, error) {
 	}
 	if !(o.seconds >= 0.1 && o.seconds <= maxSeconds) {
 		return o, fmt.Errorf("-seconds %g: from 0.1 to %d", o.seconds, maxSeconds)
+	}
+	if !(o.settle >= 0 && o.settle <= maxRest) {
+		return o, fmt.Errorf("-settle %g: from 0 to %d", o.settle, maxRest)
+	}
+	if !(o.rest >= 0.1 && o.rest <= maxRest) {
+		return o, fmt.Errorf("-rest %g: from 0.1 to %d", o.rest, maxRest)
 	}
 	o.cases = cases
 	if *names != "" {

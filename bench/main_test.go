@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"log"
 	"os"
 	"slices"
 	"strings"
@@ -13,6 +14,9 @@ import (
 
 // TestMain lets the test binary be its own upstream and load generator, as the bench is.
 func TestMain(m *testing.M) {
+	if path := os.Getenv(fakeVariable); path != "" {
+		log.Fatal(fakeProxy(path))
+	}
 	if isChild(os.Args[1:]) {
 		os.Exit(command(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 	}
@@ -29,6 +33,8 @@ func TestFlagsThatMakeNoSenseAreRefusedByName(t *testing.T) {
 		{"-seconds 0.01", "-seconds 0.01"},
 		{"-seconds NaN", "-seconds NaN"},
 		{"-seconds 1e9", "-seconds 1e+09"},
+		{"-settle -1", "-settle -1"},
+		{"-rest 0", "-rest 0"},
 		{"fast", `"fast"`},
 	} {
 		if _, err := parse(strings.Fields(c.args), io.Discard); err == nil || !strings.Contains(err.Error(), c.want) {

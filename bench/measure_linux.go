@@ -3,24 +3,13 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 )
-
-// runner is a running contestant.
-type runner struct {
-	found
-	target  target
-	process *process
-	pids    []int // its process tree
-	row     int   // index in Result.Rows
-}
 
 // measure runs one case. It starts and checks all contestants, and then loads them one at a time,
 // in rounds. A contestant that fails is marked invalid in its row, without affecting the others.
@@ -42,18 +31,12 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 		return res, err
 	}
 	defer up.stop()
-	var runners []*runner
-	contestants := h.found
-	if c.Program != "" {
-		contestants = h.services
-	} else if c.Apps > 0 {
-		contestants = h.apps
+	if c.Kind == Resting {
+		return h.measureRest(ctx, c, rounds, ports)
 	}
-	for _, f := range contestants {
-		if f.tuned && !c.Tuned {
-			continue
-		}
-		row := Row{Name: f.name, Version: firstLine(f.said), Peer: f.peer}
+	var runners []*runner
+	for _, f := range h.entrants(c) {
+		row := f.emptyRow()
 		r, err := h.checked(ctx, f, c, ports, proxy)
 		if ctx.Err() != nil {
 			return res, ctx.Err()
@@ -91,6 +74,21 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 	}
 	return res, nil
 }
+
+// entrants returns the contestants that run a case.
+func (h *harness) entrants(c Case) []found {
+	switch {
+	case c.Program != "":
+		return h.services
+	case c.Apps > 0:
+		return h.apps
+	}
+	return slices.DeleteFunc(slices.Clone(h.found), func(f found) bool {
+		return f.tuned && !c.Tuned || c.Members > 0 && f.bin != "roost"
+	})
+}
+
+func (f found) emptyRow() Row { return Row{Name: f.name, Version: firstLine(f.said), Peer: f.peer} }
 
 // fit adapts a case to this machine's throughput and descriptor limit.
 func (h *harness) fit(ctx context.Context, c Case) (Case, error) {
@@ -145,108 +143,6 @@ func (h *harness) upstream(ctx context.Context, c Case, cpu int) ([]int, *proces
 	return ports, p, nil
 }
 
-// checked starts a contestant and verifies that it does the required work.
-func (h *harness) checked(ctx context.Context, f found, c Case, ports []int, cpu int) (*runner, error) {
-	r, err := h.start(ctx, f, c, ports, cpu)
-	if err != nil {
-		return nil, err
-	}
-	if c.Program != "" { // a local service has no affinity or forwarding to check
-		return r, nil
-	}
-	if err := check(ctx, r.target, c.Front); err != nil {
-		r.process.stop()
-		return nil, err
-	}
-	if c.Kind != Idle {
-		return r, nil
-	}
-	// Restart it, or memory allocated during the check would be reused and hide the cost of the
-	// connections.
-	r.process.stop()
-	return h.start(ctx, f, c, ports, cpu)
-}
-
-// start runs a contestant and waits until it serves requests.
-func (h *harness) start(ctx context.Context, f found, c Case, ports []int, cpu int) (*runner, error) {
-	c.Apps = f.apps
-	if f.lacks != nil {
-		if why := f.lacks(f.said, c); why != "" {
-			return nil, errors.New(why)
-		}
-	}
-	dir, err := os.MkdirTemp(h.dir, f.name+"-")
-	if err != nil {
-		return nil, fmt.Errorf("make a directory: %w", err)
-	}
-	port, err := freePort()
-	if err != nil {
-		return nil, err
-	}
-	args, files, env := f.start(setup{dir: dir, port: port, nodes: ports, c: c, tuned: f.tuned, root: os.Geteuid() == 0,
-		files: h.files, said: f.said, tls: h.tls, self: h.self})
-	for path, text := range files {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			return nil, fmt.Errorf("write the configuration of %s: %w", f.name, err)
-		}
-	}
-	if f.path == "" { // the program runs without Roost
-		f.path, args = args[0], args[1:]
-	}
-	p, err := spawn(prepare(ctx, syscall.SIGTERM, env, f.path, args...), cpu)
-	if err != nil {
-		return nil, err
-	}
-	r := &runner{found: f, target: c.target(port, h.tls.roots), process: p}
-	if err := r.await(ctx); err != nil {
-		p.stop()
-		return nil, err
-	}
-	r.pids, err = tree(p.cmd.Process.Pid)
-	if err != nil {
-		p.stop()
-		return nil, err
-	}
-	return r, nil
-}
-
-func freePort() (int, error) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return 0, fmt.Errorf("find a free port: %w", err)
-	}
-	defer ln.Close()
-	return ln.Addr().(*net.TCPAddr).Port, nil
-}
-
-// await polls until a request succeeds, which shows that the workers are ready and not just the
-// listener.
-func (r *runner) await(ctx context.Context) error {
-	limit := time.NewTimer(checkTimeout)
-	defer limit.Stop()
-	every := time.NewTicker(20 * time.Millisecond)
-	defer every.Stop()
-	for {
-		cl, err := r.target.dial(ctx, 0)
-		if err == nil {
-			_, _, err = cl.do(Case{Path: pathSmall}, "up")
-			cl.conn.Close()
-		}
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-r.process.exited:
-			return r.process.death()
-		case <-limit.C:
-			return fmt.Errorf("%s does not answer within %v: %w", r.name, checkTimeout, err)
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-every.C:
-		}
-	}
-}
-
 // sample measures a contestant once. ours lists the bench's other processes, apart from the load
 // generator.
 func (h *harness) sample(ctx context.Context, c Case, r *runner, cpu int, ours ...int) (Sample, error) {
@@ -256,7 +152,8 @@ func (h *harness) sample(ctx context.Context, c Case, r *runner, cpu int, ours .
 	case Idle:
 		return h.load(ctx, Load{Case: c, Seconds: restSeconds, Warm: 0.5}, r, cpu, ours...)
 	}
-	return h.load(ctx, Load{Case: c, Seconds: h.o.seconds, Warm: h.o.seconds / 4}, r, cpu, ours...)
+	length := h.o.seconds * float64(max(c.Longer, 1))
+	return h.load(ctx, Load{Case: c, Seconds: length, Warm: length / 4}, r, cpu, ours...)
 }
 
 // restSeconds is how long connections stay idle before their memory is read. It allows for memory

@@ -12,6 +12,7 @@ import (
 // Usage is the resource usage of processes since they started.
 type Usage struct {
 	Run       int64 // exact CPU time of all threads, in nanoseconds
+	Switches  int64 // number of times that a thread was put on a CPU
 	User, Sys int64 // clock ticks; the kernel samples this split, so only its proportion is used
 	RSS       int64 // bytes
 }
@@ -34,11 +35,12 @@ func usage(pids []int) (Usage, error) {
 			if err != nil {
 				return u, fmt.Errorf("read the run time of process %d: %w", pid, err)
 			}
-			run, err := parseSchedstat(string(text))
+			run, switches, err := parseSchedstat(string(text))
 			if err != nil {
 				return u, err
 			}
 			u.Run += run
+			u.Switches += switches
 		}
 		text, err := os.ReadFile(filepath.Join(dir, "stat"))
 		if err != nil {
@@ -60,46 +62,76 @@ func usage(pids []int) (Usage, error) {
 func memory(pids []int) (int64, error) {
 	var sum int64
 	for _, pid := range pids {
-		text, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "smaps_rollup"))
-		if err != nil {
-			return 0, fmt.Errorf("read the memory of process %d: %w", pid, err)
-		}
-		n, err := parseRollup(string(text))
+		n, err := rollup(pid, "Anonymous")
 		if err != nil {
 			return 0, err
 		}
-		sum += n
+		sum += n[0]
 	}
 	return sum, nil
 }
 
-// parseRollup returns the anonymous memory of a smaps_rollup file (proc_pid_smaps(5)).
-func parseRollup(text string) (int64, error) {
+// footprint returns the private and the shared memory of a program's processes in bytes. Private
+// memory is anonymous, and a page that forked workers share counts once. Shared memory is the
+// resident pages of files, in the process that maps the most.
+func footprint(pids []int) (private, shared int64, err error) {
+	for _, pid := range pids {
+		n, err := rollup(pid, "Pss_Anon", "Rss", "Anonymous")
+		if err != nil {
+			return 0, 0, err
+		}
+		private, shared = private+n[0], max(shared, n[1]-n[2])
+	}
+	return private, shared, nil
+}
+
+// rollup returns the named figures of a process's memory, in bytes.
+func rollup(pid int, names ...string) ([]int64, error) {
+	text, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "smaps_rollup"))
+	if err != nil {
+		return nil, fmt.Errorf("read the memory of process %d: %w", pid, err)
+	}
+	values := make([]int64, len(names))
+	for i, name := range names {
+		values[i], err = parseRollup(string(text), name)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}
+
+// parseRollup returns one figure of a smaps_rollup file (proc_pid_smaps(5)), in bytes.
+func parseRollup(text, name string) (int64, error) {
 	for line := range strings.Lines(text) {
-		v, ok := strings.CutPrefix(line, "Anonymous:")
+		v, ok := strings.CutPrefix(line, name+":")
 		if !ok {
 			continue
 		}
 		n, err := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(v), "kB")), 10, 64)
 		if err != nil {
-			return 0, fmt.Errorf("anonymous memory of smaps_rollup: %w", err)
+			return 0, fmt.Errorf("%s of smaps_rollup: %w", name, err)
 		}
 		return n << 10, nil
 	}
-	return 0, errors.New("smaps_rollup has no figure for anonymous memory")
+	return 0, fmt.Errorf("smaps_rollup has no figure %s", name)
 }
 
-// parseSchedstat returns the first figure of a schedstat file: nanoseconds spent on a CPU.
-func parseSchedstat(text string) (int64, error) {
+// parseSchedstat returns a thread's nanoseconds on a CPU and its number of time slices, which equals
+// its number of context switches.
+func parseSchedstat(text string) (run, switches int64, err error) {
 	fields := strings.Fields(text)
 	if len(fields) != 3 {
-		return 0, fmt.Errorf("schedstat has %d fields instead of 3: %q", len(fields), text)
+		return 0, 0, fmt.Errorf("schedstat has %d fields instead of 3: %q", len(fields), text)
 	}
-	run, err := strconv.ParseInt(fields[0], 10, 64)
+	run, err = strconv.ParseInt(fields[0], 10, 64)
+	if err == nil {
+		switches, err = strconv.ParseInt(fields[2], 10, 64)
+	}
 	if err != nil {
-		return 0, fmt.Errorf("schedstat: %w", err)
+		return 0, 0, fmt.Errorf("schedstat: %w", err)
 	}
-	return run, nil
+	return run, switches, nil
 }
 
 // Machine holds the number of CPUs and their total times since boot, in clock ticks.

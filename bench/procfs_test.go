@@ -3,11 +3,11 @@ package main
 import "testing"
 
 func TestSchedstatGivesTheTimeOnACPU(t *testing.T) {
-	if ns, err := parseSchedstat("86021430221 1264133 8121\n"); ns != 86021430221 || err != nil {
-		t.Errorf("%d, %v", ns, err)
+	if ns, switches, err := parseSchedstat("86021430221 1264133 8121\n"); ns != 86021430221 || switches != 8121 || err != nil {
+		t.Errorf("%d, %d, %v", ns, switches, err)
 	}
-	for _, bad := range []string{"", "1 2", "1 2 3 4", "x 2 3"} {
-		if _, err := parseSchedstat(bad); err == nil {
+	for _, bad := range []string{"", "1 2", "1 2 3 4", "x 2 3", "1 2 x"} {
+		if _, _, err := parseSchedstat(bad); err == nil {
 			t.Errorf("%q is taken", bad)
 		}
 	}
@@ -54,11 +54,11 @@ func TestOthersIsMachineCPUMinusOurs(t *testing.T) {
 
 func TestTheAnonymousMemoryOfAProcessIsRead(t *testing.T) {
 	const text = "55d0c6f4e000-7ffd7a5f0000 ---p 00000000 00:00 0 [rollup]\nRss:   5244 kB\nPrivate_Dirty:  900 kB\nAnonymous:           812 kB\nKSM: 0 kB\n"
-	if n, err := parseRollup(text); n != 812<<10 || err != nil {
+	if n, err := parseRollup(text, "Anonymous"); n != 812<<10 || err != nil {
 		t.Errorf("%d, %v", n, err)
 	}
 	for _, bad := range []string{"", "Rss: 5 kB\n", "Anonymous: many kB\n", "Anonymous:\n"} {
-		if n, err := parseRollup(bad); err == nil {
+		if n, err := parseRollup(bad, "Anonymous"); err == nil {
 			t.Errorf("%q: %d", bad, n)
 		}
 	}

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// roost configures Roost with its defaults, but without health checks, state or admin API.
+// roost configures Roost with its defaults, but without health checks. It has its store and the admin
+// socket only at rest, where they could add to the cost.
 func roost(s setup) ([]string, map[string]string, []string) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "loops: %d\n", s.c.Threads)
@@ -51,10 +52,21 @@ func roost(s setup) ([]string, map[string]string, []string) {
 			fmt.Fprintf(&b, "      - \"127.0.0.1:%d\"\n", port)
 		}
 	}
-	b.WriteString("state: \"off\"\nadmin: \"off\"\n")
+	if s.c.Kind == Resting {
+		fmt.Fprintf(&b, "state: %q\nadmin: { listen: \"off\", socket: %q }\n", filepath.Join(s.dir, "state"), s.adminSocket())
+	} else {
+		b.WriteString("state: \"off\"\nadmin: \"off\"\n")
+	}
+	var env []string
+	if len(s.gossip) > 0 {
+		fmt.Fprintf(&b, "gossip: { member: lb%d, listen: \"127.0.0.1:%d\", join: [ \"127.0.0.1:%d\" ] }\n", s.member, s.gossip[s.member], s.gossip[0])
+		env = append(env, "ROOST_GOSSIP_KEY="+s.secret)
+	}
 	conf := filepath.Join(s.dir, "roost.yaml")
-	return []string{"serve", "-c", conf}, map[string]string{conf: b.String()}, nil
+	return []string{"serve", "-c", conf}, map[string]string{conf: b.String()}, env
 }
+
+func (s setup) adminSocket() string { return filepath.Join(s.dir, "admin.sock") }
 
 // appContestants replace the usual contestants in cases with Apps, which compare Roost with itself.
 var appContestants = []contestant{

@@ -22,6 +22,12 @@ type Sample struct {
 
 	Memory float64 `json:"idle_bytes,omitempty"` // the proxy's user memory per idle connection
 
+	// Results without clients.
+	IdleCPU float64 `json:"idle_cpu_ms,omitempty"`   // per second
+	Wakeups float64 `json:"wakeups,omitempty"`       // per second
+	Private int64   `json:"private_bytes,omitempty"` // anonymous memory
+	Shared  int64   `json:"shared_bytes,omitempty"`  // resident pages of files, mostly the executable
+
 	// Results with slow clients.
 	AloneP99 float64 `json:"alone_p99_us,omitempty"` // p99 just before, without slow clients
 	Slow     int64   `json:"slow_clients,omitempty"` // slow clients still connected at the end
@@ -57,46 +63,52 @@ type Result struct {
 	Rows   []Row  `json:"rows"`
 }
 
-// of returns the judged figure of a sample, in microseconds or KiB.
-func (f Figure) of(s Sample) float64 {
-	switch f {
-	case P99:
-		return s.P99
-	case Memory:
-		return s.Memory / 1024
-	}
-	return s.CPU
-}
-
-// settle fills in medians and ratios. The better peer is the valid peer with the lowest median of
-// the judged figure.
+// settle fills in medians and ratios.
 func (r *Result) settle() {
-	better := -1
 	for i := range r.Rows {
 		row := &r.Rows[i]
 		row.Median = medians(row.Rounds)
 		if row.Median.Wrong > 0 && row.Invalid == "" {
 			row.Invalid = "wrong bytes under load"
 		}
-		if row.Median.Requests == 0 && row.Invalid == "" {
+		if row.Median.Requests == 0 && row.Invalid == "" && r.Case.Kind != Resting {
 			row.Invalid = "no request finished"
 		}
-		figure := r.Case.Goal.Of.of(row.Median)
-		if row.Peer && row.Invalid == "" && figure != 0 && (better < 0 || figure < r.Case.Goal.Of.of(r.Rows[better].Median)) {
-			better = i
-		}
 	}
-	if better < 0 {
+	better := r.better(r.Case.Goal.Of)
+	if better == nil {
 		return
 	}
-	r.Better = r.Rows[better].Name
+	r.Better = better.Name
 	for i := range r.Rows {
 		row := &r.Rows[i]
-		row.CPUx = ratio(row.Rounds, r.Rows[better].Rounds, func(s Sample) float64 { return s.CPU })
-		row.P50x = ratio(row.Rounds, r.Rows[better].Rounds, func(s Sample) float64 { return s.P50 })
-		row.P99x = ratio(row.Rounds, r.Rows[better].Rounds, func(s Sample) float64 { return s.P99 })
-		row.P999x = ratio(row.Rounds, r.Rows[better].Rounds, func(s Sample) float64 { return s.P999 })
+		row.CPUx = ratio(row.Rounds, better.Rounds, CPU.of)
+		row.P50x = ratio(row.Rounds, better.Rounds, func(s Sample) float64 { return s.P50 })
+		row.P99x = ratio(row.Rounds, better.Rounds, P99.of)
+		row.P999x = ratio(row.Rounds, better.Rounds, func(s Sample) float64 { return s.P999 })
 	}
+}
+
+// better returns the valid peer with the lowest median of a figure, or nil. Under load, a figure of
+// zero was not measured.
+func (r *Result) better(f Figure) (best *Row) {
+	for i := range r.Rows {
+		row := &r.Rows[i]
+		x := f.of(row.Median)
+		if row.Peer && row.Invalid == "" && (x != 0 || r.Case.Kind == Resting) && (best == nil || x < f.of(best.Median)) {
+			best = row
+		}
+	}
+	return best
+}
+
+// valid returns the row of a contestant, or nil if it is absent or invalid.
+func (r *Result) valid(name string) *Row {
+	i := slices.IndexFunc(r.Rows, func(row Row) bool { return row.Name == name && row.Invalid == "" })
+	if i < 0 {
+		return nil
+	}
+	return &r.Rows[i]
 }
 
 // slowest returns the requests per second of the slowest peer, or of the slowest contestant if
@@ -123,14 +135,15 @@ func (r *Result) slowest() float64 {
 
 // ratio returns the median of the per-round ratios of a's figure to b's, so that temporary noise
 // affects both. It skips rounds in which b has no figure, and returns 0 if none remain.
-func ratio(a, b []Sample, of func(Sample) float64) float64 {
-	var rs []float64
+func ratio(a, b []Sample, of func(Sample) float64) float64 { return median(ratios(a, b, of)) }
+
+func ratios(a, b []Sample, of func(Sample) float64) (rs []float64) {
 	for i := range min(len(a), len(b)) {
 		if y := of(b[i]); y > 0 {
 			rs = append(rs, of(a[i])/y)
 		}
 	}
-	return median(rs)
+	return rs
 }
 
 func medians(rounds []Sample) Sample {
@@ -149,6 +162,10 @@ func medians(rounds []Sample) Sample {
 		RSS:      pick(rounds, func(s Sample) int64 { return s.RSS }),
 		Others:   pick(rounds, func(s Sample) float64 { return s.Others }),
 		Memory:   pick(rounds, func(s Sample) float64 { return s.Memory }),
+		IdleCPU:  pick(rounds, func(s Sample) float64 { return s.IdleCPU }),
+		Wakeups:  pick(rounds, func(s Sample) float64 { return s.Wakeups }),
+		Private:  pick(rounds, func(s Sample) int64 { return s.Private }),
+		Shared:   pick(rounds, func(s Sample) int64 { return s.Shared }),
 		AloneP99: pick(rounds, func(s Sample) float64 { return s.AloneP99 }),
 		Slow:     pick(rounds, func(s Sample) int64 { return s.Slow }),
 		Served:   pick(rounds, func(s Sample) int64 { return s.Served }),

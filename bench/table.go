@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,8 +21,9 @@ type column struct {
 	of   func(Row) string
 }
 
-// columns returns the columns for a kind of case.
-func columns(k Kind) []column {
+// columns returns the columns for a case.
+func columns(c Case) []column {
+	k := c.Kind
 	count := func(name string, of func(Sample) int64) column {
 		return column{name, func(r Row) string { return strconv.FormatInt(of(r.Median), 10) }}
 	}
@@ -30,8 +33,19 @@ func columns(k Kind) []column {
 	latency := func(name string, of func(Sample) float64) column {
 		return column{name, func(r Row) string { return human.LatencyFromMicros(of(r.Median)) }}
 	}
+	rounds := func(f Figure) column {
+		return column{"spread", func(r Row) string { return cmp.Or(spread(f.each(r.Rounds), f.number), "-") }}
+	}
+	others := column{"others", func(r Row) string { return fmt.Sprintf("%.0f %%", r.Median.Others*100) }}
 	errors := count("errors", func(s Sample) int64 { return s.Errors })
 	rss := count("RSS MiB", func(s Sample) int64 { return s.RSS >> 20 })
+	if k == Resting {
+		var cs []column
+		for _, f := range []Figure{IdleCPU, Wakeups, Private} {
+			cs = append(cs, column{string(f), func(r Row) string { return f.format(f.of(r.Median)) }}, rounds(f))
+		}
+		return append(cs, number("shared", "%.1f MB", func(s Sample) float64 { return float64(s.Shared) / 1e6 }), others)
+	}
 	if k == Idle {
 		return []column{count("connections", func(s Sample) int64 { return s.Requests }),
 			number("KiB each", "%.2f", func(s Sample) float64 { return s.Memory / 1024 }), rss,
@@ -43,21 +57,24 @@ func columns(k Kind) []column {
 			count("closed", func(s Sample) int64 { return s.Closed }), count("silent", func(s Sample) int64 { return s.Silent }), rss}
 	}
 	cs := []column{number("req/s", "%.0f", func(s Sample) float64 { return s.RPS }), number("CPU us/req", "%.2f", func(s Sample) float64 { return s.CPU }),
-		number("user", "%.2f", func(s Sample) float64 { return s.User }), number("sys", "%.2f", func(s Sample) float64 { return s.Sys }),
+		rounds(CPU), number("user", "%.2f", func(s Sample) float64 { return s.User }), number("sys", "%.2f", func(s Sample) float64 { return s.Sys }),
 		latency("p50", func(s Sample) float64 { return s.P50 }), latency("p99", func(s Sample) float64 { return s.P99 }),
 		latency("p99.9", func(s Sample) float64 { return s.P999 }), errors}
+	if c.Goal.Of == P99 {
+		cs = append(cs, column{"p99 spread us", rounds(P99).of})
+	}
 	if k == Slow {
 		cs = append(cs, latency("p99 alone", func(s Sample) float64 { return s.AloneP99 }), count("slow", func(s Sample) int64 { return s.Slow }),
 			count("cut", func(s Sample) int64 { return s.Cut }))
 	}
-	return append(cs, rss, column{"others", func(r Row) string { return fmt.Sprintf("%.0f %%", r.Median.Others*100) }},
+	return append(cs, rss, others,
 		column{"CPU x", func(r Row) string { return times(r.CPUx) }}, column{"p50 x", func(r Row) string { return times(r.P50x) }},
 		column{"p99 x", func(r Row) string { return times(r.P99x) }}, column{"p99.9 x", func(r Row) string { return times(r.P999x) }})
 }
 
 // table prints the results of a case in human-readable form.
 func table(w io.Writer, r Result) error {
-	cs := columns(r.Case.Kind)
+	cs := columns(r.Case)
 	head := []string{""}
 	for _, c := range cs {
 		head = append(head, c.name)
@@ -80,7 +97,9 @@ func table(w io.Writer, r Result) error {
 		about += fmt.Sprintf(" (%.0f req/s)", r.Case.Rate)
 	}
 	than := "no peer to compare with"
-	if r.Better != "" {
+	if r.Case.Kind == Resting {
+		than = "a new start in each round"
+	} else if r.Better != "" {
 		than = "x: ratio to " + r.Better + " in the same round"
 	}
 	doubt := ""
@@ -115,6 +134,14 @@ func align(rows [][]string) string {
 		b.WriteByte('\n')
 	}
 	return b.String()
+}
+
+// spread formats the lowest and the highest of the rounds' values. It returns "" for fewer than two.
+func spread(xs []float64, format func(float64) string) string {
+	if len(xs) < 2 {
+		return ""
+	}
+	return format(slices.Min(xs)) + ".." + format(slices.Max(xs))
 }
 
 func times(x float64) string {

@@ -1,14 +1,13 @@
 package main
 
 import (
-	"fmt"
+	"cmp"
 	"io"
 	"strconv"
-
-	"roost/internal/format/human"
+	"strings"
 )
 
-// Verdict rates Roost's result in a case against its goal.
+// Verdict rates Roost's result in a case against one of its goals.
 type Verdict struct {
 	Case  string  `json:"case"`
 	Name  string  `json:"contestant"`
@@ -16,70 +15,72 @@ type Verdict struct {
 	Its   string  `json:"peers_figure"`
 	Ours  string  `json:"figure"`
 	Ratio float64 `json:"ratio"`
-	Goal  Goal    `json:"goal"`
-	OK    string  `json:"ok"` // "aim", "must" or "NO"; "yes" in pass/fail cases; "-" without a goal or result
-	P50x  float64 `json:"p50_ratio"`
-	P99x  float64 `json:"p99_ratio"`
-	P999x float64 `json:"p999_ratio"`
+	// Spread is the range over the rounds of the judged value, which is the ratio or Roost's figure.
+	Spread string  `json:"spread,omitempty"`
+	Goal   Goal    `json:"goal"`
+	OK     string  `json:"ok"` // "aim", "must" or "NO"; "yes" in pass/fail cases; "-" without a goal or result
+	P50x   float64 `json:"p50_ratio"`
+	P99x   float64 `json:"p99_ratio"`
+	P999x  float64 `json:"p999_ratio"`
 }
 
-// verdicts judges every contestant of a case that is not a peer, and adds a separate comparison
-// with roostBefore.
+// verdicts judges Roost by each goal of a case, and adds a separate comparison with roostBefore.
 func (r *Result) verdicts() (vs []Verdict) {
-	of := r.Case.Goal.Of
 	for _, row := range r.Rows {
 		if row.Peer || row.Name == roostBefore {
 			continue
 		}
-		v := Verdict{Case: r.Case.Name, Name: row.Name, Peer: r.Better, Its: "-", Ours: r.figure(row.Median), Goal: r.Case.Goal, OK: "-",
-			P50x: row.P50x, P99x: row.P99x, P999x: row.P999x}
-		for _, peer := range r.Rows {
-			if peer.Name == r.Better {
-				v.Its = r.figure(peer.Median)
-				v.Ratio = ratio(row.Rounds, peer.Rounds, of.of)
+		for _, g := range r.Case.goals() {
+			v := r.compare(row, r.better(g.Of), g.Of)
+			v.Goal, v.P50x, v.P99x, v.P999x = g, row.P50x, row.P99x, row.P999x
+			if !g.Of.relative() {
+				v.Spread = spread(g.Of.each(row.Rounds), g.Of.number)
 			}
-		}
-		if row.Invalid != "" {
-			v.Ours, v.OK = "-", "NO"
-		} else {
-			v.OK = r.judge(row.Median, v.Ratio)
-		}
-		vs = append(vs, v)
-		for _, old := range r.Rows {
-			if old.Name == roostBefore && old.Invalid == "" && row.Invalid == "" {
-				vs = append(vs, Verdict{Case: v.Case, Name: v.Name, Peer: old.Name, Its: r.figure(old.Median), Ours: v.Ours,
-					Ratio: ratio(row.Rounds, old.Rounds, of.of), OK: "-"})
+			if row.Invalid != "" {
+				v.Ours, v.OK = "-", "NO"
+			} else {
+				v.OK = r.judge(g, row.Median, v.Ratio)
+			}
+			vs = append(vs, v)
+			if old := r.valid(roostBefore); old != nil && row.Invalid == "" {
+				vs = append(vs, r.compare(row, old, g.Of))
 			}
 		}
 	}
 	return vs
 }
 
+// compare returns a verdict without a goal on one figure of two rows. other may be nil.
+func (r *Result) compare(row Row, other *Row, f Figure) Verdict {
+	v := Verdict{Case: r.Case.Name, Name: row.Name, Its: "-", Ours: r.figure(f, row.Median), Goal: Goal{Of: f}, OK: "-"}
+	if other != nil {
+		rs := ratios(row.Rounds, other.Rounds, f.of)
+		v.Peer, v.Its, v.Ratio, v.Spread = other.Name, r.figure(f, other.Median), median(rs), spread(rs, times)
+	}
+	return v
+}
+
 // figure formats the figure of a sample that the verdict shows.
-func (r *Result) figure(s Sample) string {
+func (r *Result) figure(f Figure, s Sample) string {
 	if r.Case.Kind == Flooded {
 		return strconv.FormatInt(s.Served, 10) + " served"
 	}
-	switch r.Case.Goal.Of {
-	case Memory:
-		return fmt.Sprintf("%.2f KiB", s.Memory/1024)
-	case P99:
-		return human.LatencyFromMicros(s.P99)
-	}
-	return fmt.Sprintf("%.2f us", s.CPU)
+	return f.format(f.of(s))
 }
 
-func (r *Result) judge(s Sample, ratio float64) string {
-	judged, g := ratio, r.Case.Goal
+func (r *Result) judge(g Goal, s Sample, ratio float64) string {
+	judged := ratio
 	switch {
 	case r.Case.Kind == Flooded:
 		n := int64(r.Case.Limit)
 		return yes(s.Served == n && s.Kept == n && s.Refused+s.Closed == s.Requests-n)
 	case r.Case.Kind == Slow:
 		return yes(s.Errors == 0)
-	case g.Of == Memory:
-		judged = s.Memory / 1024
-	case ratio == 0 || g.Must == 0:
+	case g.Must == 0:
+		return "-"
+	case !g.Of.relative():
+		judged = g.Of.of(s)
+	case ratio == 0:
 		return "-"
 	}
 	if s.Errors > 0 {
@@ -103,20 +104,14 @@ func yes(ok bool) string {
 
 // summary prints the verdicts in human-readable form.
 func summary(w io.Writer, vs []Verdict) error {
-	rows := [][]string{{"case", "", "better peer", "its", "Roost", "ratio", "must", "aim", "ok?", "p50 x", "p99 x", "p99.9 x"}}
+	rows := [][]string{{"case", "", "better peer", "its", "Roost", "ratio", "spread", "must", "aim", "ok?", "p50 x", "p99 x", "p99.9 x"}}
 	for _, v := range vs {
-		must, aim := "-", "-"
-		if unit := ""; v.Goal.Must > 0 {
-			if v.Goal.Of == Memory {
-				unit = " KiB"
-			}
-			must, aim = fmt.Sprintf("%.2f%s", v.Goal.Must, unit), fmt.Sprintf("%.2f%s", v.Goal.Aim, unit)
+		must, aim := times(v.Goal.Must), times(v.Goal.Aim)
+		if f := v.Goal.Of; v.Goal.Must > 0 && !f.relative() {
+			must, aim = f.format(v.Goal.Must), f.format(v.Goal.Aim)
 		}
-		peer := v.Peer
-		if peer == "" {
-			peer = "-"
-		}
-		rows = append(rows, []string{v.Case, v.Name, peer, v.Its, v.Ours, times(v.Ratio), must, aim, v.OK, times(v.P50x), times(v.P99x), times(v.P999x)})
+		rows = append(rows, []string{strings.TrimSpace(v.Case + " " + string(v.Goal.Of)), v.Name, cmp.Or(v.Peer, "-"), v.Its, v.Ours,
+			times(v.Ratio), cmp.Or(v.Spread, "-"), must, aim, v.OK, times(v.P50x), times(v.P99x), times(v.P999x)})
 	}
 	_, err := io.WriteString(w, align(rows))
 	return err

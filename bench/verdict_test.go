@@ -43,12 +43,12 @@ func TestVerdictUsesTheMetricOfTheCase(t *testing.T) {
 func TestTheSummaryHasOneLineForEachVerdict(t *testing.T) {
 	var b strings.Builder
 	err := summary(&b, []Verdict{
-		{Case: "small", Name: "roost", Peer: "nginx", Its: "10.00 us", Ours: "6.00 us", Ratio: 0.6, Goal: Goal{CPU, 0.75, 0.6}, OK: "aim", P50x: 0.5, P99x: 0.7, P999x: 2},
+		{Case: "small", Name: "roost", Peer: "nginx", Its: "10.00 us", Ours: "6.00 us", Ratio: 0.6, Spread: "0.58..0.63", Goal: Goal{CPU, 0.75, 0.6}, OK: "aim", P50x: 0.5, P99x: 0.7, P999x: 2},
 		{Case: "idle", Name: "roost-new", Its: "-", Ours: "9.00 KiB", Goal: Goal{Memory, 0.6, 0.3}, OK: "NO"},
 	})
-	const want = `case              better peer       its     Roost  ratio      must       aim  ok?  p50 x  p99 x  p99.9 x
-small      roost        nginx  10.00 us   6.00 us   0.60      0.75      0.60  aim   0.50   0.70     2.00
-idle   roost-new            -         -  9.00 KiB      -  0.60 KiB  0.30 KiB   NO      -      -        -
+	const want = `case                    better peer       its     Roost  ratio      spread      must       aim  ok?  p50 x  p99 x  p99.9 x
+small            roost        nginx  10.00 us   6.00 us   0.60  0.58..0.63      0.75      0.60  aim   0.50   0.70     2.00
+idle memory  roost-new            -         -  9.00 KiB      -           -  0.60 KiB  0.30 KiB   NO      -      -        -
 `
 	if b.String() != want || err != nil {
 		t.Errorf("%v, got\n%swant\n%s", err, b.String(), want)
@@ -92,5 +92,26 @@ func TestAnEarlierRoostIsComparedWithButSetsNoGoal(t *testing.T) {
 	vs := r.verdicts()
 	if len(vs) != 2 || vs[0].Peer != "nginx" || vs[0].OK != "aim" || vs[1].Peer != roostBefore || vs[1].Ratio != 1.25 {
 		t.Errorf("%+v", vs)
+	}
+}
+
+func TestEachGoalAtRestHasItsOwnPeerVerdictAndSpread(t *testing.T) {
+	r := Result{Case: Case{Kind: Resting, Goal: Goal{IdleCPU, 0.3, 0.3}, MoreGoals: []Goal{{Wakeups, 5, 5}}}, Rows: []Row{
+		{Name: "haproxy", Peer: true, Rounds: []Sample{{IdleCPU: 0.1, Wakeups: 1}, {IdleCPU: 0.1, Wakeups: 1}}},
+		{Name: "nginx", Peer: true, Rounds: []Sample{{Wakeups: 2}, {Wakeups: 2}}},
+		{Name: "roost", Rounds: []Sample{{IdleCPU: 0.1, Wakeups: 6}, {IdleCPU: 0.3, Wakeups: 8}}},
+		{Name: roostBefore, Rounds: []Sample{{IdleCPU: 1, Wakeups: 12}, {IdleCPU: 1, Wakeups: 32}}},
+	}}
+	r.settle()
+	var got []string
+	for _, v := range r.verdicts() {
+		got = append(got, strings.Join([]string{v.Peer, v.Ours, v.Spread, v.OK}, ", "))
+	}
+	const want = `nginx, 0.20 ms/s, 0.10..0.30, aim
+roost-before, 0.20 ms/s, 0.10..0.30, -
+haproxy, 7.0 /s, 6.0..8.0, NO
+roost-before, 7.0 /s, 0.25..0.50, -`
+	if got := strings.Join(got, "\n"); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func (h *harness) fake(name string, tick time.Duration) found {
+	start := func(s setup) ([]string, map[string]string, []string) {
+		path := filepath.Join(s.dir, "fake.json")
+		text, _ := json.Marshal(fakeConfig{Port: s.port, Nodes: s.nodes, Tick: tick})
+		return nil, map[string]string{path: string(text)}, []string{fakeVariable + "=" + path}
+	}
+	return found{contestant: contestant{name: name, start: start}, path: h.self}
+}
+
+func TestRestMeasuresEachContestantSeparately(t *testing.T) {
+	h := testHarness(t, 0.1)
+	h.o.settle, h.o.rest, h.note = 0.1, 0.3, t.Logf
+	broken := h.fake("broken", 0)
+	broken.path = "false"
+	h.found = []found{h.fake("asleep", 0), broken, h.fake("polling", time.Millisecond)}
+	res, err := h.measure(t.Context(), Case{Kind: Resting, Goal: Goal{Of: IdleCPU}}, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	asleep, polling := res.valid("asleep"), res.valid("polling")
+	if asleep == nil || polling == nil || !strings.Contains(res.Rows[1].Invalid, "exit status 1") {
+		t.Fatalf("%+v", res.Rows)
+	}
+	if a, p := asleep.Median, polling.Median; p.Wakeups <= a.Wakeups || p.IdleCPU == 0 || a.Private < 1e6 || a.Shared < 1e6 {
+		t.Errorf("asleep: %+v\npolling: %+v", a, p)
+	}
+}

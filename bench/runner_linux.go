@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"syscall"
+	"time"
+)
+
+// runner is a running contestant.
+type runner struct {
+	found
+	setup   setup
+	target  target
+	process *process
+	pids    []int // its process tree
+	row     int   // index in Result.Rows
+}
+
+// checked starts a contestant and verifies that it does the required work.
+func (h *harness) checked(ctx context.Context, f found, c Case, ports []int, cpu int) (*runner, error) {
+	r, err := h.start(ctx, f, c, ports, cpu)
+	if err != nil {
+		return nil, err
+	}
+	if c.Program != "" { // a local service has no affinity or forwarding to check
+		return r, nil
+	}
+	if err := check(ctx, r.target, c.Front); err != nil {
+		r.process.stop()
+		return nil, err
+	}
+	if c.Kind != Idle {
+		return r, nil
+	}
+	// Restart it, or memory allocated during the check would be reused and hide the cost of the
+	// connections.
+	r.process.stop()
+	return h.start(ctx, f, c, ports, cpu)
+}
+
+// start runs a contestant and waits until it serves requests.
+func (h *harness) start(ctx context.Context, f found, c Case, ports []int, cpu int) (*runner, error) {
+	s, err := h.newSetup(f, c, ports)
+	if err != nil {
+		return nil, err
+	}
+	return launch(ctx, f, s, cpu)
+}
+
+// newSetup gives a contestant a new directory and a port.
+func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
+	c.Apps = f.apps
+	if f.lacks != nil {
+		if why := f.lacks(f.said, c); why != "" {
+			return setup{}, errors.New(why)
+		}
+	}
+	dir, err := os.MkdirTemp(h.dir, f.name+"-")
+	if err != nil {
+		return setup{}, fmt.Errorf("make a directory: %w", err)
+	}
+	port, err := freePort()
+	return setup{dir: dir, port: port, nodes: ports, c: c, tuned: f.tuned, root: os.Geteuid() == 0,
+		files: h.files, said: f.said, tls: h.tls, self: h.self}, err
+}
+
+// launch is like start, for a given setup.
+func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
+	args, files, env := f.start(s)
+	for path, text := range files {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			return nil, fmt.Errorf("write the configuration of %s: %w", f.name, err)
+		}
+	}
+	path := f.path
+	if path == "" { // the program runs without Roost
+		path, args = args[0], args[1:]
+	}
+	cmd := prepare(ctx, syscall.SIGTERM, env, path, args...)
+	p, err := spawn(cmd, cpu)
+	if err != nil {
+		return nil, err
+	}
+	r := &runner{found: f, setup: s, target: s.c.target(s.port, s.tls.roots), process: p}
+	if err := r.await(ctx); err != nil {
+		p.stop()
+		return nil, err
+	}
+	r.pids, err = tree(p.cmd.Process.Pid)
+	if err != nil {
+		p.stop()
+		return nil, err
+	}
+	return r, nil
+}
+
+func freePort() (int, error) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return 0, fmt.Errorf("find a free port: %w", err)
+	}
+	defer ln.Close()
+	return ln.Addr().(*net.TCPAddr).Port, nil
+}
+
+// await polls until a request succeeds, which shows that the workers are ready and not just the
+// listener.
+func (r *runner) await(ctx context.Context) error {
+	return r.poll(ctx, "answer", 20*time.Millisecond, checkTimeout, func() error {
+		_, err := r.target.node(ctx, 0, "up")
+		return err
+	})
+}
+
+// poll calls try until it succeeds, the contestant exits or the timeout passes. what is the verb
+// for the error message.
+func (r *runner) poll(ctx context.Context, what string, interval, timeout time.Duration, try func() error) error {
+	limit := time.Now().Add(timeout)
+	for {
+		err := try()
+		if err == nil {
+			return nil
+		}
+		if time.Now().After(limit) {
+			return fmt.Errorf("%s does not %s within %v: %w", r.name, what, timeout, err)
+		}
+		select {
+		case <-r.process.exited:
+			return r.process.death()
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(interval):
+		}
+	}
+}
