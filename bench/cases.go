@@ -47,6 +47,8 @@ type Case struct {
 	// Tuned also runs tuned variants of the peers, for cases in which their defaults are known to
 	// be slow.
 	Tuned bool `json:"-"`
+	// NoRing runs the proxies under a seccomp filter that refuses io_uring, as in a container.
+	NoRing bool `json:"no_io_uring,omitempty"`
 	// Longer multiplies the length of a run, so that a low rate yields enough requests.
 	Longer int `json:"longer,omitempty"`
 	// Members is the number of balancers in a gossip cluster. If it is set, only Roost runs.
@@ -130,6 +132,8 @@ const (
 var cases = []Case{
 	{Name: "small-c64", About: "100 B keep-alive GET, 64 connections, one core", Pinned: true, Threads: 1, Conns: 64, Path: pathSmall,
 		Goal: Goal{CPU, 0.75, 0.60}},
+	{Name: "no-uring", About: "100 B keep-alive GET with io_uring refused, 64 connections, one core", Pinned: true, Threads: 1, Conns: 64,
+		Path: pathSmall, NoRing: true, Goal: Goal{CPU, 0.70, 0.70}},
 	{Name: "small-c512", About: "100 B keep-alive GET, 512 connections, one core", Pinned: true, Threads: 1, Conns: 512, Path: pathSmall,
 		Goal: Goal{CPU, 0.75, 0.60}},
 	{Name: saturation, About: "100 B keep-alive GET, 64 connections, two cores shared by all", Threads: 2, Conns: 64, Path: pathSmall},

@@ -85,10 +85,11 @@ const (
 	childLoad     = "load"
 	childDrip     = "drip"
 	childServer   = "server" // takes a port
+	childNoRing   = "noring" // takes a command line as JSON
 )
 
 func isChild(args []string) bool {
-	return len(args) == 2 && slices.Contains([]string{childUpstream, childLoad, childDrip, childServer}, args[0])
+	return len(args) == 2 && slices.Contains([]string{childUpstream, childLoad, childDrip, childServer, childNoRing}, args[0])
 }
 
 const (

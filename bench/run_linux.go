@@ -69,6 +69,9 @@ func child(what, arg string, out io.Writer) error {
 	if what == childServer {
 		return runServer(arg)
 	}
+	if what == childNoRing {
+		return runWithoutRing(arg)
+	}
 	var load Load
 	if err := json.Unmarshal([]byte(arg), &load); err != nil {
 		return fmt.Errorf("read the job: %w", err)

@@ -80,6 +80,9 @@ func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 	if path == "" { // the program runs without Roost
 		path, args = args[0], args[1:]
 	}
+	if s.c.NoRing {
+		path, args = withoutRing(s.self, path, args)
+	}
 	cmd := prepare(ctx, syscall.SIGTERM, env, path, args...)
 	p, err := spawn(cmd, cpu)
 	if err != nil {
