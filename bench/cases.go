@@ -53,6 +53,12 @@ type Case struct {
 	Longer int `json:"longer,omitempty"`
 	// Members is the number of balancers in a gossip cluster. If it is set, only Roost runs.
 	Members int `json:"members,omitempty"`
+	// Pools is the number of pools of two nodes, each with its host. A Resting case with Pools also
+	// measures the start and a reload.
+	Pools int `json:"pools,omitempty"`
+	// Smaller names the same case at a smaller size. Roost's figures may be at most maxGrowth times
+	// as large as in that case.
+	Smaller string `json:"smaller,omitempty"`
 
 	Goal      Goal   `json:"goal"`
 	MoreGoals []Goal `json:"more_goals,omitempty"`
@@ -127,6 +133,8 @@ const (
 	// ready is the connection limit for cases without their own. It leaves room for the connections
 	// that check opens.
 	ready = 4096
+	// maxGrowth is the goal for a case with Smaller.
+	maxGrowth = 4
 )
 
 var cases = []Case{
@@ -197,6 +205,10 @@ var cases = []Case{
 		Goal: Goal{IdleCPU, 0.3, 0.3}, MoreGoals: []Goal{{Wakeups, 5, 5}}},
 	{Name: "rest-cluster", About: "no clients and no health checks, per balancer of a gossip cluster of three", Kind: Resting, Threads: 2,
 		Members: 3, Goal: Goal{IdleCPU, 1.5, 1.5}},
+	{Name: "pools-3k", About: "3,000 pools of two nodes, no clients and no health checks", Kind: Resting, Threads: 2, Pools: 3000,
+		Goal: Goal{Private, 80, 80}, MoreGoals: []Goal{{Start, 1.5, 1.5}, {Reload, 0.3, 0.3}, {IdleCPU, 5, 5}}},
+	{Name: "pools-10k", About: "10,000 pools of two nodes, no clients and no health checks", Kind: Resting, Threads: 2, Pools: 10_000,
+		Smaller: "pools-3k", Goal: Goal{Of: Private}, MoreGoals: []Goal{{Of: Start}, {Of: Reload}, {Of: IdleCPU}}},
 
 	{Name: "idle-tcp", About: "idle connections through a TCP relay", Kind: Idle, Front: Relay, Threads: 2, Conns: idleConns, Path: pathSmall,
 		Goal: Goal{Memory, 0.6, 0.3}},

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -213,7 +214,7 @@ func checkAffinity(ctx context.Context, shared *client, t target) error {
 			return err
 		}
 	}
-	return affine("key", first[:], second[:])
+	return t.affine("key", first[:], second[:])
 }
 
 // checkRelayed verifies that a TCP relay passes bytes unchanged, which an HTTP proxy would not.
@@ -243,7 +244,7 @@ func checkSources(ctx context.Context, t target) error {
 			return err
 		}
 	}
-	return affine("address", first[:], second[:])
+	return t.affine("address", first[:], second[:])
 }
 
 // node requests a key on a new connection and returns the responding node.
@@ -258,7 +259,7 @@ func (t target) node(ctx context.Context, i int, key string) (string, error) {
 }
 
 // affine checks that each key went to the same node both times, and that all nodes were used.
-func affine(what string, first, second []string) error {
+func (t target) affine(what string, first, second []string) error {
 	seen := map[string]bool{}
 	for i, a := range first {
 		if b := second[i]; a != b || a == "" {
@@ -266,8 +267,8 @@ func affine(what string, first, second []string) error {
 		}
 		seen[a] = true
 	}
-	if len(seen) != nodes {
-		return fmt.Errorf("%d keys went to %d of %d nodes", len(first), len(seen), nodes)
+	if want := cmp.Or(t.nodes, nodes); len(seen) != want {
+		return fmt.Errorf("%d keys went to %d of %d nodes", len(first), len(seen), want)
 	}
 	return nil
 }

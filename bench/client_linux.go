@@ -18,10 +18,14 @@ type target struct {
 	http2   bool
 	grpc    bool
 	rewrite bool
+	nodes   int // number of nodes behind the proxy; 0 means all
 }
 
 func (c Case) target(port int, roots *x509.CertPool) target {
 	t := target{port: port, http2: c.Streams > 0, grpc: c.GRPC, rewrite: c.Rewrite}
+	if c.Pools > 0 {
+		t.nodes = poolNodes
+	}
 	if c.Front == TLS {
 		t.tls = clientTLS(roots)
 		if t.http2 {

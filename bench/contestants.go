@@ -1,6 +1,9 @@
 package main
 
-import "strings"
+import (
+	"strings"
+	"syscall"
+)
 
 // contestant is a proxy that can be measured.
 type contestant struct {
@@ -12,6 +15,8 @@ type contestant struct {
 	ask   []string // arguments that make it print its version and features
 	// start returns its arguments, the files to write first (by path), and its environment.
 	start func(s setup) (args []string, files map[string]string, env []string)
+	// reload is the signal that makes it read its configuration again, or 0 if it watches the file.
+	reload syscall.Signal
 	// lacks returns why the contestant cannot run a case, based on its version output, or "" if it
 	// can. If lacks is nil, it can run all cases.
 	lacks func(said string, c Case) string
@@ -49,9 +54,9 @@ const roostBefore = "roost-before"
 
 // contestants lists the contestants in the order in which each round runs them.
 var contestants = []contestant{
-	{name: "haproxy", peer: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy},
+	{name: "haproxy", peer: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy, reload: syscall.SIGUSR2},
 	{name: "haproxy-tuned", peer: true, tuned: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy},
-	{name: "nginx", peer: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks},
+	{name: "nginx", peer: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks, reload: syscall.SIGHUP},
 	{name: "nginx-tuned", peer: true, tuned: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks},
 	{name: "roost", bin: "roost", ask: []string{"version"}, start: roost},
 	{name: roostBefore, bin: "roost", ask: []string{"version"}, start: roost},

@@ -27,6 +27,8 @@ const (
 	IdleCPU Figure = "idle CPU" // CPU time per second without traffic
 	Wakeups Figure = "wake-ups" // context switches of all threads per second without traffic
 	Private Figure = "private"  // anonymous memory without traffic
+	Start   Figure = "start"    // time until the first response
+	Reload  Figure = "reload"   // CPU time of a reload that changes one pool
 )
 
 // figures gives the unit of each Figure, and its value in that unit.
@@ -41,6 +43,8 @@ var figures = map[Figure]struct {
 	IdleCPU: {"ms/s", 2, func(s Sample) float64 { return s.IdleCPU }},
 	Wakeups: {"/s", 1, func(s Sample) float64 { return s.Wakeups }},
 	Private: {"MB", 1, func(s Sample) float64 { return float64(s.Private) / 1e6 }},
+	Start:   {"s", 2, func(s Sample) float64 { return s.Start }},
+	Reload:  {"s", 2, func(s Sample) float64 { return s.Reload }},
 }
 
 // relative reports whether goals for f are ratios to the better peer. Other goals are in f's unit.

@@ -39,6 +39,12 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 		b.WriteString(" proto h2")
 	}
 	fmt.Fprintf(&b, "\n  maxconn %d\n", s.conns())
+	conf := filepath.Join(s.dir, "haproxy.cfg")
+	if s.c.Pools > 0 {
+		haproxyPools(&b, s)
+		// Only a master process (-W) can reload.
+		return []string{"-W", "-db", "-f", conf}, map[string]string{conf: b.String()}, nil
+	}
 	if s.c.Rewrite {
 		// bytes removes the prefix without the cost of a regular expression.
 		fmt.Fprintf(&b, `  use_backend nodes if { path_beg %[1]s/ }
@@ -67,8 +73,15 @@ backend nodes
 	for i, port := range s.nodes {
 		fmt.Fprintf(&b, "  server n%d 127.0.0.1:%d%s\n", i, port, options)
 	}
-	conf := filepath.Join(s.dir, "haproxy.cfg")
 	return []string{"-db", "-f", conf}, map[string]string{conf: b.String()}, nil
+}
+
+// haproxyPools names each backend after its host, which HAProxy looks up without scanning rules.
+func haproxyPools(b *strings.Builder, s setup) {
+	b.WriteString("  use_backend %[req.hdr(host),lower]\n")
+	for _, p := range s.pools() {
+		fmt.Fprintf(b, "backend %s\n  hash-type consistent\n  balance hdr(X-Key)\n  server n0 %s\n  server n1 %s\n", p.host, p.nodes[0], p.nodes[1])
+	}
 }
 
 // suite is the TLS 1.3 cipher suite that all contestants use. It is Go's first choice on CPUs with

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -86,6 +87,23 @@ func TestEachApplicationHasItsHostRouteAndPool(t *testing.T) {
 		if rt.Match.Host != appHost(3, i+3) || int(rt.Pool) != i {
 			t.Errorf("route %d: %+v", i, rt)
 		}
+	}
+}
+
+func TestPoolsHaveDistinctNodesInEveryConfiguration(t *testing.T) {
+	s := setup{dir: "/d", port: 4000, nodes: []int{5001, 5002}, c: Case{Kind: Resting, Threads: 2, Pools: 300}}
+	for _, c := range contestants {
+		_, files, _ := c.start(s)
+		all := strings.Join(slices.Collect(maps.Values(files)), "")
+		for _, p := range s.pools() {
+			if strings.Count(all, p.nodes[0]) != 1 || strings.Count(all, p.nodes[1]) != 1 || !strings.Contains(all, p.host) {
+				t.Fatalf("%s does not have %v exactly once", c.name, p)
+			}
+		}
+	}
+	_, files, _ := roost(s)
+	if cfg, ds := config.Parse("/d/roost.yaml", []byte(files["/d/roost.yaml"])); len(ds) > 0 || len(cfg.Pools) != s.c.Pools {
+		t.Error(ds)
 	}
 }
 

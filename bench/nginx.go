@@ -78,6 +78,10 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 	if s.tuned && s.c.Streams > 0 {
 		b.WriteString("  http2_chunk_size 16k;\n")
 	}
+	if s.c.Pools > 0 {
+		nginxPools(b, s, listen)
+		return
+	}
 	pass := "proxy_pass http://nodes"
 	if s.c.GRPC {
 		pass = "grpc_pass grpc://nodes"
@@ -121,6 +125,24 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
   }
 }
 `, listen, location, pass, connection)
+}
+
+// nginxPools ends the http block with a server and an upstream for each pool. nginx allocates the
+// keepalive entries of every upstream at startup, so there are few.
+func nginxPools(b *strings.Builder, s setup, listen string) {
+	b.WriteString(`  server_names_hash_max_size 65536;
+  server_names_hash_bucket_size 256;
+  proxy_http_version 1.1;
+  proxy_set_header Connection "";
+  proxy_set_header Host $http_host;
+  proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+`)
+	for i, p := range s.pools() {
+		fmt.Fprintf(b, "  upstream app%d { hash $http_x_key consistent; server %s; server %s; keepalive 8; }\n", i, p.nodes[0], p.nodes[1])
+		fmt.Fprintf(b, "  server { listen %s; server_name %s; location / { proxy_pass http://app%d; } }\n", listen, p.host, i)
+		listen, _, _ = strings.Cut(listen, " ") // only one server may set the socket's options
+	}
+	b.WriteString("}\n")
 }
 
 // streamModule finds the path of the stream module in the output of nginx -V. If dynamic is false,

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Usage is the resource usage of processes since they started.
@@ -14,8 +15,15 @@ type Usage struct {
 	Run       int64 // exact CPU time of all threads, in nanoseconds
 	Switches  int64 // number of times that a thread was put on a CPU
 	User, Sys int64 // clock ticks; the kernel samples this split, so only its proportion is used
+	Reaped    int64 // clock ticks of children that have exited
 	RSS       int64 // bytes
 }
+
+// clockTick is the unit of the times in stat files (USER_HZ).
+const clockTick = 10 * time.Millisecond
+
+// total returns the CPU time of the processes and of their exited children.
+func (u Usage) total() time.Duration { return time.Duration(u.Run) + time.Duration(u.Reaped)*clockTick }
 
 // usage sums the usage of all threads of the given processes. It misses threads that have exited,
 // but no contestant ends threads under a steady load.
@@ -52,6 +60,7 @@ func usage(pids []int) (Usage, error) {
 		}
 		u.User += st.User
 		u.Sys += st.Sys
+		u.Reaped += st.Reaped
 		u.RSS += st.Pages * int64(os.Getpagesize())
 	}
 	return u, nil
@@ -192,6 +201,7 @@ func (m Machine) others(to Machine, ours, wall int64) float64 {
 type Stat struct {
 	Parent    int
 	User, Sys int64 // clock ticks
+	Reaped    int64 // clock ticks of children that have exited
 	Pages     int64 // resident pages
 }
 
@@ -214,6 +224,7 @@ func parseStat(text string) (Stat, error) {
 	}
 	st.Parent = int(number(4))
 	st.User, st.Sys, st.Pages = number(14), number(15), number(24)
+	st.Reaped = number(16) + number(17)
 	return st, err
 }
 

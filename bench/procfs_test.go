@@ -14,8 +14,8 @@ func TestSchedstatGivesTheTimeOnACPU(t *testing.T) {
 }
 
 func TestStatIsReadBehindAnyName(t *testing.T) {
-	const rest = " S 17 22 22 0 -1 4194560 2105 0 0 0 311 92 0 0 20 0 8 0 3021 1264943104 4242 18446744073709551615 1 1 0"
-	want := Stat{Parent: 17, User: 311, Sys: 92, Pages: 4242}
+	const rest = " S 17 22 22 0 -1 4194560 2105 0 0 0 311 92 5 2 20 0 8 0 3021 1264943104 4242 18446744073709551615 1 1 0"
+	want := Stat{Parent: 17, User: 311, Sys: 92, Reaped: 7, Pages: 4242}
 	for _, name := range []string{"roost", "a b", "nginx: (worker)", ") R 1 (", ""} {
 		if got, err := parseStat("22 (" + name + ")" + rest); got != want || err != nil {
 			t.Errorf("name %q: %+v, %v", name, got, err)

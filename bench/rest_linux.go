@@ -87,6 +87,9 @@ func (h *harness) restRound(ctx context.Context, res *Result, entrants []found, 
 		ours += run
 		return err
 	})
+	if res.Case.Pools > 0 {
+		each(func(r *resting, _ found) error { return h.reload(ctx, r) })
+	}
 	each(func(r *resting, _ found) error {
 		r.sample.Others = from.others(to, ours, int64(took))
 		r.row.Rounds = append(r.row.Rounds, r.sample)
@@ -107,7 +110,13 @@ func (h *harness) startResting(ctx context.Context, r *resting, f found, c Case,
 		return err
 	}
 	r.members = []*runner{m}
-	return nil
+	if c.Pools == 0 {
+		return nil
+	}
+	r.sample.Start = m.startup.Seconds()
+	// Work that continues after the first response would slow the start of the next contestant.
+	_, err = r.calmDown(ctx, seconds(h.o.settle/32), 0.5)
+	return err
 }
 
 // usage returns the total usage of all members, and the processes of each. It lists them again,

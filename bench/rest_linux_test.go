@@ -11,6 +11,9 @@ import (
 func (h *harness) fake(name string, tick time.Duration) found {
 	start := func(s setup) ([]string, map[string]string, []string) {
 		path := filepath.Join(s.dir, "fake.json")
+		if s.c.Pools > 0 {
+			s.nodes = s.nodes[:poolNodes]
+		}
 		text, _ := json.Marshal(fakeConfig{Port: s.port, Nodes: s.nodes, Tick: tick})
 		return nil, map[string]string{path: string(text)}, []string{fakeVariable + "=" + path}
 	}
@@ -33,5 +36,15 @@ func TestRestMeasuresEachContestantSeparately(t *testing.T) {
 	}
 	if a, p := asleep.Median, polling.Median; p.Wakeups <= a.Wakeups || p.IdleCPU == 0 || a.Private < 1e6 || a.Shared < 1e6 {
 		t.Errorf("asleep: %+v\npolling: %+v", a, p)
+	}
+}
+
+func TestPoolsMeasureTheStartAndAReload(t *testing.T) {
+	h := testHarness(t, 0.1)
+	h.o.rest, h.note = 0.1, t.Logf
+	h.found = []found{h.fake("fake", 0)}
+	res, err := h.measure(t.Context(), Case{Kind: Resting, Pools: 2}, 1)
+	if row := res.valid("fake"); err != nil || row == nil || row.Median.Start == 0 {
+		t.Errorf("%v: %+v", err, res.Rows)
 	}
 }

@@ -29,6 +29,11 @@ func roost(s setup) ([]string, map[string]string, []string) {
     request_headers: { X-Real-IP: "{client_ip}", X-Script-Name: %[1]s, X-Request-ID: "{request_id}" }
     response_headers: { Strict-Transport-Security: %[3]s }
 `, appPrefix, key, hsts)
+	case s.c.Pools > 0:
+		b.WriteString("routes:\n")
+		for i, p := range s.pools() {
+			fmt.Fprintf(&b, "  - { match: { host: %s }, key: %q, pool: app%d }\n", p.host, key, i)
+		}
 	case s.c.Apps == 0:
 		fmt.Fprintf(&b, "routes: [ { key: %q } ]\n", key)
 	default:
@@ -41,17 +46,7 @@ func roost(s setup) ([]string, map[string]string, []string) {
 		}
 		fmt.Fprintf(&b, "  - { match: { host: [ %s ] }, key: %q, pool: app%d }\n", names, key, i)
 	}
-	b.WriteString("pools:\n")
-	for i := range max(s.c.Apps, 1) {
-		fmt.Fprintf(&b, "  app%d:\n    health: { probe: none }\n", i)
-		if s.c.NodeTLS {
-			fmt.Fprintf(&b, "    tls: { ca: %q, server_name: %s }\n", s.tls.cert, host)
-		}
-		b.WriteString("    nodes:\n")
-		for _, port := range s.nodes {
-			fmt.Fprintf(&b, "      - \"127.0.0.1:%d\"\n", port)
-		}
-	}
+	roostPools(&b, s)
 	if s.c.Kind == Resting {
 		fmt.Fprintf(&b, "state: %q\nadmin: { listen: \"off\", socket: %q }\n", filepath.Join(s.dir, "state"), s.adminSocket())
 	} else {
@@ -64,6 +59,26 @@ func roost(s setup) ([]string, map[string]string, []string) {
 	}
 	conf := filepath.Join(s.dir, "roost.yaml")
 	return []string{"serve", "-c", conf}, map[string]string{conf: b.String()}, env
+}
+
+func roostPools(b *strings.Builder, s setup) {
+	b.WriteString("pools:\n")
+	if s.c.Pools > 0 {
+		for i, p := range s.pools() {
+			fmt.Fprintf(b, "  app%d: { health: { probe: none }, nodes: [ %q, %q ] }\n", i, p.nodes[0], p.nodes[1])
+		}
+		return
+	}
+	for i := range max(s.c.Apps, 1) {
+		fmt.Fprintf(b, "  app%d:\n    health: { probe: none }\n", i)
+		if s.c.NodeTLS {
+			fmt.Fprintf(b, "    tls: { ca: %q, server_name: %s }\n", s.tls.cert, host)
+		}
+		b.WriteString("    nodes:\n")
+		for _, port := range s.nodes {
+			fmt.Fprintf(b, "      - \"127.0.0.1:%d\"\n", port)
+		}
+	}
 }
 
 func (s setup) adminSocket() string { return filepath.Join(s.dir, "admin.sock") }

@@ -150,7 +150,7 @@ func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 			return fmt.Errorf("case %s: %w", c.Name, err)
 		}
 		rep.Results = append(rep.Results, r)
-		rep.Verdicts = append(rep.Verdicts, r.verdicts()...)
+		rep.Verdicts = slices.Concat(rep.Verdicts, r.verdicts(), r.growth(rep.Results))
 		if !o.json {
 			if err := table(out, r); err != nil {
 				return err

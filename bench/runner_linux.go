@@ -16,8 +16,9 @@ type runner struct {
 	setup   setup
 	target  target
 	process *process
-	pids    []int // its process tree
-	row     int   // index in Result.Rows
+	pids    []int         // its process tree
+	startup time.Duration // from its start until its first response
+	row     int           // index in Result.Rows
 }
 
 // checked starts a contestant and verifies that it does the required work.
@@ -71,10 +72,8 @@ func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
 // launch is like start, for a given setup.
 func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 	args, files, env := f.start(s)
-	for path, text := range files {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			return nil, fmt.Errorf("write the configuration of %s: %w", f.name, err)
-		}
+	if err := writeFiles(files); err != nil {
+		return nil, err
 	}
 	path := f.path
 	if path == "" { // the program runs without Roost
@@ -84,6 +83,7 @@ func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 		path, args = withoutRing(s.self, path, args)
 	}
 	cmd := prepare(ctx, syscall.SIGTERM, env, path, args...)
+	began := time.Now()
 	p, err := spawn(cmd, cpu)
 	if err != nil {
 		return nil, err
@@ -93,12 +93,27 @@ func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 		p.stop()
 		return nil, err
 	}
+	r.startup = time.Since(began)
 	r.pids, err = tree(p.cmd.Process.Pid)
 	if err != nil {
 		p.stop()
 		return nil, err
 	}
 	return r, nil
+}
+
+// writeFiles replaces each file atomically, since a running contestant may watch it.
+func writeFiles(files map[string]string) error {
+	for path, text := range files {
+		err := os.WriteFile(path+".new", []byte(text), 0o600)
+		if err == nil {
+			err = os.Rename(path+".new", path)
+		}
+		if err != nil {
+			return fmt.Errorf("write the configuration: %w", err)
+		}
+	}
+	return nil
 }
 
 func freePort() (int, error) {
@@ -113,7 +128,11 @@ func freePort() (int, error) {
 // await polls until a request succeeds, which shows that the workers are ready and not just the
 // listener.
 func (r *runner) await(ctx context.Context) error {
-	return r.poll(ctx, "answer", 20*time.Millisecond, checkTimeout, func() error {
+	timeout := checkTimeout
+	if r.setup.c.Pools > 0 {
+		timeout = poolsTimeout
+	}
+	return r.poll(ctx, "answer", 10*time.Millisecond, timeout, func() error {
 		_, err := r.target.node(ctx, 0, "up")
 		return err
 	})

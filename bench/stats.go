@@ -27,6 +27,8 @@ type Sample struct {
 	Wakeups float64 `json:"wakeups,omitempty"`       // per second
 	Private int64   `json:"private_bytes,omitempty"` // anonymous memory
 	Shared  int64   `json:"shared_bytes,omitempty"`  // resident pages of files, mostly the executable
+	Start   float64 `json:"start_seconds,omitempty"` // until the first response
+	Reload  float64 `json:"reload_cpu_seconds,omitempty"`
 
 	// Results with slow clients.
 	AloneP99 float64 `json:"alone_p99_us,omitempty"` // p99 just before, without slow clients
@@ -166,6 +168,8 @@ func medians(rounds []Sample) Sample {
 		Wakeups:  pick(rounds, func(s Sample) float64 { return s.Wakeups }),
 		Private:  pick(rounds, func(s Sample) int64 { return s.Private }),
 		Shared:   pick(rounds, func(s Sample) int64 { return s.Shared }),
+		Start:    pick(rounds, func(s Sample) float64 { return s.Start }),
+		Reload:   pick(rounds, func(s Sample) float64 { return s.Reload }),
 		AloneP99: pick(rounds, func(s Sample) float64 { return s.AloneP99 }),
 		Slow:     pick(rounds, func(s Sample) int64 { return s.Slow }),
 		Served:   pick(rounds, func(s Sample) int64 { return s.Served }),

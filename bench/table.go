@@ -41,7 +41,11 @@ func columns(c Case) []column {
 	rss := count("RSS MiB", func(s Sample) int64 { return s.RSS >> 20 })
 	if k == Resting {
 		var cs []column
-		for _, f := range []Figure{IdleCPU, Wakeups, Private} {
+		shown := []Figure{IdleCPU, Wakeups, Private}
+		if c.Pools > 0 {
+			shown = slices.Concat([]Figure{Start, Reload}, shown)
+		}
+		for _, f := range shown {
 			cs = append(cs, column{string(f), func(r Row) string { return f.format(f.of(r.Median)) }}, rounds(f))
 		}
 		return append(cs, number("shared", "%.1f MB", func(s Sample) float64 { return float64(s.Shared) / 1e6 }), others)

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -18,7 +19,8 @@ type Verdict struct {
 	// Spread is the range over the rounds of the judged value, which is the ratio or Roost's figure.
 	Spread string  `json:"spread,omitempty"`
 	Goal   Goal    `json:"goal"`
-	OK     string  `json:"ok"` // "aim", "must" or "NO"; "yes" in pass/fail cases; "-" without a goal or result
+	Growth bool    `json:"growth,omitempty"` // Peer is a smaller case, and Goal limits the ratio to it
+	OK     string  `json:"ok"`               // "aim", "must" or "NO"; "yes" in pass/fail cases; "-" without a goal or result
 	P50x   float64 `json:"p50_ratio"`
 	P99x   float64 `json:"p99_ratio"`
 	P999x  float64 `json:"p999_ratio"`
@@ -46,6 +48,26 @@ func (r *Result) verdicts() (vs []Verdict) {
 				vs = append(vs, r.compare(row, old, g.Of))
 			}
 		}
+	}
+	return vs
+}
+
+// growth compares Roost's figures with those in the Smaller case, if that is among the earlier
+// results.
+func (r *Result) growth(earlier []Result) (vs []Verdict) {
+	i := slices.IndexFunc(earlier, func(e Result) bool { return e.Case.Name == r.Case.Smaller })
+	if i < 0 {
+		return nil
+	}
+	large, small := r.valid("roost"), earlier[i].valid("roost")
+	if large == nil || small == nil {
+		return nil
+	}
+	for _, g := range r.Case.goals() {
+		v := r.compare(*large, small, g.Of)
+		v.Peer, v.Goal, v.Growth = r.Case.Smaller, Goal{g.Of, maxGrowth, maxGrowth}, true
+		v.OK = yes(v.Ratio <= maxGrowth)
+		vs = append(vs, v)
 	}
 	return vs
 }
@@ -107,7 +129,7 @@ func summary(w io.Writer, vs []Verdict) error {
 	rows := [][]string{{"case", "", "better peer", "its", "Roost", "ratio", "spread", "must", "aim", "ok?", "p50 x", "p99 x", "p99.9 x"}}
 	for _, v := range vs {
 		must, aim := times(v.Goal.Must), times(v.Goal.Aim)
-		if f := v.Goal.Of; v.Goal.Must > 0 && !f.relative() {
+		if f := v.Goal.Of; v.Goal.Must > 0 && !f.relative() && !v.Growth {
 			must, aim = f.format(v.Goal.Must), f.format(v.Goal.Aim)
 		}
 		rows = append(rows, []string{strings.TrimSpace(v.Case + " " + string(v.Goal.Of)), v.Name, cmp.Or(v.Peer, "-"), v.Its, v.Ours,

@@ -115,3 +115,15 @@ roost-before, 7.0 /s, 0.25..0.50, -`
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestGrowthIsRelativeToTheSmallerCase(t *testing.T) {
+	small := Result{Case: Case{Name: "small", Kind: Resting}, Rows: []Row{{Name: "roost", Rounds: []Sample{{Start: 1, Reload: 1}}}}}
+	large := Result{Case: Case{Kind: Resting, Smaller: "small", Goal: Goal{Of: Start}, MoreGoals: []Goal{{Of: Reload}}},
+		Rows: []Row{{Name: "roost", Rounds: []Sample{{Start: 4, Reload: 5}}}}}
+	if vs := large.growth([]Result{small}); len(vs) != 2 || vs[0].OK != "yes" || vs[1].OK != "NO" || vs[1].Ratio != 5 {
+		t.Errorf("%+v", vs)
+	}
+	if vs := large.growth(nil); vs != nil {
+		t.Errorf("without the smaller case: %+v", vs)
+	}
+}
