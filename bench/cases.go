@@ -47,6 +47,9 @@ type Case struct {
 	// Tuned also runs tuned variants of the peers, for cases in which their defaults are known to
 	// be slow.
 	Tuned bool `json:"-"`
+	// Realistic turns on the access log and health checks, and replaces Path and Post with a mix of
+	// keys and sizes. It requires Streams.
+	Realistic bool `json:"realistic,omitempty"`
 	// NoRing runs the proxies under a seccomp filter that refuses io_uring, as in a container.
 	NoRing bool `json:"no_io_uring,omitempty"`
 	// Longer multiplies the length of a run, so that a low rate yields enough requests.
@@ -87,11 +90,15 @@ const (
 // The upstream's paths.
 const (
 	pathSmall = "/s"    // 100 B
+	path4K    = "/4k"   // 4 KiB
 	path32K   = "/32k"  // 32 KiB: two TLS records of the maximum size
 	path64K   = "/64k"  // 64 KiB
 	path1M    = "/1m"   // 1 MiB
 	pathHead  = "/head" // echoes the request head
 	pathEcho  = "/echo" // upgrades to a tunnel that echoes its input
+
+	pathHealth = "/health/" // followed by a proxy's port; counts a health check of that proxy
+	pathChecks = "/checks/" // followed by a proxy's port; returns the number of its health checks
 )
 
 // Values for cases with Rewrite.
@@ -100,11 +107,13 @@ const (
 	hsts      = "max-age=31536000"
 )
 
-var bodyPaths = []string{pathSmall, path32K, path64K, path1M}
+var bodyPaths = []string{pathSmall, path4K, path32K, path64K, path1M}
 
 // bodySize returns the size of the upstream's response body for a path.
 func bodySize(path string) int {
 	switch path {
+	case path4K:
+		return 4 << 10
 	case path32K:
 		return 32 << 10
 	case path64K:
@@ -193,6 +202,9 @@ var cases = []Case{
 		Conns: 16, Streams: 16, GRPC: true, Path: pathSmall, Post: 100, Goal: Goal{CPU, 0.80, 0.80}},
 	{Name: "tls-nodes", About: "100 B keep-alive GET with TLS 1.3 to the nodes, 64 connections, one core", Pinned: true, Threads: 1,
 		Conns: 64, NodeTLS: true, Path: pathSmall, Goal: Goal{CPU, 1, 1}},
+
+	{Name: "realistic", About: "TLS 1.3, HTTP/2, access log, health checks, 1,000 skewed keys, mixed sizes, 32 connections of 4 streams, one core",
+		Pinned: true, Threads: 1, Conns: 32, Streams: 4, Front: TLS, Realistic: true, Tuned: true, Longer: 2},
 
 	{Name: "p99-25", About: "100 B GET at 25 % of the slowest peer's saturation, two cores shared by all", Threads: 2, Conns: 64,
 		Share: 0.25, Path: pathSmall, Goal: Goal{P99, 1.10, 0.90}},

@@ -7,12 +7,13 @@ import (
 
 // contestant is a proxy that can be measured.
 type contestant struct {
-	name  string
-	peer  bool // a competing proxy that Roost is compared with
-	tuned bool // a variant that runs only in cases with Tuned
-	bin   string
-	apps  int      // number of applications; 0 means one, for any host
-	ask   []string // arguments that make it print its version and features
+	name    string
+	peer    bool // a competing proxy that Roost is compared with
+	tuned   bool // a variant that runs only in cases with Tuned
+	passive bool // has no active health checks
+	bin     string
+	apps    int      // number of applications; 0 means one, for any host
+	ask     []string // arguments that make it print its version and features
 	// start returns its arguments, the files to write first (by path), and its environment.
 	start func(s setup) (args []string, files map[string]string, env []string)
 	// reload is the signal that makes it read its configuration again, or 0 if it watches the file.
@@ -56,8 +57,8 @@ const roostBefore = "roost-before"
 var contestants = []contestant{
 	{name: "haproxy", peer: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy, reload: syscall.SIGUSR2},
 	{name: "haproxy-tuned", peer: true, tuned: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy},
-	{name: "nginx", peer: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks, reload: syscall.SIGHUP},
-	{name: "nginx-tuned", peer: true, tuned: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks},
+	{name: "nginx", peer: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks, passive: true, reload: syscall.SIGHUP},
+	{name: "nginx-tuned", peer: true, tuned: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks, passive: true},
 	{name: "roost", bin: "roost", ask: []string{"version"}, start: roost},
 	{name: roostBefore, bin: "roost", ask: []string{"version"}, start: roost},
 }

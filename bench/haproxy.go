@@ -39,6 +39,10 @@ func haproxy(s setup) ([]string, map[string]string, []string) {
 		b.WriteString(" proto h2")
 	}
 	fmt.Fprintf(&b, "\n  maxconn %d\n", s.conns())
+	if s.c.Realistic {
+		fmt.Fprintf(&b, "  log stdout format raw local0\n  capture request header X-Key len 64\n  capture request header Host len 64\n"+
+			"  capture request header User-Agent len 64\n  log-format '%s'\n", haproxyLog)
+	}
 	conf := filepath.Join(s.dir, "haproxy.cfg")
 	if s.c.Pools > 0 {
 		haproxyPools(&b, s)
@@ -65,7 +69,10 @@ backend nodes
 		b.WriteString("  balance hdr(X-Key)\n")
 	}
 	options := ""
-	if s.c.GRPC {
+	if s.c.Realistic {
+		fmt.Fprintf(&b, "  option httpchk GET %s\n", s.healthPath())
+		options = " check inter 2s"
+	} else if s.c.GRPC {
 		options = " proto h2"
 	} else if s.c.NodeTLS {
 		options = fmt.Sprintf(" ssl verify required ca-file %s verifyhost %s ciphersuites %s", s.tls.cert, host, suite)
@@ -75,6 +82,11 @@ backend nodes
 	}
 	return []string{"-db", "-f", conf}, map[string]string{conf: b.String()}, nil
 }
+
+// haproxyLog is an access log format with about the same fields as Roost's.
+const haproxyLog = `{"ts":"%tr","listener":"%f","pool":"%b","key":"%[capture.req.hdr(0),json]","node":"%si:%sp","retries":"%rc","status":%ST,` +
+	`"method":"%HM","host":"%[capture.req.hdr(1),json]","target":"%[capture.req.uri,json]","proto":"%HV","client":"%ci","client_port":%cp,` +
+	`"bytes_in":%U,"bytes_out":%B,"dur_ms":%Ta,"node_ms":%Tr,"user_agent":"%[capture.req.hdr(2),json]"}`
 
 // haproxyPools names each backend after its host, which HAProxy looks up without scanning rules.
 func haproxyPools(b *strings.Builder, s setup) {

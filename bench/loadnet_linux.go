@@ -16,6 +16,7 @@ type netLoader struct {
 	load   Load
 	to     target
 	body   []byte
+	mix    *mix // nil unless the case is Realistic
 	start  time.Time
 	from   time.Duration // start of the measured window; earlier requests have no latency recorded
 	end    time.Duration
@@ -36,6 +37,9 @@ type netClient struct {
 }
 
 func (l *netLoader) run(ctx context.Context) (s Sample, err error) {
+	if l.load.Case.Realistic {
+		l.mix = newMix(l.load.Case)
+	}
 	clients := make([]netClient, l.load.Case.Conns)
 	for i := range clients {
 		c := &clients[i]
@@ -141,14 +145,22 @@ func (l *netLoader) streams(c *netClient) error {
 		want = grpcMessage(want)
 	}
 	type call struct {
-		request message
-		since   time.Duration
+		next  func() exchange
+		since time.Duration
 	}
 	s, calls := newSession(c.conn, false), map[*stream]*call{}
+	send := func(st *stream) {
+		e := calls[st].next()
+		s.ask(st, e.request, e.want)
+	}
 	for i := range cs.Streams {
-		st := &stream{}
-		calls[st] = &call{request: request2(cs, userKey(c.i*cs.Streams+i))}
-		s.ask(st, calls[st].request, want)
+		st, n := &stream{}, c.i*cs.Streams+i
+		same := exchange{request2(cs, userKey(n)), want}
+		calls[st] = &call{next: func() exchange { return same }}
+		if l.mix != nil {
+			calls[st].next = l.mix.sequence(n)
+		}
+		send(st)
 	}
 	for len(s.streams) > 0 {
 		st, err := s.next()
@@ -159,7 +171,7 @@ func (l *netLoader) streams(c *netClient) error {
 		l.count(c, call.since, st.answered(cs.GRPC))
 		call.since = time.Since(l.start)
 		if call.since < l.end {
-			s.ask(st, call.request, want)
+			send(st)
 		}
 	}
 	return nil

@@ -4,9 +4,9 @@
 //
 // All contestants do the same work, which is verified before measuring: affinity by the X-Key
 // header (by client address in a TCP relay), X-Forwarded-For, persistent connections to nodes, TLS
-// 1.3 with the same key, curve and cipher, and no access log. Each case interleaves the contestants
-// (A B C A B C) and compares them within a round. CPU and memory are those of the proxy alone, from
-// the kernel's accounting of all its threads.
+// 1.3 with the same key, curve and cipher, and an access log only in the realistic case. Each case
+// interleaves the contestants (A B C A B C) and compares them within a round. CPU and memory are
+// those of the proxy alone, from the kernel's accounting of all its threads.
 //
 // On a shared machine, throughput and latency are only roughly comparable, and only within one
 // table. The ratios of CPU per request remain valid.

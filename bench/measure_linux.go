@@ -153,7 +153,11 @@ func (h *harness) sample(ctx context.Context, c Case, r *runner, cpu int, ours .
 		return h.load(ctx, Load{Case: c, Seconds: restSeconds, Warm: 0.5}, r, cpu, ours...)
 	}
 	length := h.o.seconds * float64(max(c.Longer, 1))
-	return h.load(ctx, Load{Case: c, Seconds: length, Warm: length / 4}, r, cpu, ours...)
+	s, err := h.load(ctx, Load{Case: c, Seconds: length, Warm: length / 4}, r, cpu, ours...)
+	if err == nil && c.Realistic {
+		err = r.awaitAccessLog(ctx, s.Requests)
+	}
+	return s, err
 }
 
 // restSeconds is how long connections stay idle before their memory is read. It allows for memory

@@ -63,7 +63,13 @@ func nginxStream(b *strings.Builder, s setup, listen string) {
 }
 
 func nginxHTTP(b *strings.Builder, s setup, listen string) {
-	b.WriteString("http {\n  access_log off;\n  keepalive_requests 1000000000;\n  client_body_buffer_size 64k;\n")
+	b.WriteString("http {\n  keepalive_requests 1000000000;\n  client_body_buffer_size 64k;\n")
+	if s.c.Realistic {
+		// Roost also buffers lines for 100 ms.
+		fmt.Fprintf(b, "  log_format json escape=json '%s';\n  access_log %s json buffer=256k flush=100ms;\n", nginxLog, s.accessLog())
+	} else {
+		b.WriteString("  access_log off;\n")
+	}
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		fmt.Fprintf(b, "  %s_temp_path %s;\n", kind, filepath.Join(s.dir, kind))
 	}
@@ -126,6 +132,12 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 }
 `, listen, location, pass, connection)
 }
+
+// nginxLog is an access log format with about the same fields as Roost's.
+const nginxLog = `{"ts":"$time_iso8601","listener":"$server_port","pool":"$proxy_host","key":"$http_x_key","node":"$upstream_addr","status":$status,` +
+	`"method":"$request_method","host":"$host","target":"$request_uri","proto":"$server_protocol","client":"$remote_addr",` +
+	`"client_port":$remote_port,"bytes_in":$request_length,"bytes_out":$body_bytes_sent,"dur":$request_time,` +
+	`"node_time":"$upstream_header_time","user_agent":"$http_user_agent"}`
 
 // nginxPools ends the http block with a server and an upstream for each pool. nginx allocates the
 // keepalive entries of every upstream at startup, so there are few.

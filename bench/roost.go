@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// roost configures Roost with its defaults, but without health checks. It has its store and the admin
-// socket only at rest, where they could add to the cost.
+// roost configures Roost with its defaults, but with health checks only in a Realistic case. It has
+// its store and the admin socket only at rest, where they could add to the cost.
 func roost(s setup) ([]string, map[string]string, []string) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "loops: %d\n", s.c.Threads)
@@ -52,6 +52,9 @@ func roost(s setup) ([]string, map[string]string, []string) {
 	} else {
 		b.WriteString("state: \"off\"\nadmin: \"off\"\n")
 	}
+	if s.c.Realistic {
+		fmt.Fprintf(&b, "log: { access: %q }\n", s.accessLog())
+	}
 	var env []string
 	if len(s.gossip) > 0 {
 		fmt.Fprintf(&b, "gossip: { member: lb%d, listen: \"127.0.0.1:%d\", join: [ \"127.0.0.1:%d\" ] }\n", s.member, s.gossip[s.member], s.gossip[0])
@@ -69,8 +72,12 @@ func roostPools(b *strings.Builder, s setup) {
 		}
 		return
 	}
+	probe := "none"
+	if s.c.Realistic {
+		probe = s.healthPath()
+	}
 	for i := range max(s.c.Apps, 1) {
-		fmt.Fprintf(b, "  app%d:\n    health: { probe: none }\n", i)
+		fmt.Fprintf(b, "  app%d:\n    health: { probe: %s }\n", i, probe)
 		if s.c.NodeTLS {
 			fmt.Fprintf(b, "    tls: { ca: %q, server_name: %s }\n", s.tls.cert, host)
 		}

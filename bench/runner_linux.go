@@ -30,7 +30,11 @@ func (h *harness) checked(ctx context.Context, f found, c Case, ports []int, cpu
 	if c.Program != "" { // a local service has no affinity or forwarding to check
 		return r, nil
 	}
-	if err := check(ctx, r.target, c.Front); err != nil {
+	err = check(ctx, r.target, c.Front)
+	if err == nil && c.Realistic {
+		err = r.awaitHealthChecks(ctx)
+	}
+	if err != nil {
 		r.process.stop()
 		return nil, err
 	}
@@ -83,6 +87,14 @@ func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 		path, args = withoutRing(s.self, path, args)
 	}
 	cmd := prepare(ctx, syscall.SIGTERM, env, path, args...)
+	if s.c.Realistic {
+		log, err := s.createAccessLog()
+		if err != nil {
+			return nil, fmt.Errorf("create the access log: %w", err)
+		}
+		defer log.Close()
+		cmd.Stdout = log // HAProxy cannot open a log file itself
+	}
 	began := time.Now()
 	p, err := spawn(cmd, cpu)
 	if err != nil {

@@ -16,7 +16,8 @@ type upstream struct {
 	listeners [nodes]int
 	conns     []upConn // by file descriptor
 	answers   [nodes]map[string][]byte
-	body      []byte // expected request body
+	body      []byte         // expected request body
+	checks    map[string]int // number of health checks, by the proxy's port
 	buf       [256 << 10]byte
 }
 
@@ -37,7 +38,7 @@ type upConn struct {
 }
 
 func newUpstream() *upstream {
-	u := &upstream{body: body(maxBody)}
+	u := &upstream{body: body(maxBody), checks: map[string]int{}}
 	for i := range nodes {
 		u.answers[i] = map[string][]byte{}
 		for _, path := range bodyPaths {
@@ -244,6 +245,13 @@ func (u *upstream) answer(c *upConn, text []byte) []byte {
 	}
 	if b := u.answers[c.node][string(target)]; b != nil {
 		return b
+	}
+	if port, ok := bytes.CutPrefix(target, []byte(pathHealth)); ok {
+		u.checks[string(port)]++
+		return u.answers[c.node][pathSmall]
+	}
+	if port, ok := bytes.CutPrefix(target, []byte(pathChecks)); ok {
+		return response(c.node, fmt.Append(nil, u.checks[string(port)]))
 	}
 	return []byte("HTTP/1.1 404 no such path\r\nContent-Length: 0\r\n\r\n")
 }
