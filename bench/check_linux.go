@@ -130,6 +130,9 @@ func check(ctx context.Context, t target, front Front) error {
 			return err
 		}
 	}
+	if t.byAddress {
+		return checkSources(ctx, t)
+	}
 	return checkAffinity(ctx, one, t)
 }
 

@@ -13,12 +13,13 @@ import (
 
 // target holds a proxy's port and the protocol to use.
 type target struct {
-	port    int // on loopback
-	tls     *tls.Config
-	http2   bool
-	grpc    bool
-	rewrite bool
-	nodes   int // number of nodes behind the proxy; 0 means all
+	port      int // on loopback
+	tls       *tls.Config
+	http2     bool
+	grpc      bool
+	rewrite   bool
+	byAddress bool // the proxy hashes the client's address instead of X-Key
+	nodes     int  // number of nodes behind the proxy; 0 means all
 }
 
 func (c Case) target(port int, roots *x509.CertPool) target {

@@ -7,13 +7,15 @@ import (
 
 // contestant is a proxy that can be measured.
 type contestant struct {
-	name    string
-	peer    bool // a competing proxy that Roost is compared with
-	tuned   bool // a variant that runs only in cases with Tuned
-	passive bool // has no active health checks
-	bin     string
-	apps    int      // number of applications; 0 means one, for any host
-	ask     []string // arguments that make it print its version and features
+	name      string
+	peer      bool // a competing proxy that Roost is compared with
+	tuned     bool // a variant that runs only in cases with Tuned
+	context   bool // shown for comparison, but never the better peer
+	byAddress bool // hashes the client's address instead of X-Key
+	passive   bool // has no active health checks
+	bin       string
+	apps      int      // number of applications; 0 means one, for any host
+	ask       []string // arguments that make it print its version and features
 	// start returns its arguments, the files to write first (by path), and its environment.
 	start func(s setup) (args []string, files map[string]string, env []string)
 	// reload is the signal that makes it read its configuration again, or 0 if it watches the file.
@@ -59,8 +61,30 @@ var contestants = []contestant{
 	{name: "haproxy-tuned", peer: true, tuned: true, bin: "haproxy", ask: []string{"-v"}, start: haproxy},
 	{name: "nginx", peer: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks, passive: true, reload: syscall.SIGHUP},
 	{name: "nginx-tuned", peer: true, tuned: true, bin: "nginx", ask: []string{"-V"}, start: nginx, lacks: nginxLacks, passive: true},
+	{name: "caddy", context: true, bin: "caddy", ask: []string{"version"}, start: caddy, reload: syscall.SIGUSR1},
+	{name: "traefik", context: true, byAddress: true, bin: "traefik", ask: []string{"version"}, start: traefik},
 	{name: "roost", bin: "roost", ask: []string{"version"}, start: roost},
 	{name: roostBefore, bin: "roost", ask: []string{"version"}, start: roost},
+}
+
+// otherPrograms lists the programs besides Roost. Each has a flag for its path.
+var otherPrograms = []string{"haproxy", "nginx", "caddy", "traefik"}
+
+// enters reports whether a contestant takes part in a case.
+func (c contestant) enters(cs Case) bool {
+	switch {
+	case c.tuned && !cs.Tuned:
+		return false
+	case cs.Members > 0:
+		return c.bin == "roost"
+	case !c.context:
+		return true
+	case c.byAddress && cs.Streams > 1: // the streams of a connection have different keys
+		return false
+	}
+	// Context is configured only for plain HTTP proxying. Rates and limits that are sized for the
+	// peers would overload it.
+	return cs.Front != Relay && !cs.Rewrite && !cs.GRPC && !cs.NodeTLS && cs.Share == 0 && cs.Limit == 0
 }
 
 func contestantNames() (names []string) {

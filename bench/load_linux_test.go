@@ -277,4 +277,8 @@ func TestAMissingPeerIsNamedAndSkippedButRoostIsNot(t *testing.T) {
 			t.Errorf("%s is not named: %s", name, notes.String())
 		}
 	}
+	h.o.paths = map[string]string{"nginx": "/nowhere/nginx"}
+	if err := h.find(t.Context()); err == nil || !strings.HasPrefix(err.Error(), "-nginx: ") {
+		t.Errorf("a wrong path in a flag: %v", err)
+	}
 }

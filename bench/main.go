@@ -1,6 +1,6 @@
 // Bench compares the cost of proxies. It starts Roost, the peers installed on this machine
 // (HAProxy, nginx), an upstream and a load generator, and compares CPU per request, requests per
-// second and latency.
+// second and latency. Caddy and Traefik run as context if they are installed.
 //
 // All contestants do the same work, which is verified before measuring: affinity by the X-Key
 // header (by client address in a TCP relay), X-Forwarded-For, persistent connections to nodes, TLS
@@ -37,6 +37,7 @@ type options struct {
 	json    bool
 	roost   string
 	before  string
+	paths   map[string]string // of otherPrograms, from their flags
 }
 
 func main() {
@@ -99,7 +100,7 @@ const (
 )
 
 func parse(args []string, errs io.Writer) (options, error) {
-	o := options{}
+	o := options{paths: map[string]string{}}
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.SetOutput(errs)
 	names := fs.String("cases", "", "cases to run, by comma; all when empty")
@@ -111,6 +112,12 @@ func parse(args []string, errs io.Writer) (options, error) {
 	fs.BoolVar(&o.json, "json", false, "print JSON instead of tables")
 	fs.StringVar(&o.roost, "roost", "", "a built roost to run, instead of building ./cmd/roost")
 	fs.StringVar(&o.before, "before", "", "another built roost to compare with, as the contestant "+roostBefore)
+	for _, name := range otherPrograms {
+		fs.Func(name, "`path` of the "+name+" to run, instead of the one in $PATH", func(path string) error {
+			o.paths[name] = path
+			return nil
+		})
+	}
 	fs.Usage = func() {
 		fmt.Fprintln(errs, "usage: go run ./bench [flags]")
 		fs.PrintDefaults()

@@ -83,12 +83,12 @@ func (h *harness) entrants(c Case) []found {
 	case c.Apps > 0:
 		return h.apps
 	}
-	return slices.DeleteFunc(slices.Clone(h.found), func(f found) bool {
-		return f.tuned && !c.Tuned || c.Members > 0 && f.bin != "roost"
-	})
+	return slices.DeleteFunc(slices.Clone(h.found), func(f found) bool { return !f.enters(c) })
 }
 
-func (f found) emptyRow() Row { return Row{Name: f.name, Version: firstLine(f.said), Peer: f.peer} }
+func (f found) emptyRow() Row {
+	return Row{Name: f.name, Version: firstLine(f.said), Peer: f.peer, Context: f.context}
+}
 
 // fit adapts a case to this machine's throughput and descriptor limit.
 func (h *harness) fit(ctx context.Context, c Case) (Case, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -176,8 +177,8 @@ func kernel() string {
 	return unix.ByteSliceToString(u.Release[:])
 }
 
-// find locates the contestants. Missing peers are reported and skipped, but a failure to build
-// Roost is an error.
+// find locates the contestants. Other programs that are not installed are reported and skipped. A
+// wrong path in a flag, or a failure to build Roost, is an error.
 func (h *harness) find(ctx context.Context) error {
 	for _, c := range contestants {
 		if len(h.o.only) > 0 && !slices.Contains(h.o.only, c.name) || c.name == roostBefore && h.o.before == "" {
@@ -185,8 +186,12 @@ func (h *harness) find(ctx context.Context) error {
 		}
 		f := found{contestant: c}
 		var err error
-		if c.peer {
-			f.path, err = exec.LookPath(c.bin)
+		if c.bin != "roost" {
+			given := h.o.paths[c.bin]
+			f.path, err = exec.LookPath(cmp.Or(given, c.bin))
+			if err != nil && given != "" {
+				return fmt.Errorf("-%s: %w", c.bin, err)
+			}
 			if err != nil {
 				if !c.tuned {
 					h.note("%s: skipped: %v", c.name, err)

@@ -101,6 +101,7 @@ func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 		return nil, err
 	}
 	r := &runner{found: f, setup: s, target: s.c.target(s.port, s.tls.roots), process: p}
+	r.target.byAddress = f.byAddress
 	if err := r.await(ctx); err != nil {
 		p.stop()
 		return nil, err

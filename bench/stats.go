@@ -49,6 +49,7 @@ type Row struct {
 	Name    string   `json:"name"`
 	Version string   `json:"version"`
 	Peer    bool     `json:"peer"`
+	Context bool     `json:"context,omitempty"` // neither judged nor a peer
 	Invalid string   `json:"invalid,omitempty"` // why the figures are invalid
 	Median  Sample   `json:"median"`
 	CPUx    float64  `json:"cpu_ratio"` // median of per-round ratios to the better peer; 0 without a peer

@@ -29,7 +29,7 @@ type Verdict struct {
 // verdicts judges Roost by each goal of a case, and adds a separate comparison with roostBefore.
 func (r *Result) verdicts() (vs []Verdict) {
 	for _, row := range r.Rows {
-		if row.Peer || row.Name == roostBefore {
+		if row.Peer || row.Context || row.Name == roostBefore {
 			continue
 		}
 		for _, g := range r.Case.goals() {
