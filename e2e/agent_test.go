@@ -34,12 +34,7 @@ func TestNodesOfAgentsComeAndGoUnderLoad(t *testing.T) {
 	leaves, dies := speakFor(t, "n2", ms[0]), speakFor(t, "n3", ms[0])
 	known("n1", "n2", "n3")
 	l.begun(t, 200)
-	if runtime.GOOS == "linux" { // it shares a small machine with what it speaks for
-		size := leaves.memory(t, "VmRSS:")
-		if t.Logf("an agent has %d KiB resident", size>>10); size > 20<<20 {
-			t.Errorf("an agent has %d KiB resident, want at most 20 MiB", size>>10)
-		}
-	}
+	leaves.awaitSmallAgent(t)
 
 	// A new process serves before it hears the agents.
 	was := ms[0].places(t)
@@ -86,7 +81,7 @@ func TestNodesOfAgentsComeAndGoUnderLoad(t *testing.T) {
 // speakFor starts a node, and an agent that announces it.
 func speakFor(t testing.TB, node string, to *member) *child {
 	t.Helper()
-	return start(t, exec.Command(pagedBinary(t), "agent", "--nodes", node+"="+newNode(t, echo(node)), "--member", "beside-"+node,
+	return start(t, exec.Command(roostBinary(t), "agent", "--nodes", node+"="+newNode(t, echo(node)), "--member", "beside-"+node,
 		"--join", to.gossip, "--gossip", freePorts(t, 1)[0], "--gossip-key", to.key, "--drain", "1s"))
 }
 
@@ -112,4 +107,20 @@ func TestUpgradeKeepsAgentNodesWithoutAGap(t *testing.T) {
 	l.begun(t, 400)
 	served(t, l, was, "")
 	stayed(t, was, "", m)
+}
+
+// awaitSmallAgent waits until an agent has released its startup memory. Only private memory counts:
+// the pages of the executable are shared, and the kernel drops them when it needs room.
+func (c *child) awaitSmallAgent(t testing.TB) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		return
+	}
+	eventually(t, patience, func() string {
+		if private := c.memory(t, "RssAnon:"); private > 8<<20 {
+			return fmt.Sprintf("the agent has %d KiB of private memory, want at most 8 MiB", private>>10)
+		}
+		return ""
+	})
+	t.Logf("the agent has %d KiB of private memory and %d KiB of shared", c.memory(t, "RssAnon:")>>10, c.memory(t, "RssFile:")>>10)
 }

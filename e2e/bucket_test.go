@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -35,7 +34,7 @@ func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 		})
 	}
 	boot(t, ms[:2]...)
-	agent := start(t, withBucket(pagedBinary(t), "agent", "--join", join, "--nodes", "n2="+newNode(t, echo("n2")),
+	agent := start(t, withBucket(roostBinary(t), "agent", "--join", join, "--nodes", "n2="+newNode(t, echo("n2")),
 		"--member", "beside-n2", "--gossip", "127.0.0.1:0", "--state", shortDir(t)))
 	eventually(t, patience, func() string {
 		if at := ms[0].places(t); !slices.Contains(at[:], "n2") {
@@ -45,14 +44,7 @@ func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 	})
 	agreeBeside(t, ms[:2], 1)
 	says(ms[0], "All healthy", 1)
-	if runtime.GOOS == "linux" {
-		eventually(t, patience, func() string { // it has more while it reads the bucket
-			if size := agent.memory(t, "VmRSS:"); size > 20<<20 {
-				return fmt.Sprintf("the agent has %d KiB resident, want at most 20 MiB", size>>10)
-			}
-			return ""
-		})
-	}
+	agent.awaitSmallAgent(t)
 
 	was := ms[0].places(t)
 	l := goRound(t, 200, ms[0])

@@ -8,6 +8,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -171,4 +173,12 @@ func nodesWithPorts(nodesFlag, portsFlag string) (nodes []roost.Node, err error)
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
+}
+
+// releaseStartupMemory returns the memory that was needed only at startup, and tunes the runtime for
+// a process with little work. By default, the heap would grow to 4 MB before the first collection.
+func releaseStartupMemory() {
+	runtime.GOMAXPROCS(1) // waking a second thread costs more than the work
+	debug.SetGCPercent(25)
+	debug.FreeOSMemory()
 }
