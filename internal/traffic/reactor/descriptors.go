@@ -21,9 +21,9 @@ type descriptorBudget struct {
 	warning warning
 }
 
-// descriptorsPerLoop is the number of descriptors that a loop itself uses: its epoll instance,
-// eventfd, ring and a listening socket.
-const descriptorsPerLoop = 4
+// descriptorsPerLoop is the number of descriptors that a loop itself uses: two epoll instances,
+// an eventfd, a ring and a listening socket.
+const descriptorsPerLoop = 5
 
 var errDescriptors = errors.New("too few file descriptors are left")
 

@@ -29,11 +29,14 @@ type Options struct {
 	// Trace is like Record, but is called for sampled exchanges, and for upgrades when they
 	// complete.
 	Trace func(*roost.Record, *roost.Trace)
-	Warm  *warm.Tracker    // records where keys are served; may be nil
-	Rates *rate.Limiter    // enforces rate limits, with times relative to Engine.Started; may be nil
-	Log   *slog.Logger     // nil discards the log
-	Now   func() time.Time // nil means time.Now
-	Loops int              // number of event loops; at least 1
+	// Active, if not nil, is called up to ten times a second by each loop that has traffic, requests
+	// in progress or long connections. It must not block.
+	Active func()
+	Warm   *warm.Tracker    // records where keys are served; may be nil
+	Rates  *rate.Limiter    // enforces rate limits, with times relative to Engine.Started; may be nil
+	Log    *slog.Logger     // nil discards the log
+	Now    func() time.Time // nil means time.Now
+	Loops  int              // number of event loops; at least 1
 	// The capacity of Permits limits how many TLS handshakes may use the CPU at once. Nil means 1.
 	Permits chan struct{}
 	// Relay, if not nil, connects to a node through a peer balancer. An error that wraps
@@ -120,6 +123,9 @@ func newEngine(opts Options, open func() (kernel, error)) (*Engine, error) {
 	}
 	if opts.Trace == nil {
 		opts.Trace = func(*roost.Record, *roost.Trace) {}
+	}
+	if opts.Active == nil {
+		opts.Active = func() {}
 	}
 	if opts.Record == nil {
 		opts.Record = func(*roost.Record) {}

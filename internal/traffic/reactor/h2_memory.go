@@ -92,7 +92,8 @@ func (e *Engine) heldByStreams() (n int64) {
 // recheckStreamMemory repeats the measurement periodically while usage is high.
 func (l *loop) recheckStreamMemory() {
 	m := &l.memory
-	if l.mono-m.checkedAt >= int64(memoryCheckEvery) && (m.full || l.engine.heldByStreams() > l.engine.opts.StreamMemory/2) {
+	ended := len(m.streams) == 0 && m.held.Load() > 0 // other loops would count this memory while this one sleeps
+	if l.mono-m.checkedAt >= int64(memoryCheckEvery) && (ended || m.full || l.engine.heldByStreams() > l.engine.opts.StreamMemory/2) {
 		l.checkStreamMemory()
 	}
 }

@@ -19,6 +19,15 @@ type epoll struct {
 	fd     int32
 	wakeFD int32 // an eventfd that wakes wait
 	ring   *ring // nil if io_uring is unavailable
+
+	parking *parking
+	// poll is the callback for parking.wait. It is created once, so that waiting does not allocate,
+	// and passes its arguments and results in polled.
+	poll   func(uintptr) bool
+	polled struct {
+		events []event
+		n      int
+	}
 }
 
 func openEpoll() (*epoll, error) {
@@ -31,7 +40,17 @@ func openEpoll() (*epoll, error) {
 		unix.Close(ep)
 		return nil, err
 	}
-	s := &epoll{fd: int32(ep), wakeFD: int32(bell), ring: openRing()}
+	parking, err := openParking()
+	if err != nil {
+		unix.Close(ep)
+		unix.Close(bell)
+		return nil, err
+	}
+	s := &epoll{fd: int32(ep), wakeFD: int32(bell), ring: openRing(), parking: parking}
+	s.poll = func(uintptr) bool {
+		s.polled.n, _ = s.rawWait(s.polled.events, 0)
+		return s.polled.n > 0
+	}
 	if errno := s.ctl(unix.EPOLL_CTL_ADD, s.wakeFD, unix.EPOLLIN|unix.EPOLLET, token{index: tokenWake}); errno != 0 {
 		s.release()
 		return nil, errno
@@ -39,19 +58,34 @@ func openEpoll() (*epoll, error) {
 	return s, nil
 }
 
-// wait keeps its Go processor (P) if hold is set. At moderate load, releasing the P costs 1.5 times
-// as much as an entire request in HAProxy. While the P is held, however, the garbage collector must
+// wait avoids ordinary blocking system calls. After each of those, the Go runtime's monitor thread
+// polls at short intervals, which costs more than a whole request.
+//
+// If hold is set, wait blocks without releasing its Go processor (P). Events then cost nothing
+// extra, but the runtime interrupts the loop 100 times a second. The garbage collector also must
 // wait for this goroutine: its signal interrupts the system call, and the goroutine stops only at
 // the next function entry. So wait returns after a signal and never retries.
+//
+// Otherwise wait parks in Go's network poller. That costs nothing while there are no events, but
+// each wake-up involves a second thread.
 func (s *epoll) wait(events []event, d time.Duration, hold bool) (int, syscall.Errno) {
-	ms := (d + time.Millisecond - 1) / time.Millisecond
-	var n uintptr
-	var errno syscall.Errno
-	if hold {
-		n, _, errno = syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(s.fd), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), uintptr(ms), 0, 0)
-	} else {
-		n, _, errno = syscall.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(s.fd), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), uintptr(ms), 0, 0)
+	switch {
+	case hold:
+		s.parking.detach(s.fd)
+		return s.rawWait(events, d)
+	case d == 0:
+		return s.rawWait(events, 0)
+	case s.parking.attach(s.fd):
+		s.polled.events, s.polled.n = events, 0
+		s.parking.wait(d, s.poll)
+		return s.polled.n, 0
 	}
+	return s.rawWait(events, min(d, maxWait)) // the kernel is out of memory or of epoll watches
+}
+
+func (s *epoll) rawWait(events []event, d time.Duration) (int, syscall.Errno) {
+	ms := (d + time.Millisecond - 1) / time.Millisecond
+	n, _, errno := syscall.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(s.fd), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), uintptr(ms), 0, 0)
 	if errno != 0 {
 		return 0, errno
 	}
@@ -72,6 +106,7 @@ func (s *epoll) release() {
 	if s.ring != nil {
 		s.ring.close()
 	}
+	s.parking.file.Close()
 	unix.Close(int(s.wakeFD))
 	unix.Close(int(s.fd))
 }

@@ -21,6 +21,7 @@ type fakeKernel struct {
 	now           time.Time
 	fds           []*fakeFD               // by descriptor; nil: closed
 	deterministic bool                    // the seed decides nothing
+	fullWaits     bool                    // otherwise a deterministic kernel ends each wait after maxWait, so that a test can act in between
 	failNext      int                     // so many calls fail for want of descriptors or memory
 	dialsSucceed  bool                    // connections to nodes always succeed
 	step          func()                  // clients and nodes act, while a loop waits
@@ -136,6 +137,9 @@ func (k *fakeLoop) wait(events []event, d time.Duration, _ bool) (int, syscall.E
 		}
 	}
 	if len(ready) == 0 && !k.woken {
+		if k.deterministic && !k.fullWaits {
+			d = min(d, maxWait)
+		}
 		k.now = k.now.Add(d)
 		return 0, 0
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // ring is an io_uring instance (io_uring(7)), used only to batch sends or reads into one system
-// call. The operations are nonblocking, so all are complete when the call returns. Only one thread
-// may use a ring.
+// call. The operations are nonblocking, so all are complete when the call returns. A ring is not
+// safe for concurrent use.
 type ring struct {
 	fd       int
 	queueMem []byte // both queues, shared with the kernel

@@ -14,7 +14,7 @@ func TestDefaultConnectionLimitFollowsDescriptorsAndMemory(t *testing.T) {
 	for _, c := range []struct {
 		descriptors  int
 		memory, want int64
-	}{{1024, 0, 10_000}, {524_288, 0, 262_014}, {524_288, 1 << 30, 65_536}, {524_288, 64 << 20, 10_000}} {
+	}{{1024, 0, 10_000}, {524_288, 0, 262_013}, {524_288, 1 << 30, 65_536}, {524_288, 64 << 20, 10_000}} {
 		e := &Engine{opts: Options{Memory: c.memory}}
 		e.descriptors.setLimit(c.descriptors, 1)
 		if got := e.connectionLimit(&roost.ListenerSettings{}); got != c.want {

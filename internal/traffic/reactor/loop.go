@@ -2,12 +2,10 @@ package reactor
 
 import (
 	"math/rand/v2"
-	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"roost"
 	"roost/internal/traffic/h2"
@@ -16,7 +14,7 @@ import (
 
 // A loop repeatedly waits for events and handles them. One iteration is called a turn:
 //
-//	turn               wait in the kernel
+//	turn               wait in the kernel (loop_wait.go)
 //	handleEvent        accept connections, run functions posted by other goroutines, or
 //	  onEvent          flush unsent output and check for input
 //	  onReadable       dispatch on the connection's state
@@ -30,8 +28,8 @@ import (
 //	releaseSome        during shutdown, disconnect some clients (move_release.go)
 //	strays.run         continue the scan for long connections to move (move_strays.go)
 
-// loop is an event loop: one thread and its connections. Except for the inbox and the counters, its
-// fields are accessed only by that thread.
+// loop is an event loop: one goroutine and its connections. Except for the inbox and the counters,
+// its fields are accessed only by that goroutine.
 //
 // Unless noted otherwise, times are monotonic nanoseconds since the engine started.
 type loop struct {
@@ -42,11 +40,12 @@ type loop struct {
 	wheel  wheel
 	events [maxEvents]event
 
-	now       int64 // cached wall-clock time, in Unix nanoseconds
-	mono      int64 // cached monotonic time
-	rates     proxy.Rates
-	lastEvent int64
-	wakeAt    int64 // deadline of the next wait
+	now        int64 // cached wall-clock time, in Unix nanoseconds
+	mono       int64 // cached monotonic time
+	rates      proxy.Rates
+	wakeAt     int64 // deadline of the next wait
+	heat       heat
+	nextActive int64 // earliest time for the next call to Options.Active
 
 	runQueue   []token // connections to process in the next turn even without an event
 	spareQueue []token
@@ -149,11 +148,6 @@ const (
 	// readBudget is the maximum number of reads per event. It keeps a fast connection from starving
 	// the others.
 	readBudget = 4
-	// maxWait is the maximum duration of a wait in the kernel.
-	maxWait = 100 * time.Millisecond
-	// keepProcessorFor is how long after its last event a loop keeps its Go processor (P) while
-	// waiting. See kernel.wait.
-	keepProcessorFor = 100 * time.Millisecond
 	// readBufSize fits a 64 KiB body and its head. writeBufSize also fits the outgoing head that
 	// precedes them.
 	readBufSize  = 128 << 10
@@ -181,11 +175,8 @@ func newLoop(e *Engine, id int, k kernel) *loop {
 	return l
 }
 
-// run runs turns until the engine stops. It locks itself to a thread, which keeps CPU caches warm
-// and avoids delaying other goroutines.
+// run runs turns until the engine stops.
 func (l *loop) run() {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	for !l.engine.ended.Load() {
 		l.turn()
 	}
@@ -194,25 +185,17 @@ func (l *loop) run() {
 
 // turn waits for events once and handles all of them.
 func (l *loop) turn() {
-	l.wakeBy(l.throttle.nextRun())
-	if len(l.waiters)+l.parked > 0 {
-		l.wakeBy(l.lastHousekeeping + int64(queueCheckEvery))
-	}
-	wait := min(maxWait, max(0, time.Duration(l.wakeAt-l.mono)))
-	if len(l.runQueue) > 0 || l.waitersDue {
-		wait = 0
-	}
+	wait := l.waitTime()
 	l.wakeAt = never
-	n, errno := l.kernel.wait(l.events[:], wait, l.mono-l.lastEvent < int64(keepProcessorFor))
+	n, errno := l.kernel.wait(l.events[:], wait, l.heat.hot)
 	if errno != 0 && errno != syscall.EINTR {
 		l.engine.opts.Log.Error("waiting for events failed", "error", errno)
 	}
 	l.readClock()
 	l.manyEvents = n+len(l.runQueue) > 1
 	began := l.mono
-	if n > 0 {
-		l.lastEvent = l.mono
-	}
+	l.heat.add(n, l.mono)
+	l.noteActivity(n)
 	l.readIdleFirst(l.events[:n])
 	for i := range n {
 		if i%clockEvery == 0 {
@@ -252,6 +235,9 @@ func (l *loop) turn() {
 	l.slab.recycle()
 	l.readClock()
 	l.stats.turns.Add(1)
+	if l.stats.idleNodeConns.Load() != l.idleCount {
+		l.stats.idleNodeConns.Store(l.idleCount)
+	}
 	if took := l.mono - began; took > l.stats.longest.Load() {
 		l.stats.longest.Store(took)
 	}

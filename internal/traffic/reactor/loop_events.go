@@ -261,7 +261,6 @@ func (l *loop) housekeeping() {
 		return
 	}
 	l.lastHousekeeping = l.mono
-	l.stats.idleNodeConns.Store(l.idleCount)
 	l.recheckStreamMemory()
 	l.runWaiters(true)
 	for pool := range l.queues {

@@ -68,6 +68,16 @@ func (l *loop) unlink(c *conn) {
 	w.n--
 }
 
+// next returns when the first slot that has a connection expires, or limit if that is earlier.
+func (w *wheel) next(limit int64) int64 {
+	for slot := w.at + 1; slot < w.at+wheelSlots && slot<<slotBits < limit; slot++ {
+		if w.slots[slot%wheelSlots] != 0 {
+			return slot << slotBits
+		}
+	}
+	return limit
+}
+
 // runTimers calls timedOut for each connection whose deadline has expired.
 func (l *loop) runTimers() {
 	w := &l.wheel

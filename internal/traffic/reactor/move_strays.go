@@ -89,10 +89,14 @@ type nodeSearch struct {
 // connsChanged requests two searches. The second is needed to identify keys with many connections.
 func (s *straySearch) connsChanged() { s.stale = 2 }
 
+// pending reports whether there are long connections, or counts that do not yet show that there are
+// none.
+func (s *straySearch) pending() bool { return len(s.lists) > 0 || s.stale > 0 || len(s.nodes) > 0 }
+
 // run does one turn's share of the work: it moves queued strays, and continues the search or begins
 // one if that is due.
 func (s *straySearch) run(snapshot *roost.Snapshot, now int64) {
-	if len(s.lists) == 0 && s.stale == 0 && len(s.nodes) == 0 {
+	if !s.pending() {
 		s.snapshot, s.rekeyer = nil, rekeyer{}
 		return
 	}

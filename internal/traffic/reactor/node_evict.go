@@ -27,6 +27,9 @@ var errNodeLost = errors.New("node is unhealthy and has stopped sending")
 // Other requests to a cut node are left to finish. evict runs periodically, because such a request
 // may still become a long connection.
 func (l *loop) evict(snapshot *roost.Snapshot) {
+	if len(l.longConns)+len(l.exchanges) == 0 {
+		return
+	}
 	left, anyLost := maxEvictions, false
 	for i := range snapshot.Pools {
 		for j := range snapshot.Pools[i].Nodes {

@@ -1,0 +1,71 @@
+package reactor
+
+import "time"
+
+// This file decides for how long a loop waits in the kernel, and how.
+
+const (
+	// maxWait is the longest wait of a loop that has periodic work.
+	maxWait = 100 * time.Millisecond
+	// maxSleep is the longest wait of a loop without connections. Housekeeping then drops the
+	// references to old snapshots.
+	maxSleep = time.Minute
+
+	// A loop is hot from hotEvents events in one heatWindow, until a window has fewer than half as
+	// many. A hot loop keeps its Go processor while it waits; see epoll.wait.
+	heatWindow = 500 * time.Millisecond
+	hotEvents  = 200
+)
+
+// heat measures a loop's rate of events.
+type heat struct {
+	hot    bool
+	events int   // in the current window
+	since  int64 // start of the current window
+}
+
+func (h *heat) add(events int, now int64) {
+	if now-h.since >= int64(heatWindow) {
+		h.hot = h.hot && h.events >= hotEvents/2
+		h.events, h.since = 0, now
+	}
+	h.events += events
+	h.hot = h.hot || h.events >= hotEvents
+}
+
+// hasPeriodicWork reports whether housekeeping or the search for strays must look at something.
+// Connections between requests need only their deadlines.
+func (l *loop) hasPeriodicWork() bool {
+	return len(l.exchanges)+len(l.ownerDials)+len(l.waiters)+l.parked+l.throttle.waiting+len(l.memory.streams) > 0 ||
+		l.memory.held.Load() > 0 || l.memory.full || l.strays.pending()
+}
+
+// waitTime returns how long the next wait may last.
+func (l *loop) waitTime() time.Duration {
+	if len(l.runQueue) > 0 || l.waitersDue {
+		return 0
+	}
+	l.wakeBy(l.throttle.nextRun())
+	if len(l.waiters)+l.parked > 0 {
+		l.wakeBy(l.lastHousekeeping + int64(queueCheckEvery))
+	}
+	switch {
+	case l.heat.hot || l.hasPeriodicWork():
+		l.wakeBy(l.mono + int64(maxWait))
+	case l.slab.used > 0:
+		l.wakeBy(max(l.lastSweep+int64(sweepEvery), l.mono+int64(maxWait)))
+		l.wakeBy(l.wheel.next(l.wakeAt))
+	default:
+		l.wakeBy(l.mono + int64(maxSleep))
+	}
+	return max(0, time.Duration(l.wakeAt-l.mono))
+}
+
+// noteActivity calls Options.Active if this turn had events or the loop has periodic work, but at
+// most once in maxWait.
+func (l *loop) noteActivity(events int) {
+	if l.mono >= l.nextActive && (events > 0 || l.hasPeriodicWork()) {
+		l.nextActive = l.mono + int64(maxWait)
+		l.engine.opts.Active()
+	}
+}

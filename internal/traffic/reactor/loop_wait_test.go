@@ -1,0 +1,75 @@
+package reactor
+
+import (
+	"testing"
+	"time"
+)
+
+const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+
+func TestLoopWithoutWorkRarelyWakesUp(t *testing.T) {
+	s := newTestLoop(t, func(s *setup) { s.listener.IdleTimeout, s.pool.IdleTimeout = time.Hour, time.Hour }, oneNode)
+	s.kernel.fullWaits = true
+	notes := 0
+	s.loop.engine.opts.Active = func() { notes++ }
+	turnsIn := func(d time.Duration) (n int) {
+		for until := s.kernel.now.Add(d); s.kernel.now.Before(until); n++ {
+			s.loop.turn()
+		}
+		return n
+	}
+	if n := turnsIn(10 * time.Minute); n > 11 || notes > 0 {
+		t.Errorf("without connections: %d turns and %d notes of activity in ten minutes", n, notes)
+	}
+
+	c := s.client(1<<20, getRequest)
+	s.node(0).receive([]byte(okResponse))
+	turnsIn(10 * time.Second)
+	if notes == 0 {
+		t.Error("a request was not noted as activity")
+	}
+	notes = 0
+	if n := turnsIn(time.Minute); n > 20 || notes > 0 || c.closed {
+		t.Errorf("with idle connections: %d turns and %d notes of activity in a minute; closed: %v", n, notes, c.closed)
+	}
+}
+
+func TestSleepingLoopClosesIdleConnectionsOnTime(t *testing.T) {
+	for _, timeout := range []time.Duration{700 * time.Millisecond, 7 * time.Second, 75 * time.Second} {
+		s := newTestLoop(t, func(s *setup) { s.listener.IdleTimeout, s.pool.IdleTimeout = timeout, 2*timeout }, oneNode)
+		c := s.client(1<<20, getRequest)
+		s.kernel.fullWaits = true
+		s.node(0).receive([]byte(okResponse))
+		s.turns(1)
+		began := s.kernel.now
+		for i, f := range []*fakeFD{c, s.node(0)} {
+			for turns := 0; !f.closed && !f.writeClosed && turns < 1000; turns++ {
+				s.loop.turn()
+			}
+			want := time.Duration(i+1) * timeout
+			if took := s.kernel.now.Sub(began); took < want || took > want+slotTime {
+				t.Errorf("closed after %v, want %v", took, want)
+			}
+		}
+	}
+}
+
+func TestLoopIsHotOnlyWhileEventsAreFrequent(t *testing.T) {
+	var h heat
+	now := int64(0)
+	hotAt := func(perWindow int) bool {
+		for range 3 * perWindow {
+			now += int64(heatWindow) / int64(perWindow)
+			h.add(1, now)
+		}
+		return h.hot
+	}
+	for _, step := range []struct {
+		perWindow int
+		want      bool
+	}{{hotEvents * 3 / 4, false}, {2 * hotEvents, true}, {hotEvents * 3 / 4, true}, {hotEvents / 4, false}} {
+		if got := hotAt(step.perWindow); got != step.want {
+			t.Errorf("%d events per window: hot is %v", step.perWindow, got)
+		}
+	}
+}
