@@ -21,6 +21,7 @@ type balancer struct {
 	up            bool
 	paused        bool
 	diskFull      bool     // its disk takes no changes
+	hadRequest    bool     // since the last tick
 	backlog       []func() // waits for a paused process
 	clockOffset   int64    // how much its clock is ahead
 	member        roost.Member
@@ -144,7 +145,11 @@ func (b *balancer) boot() {
 
 	b.every(tickEvery, 0, func() {
 		b.expireLease()
-		b.step(control.Tick{Condition: control.Condition{ReadOnly: b.diskFull}})
+		// Like control.Loop in an idle process, skip the ticks of a quiet world.
+		if b.hadRequest || b.diskFull || b.clock() >= b.world.QuietUntil() {
+			b.hadRequest = false
+			b.step(control.Tick{Condition: control.Condition{ReadOnly: b.diskFull}})
+		}
 	})
 	b.after(sim.randomTime(time.Millisecond, 100*time.Millisecond), b.detectMembers)
 	b.every(time.Second, 200*time.Millisecond, b.detectMembers)

@@ -24,6 +24,7 @@ func (sim *simulation) sendRequest(c *client) {
 	var tried roost.Tried
 	for range p.Settings.MaxTries {
 		k := c.key
+		b.hadRequest = true
 		a, refusal := pick.Begin(p, &k, &tried, sim.rnd.Uint64(), b.clock())
 		if refusal != roost.NotRefused {
 			return

@@ -29,6 +29,7 @@ func (sim *simulation) sendLongRequests() {
 	if !b.up || b.paused || b.snap == nil {
 		return
 	}
+	b.hadRequest = true
 	a, refusal := pick.Begin(&b.snap.Pools[0], &roost.Key{Bytes: []byte(hotKey)}, &roost.Tried{}, sim.loadRnd.Uint64(), b.clock())
 	if refusal == roost.NotRefused {
 		sim.after(time.Duration(sim.loadRnd.Int64N(int64(longRequest))), func() { pick.Release(&a) })

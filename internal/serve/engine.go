@@ -10,7 +10,6 @@ import (
 	"os"
 	"reflect"
 	"runtime"
-	"sync"
 
 	"roost"
 	"roost/internal/cluster/relay"
@@ -24,17 +23,16 @@ import (
 // engine bundles the traffic engine with its resources.
 type engine struct {
 	*reactor.Engine
-	loops    int
-	rates    *rate.Limiter
-	permits  chan struct{} // semaphore for CPU-heavy work outside the event loops
-	headroom headroom.Watcher
+	loops   int
+	rates   *rate.Limiter
+	permits chan struct{} // semaphore for CPU-heavy work outside the event loops
 }
 
-func (e *engine) Run(ctx context.Context) error {
-	var beside sync.WaitGroup
-	defer beside.Wait()
-	beside.Go(func() { e.headroom.Run(ctx) })
-	return e.Engine.Run(ctx)
+// watchHeadroom warns of scarce descriptors and ports until ctx is done.
+func (b *Balancer) watchHeadroom(ctx context.Context) error {
+	w := headroom.Watcher{Snapshot: &b.snapshot, Clients: b.open, Log: b.log}
+	b.activity.Every(ctx, headroom.CheckEvery, w.Check)
+	return nil
 }
 
 // countLoops returns the number of event loops for a process that starts with cfg. The default is
@@ -63,10 +61,9 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 		b.log.Info("engine: std has no effect; all traffic is handled by event loops")
 	}
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
-	b.engine.headroom = headroom.Watcher{Snapshot: &b.snapshot, Clients: b.open, Log: b.log}
 	b.engine.rates = newLimiter()
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
-		Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory()})
+		Active: b.activity.Note, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory()})
 	return err
 }
 

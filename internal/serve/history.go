@@ -81,7 +81,7 @@ func (b *Balancer) saveHistory(ctx context.Context) {
 }
 
 func (b *Balancer) keepHistorySaved(ctx context.Context) error {
-	tick := time.NewTicker(saveHistoryEvery)
+	tick := b.activity.NewTimer(saveHistoryEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -91,6 +91,7 @@ func (b *Balancer) keepHistorySaved(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 			b.saveHistory(ctx)
+			tick.Next(false)
 		}
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"roost/internal/config/changes"
 	"roost/internal/discover"
 	"roost/internal/discover/announced"
+	"roost/internal/machine/idle"
 	"roost/internal/machine/listen"
 	"roost/internal/plan/control"
 	"roost/internal/plan/probe"
@@ -60,6 +61,7 @@ func openWith(cfg *roost.Config, o Options, open openStore) (*Balancer, error) {
 	b.ending, b.end = context.WithCancel(context.Background())
 	b.hurried, b.hurry = context.WithCancel(context.Background())
 	b.undelayed, b.skipDelay = context.WithCancel(context.Background())
+	b.activity = idle.New()
 	b.events = admin.NewEvents(b.logs)
 	b.log = slog.New(b.events)
 	b.engine.loops = countLoops(cfg)
@@ -131,7 +133,7 @@ func (b *Balancer) openStorage(cfg *roost.Config, open openStore, pending *pendi
 		self.ID = cfg.Gossip.Member
 	}
 	b.tables, b.sharesStore = &tablecache.Cache{}, s.Shared()
-	b.storage = persist.New(s, claim, persist.Options{Tables: b.tables, Log: b.log, Found: b.reconcile, Self: self.Incarnation,
+	b.storage = persist.New(s, claim, persist.Options{Tables: b.tables, Log: b.log, Found: b.reconcile, Activity: b.activity, Self: self.Incarnation,
 		MayLead: func() bool { return b.snapshot.Load() != nil && b.acceptsChanges() == nil && !b.control.Yields() },
 		Handle:  func(e control.Event) { b.control.Handle(b.support.ctx, e) }})
 	pending.undo = append(pending.undo, b.storage.Release, func() { b.storage.Close() })
@@ -186,7 +188,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	}
 	b.metrics = admin.NewMetrics(sources)
 	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
-		Counters: b.metrics, Lookups: b.engine.FailingLookups, Refusals: b.engine.rates.Refusals, Services: b.services.List, ServiceLogs: b.services.Logs})
+		Activity: b.activity, Counters: b.metrics, Lookups: b.engine.FailingLookups, Refusals: b.engine.rates.Refusals, Services: b.services.List, ServiceLogs: b.services.Logs})
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, RenewCertificate: b.certs.Renew, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Config: b.Config, Node: config.NodeWithPorts, Change: b.Change,
 		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
@@ -201,7 +203,10 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Targets: b.prober.Set, Urge: b.prober.Urge, Keep: b.storage.Keep, Propose: b.storage.Propose,
 		Tell: b.peers.Tell, ReportLoad: b.peers.ReportLoad, Fetch: b.peers.Fetch,
 		Listeners: b.metrics.Configure, Condition: b.condition, Census: b.census,
-		Announced: b.announced.Take, Published: b.sources.HealthMayHaveChanged})
+		Announced: b.announced.Take, Activity: b.activity, Published: func() {
+			b.activity.Note()
+			b.sources.HealthMayHaveChanged()
+		}})
 	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Automatic: b.certs,
 		Heard: b.o.Heard, Rendered: b.o.Rendered})
 	return b.peers.Open(b.support.ctx, b.control)

@@ -45,7 +45,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 	}
 	b.support.start("view", b.view.Run)
 	b.support.start("history of groups", b.keepHistorySaved)
-	b.support.start("memory", memory.Release)
+	b.support.start("memory", func(ctx context.Context) error { memory.Release(ctx, b.activity); return nil })
 	err := b.start()
 	if err == nil {
 		err = b.wait(ctx)
@@ -90,6 +90,7 @@ func (b *Balancer) start() error {
 		}
 	}
 	b.support.start("event loops", b.engine.Run)
+	b.support.start("headroom", b.watchHeadroom)
 	b.support.start("health for node sources", b.sources.FollowHealth)
 	b.older.Lead(upgrade.InForce{Snapshot: &b.snapshot, Status: b.control.Status, Tables: tableCodec()})
 	b.o.Inherited.Own()
@@ -125,6 +126,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 	}
 	began := time.Now()
 	b.draining.Store(true)
+	b.activity.Note()
 	// Save while gossip from the peers still arrives.
 	b.support.start("listings", func(ctx context.Context) error { b.peers.Save(ctx); return nil })
 	b.end()

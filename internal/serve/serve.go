@@ -31,6 +31,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/discover"
 	"roost/internal/discover/announced"
+	"roost/internal/machine/idle"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/control"
@@ -122,6 +123,7 @@ type Balancer struct {
 	startConfig *roost.Config  // configuration at startup; some settings cannot change later
 	pending     *pendingConfig // resources opened by Open, which Run installs
 	lifecycle
+	activity *idle.Activity // noted for traffic, new snapshots, and changes of condition
 
 	log    *slog.Logger
 	logs   *logging.Handler

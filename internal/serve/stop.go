@@ -18,6 +18,7 @@ const olderExitTime = 5 * time.Second
 func (b *Balancer) Stop(ctx context.Context) (api.Stop, error) {
 	if err := b.lockChanges(ctx); err == nil {
 		b.draining.Store(true) // no upgrade may begin from here on
+		b.activity.Note()
 		b.unlockChanges()
 	} else if !b.draining.Load() {
 		return api.Stop{}, err

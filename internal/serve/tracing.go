@@ -17,7 +17,7 @@ func (b *Balancer) startTracing(cfg *roost.Config) {
 	}
 	host, _ := os.Hostname() // on error, spans have no instance name
 	e := tracing.New(tracing.Options{Settings: func() roost.Tracing { return b.config().Tracing }, Version: b.o.Version,
-		Instance: cmp.Or(string(b.startConfig.Gossip.Member), host), Log: b.log})
+		Instance: cmp.Or(string(b.startConfig.Gossip.Member), host), Log: b.log, Every: b.activity.Every})
 	b.spans.Store(e)
 	b.support.start("tracing", e.Run)
 }

@@ -27,6 +27,7 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 		return api.Upgrade{}, err
 	}
 	b.upgrading.Store(true)
+	b.activity.Note()
 	child, err := b.startChild(ctx)
 	if err != nil {
 		b.upgrading.Store(false)

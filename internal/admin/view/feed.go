@@ -93,6 +93,7 @@ func (m *Monitor) resolve(screen api.Screen) (api.Screen, error) {
 }
 
 func (m *Monitor) join(id api.Screen) *feed {
+	m.opts.Activity.Note()
 	f := m.gather(id)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -95,6 +95,13 @@ func (p *poolMeter) note(c *clock, now time.Time) {
 	}
 }
 
+// hasRecentData reports whether a window of the pool or its nodes contains a change.
+func (p *poolMeter) hasRecentData() bool {
+	return len(p.window.later) > 0 || slices.ContainsFunc(p.nodes, func(n *nodeMeter) bool {
+		return n != nil && len(n.counts.later)+len(n.latencies.later) > 0
+	})
+}
+
 func (p *poolMeter) recent() poolCounts { return p.total.since(p.window.start) }
 
 // failingNode returns the node that has most of the pool's recent errors, or "" if there is no such

@@ -3,7 +3,7 @@
 //
 // Counters are sampled even without viewers, so that the first view already has rates, and problems
 // are looked for every five seconds, so that they have a start time. All other work is done only
-// while there are viewers.
+// while there are viewers. In an idle process, both happen once per [idle.Period].
 package view
 
 import (
@@ -21,6 +21,7 @@ import (
 	"roost"
 	"roost/internal/admin/api"
 	"roost/internal/admin/problems"
+	"roost/internal/machine/idle"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/warm"
 )
@@ -33,7 +34,7 @@ type Tracker interface {
 	Keys(roost.PoolID) iter.Seq2[roost.KeyHash, float64]
 }
 
-// Options holds the data sources of a Monitor. All fields except Refusals are required.
+// Options holds the data sources of a Monitor. All fields except Refusals and Activity are required.
 type Options struct {
 	Snapshot *atomic.Pointer[roost.Snapshot]
 	Warm     Tracker             // only the Monitor may call these methods
@@ -41,6 +42,7 @@ type Options struct {
 	Settings func() roost.Admin
 	Events   func(n int) []api.Event // returns the newest event first
 	Counters Counters
+	Activity *idle.Activity              // all requests must be noted in it
 	Lookups  func() []roost.SourceStatus // returns the look_up services that are failing
 	Refusals func(func(rate.Refusal))    // see [rate.Limiter.Refusals]; only the Monitor may call it
 
@@ -71,21 +73,47 @@ func New(o Options) *Monitor {
 
 // Run collects keys, samples counters and publishes to viewers until ctx is done.
 func (m *Monitor) Run(ctx context.Context) error {
-	second, collect := time.NewTicker(time.Second), time.NewTimer(0)
+	second, collect := m.opts.Activity.NewTimer(time.Second), m.opts.Activity.NewTimer(warm.CollectEvery)
 	defer second.Stop()
 	defer collect.Stop()
+	var soon <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-collect.C:
-			m.mu.Lock()
-			collect.Reset(m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()))
-			m.mu.Unlock()
+			soon = m.collect()
+			collect.Next(false)
+		case <-soon:
+			soon = m.collect()
 		case <-second.C:
 			m.tick(time.Now())
+			m.mu.Lock()
+			m.clock.paused = second.Next(m.hasRecentData())
+			m.mu.Unlock()
 		}
 	}
+}
+
+// collect processes the keys that requests have queued. If the queue fills quickly, it returns a
+// channel that signals when to collect again.
+func (m *Monitor) collect() <-chan time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if wait := m.opts.Warm.Collect(m.opts.Snapshot.Load(), time.Now().UnixNano()); wait < warm.CollectEvery {
+		return time.After(wait)
+	}
+	return nil
+}
+
+// hasRecentData reports whether the next ticks will change a figure even without new requests.
+func (m *Monitor) hasRecentData() bool {
+	for _, p := range m.pools {
+		if p.hasRecentData() {
+			return true
+		}
+	}
+	return len(m.feeds) > 0 || slices.ContainsFunc(m.refusals[:], func(r []rate.Refusal) bool { return len(r) > 0 })
 }
 
 // tick does the work of one second.
@@ -108,6 +136,7 @@ func (m *Monitor) tick(now time.Time) {
 func (m *Monitor) sample(now time.Time) (watched []api.Screen, slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	paused := m.clock.paused
 	m.clock.advance(now)
 	m.refusals.advance(m.opts.Refusals)
 	s := m.snapshot()
@@ -117,7 +146,7 @@ func (m *Monitor) sample(now time.Time) (watched []api.Screen, slow bool) {
 		}
 	}
 	maps.DeleteFunc(m.pools, func(_ *roost.PoolLive, p *poolMeter) bool { return p.noted != m.clock.tick })
-	return slices.Collect(maps.Keys(m.feeds)), m.clock.tick%trafficEvery == 0
+	return slices.Collect(maps.Keys(m.feeds)), paused || m.clock.tick%trafficEvery == 0
 }
 
 func (m *Monitor) snapshot() *roost.Snapshot {

@@ -14,6 +14,7 @@ type clock struct {
 	started time.Time
 	tick    uint32
 	times   [windowTicks + 1]time.Time
+	paused  bool // ticks are being left out, because all windows are empty
 }
 
 func newClock(now time.Time) clock {
@@ -27,11 +28,25 @@ func newClock(now time.Time) clock {
 func (c *clock) advance(now time.Time) {
 	c.tick++
 	c.times[c.tick%(windowTicks+1)] = now
+	if !c.paused {
+		return
+	}
+	c.paused = false
+	for age := range uint32(windowTicks + 1) { // as if no tick had been left out
+		at := &c.times[(c.tick+windowTicks+1-age)%(windowTicks+1)]
+		if regular := now.Add(-time.Duration(age) * time.Second); regular.After(*at) {
+			*at = regular
+		}
+	}
 }
 
 // seconds returns the current length of the window in seconds.
 func (c *clock) seconds(now time.Time) float64 {
-	return max(now.Sub(c.times[(c.tick+1)%(windowTicks+1)]).Seconds(), 1)
+	seconds := max(now.Sub(c.times[(c.tick+1)%(windowTicks+1)]).Seconds(), 1)
+	if c.paused {
+		return min(seconds, windowTicks)
+	}
+	return seconds
 }
 
 // window holds the values of counters over the last ticks. It allocates no memory while the

@@ -178,14 +178,17 @@ func (p *Peers) differing() map[roost.MemberID]roost.Digest {
 // fetchEdits fetches and merges the edits of other balancers whenever they differ from ours. An
 // unresponsive balancer does not block fetches from others.
 func (p *Peers) fetchEdits(ctx context.Context) {
-	tick := time.NewTicker(retryEvery)
-	defer tick.Stop()
 	var running sync.WaitGroup
 	defer running.Wait()
 	var asked sync.Map    // digests being fetched, so that each is fetched from only one balancer
 	var reported sync.Map // last ErrUnusable text by member, so that it is logged once
 	for {
-		for id, d := range p.differing() {
+		differing := p.differing()
+		var retry <-chan time.Time
+		if len(differing) > 0 {
+			retry = time.After(retryEvery)
+		}
+		for id, d := range differing {
 			if _, busy := asked.LoadOrStore(d, true); busy {
 				continue
 			}
@@ -213,7 +216,7 @@ func (p *Peers) fetchEdits(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-p.changed:
-		case <-tick.C:
+		case <-retry:
 		}
 	}
 }

@@ -255,8 +255,9 @@ func (p *Peers) Tell(say any) {
 	}
 	topic, body := wire.Encode(say)
 	p.mu.Lock()
-	if state, ok := say.(control.State); ok {
+	if state, ok := say.(control.State); ok && p.ownEdits != state.Edits {
 		p.ownEdits = state.Edits
+		p.wakeFetch()
 	}
 	cluster := p.cluster
 	if cluster == nil {

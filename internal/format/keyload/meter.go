@@ -88,8 +88,21 @@ func (m *Meter) Sample(p *roost.PoolView, load Pool) {
 	}
 	if m.used > 0 {
 		m.unusedFor = 0
-	} else if m.unusedFor++; m.unusedFor == keepMore {
+	} else if m.unusedFor++; m.unusedFor >= keepMore {
 		m.Reset(live)
+	}
+}
+
+// Empty reports whether no key has a recent load.
+func (m *Meter) Empty() bool { return m.used == 0 }
+
+// Skip accounts for samples that were left out because the pool had no load.
+func (m *Meter) Skip(p *roost.PoolLive, samples int) {
+	if m.nodeMean > 0 {
+		m.nodeMean *= math.Exp(-float64(samples) / float64(meanTime))
+	}
+	if m.unusedFor += samples; m.unusedFor >= keepMore && m.Empty() {
+		m.Reset(p)
 	}
 }
 

@@ -7,7 +7,6 @@
 package headroom
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"math"
@@ -21,9 +20,11 @@ import (
 	"roost"
 )
 
+// CheckEvery is how often to call [Watcher.Check].
+const CheckEvery = time.Second
+
 const (
 	warnPercent = 80
-	checkEvery  = time.Second
 	repeatAfter = 10 * time.Minute
 	// dynamicPorts is the number of ports from 49152 up, the ephemeral range on macOS.
 	dynamicPorts = 1 << 14
@@ -38,19 +39,10 @@ type Watcher struct {
 	warnedOfPorts, warnedOfDescriptors time.Time
 }
 
-// Run checks periodically until ctx is done.
-func (w *Watcher) Run(ctx context.Context) {
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			if w.Clients() > 0 {
-				w.check(now, int64(Descriptors()), localPorts())
-			}
-		}
+// Check compares the current use with the limits. It is not safe for concurrent use.
+func (w *Watcher) Check() {
+	if w.Clients() > 0 {
+		w.check(time.Now(), int64(Descriptors()), localPorts())
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"roost/internal/machine/idle"
 )
 
 // collector decides when to release memory. Go collects garbage when the heap has doubled, and
@@ -44,20 +46,13 @@ func (c *collector) due(allocated, live uint64) bool {
 
 // Release collects garbage and returns free memory to the operating system whenever allocation is
 // low, until ctx is done.
-func Release(ctx context.Context) error {
+func Release(ctx context.Context, activity *idle.Activity) {
 	heap := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
-	tick := time.NewTicker(quietFor)
-	defer tick.Stop()
 	var c collector
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	activity.Every(ctx, quietFor, func() {
 		metrics.Read(heap)
 		if c.due(heap[0].Value.Uint64(), heap[1].Value.Uint64()) {
 			debug.FreeOSMemory()
 		}
-	}
+	})
 }

@@ -97,7 +97,8 @@ type RebalanceAsked struct {
 	Stop bool
 }
 
-// Tick is sent ten times a second. It triggers reading the live counters and running timers.
+// Tick is sent ten times a second, and rarely while the World is quiet (see World.QuietUntil). It
+// triggers reading the live counters and running timers.
 type Tick struct{ Condition }
 
 // Condition describes the duties that a balancer currently cannot perform for others.

@@ -11,17 +11,16 @@ import (
 	"roost/internal/plan/health"
 )
 
-// judgeProbe updates a node's health with a probe result. It ignores results for removed nodes and
-// for outdated addresses.
-func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
-	i := slices.IndexFunc(w.pools, func(p *pool) bool { return p.conf.ID == r.Pool })
-	if i < 0 {
-		return
+// judgeProbe updates a node's health with a probe result, and reports whether that may have changed
+// the pool. It ignores results for removed nodes and for outdated addresses.
+func (w *World) judgeProbe(now int64, r *roost.ProbeResult) (changed bool) {
+	p := w.poolOf(r.Pool)
+	if p == nil {
+		return false
 	}
-	p := w.pools[i]
 	n := p.allNodes[r.Node]
 	if n == nil || !n.listed || n.probedAddr(p) != r.Addr {
-		return
+		return false
 	}
 	before := n.health
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
@@ -38,6 +37,7 @@ func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 	n.trackSilence(r, now)
 	n.deadByResponses = n.deadByResponses && r.OK
 	w.applyHealth(now, p, n, &before)
+	return !p.isQuiet() || !w.isQuietNode(p, n) || w.reportsPending
 }
 
 // judgeNodes updates every node's health with the request outcomes since the last tick, and
@@ -70,7 +70,9 @@ func (w *World) judgeTraffic(now int64, p *pool, n *node) {
 			w.do(Urge{p.conf.ID, n.conf.ID})
 		}
 	}
-	n.health.Tick(settings, now)
+	if changed := n.health.Tick(settings, now); !changed && passive == (health.Passive{}) && w.isQuietNode(p, n) {
+		return
+	}
 	w.applyHealth(now, p, n, &before)
 	w.endLostConns(now, p, n)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/idle"
 	"roost/internal/plan/loads"
 )
 
@@ -35,6 +36,9 @@ type Options struct {
 	Now      func() time.Time                // nil means time.Now
 	Origin   Origin
 	Version  string // reported by Status
+	// Activity lets the loop stop ticking. Requests and changes of Condition must be noted in it.
+	// With nil, the loop always ticks.
+	Activity *idle.Activity
 
 	// The callbacks below run on the goroutine of Run and must not block. Each may be nil.
 
@@ -97,7 +101,7 @@ func New(o Options) *Loop {
 func (l *Loop) Run(ctx context.Context) error {
 	defer close(l.done)
 	w := NewWorld(l.opts.Origin)
-	tick := time.NewTicker(tickEvery)
+	tick := l.opts.Activity.NewTimer(tickEvery)
 	defer tick.Stop()
 	var dropped, ticks uint64
 	for {
@@ -110,6 +114,9 @@ func (l *Loop) Run(ctx context.Context) error {
 				m.read(w)
 			} else {
 				err = l.perform(w.Step(l.now(), m.event))
+				if l.needsTicks(w) {
+					tick.Wake()
+				}
 			}
 			if m.answer != nil {
 				m.answer <- err
@@ -127,9 +134,13 @@ func (l *Loop) Run(ctx context.Context) error {
 				l.opts.Log.Warn("dropped health check results: the control loop is too busy", "dropped", d-dropped)
 				dropped = d
 			}
+			tick.Next(l.needsTicks(w))
 		}
 	}
 }
+
+// needsTicks reports whether w has work that cannot wait for the next tick of an idle process.
+func (l *Loop) needsTicks(w *World) bool { return w.QuietUntil() < l.now()+int64(idle.Period) }
 
 // Configure applies cfg and listed together, and returns once the snapshot is published. The caller
 // must not modify cfg afterwards. On error nothing has changed, except that cfg may still be

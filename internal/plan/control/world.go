@@ -56,6 +56,7 @@ type World struct {
 	groupsGap        time.Duration  // current interval between Groups messages
 	historiesPending bool           // a new balancer needs the group histories
 	loads            loads.Tracker
+	quiet            bool     // see QuietUntil
 	actions          []Action // actions of the current step
 	logs             []Action // logs of the current step, emitted after its actions
 }
@@ -92,6 +93,8 @@ func (w *World) Step(now int64, e Event) []Action {
 		w.cluster.restorePeers(now)
 		w.reportAnnouncers(now)
 	}
+	wasQuiet := w.quiet
+	w.quiet = false
 	switch e := e.(type) {
 	case Configured:
 		w.applyConfig(now, e.Config, nil)
@@ -102,8 +105,11 @@ func (w *World) Step(now int64, e Event) []Action {
 	case Listed:
 		w.applyListing(now, e.Listing)
 	case Probed:
-		w.judgeProbe(now, &e.ProbeResult)
-		w.publishDue(now)
+		if changed := w.judgeProbe(now, &e.ProbeResult); changed {
+			w.publishDue(now)
+		} else {
+			w.quiet = wasQuiet
+		}
 	case MembersChanged:
 		w.updateMembers(now, e.Members)
 	case PeerMessage:
@@ -120,7 +126,7 @@ func (w *World) Step(now int64, e Event) []Action {
 	case MemberForgotten:
 		w.forgetMember(now, e.Member)
 	case Counted:
-		w.census = e.Pools
+		w.census, w.quiet = e.Pools, wasQuiet && len(e.Pools) == 0
 		w.sendGroups(now)
 	case RebalanceAsked:
 		w.requestRebalance(now, e)
@@ -142,6 +148,9 @@ func (w *World) Step(now int64, e Event) []Action {
 	w.keepManifest()
 	_, tick := e.(Tick)
 	w.sendToPeers(now, tick)
+	if tick {
+		w.quiet = w.isQuiet()
+	}
 	return append(w.actions, w.logs...)
 }
 

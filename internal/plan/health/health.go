@@ -239,3 +239,9 @@ func (n *Node) changed(cfg *roost.HealthSettings, now int64) bool {
 	n.reported.verdict, n.reported.reduction = n.Verdict, fullFactor-n.Factor(cfg, now)
 	return n.reported != before
 }
+
+// Steady reports whether the node takes its full share, and did so at the last update. Time alone
+// then changes neither its verdict nor its factor.
+func (n *Node) Steady() bool {
+	return (n.Verdict == roost.Well || n.Verdict == roost.Unproven) && n.reported.verdict == n.Verdict && n.reported.reduction == 0
+}

@@ -26,6 +26,8 @@ type Tracker struct {
 	pools    []*pool
 	byRoster map[uint64]*pool
 	ticks    int
+	lastTick int64
+	resting  bool // all pools were at rest after the last tick
 }
 
 // Follow sets the pools to track. Call it before publishing a snapshot, so that a new node never
@@ -59,8 +61,17 @@ func (t *Tracker) Follow(views []roost.PoolView) {
 func (t *Tracker) Tick(now int64, send bool) (reports []Report) {
 	t.ticks++
 	second := t.ticks%ticksPerSecond == 0
+	skipped := 0
+	if t.resting {
+		skipped = max(int((now-t.lastTick)/int64(TickEvery))-1, 0)
+	}
+	t.lastTick, t.resting = now, true
 	for _, p := range t.pools {
+		if skipped > 0 {
+			p.keys.Skip(p.view.Live, skipped)
+		}
 		p.sample(now)
+		t.resting = t.resting && p.resting()
 		if !second {
 			continue
 		}
@@ -70,3 +81,7 @@ func (t *Tracker) Tick(now int64, send bool) (reports []Report) {
 	}
 	return reports
 }
+
+// Resting reports whether all loads were zero at the last tick. Ticks may then be left out until the
+// next request, report or snapshot.
+func (t *Tracker) Resting() bool { return t.resting }

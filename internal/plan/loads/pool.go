@@ -111,6 +111,16 @@ func (p *pool) sample(now int64) {
 	p.keys.Sample(p.view, p.publish())
 }
 
+// resting reports whether further samples without requests would change nothing that Skip does not.
+func (p *pool) resting() bool {
+	for i := range p.nodes {
+		if p.nodes[i].weight != float64(p.view.Nodes[i].Weight) {
+			return false
+		}
+	}
+	return !p.published && p.keys.Empty()
+}
+
 func smooth(mean, sample float64) float64 {
 	if math.Abs(sample-mean) < 1e-3 {
 		return sample

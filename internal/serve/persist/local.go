@@ -29,7 +29,7 @@ func (l *Local) Keep(m *roost.Manifest, tables []*roost.Table) {
 func (l *Local) Propose(*roost.Manifest, []*roost.Table) {}
 
 func (l *Local) Run(ctx context.Context) error {
-	tick := time.NewTicker(l.CheckEvery)
+	tick := l.o.Activity.NewTimer(l.CheckEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -39,6 +39,7 @@ func (l *Local) Run(ctx context.Context) error {
 			}
 		case <-tick.C:
 			l.check()
+			tick.Next(l.Status().Fault != "")
 		case <-ctx.Done():
 			l.write()
 			return nil

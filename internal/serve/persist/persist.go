@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/idle"
 	"roost/internal/plan/control"
 	"roost/internal/plan/place"
 	"roost/internal/plan/tablecache"
@@ -72,6 +73,8 @@ type Options struct {
 	Tables *tablecache.Cache
 	Log    *slog.Logger
 	Found  func(rev uint64) // called with the revision of the stored edits at each check
+	// Activity slows the checks of a local store down, and is noted when a store fails. It may be nil.
+	Activity *idle.Activity
 
 	// Only a shared store uses these.
 	Self    roost.Incarnation
@@ -301,6 +304,7 @@ func (w *writer) note(err error) {
 	w.mu.Unlock()
 	switch {
 	case fault != "" && fault != before:
+		w.o.Activity.Note()
 		w.o.Log.Error("the store is failing; changes are refused, but traffic is unaffected", "error", err)
 	case fault == "" && before != "":
 		w.o.Log.Info("the store works again", "store", name(w.store))

@@ -38,6 +38,8 @@ type Options struct {
 	Version  string
 	Instance string // identifies this balancer
 	Log      *slog.Logger
+	// Every calls f at the given interval until ctx is done. It may pause while there are no requests.
+	Every func(ctx context.Context, interval time.Duration, f func())
 }
 
 // Exporter queues exchanges, and sends their spans while Run is running.
@@ -90,20 +92,15 @@ func (e *Exporter) Run(ctx context.Context) error {
 	sending, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(flushLimit, giveUp) })()
-	check := time.NewTicker(checkEvery)
-	defer check.Stop()
-	for last := time.Now(); ; {
-		select {
-		case <-ctx.Done():
+	last := time.Now()
+	e.o.Every(ctx, checkEvery, func() {
+		if now := time.Now(); e.queue.Len() >= fullBatch || now.Sub(last) >= sendEvery {
 			e.flush(sending)
-			return nil
-		case now := <-check.C:
-			if e.queue.Len() >= fullBatch || now.Sub(last) >= sendEvery {
-				e.flush(sending)
-				last = now
-			}
+			last = now
 		}
-	}
+	})
+	e.flush(sending)
+	return nil
 }
 
 // flush sends the contents of the queue. New exchanges accumulate in the queue meanwhile, so an

@@ -23,8 +23,18 @@ func respond(status int, body string) (*http.Response, error) {
 	return &http.Response{StatusCode: status, Header: http.Header{"Retry-After": {"7"}}, Body: io.NopCloser(strings.NewReader(body))}, nil
 }
 
+func every(ctx context.Context, interval time.Duration, f func()) {
+	for tick := time.Tick(interval); ; f() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+	}
+}
+
 func exporter(c collector, log io.Writer) *Exporter {
-	e := New(Options{Log: slog.New(slog.NewTextHandler(log, nil)), Settings: func() roost.Tracing {
+	e := New(Options{Every: every, Log: slog.New(slog.NewTextHandler(log, nil)), Settings: func() roost.Tracing {
 		return roost.Tracing{Endpoint: "http://collector.test/v1/traces?key=secret", ServiceName: "roost"}
 	}})
 	e.client.Transport = c

@@ -16,10 +16,12 @@ const (
 	maxMoves  = 32
 )
 
+// CollectEvery is how often [Tracker.Collect] must be called while there are requests.
+const CollectEvery = 100 * time.Millisecond
+
 const (
-	collectEvery = 100 * time.Millisecond
-	collectSoon  = 10 * time.Millisecond // used when a queue was filling up
-	expireEvery  = 10 * time.Second
+	collectSoon = 10 * time.Millisecond // used when a queue was filling up
+	expireEvery = 10 * time.Second
 )
 
 // Tracker tracks the keys of all pools of a balancer.
@@ -53,14 +55,17 @@ func New() *Tracker {
 // calling it again. now is in Unix nanoseconds.
 func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 	if s == nil {
-		return collectEvery
+		return CollectEvery
 	}
 	if t.collectedAt == 0 || now < t.collectedAt { // first call, or the clock was set back
-		t.collectedAt = now - int64(collectEvery)
+		t.collectedAt = now - int64(CollectEvery)
 		t.rankedAt, t.expiredAt = t.collectedAt, t.collectedAt
 	}
 	if s != t.snapshot {
 		t.follow(s)
+	}
+	if before := now - int64(CollectEvery); before-t.collectedAt > int64(time.Second) {
+		t.rank(before) // there were no requests until then, so the pause must not age the new ones
 	}
 	known := len(t.byID)
 	manyTimings := t.timings.Drain(func(m *timing) {
@@ -82,7 +87,7 @@ func (t *Tracker) Collect(s *roost.Snapshot, now int64) (wait time.Duration) {
 	if manyVisits || manyTimings {
 		return collectSoon
 	}
-	return collectEvery
+	return CollectEvery
 }
 
 // follow points each pool at its view in a new snapshot, and drops pools that no longer exist.

@@ -1,0 +1,63 @@
+package idle
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// runs returns the times, in seconds, at which a task with an interval of 1 s runs during 31 s. The
+// process is noted as active at each of the given times.
+func runs(t *testing.T, newActivity func() *Activity, notes ...time.Duration) (at []float64) {
+	synctest.Test(t, func(t *testing.T) {
+		start, a := time.Now(), newActivity()
+		for _, d := range notes {
+			time.AfterFunc(d, a.Note)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 30500*time.Millisecond)
+		defer cancel()
+		a.Every(ctx, time.Second, func() { at = append(at, time.Since(start).Seconds()) })
+	})
+	return at
+}
+
+func TestTaskSlowsDownWhileIdle(t *testing.T) {
+	if got, want := runs(t, New), []float64{1, 2, 3, 4, 5, 10, 20, 30}; !slices.Equal(got, want) {
+		t.Errorf("runs at %v, want %v", got, want)
+	}
+}
+
+func TestActivityRestoresTheInterval(t *testing.T) {
+	got, want := runs(t, New, 12300*time.Millisecond), []float64{1, 2, 3, 4, 5, 10, 13, 14, 15, 16, 17, 18, 20, 30}
+	if !slices.Equal(got, want) {
+		t.Errorf("runs at %v, want %v", got, want)
+	}
+}
+
+func TestNilActivityIsNeverIdle(t *testing.T) {
+	if got := runs(t, func() *Activity { return nil }, time.Second); len(got) != 30 {
+		t.Errorf("runs at %v, want every second", got)
+	}
+}
+
+func TestBusyOrWokenTimerKeepsItsInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, a := time.Now(), New()
+		timer := a.NewTimer(time.Second)
+		defer timer.Stop()
+		for range 11 {
+			if <-timer.C; timer.Next(true) {
+				t.Fatal("a busy timer slowed down")
+			}
+		}
+		if <-timer.C; !timer.Next(false) {
+			t.Fatal("an idle timer did not slow down")
+		}
+		timer.Wake()
+		if got := (<-timer.C).Sub(start); got != 13*time.Second {
+			t.Errorf("fired after %v, want 13s", got)
+		}
+	})
+}

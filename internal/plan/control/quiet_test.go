@@ -1,0 +1,93 @@
+package control
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"roost"
+	"roost/internal/machine/idle"
+)
+
+// idleRig runs a loop that can stop ticking, and waits until it has.
+func idleRig(t *testing.T) (r *rig, activity *idle.Activity, ticks *atomic.Int64) {
+	r, activity, ticks = newRig(newOrigin(1)), idle.New(), new(atomic.Int64)
+	r.opts.Activity = activity
+	r.opts.Condition = func() Condition {
+		ticks.Add(1)
+		return Condition{}
+	}
+	r.run(context.Background())
+	t.Cleanup(func() { r.end(t) })
+	if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
+		t.Fatal(err)
+	}
+	pass(time.Minute + time.Second)
+	return r, activity, ticks
+}
+
+// pass advances virtual time.
+func pass(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+func (r *rig) firstNode() *roost.NodeView { return &r.snapshot.Load().Pools[0].Nodes[0] }
+
+func (r *rig) probeFirstNode(ok bool) {
+	r.Probed(roost.ProbeResult{Pool: "fn", Node: "a", Addr: "10.0.0.1:80", OK: ok})
+}
+
+func TestPassingHealthChecksDoNotKeepTheLoopTicking(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _, ticks := idleRig(t)
+		for second := range 120 {
+			if second == 60 {
+				ticks.Store(0)
+			}
+			r.probeFirstNode(true)
+			pass(time.Second)
+		}
+		if n, want := ticks.Load(), int64(time.Minute/idle.Period); n != want {
+			t.Errorf("%d ticks in a minute, want %d", n, want)
+		}
+	})
+}
+
+func TestIdleLoopReactsToFailuresWithinATick(t *testing.T) {
+	for name, fail := range map[string]func(*rig, *idle.Activity){
+		"health check": func(r *rig, _ *idle.Activity) { r.probeFirstNode(false) },
+		"request": func(r *rig, a *idle.Activity) {
+			a.Note()
+			r.firstNode().Live.Requests.Add(1)
+			r.firstNode().Live.ConnectFail.Add(1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, activity, _ := idleRig(t)
+				fail(r, activity)
+				pass(tickEvery)
+				if v := r.firstNode().Verdict; v != roost.Dead {
+					t.Errorf("the node is %v", v)
+				}
+			})
+		})
+	}
+}
+
+func TestWorldIsNotQuietBeyondADrainDeadline(t *testing.T) {
+	w := NewWorld(newOrigin(1))
+	w.Step(0, Configured{twoNodes(1)})
+	deadline := int64(time.Hour)
+	drain := map[roost.NodeID]roost.Hold{"a": {Kind: roost.Draining, Cause: "operator", Deadline: time.Hour}}
+	w.Step(0, Edited{&roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Holds: drain}}}})
+	for now := int64(0); now < int64(time.Minute); now += int64(tickEvery) {
+		w.Step(now, Tick{})
+	}
+	if got := w.QuietUntil(); got != deadline {
+		t.Errorf("quiet until %v, want %v", time.Duration(got), time.Duration(deadline))
+	}
+}
