@@ -234,8 +234,12 @@ func (s *epoll) recv(fd int32, b []byte) (int, syscall.Errno) {
 	return int(n), 0
 }
 
-func (s *epoll) send(fd int32, b []byte) (int, syscall.Errno) {
-	n, _, errno := syscall.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_NOSIGNAL|unix.MSG_DONTWAIT, 0, 0)
+const sendFlags = unix.MSG_NOSIGNAL | unix.MSG_DONTWAIT
+
+func (s *epoll) send(fd int32, b []byte) (int, syscall.Errno) { return sendWith(fd, b, sendFlags) }
+
+func sendWith(fd int32, b []byte, flags uint32) (int, syscall.Errno) {
+	n, _, errno := syscall.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), uintptr(flags), 0, 0)
 	if errno != 0 {
 		return 0, errno
 	}
@@ -248,7 +252,7 @@ func (s *epoll) send2(fd int32, a, b []byte) (int, syscall.Errno) {
 	iov[1].SetLen(len(b))
 	m := unix.Msghdr{Iov: &iov[0]}
 	m.SetIovlen(2)
-	n, _, errno := syscall.RawSyscall(unix.SYS_SENDMSG, uintptr(fd), uintptr(unsafe.Pointer(&m)), unix.MSG_NOSIGNAL|unix.MSG_DONTWAIT)
+	n, _, errno := syscall.RawSyscall(unix.SYS_SENDMSG, uintptr(fd), uintptr(unsafe.Pointer(&m)), sendFlags)
 	runtime.KeepAlive(&iov)
 	if errno != 0 {
 		return 0, errno
@@ -257,14 +261,29 @@ func (s *epoll) send2(fd int32, a, b []byte) (int, syscall.Errno) {
 }
 
 func (s *epoll) sendAll(all []ioOp) {
-	if s.ring != nil && len(all) > 1 {
-		s.ring.do(opSend, unix.MSG_NOSIGNAL|unix.MSG_DONTWAIT, all)
-		return
+	batched := s.ring != nil && len(all) > 1
+	if batched {
+		s.ring.do(opSend, sendFlags, all)
 	}
 	for i := range all {
-		p := &all[i]
-		p.n, p.errno = s.send(p.fd, p.b)
+		op := &all[i]
+		if !batched {
+			op.n, op.errno = sendWith(op.fd, op.b, sendFlags|op.flags())
+		}
+		// Do not leave the held data to close, which discards it if the client has sent more.
+		if op.last && op.errno == 0 && op.n == len(op.b) {
+			s.shutdownWrite(op.fd)
+		}
 	}
+}
+
+// flags returns the operation's own flags. MSG_MORE makes the kernel hold the data until the next
+// send or shutdown.
+func (op *ioOp) flags() uint32 {
+	if op.last {
+		return unix.MSG_MORE
+	}
+	return 0
 }
 
 func (s *epoll) pipe() (pipe, syscall.Errno) {

@@ -55,6 +55,7 @@ type fakeFD struct {
 	window       int // how many bytes it still takes
 	blocked      bool
 	writeClosed  bool // by the loop
+	sentLast     bool // an ioOp with last was sent in full
 	aborted      bool
 	closed       bool
 	connecting   bool
@@ -291,7 +292,7 @@ func (k *fakeKernel) send(fd int32, b []byte) (int, syscall.Errno) {
 		k.t.Fatalf("write to %d, which is no connection", fd)
 	case len(b) == 0:
 		k.t.Fatalf("write of nothing to %d", fd)
-	case f.writeClosed:
+	case f.writeClosed || f.sentLast:
 		k.t.Fatalf("write to %d, which was shut", fd)
 	case k.oneIn(30):
 		return 0, syscall.EINTR
@@ -320,6 +321,9 @@ func (k *fakeKernel) sendAll(all []ioOp) {
 	for i := range all {
 		p := &all[i]
 		p.n, p.errno = k.send(p.fd, p.b)
+		if p.last && p.errno == 0 && p.n == len(p.b) {
+			k.at(p.fd).sentLast = true
+		}
 	}
 }
 

@@ -118,7 +118,7 @@ func (r *ring) do(op uint8, flags uint32, ops []ioOp) {
 		o := &ops[i]
 		o.errno = syscall.EINTR
 		r.sqes[(first+uint32(i))%uint32(len(r.sqes))] = sqe{op: op, fd: o.fd, addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(o.b)))),
-			size: uint32(len(o.b)), flags: flags, data: uint64(i)}
+			size: uint32(len(o.b)), flags: flags | o.flags(), data: uint64(i)}
 	}
 	atomic.StoreUint32(r.sqTail, first+uint32(len(ops)))
 	r.enter(uint32(len(ops)), uint32(len(ops)))

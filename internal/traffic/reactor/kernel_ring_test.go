@@ -5,6 +5,8 @@ package reactor
 import (
 	"bytes"
 	"fmt"
+	"io"
+	"net"
 	"syscall"
 	"testing"
 
@@ -86,5 +88,46 @@ func TestRingBatchesWritesAndReadsInOneSyscall(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestLastWriteArrivesAlthoughInputIsUnread(t *testing.T) {
+	s, err := openEpoll()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.release()
+	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	for _, size := range []int{1, 2} { // only a batch of several uses the ring
+		var clients []net.Conn
+		var servers []io.Closer
+		var ops []ioOp
+		for range size {
+			client, err := net.Dial("tcp", ln.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			server, err := ln.AcceptTCP()
+			if err != nil {
+				t.Fatal(err)
+			}
+			client.Write([]byte("unread"))
+			server.Read(make([]byte, 1)) // the rest has arrived too
+			raw, _ := server.SyscallConn()
+			raw.Control(func(fd uintptr) { ops = append(ops, ioOp{fd: int32(fd), b: bytes.Clone([]byte("bye")), last: true}) })
+			clients, servers = append(clients, client), append(servers, server)
+		}
+		s.sendAll(ops)
+		for i, client := range clients {
+			servers[i].Close()
+			if got, _ := io.ReadAll(client); string(got) != "bye" {
+				t.Errorf("batch of %d: received %q", size, got)
+			}
+		}
 	}
 }

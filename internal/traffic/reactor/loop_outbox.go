@@ -30,15 +30,24 @@ type ioOp struct {
 	n     int
 	errno syscall.Errno
 	conn  token
+	// last marks the final bytes of a connection. If it sends them all, the kernel may also half-close
+	// the socket, so that the data and the FIN share a packet.
+	last bool
 }
 
 // writeBatched is like write, for the last bytes of a message, but may defer the write. If a
 // deferred write fails, writeFailed is called.
 func (l *loop) writeBatched(c *conn, a, b []byte) syscall.Errno {
-	l.batching = l.manyEvents
+	l.batching = l.manyEvents || c.closesAfterResponse()
 	errno := l.write(c, a, b)
 	l.batching = false
 	return errno
+}
+
+// closesAfterResponse reports whether the current response is the last data for a client's socket.
+// With TLS, an alert follows it.
+func (c *conn) closesAfterResponse() bool {
+	return c.state == exchanging && c.exchange.Close && c.tls == nil && !c.isStream()
 }
 
 // addToOutbox defers a write. It returns false if the write must be done immediately.
@@ -60,7 +69,7 @@ func (l *loop) sendOutbox() {
 	ops := l.outboxOps[:0]
 	for _, t := range l.outbox {
 		if c := l.slab.find(t); c != nil && c.inOutbox {
-			ops = append(ops, ioOp{fd: c.fd, b: c.output.bytes(), conn: t})
+			ops = append(ops, ioOp{fd: c.fd, b: c.output.bytes(), conn: t, last: c.closesAfterResponse() && c.exchange.ending})
 		}
 	}
 	l.outbox = l.outbox[:0]

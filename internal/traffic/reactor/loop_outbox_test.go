@@ -249,3 +249,20 @@ func TestSmallResponseDoesNotWaitForLargeOnes(t *testing.T) {
 		t.Errorf("it waited behind %d bytes, at most %d are right", slices.Max(m.waited), most)
 	}
 }
+
+func TestOnlyTheEndOfTheLastResponseClosesTheSocket(t *testing.T) {
+	for _, c := range []struct {
+		connection string
+		want       bool
+	}{{"close", true}, {"keep-alive", false}} {
+		s := newTestLoop(t, nil, oneNode)
+		client := s.client(1<<20, "GET /k HTTP/1.1\r\nHost: h\r\nConnection: "+c.connection+"\r\n\r\n")
+		s.node(0).receive([]byte("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\na"))
+		s.turns(2)
+		s.node(0).receive([]byte("b"))
+		s.turns(2)
+		if !strings.HasSuffix(string(client.out), "ab") || client.sentLast != c.want || client.closed != c.want {
+			t.Errorf("%s: got %q; sent as last: %v; closed: %v", c.connection, client.out, client.sentLast, client.closed)
+		}
+	}
+}
