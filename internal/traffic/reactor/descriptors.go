@@ -22,8 +22,8 @@ type descriptorBudget struct {
 }
 
 // descriptorsPerLoop is the number of descriptors that a loop itself uses: two epoll instances,
-// an eventfd, a ring and a listening socket.
-const descriptorsPerLoop = 5
+// an eventfd, a timerfd, a ring and a listening socket.
+const descriptorsPerLoop = 6
 
 var errDescriptors = errors.New("too few file descriptors are left")
 

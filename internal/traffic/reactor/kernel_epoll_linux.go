@@ -21,12 +21,13 @@ type epoll struct {
 	ring   *ring // nil if io_uring is unavailable
 
 	parking *parking
-	// poll is the callback for parking.wait. It is created once, so that waiting does not allocate,
+	// poll is the callback for a parked wait. It is created once, so that waiting does not allocate,
 	// and passes its arguments and results in polled.
 	poll   func(uintptr) bool
 	polled struct {
 		events []event
 		n      int
+		limit  time.Duration // 0 once the timer is set
 	}
 }
 
@@ -47,10 +48,7 @@ func openEpoll() (*epoll, error) {
 		return nil, err
 	}
 	s := &epoll{fd: int32(ep), wakeFD: int32(bell), ring: openRing(), parking: parking}
-	s.poll = func(uintptr) bool {
-		s.polled.n, _ = s.rawWait(s.polled.events, 0)
-		return s.polled.n > 0
-	}
+	s.poll = s.pollParked
 	if errno := s.ctl(unix.EPOLL_CTL_ADD, s.wakeFD, unix.EPOLLIN|unix.EPOLLET, token{index: tokenWake}); errno != 0 {
 		s.release()
 		return nil, errno
@@ -67,7 +65,7 @@ func openEpoll() (*epoll, error) {
 // the next function entry. So wait returns after a signal and never retries.
 //
 // Otherwise wait parks in Go's network poller. That costs nothing while there are no events, but
-// each wake-up involves a second thread.
+// each wake-up goes through the scheduler.
 func (s *epoll) wait(events []event, d time.Duration, hold bool) (int, syscall.Errno) {
 	switch {
 	case hold:
@@ -76,11 +74,24 @@ func (s *epoll) wait(events []event, d time.Duration, hold bool) (int, syscall.E
 	case d == 0:
 		return s.rawWait(events, 0)
 	case s.parking.attach(s.fd):
-		s.polled.events, s.polled.n = events, 0
-		s.parking.wait(d, s.poll)
+		s.polled.events, s.polled.n, s.polled.limit = events, 0, d
+		s.parking.raw.Read(s.poll) // cannot fail while the file is open
 		return s.polled.n, 0
 	}
 	return s.rawWait(events, min(d, maxWait)) // the kernel is out of memory or of epoll watches
+}
+
+// pollParked is called before the loop parks, and after the poller has woken it. It reports whether
+// the wait is over. The poller forgets earlier events before the first call, so the timer is set here.
+func (s *epoll) pollParked(uintptr) bool {
+	p := &s.polled
+	p.n, _ = s.rawWait(p.events, 0)
+	if p.n > 0 || p.limit == 0 {
+		return true
+	}
+	s.parking.setTimer(p.limit)
+	p.limit = 0
+	return false
 }
 
 func (s *epoll) rawWait(events []event, d time.Duration) (int, syscall.Errno) {
@@ -106,7 +117,7 @@ func (s *epoll) release() {
 	if s.ring != nil {
 		s.ring.close()
 	}
-	s.parking.file.Close()
+	s.parking.close()
 	unix.Close(int(s.wakeFD))
 	unix.Close(int(s.fd))
 }

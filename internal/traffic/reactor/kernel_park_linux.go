@@ -5,6 +5,7 @@ import (
 	"os"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,28 +15,43 @@ import (
 // The poller must not see the loop's epoll instance while the loop is hot, or each event would also
 // wake the poller's thread. So the poller watches an outer instance, which contains the loop's
 // instance only between attach and detach.
+//
+// A timerfd in the outer instance limits the wait. A read deadline would do the same, but setting
+// one makes the runtime wake a second thread.
 type parking struct {
 	outer    int
+	timer    int
 	file     *os.File // owns outer
 	raw      syscall.RawConn
 	attached bool
 }
 
 func openParking() (*parking, error) {
-	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	outer, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, err
 	}
-	err = unix.SetNonblock(fd, true) // otherwise os.NewFile does not use the poller
-	p := &parking{outer: fd, file: os.NewFile(uintptr(fd), "epoll")}
+	timer, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC)
+	if err != nil {
+		unix.Close(outer)
+		return nil, err
+	}
+	err = unix.SetNonblock(outer, true) // otherwise os.NewFile does not use the poller
+	p := &parking{outer: outer, timer: timer, file: os.NewFile(uintptr(outer), "epoll")}
 	if err == nil {
 		p.raw, err = p.file.SyscallConn()
 	}
-	if err = errors.Join(err, p.file.SetReadDeadline(time.Time{})); err != nil {
-		p.file.Close()
+	pollable := p.file.SetReadDeadline(time.Time{})
+	if err = errors.Join(err, pollable, unix.EpollCtl(outer, unix.EPOLL_CTL_ADD, timer, &event{Events: unix.EPOLLIN})); err != nil {
+		p.close()
 		return nil, err
 	}
 	return p, nil
+}
+
+func (p *parking) close() {
+	p.file.Close()
+	unix.Close(p.timer)
 }
 
 // attach makes the events of an epoll instance end a wait. It reports whether it succeeded.
@@ -52,8 +68,8 @@ func (p *parking) detach(inner int32) {
 	}
 }
 
-// wait calls ready at first and after each event, until it returns true or d has passed.
-func (p *parking) wait(d time.Duration, ready func(uintptr) bool) {
-	p.file.SetReadDeadline(time.Now().Add(d))
-	p.raw.Read(ready) // fails only at the deadline
+// setTimer makes a wait end after d, which must be positive.
+func (p *parking) setTimer(d time.Duration) {
+	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}
+	syscall.RawSyscall6(unix.SYS_TIMERFD_SETTIME, uintptr(p.timer), 0, uintptr(unsafe.Pointer(&spec)), 0, 0, 0)
 }
