@@ -165,7 +165,8 @@ func (f *finder) nodes(p *roost.PoolStatus, announced bool) {
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		state, load := State(n), loads[n.ID]
-		if state == api.StateDraining || state == api.StateDown || state == api.StateHealthy && !load.Full && load.Unhealthy == "" {
+		well := (state == api.StateHealthy || state == api.StateChecking) && !load.Full && load.Unhealthy == ""
+		if well || state == api.StateDraining || state == api.StateDown {
 			continue
 		}
 		subject, node := poolSubject(p.ID, n.ID), "Node "+string(n.ID)+" in pool "+string(p.ID)

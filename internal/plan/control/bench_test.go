@@ -72,3 +72,19 @@ func holding(i int, kind roost.HoldKind) *roost.Edits {
 	}
 	return e
 }
+
+func BenchmarkTickOf3000PoolsOfWhichOneHasRequests(b *testing.B) {
+	cfg := twoNodes(1)
+	for i := 1; i < 3000; i++ {
+		p := cfg.Pools[0]
+		p.ID = roost.PoolID(fmt.Sprint("fn", i))
+		cfg.Pools = append(cfg.Pools, p)
+	}
+	w, now := NewWorld(newOrigin(1)), int64(routineGap)
+	w.Step(0, Configured{cfg})
+	for b.Loop() {
+		now += int64(tickEvery)
+		w.pools[7].nodes[0].live.Requests.Add(1)
+		w.Step(now, Tick{})
+	}
+}

@@ -11,16 +11,16 @@ import (
 	"roost/internal/plan/health"
 )
 
-// judgeProbe updates a node's health with a probe result, and reports whether that may have changed
-// the pool. It ignores results for removed nodes and for outdated addresses.
-func (w *World) judgeProbe(now int64, r *roost.ProbeResult) (changed bool) {
+// judgeProbe updates a node's health with a probe result. It ignores results for removed nodes and
+// for outdated addresses.
+func (w *World) judgeProbe(now int64, r *roost.ProbeResult) {
 	p := w.poolOf(r.Pool)
 	if p == nil {
-		return false
+		return
 	}
 	n := p.allNodes[r.Node]
 	if n == nil || !n.listed || n.probedAddr(p) != r.Addr {
-		return false
+		return
 	}
 	before := n.health
 	n.health.Probed(p.healthSettings(n), now, health.Probe{OK: r.OK, Reason: r.Reason})
@@ -37,13 +37,15 @@ func (w *World) judgeProbe(now int64, r *roost.ProbeResult) (changed bool) {
 	n.trackSilence(r, now)
 	n.deadByResponses = n.deadByResponses && r.OK
 	w.applyHealth(now, p, n, &before)
-	return !p.isQuiet() || !w.isQuietNode(p, n) || w.reportsPending
+	if p.needsUpdate() || !w.isQuietNode(p, n) {
+		w.activity.add(p)
+	}
 }
 
-// judgeNodes updates every node's health with the request outcomes since the last tick, and
-// advances its timers.
+// judgeNodes updates the health of the nodes in busy pools with the request outcomes since the last
+// tick, and advances their timers.
 func (w *World) judgeNodes(now int64) {
-	for _, p := range w.pools {
+	for _, p := range w.busyPools() {
 		for _, n := range p.nodes {
 			if n.listed {
 				w.judgeTraffic(now, p, n)

@@ -31,6 +31,7 @@ type pool struct {
 	stale    bool           // the view is out of date
 	urgent   bool           // a node has started or stopped taking traffic since the view was built
 	facts    *poolFacts     // nil if out of date
+	busy     bool           // see activity
 }
 
 // node holds the control state of one node in a pool.
@@ -65,6 +66,7 @@ func (w *World) poolOf(id roost.PoolID) *pool { return w.poolsByID[id] }
 // assignPools sets w.pools to the state for confs, and retires the other pools. A pool that returns
 // after it was removed keeps its live counters.
 func (w *World) assignPools(confs []roost.Pool) {
+	w.activity.known = false
 	old := slices.Concat(w.removedPools, w.pools)
 	unused := make(map[roost.PoolID]*pool, len(old))
 	for _, p := range old {

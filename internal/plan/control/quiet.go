@@ -1,39 +1,90 @@
 package control
 
+import (
+	"slices"
+
+	"roost"
+)
+
 // Most pools are quiet most of the time: their nodes are healthy and have no requests. A tick skips
-// the quiet nodes, and Loop stops ticking while the whole World is quiet.
+// the quiet pools, and Loop stops ticking while the whole World is quiet.
+
+// activity tracks the pools that a tick must examine. The zero value selects all pools.
+type activity struct {
+	known   bool    // no event has changed pools since busy was computed
+	busy    []*pool // the pools with pool.busy set
+	watches []watch
+}
+
+// watch detects finished requests of a node. Comparing a list of these is much faster than visiting
+// every pool.
+type watch struct {
+	live     *roost.Live
+	requests uint64
+	pool     *pool
+}
+
+func (a *activity) add(p *pool) {
+	if !p.busy {
+		p.busy, a.busy = true, append(a.busy, p)
+	}
+}
+
+// busyPools returns the pools that may not be quiet.
+func (w *World) busyPools() []*pool {
+	if !w.activity.known {
+		return w.pools
+	}
+	return w.activity.busy
+}
+
+// findBusyPools adds the pools that have had requests to the busy ones. It begins a tick.
+func (w *World) findBusyPools() {
+	a := &w.activity
+	if !a.known {
+		*a = activity{known: true, busy: slices.Clone(w.pools), watches: make([]watch, 0, len(a.watches))}
+		for _, p := range w.pools {
+			p.busy = true
+			for _, n := range p.nodes {
+				a.watches = append(a.watches, watch{n.live, n.counters.requests, p})
+			}
+		}
+	}
+	for i := range a.watches {
+		if w := &a.watches[i]; w.live.Requests.Load() != w.requests {
+			w.requests = w.live.Requests.Load()
+			a.add(w.pool)
+		}
+	}
+}
+
+// dropQuietPools removes the quiet pools from the busy ones. It ends a tick.
+func (w *World) dropQuietPools() {
+	w.activity.busy = slices.DeleteFunc(w.activity.busy, func(p *pool) bool {
+		p.busy = !w.isQuietPool(p)
+		return !p.busy
+	})
+}
 
 // QuietUntil returns the time before which a Tick has no effect, unless there is an event or a
 // request first. It returns 0 if ticks are needed now.
 func (w *World) QuietUntil() int64 {
-	if !w.quiet {
+	c := &w.cluster
+	if !w.activity.known || len(w.activity.busy)+len(w.removedPools)+len(w.census)+len(c.suspects) > 0 ||
+		w.cfg == nil || c.condition != (Condition{}) || w.reportsPending || !w.loads.Resting() {
 		return 0
 	}
-	return min(w.cluster.timer, w.nextDrainEnd)
+	return min(c.timer, w.nextDrainEnd)
 }
 
-// isQuiet reports whether further ticks would change nothing. It is called at the end of a tick.
-func (w *World) isQuiet() bool {
-	c := &w.cluster
-	if w.cfg == nil || c.condition != (Condition{}) || len(c.suspects) > 0 || w.reportsPending || len(w.removedPools) > 0 || !w.loads.Resting() {
-		return false
-	}
-	for _, p := range w.pools {
-		if !p.isQuiet() || len(p.allNodes) > len(p.nodes) {
-			return false
-		}
-		for _, n := range p.nodes {
-			if n.listed && !w.isQuietNode(p, n) {
-				return false
-			}
-		}
-	}
-	return true
+// isQuietPool reports whether ticks would not change p. A pool with moves is never quiet, because
+// its planner has timers of its own.
+func (w *World) isQuietPool(p *pool) bool {
+	return !p.needsUpdate() && len(p.allNodes) == len(p.nodes) &&
+		!slices.ContainsFunc(p.nodes, func(n *node) bool { return n.listed && !w.isQuietNode(p, n) })
 }
 
-// isQuiet reports whether the pool's view and facts are current and will stay so. A pool with moves
-// is never quiet, because its planner has timers of its own.
-func (p *pool) isQuiet() bool { return p.mover == nil && !p.stale && p.facts != nil && !p.urgent }
+func (p *pool) needsUpdate() bool { return p.mover != nil || p.stale || p.facts == nil || p.urgent }
 
 // isQuietNode reports whether n is in full service, with nothing left over from a failure.
 func (w *World) isQuietNode(p *pool, n *node) bool {

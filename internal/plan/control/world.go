@@ -56,7 +56,7 @@ type World struct {
 	groupsGap        time.Duration  // current interval between Groups messages
 	historiesPending bool           // a new balancer needs the group histories
 	loads            loads.Tracker
-	quiet            bool     // see QuietUntil
+	activity         activity
 	actions          []Action // actions of the current step
 	logs             []Action // logs of the current step, emitted after its actions
 }
@@ -93,8 +93,11 @@ func (w *World) Step(now int64, e Event) []Action {
 		w.cluster.restorePeers(now)
 		w.reportAnnouncers(now)
 	}
-	wasQuiet := w.quiet
-	w.quiet = false
+	switch e.(type) {
+	case Tick, Probed, Counted, LoadReported: // frequent, and limited in their effects
+	default:
+		w.activity.known = false
+	}
 	switch e := e.(type) {
 	case Configured:
 		w.applyConfig(now, e.Config, nil)
@@ -105,11 +108,8 @@ func (w *World) Step(now int64, e Event) []Action {
 	case Listed:
 		w.applyListing(now, e.Listing)
 	case Probed:
-		if changed := w.judgeProbe(now, &e.ProbeResult); changed {
-			w.publishDue(now)
-		} else {
-			w.quiet = wasQuiet
-		}
+		w.judgeProbe(now, &e.ProbeResult)
+		w.publishDue(now)
 	case MembersChanged:
 		w.updateMembers(now, e.Members)
 	case PeerMessage:
@@ -126,7 +126,7 @@ func (w *World) Step(now int64, e Event) []Action {
 	case MemberForgotten:
 		w.forgetMember(now, e.Member)
 	case Counted:
-		w.census, w.quiet = e.Pools, wasQuiet && len(e.Pools) == 0
+		w.census = e.Pools
 		w.sendGroups(now)
 	case RebalanceAsked:
 		w.requestRebalance(now, e)
@@ -137,6 +137,7 @@ func (w *World) Step(now int64, e Event) []Action {
 			w.cluster.condition, w.facts = e.Condition, nil
 			w.rebuildWithSameInputs(now)
 		}
+		w.findBusyPools()
 		w.judgeNodes(now)
 		w.measureLoads(now)
 		w.endDrains(now)
@@ -144,13 +145,11 @@ func (w *World) Step(now int64, e Event) []Action {
 		w.moveGroups(now)
 		w.publishDue(now)
 		w.updateFacts()
+		w.dropQuietPools()
 	}
 	w.keepManifest()
 	_, tick := e.(Tick)
 	w.sendToPeers(now, tick)
-	if tick {
-		w.quiet = w.isQuiet()
-	}
 	return append(w.actions, w.logs...)
 }
 
@@ -170,7 +169,7 @@ func (w *World) measureLoads(now int64) {
 // publishDue updates the views that are due and publishes a snapshot.
 func (w *World) publishDue(now int64) {
 	due := false
-	for _, p := range w.pools {
+	for _, p := range w.busyPools() {
 		if p.conf.Intent.Policy.Owner != roost.Shared || p.table.Policy.Owner != roost.Shared {
 			w.checkPace(now, p)
 		}

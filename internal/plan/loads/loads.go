@@ -26,7 +26,6 @@ type Tracker struct {
 	pools    []*pool
 	byRoster map[uint64]*pool
 	ticks    int
-	lastTick int64
 	resting  bool // all pools were at rest after the last tick
 }
 
@@ -35,9 +34,9 @@ type Tracker struct {
 func (t *Tracker) Follow(views []roost.PoolView) {
 	old := make(map[*roost.PoolLive]*pool, len(t.pools))
 	for _, p := range t.pools {
-		old[p.view.Live] = p
+		old[p.live] = p
 	}
-	t.pools, t.byRoster = nil, map[uint64]*pool{}
+	t.pools, t.byRoster, t.resting = make([]*pool, 0, len(views)), make(map[uint64]*pool, len(views)), false
 	for i := range views {
 		view := &views[i]
 		if !view.Spreads() {
@@ -61,17 +60,13 @@ func (t *Tracker) Follow(views []roost.PoolView) {
 func (t *Tracker) Tick(now int64, send bool) (reports []Report) {
 	t.ticks++
 	second := t.ticks%ticksPerSecond == 0
-	skipped := 0
-	if t.resting {
-		skipped = max(int((now-t.lastTick)/int64(TickEvery))-1, 0)
-	}
-	t.lastTick, t.resting = now, true
+	t.resting = true
 	for _, p := range t.pools {
-		if skipped > 0 {
-			p.keys.Skip(p.view.Live, skipped)
+		if p.rests && !p.changed && !second && p.live.InFlight.Load() == 0 {
+			continue
 		}
 		p.sample(now)
-		t.resting = t.resting && p.resting()
+		t.resting = t.resting && p.rests
 		if !second {
 			continue
 		}
@@ -82,6 +77,6 @@ func (t *Tracker) Tick(now int64, send bool) (reports []Report) {
 	return reports
 }
 
-// Resting reports whether all loads were zero at the last tick. Ticks may then be left out until the
-// next request, report or snapshot.
+// Resting reports whether all loads are zero. Ticks may then be left out until the next request,
+// report or snapshot.
 func (t *Tracker) Resting() bool { return t.resting }

@@ -22,6 +22,11 @@ const (
 
 // pool is the load of one pool.
 type pool struct {
+	live      *roost.PoolLive
+	rests     bool // without requests, further samples would change nothing that keys.Skip does not
+	changed   bool // there is a new view or report since the last sample
+	sampledAt int64
+
 	view   *roost.PoolView
 	roster uint64 // identifies the pool and the order of its nodes in reports
 	nodes  []node // by NodeRef
@@ -42,7 +47,7 @@ type node struct {
 // follow switches to a new view. Nodes keep their loads if their positions in the roster change.
 func (p *pool) follow(view *roost.PoolView) {
 	old := p.view
-	p.view = view
+	p.view, p.live, p.changed = view, view.Live, true
 	if old == nil || old.Table != view.Table {
 		if roster := rosterID(view); old == nil || roster != p.roster {
 			p.roster = roster
@@ -92,8 +97,11 @@ func reordered[T any](values []T, places map[roost.NodeID]int, nodes []roost.Nod
 
 // sample advances the smoothed loads by one tick.
 func (p *pool) sample(now int64) {
-	live := p.view.Live
-	if live.InFlight.Load() > 0 {
+	if skipped := int((now-p.sampledAt)/int64(TickEvery)) - 1; p.rests && skipped > 0 {
+		p.keys.Skip(p.live, skipped)
+	}
+	settled := true // the smoothed weights have reached the real ones
+	if p.live.InFlight.Load() > 0 {
 		p.activeTicks = idleTicks
 	} else if p.activeTicks > 0 {
 		p.activeTicks--
@@ -101,6 +109,7 @@ func (p *pool) sample(now int64) {
 	for i := range p.nodes {
 		n, v := &p.nodes[i], &p.view.Nodes[i]
 		n.weight = smooth(n.weight, float64(v.Weight))
+		settled = settled && n.weight == float64(v.Weight)
 		if p.activeTicks > 0 {
 			n.recent = smooth(n.recent, float64(v.Live.InFlight.Load()))
 		} else {
@@ -109,16 +118,7 @@ func (p *pool) sample(now int64) {
 	}
 	p.sumPeers(now)
 	p.keys.Sample(p.view, p.publish())
-}
-
-// resting reports whether further samples without requests would change nothing that Skip does not.
-func (p *pool) resting() bool {
-	for i := range p.nodes {
-		if p.nodes[i].weight != float64(p.view.Nodes[i].Weight) {
-			return false
-		}
-	}
-	return !p.published && p.keys.Empty()
+	p.rests, p.changed, p.sampledAt = settled && !p.published && p.keys.Empty(), false, now
 }
 
 func smooth(mean, sample float64) float64 {

@@ -83,6 +83,7 @@ func (t *Tracker) Receive(from roost.Incarnation, r Report, now int64) {
 	for _, part := range r.Parts {
 		if p := t.byRoster[part.Roster]; p != nil && int(part.First)+len(part.Loads) <= len(p.nodes) {
 			p.receive(from, part, now+int64(staleAfter))
+			p.changed, t.resting = true, false
 		}
 	}
 }
