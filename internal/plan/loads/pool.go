@@ -100,7 +100,6 @@ func (p *pool) sample(now int64) {
 	if skipped := int((now-p.sampledAt)/int64(TickEvery)) - 1; p.rests && skipped > 0 {
 		p.keys.Skip(p.live, skipped)
 	}
-	settled := true // the smoothed weights have reached the real ones
 	if p.live.InFlight.Load() > 0 {
 		p.activeTicks = idleTicks
 	} else if p.activeTicks > 0 {
@@ -109,7 +108,9 @@ func (p *pool) sample(now int64) {
 	for i := range p.nodes {
 		n, v := &p.nodes[i], &p.view.Nodes[i]
 		n.weight = smooth(n.weight, float64(v.Weight))
-		settled = settled && n.weight == float64(v.Weight)
+		if p.activeTicks == 0 && len(p.peers) == 0 {
+			n.weight = float64(v.Weight) // there are no loads to lag with
+		}
 		if p.activeTicks > 0 {
 			n.recent = smooth(n.recent, float64(v.Live.InFlight.Load()))
 		} else {
@@ -118,7 +119,7 @@ func (p *pool) sample(now int64) {
 	}
 	p.sumPeers(now)
 	p.keys.Sample(p.view, p.publish())
-	p.rests, p.changed, p.sampledAt = settled && !p.published && p.keys.Empty(), false, now
+	p.rests, p.changed, p.sampledAt = !p.published && p.keys.Empty(), false, now
 }
 
 func smooth(mean, sample float64) float64 {
