@@ -19,7 +19,7 @@ func (s setup) pools() []pool {
 		p := &all[i]
 		p.host = appHost(len(all), i)
 		for n := range p.nodes {
-			p.nodes[n] = fmt.Sprintf("127.%d.%d.%d:%d", n+1, i/250, i%250+1, s.nodes[n])
+			p.nodes[n] = fmt.Sprintf("127.%d.%d.%d:8080", n+1, i/250, i%250+1)
 		}
 	}
 	last := &all[len(all)-1]
