@@ -56,7 +56,7 @@ admin: { listen: ADMIN }
 			t.Logf("%d wake-ups in %v", n, idle.Period)
 			break
 		}
-		if last == 6*seconds {
+		if last == 4*seconds {
 			t.Fatalf("%d wake-ups in %v, want at most %d a second; totals by second: %v", n, idle.Period, perSecond, counts)
 		}
 	}

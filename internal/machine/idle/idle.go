@@ -17,7 +17,7 @@ const (
 	// After is how long the process counts as active after a call to [Activity.Note].
 	After = 5 * time.Second
 	// Period is the interval of all timers while the process is idle.
-	Period = 10 * time.Second
+	Period = 20 * time.Second
 )
 
 // Activity records whether the process is active. It is safe for concurrent use. A nil Activity is

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// runs returns the times, in seconds, at which a task with an interval of 1 s runs during 31 s. The
+// runs returns the times, in seconds, at which a task with an interval of 1 s runs during 41 s. The
 // process is noted as active at each of the given times.
 func runs(t *testing.T, newActivity func() *Activity, notes ...time.Duration) (at []float64) {
 	synctest.Test(t, func(t *testing.T) {
@@ -16,7 +16,7 @@ func runs(t *testing.T, newActivity func() *Activity, notes ...time.Duration) (a
 		for _, d := range notes {
 			time.AfterFunc(d, a.Note)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 30500*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 40500*time.Millisecond)
 		defer cancel()
 		a.Every(ctx, time.Second, func() { at = append(at, time.Since(start).Seconds()) })
 	})
@@ -24,20 +24,20 @@ func runs(t *testing.T, newActivity func() *Activity, notes ...time.Duration) (a
 }
 
 func TestTaskSlowsDownWhileIdle(t *testing.T) {
-	if got, want := runs(t, New), []float64{1, 2, 3, 4, 5, 10, 20, 30}; !slices.Equal(got, want) {
+	if got, want := runs(t, New), []float64{1, 2, 3, 4, 5, 20, 40}; !slices.Equal(got, want) {
 		t.Errorf("runs at %v, want %v", got, want)
 	}
 }
 
 func TestActivityRestoresTheInterval(t *testing.T) {
-	got, want := runs(t, New, 12300*time.Millisecond), []float64{1, 2, 3, 4, 5, 10, 13, 14, 15, 16, 17, 18, 20, 30}
+	got, want := runs(t, New, 12300*time.Millisecond), []float64{1, 2, 3, 4, 5, 13, 14, 15, 16, 17, 18, 20, 40}
 	if !slices.Equal(got, want) {
 		t.Errorf("runs at %v, want %v", got, want)
 	}
 }
 
 func TestNilActivityIsNeverIdle(t *testing.T) {
-	if got := runs(t, func() *Activity { return nil }, time.Second); len(got) != 30 {
+	if got := runs(t, func() *Activity { return nil }, time.Second); len(got) != 40 {
 		t.Errorf("runs at %v, want every second", got)
 	}
 }
