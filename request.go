@@ -26,8 +26,15 @@ type Request struct {
 	Captures       [MaxCaptures]string // set by route.Match for the route it returns
 	Client         netip.Addr          // client address after applying the trusted proxies
 	Cert           *CertNames          // the client's verified certificate, or nil
-	First          string              // bytes read so far of a raw connection, a body or WebSocket messages
+	First          string              // bytes read so far of a raw connection or WebSocket messages
 	TLVs           string              // TLVs of the connection's PROXY header, in wire format
+	Body           BodyValues          // nil unless the body was scanned for a key
+}
+
+// BodyValues holds the parts of keys that were found in a request body.
+type BodyValues interface {
+	// Value returns the value of a FromJSON or FromConversation part, or nil if it was not found.
+	Value(op *KeyOp) []byte
 }
 
 // CertNames holds the names in a verified client certificate.

@@ -170,8 +170,8 @@ const MaxKey = 4096
 // has to wait for and buffer these bytes.
 const MaxFirst = 4096
 
-// MaxMessage is the equivalent of MaxFirst for an MQTT CONNECT or a JSON message. The message may
-// be longer if its key lies within this many bytes.
+// MaxMessage is the equivalent of MaxFirst for an MQTT CONNECT, or a JSON message in a WebSocket or
+// a raw connection. The message may be longer if its key lies within this many bytes.
 const MaxMessage = 64 << 10
 
 // KeyProgram builds a key by concatenating the values of its parts. It yields no key if any part
@@ -218,13 +218,16 @@ const (
 	FromBytes    // Request.First from Index to End or, if End is 0, up to the delimiter Name
 	FromProxyTLV // Index is the type, or two types in two bytes, the second nested in the first
 	FromMQTT     // Request.First is a CONNECT; Index is the field, and Name the user property
-	FromJSON     // Request.First is JSON, and Name is the path
+	FromJSON     // Name is a path in the request's JSON body, or else in Request.First
 
 	// Only templates use these sources.
 	FromScheme    // http or https, as the client used it
 	FromRequestID // Record.RequestID
 	FromRest      // the end of the raw path, which the pattern's last segment matched
 	FromRawQuery  // the whole query, preceded by Name; nothing if there is no query
+
+	// Only keys use this source.
+	FromConversation // a hash of the first user message in a request to a language model
 )
 
 // KeyOp is one part of a key program.

@@ -81,7 +81,6 @@ const end = -1
 // scanner reads JSON from base64url text. c is the next character.
 type scanner struct {
 	src    string
-	plain  bool   // src is plain JSON, not base64url
 	bits   uint32 // decoded bits not yet consumed
 	nbits  uint8
 	broken bool // src is not valid base64url
@@ -91,10 +90,6 @@ type scanner struct {
 }
 
 func (s *scanner) next() {
-	if s.plain && s.src != "" {
-		s.c, s.src = int(s.src[0]), s.src[1:]
-		return
-	}
 	for s.nbits < 8 {
 		if s.src == "" {
 			// Leftover bits must be zero, and a single leftover character is invalid. Otherwise two

@@ -155,9 +155,8 @@ func appendPart(dst []byte, op *roost.KeyOp, r *roost.Request, now int64) (_ []b
 		return appendFirstBytes(dst, r.First, op)
 	case roost.FromMQTT:
 		return appendText(dst, mqttField(firstMessage(r), op))
-	case roost.FromJSON:
-		dst, ok, _ = appendJSON(dst, firstMessage(r), op.Name)
-		return dst, ok
+	case roost.FromJSON, roost.FromConversation:
+		return appendBodyValue(dst, op, r)
 	case roost.FromProxyTLV:
 		v, _ := proxyproto.TLVs(r.TLVs).Find(op.Index)
 		return appendText(dst, v)
@@ -168,6 +167,10 @@ func appendPart(dst []byte, op *roost.KeyOp, r *roost.Request, now int64) (_ []b
 // appendText appends s, truncating the key at roost.MaxKey. It reports false if s is empty.
 func appendText(dst []byte, s string) ([]byte, bool) {
 	return append(dst, s[:min(len(s), roost.MaxKey-len(dst))]...), s != ""
+}
+
+func appendBytes(dst, b []byte) []byte {
+	return append(dst, b[:min(len(b), roost.MaxKey-len(dst))]...)
 }
 
 func appendByte(dst []byte, c byte) []byte {

@@ -64,7 +64,7 @@ func (sc Scope) valueSource(name string, off int) (roost.KeyOp, error) {
 	if se, ok := errors.AsType[*SyntaxError](err); ok && se.Got == name {
 		se.Known = append(se.Known, "request_id", "scheme")
 	}
-	if err == nil && (op.From == roost.FromBytes || op.From == roost.FromMQTT || op.From == roost.FromJSON) {
+	if err == nil && (op.From == roost.FromBytes || op.From == roost.FromMQTT || op.From == roost.FromJSON || op.From == roost.FromConversation) {
 		return op, errorAt(off, "a header cannot use {%s}, because it is not in the request's head", name)
 	}
 	return op, err

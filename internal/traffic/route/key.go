@@ -23,14 +23,15 @@ const (
 // argument.
 func sources() []string {
 	return []string{"path", "host", "method", "client_ip", "sni", "header:name", "query:name", "cookie:name", "jwt:claim", "cert:name",
-		"bytes_until:delimiter", "proxy_tlv:type", "mqtt:field", "json:path"}
+		"bytes_until:delimiter", "proxy_tlv:type", "mqtt:field", "json:path", "conversation"}
 }
 
 // isSource reports whether name is reserved for a key source and so cannot name a capture.
 // Otherwise {host} would be ambiguous. Captures may be named mqtt or json, because those are
-// sources only when followed by a colon.
+// sources only when followed by a colon. A capture may also be named conversation, and then hides
+// that source, which was added later.
 func isSource(name string) bool {
-	return name != "mqtt" && name != "json" && slices.ContainsFunc(sources(), func(w string) bool {
+	return name != "mqtt" && name != "json" && name != "conversation" && slices.ContainsFunc(sources(), func(w string) bool {
 		w, _, _ = strings.Cut(w, ":")
 		return w == name
 	})
@@ -66,6 +67,7 @@ type Scope struct {
 //	                will_topic or user_property:NAME
 //	json:PATH       a string, number or boolean in the body or first message; dots
 //	                descend into objects and arrays
+//	conversation    a hash of the first user message in a request to a language model
 //
 // Text with braces is a template: {SOURCE} and {CAPTURE} are substituted, {{ and }} are literal
 // braces, and the rest is literal text. Source names are case-insensitive.
@@ -166,6 +168,8 @@ func (sc Scope) source(text string, off int, braces bool) (roost.KeyOp, error) {
 		op.From = roost.FromClientIP
 	case "sni":
 		op.From = roost.FromSNI
+	case "conversation":
+		op.From = roost.FromConversation
 	case "header":
 		name, err := parseField(arg, argOff)
 		op.From, op.Field = roost.FromField, name

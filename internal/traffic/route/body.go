@@ -1,0 +1,130 @@
+package route
+
+import (
+	"slices"
+
+	"roost"
+)
+
+// MaxBodyScan is the number of bytes of a request body that are searched for a key. Anthropic's API
+// accepts no larger request, and a million tokens of text take about 4 MiB.
+const MaxBodyScan = 32 << 20
+
+// BodyScan finds all json: and conversation parts of a route's keys in one pass over a request body.
+// Once it has been used for a route, it no longer allocates.
+type BodyScan struct {
+	scan jsonScan
+	chat *chatSearch // kept for reuse
+	read int
+}
+
+// ReadsBody reports whether the route may take its key from a request body.
+func ReadsBody(rt *roost.Route) bool {
+	return rt.Reads(roost.FromJSON) || rt.Reads(roost.FromConversation)
+}
+
+// Reset prepares b for the body of a request that matched rt.
+func (b *BodyScan) Reset(rt *roost.Route) {
+	b.scan, b.read = jsonScan{paths: b.scan.paths[:0]}, 0
+	for i := range rt.Keys {
+		for j := range rt.Keys[i].Ops {
+			switch op := &rt.Keys[i].Ops[j]; {
+			case op.From == roost.FromJSON && b.search(op.Name) == nil:
+				b.addSearch(op.Name)
+			case op.From == roost.FromConversation:
+				if b.chat == nil {
+					b.chat = new(chatSearch)
+				}
+				b.chat.reset()
+				b.scan.chat = b.chat
+			}
+		}
+	}
+	b.scan.countOpen()
+}
+
+func (b *BodyScan) addSearch(path string) {
+	n := len(b.scan.paths)
+	b.scan.paths = slices.Grow(b.scan.paths, 1)[:n+1]
+	p := &b.scan.paths[n]
+	*p = pathSearch{path: path, value: p.value[:0]}
+}
+
+func (b *BodyScan) search(path string) *pathSearch {
+	for i := range b.scan.paths {
+		if p := &b.scan.paths[i]; p.path == path {
+			return p
+		}
+	}
+	return nil
+}
+
+// Write scans the next piece of the body, which it does not retain.
+func (b *BodyScan) Write(piece []byte) {
+	piece = piece[:min(len(piece), MaxBodyScan-b.read)]
+	b.read += len(piece)
+	b.scan.write(piece)
+	if b.read == MaxBodyScan {
+		b.Stop()
+	}
+}
+
+// Stop ends the scan. The parts that it has not found are missing.
+func (b *BodyScan) Stop() { b.scan.stop() }
+
+// Open returns the number of parts that the rest of the body may still yield.
+func (b *BodyScan) Open() int { return b.scan.open }
+
+// Value implements roost.BodyValues.
+func (b *BodyScan) Value(op *roost.KeyOp) []byte {
+	if op.From == roost.FromConversation {
+		if b.chat.found {
+			return b.chat.key[:]
+		}
+	} else if p := b.search(op.Name); p.found {
+		return p.value
+	}
+	return nil
+}
+
+// awaits reports whether the rest of the body may yield op. If b is nil, no body was read yet.
+func (b *BodyScan) awaits(op *roost.KeyOp) bool {
+	switch op.From {
+	case roost.FromConversation:
+		return b == nil || b.scan.chat != nil
+	case roost.FromJSON:
+		return b == nil || !b.search(op.Name).ended
+	}
+	return false
+}
+
+// NeedsMoreBody reports whether more of the body could change the key that Extract finds. b is
+// r.Body, or nil before the scan has begun.
+func NeedsMoreBody(rt *roost.Route, r *roost.Request, b *BodyScan, scratch []byte, now int64) bool {
+	for i := range rt.Keys {
+		p := &rt.Keys[i]
+		for j := range p.Ops {
+			if b.awaits(&p.Ops[j]) {
+				return true
+			}
+		}
+		if i+1 < len(rt.Keys) {
+			if _, ok := runProgram(p, r, scratch[:0], now); ok {
+				return false
+			}
+		}
+	}
+	return false
+}
+
+// appendBodyValue appends a json: or conversation part.
+func appendBodyValue(dst []byte, op *roost.KeyOp, r *roost.Request) (_ []byte, ok bool) {
+	switch {
+	case r.Body != nil:
+		v := r.Body.Value(op)
+		return appendBytes(dst, v), len(v) > 0
+	case op.From == roost.FromJSON && r.First != "":
+		dst, ok, _ = appendJSON(dst, firstMessage(r), op.Name)
+	}
+	return dst, ok
+}

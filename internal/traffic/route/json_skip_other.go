@@ -1,0 +1,4 @@
+package route
+
+// skipBlocks leaves all of the input to skipBytes.
+func (k *skipper) skipBlocks([]byte) int { return 0 }
