@@ -1,3 +1,5 @@
+//go:build !amd64 || purego
+
 package route
 
 // skipBlocks leaves all of the input to skipBytes.
