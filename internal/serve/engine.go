@@ -63,7 +63,8 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	b.relay = relay.New(relay.Options{Snapshot: &b.snapshot, Dial: reactor.Dial, Connections: b.open, Descriptors: headroom.Descriptors(), Log: b.log})
 	b.engine.rates = newLimiter()
 	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
-		Active: b.activity.Note, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory()})
+		Active: b.activity.Note, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Descriptors: headroom.Descriptors(), Memory: memoryLimit(), StreamMemory: streamMemory(),
+		BodyMemory: bodyMemory()})
 	return err
 }
 

@@ -37,6 +37,10 @@ func streamMemory() int64 {
 	return cmp.Or(memoryLimit()/3, 1<<30)
 }
 
+// bodyMemory returns how many bytes of request bodies may be held for the sake of their keys: half
+// as many as HTTP/2 streams may hold.
+func bodyMemory() int64 { return streamMemory() / 2 }
+
 // memoryLimit returns the limit of the Go runtime in bytes, or 0.
 func memoryLimit() int64 {
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {

@@ -38,7 +38,8 @@ type Exchange struct {
 	// before AppendResponse.
 	Close bool
 
-	KeyInMessage bool // Accept has not found the key yet; see Peek
+	KeyInBody    bool // Accept has not found the key yet; see BodyPeek
+	KeyInMessage bool // likewise; see Peek
 	// Switched is set if this balancer accepted the client's WebSocket upgrade itself. Local
 	// replies are then close frames, and the node's 101 is dropped.
 	Switched    bool
@@ -176,8 +177,8 @@ func (x *Exchange) Accept(s *roost.Snapshot, p *Peer, h *h1.Head, text string, s
 	if rt.Rewrite != nil && !route.IsPlainPath(r) && !x.hasSafeTarget(rt.Rewrite) {
 		return unsafePathReply(), false
 	}
-	x.KeyInMessage = x.needsMessage(now)
-	if x.KeyInMessage {
+	x.KeyInBody, x.KeyInMessage = x.needsBody(now), x.needsMessage(now)
+	if x.KeyInBody || x.KeyInMessage {
 		return LocalReply{}, true
 	}
 	return x.findKey(now)

@@ -2,17 +2,15 @@ package proxy
 
 import (
 	"roost"
-	"roost/internal/traffic/h1"
 	"roost/internal/traffic/route"
 )
 
-// Peek tracks the search for a key in a request body or in WebSocket frames. If Accept has set
+// Peek tracks the search for a key in WebSocket frames. If Accept has set
 // KeyInMessage, the engine calls StartPeek, then Unwrap and FindMessageKey. It repeats the last two
 // with more bytes while FindMessageKey returns NeedMore.
 type Peek struct {
 	Used int // bytes consumed after the request head
 
-	body     Flow
 	frames   frameReader
 	searched SearchCost
 	final    bool // no more of the message will be read
@@ -40,57 +38,30 @@ func (c *SearchCost) Add(n int) (reply LocalReply, ok bool) {
 	return LocalReply{}, true
 }
 
-// needsMessage reports whether the key depends on data that follows the request head.
+// needsMessage reports whether the key depends on the first message of a WebSocket.
 func (x *Exchange) needsMessage(now int64) bool {
 	rt := x.Record.Route
-	if x.ReqBody.Body.Done() {
-		if !x.flags.upgrade || !rt.ReadsMessage() || !x.OpensWebSocket() {
-			return false
-		}
-	} else if !rt.Reads(roost.FromJSON) || x.GRPC() {
-		return false
-	}
-	return route.NeedsMoreBytes(rt, &x.Request, x.scratch, now/1e9)
+	return x.flags.upgrade && x.ReqBody.Body.Done() && rt.ReadsMessage() && x.OpensWebSocket() &&
+		route.NeedsMoreBytes(rt, &x.Request, x.scratch, now/1e9)
 }
 
 // StartPeek resets p for this exchange.
 func (x *Exchange) StartPeek(p *Peek) {
-	*p = Peek{body: Flow{Body: x.ReqBody.Body, Limit: x.ReqBody.Limit}, frames: frameReader{mqtt: x.Record.Route.Reads(roost.FromMQTT)}}
+	*p = Peek{frames: frameReader{mqtt: x.Record.Route.Reads(roost.FromMQTT)}}
 }
 
 func (p *Peek) fail(reply LocalReply) { p.failed, p.reply = true, reply }
 
 // Unwrap decodes the new bytes in held and appends their payload to message. held is everything
 // that the client has sent after the head. Unwrap appends to out any response that the client needs
-// in order to continue: a 100, a 101 or pongs. end reports whether the client has closed its side.
+// in order to continue: a 101 or pongs. end reports whether the client has closed its side.
 func (x *Exchange) Unwrap(p *Peek, message, out, held []byte, end bool, now int64) (_, _ []byte) {
-	in := held[p.Used:min(len(held), maxHeld)]
-	if x.ReqBody.Body.Done() {
-		if !x.Switched {
-			out = x.AppendSwitch(out, now)
-		}
-		message, out = p.unwrapFrames(message, out, in, end)
-	} else {
-		if x.flags.expect && !x.flags.continued {
-			out, x.flags.continued = append(out, "HTTP/1.1 100 Continue\r\n\r\n"...), true
-		}
-		message = p.unwrapBody(message, in, end)
+	if !x.Switched {
+		out = x.AppendSwitch(out, now)
 	}
+	message, out = p.unwrapFrames(message, out, held[p.Used:min(len(held), maxHeld)], end)
 	p.final = p.final || len(held) >= maxHeld
 	return message, out
-}
-
-func (p *Peek) unwrapBody(message, in []byte, end bool) []byte {
-	message, used, err := p.body.Next(message, in)
-	p.Used, p.final = p.Used+used, p.body.Body.Done()
-	if err == nil && end && !p.final {
-		err = h1.ErrTruncated
-	}
-	if err != nil {
-		reason, _ := err.(h1.Reason)
-		p.fail(badBodyReply(reason))
-	}
-	return message
 }
 
 func (p *Peek) unwrapFrames(message, out, in []byte, end bool) (_, _ []byte) {

@@ -93,10 +93,10 @@ func TestKeyInMessageIsCountedOnce(t *testing.T) {
 	w.limit(perMinute(2, true)).Keys[0].Ops[0] = roost.KeyOp{From: roost.FromJSON, Name: "org"}
 	for i, want := range []PeekResult{Ready, Ready, Reject} {
 		w.accept(lines("POST / HTTP/1.1", "Host: h", "Content-Length: 11"))
-		var p Peek
-		w.x.StartPeek(&p)
-		first, _ := w.x.FindMessageKey(&p, `{"or`, noon)
-		if got, _ := w.x.FindMessageKey(&p, `{"org":"a"}`, noon); first != NeedMore || got != want {
+		var p BodyPeek
+		w.x.StartBodyPeek(&p, nil)
+		_, first, _ := w.x.FindBodyKey(&p, []byte(`{"or`), false, noon)
+		if _, got, _ := w.x.FindBodyKey(&p, []byte(`g":"a"}`), false, noon); first != NeedMore || got != want {
 			t.Errorf("request %d: got %v and %v, want %v", i, first, got, want)
 		}
 	}

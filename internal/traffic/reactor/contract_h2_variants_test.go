@@ -36,6 +36,7 @@ func (engine subject) TestOverHTTP2(t *testing.T) {
 	}
 	slow := []func(subject, *testing.T){ // so they run only once more, with both
 		subject.TestQueuedRequestKeepsItsBody,
+		subject.TestHeldBodyWaitsForASlowNode,
 		subject.TestKeepAliveClientIsUnaffectedByReloads,
 	}
 	clients := []func(subject, *testing.T){
@@ -58,6 +59,7 @@ func (engine subject) TestOverHTTP2(t *testing.T) {
 	}
 	nodes := []func(subject, *testing.T){
 		subject.TestPipelinedRequestsAreAnsweredInOrder,
+		subject.TestHeldBodiesKeepTheirFraming,
 		subject.TestResponseReachesHalfClosedClient,
 		subject.TestATruncatedRequestNeverLooksCompleteToItsNode,
 		subject.TestHalfClosedClientIsServedByTheNextNode,

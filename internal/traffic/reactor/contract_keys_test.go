@@ -90,7 +90,8 @@ func (engine subject) TestKeysInBodies(t *testing.T) {
 	pad, n := strings.Repeat("x", 60_000), 0
 	for _, client := range []*http.Client{Client(t), h2client(t)} {
 		client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
-		for _, body := range []string{`{"org":"acme"}`, `{"a":"` + pad + `","org":"acme","b":"` + strings.Repeat(pad, 5) + `"}`} {
+		for _, body := range []string{`{"org":"acme"}`, `{"a":"` + pad + `","org":"acme","b":"` + strings.Repeat(pad, 5) + `"}`,
+			`{"a":"` + strings.Repeat(pad, 7) + `","org":"acme","b":"` + strings.Repeat(pad, 5) + `"}`, `{"a":"` + strings.Repeat(pad, 50) + `","org":"acme"}`} {
 			for _, how := range []string{"length", "chunks", "expect"} {
 				req, _ := http.NewRequestWithContext(Deadline(t, time.Minute), "POST", "http://"+p.Addr, strings.NewReader(body))
 				switch how {
@@ -133,11 +134,12 @@ func (engine subject) TestKeysInInvalidOrLateBodiesAreRejected(t *testing.T) {
 		change func(*Setup)
 		status int
 	}{
-		"too far in": {postOf(`{"a":"` + strings.Repeat("x", roost.MaxMessage) + `","org":"acme"}`), nil, 400},
-		"bad chunk":  {chunked + "1\r\n{\r\nz\r\n", nil, 400},
-		"truncated":  {chunked + "1\r\n{", nil, 400},
-		"too large":  {chunked + "5\r\n{    \r\n", func(s *Setup) { s.Listener.MaxBody = 4 }, 413},
-		"late":       {chunked, func(s *Setup) { s.Listener.BodyTimeout = 20 * time.Millisecond }, 408},
+		"absent":                 {postOf(`{"a":"` + strings.Repeat("x", 400_000) + `"}`), nil, 400},
+		"bad chunk after 400 KB": {chunked + "61a86\r\n" + `{"a":"` + strings.Repeat("x", 400_000) + "\r\nz\r\n", nil, 400},
+		"bad chunk":              {chunked + "1\r\n{\r\nz\r\n", nil, 400},
+		"truncated":              {chunked + "1\r\n{", nil, 400},
+		"too large":              {chunked + "5\r\n{    \r\n", func(s *Setup) { s.Listener.MaxBody = 4 }, 413},
+		"late":                   {chunked, func(s *Setup) { s.Listener.BodyTimeout = 20 * time.Millisecond }, 408},
 	} {
 		p := engine.startForAcme(t, "json:org", c.change, refusing(t))
 		conn, br := p.Send(c.send)

@@ -52,6 +52,9 @@ type Options struct {
 	// StreamMemory limits the bytes that the streams of HTTP/2 clients may hold (h2_memory.go).
 	// Zero means no limit.
 	StreamMemory int64
+	// BodyMemory limits the bytes of request bodies that are held while their keys are searched
+	// for, and until they are sent (key_body.go). Zero means no limit.
+	BodyMemory int64
 }
 
 // Engine serves HTTP and TCP on its loops.
@@ -75,14 +78,16 @@ type Engine struct {
 	counts    map[roost.ListenerID]*listenerCounts // includes retired listeners
 
 	descriptors descriptorBudget
+	heldBodies  atomic.Int64 // bytes that count against Options.BodyMemory
 
 	nodeTLS nodeConfigs
 	lookups lookups
 	abuses  [abuseKinds]atomic.Uint64
 
-	abuseWarnings [abuseKinds]warning
-	memoryWarning warning
-	handshakeLog  handshakeLog
+	abuseWarnings     [abuseKinds]warning
+	memoryWarning     warning
+	bodyMemoryWarning warning
+	handshakeLog      handshakeLog
 
 	// Panics counts the connections that were closed because of a recovered panic. Each panic is
 	// logged.

@@ -17,7 +17,7 @@ import (
 //
 //	newExchange      the first byte has arrived; readHead (http_client.go) reads the head
 //	startExchange    the head is complete
-//	useKey           the key is known, possibly from the body (key_message.go);
+//	useKey           the key is known, possibly from the body (key_body.go);
 //	                 look it up if necessary (key_lookup.go)
 //	attempt          choose a node; called again for each retry
 //	connectNode      take an idle connection or dial (dial.go)
@@ -46,8 +46,7 @@ type exchange struct {
 	res    h1.Head
 	head   []byte // request head; Request and Record point into it until the exchange ends
 
-	peek    *proxy.Peek // reused by later requests
-	message *buffer     // first message without its framing; Request.First points into it
+	search *keySearch // nil until a request has needed one; reused by later requests
 
 	upload       upload
 	uploadPace   proxy.Pace // rate at which the client sends the request body
@@ -137,9 +136,12 @@ func (l *loop) startExchange(ex *exchange, input []byte) {
 		return
 	}
 	ex.upload.begin()
-	if ex.KeyInMessage {
+	switch {
+	case ex.KeyInBody:
+		l.awaitBody(ex, input)
+	case ex.KeyInMessage:
 		l.awaitMessage(ex, input)
-	} else {
+	default:
 		l.useKey(ex, input)
 	}
 }
@@ -226,13 +228,18 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 		out = ex.AppendProxy(out, l.localAddr(client, ex.Settings()))
 	}
 	out = append(ex.AppendRequest(out), u.replay...)
+	held := ex.holdsBody()
+	if held {
+		l.saveInput(client, input)
+		input = ex.nextHeld()
+	}
 	out, body, used, err := u.next(l, ex, out, input)
 	l.keepWriteBuf(out)
 	var errno syscall.Errno
 	if err == nil {
 		errno = l.writeBatched(node, out, body)
 	}
-	l.saveInput(client, input[used:]) // after the write, because this may free the buffer that holds body
+	l.consumeBody(ex, input, used, held) // after the write, because this may free the buffer that holds body
 	if err != nil {
 		l.failAttempt(ex, roost.StageSend, roost.FaultClientFrames, err)
 		return
@@ -246,7 +253,7 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 	if node.canRead {
 		l.requeue(node) // the node sent data or closed during the dial
 	}
-	if !u.complete && client.canRead {
+	if !u.complete && (client.canRead || ex.holdsBody()) {
 		l.upload(client, false)
 	}
 }
@@ -378,6 +385,9 @@ func (l *loop) restartRequest(ex *exchange) {
 func (l *loop) sendLocalReply(ex *exchange, reply proxy.LocalReply) {
 	client := ex.client
 	linger := ex.Switched && reply.Status != 0 // the client will respond to the WebSocket close frame
+	if ex.holdsBody() && !l.discardHeld(ex) {
+		ex.Close, linger = true, true
+	}
 	if !ex.ReqBody.Body.Done() && client.input != nil {
 		out, used, err := ex.ReqBody.Next(l.writeBuf[:0], client.input.bytes())
 		l.keepWriteBuf(out)
@@ -480,6 +490,7 @@ func (l *loop) freeExchange(ex *exchange) {
 	ex.dialing.parkedAt, ex.resends = 0, 0
 	ex.keyWait = keyKnown
 	l.freeMessage(ex)
+	l.freeHeld(ex)
 	ex.head = emptied(ex.head)
 	ex.upload.reset(l)
 	if len(l.freeExchanges) < maxFreeExchanges {

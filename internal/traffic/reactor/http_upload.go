@@ -13,11 +13,11 @@ import (
 // a limit, so that the request can be retried on another node. sendRequest sends the first part,
 // and loop.upload sends the rest.
 type upload struct {
-	replay     []byte // everything sent so far, while replayable
-	replayable bool
-	replayBuf  []byte // backing array of replay, unless lentBuf is set
-	lentBuf    []byte // the loop's read buffer that backs replay, if any (lendReadBuf)
+	replay    []byte // everything sent so far, while replayable
+	replayBuf []byte // backing array of replay, unless lentBuf is set
+	lentBuf   []byte // the loop's read buffer that backs replay, if any (lendReadBuf)
 
+	replayable   bool
 	complete     bool  // the whole body has been received
 	sent         bool  // the whole body has been written to the node's socket
 	stopped      bool  // the node accepts no more data
@@ -130,7 +130,11 @@ func (l *loop) upload(client *conn, gone bool) {
 		l.clientGone(ex)
 		return
 	}
-	if ex.keyWait == awaitsMessage {
+	switch ex.keyWait {
+	case awaitsBody:
+		l.readBody(ex)
+		return
+	case awaitsMessage:
 		l.readMessage(ex)
 		return
 	}
@@ -142,10 +146,17 @@ func (l *loop) upload(client *conn, gone bool) {
 		if ex.node.writeBlocked() || u.stopped || u.complete {
 			return // continues in flushed
 		}
-		if l.spliceRequest(ex) {
+		var b []byte
+		var errno syscall.Errno
+		held := ex.holdsBody()
+		switch {
+		case held:
+			b = ex.nextHeld()
+		case l.spliceRequest(ex):
 			return
+		default:
+			b, errno = l.readInputUpTo(client, h1.MaxTrailer, ex.node.readSize())
 		}
-		b, errno := l.readInputUpTo(client, h1.MaxTrailer, ex.node.readSize())
 		switch {
 		case errno == syscall.EAGAIN:
 			return
@@ -164,7 +175,7 @@ func (l *loop) upload(client *conn, gone bool) {
 		if err == nil && len(out)+len(body) > 0 {
 			writeErrno = l.write(ex.node, out, body)
 		}
-		l.saveInput(client, b[used:]) // after the write, because this may free the buffer that holds body
+		l.consumeBody(ex, b, used, held) // after the write, because this may free the buffer that holds body
 		if err != nil {
 			l.failAttempt(ex, roost.StageSend, roost.FaultClientFrames, err)
 			return
@@ -174,11 +185,21 @@ func (l *loop) upload(client *conn, gone bool) {
 			return
 		}
 		l.setRequestTimeouts(ex)
-		if !client.canRead {
+		if !client.canRead && !ex.holdsBody() {
 			return
 		}
 	}
 	l.requeue(client)
+}
+
+// consumeBody drops the first n bytes of b, which came from the held blocks or else from the client's
+// input.
+func (l *loop) consumeBody(ex *exchange, b []byte, n int, held bool) {
+	if held {
+		l.consumeHeld(ex, n)
+	} else {
+		l.saveInput(ex.client, b[n:])
+	}
 }
 
 // uploadTooSlow accounts for n bytes of the request body. If the client is too slow, it fails the
@@ -194,12 +215,21 @@ func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
 
 // uploadTimeout handles a client that has sent no body data within the body timeout.
 func (l *loop) uploadTimeout(ex *exchange) {
-	if others := ex.client.receivedMeanwhile(); others > 0 && !ex.uploadPace.Moved(others, l.mono) {
-		ex.uploadPace.Wait(l.mono)
-		l.arm(ex.client, ex.limits.body)
-		return
+	if !l.extendForOtherStreams(ex) {
+		l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errRequestBodyTimeout)
 	}
-	l.failAttempt(ex, roost.StageSend, roost.FaultClientSlow, errRequestBodyTimeout)
+}
+
+// extendForOtherStreams restarts the body timeout, and returns true, if the client has been busy
+// sending on its other streams.
+func (l *loop) extendForOtherStreams(ex *exchange) bool {
+	others := ex.client.receivedMeanwhile()
+	if others <= 0 || ex.uploadPace.Moved(others, l.mono) {
+		return false
+	}
+	ex.uploadPace.Wait(l.mono)
+	l.arm(ex.client, ex.limits.body)
+	return true
 }
 
 // stopUpload handles a node that accepts no more of the request. The node may have responded before

@@ -7,9 +7,9 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// If a request's key is in its body or in the first message of its WebSocket, the first attempt
-// waits for that data. The client's bytes stay in its input buffer and are later forwarded to the
-// node unchanged.
+// If a request's key is in the first message of its WebSocket, the first attempt waits for that
+// message. The client's bytes stay in its input buffer and are later forwarded to the node
+// unchanged.
 //
 //	awaitMessage    the head is complete
 //	readMessage     more data has arrived
@@ -22,15 +22,28 @@ type keyWait uint8
 const (
 	keyKnown keyWait = iota
 	awaitsMessage
+	awaitsBody   // see key_body.go
 	awaitsLookup // see key_lookup.go
 )
 
+// keySearch is the state of the search for a key after the request head. It is separate from the
+// exchange, because most requests need none.
+type keySearch struct {
+	peek    proxy.Peek
+	message *buffer // first message without its framing; Request.First points into it
+	body    heldBody
+}
+
+func (ex *exchange) ownSearch() *keySearch {
+	if ex.search == nil {
+		ex.search = new(keySearch)
+	}
+	return ex.search
+}
+
 func (l *loop) awaitMessage(ex *exchange, input []byte) {
 	client := ex.client
-	if ex.peek == nil {
-		ex.peek = new(proxy.Peek)
-	}
-	ex.StartPeek(ex.peek)
+	ex.StartPeek(&ex.ownSearch().peek)
 	ex.keyWait = awaitsMessage
 	l.saveInput(client, input)
 	l.arm(client, ex.limits.head) // a WebSocket cannot extend this timeout with pings
@@ -43,14 +56,11 @@ func (l *loop) awaitMessage(ex *exchange, input []byte) {
 // at the first byte.
 func (l *loop) readMessage(ex *exchange) {
 	client := ex.client
-	before := len(l.input(client))
 	b, errno := l.readInput(client, roost.MaxMessage)
 	switch {
 	case errno == syscall.EAGAIN:
 	case errno != 0 && errno != errEnd:
 		l.clientGone(ex)
-	case ex.uploadPace.Moved(int64(len(b)-before), l.mono):
-		l.endKeyWait(ex, ex.MessageLate(true))
 	default:
 		l.saveInput(client, b)
 		if l.peekMessage(ex, errno == errEnd) && client.canRead {
@@ -62,29 +72,23 @@ func (l *loop) readMessage(ex *exchange) {
 // peekMessage searches the buffered input for the key and reports whether more data is needed. end
 // is true if the client has half-closed.
 func (l *loop) peekMessage(ex *exchange, end bool) bool {
-	client, input := ex.client, l.input(ex.client)
-	ex.message = l.buffers.reserve(ex.message, len(input)-ex.peek.Used)
+	client, input, s := ex.client, l.input(ex.client), ex.search
+	s.message = l.buffers.reserve(s.message, len(input)-s.peek.Used)
 	var out []byte
-	ex.message.b, out = ex.Unwrap(ex.peek, ex.message.b, l.writeBuf[:0], input, end, l.now)
+	s.message.b, out = ex.Unwrap(&s.peek, s.message.b, l.writeBuf[:0], input, end, l.now)
 	if len(out) > 0 && l.write(client, out, nil) != 0 {
 		l.clientGone(ex)
 		return false
 	}
-	result, reply := ex.FindMessageKey(ex.peek, unsafeString(ex.message.b), l.now)
-	switch {
-	case result == proxy.Reject:
+	result, reply := ex.FindMessageKey(&s.peek, unsafeString(s.message.b), l.now)
+	switch result {
+	case proxy.Reject:
 		l.endKeyWait(ex, reply)
-	case result == proxy.Ready:
+	case proxy.Ready:
 		ex.keyWait = keyKnown
 		l.arm(client, 0)
-		if !ex.Switched { // free it now, because the response may last for days
-			l.freeMessage(ex)
-		}
 		ex.Refresh(l.engine.opts.Snapshot.Load())
 		l.useKey(ex, input)
-	case !ex.Switched:
-		ex.uploadPace.Wait(l.mono)
-		l.arm(client, ex.limits.body)
 	}
 	return result == proxy.NeedMore
 }
@@ -95,8 +99,8 @@ func (l *loop) endKeyWait(ex *exchange, reply proxy.LocalReply) {
 }
 
 func (l *loop) freeMessage(ex *exchange) {
-	if ex.message != nil {
-		l.buffers.put(ex.message)
-		ex.message, ex.Request.First = nil, ""
+	if s := ex.search; s != nil && s.message != nil {
+		l.buffers.put(s.message)
+		s.message, ex.Request.First = nil, ""
 	}
 }

@@ -1,5 +1,7 @@
 package reactor
 
+import "slices"
+
 // buffer holds bytes that must outlive a turn of the loop. b[off:] is the unconsumed part.
 type buffer struct {
 	b   []byte
@@ -43,14 +45,23 @@ type buffers struct {
 	free   [len(bufferSizes)][]*buffer
 	lent   int
 	issued int64 // cumulative bytes handed out
+
+	manyBlocks bool // up to maxFreeBlocks bytes of blocks are retained
+	usedBlocks bool // getBlock was called since the last sweep
 }
 
 // bufferSizes are the size classes. They fit a partial head; most heads and small bodies; a read
 // buffer or a flow-control window, with framing; and a full write buffer.
-var bufferSizes = [...]int{512, 4 << 10, 16 << 10, 64 << 10, 144 << 10, 256 << 10}
+var bufferSizes = [...]int{512, 4 << 10, 16 << 10, 64 << 10, blockSize, 256 << 10}
 
-// maxFreeBuffers is the maximum number of bytes retained per size class.
-const maxFreeBuffers = 2 << 20
+const (
+	// maxFreeBuffers is the maximum number of bytes retained per size class.
+	maxFreeBuffers = 2 << 20
+	// blockSize is the size class in which long request bodies are held (key_body.go). A few bodies
+	// would exceed maxFreeBuffers, so maxFreeBlocks applies while such bodies arrive.
+	blockSize     = 144 << 10
+	maxFreeBlocks = 32 << 20
+)
 
 func (p *buffers) get(n int) *buffer {
 	p.lent++
@@ -90,10 +101,32 @@ func (p *buffers) reserve(b *buffer, n int) *buffer {
 func (p *buffers) put(b *buffer) {
 	p.lent--
 	for i, size := range bufferSizes {
-		if cap(b.b) == size && len(p.free[i])*size < maxFreeBuffers {
+		if cap(b.b) == size && len(p.free[i])*size < p.maxFree(size) {
 			b.b, b.off = b.b[:0], 0
 			p.free[i] = append(p.free[i], b)
 			return
 		}
 	}
+}
+
+func (p *buffers) maxFree(size int) int {
+	if size == blockSize && p.manyBlocks {
+		return maxFreeBlocks
+	}
+	return maxFreeBuffers
+}
+
+// getBlock returns a buffer for a part of a long request body.
+func (p *buffers) getBlock() *buffer {
+	p.manyBlocks, p.usedBlocks = true, true
+	return p.get(blockSize)
+}
+
+// sweep drops the additional free blocks if no block was needed since the last sweep.
+func (p *buffers) sweep() {
+	if p.manyBlocks && !p.usedBlocks {
+		free := &p.free[slices.Index(bufferSizes[:], blockSize)]
+		*free = slices.Delete(*free, min(len(*free), maxFreeBuffers/blockSize), len(*free))
+	}
+	p.manyBlocks, p.usedBlocks = p.usedBlocks, false
 }

@@ -29,7 +29,7 @@ func (l *loop) flushed(c *conn) bool {
 	if c.state == responding {
 		ex := c.exchange
 		l.setRequestTimeouts(ex)
-		if !ex.upload.complete && (ex.client.canRead || ex.ReqBody.Raw() > 0) {
+		if !ex.upload.complete && (ex.client.canRead || ex.ReqBody.Raw() > 0 || ex.holdsBody()) {
 			l.upload(ex.client, false)
 		}
 		return !c.closed && c.exchange == ex
@@ -62,7 +62,7 @@ func (l *loop) flushed(c *conn) bool {
 			l.endExchange(ex)
 			return false
 		}
-		if ex.keyWait == awaitsMessage {
+		if ex.keyWait == awaitsMessage || ex.keyWait == awaitsBody {
 			break // keep the current deadline
 		}
 		l.arm(c, 0)
@@ -170,6 +170,7 @@ func (l *loop) timedOut(c *conn) {
 func (l *loop) clientTimeout(ex *exchange) {
 	silence := time.Duration(l.mono - ex.lastProgress) // time since the node last made progress
 	switch {
+	case ex.keyWait == awaitsBody && l.extendForOtherStreams(ex):
 	case ex.keyWait != keyKnown:
 		l.endKeyWait(ex, ex.MessageLate(false))
 	case ex.queued:
@@ -275,6 +276,7 @@ func (l *loop) housekeeping() {
 		l.sweepIdle(snapshot, l.idleConns)
 		l.sweepIdle(snapshot, l.relayedConns)
 		l.engine.nodeTLS.sweep(snapshot)
+		l.buffers.sweep()
 		l.shrinkExchanges(l.now - int64(sweepEvery))
 	}
 	if l.responsesDue && l.mono-l.lastResponseCheck >= int64(checkResponsesEvery) {

@@ -71,6 +71,9 @@ func (c *testEngine) Stop(t testing.TB) {
 	if n := c.Panics.Load(); n > 0 {
 		t.Errorf("%d panics", n)
 	}
+	if n := c.heldBodies.Load(); n != 0 {
+		t.Errorf("%d bytes of request bodies still count as held", n)
+	}
 	for _, l := range c.loops {
 		if len(l.bridges) != 0 || l.parked != 0 || l.parkedTunnels != 0 || len(l.throttle.backlogs) != 0 {
 			t.Errorf("loop %d is left with %d bridges, and %d that wait for owners", l.id, len(l.bridges), l.parked)

@@ -1,0 +1,114 @@
+package reactor_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	. "roost/internal/traffic/enginetest"
+)
+
+// lateKey returns a body in which n bytes precede the key acme. No two parts of it are equal.
+func lateKey(n int) string {
+	var b strings.Builder
+	for b.Len() < n {
+		fmt.Fprintf(&b, "%x ", b.Len())
+	}
+	return `{"a":"` + b.String()[:n] + `","org":"acme"}`
+}
+
+func wantBodyMirrored(t *testing.T, client *http.Client, url, body string) {
+	res, err := client.Post(url, "application/json", strings.NewReader(body))
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	defer res.Body.Close()
+	if b, err := io.ReadAll(res.Body); string(b) != body {
+		t.Errorf("%s: %s, %d of %d bytes, %v", res.Proto, res.Status, len(b), len(body), err)
+	}
+}
+
+func (engine subject) TestHeldBodiesKeepTheirFraming(t *testing.T) {
+	p := engine.startForAcme(t, "json:org", nil, Node(t, func(w http.ResponseWriter, r *http.Request) {
+		b, _ := io.ReadAll(r.Body)
+		io.WriteString(w, string(b)+r.Trailer.Get("Sum"))
+	}))
+	body, chunked := lateKey(400_000), CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked", "Trailer: Sum")
+	for rest := body; rest != ""; {
+		n := min(len(rest), 999)
+		chunked, rest = chunked+fmt.Sprintf("%x\r\n%s\r\n", n, rest[:n]), rest[n:]
+	}
+	keyless := strings.Replace(body, "org", "any", 1)
+	c, br := p.Send("")
+	go io.WriteString(c, postOf(body)+postOf(keyless)+chunked+"0\r\nSum: 1\r\n\r\n"+postOf(body)+chunked+"0\r\nSu")
+	for i, want := range []string{body, "key_missing", body + "1", body, body + "2"} {
+		if i == 4 {
+			io.WriteString(c, "m: 2\r\n\r\n")
+		}
+		if _, got := ReadAnswer(t, br, "POST"); !strings.Contains(got, want) {
+			t.Fatalf("request %d: got %d bytes: %.100q", i, len(got), got)
+		}
+	}
+}
+
+func (engine subject) TestHeldBodyWaitsForASlowNode(t *testing.T) {
+	p := engine.startForAcme(t, "json:org", nil, Node(t, func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(50 * time.Millisecond) // the sockets fill up meanwhile
+		b, _ := io.ReadAll(r.Body)
+		w.Write(b)
+	}))
+	wantBodyMirrored(t, Client(t), "http://"+p.Addr, lateKey(8<<20))
+	p.wantAcme(1)
+}
+
+func (engine subject) TestHeldBodiesArriveOverTLS(t *testing.T) {
+	p := engine.startForAcme(t, "json:org", func(s *Setup) {
+		s.TLS = &tls.Config{Certificates: []tls.Certificate{Cert(t)}, NextProtos: []string{"h2", "http/1.1"}}
+	}, mirrorsBodies(t))
+	var all sync.WaitGroup
+	for _, http2 := range []bool{false, true} {
+		transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: http2}
+		defer transport.CloseIdleConnections()
+		client := &http.Client{Transport: transport, Timeout: time.Minute}
+		wantBodyMirrored(t, client, "https://"+p.Addr, lateKey(0))
+		for i := range 6 { // together they exceed the window of an HTTP/2 connection
+			all.Go(func() { wantBodyMirrored(t, client, "https://"+p.Addr, lateKey(70_000+i*200_000)) })
+		}
+	}
+	all.Wait()
+}
+
+func (engine subject) TestHeldBodyIsRetried(t *testing.T) {
+	var busy atomic.Int32
+	busyNode := Node(t, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		busy.Add(1)
+		w.Header().Set("Retry-After", "1")
+		w.WriteHeader(503)
+	})
+	p := engine.start(t, func(s *Setup) {
+		s.Routes, s.Pool.ReplayBody = append(s.Routes, RouteBy(t, "json:org")), 1<<20
+	}, refusing(t), busyNode, mirrorsBodies(t))
+	body := lateKey(400_000)
+	c, br := p.Send("")
+	go io.WriteString(c, strings.Replace(postOf(body), "POST", "PUT", 1))
+	if res, got := ReadAnswer(t, br, "PUT"); got != body || busy.Load() != 1 || p.Wait(1).Tries != 3 {
+		t.Errorf("%s, %d of %d bytes, record %+v", res.Status, len(got), len(body), p.Wait(1))
+	}
+}
+
+func (engine subject) TestHeldBodyIsFreedWhenItsClientLeaves(t *testing.T) {
+	p := engine.startForAcme(t, "json:org", nil, refusing(t))
+	c, _ := p.Send(postOf(lateKey(800_000))[:700_000])
+	c.Close()
+	if r := p.Wait(1); r.Tries != 0 {
+		t.Errorf("record %+v", r)
+	}
+}

@@ -1,0 +1,100 @@
+//go:build linux
+
+package reactor
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"roost"
+	"roost/internal/traffic/enginetest"
+)
+
+func byBodyKeys(s *enginetest.Setup) {
+	s.Routes = []*roost.Route{{Keys: []roost.KeyProgram{
+		{Ops: []roost.KeyOp{{From: roost.FromJSON, Name: "late"}}},
+		{Ops: []roost.KeyOp{{From: roost.FromJSON, Name: "early"}}},
+	}}}
+}
+
+func postWithLateKey(n int) string {
+	body := `{"early":"e","a":"` + strings.Repeat("x", n) + `","late":"l"}`
+	return enginetest.CRLF("POST / HTTP/1.1", "Host: h", fmt.Sprint("Content-Length: ", len(body))) + body
+}
+
+func TestLateKeyIsMissingWhenBodyMemoryIsUsedUp(t *testing.T) {
+	const limit = 1 << 20
+	var e *testEngine
+	p := enginetest.Start(t, func(t testing.TB, o enginetest.Options) enginetest.Engine {
+		e = open(t, o).(*testEngine)
+		e.opts.BodyMemory = limit
+		return e
+	}, byBodyKeys, enginetest.Node(t, func(w http.ResponseWriter, r *http.Request) {
+		if n, err := io.Copy(io.Discard, r.Body); n != r.ContentLength {
+			t.Errorf("the node got %d of %d bytes: %v", n, r.ContentLength, err)
+		}
+	}))
+	for i, c := range []struct {
+		others int64 // held by other requests
+		size   int
+		key    string
+	}{{0, limit / 2, "l"}, {0, 2 * limit, "e"}, {0, limit / 2, "l"}, {limit, limit / 2, "e"}, {limit, ownBodyBytes - 100, "l"}} {
+		e.heldBodies.Add(c.others)
+		_, br := p.Send(postWithLateKey(c.size))
+		if res, _ := enginetest.ReadAnswer(t, br, "POST"); res.StatusCode != 200 || string(p.Wait(i+1).Key) != c.key {
+			t.Errorf("%+v: %s with key %q", c, res.Status, p.Wait(i+1).Key)
+		}
+		e.heldBodies.Add(-c.others)
+	}
+}
+
+func TestKeyInLongBodyAllocatesNothing(t *testing.T) {
+	answer := []byte("HTTP/1.1 204 No Content\r\n\r\n")
+	node := enginetest.RawNode(t, func(c net.Conn, _ int) {
+		for b := make([]byte, 1<<20); ; {
+			n, err := c.Read(b)
+			if err != nil {
+				return
+			}
+			if b[n-1] == '}' {
+				c.Write(answer)
+			}
+		}
+	})
+	p := enginetest.Start(t, func(t testing.TB, o enginetest.Options) enginetest.Engine {
+		o.Record = nil
+		return openYielding(t, o)
+	}, byBodyKeys, node)
+	c, request, b := p.Dial(), []byte(postWithLateKey(400_000)), make([]byte, 4096)
+	n := enginetest.Allocations(50, func() {
+		c.Write(request)
+		if n, err := c.Read(b); !bytes.HasPrefix(b[:n], answer[:12]) {
+			t.Fatalf("%q, %v", b[:n], err)
+		}
+	})
+	if n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestFreeBlocksAreDroppedWhenUnused(t *testing.T) {
+	var p buffers
+	var blocks []*buffer
+	for range 50 {
+		blocks = append(blocks, p.getBlock())
+	}
+	for _, b := range blocks {
+		p.put(b)
+	}
+	for i, want := range []int{50, maxFreeBuffers / blockSize} {
+		p.sweep()
+		if got := len(p.free[4]); got != want {
+			t.Errorf("%d free blocks after sweep %d, want %d", got, i+1, want)
+		}
+	}
+}
