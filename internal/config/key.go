@@ -101,6 +101,9 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 		return
 	}
 	k.Lookup, k.Decode, k.Lower = lookup, decode, lower
+	if hasPart(k, roost.FromConversation) && (regex != nil || lookup != nil || decode || lower) {
+		d.fail(from, CodeConflict, "remove regex, look_up, decode and lower", "conversation yields a hash, not the text of the message, so it cannot be transformed or looked up")
+	}
 	if (len(verify) > 0 || token.written()) && !hasPart(k, roost.FromJWT) {
 		d.fail(from, CodeConflict, "write jwt:CLAIM", "JWT settings are given, but the key does not use a JWT")
 	}

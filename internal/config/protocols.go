@@ -36,7 +36,8 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 		k := &r.rt.Keys[i]
 		for j := range k.Ops {
 			switch op := &k.Ops[j]; op.From {
-			case roost.FromPath, roost.FromCapture, roost.FromSegment, roost.FromMethod, roost.FromQuery, roost.FromField, roost.FromCookie, roost.FromJWT, roost.FromHost:
+			case roost.FromPath, roost.FromCapture, roost.FromSegment, roost.FromMethod, roost.FromQuery, roost.FromField, roost.FromCookie, roost.FromJWT, roost.FromHost,
+				roost.FromConversation:
 				if raw != nil {
 					d.fail(r.keyValue(), CodeConflict, r.tcpKeyHint(op), "the key %s applies only to HTTP, but listener %s has protocol: tcp", quoted(k.Text), raw.conf.Name)
 				}

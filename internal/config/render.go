@@ -159,7 +159,7 @@ func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 		for _, k := range r.rt.Keys {
 			if k.Lookup != nil {
 				refuse(r.key, "look_up")
-			} else if slices.ContainsFunc(k.Ops, func(op roost.KeyOp) bool { return op.From == roost.FromMQTT || op.From == roost.FromJSON }) {
+			} else if hasPart(&k, roost.FromMQTT, roost.FromJSON, roost.FromConversation) {
 				refuse(r.key, "the key "+quoted(k.Text))
 			}
 		}

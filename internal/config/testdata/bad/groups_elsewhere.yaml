@@ -7,6 +7,7 @@ routes:
   - { pool: a, redirect_to_node: auto }
   - { pool: a, port: web }
   - { pool: b }
+  - { pool: a, key: conversation }
 pools:
   a: { owner: available, ports: { web: 80 }, nodes: [ 10.0.0.1 ] }
   b: { owner: strict, nodes: [ "10.0.0.1:80" ] }
