@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
+	"os"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -21,6 +23,7 @@ func explainCommand() *cobra.Command {
 	var o online
 	var s source
 	var q api.Request
+	var bodyFile string
 	cmd := &cobra.Command{
 		Use:   "explain [flags] URL",
 		Short: "Show where a request would go, and why",
@@ -29,6 +32,7 @@ func explainCommand() *cobra.Command {
 			"balancer, and shows how a new one with that configuration would route.",
 		Example: "  roost explain -H 'X-Org: acme' http://localhost/rooms/7\n" +
 			"  roost explain -c roost.yaml http://localhost/rooms/7\n" +
+			"  roost explain --body request.json http://localhost/v1/chat/completions\n" +
 			"  roost explain --nodes a:9001,b:9002,c:9003 /r/app/hello",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -41,6 +45,7 @@ func explainCommand() *cobra.Command {
 	}
 	cmd.Flags().StringArrayVarP(&q.Fields, "header", "H", nil, "header field of the request, 'Name: value'; repeatable")
 	cmd.Flags().StringArrayVar(&q.Given, "given", nil, "part of the key that is not in the URL, e.g. mqtt:username=acme/7 or cert:o=Acme; repeatable")
+	cmd.Flags().StringVar(&bodyFile, "body", "", "file with the body of the request, or - for standard input; the method is then POST by default")
 	cmd.Flags().StringVarP(&q.Method, "method", "X", "GET", "method of the request")
 	cmd.Flags().StringVar(&q.Listener, "on", "", "name of the listener that receives the request (default the first that does not redirect)")
 	cmd.Flags().StringVar(&q.Client, "client", explain.DefaultClient, "address of the client, or of a trusted proxy that names it in a header")
@@ -53,15 +58,21 @@ func explainCommand() *cobra.Command {
 		if _, err := netip.ParseAddr(q.Client); err != nil {
 			return usage("--client: %q is not an address", q.Client)
 		}
-		var a *api.Explanation
+		if bodyFile != "" && !cmd.Flags().Changed("method") {
+			q.Method = "POST"
+		}
+		var ask explainer
 		switch offline := configured(cmd.Flags()); {
 		case offline && o.named():
 			return usage("give either a configuration or a running balancer to query, not both")
 		case offline:
-			a, err = explainFile(cmd, &s, q)
+			if ask, err = fileExplainer(cmd, &s); err != nil {
+				return err
+			}
 		default:
-			a, err = explainLive(cmd.Context(), c, q)
+			ask = func(q api.Request) (*api.Explanation, error) { return explainLive(cmd.Context(), c, q) }
 		}
+		a, err := ask.withBody(q, bodyFile, cmd.InOrStdin())
 		if err != nil {
 			return err
 		}
@@ -82,8 +93,37 @@ func configured(fs *pflag.FlagSet) (given bool) {
 	return given
 }
 
-// explainFile explains a request using the snapshot that a balancer would start with.
-func explainFile(cmd *cobra.Command, s *source, q api.Request) (*api.Explanation, error) {
+// explainer explains a request without a body.
+type explainer func(api.Request) (*api.Explanation, error)
+
+// withBody explains a request whose body is in file, if that is not "".
+func (ask explainer) withBody(q api.Request, file string, body io.Reader) (*api.Explanation, error) {
+	if file != "" && file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, usage("--body: %w", err)
+		}
+		defer f.Close()
+		body = f
+	}
+	a, err := ask(q)
+	if err != nil || file == "" || len(a.BodyParts) == 0 {
+		return a, err
+	}
+	given, notes, err := explain.ScanBody(body, a.BodyParts)
+	if err != nil {
+		return nil, usage("--body: %w", err)
+	}
+	q.Given = append(q.Given, given...)
+	if a, err = ask(q); err != nil {
+		return nil, err
+	}
+	a.Notes = append(notes, a.Notes...)
+	return a, nil
+}
+
+// fileExplainer uses the snapshot that a balancer would start with.
+func fileExplainer(cmd *cobra.Command, s *source) (explainer, error) {
 	cfg, err := s.load(cmd.Flags(), cmd.ErrOrStderr())
 	if err != nil {
 		return nil, err
@@ -92,12 +132,14 @@ func explainFile(cmd *cobra.Command, s *source, q api.Request) (*api.Explanation
 	if err != nil {
 		return nil, &failure{exitFail, fmt.Errorf("build the tables: %w", err)}
 	}
-	a, err := explain.Explain(snap, q, false)
-	if err != nil {
-		return nil, usage("%w", err)
-	}
-	explain.AddConfigNotes(a, cfg)
-	return a, nil
+	return func(q api.Request) (*api.Explanation, error) {
+		a, err := explain.Explain(snap, q, false)
+		if err != nil {
+			return nil, usage("%w", err)
+		}
+		explain.AddConfigNotes(a, cfg)
+		return a, nil
+	}, nil
 }
 
 // explainLive requests an explanation from the running balancer.
@@ -105,7 +147,7 @@ func explainLive(ctx context.Context, c *client.Client, q api.Request) (*api.Exp
 	a, err := c.Explain(ctx, q)
 	var p *client.Problem
 	if errors.As(err, &p) && p.Problem.Code == roost.CodeBadChange {
-		return nil, usage("%w", err) // same exit code as in explainFile
+		return nil, usage("%w", err) // same exit code as in fileExplainer
 	}
 	return a, failed(err)
 }

@@ -244,6 +244,7 @@ type Explanation struct {
 	BodyBytes       int            `json:"body_bytes,omitempty" doc:"length of the route's fixed response"`
 	KeyDecoded      bool           `json:"key_decoded,omitempty" doc:"the key has the option decode"`
 	KeyLowered      bool           `json:"key_lowered,omitempty" doc:"the key has the option lower"`
+	BodyParts       []string       `json:"body_parts,omitempty" doc:"the parts of the route's keys that come from the request body and were not given; omitted if the key does not depend on them"`
 	SetCookie       string         `json:"set_cookie,omitempty" doc:"name of the cookie that the response sets to a random key; key and choice are then an example"`
 	Target          string         `json:"target,omitempty" doc:"the path and query that the node gets; omitted if the route has no rewrite"`
 	RequestHeaders  []HeaderChange `json:"request_headers,omitempty" doc:"in the order in which the rules apply"`

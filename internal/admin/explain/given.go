@@ -52,10 +52,13 @@ func replacePart(keys []roost.KeyProgram, part *roost.KeyOp, value string) (foun
 func findKey(a *api.Explanation, rt *roost.Route, r *roost.Request, now int64) []byte {
 	key, ok := route.Extract(rt, r, nil, now)
 	a.Key, a.HasKey = string(key), ok
+	a.BodyParts = bodyParts(rt, r, now)
 	switch {
+	case a.BodyParts != nil:
+		a.Notes = append(a.Notes, "the key is read from the client's first message or body, which is not available here; pass it with --body FILE or --given SOURCE=value")
 	case !route.NeedsMoreBytes(rt, r, nil, now):
 	case rt.ReadsMessage():
-		a.Notes = append(a.Notes, "the key is read from the client's first message or body, which is not available here; pass it with --given SOURCE=value")
+		a.Notes = append(a.Notes, "the key is read from the client's first message, which is not available here; pass it with --given SOURCE=value")
 	case !ok:
 		a.Notes = append(a.Notes, "the key is read from the connection's first bytes, which are not available here")
 	}
