@@ -23,6 +23,8 @@ type Case struct {
 	Share float64 `json:"share,omitempty"`
 	Path  string  `json:"path"`
 	Post  int     `json:"post,omitempty"` // request body size in bytes; 0 for a GET
+	// Agent posts agentBody to pathAgent, and compares keys from that body with a key from a header.
+	Agent bool `json:"agent,omitempty"`
 	// Streams is the number of concurrent HTTP/2 requests per connection. If it is 0, clients use
 	// HTTP/1.1.
 	Streams int `json:"streams,omitempty"`
@@ -96,6 +98,8 @@ const (
 	path1M    = "/1m"   // 1 MiB
 	pathHead  = "/head" // echoes the request head
 	pathEcho  = "/echo" // upgrades to a tunnel that echoes its input
+
+	pathAgent = "/agent" // like pathSmall, but the request body is the agentBody of its X-Key
 
 	pathHealth = "/health/" // followed by a proxy's port; counts a health check of that proxy
 	pathChecks = "/checks/" // followed by a proxy's port; returns the number of its health checks
@@ -175,6 +179,10 @@ var cases = []Case{
 
 	{Name: "apps-300", About: "100 B keep-alive GET of 300 applications, each with its host, route and pool, 300 connections, one core", Pinned: true,
 		Threads: 1, Conns: 300, Path: pathSmall, Apps: 300, Goal: Goal{CPU, 1.10, 1.05}},
+	{Name: "body-key", About: "400 KB POST of a coding agent with its key in a header or in the body, 32 connections, one core", Pinned: true,
+		Threads: 1, Conns: 32, Path: pathAgent, Agent: true, Goal: Goal{CPU, 1.30, 1.30}},
+	{Name: "body-key-tls", About: "400 KB POST of a coding agent over TLS 1.3 with its key in a header or in the body, 32 connections, one core",
+		Front: TLS, Pinned: true, Threads: 1, Conns: 32, Path: pathAgent, Agent: true, Goal: Goal{CPU, 1.30, 1.30}},
 
 	{Name: "tcp-small", About: "100 B answers through a TCP relay, 64 connections, one core", Front: Relay, Pinned: true, Threads: 1,
 		Conns: 64, Path: pathSmall, Goal: Goal{CPU, 1.05, 1}},

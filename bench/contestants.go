@@ -15,6 +15,7 @@ type contestant struct {
 	passive   bool // has no active health checks
 	bin       string
 	apps      int      // number of applications; 0 means one, for any host
+	keys      string   // the keys of the route for pathAgent, in YAML
 	ask       []string // arguments that make it print its version and features
 	// start returns its arguments, the files to write first (by path), and its environment.
 	start func(s setup) (args []string, files map[string]string, env []string)
@@ -31,6 +32,7 @@ type setup struct {
 	port  int    // loopback port to listen on
 	nodes []int  // ports of the upstream's servers
 	c     Case
+	keys  string // see contestant
 	tuned bool
 	root  bool // running as root, so nginx would switch to a user without access to dir
 	files int  // descriptor limit per process

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"log"
 	"maps"
@@ -92,6 +93,18 @@ func TestEachApplicationHasItsHostRouteAndPool(t *testing.T) {
 	for i, rt := range cfg.Routes {
 		if rt.Match.Host != appHost(3, i+3) || int(rt.Pool) != i {
 			t.Errorf("route %d: %+v", i, rt)
+		}
+	}
+}
+
+func TestAgentCaseHasValidBodiesAndConfigurations(t *testing.T) {
+	if b := agentBody("k"); !json.Valid(b) || len(b) < agentBodySize || len(b) > agentBodySize+10_000 {
+		t.Errorf("%d bytes: %.200s", len(b), b)
+	}
+	for _, c := range keyContestants {
+		_, files, _ := roost(setup{dir: "/d", nodes: []int{5001, 5002}, keys: c.keys, c: Case{Threads: 1, Agent: true}})
+		if _, ds := config.Parse("/d/roost.yaml", []byte(files["/d/roost.yaml"])); len(ds) > 0 {
+			t.Errorf("%s: %v", c.name, ds)
 		}
 	}
 }

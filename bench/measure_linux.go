@@ -82,6 +82,8 @@ func (h *harness) entrants(c Case) []found {
 		return h.services
 	case c.Apps > 0:
 		return h.apps
+	case c.Agent:
+		return h.keys
 	}
 	return slices.DeleteFunc(slices.Clone(h.found), func(f found) bool { return !f.enters(c) })
 }

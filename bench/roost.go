@@ -29,6 +29,8 @@ func roost(s setup) ([]string, map[string]string, []string) {
     request_headers: { X-Real-IP: "{client_ip}", X-Script-Name: %[1]s, X-Request-ID: "{request_id}" }
     response_headers: { Strict-Transport-Security: %[3]s }
 `, appPrefix, key, hsts)
+	case s.c.Agent:
+		fmt.Fprintf(&b, "routes: [ { match: { path: %s }, key: [ %s ], on_missing_key: reject }, { key: %q } ]\n", pathAgent, s.keys, key)
 	case s.c.Pools > 0:
 		b.WriteString("routes:\n")
 		for i, p := range s.pools() {

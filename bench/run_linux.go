@@ -55,6 +55,7 @@ type harness struct {
 
 	services []found                          // contestants for cases with a Program
 	apps     []found                          // contestants for cases with Apps
+	keys     []found                          // contestants for cases with Agent
 	most     float64                          // the slowest peer's requests/s in the saturation case; 0 until measured
 	note     func(format string, args ...any) // prints a progress message
 }
@@ -126,6 +127,12 @@ func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Apps > 0 }) {
 		h.apps, err = h.findOurs(ctx, appContestants)
+		if err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Agent }) {
+		h.keys, err = h.findOurs(ctx, keyContestants)
 		if err != nil {
 			return err
 		}

@@ -69,7 +69,7 @@ func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
 		return setup{}, fmt.Errorf("make a directory: %w", err)
 	}
 	port, err := freePort()
-	return setup{dir: dir, port: port, nodes: ports, c: c, tuned: f.tuned, root: os.Geteuid() == 0,
+	return setup{dir: dir, port: port, nodes: ports, c: c, keys: f.keys, tuned: f.tuned, root: os.Geteuid() == 0,
 		files: h.files, said: f.said, tls: h.tls, self: h.self}, err
 }
 

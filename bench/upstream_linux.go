@@ -16,8 +16,9 @@ type upstream struct {
 	listeners [nodes]int
 	conns     []upConn // by file descriptor
 	answers   [nodes]map[string][]byte
-	body      []byte         // expected request body
-	checks    map[string]int // number of health checks, by the proxy's port
+	body      []byte            // expected request body
+	agents    map[string][]byte // expected request bodies for pathAgent, by key
+	checks    map[string]int    // number of health checks, by the proxy's port
 	buf       [256 << 10]byte
 }
 
@@ -29,6 +30,7 @@ type upConn struct {
 	in     []byte // an incomplete head, or input that follows a request whose response is pending
 	out    []byte // unsent part of the response
 	answer []byte // response to send once the request body is complete
+	body   []byte // expected request body
 	need   int64  // request body bytes remaining
 	off    int64  // offset in the request body
 	seq    int    // requests so far
@@ -38,7 +40,7 @@ type upConn struct {
 }
 
 func newUpstream() *upstream {
-	u := &upstream{body: body(maxBody), checks: map[string]int{}}
+	u := &upstream{body: body(maxBody), agents: map[string][]byte{}, checks: map[string]int{}}
 	for i := range nodes {
 		u.answers[i] = map[string][]byte{}
 		for _, path := range bodyPaths {
@@ -197,7 +199,7 @@ func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 		}
 		if c.need > 0 {
 			n := min(int64(len(b)), c.need)
-			if !bytes.Equal(b[:n], u.body[c.off:c.off+n]) {
+			if !bytes.HasPrefix(c.body[min(c.off, int64(len(c.body))):], b[:n]) {
 				c.broken = true
 			}
 			c.need, c.off, b = c.need-n, c.off+n, b[n:]
@@ -217,6 +219,7 @@ func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 			}
 			c.seq++
 			c.close, c.need, c.off, c.broken = h.close, h.length, 0, false
+			c.body = u.body
 			c.answer = u.answer(c, text)
 			if c.need > 0 {
 				continue
@@ -242,6 +245,15 @@ func (u *upstream) answer(c *upConn, text []byte) []byte {
 	}
 	if string(target) == pathHead {
 		return response(c.node, fmt.Appendf(nil, "%d\r\n%s", c.seq, text))
+	}
+	if string(target) == pathAgent {
+		_, key, _ := bytes.Cut(text, []byte("\r\nX-Key: "))
+		key, _, _ = bytes.Cut(key, crlf)
+		if u.agents[string(key)] == nil {
+			u.agents[string(key)] = agentBody(string(key))
+		}
+		c.body = u.agents[string(key)]
+		return u.answers[c.node][pathSmall]
 	}
 	if b := u.answers[c.node][string(target)]; b != nil {
 		return b

@@ -61,8 +61,11 @@ func field(line []byte, name string) ([]byte, bool) {
 func request(c Case, key string) []byte { return requestTo(host, c, key) }
 
 func requestTo(host string, c Case, key string) []byte {
-	method := "GET"
-	if c.Post > 0 {
+	method, content := "GET", body(c.Post)
+	if c.Agent {
+		content = agentBody(key)
+	}
+	if len(content) > 0 {
 		method = "POST"
 	}
 	if c.Rewrite {
@@ -73,14 +76,14 @@ func requestTo(host string, c Case, key string) []byte {
 	if c.Upgrade {
 		b = fmt.Appendf(b, "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: %s\r\n", wsKey)
 	}
-	if c.Post > 0 {
-		b = fmt.Appendf(b, "Content-Length: %d\r\n", c.Post)
+	if len(content) > 0 {
+		b = fmt.Appendf(b, "Content-Length: %d\r\n", len(content))
 	}
 	if c.PerRequest {
 		b = append(b, "Connection: close\r\n"...)
 	}
 	b = append(b, crlf...)
-	return append(b, body(c.Post)...)
+	return append(b, content...)
 }
 
 // userKey returns the key of client i.
