@@ -7,23 +7,25 @@ import "sync/atomic"
 type Why uint8
 
 const (
-	WhyNone      Why = iota
-	WhyHome          // the key's first home
-	WhyNextHome      // a later home; earlier ones are at their limit or unavailable
-	WhyPin           // a home set by a pin
-	WhyHot           // one of a hot key's homes
-	WhyMoved         // the home of a moved group
-	WhySuccessor     // the first live successor, because no home is live
-	WhySpill         // a successor with room, because every home is at its limit
-	WhyLeast         // the least loaded node, because all are at their limit
-	WhyBalance       // the better of two nodes, for a request without a key
-	WhyRetry         // an earlier attempt failed
-	WhyPanic         // tried although every node is unhealthy or on hold
+	WhyNone       Why = iota
+	WhyHome           // the key's first home
+	WhyNextHome       // a later home; earlier ones are at their limit or unavailable
+	WhyPin            // a home set by a pin
+	WhyHot            // one of a hot key's homes
+	WhyMoved          // the home of a moved group
+	WhySuccessor      // the first live successor, because no home is live
+	WhySpill          // a successor with room, because every home is at its limit
+	WhyLeast          // the least loaded node, because all are at their limit
+	WhyBalance        // the better of two nodes, for a request without a key
+	WhyRetry          // an earlier attempt failed
+	WhyPanic          // tried although every node is unhealthy or on hold
+	WhyRemembered     // the node of the key's last request
+	WhyLeastBusy      // the least busy candidate of a new key
 )
 
 func (w Why) String() string {
 	return [...]string{"none", "home", "next_home", "pin", "hot", "moved", "successor", "spill", "least", "balance", "retry",
-		"panic"}[w]
+		"panic", "remembered", "least_busy"}[w]
 }
 
 // Attempt is one try of an exchange at one node. It does not reference a snapshot, so that long
@@ -38,10 +40,12 @@ type Attempt struct {
 	Why   Why
 	Try   uint8 // 0 for the first attempt
 	Fresh bool  // dial anew; the last attempt hit a stale pooled connection
-	Via   *Way  // the relaying peer; nil for a direct connection
-	Epoch Epoch
 	Ended bool
-	Port  string // name of the port in Addr; "" for the node's main address
+	// NewBytes is this attempt's part of Live.NewBytes.
+	NewBytes int32
+	Via      *Way // the relaying peer; nil for a direct connection
+	Epoch    Epoch
+	Port     string // name of the port in Addr; "" for the node's main address
 
 	KeyCounter *atomic.Uint64 // counter in Pool that includes this attempt for Key, or nil
 }

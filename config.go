@@ -277,6 +277,9 @@ type PoolSettings struct {
 	// NoSpread disables extra homes for hot keys, and bases limits only on this balancer's current
 	// requests.
 	NoSpread bool
+	// Remember is how long a key stays on the node of its last request. A key that was not seen for
+	// that long takes its least busy candidate. If it is 0, keys go by the table.
+	Remember time.Duration
 }
 
 // HealthKind is the kind of health check used for a pool's nodes.

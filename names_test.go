@@ -22,7 +22,7 @@ func TestEveryValueHasAName(t *testing.T) {
 			seen = append(seen, s)
 		}
 	}
-	names(int(roost.WhyPanic), func(i int) fmt.Stringer { return roost.Why(i) })
+	names(int(roost.WhyLeastBusy), func(i int) fmt.Stringer { return roost.Why(i) })
 	names(int(roost.FaultLocal), func(i int) fmt.Stringer { return roost.Fault(i) })
 	names(int(roost.RefusedOwner), func(i int) fmt.Stringer { return roost.Refusal(i) })
 	names(int(roost.Dead), func(i int) fmt.Stringer { return roost.Verdict(i) })

@@ -53,6 +53,7 @@ type CertNames struct {
 type Key struct {
 	Hash  KeyHash // computed with the table's Hash; 0 until then
 	Bytes []byte
+	Size  int64 // length of the request's body; 0 if it is unknown
 }
 
 // ProtoTCP is the Record.Proto of a raw connection. Such a record has no method, target or status.

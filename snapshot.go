@@ -127,7 +127,11 @@ type Live struct {
 	// because neither reflects on the node.
 	Nanos    atomic.Uint64 // sum of durations until the response head
 	Requests atomic.Uint64 // attempts that ended with the node's response or failure
-	_        [128 - 64]byte
+
+	// NewBytes counts, with PoolSettings.Remember, the bytes of request bodies that are new to the node
+	// and still wait for the first byte of their response body.
+	NewBytes atomic.Int64
+	_        [128 - 72]byte
 
 	ConnectFail atomic.Uint64 // Requests whose connection was refused, unreachable or timed out
 	Broken      atomic.Uint64 // Requests with a reset, timeout or invalid data before a complete response head
@@ -242,7 +246,10 @@ type PoolLive struct {
 	// MoveSettings.WhenIdle, those of requests. Package control empties it. It is nil in a pool
 	// without moves.
 	Used atomic.Pointer[KeyRangeSet]
-	_    [128 - 64]byte
+	// Choices holds the node of each key, with PoolSettings.Remember. Its layout is internal and may
+	// change between releases.
+	Choices atomic.Pointer[[]atomic.Uint64]
+	_       [128 - 72]byte
 }
 
 // NoteUse records that a key is in use, so that its group stays on its node.

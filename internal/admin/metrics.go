@@ -105,7 +105,7 @@ type row struct {
 }
 
 const (
-	numReasons = int(roost.WhyPanic) + 1
+	numReasons = int(roost.WhyLeastBusy) + 1
 	classes    = 7 // "none" for status 0, 1xx to 5xx, "other"
 )
 

@@ -403,3 +403,8 @@ func BenchmarkScrape(b *testing.B) {
 		}
 	}
 }
+
+func TestEveryReasonForAChoiceHasACounter(t *testing.T) {
+	defer func() { recover() }() // String panics for a value that has no name
+	t.Errorf("the reason %s has no counter", roost.Why(numReasons).String())
+}

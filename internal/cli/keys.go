@@ -111,6 +111,9 @@ func where(o *online) *cobra.Command {
 		if k.Spread.Homes > 0 { // an older balancer does not report it
 			fmt.Fprintf(tw, "uses\t%s\n", k.Spread)
 		}
+		if k.Remembered != nil {
+			fmt.Fprintf(tw, "remember\t%s\n", clean(k.Remembered.Text))
+		}
 		fmt.Fprintf(tw, "table\tversion %s\n", k.Epoch)
 		if err := tw.Flush(); err != nil {
 			return fmt.Errorf("write: %w", err)

@@ -65,7 +65,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 	s, in := &p.conf.Settings, &p.conf.Intent
 	in.Policy = roost.Policy{Owner: roost.Shared, WalkFloor: roost.DefaultWalkFloor}
 	var homes int
-	var protocol, proxy, hold value
+	var protocol, proxy, hold, remember value
 	var spoken string
 	var spread bool
 	d.section(v,
@@ -97,6 +97,7 @@ func (p *poolDraft) read(d *decoder, v value) {
 		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a discovery source, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [DISCOVERY.md](DISCOVERY.md)."},
 		d.count("homes", strconv.Itoa(roost.DefaultHomes), 1, roost.MaxHomes, &homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
 		d.toggle("spread", "true", &spread, "Keep the load even when some keys are much larger than others: hot keys get more homes, balancers share the loads of the nodes, and an overloaded node gets a tighter limit; see [LOAD.md](LOAD.md). Switch it off if a key should leave its first home only when that is far above the mean, as with sessions in a server's memory. It has no effect with an `owner`."),
+		d.durationOrOff("remember", off, time.Second, 24*time.Hour, &s.Remember, "Balance keys when they begin, and then keep them in place: a key that was not seen for this long takes the least busy of its candidates, and stays there while that node is below its limit. This suits conversations with language models; see [LLM.md](LLM.md#remember).").storeIn(&remember),
 		p.fallbackSetting(d),
 		ownerSetting(d, &in.Policy.Owner).storeIn(&p.owner),
 		setting{name: "moves", kind: "off, when_idle, or a block of settings", words: []string{off, whenIdle}, nested: true, read: func(v value) { p.readMoves(d, v) },
@@ -144,6 +145,9 @@ func (p *poolDraft) read(d *decoder, v value) {
 		}
 		hold.clearEffective()
 		in.Policy.HoldFor = 0
+	}
+	if s.Remember > 0 && in.Policy.Owner != roost.Shared {
+		d.fail(remember, CodeConflict, "leave one of them out", "remember does not apply to a pool with an owner: only the table decides on a key's owner")
 	}
 	if p.conf.Service != "" && p.conf.Ports != nil {
 		d.fail(p.ports, CodeConflict, "leave it out", "the instances of service %s have only one port", quoted(string(p.conf.Service)))

@@ -176,6 +176,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	others.Stream, others.Certificates, others.BalancersChanged = b.relay.Take, b.certs.Answer, b.certs.MembersChanged
 	others.Rates, others.RatesStart = b.engine.rates, b.engine.Started()
 	others.Announced = func() []roost.AnnouncedStatus { return b.Status().Announced }
+	others.Snapshot, others.Activity = &b.snapshot, b.activity
 	b.peers = peers.New(others)
 	origin.SavedPeers = b.peers.SavedPeers()
 	b.prober = probe.New(probe.Options{Version: b.o.Version, Log: b.log, Report: func(r roost.ProbeResult) { b.control.Probed(r) }})
@@ -206,6 +207,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Announced: b.announced.Take, Activity: b.activity, Published: func() {
 			b.activity.Note()
 			b.sources.HealthMayHaveChanged()
+			b.peers.PoolsChanged()
 		}})
 	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Automatic: b.certs,
 		Heard: b.o.Heard, Rendered: b.o.Rendered})

@@ -68,6 +68,8 @@ func (b *Balancer) start() error {
 		err = b.configure(&roost.Config{}, b.pending.cfg)
 	}
 	if err == nil {
+		b.restoreChoices()
+		b.peers.WaitForChoices(b.support.ctx)
 		b.older.Meet(b.o.Parent.Links(), b.support.start)
 		err = b.o.Parent.Ready(b.o.Version)
 	}
@@ -145,6 +147,7 @@ func (b *Balancer) wait(ctx context.Context) error {
 		b.log.Info("drained")
 	}
 	b.saveHistory(b.support.ctx)
+	b.saveChoices()
 	switch {
 	case b.stopped.Load():
 		b.awaitOlder(began)

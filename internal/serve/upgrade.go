@@ -81,6 +81,7 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	}
 	b.peers.Save(ctx)
 	b.saveHistory(ctx)
+	b.saveChoices()
 	b.storage.Settle(ctx) // the new process starts from our latest tables
 	b.storage.Pause()     // and is the only writer from now on
 	handover, err := b.o.Inherited.HandOver(b.openSockets())

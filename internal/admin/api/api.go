@@ -76,15 +76,16 @@ type Preview = roost.Preview
 
 // Key describes the current placement of a key.
 type Key struct {
-	Pool      roost.PoolID   `json:"pool"`
-	Key       string         `json:"key"`
-	Hash      string         `json:"hash"`
-	Slot      uint32         `json:"slot"`
-	Exception string         `json:"exception,omitempty" doc:"why the key does not use its slot's homes: pin or moved"`
-	Homes     []roost.NodeID `json:"homes" doc:"the key's homes in order of preference, without nodes that the balancers agree are unhealthy"`
-	Next      []roost.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
-	Epoch     string         `json:"epoch"`
-	Spread    Spread         `json:"spread,omitzero"`
+	Pool       roost.PoolID   `json:"pool"`
+	Key        string         `json:"key"`
+	Hash       string         `json:"hash"`
+	Slot       uint32         `json:"slot"`
+	Exception  string         `json:"exception,omitempty" doc:"why the key does not use its slot's homes: pin or moved"`
+	Homes      []roost.NodeID `json:"homes" doc:"the key's homes in order of preference, without nodes that the balancers agree are unhealthy"`
+	Next       []roost.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
+	Epoch      string         `json:"epoch"`
+	Spread     Spread         `json:"spread,omitzero"`
+	Remembered *Remembered    `json:"remembered,omitempty" doc:"only in a pool with remember; a remembered node that takes requests is also the first of homes"`
 }
 
 // Spread is the number of homes that a key uses at this balancer now.
@@ -227,6 +228,7 @@ type Explanation struct {
 	Live       bool           `json:"live" doc:"load and health come from a running balancer"`
 	Homes      int            `json:"homes"`
 	Spread     *Spread        `json:"spread,omitempty" doc:"omitted for a request without a key"`
+	Remembered *Remembered    `json:"remembered,omitempty" doc:"only for a key in a pool with remember"`
 	Candidates []Candidate    `json:"candidates"`
 	Choice     roost.NodeID   `json:"choice,omitempty"`
 	Via        roost.MemberID `json:"via,omitempty" doc:"the balancer that relays to the chosen node; omitted if the node is reached directly"`
@@ -292,4 +294,11 @@ type Problem struct {
 	Detail string          `json:"detail"`
 	Code   string          `json:"code,omitempty" doc:"stable error code for scripts"`
 	Errors []roost.Mistake `json:"errors,omitempty" doc:"the configuration errors, if any"`
+}
+
+// Remembered describes how a pool with the setting remember places a key.
+type Remembered struct {
+	State string       `json:"state" enum:"remembered,new,by_table"`
+	Node  roost.NodeID `json:"node,omitempty" doc:"the node of the key's last request"`
+	Text  string       `json:"text" doc:"the state in words"`
 }

@@ -17,6 +17,7 @@ import (
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/format/choices"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/route"
 )
@@ -74,7 +75,8 @@ func (s *steps) forward(snap *roost.Snapshot, rt *roost.Route, given []string, n
 	if err != nil {
 		return err
 	}
-	p := copyPool(pick.Pool(snap, rt))
+	original := pick.Pool(snap, rt)
+	p := copyPool(original)
 	for i := range p.Nodes {
 		p.Nodes[i].Addr = p.Nodes[i].AddrOf(rt.Port)
 	}
@@ -100,6 +102,9 @@ func (s *steps) forward(snap *roost.Snapshot, rt *roost.Route, given []string, n
 		key = useNewCookie(a, rt)
 	}
 	a.RequestHeaders = s.headerChanges(s.lv.Settings.Headers.Request, rt.Headers.Request)
+	if m, ok := choices.Of(original); ok {
+		m.CopyKey(p.Live, p.Table.Hash.Sum(key))
+	}
 	choose(a, p, key, now.UnixNano())
 	if rt.Port != "" {
 		a.Notes = append(a.Notes, "the route uses the node's port named "+rt.Port)
@@ -132,6 +137,7 @@ func copyPool(p *roost.PoolView) *roost.PoolView {
 		s.Nodes[i] = p.Nodes[i]
 		s.Nodes[i].Live = &live[i]
 		live[i].InFlight.Store(p.Nodes[i].Live.InFlight.Load())
+		live[i].NewBytes.Store(p.Nodes[i].Live.NewBytes.Load())
 		live[i].HoldUntil.Store(p.Nodes[i].Live.HoldUntil.Load())
 		live[i].Load.Store(p.Nodes[i].Live.Load.Load())
 		live[i].Elsewhere.Store(p.Nodes[i].Live.Elsewhere.Load())
@@ -202,6 +208,11 @@ func addCandidates(a *api.Explanation, p *roost.PoolView, k roost.KeyHash, now i
 	}
 	for _, ref := range hot {
 		isHot[ref] = true
+	}
+	var kept roost.NodeRef
+	a.Remembered, kept = remembered(p, k, now)
+	if kept != roost.NoNode && !spread.Hot {
+		add(kept, true)
 	}
 	for len(a.Candidates) < maxCandidates {
 		ref, home := w.Next()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"roost"
 	"roost/internal/admin/api"
@@ -28,6 +29,11 @@ func Key(snap *roost.Snapshot, pool roost.PoolID, key string) (api.Key, error) {
 	a.Spread, hot = Spread(p, hash)
 	if len(hot) > len(refs) {
 		refs = hot
+	}
+	var kept roost.NodeRef
+	a.Remembered, kept = remembered(p, hash, time.Now().UnixNano())
+	if kept != roost.NoNode && !a.Spread.Hot {
+		refs = slices.Insert(slices.DeleteFunc(refs, func(r roost.NodeRef) bool { return r == kept }), 0, kept)
 	}
 	a.Homes, a.Next = nodeIDs(t, refs), []roost.NodeID{}
 	w := t.Walk(hash)

@@ -32,6 +32,9 @@ func Text(w io.Writer, a *api.Explanation) {
 	if a.Spread != nil && a.Live {
 		fmt.Fprintf(tw, "uses\t%s\n", a.Spread)
 	}
+	if a.Remembered != nil {
+		fmt.Fprintf(tw, "remember\t%s\n", a.Remembered.Text)
+	}
 	tw.Flush()
 	if len(a.Candidates) > 0 {
 		load := "assuming an idle pool; no running balancer was queried"
@@ -139,6 +142,10 @@ func describeWhy(why string) string {
 		return "the key is pinned to it"
 	case roost.WhyHot.String():
 		return "the key is hot and is spread over several homes"
+	case roost.WhyRemembered.String():
+		return "it served the key's last request"
+	case roost.WhyLeastBusy.String():
+		return "the key is new, and it is the least busy candidate"
 	case roost.WhyMoved.String():
 		return "the key's group was moved to it"
 	case roost.WhySuccessor.String():

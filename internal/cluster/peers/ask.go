@@ -35,7 +35,9 @@ const (
 
 // WaitForTables waits until this balancer has the latest tables in effect on its peers, for at most
 // startTimeout.
-func (p *Peers) WaitForTables(ctx context.Context) {
+func (p *Peers) WaitForTables(ctx context.Context) { p.waitAtStart(ctx, p.hasLatest) }
+
+func (p *Peers) waitAtStart(ctx context.Context, done func() bool) {
 	if p.Cluster() == nil {
 		return // no gossip, or the process being replaced has saved its state
 	}
@@ -43,7 +45,7 @@ func (p *Peers) WaitForTables(ctx context.Context) {
 	defer cancel()
 	tick := time.NewTicker(startCheckEvery)
 	defer tick.Stop()
-	for !p.hasLatest() {
+	for !done() {
 		select {
 		case <-ctx.Done():
 			return
@@ -259,6 +261,8 @@ func (p *Peers) answer(ctx context.Context, from roost.MemberID, question []byte
 		return json.Marshal(announcedBy(from, p.o.Announced()))
 	case q.Certificates != nil && p.o.Certificates != nil:
 		return p.o.Certificates(ctx, q.Certificates)
+	case q.Choices != nil:
+		return p.answerChoices(*q.Choices)
 	case q.Forget != "":
 		return nil, p.control.Handle(ctx, control.MemberForgotten{Member: q.Forget})
 	}

@@ -18,12 +18,15 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/seeds"
+	"roost/internal/format/choices"
 	"roost/internal/format/dburl"
+	"roost/internal/machine/idle"
 	"roost/internal/plan/control"
 	"roost/internal/plan/tablecache"
 	"roost/internal/plan/wire"
@@ -62,6 +65,9 @@ type Options struct {
 	// it, and take the gossip key from it unless one is configured.
 	Store store.Store
 
+	Snapshot *atomic.Pointer[roost.Snapshot] // the keys that its pools remember are shared with the peers
+	Activity *idle.Activity                  // may be nil
+
 	Rates      *rate.Limiter // its busy buckets are shared with the peers; may be nil
 	RatesStart time.Time     // when the clock of Rates was zero
 }
@@ -75,7 +81,8 @@ type Peers struct {
 	fetches chan roost.MemberID // next peer to fetch tables from; only the latest is kept
 	changed chan struct{}       // signaled when a peer's edits differ from ours
 	rates   chan rateReport     // received reports, for shareRates
-	saving  sync.Mutex          // serializes writes to the files
+	choices sharedChoices
+	saving  sync.Mutex // serializes writes to the files
 
 	mu        sync.Mutex                        // guards the fields below
 	cluster   *gossip.Cluster                   // nil if gossip is disabled or the port is not bound yet
@@ -88,8 +95,11 @@ type Peers struct {
 
 // New returns a Peers. It sends and receives nothing until Run is called.
 func New(o Options) *Peers {
+	if o.Snapshot == nil {
+		o.Snapshot = new(atomic.Pointer[roost.Snapshot])
+	}
 	return &Peers{o: o, fetches: make(chan roost.MemberID, 1), changed: make(chan struct{}, 1), rates: make(chan rateReport, maxRateReports),
-		unsent: map[string][]byte{}, edits: map[roost.MemberID]roost.Digest{}}
+		choices: sharedChoices{changed: make(chan struct{}, 1)}, unsent: map[string][]byte{}, edits: map[roost.MemberID]roost.Digest{}}
 }
 
 // Alone reports whether gossip is disabled.
@@ -244,6 +254,7 @@ func (p *Peers) Run(ctx context.Context) error {
 	if p.o.Rates != nil {
 		asking.Go(func() { p.shareRates(ctx) })
 	}
+	asking.Go(func() { p.shareChoices(ctx) })
 	return p.Cluster().Run(ctx)
 }
 
@@ -291,8 +302,11 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 		return !slices.ContainsFunc(all, func(m roost.Member) bool { return m.ID == id })
 	})
 	same := slices.EqualFunc(was, p.balancers, func(a, b roost.Member) bool { return a.Incarnation == b.Incarnation })
+	balancers := p.balancers
 	p.mu.Unlock()
 	p.handle(ctx, control.MembersChanged{Members: all})
+	p.setChoicesPeers(balancers)
+	p.PoolsChanged()
 	if !same && p.o.BalancersChanged != nil {
 		p.o.BalancersChanged()
 	}
@@ -302,6 +316,10 @@ func (p *Peers) membersChanged(ctx context.Context, all []roost.Member) {
 func (p *Peers) receiveTopic(ctx context.Context, from roost.Member, topic string, body []byte) {
 	if body == nil {
 		return // the member is leaving
+	}
+	if topic == choices.Topic {
+		p.receiveChoicesAnnouncement(from, body)
+		return
 	}
 	say, err := wire.Decode(topic, body)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/choices"
 	"roost/internal/traffic/rate"
 )
 
@@ -19,9 +20,12 @@ type rateReport struct {
 
 // receiveDatagram handles a packet from another balancer. Gossip drops those from agents.
 func (p *Peers) receiveDatagram(ctx context.Context, from roost.Incarnation, topic string, body []byte) {
-	if topic == rate.Topic {
+	switch topic {
+	case rate.Topic:
 		p.receiveRates(from, body)
-	} else {
+	case choices.Topic:
+		p.receiveChoices(from, body)
+	default:
 		p.receiveLoad(ctx, from, topic, body)
 	}
 }

@@ -414,7 +414,7 @@ func sameSettings(a, b roost.Pool) bool {
 func poolSettings(p *roost.Pool) []setting {
 	in, h, s := &p.Intent, &p.Health, &p.Settings
 	list := settings(
-		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "fallback", fallback(s), "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
+		"service", p.Service, "homes", in.Policy.Homes, "spread", !s.NoSpread, "remember", s.Remember, "fallback", fallback(s), "owner", [...]string{"none", "available", "strict"}[in.Policy.Owner], "hold_for", in.Policy.HoldFor, "walk_floor", in.Policy.WalkFloor,
 		"allow_link_local", s.AllowLinkLocal || h.AllowLinkLocal, "protocol", [...]string{"auto", "http1", "h2c"}[max(s.Protocol, h.Protocol)],
 		"tls", describeNodeTLS(cmp.Or(s.TLS, h.TLS)), "health.probe", [...]string{"tcp", h.Path, "none", "mqtt"}[h.Kind], "health.host", h.Host, "health.expect", h.Expect,
 		"health.min_version", h.MinVersion, "health.interval", h.Interval, "health.timeout", h.Timeout, "health.rise", h.Rise,
@@ -459,7 +459,7 @@ func digestValue(s setting) string {
 		return "1"
 	case setting{"retry.on_timeout", "false"}, setting{"service", "none"}, setting{"port", "none"}, setting{"key.look_up", "none"},
 		setting{"redirect_to_node", "none"}, setting{"ports", "none"}, setting{"health.port", "none"}, setting{"moves", "default"}, setting{"spread", "true"},
-		setting{"fallback", "try"}, setting{"match.query", "none"}, setting{"allow", "none"}, setting{"respond", "none"}, setting{"redirect", "none"},
+		setting{"remember", "0s"}, setting{"fallback", "try"}, setting{"match.query", "none"}, setting{"allow", "none"}, setting{"respond", "none"}, setting{"redirect", "none"},
 		setting{"rewrite", "none"}, setting{"request_headers", "none"}, setting{"response_headers", "none"}, setting{"rate", "none"}:
 		return ""
 	}

@@ -257,6 +257,13 @@ func (l *Loop) Yields() bool {
 	return f != nil && f.yields
 }
 
+// ReachesAllBalancers reports whether every known balancer is reachable. It is safe for concurrent
+// use.
+func (l *Loop) ReachesAllBalancers() bool {
+	f := l.facts.Load()
+	return f != nil && f.reachesAll
+}
+
 // now returns the Unix start time plus the monotonic time elapsed since, so it never decreases.
 func (l *Loop) now() int64 {
 	return l.start.UnixNano() + l.opts.Now().Sub(l.start).Nanoseconds()

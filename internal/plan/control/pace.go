@@ -85,7 +85,13 @@ func (w *World) inMinority(p *pool) bool {
 	}
 	// No reachable balancer holds the lease. If all voters are reachable, the store is unavailable
 	// and there is no partition.
-	return slices.ContainsFunc(c.manifest.Voters, func(id roost.MemberID) bool { return !slices.Contains(c.balancers, id) && !c.willNotReturn(id) })
+	return c.missesVoter()
+}
+
+// missesVoter reports whether a voter is unreachable, and may still be serving.
+func (c *clusterState) missesVoter() bool {
+	missing := func(id roost.MemberID) bool { return !slices.Contains(c.balancers, id) && !c.willNotReturn(id) }
+	return c.manifest != nil && slices.ContainsFunc(c.manifest.Voters, missing)
 }
 
 // lacksFirstTables reports whether this balancer has a pool with strict owners and started without

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/format/choices"
 	"roost/internal/plan/health"
 )
 
@@ -80,6 +81,7 @@ func (w *World) assignPools(confs []roost.Pool) {
 		}
 		delete(unused, confs[i].ID)
 		p.configure(&confs[i])
+		choices.Configure(p.live, p.conf.Settings.Remember, w.cluster.self.ID != "")
 		w.pools[i], w.poolsByID[p.conf.ID] = p, p
 	}
 	for _, p := range old {
@@ -298,6 +300,7 @@ func countSlots(t *roost.Table) (share []int, pins int) {
 func (p *pool) retire() {
 	p.table, p.homeSlots, p.nodes, p.notes, p.view, p.inPanic, p.facts = nil, nil, nil, nil, roost.PoolView{}, false, nil
 	p.mover = nil
+	choices.Configure(p.live, 0, false)
 	p.dropUnusedNodes()
 }
 

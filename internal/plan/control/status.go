@@ -11,9 +11,10 @@ import (
 // Facts holds the parts of the status that are not live counters. It is immutable and may be shared
 // freely.
 type Facts struct {
-	status roost.Status
-	pools  []*poolFacts
-	yields bool // for Loop.Yields
+	status     roost.Status
+	pools      []*poolFacts
+	yields     bool // for Loop.Yields
+	reachesAll bool // for Loop.ReachesAllBalancers
 }
 
 // poolFacts holds the facts of one pool and pointers to its live counters. The slices are in node
@@ -41,6 +42,7 @@ func (w *World) updateFacts() {
 		f.status.Revision = w.edits.Rev
 	}
 	f.status.Members, f.yields = w.cluster.status(w.cfg.Service.String()), w.cluster.yields(w.cluster.self.ID)
+	f.reachesAll = !w.cluster.missesVoter()
 	for i := range f.status.Members.Members {
 		m := &f.status.Members.Members[i]
 		m.UnknownPools = w.unknownPools[m.ID]

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"roost"
+	"roost/internal/format/choices"
 	"roost/internal/plan/intent"
 	"roost/internal/plan/moves"
 	"roost/internal/plan/place"
@@ -26,15 +27,16 @@ func (l *Loop) Try(ctx context.Context, c roost.Change) (*preview.Trial, error) 
 
 // fork is a copy of the state needed to try one change. It shares no mutable data with the World.
 type fork struct {
-	now     int64
-	change  roost.Change
-	refusal error
-	cfg     *roost.Config
-	edits   *roost.Edits
-	sources []roost.Listing
-	base    tableBase
-	pool    pool
-	groups  moves.Pool
+	now        int64
+	change     roost.Change
+	refusal    error
+	cfg        *roost.Config
+	edits      *roost.Edits
+	sources    []roost.Listing
+	base       tableBase
+	pool       pool
+	groups     moves.Pool
+	remembered func(roost.KeyHash) roost.NodeID // see preview.Trial; only reads the pool's memory
 
 	leads, foreign, awaitsCensus bool
 }
@@ -49,6 +51,15 @@ func (w *World) fork(now int64, c roost.Change) *fork {
 	f.foreign = p == nil
 	if f.foreign {
 		return f
+	}
+	view := p.view
+	if m, ok := choices.Of(&view); ok {
+		f.remembered = func(k roost.KeyHash) roost.NodeID {
+			if c := m.Get(k, now); c.Node != roost.NoNode {
+				return view.Nodes[c.Node].ID
+			}
+			return ""
+		}
 	}
 	for id, n := range p.allNodes {
 		f.pool.allNodes[id] = new(*n)
@@ -78,6 +89,7 @@ func (f *fork) try() (*preview.Trial, error) {
 		f.base.groups, t.Loads, t.Stopped = m, m.Loads(), m.rebalance.State == Stopped
 		t.Awaited = m.Awaited()
 	}
+	t.Remembered = f.remembered
 	before := f.merge(f.edits)
 	t.Before = f.view(before, f.base.prev)
 	if next == f.edits {

@@ -25,7 +25,9 @@ type Trial struct {
 	Awaited map[roost.NodeID]int // groups that left a node in a failure or drain, and will return to it
 	Stopped bool                 // an operator has stopped rebalances
 	Foreign bool                 // only other balancers serve the pool
-	Differs bool                 // the leader's table differs from the one this balancer would build
+	// Remembered, if not nil, returns the node that the pool remembers for a key, or "".
+	Remembered func(roost.KeyHash) roost.NodeID
+	Differs    bool // the leader's table differs from the one this balancer would build
 }
 
 // tally counts keys or slots by how their first home changes.
@@ -60,7 +62,7 @@ func (t *Trial) Compare(inUse iter.Seq2[roost.KeyHash, float64]) *roost.Preview 
 			c.count(&c.keys, c.plainKey(c.After.Table.SlotOf(k)), n-1)
 			n = 1
 		}
-		c.count(&c.keys, k, n)
+		c.countMove(&c.keys, k, c.nodeOf(&c.Before, k), c.nodeOf(&c.After, k), n)
 	}
 	n := c.counted()
 	c.InUse, c.Moved, c.Others, c.Later = c.round(c.keys.all), c.part(n.moved), c.part(n.others), c.part(n.later)
@@ -148,10 +150,13 @@ func (c *comparison) homesDiffer(k roost.KeyHash) bool {
 	return !slices.Equal(c.before, c.after)
 }
 
-// count adds n keys that behave like k to t.
+// count adds n keys to t that go by the table, and behave like k.
 func (c *comparison) count(t *tally, k roost.KeyHash, n float64) {
+	c.countMove(t, k, firstHome(&c.Before, k), firstHome(&c.After, k), n)
+}
+
+func (c *comparison) countMove(t *tally, k roost.KeyHash, from, to roost.NodeRef, n float64) {
 	t.all += n
-	from, to := firstHome(&c.Before, k), firstHome(&c.After, k)
 	if to == c.node && c.drainsInSteps() {
 		t.later += n
 	}
@@ -171,6 +176,18 @@ func (c *comparison) count(t *tally, k roost.KeyHash, n float64) {
 		t.to = map[roost.NodeRef]float64{}
 	}
 	t.to[to] += n
+}
+
+// nodeOf is like firstHome, but prefers the node that the pool remembers.
+func (c *comparison) nodeOf(p *roost.PoolView, k roost.KeyHash) roost.NodeRef {
+	if c.Remembered != nil && p.Table.Exception(k) == nil {
+		id := c.Remembered(k)
+		i := slices.IndexFunc(p.Nodes, func(n roost.NodeView) bool { return n.ID == id })
+		if i >= 0 && p.Nodes[i].Weight > 0 && !p.Liveness.IsDead(roost.NodeRef(i)) {
+			return roost.NodeRef(i)
+		}
+	}
+	return firstHome(p, k)
 }
 
 // firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In an

@@ -30,7 +30,7 @@ func (c *comparison) sentences() []string {
 
 func (c *comparison) describeKey() string {
 	k := c.keyHash()
-	switch from, to := firstHome(&c.Before, k), firstHome(&c.After, k); {
+	switch from, to := c.nodeOf(&c.Before, k), c.nodeOf(&c.After, k); {
 	case to == roost.NoNode || unhealthy(&c.After, to):
 		return fmt.Sprintf("%q is left without a healthy home.", c.key)
 	case from == roost.NoNode:
@@ -77,6 +77,8 @@ func (c *comparison) describeMoved() string {
 			cold = "is"
 		}
 		return fmt.Sprintf("%s %s next request %s cold.", moved, whose, cold)
+	case slots > 0 && c.Remembered != nil && c.keys.all > 0:
+		return moved + " Keys in use stay on their remembered nodes."
 	case slots > 0 && c.About:
 		return moved + " No sampled key is in those slots."
 	case slots > 0:

@@ -16,6 +16,7 @@ import (
 	"fmt"
 
 	"roost"
+	"roost/internal/format/choices"
 	"roost/internal/plan/control"
 	"roost/internal/store"
 )
@@ -104,6 +105,8 @@ type Question struct {
 	Announced bool `json:"Announced,omitempty"`
 	// Certificates is a sealed message of package renewal. So is the response.
 	Certificates []byte `json:"Certificates,omitempty"`
+	// Choices gets the keys that a pool remembers, as a choices.Batch.
+	Choices *choices.Request `json:"Choices,omitempty"`
 }
 
 // Tables lists the tables that the requester already has.

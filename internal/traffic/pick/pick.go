@@ -42,6 +42,9 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 		return roost.Attempt{}, c.refusal
 	}
 	s.startAttempt(&a, c)
+	if p.Settings.Remember > 0 && s.bySlot {
+		remember(p, &a, k.Size, now)
+	}
 	return a, roost.NotRefused
 }
 
@@ -81,6 +84,7 @@ func Release(a *roost.Attempt) (wake bool) {
 		return false
 	}
 	a.Ended = true
+	BodyBegan(a)
 	a.Live.InFlight.Add(-1)
 	decrementInFlight(a.Pool, a)
 	return a.Pool.Waiting.Load() > 0

@@ -79,8 +79,8 @@ func (s *search) available(ref roost.NodeRef) bool {
 	return true
 }
 
-// chooseHome chooses one of a hot key's homes, or else the key's first candidate that is below its
-// limit, or else the least loaded candidate.
+// chooseHome chooses one of a hot key's homes, or else a node by the pool's memory, or else the key's
+// first candidate that is below its limit, or else the least loaded candidate.
 func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 	p := s.pool
 	if s.bySlot {
@@ -88,6 +88,11 @@ func (s *search) chooseHome(k roost.KeyHash, rnd uint64) choice {
 		if homes := hotHomes(p, s.total, s.key); homes > 1 {
 			if ref := s.chooseHot(&o, homes, rnd); ref != roost.NoNode {
 				return choice{node: ref, why: roost.WhyHot}
+			}
+		}
+		if p.Settings.Remember > 0 {
+			if c := s.chooseRemembered(&o, k); c.node != roost.NoNode {
+				return c
 			}
 		}
 		if ref := o.row[0]; ref != roost.NoNode && s.available(ref) && s.belowLimit(ref) {

@@ -307,7 +307,7 @@ func (x *Exchange) mayUpgrade(token string) bool {
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
 func (x *Exchange) Choose(rnd uint64, now int64) roost.Refusal {
-	x.pool.Settings = x.Pool.Settings
+	x.pool.Settings, x.Key.Size = x.Pool.Settings, max(x.head.Length, 0)
 	refused := x.choose(rnd, now)
 	if refused == roost.NotRefused {
 		x.Excused, x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, false, 0, false, false

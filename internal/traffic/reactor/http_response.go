@@ -7,6 +7,7 @@ import (
 
 	"roost"
 	"roost/internal/traffic/h1"
+	"roost/internal/traffic/pick"
 	"roost/internal/traffic/proxy"
 )
 
@@ -152,6 +153,9 @@ func (l *loop) discardResponse(ex *exchange, b []byte, errno syscall.Errno) bool
 // expected.
 func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 	client, node, body := ex.client, ex.node, &ex.ResBody
+	if len(b) > 0 {
+		pick.BodyBegan(&ex.Attempt)
+	}
 	var plain []byte // the part of b that can be written without copying
 	if !body.Body.Done() {
 		n := body.RawPrefix(b)

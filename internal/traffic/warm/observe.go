@@ -10,6 +10,9 @@ type visit struct {
 	why  roost.Why // WhyNone for a connection that is still open, rather than a request
 }
 
+// byMemory reports whether the pool's memory chose the node, and not its table.
+func (v *visit) byMemory() bool { return v.why == roost.WhyRemembered || v.why == roost.WhyLeastBusy }
+
 // maxName is the number of bytes kept of a busy key. It is more than fits on a line of output.
 const maxName = 128
 

@@ -78,13 +78,13 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 	h, here := p.keys[v.key], pair{v.key, v.node}
 	known := h.seen.warm(now)
 	if !known {
-		if h = (history{home: v.node}); v.why != roost.WhyHome {
+		if h = (history{home: v.node}); v.why != roost.WhyHome && !v.byMemory() {
 			h.home = p.preferredNode(v, since)
 		}
 	}
 	last := h.seenHome
 	if v.node != h.home {
-		last, moved = p.others[here].seen, v.node == p.preferredNode(v, since)
+		last, moved = p.others[here].seen, p.isNewHome(v, h.home, since)
 	}
 	switch {
 	case v.why == roost.WhyNone:
@@ -103,6 +103,7 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 		delete(p.others, here)
 		set(&p.others, pair{v.key, h.home}, stay{h.seenHome, true})
 		m = p.move(&h, v, since, now)
+		moved = m.cause != Placed || !v.byMemory() // the table did not cause this move
 	}
 	h.seen = now
 	if v.node == h.home {
@@ -112,6 +113,14 @@ func (p *pool) count(v *visit, since int64, now second) (m keyMove, moved bool) 
 	}
 	set(&p.keys, v.key, h)
 	return m, moved
+}
+
+// isNewHome reports whether the visited node has replaced home as the key's home.
+func (p *pool) isNewHome(v *visit, home roost.NodeRef, since int64) bool {
+	if p.view.Settings.Remember > 0 && p.view.Table.Exception(v.key) == nil {
+		return v.byMemory() || p.unavailableCause(home, since) != ""
+	}
+	return v.node == p.preferredNode(v, since)
 }
 
 // preferredNode returns the node that the visit's key goes to when no node is busy.

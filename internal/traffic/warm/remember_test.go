@@ -1,0 +1,45 @@
+package warm_test
+
+import (
+	"testing"
+	"time"
+
+	"roost"
+	"roost/internal/format/choices"
+	"roost/internal/traffic/warm"
+)
+
+func TestRememberedKeysComeHomeToTheirOwnNode(t *testing.T) {
+	const keys = 100
+	w := newWorld(t, 4, keys)
+	w.change(func(p *roost.PoolView) {
+		p.Settings.Remember = time.Hour
+		choices.Configure(p.Live, time.Hour, false)
+	})
+	busy := func(n int64) {
+		for _, node := range w.pool().Nodes[:3] {
+			node.Live.InFlight.Add(n)
+		}
+	}
+	busy(1)
+	if got := w.round(keys); got[3] != keys {
+		t.Fatalf("keys by node: %v", got)
+	}
+	busy(-1)
+	w.pass(time.Minute)
+	w.round(keys)
+	w.wantCounts(warm.Counts{First: keys, Home: keys})
+	if moves := w.report().Moves; len(moves) > 0 {
+		t.Errorf("moves: %+v", moves)
+	}
+
+	w.kill(3)
+	w.round(keys)
+	w.wantCounts(warm.Counts{Gone: keys})
+	w.pass(time.Minute)
+	w.round(keys)
+	w.wantCounts(warm.Counts{Home: keys})
+	if moves := w.report().Moves; len(moves) != 1 || moves[0].Cause != warm.Failed {
+		t.Errorf("moves: %+v", moves)
+	}
+}
