@@ -60,9 +60,14 @@ func readChats(r io.Reader, o *options) (*scene, error) {
 	}
 	sc := &scene{nodes: 8, missName: "prefilled"}
 	speed, jitter, rnd := o.number("speed", 1, 0.1, 100), o.number("jitter", 0, 0, 60), traceRand()
+	prefix := int(o.number("prefix", 0, 0, 1000))
 	for _, t := range turns {
-		sc.arrivals = append(sc.arrivals, arrival{at: (t.time + rnd.Float64()*jitter) / speed, key: t.conversation, turn: t})
-		sc.keys, sc.length = max(sc.keys, t.conversation+1), max(sc.length, t.time/speed)
+		key := t.conversation
+		if prefix > 0 { // a block's number stands for the whole prompt up to it
+			key = t.blocks[min(prefix, len(t.blocks))-1]
+		}
+		sc.arrivals = append(sc.arrivals, arrival{at: (t.time + rnd.Float64()*jitter) / speed, key: key, turn: t})
+		sc.keys, sc.length = max(sc.keys, key+1), max(sc.length, t.time/speed)
 	}
 	sc.sortArrivals()
 	sc.warmUp = sc.length / 6

@@ -64,6 +64,8 @@ func (h *haproxy) begin(r *request) int {
 	}
 }
 
+func (*haproxy) respond(*request) {}
+
 func (h *haproxy) end(r *request) {
 	h.inFlight[r.balancer][r.node]--
 	h.totals[r.balancer]--

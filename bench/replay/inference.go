@@ -4,6 +4,7 @@ import "slices"
 
 const (
 	blockTokens    = 512
+	tokenBytes     = 4      // in a request body
 	prefillPerStep = 4096   // tokens
 	prefillSpeed   = 10_000 // tokens per second
 	stepTime       = 0.015  // seconds
@@ -69,6 +70,7 @@ func (n *inferenceNode) nextStep() {
 func (n *inferenceNode) endStep() {
 	for _, p := range n.prefilled {
 		p.firstToken = n.now
+		n.cluster.respond(p.request)
 		n.context += p.turn.in
 		n.decoding.push(float64(n.step+p.turn.out-1), p)
 	}
@@ -77,7 +79,7 @@ func (n *inferenceNode) endStep() {
 		p := n.decoding.pop().value
 		n.context -= p.turn.in
 		n.admitted -= p.turn.in
-		n.store(p.turn)
+		store(n.cache, p.turn)
 		n.finish(p.request, p.firstToken-p.at)
 	}
 }
@@ -107,19 +109,25 @@ func (n *inferenceNode) admit(p *prompt) bool {
 		return false
 	}
 	n.admitted += t.in
-	cached := 0
-	for cached < len(t.blocks) && n.cache.has(t.blocks[cached]) {
-		cached++
-	}
-	p.uncached = max(1, t.in-cached*blockTokens)
+	p.uncached = uncachedTokens(n.cache, t)
 	n.countMisses(p.request, p.uncached, t.in)
-	n.store(t)
+	store(n.cache, t)
 	return true
 }
 
+// cachedBlocks returns the length of a prompt's cached prefix.
+func cachedBlocks(cache *lru, t *turn) (n int) {
+	for n < len(t.blocks) && cache.has(t.blocks[n]) {
+		n++
+	}
+	return n
+}
+
+func uncachedTokens(cache *lru, t *turn) int { return max(1, t.in-cachedBlocks(cache, t)*blockTokens) }
+
 // store caches a prompt so that its end is evicted first.
-func (n *inferenceNode) store(t *turn) {
+func store(cache *lru, t *turn) {
 	for _, id := range slices.Backward(t.blocks) {
-		n.cache.use(id)
+		cache.use(id)
 	}
 }

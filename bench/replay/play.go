@@ -48,6 +48,7 @@ type result struct {
 	load, loadBySecond, worstSecond float64 // ratio of the busiest node's load to the mean
 	meanDelay, p99Delay             float64
 	nodesPerKey                     float64
+	requests                        float64 // after the warm-up
 }
 
 func (r *result) add(o result, weight float64) {
@@ -58,6 +59,7 @@ func (r *result) add(o result, weight float64) {
 	r.meanDelay += o.meanDelay * weight
 	r.p99Delay += o.p99Delay * weight
 	r.nodesPerKey += o.nodesPerKey * weight
+	r.requests += o.requests * weight
 }
 
 // play runs a scene once. The seed changes the homes of the keys, and which balancer gets a
@@ -89,7 +91,7 @@ func play(sc *scene, r rule, balancers int, seed uint64) (result, error) {
 	slices.Sort(p.delays)
 	return result{misses: 100 * p.missed / p.total, load: mean(p.meter.minutes), loadBySecond: mean(p.meter.seconds),
 		worstSecond: slices.Max(p.meter.seconds), meanDelay: mean(p.delays), p99Delay: p.delays[len(p.delays)*99/100],
-		nodesPerKey: float64(len(p.nodesOfKeys)) / float64(len(p.keysSeen))}, p.cluster.check()
+		nodesPerKey: float64(len(p.nodesOfKeys)) / float64(len(p.keysSeen)), requests: float64(len(p.delays))}, p.cluster.check()
 }
 
 // every calls do at time first, and then at intervals of step until the scene ends.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -140,7 +141,7 @@ func TestInvalidInputIsReported(t *testing.T) {
 		"other":               "no trace named other",
 		"functions:node=4":    `unknown option "node"`,
 		"functions:nodes=1":   "option nodes=1: want a number from 2",
-		"-rules nginx":        "want haproxy or roost",
+		"-rules nginx":        "want haproxy, llmd, oracle or roost",
 		"-rules roost:spread": "want on or off",
 	} {
 		if err := run(append([]string{"-traces", dir}, strings.Fields(args)...), &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), want) {
@@ -169,4 +170,38 @@ func FuzzTrace(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestPublishedConversations checks the goals in docs/LLM.md.
+func TestPublishedConversations(t *testing.T) {
+	dir := os.Getenv("ROOST_TRACES")
+	if dir == "" {
+		t.Skip("SKIP: $ROOST_TRACES names no folder with traces")
+	}
+	const agents, chat, remembering = "agents-a:seats=20", "chat:speed=1.5:jitter=3:prefix=2", "roost:remember=600"
+	for _, n := range []int{1, 3} {
+		r := playScene(t, dir, agents, n, 5, remembering, "oracle")
+		atMost(t, agents, n, "prefilled tokens to the oracle's", r[0].misses/r[1].misses, 1.2)
+		atMost(t, agents, n, "the oracle's turns to ours", r[1].requests/r[0].requests, 1/0.95)
+		r = playScene(t, dir, chat, n, 5, remembering, "oracle", "llmd")
+		atMost(t, chat, n, "prefilled tokens to the oracle's", r[0].misses/r[1].misses, 1)
+		atMost(t, chat, n, "load", r[0].load, 1.25)
+		atMost(t, chat, n, "time to the first token to llmd's", r[0].meanDelay/r[2].meanDelay, 1.05)
+	}
+}
+
+func TestRememberedConversationsAreBalancedAndStay(t *testing.T) {
+	var trace strings.Builder
+	for turn := range 5 { // 300 conversations, of which every tenth is long
+		for c := range 300 {
+			blocks := 2 + turn + 60*max(1-c%10, 0)
+			fmt.Fprintf(&trace, "%d %d %d 200 %d-%d\n", c, 400*c+20_000*turn, blocks*blockTokens, 100*c, 100*c+blocks-1)
+		}
+	}
+	dir := writeTraces(t, map[string]string{"c.llm": trace.String()})
+	r := playScene(t, dir, "c", 3, 1, "roost:remember=600:loss=0.2", "roost", "oracle", "llmd")
+	atMost(t, "c", 3, "nodes per key", r[0].nodesPerKey, 1.02)
+	atMost(t, "c", 3, "load to the table's", r[0].load/r[1].load, 1)
+	atMost(t, "c", 3, "prefilled tokens to the oracle's", r[0].misses/r[2].misses, 1.05)
+	atMost(t, "c", 3, "prefilled tokens to llmd's", r[0].misses/r[3].misses, 0.8)
 }

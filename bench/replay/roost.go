@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"roost"
+	"roost/internal/format/choices"
 	"roost/internal/format/keyload"
 	"roost/internal/plan/loads"
 	"roost/internal/plan/place"
@@ -16,9 +18,12 @@ import (
 // roostSettings are the options of the rule "roost".
 type roostSettings struct {
 	spread bool
-	loss   float64 // share of the load reports that is lost
+	loss   float64 // share of the load reports and updates of remembered keys that is lost
 	late   float64 // delay of load reports in seconds; gossip drops them after one second
 	old    int     // number of balancers that do not spread load, as in an older release
+
+	remember    time.Duration
+	choicesLate float64 // delay of the messages about remembered keys, in seconds
 }
 
 // roostCluster is a cluster of Roost balancers with one table.
@@ -31,9 +36,10 @@ type roostCluster struct {
 
 // member is one balancer.
 type member struct {
-	id    roost.Incarnation
-	pool  *roost.PoolView
-	loads loads.Tracker
+	id      roost.Incarnation
+	pool    *roost.PoolView
+	loads   loads.Tracker
+	choices choices.Sharer
 }
 
 func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
@@ -53,6 +59,8 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	for i := range p.balancers {
 		m := &member{id: roost.Incarnation{byte(i)}, pool: &roost.PoolView{ID: in.Pool, Table: table, Live: &roost.PoolLive{}}}
 		m.pool.Settings.NoSpread = !s.spread || i < s.old
+		m.pool.Settings.Remember = s.remember
+		choices.Configure(m.pool.Live, s.remember, p.balancers > 1)
 		for _, n := range table.Roster {
 			m.pool.Nodes = append(m.pool.Nodes, roost.NodeView{ID: n.ID, Live: &roost.Live{}})
 		}
@@ -63,6 +71,9 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 		}
 		// The balancers started at different times, so their seconds do not coincide.
 		p.every(float64(i+1)/float64(p.balancers), loads.TickEvery.Seconds(), func() { c.tick(m) })
+	}
+	if s.remember > 0 && p.balancers > 1 {
+		c.startSharing()
 	}
 	return c, nil
 }
@@ -77,6 +88,7 @@ func (m *member) publish(takers int) {
 	}
 	m.pool.Takers, m.pool.Weight = takers, uint64(takers)*roost.WeightOne
 	m.loads.Follow(views)
+	m.choices.Follow(views)
 }
 
 func (c *roostCluster) clock() int64 { return int64(c.now * 1e9) }
@@ -89,8 +101,46 @@ func (c *roostCluster) tick(from *member) {
 			panic(err)
 		}
 		for _, to := range c.members {
-			if to != from && (c.settings.loss == 0 || c.settings.loss < 1 && c.rnd.Float64() >= c.settings.loss) {
+			if to != from && c.arrives() {
 				c.events.push(c.now+c.settings.late, func() { to.loads.Receive(from.id, received, c.clock()) })
+			}
+		}
+	}
+}
+
+func (c *roostCluster) arrives() bool {
+	return c.settings.loss == 0 || c.settings.loss < 1 && c.rnd.Float64() >= c.settings.loss
+}
+
+func (c *roostCluster) startSharing() {
+	for i, m := range c.members {
+		others := slices.Delete(slices.Clone(c.members), i, i+1)
+		var ids []roost.Incarnation
+		for _, o := range others {
+			ids = append(ids, o.id)
+		}
+		m.choices.SetPeers(ids)
+		c.every(float64(i+1)/float64(len(c.members)), choices.Interval.Seconds(), func() { c.share(m, others) })
+	}
+}
+
+// share simulates package peers: it delivers a member's messages about remembered keys.
+func (c *roostCluster) share(from *member, others []*member) {
+	work := from.choices.Tick(c.clock(), true)
+	later := func(do func()) { c.events.push(c.now+c.settings.choicesLate, do) }
+	for _, to := range others {
+		for _, update := range work.Updates {
+			if c.arrives() {
+				later(func() { to.choices.Receive(from.id, update, c.clock()) })
+			}
+		}
+		if work.Announcement != nil {
+			later(func() { to.choices.ReceiveAnnouncement(from.id, work.Announcement) })
+		}
+		for _, f := range work.Fetches {
+			if f.From == to.id {
+				batch, err := to.choices.Answer(f.Request, c.clock())
+				later(func() { from.choices.Fetched(f, batch, err, c.clock()) })
 			}
 		}
 	}
@@ -98,12 +148,18 @@ func (c *roostCluster) tick(from *member) {
 
 func (c *roostCluster) begin(r *request) int {
 	var refusal roost.Refusal
-	r.attempt, refusal = pick.Begin(c.members[r.balancer].pool, &roost.Key{Hash: c.hashes[r.key]}, &roost.Tried{}, c.rnd.Uint64(), c.clock())
+	key := roost.Key{Hash: c.hashes[r.key]}
+	if r.turn != nil {
+		key.Size = int64(r.turn.in) * tokenBytes
+	}
+	r.attempt, refusal = pick.Begin(c.members[r.balancer].pool, &key, &roost.Tried{}, c.rnd.Uint64(), c.clock())
 	if refusal != roost.NotRefused {
 		panic("a pool without hard limits refused a request: " + refusal.String())
 	}
 	return int(r.attempt.Node)
 }
+
+func (c *roostCluster) respond(r *request) { pick.BodyBegan(&r.attempt) }
 
 func (c *roostCluster) end(r *request) { pick.Release(&r.attempt) }
 
@@ -111,6 +167,11 @@ func (c *roostCluster) check() error {
 	for i, m := range c.members {
 		if n := m.pool.Live.InFlight.Load(); n != 0 {
 			return fmt.Errorf("balancer %d counts %d requests in flight at the end", i, n)
+		}
+		for _, n := range m.pool.Nodes {
+			if bytes := n.Live.NewBytes.Load(); bytes != 0 {
+				return fmt.Errorf("balancer %d counts %d new bytes for node %s at the end", i, bytes, n.ID)
+			}
 		}
 		for key, hash := range c.hashes {
 			if load := keyload.Get(m.pool.Live, hash); load.InFlight != 0 {

@@ -1,10 +1,15 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // A cluster is the set of balancers in a run.
 type cluster interface {
 	begin(r *request) (node int)
+	// respond is called when the response body begins, by models in which that precedes the end.
+	respond(r *request)
 	end(r *request)
 	// check is called after the last request, and reports counters that are not zero.
 	check() error
@@ -25,10 +30,15 @@ func parseRule(spec string) (rule, error) {
 		r.newCluster = func(p *player, seed uint64) (cluster, error) { return newHAProxy(p, factor, seed), nil }
 	case "roost":
 		s := roostSettings{spread: o.toggle("spread", true), loss: o.number("loss", 0, 0, 1), late: o.number("late", 0.001, 0, 1),
-			old: int(o.number("old", 0, 0, 100))}
+			old: int(o.number("old", 0, 0, 100)), remember: time.Duration(o.number("remember", 0, 1, 86400) * float64(time.Second))}
+		s.choicesLate = o.number("choices_late", s.late, 0, 60)
 		r.newCluster = func(p *player, seed uint64) (cluster, error) { return newRoost(p, s, seed) }
+	case "llmd":
+		r.newCluster = newLLMD
+	case "oracle":
+		r.newCluster = newOracle
 	default:
-		return r, fmt.Errorf("rule %s: want haproxy or roost", spec)
+		return r, fmt.Errorf("rule %s: want haproxy, llmd, oracle or roost", spec)
 	}
 	if err := o.check(); err != nil {
 		return r, fmt.Errorf("rule %s: %w", spec, err)
