@@ -134,6 +134,7 @@ func TestTheStreamModuleIsFoundWhereNginxSaysItIs(t *testing.T) {
 		{"configure arguments: --prefix=/usr/share/nginx --modules-path=/usr/lib/nginx/modules --with-stream=dynamic --with-stream_ssl_module",
 			"/usr/lib/nginx/modules/ngx_stream_module.so", true},
 		{"configure arguments: --prefix=/opt/nginx --with-stream=dynamic", "/opt/nginx/modules/ngx_stream_module.so", true},
+		{"configure arguments: --modules-path=lib/modules --prefix=/opt --with-stream=dynamic", "/opt/lib/modules/ngx_stream_module.so", true},
 		{"configure arguments: --with-stream", "/usr/local/nginx/modules/ngx_stream_module.so", false},
 	} {
 		if path, dynamic := streamModule(c.said); path != c.path || dynamic != c.dynamic {

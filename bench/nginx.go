@@ -160,7 +160,7 @@ func nginxPools(b *strings.Builder, s setup, listen string) {
 // streamModule finds the path of the stream module in the output of nginx -V. If dynamic is false,
 // the module is built in or absent.
 func streamModule(said string) (path string, dynamic bool) {
-	prefix, modules := "/usr/local/nginx", ""
+	prefix, modules := "/usr/local/nginx", "modules"
 	for _, word := range strings.Fields(said) {
 		if v, ok := strings.CutPrefix(word, "--prefix="); ok {
 			prefix = v
@@ -170,8 +170,8 @@ func streamModule(said string) (path string, dynamic bool) {
 		}
 		dynamic = dynamic || word == "--with-stream=dynamic"
 	}
-	if modules == "" {
-		modules = filepath.Join(prefix, "modules")
+	if !filepath.IsAbs(modules) {
+		modules = filepath.Join(prefix, modules)
 	}
 	return filepath.Join(modules, "ngx_stream_module.so"), dynamic
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -39,25 +41,31 @@ func (r *runner) awaitHealthChecks(ctx context.Context) error {
 	})
 }
 
-// awaitAccessLog waits until the access log has a line for each measured request, and then empties
-// it for the next run.
+// awaitAccessLog waits until the access log has a new line for each measured request. The log cannot
+// be emptied between runs, because HAProxy does not keep it in append mode.
 func (r *runner) awaitAccessLog(ctx context.Context, requests int64) error {
 	path := r.setup.accessLog()
-	if err := r.poll(ctx, "log all requests", 200*time.Millisecond, checkTimeout, func() error { return checkAccessLog(path, requests) }); err != nil {
+	err := r.poll(ctx, "log all requests", 200*time.Millisecond, checkTimeout, func() error { return checkAccessLog(path, r.logged, requests) })
+	if err != nil {
 		return err
 	}
-	return os.Truncate(path, 0)
+	info, err := os.Stat(path)
+	if err == nil {
+		r.logged = info.Size()
+	}
+	return err
 }
 
-// checkAccessLog checks that a file has at least the given number of lines with valid JSON.
-func checkAccessLog(path string, want int64) error {
+// checkAccessLog checks that a file has at least the given number of lines with valid JSON after an
+// offset.
+func checkAccessLog(path string, offset, want int64) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	var n int64
-	for lines := bufio.NewScanner(f); n < want && lines.Scan(); {
+	for lines := bufio.NewScanner(io.NewSectionReader(f, offset, math.MaxInt64-offset)); n < want && lines.Scan(); {
 		if json.Valid(lines.Bytes()) {
 			n++
 		}

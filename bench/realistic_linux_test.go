@@ -29,10 +29,10 @@ func TestAccessLogNeedsAJSONLineForEachRequest(t *testing.T) {
 	if err := os.WriteFile(path, []byte("{}\nGET /\n{}\n{\"torn"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := checkAccessLog(path, 2); err != nil {
+	if err := checkAccessLog(path, 0, 2); err != nil {
 		t.Error(err)
 	}
-	if err := checkAccessLog(path, 3); err == nil {
+	if err := checkAccessLog(path, 0, 3); err == nil {
 		t.Error("two lines of JSON pass for three requests")
 	}
 }

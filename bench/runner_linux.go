@@ -19,6 +19,7 @@ type runner struct {
 	pids    []int         // its process tree
 	startup time.Duration // from its start until its first response
 	row     int           // index in Result.Rows
+	logged  int64         // size of the access log after the last run
 }
 
 // checked starts a contestant and verifies that it does the required work.
