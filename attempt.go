@@ -31,21 +31,20 @@ func (w Why) String() string {
 // Attempt is one try of an exchange at one node. It does not reference a snapshot, so that long
 // connections do not keep old tables in memory.
 type Attempt struct {
-	Live  *Live
-	Pool  *PoolLive
-	Node  NodeRef
-	ID    NodeID
-	Addr  string
-	Key   KeyHash // 0 if the request has no key
-	Why   Why
-	Try   uint8 // 0 for the first attempt
-	Fresh bool  // dial anew; the last attempt hit a stale pooled connection
-	Ended bool
-	// NewBytes is this attempt's part of Live.NewBytes.
-	NewBytes int32
-	Via      *Way // the relaying peer; nil for a direct connection
-	Epoch    Epoch
-	Port     string // name of the port in Addr; "" for the node's main address
+	Live   *Live
+	Pool   *PoolLive
+	Node   NodeRef
+	Why    Why
+	Try    uint8 // 0 for the first attempt
+	Fresh  bool  // dial anew; the last attempt hit a stale pooled connection
+	Ended  bool
+	NewKiB uint16 // this attempt's part of Live.NewBytes
+	ID     NodeID
+	Addr   string
+	Key    KeyHash // 0 if the request has no key
+	Via    *Way    // the relaying peer; nil for a direct connection
+	Epoch  Epoch
+	Port   string // name of the port in Addr; "" for the node's main address
 
 	KeyCounter *atomic.Uint64 // counter in Pool that includes this attempt for Key, or nil
 }

@@ -48,16 +48,16 @@ func (s *search) leastBusy(o *order) roost.NodeRef {
 // that node.
 func remember(p *roost.PoolView, a *roost.Attempt, size, now int64) {
 	if m, ok := choices.Of(p); ok {
-		a.NewBytes = int32(min(m.Put(a.Key, a.Node, size, now), math.MaxInt32))
-		a.Live.NewBytes.Add(int64(a.NewBytes))
+		a.NewKiB = uint16(min(m.Put(a.Key, a.Node, size, now)>>10, math.MaxUint16))
+		a.Live.NewBytes.Add(int64(a.NewKiB) << 10)
 	}
 }
 
 // BodyBegan records that the first byte of the response body has arrived, so the node has processed
 // the request's body. It may be called repeatedly, and Release calls it.
 func BodyBegan(a *roost.Attempt) {
-	if a.NewBytes != 0 {
-		a.Live.NewBytes.Add(-int64(a.NewBytes))
-		a.NewBytes = 0
+	if a.NewKiB != 0 {
+		a.Live.NewBytes.Add(-int64(a.NewKiB) << 10)
+		a.NewKiB = 0
 	}
 }
