@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	. "roost/internal/traffic/enginetest"
@@ -60,8 +61,8 @@ func (engine subject) TestHeldBodiesKeepTheirFraming(t *testing.T) {
 
 func (engine subject) TestHeldBodyWaitsForASlowNode(t *testing.T) {
 	p := engine.startForAcme(t, "json:org", nil, Node(t, func(w http.ResponseWriter, r *http.Request) {
-		time.Sleep(50 * time.Millisecond) // the sockets fill up meanwhile
-		b, _ := io.ReadAll(r.Body)
+		// Reading the first MiB byte by byte is far slower than the proxy writes, so the sockets fill up.
+		b, _ := io.ReadAll(io.MultiReader(iotest.OneByteReader(io.LimitReader(r.Body, 1<<20)), r.Body))
 		w.Write(b)
 	}))
 	wantBodyMirrored(t, Client(t), "http://"+p.Addr, lateKey(8<<20))
