@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"encoding/json"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,86 +10,90 @@ import (
 	"testing"
 )
 
-// TestPlantedFaultsAreCaught builds the balancer with one fault after the other, each a small change of its source text, and
-// plays the seeds of the ordinary test. A change whose place is gone fails: the fault must find a new one.
-// If a fault's file names a seed, that seed is played first, and the others only if it passes.
-func TestPlantedFaultsAreCaught(t *testing.T) { testFaults(t, "testdata/faults", "TestSeeds") }
-
-func TestPlantedFaultsOfGroupsAreCaught(t *testing.T) {
-	testFaults(t, "testdata/faults/groups", "TestGroups")
-}
-
-func testFaults(t *testing.T, dir, test string) {
+// TestPlantedFaultsAreCaught plays the seeds of the ordinary tests with one fault after the other. If a fault's file names a seed,
+// that seed is played first, and the others only if it passes. The faults in the folder "groups" must be caught by TestGroups.
+func TestPlantedFaultsAreCaught(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds the package once for each fault")
+		t.Skip("builds the package again, with the faults")
 	}
-	root, err := filepath.Abs("..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	faults, err := os.ReadDir(dir)
-	if err != nil || len(faults) == 0 {
-		t.Fatal("no faults:", err)
-	}
-	for _, fault := range faults {
-		if fault.IsDir() {
-			continue
-		}
-		t.Run(fault.Name(), func(t *testing.T) {
+	faults := readFaults(t)
+	binary := buildWithFaults(t, faults)
+	for _, f := range faults {
+		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			path := filepath.Join(dir, fault.Name())
-			binary := buildWithOverlay(t, plant(t, root, path))
-			if seed := knownSeed(t, path); seed != 0 {
-				if failure := firstFailure(t, binary, test, seed, 1); failure != "" {
+			test := "TestSeeds"
+			if strings.HasPrefix(f.name, "groups/") {
+				test = "TestGroups"
+			}
+			if f.seed != 0 {
+				if failure := firstFailure(t, binary, "", test, f.seed, 1); failure != "" {
+					t.Fatalf("fails without the fault: %s", failure)
+				}
+				if failure := firstFailure(t, binary, f.name, test, f.seed, 1); failure != "" {
 					t.Log(failure)
 					return
 				}
 			}
-			failure := firstFailure(t, binary, test, 1, defaultSeeds)
+			failure := firstFailure(t, binary, f.name, test, 1, defaultSeeds)
 			if failure == "" {
 				t.Fatalf("none of %d seeds catches the fault", defaultSeeds)
 			}
-			t.Logf("%s\nto skip the search, put this seed on the \"seed N\" line of %s", failure, path)
+			t.Logf("%s\nto skip the search, put this seed on the \"seed N\" line of the fault's file", failure)
 		})
 	}
 }
 
-// buildWithOverlay compiles this package's tests and returns the path of the binary.
-func buildWithOverlay(t *testing.T, overlay string) string {
-	t.Helper()
-	binary := filepath.Join(t.TempDir(), "sim.test")
-	out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay, "-o", binary, ".").CombinedOutput()
-	if err != nil {
-		t.Fatalf("build with the fault: %v\n%s", err, out)
-	}
-	return binary
+// fault is a small change to the text of one function.
+type fault struct {
+	name         string // its path below testdata/faults
+	seed         int    // only a hint, because a change to the simulator or the balancer may give the seed another history; 0 if none
+	file         string // from the root of the repository
+	old, instead string
 }
 
-// knownSeed returns the seed on the fault's "seed N" line, or 0 if there is no such line. The seed is only a hint: a change to the
-// simulator or to the balancer may give it another history.
-func knownSeed(t *testing.T, fault string) int {
+func readFaults(t *testing.T) (faults []fault) {
 	t.Helper()
-	text, err := os.ReadFile(fault)
-	if err != nil {
-		t.Fatal(err)
+	dir := os.DirFS(filepath.Join("testdata", "faults"))
+	err := fs.WalkDir(dir, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		text, err := fs.ReadFile(dir, name)
+		if err == nil {
+			faults = append(faults, parseFault(t, name, string(text)))
+		}
+		return err
+	})
+	if err != nil || len(faults) == 0 {
+		t.Fatal("no faults:", err)
 	}
-	header, _, _ := strings.Cut(string(text), "-- ")
-	_, number, found := strings.Cut(header, "\nseed ")
-	if !found {
-		return 0
-	}
-	seed, err := strconv.Atoi(strings.TrimSpace(number))
-	if err != nil || seed < 1 || seed > defaultSeeds {
-		t.Fatalf("%s: seed %q is not between 1 and %d", fault, number, defaultSeeds)
-	}
-	return seed
+	return faults
 }
 
-// firstFailure plays n seeds, starting at from, and returns the report of the first that fails, or "" if all pass.
-func firstFailure(t *testing.T, binary, test string, from, n int) string {
+func parseFault(t *testing.T, name, text string) fault {
 	t.Helper()
-	out, err := exec.Command(binary, "-test.run=^"+test+"$", "-test.timeout=10m", "-first",
-		"-from", strconv.Itoa(from), "-seeds", strconv.Itoa(n)).CombinedOutput()
+	header, rest, ok1 := strings.Cut(text, "-- ")
+	file, rest, ok2 := strings.Cut(rest, " --\n")
+	old, instead, ok3 := strings.Cut(rest, "-- instead --\n")
+	if !ok1 || !ok2 || !ok3 {
+		t.Fatalf("%s: a fault needs a file, a text in it, and a replacement", name)
+	}
+	f := fault{name: name, file: file, old: strings.TrimSuffix(old, "\n"), instead: strings.TrimSuffix(instead, "\n")}
+	if _, number, found := strings.Cut(header, "\nseed "); found {
+		if f.seed, _ = strconv.Atoi(strings.TrimSpace(number)); f.seed < 1 || f.seed > defaultSeeds {
+			t.Fatalf("%s: seed %q is not between 1 and %d", name, number, defaultSeeds)
+		}
+	}
+	return f
+}
+
+// firstFailure plays n seeds with a fault, or with none if its name is empty. It returns the report of the first seed that fails, or
+// "" if all pass.
+func firstFailure(t *testing.T, binary, fault, test string, from, n int) string {
+	t.Helper()
+	cmd := exec.Command(binary, "-test.run=^"+test+"$", "-test.timeout=10m", "-first", "-from", strconv.Itoa(from), "-seeds", strconv.Itoa(n))
+	cmd.Env = append(os.Environ(), faultVariable+"="+fault)
+	out, err := cmd.CombinedOutput()
 	if err == nil {
 		return ""
 	}
@@ -99,41 +103,4 @@ func firstFailure(t *testing.T, binary, test string, from, n int) string {
 	}
 	report, _, _ = strings.Cut(report, "\n")
 	return "seed " + report
-}
-
-// plant writes the changed source and the overlay that puts it in place.
-func plant(t *testing.T, root, fault string) (overlay string) {
-	t.Helper()
-	read := func(path string) string {
-		b, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(b)
-	}
-	_, rest, ok1 := strings.Cut(read(fault), "-- ")
-	file, rest, ok2 := strings.Cut(rest, " --\n")
-	old, instead, ok3 := strings.Cut(rest, "-- instead --\n")
-	if !ok1 || !ok2 || !ok3 {
-		t.Fatal("not a fault: it needs a file, a text there, and what is instead")
-	}
-	path := filepath.Join(root, filepath.FromSlash(file))
-	old, instead = strings.TrimSuffix(old, "\n"), strings.TrimSuffix(instead, "\n")
-	source := read(path)
-	if strings.Count(source, old) != 1 {
-		t.Fatalf("%s has this %d times, not once:\n%s", file, strings.Count(source, old), old)
-	}
-	dir := t.TempDir()
-	changed := filepath.Join(dir, "changed.go")
-	text, err := json.Marshal(map[string]map[string]string{"Replace": {path: changed}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	overlay = filepath.Join(dir, "overlay.json")
-	for name, body := range map[string]string{changed: strings.Replace(source, old, instead, 1), overlay: string(text)} {
-		if err := os.WriteFile(name, []byte(body), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return overlay
 }
