@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/iotest"
 	"time"
 
 	. "roost/internal/traffic/enginetest"
@@ -60,13 +59,32 @@ func (engine subject) TestHeldBodiesKeepTheirFraming(t *testing.T) {
 }
 
 func (engine subject) TestHeldBodyWaitsForASlowNode(t *testing.T) {
+	const others = 50
+	arrived, resume := make(chan struct{}), make(chan struct{})
 	p := engine.startForAcme(t, "json:org", nil, Node(t, func(w http.ResponseWriter, r *http.Request) {
-		// Reading the first MiB byte by byte is far slower than the proxy writes, so the sockets fill up.
-		b, _ := io.ReadAll(io.MultiReader(iotest.OneByteReader(io.LimitReader(r.Body, 1<<20)), r.Body))
+		if r.URL.Path == "/slow" {
+			close(arrived)
+			<-resume
+		}
+		b, _ := io.ReadAll(r.Body)
 		w.Write(b)
 	}))
-	wantBodyMirrored(t, Client(t), "http://"+p.Addr, lateKey(8<<20))
-	p.wantAcme(1)
+	client, done := Client(t), make(chan struct{})
+	go func() {
+		defer close(done)
+		wantBodyMirrored(t, client, "http://"+p.Addr+"/slow", lateKey(8<<20))
+	}()
+	select {
+	case <-arrived:
+	case <-done:
+	}
+	// The body is larger than the socket buffers, which fill up while the proxy serves other requests.
+	for range others {
+		wantBodyMirrored(t, client, "http://"+p.Addr, lateKey(0))
+	}
+	close(resume)
+	<-done
+	p.wantAcme(others + 1)
 }
 
 func (engine subject) TestHeldBodiesArriveOverTLS(t *testing.T) {
