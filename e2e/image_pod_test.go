@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"testing"
 
-	"go.yaml.in/yaml/v4"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 
 	"roost/internal/format/pki/pkitest"
@@ -64,30 +63,9 @@ func testTrustOfTheImage(t *testing.T, im madeImage) {
 	})
 }
 
-// podOfTheManifests returns the configuration and the arguments that the manifests for Kubernetes give to a balancer.
-func podOfTheManifests(t *testing.T) (config string, args []string) {
-	for document := range strings.SplitSeq(readText(t, "../packaging/kubernetes/roost.yaml"), "\n---\n") {
-		var object struct {
-			Data map[string]string
-			Spec struct {
-				Template struct {
-					Spec struct{ Containers []struct{ Args []string } }
-				}
-			}
-		}
-		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
-			t.Fatal(err)
-		}
-		config += object.Data["roost.yaml"]
-		for _, c := range object.Spec.Template.Spec.Containers {
-			args = c.Args
-		}
-	}
-	return config, args
-}
-
 func testTheImageAsAPod(t *testing.T, im madeImage) {
-	config, args := podOfTheManifests(t)
+	manifests := readManifests(t)
+	config, args := manifests["ConfigMap"][0].Data["roost.yaml"], manifests["StatefulSet"][0].Spec.Template.Spec.Containers[0].Args
 	im.readOnly = true
 	im.mounts = map[string]string{"/etc/roost/roost.yaml": config, "/etc/roost-secret/gossip.key": mustRun(t, "", roostBinary(t), "keygen")}
 	check := im.start(t, "roost", "check", "/etc/roost/roost.yaml")

@@ -65,23 +65,27 @@ func (r *nodeRegistry) transport() *http.Transport {
 	return &http.Transport{DialContext: r.host.dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 }
 
+func (r *nodeRegistry) request(method, path, contentType, body string) (status int, answer string, err error) {
+	q, err := http.NewRequest(method, r.scheme+"://"+registryAddress+path, strings.NewReader(body))
+	if err != nil {
+		return 0, "", err
+	}
+	q.Header = http.Header{"Authorization": {"Bearer " + registryToken}, "Content-Type": {contentType}}
+	resp, err := (&http.Client{Timeout: patience, Transport: r.transport()}).Do(q)
+	if err != nil {
+		return 0, "", err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(text), err
+}
+
 // call asks the server until it succeeds: it may still be starting.
 func (r *nodeRegistry) call(t *testing.T, method, path, json string) {
 	t.Helper()
-	client := http.Client{Timeout: patience, Transport: r.transport()}
 	eventually(t, 3*patience, func() string {
-		q, err := http.NewRequest(method, r.scheme+"://"+registryAddress+path, strings.NewReader(json))
-		if err != nil {
-			t.Fatal(err)
-		}
-		q.Header = http.Header{"Authorization": {"Bearer " + registryToken}, "Content-Type": {"application/json"}}
-		resp, err := client.Do(q)
-		if err != nil {
-			return err.Error()
-		}
-		defer resp.Body.Close()
-		if text, _ := io.ReadAll(resp.Body); resp.StatusCode >= 300 {
-			return fmt.Sprintf("%s %s: %s: %s", method, path, resp.Status, text)
+		if status, answer, err := r.request(method, path, "application/json", json); err != nil || status >= 300 {
+			return fmt.Sprintf("%s %s: %d %s %v", method, path, status, answer, err)
 		}
 		return ""
 	})

@@ -1,0 +1,103 @@
+package e2e
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// manifest has the fields of Kubernetes objects that the tests read.
+type manifest struct {
+	text       string
+	APIVersion string `yaml:"apiVersion"`
+	Kind       string
+	Metadata   struct{ Name string }
+	Data       map[string]string
+	Spec       struct {
+		// Of a Service:
+		ClusterIP string `yaml:"clusterIP"`
+		NotReady  bool   `yaml:"publishNotReadyAddresses"`
+		Selector  map[string]any
+		Ports     []struct {
+			Target string `yaml:"targetPort"`
+		}
+
+		// Of a StatefulSet:
+		ServiceName string `yaml:"serviceName"`
+		Template    struct {
+			Metadata struct{ Labels map[string]any }
+			Spec     struct {
+				Grace      int `yaml:"terminationGracePeriodSeconds"`
+				Containers []struct {
+					Args      []string
+					Ports     []containerPort
+					Liveness  podProbe `yaml:"livenessProbe"`
+					Readiness podProbe `yaml:"readinessProbe"`
+				}
+			}
+		}
+	}
+}
+
+type containerPort struct{ Name string }
+
+type podProbe struct {
+	Get struct{ Path, Port string } `yaml:"httpGet"`
+}
+
+// readManifests returns the objects of the manifests for Kubernetes, by kind.
+func readManifests(t *testing.T) map[string][]manifest {
+	t.Helper()
+	all := map[string][]manifest{}
+	for document := range strings.SplitSeq(readText(t, "../packaging/kubernetes/roost.yaml"), "\n---\n") {
+		m := manifest{text: document}
+		if err := yaml.Unmarshal([]byte(document), &m); err != nil {
+			t.Fatal(err)
+		}
+		all[m.Kind] = append(all[m.Kind], m)
+	}
+	return all
+}
+
+func TestTheManifestsFitTogether(t *testing.T) {
+	t.Parallel()
+	all := readManifests(t)
+	set := all["StatefulSet"][0].Spec
+	pod, roost := set.Template.Spec, set.Template.Spec.Containers[0]
+	if live, ready := roost.Liveness.Get.Path, roost.Readiness.Get.Path; live != "/healthz" || ready != "/readyz" {
+		t.Errorf("liveness is %s, and readiness %s", live, ready)
+	}
+	grace := 5 * time.Second
+	for _, arg := range roost.Args {
+		if name, value, _ := strings.Cut(arg, "="); name == "--drain" || name == "--drain-delay" {
+			d, _ := time.ParseDuration(value)
+			grace += d
+		}
+	}
+	if got := time.Duration(pod.Grace) * time.Second; got != grace {
+		t.Errorf("pods get %v to end, want %v", got, grace)
+	}
+	ports := []string{roost.Liveness.Get.Port, roost.Readiness.Get.Port}
+	headless := false
+	for _, s := range all["Service"] {
+		if !maps.Equal(s.Spec.Selector, set.Template.Metadata.Labels) {
+			t.Errorf("the service %s does not select the pods", s.Metadata.Name)
+		}
+		for _, p := range s.Spec.Ports {
+			ports = append(ports, p.Target)
+		}
+		headless = headless || s.Metadata.Name == set.ServiceName && s.Spec.ClusterIP == "None" && s.Spec.NotReady
+	}
+	if !headless || !strings.Contains(all["ConfigMap"][0].Data["roost.yaml"], "join: [ "+set.ServiceName+" ]") {
+		t.Error("pods can't find each other before they are ready")
+	}
+	for _, name := range ports {
+		if !slices.Contains(roost.Ports, containerPort{name}) {
+			t.Errorf("the container has no port %q", name)
+		}
+	}
+}
