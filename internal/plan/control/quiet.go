@@ -16,13 +16,17 @@ type activity struct {
 	watches []watch
 }
 
-// watch detects finished requests of a node. Comparing a list of these is much faster than visiting
-// every pool.
+// watch detects new outcomes of a node's requests. Comparing a list of these is much faster than
+// visiting every pool.
 type watch struct {
 	live     *roost.Live
-	requests uint64
+	outcomes uint64
 	pool     *pool
 }
+
+// outcomes returns a number that grows with each outcome. A request whose host stops acknowledging
+// data is counted as a failed connect before it ends.
+func (c counters) outcomes() uint64 { return c.requests + c.connectFail }
 
 func (a *activity) add(p *pool) {
 	if !p.busy {
@@ -46,13 +50,14 @@ func (w *World) findBusyPools() {
 		for _, p := range w.pools {
 			p.busy = true
 			for _, n := range p.nodes {
-				a.watches = append(a.watches, watch{n.live, n.counters.requests, p})
+				a.watches = append(a.watches, watch{n.live, n.counters.outcomes(), p})
 			}
 		}
 	}
 	for i := range a.watches {
-		if w := &a.watches[i]; w.live.Requests.Load() != w.requests {
-			w.requests = w.live.Requests.Load()
+		w := &a.watches[i]
+		if now := readCounters(w.live).outcomes(); now != w.outcomes {
+			w.outcomes = now
 			a.add(w.pool)
 		}
 	}

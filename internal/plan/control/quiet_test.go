@@ -64,6 +64,10 @@ func TestIdleLoopReactsToFailuresWithinATick(t *testing.T) {
 			r.firstNode().Live.Requests.Add(1)
 			r.firstNode().Live.ConnectFail.Add(1)
 		},
+		"unacknowledged request that is still waiting": func(r *rig, a *idle.Activity) {
+			a.Note()
+			r.firstNode().Live.ConnectFail.Add(1)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
