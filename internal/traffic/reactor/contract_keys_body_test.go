@@ -78,9 +78,13 @@ func (engine subject) TestHeldBodyWaitsForASlowNode(t *testing.T) {
 	case <-arrived:
 	case <-done:
 	}
-	// The body is larger than the socket buffers, which fill up while the proxy serves other requests.
+	// The body is larger than the socket buffers, which fill up while the proxy answers requests without a key.
+	c, br := p.Send("")
 	for range others {
-		wantBodyMirrored(t, client, "http://"+p.Addr, lateKey(0))
+		io.WriteString(c, postOf("{}"))
+		if _, got := ReadAnswer(t, br, "POST"); !strings.Contains(got, "key_missing") {
+			t.Errorf("a request without a key got %q", got)
+		}
 	}
 	close(resume)
 	<-done
