@@ -5,7 +5,6 @@ package reactor
 import (
 	"io"
 	"net"
-	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -72,10 +71,7 @@ func TestMemoryOfIdleGRPCCall(t *testing.T) {
 			l.post(func(l *loop) { l.shrinkExchanges(l.now + 1); close(done) })
 			<-done
 		}
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
+		return heapInUse()
 	}
 	before := heapAfterCalls()
 	each, ofExchange := (heapAfterCalls()-before)/calls, int(unsafe.Sizeof(exchange{}))

@@ -473,7 +473,9 @@ func TestNoHandshakeOutlivesTheEngine(t *testing.T) {
 			return &cert, nil
 		}
 	})
-	c := d.handshake(d.dial(), d.client()) // done
+	c := d.handshake(d.dial(), d.client())
+	send(t, c, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+	answer(t, bufio.NewReader(c)) // so the server has finished this handshake too
 	server, client := net.Pipe()
 	go tls.Client(client, d.client()).Handshake()
 	hello := make([]byte, 4096)
