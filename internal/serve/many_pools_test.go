@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"fmt"
+	"math"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 
 	"roost"
 	"roost/internal/store"
+	"roost/internal/traffic/enginetest"
 )
 
 // manyPools returns a configuration of n pools with two nodes and a host route each. No two pools
@@ -87,16 +89,24 @@ func heapStats() (live, allocated int64) {
 
 // The test is not parallel, because it measures the heap of the process.
 func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
+	if enginetest.Raced {
+		t.Skip("the race detector changes allocations")
+	}
 	const pools, maxLive, maxAllocated = 300, 15_000, 60_000
 	lb := start(t, manyPools(1, 80), testOptions{})
 	empty, _ := heapStats()
 	lb.write(manyPools(pools, 80))
 	lb.mustReload()
-	lb.write(manyPools(pools, 81))
-	_, before := heapStats()
-	lb.mustReload()
-	live, after := heapStats()
-	live, allocated := (live-empty)/pools, (after-before)/pools
+	// Periodic tasks allocate too, so take the least of several reloads.
+	live, allocated := int64(math.MaxInt64), int64(math.MaxInt64)
+	for i := range 3 {
+		lb.write(manyPools(pools, 81+i))
+		lb.storage.Settle(t.Context())
+		_, before := heapStats()
+		lb.mustReload()
+		heap, after := heapStats()
+		live, allocated = min(live, (heap-empty)/pools), min(allocated, (after-before)/pools)
+	}
 	t.Logf("per pool: %d bytes live, %d bytes allocated by a reload", live, allocated)
 	if live > maxLive || allocated > maxAllocated {
 		t.Errorf("the budgets are %d and %d bytes", maxLive, maxAllocated)
