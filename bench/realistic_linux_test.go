@@ -35,6 +35,9 @@ func TestAccessLogNeedsAJSONLineForEachRequest(t *testing.T) {
 	if err := checkAccessLog(path, 0, 3); err == nil {
 		t.Error("two lines of JSON pass for three requests")
 	}
+	if err := checkAccessLog(path, int64(len("{}\n")), 2); err == nil {
+		t.Error("a line of an earlier run is counted")
+	}
 }
 
 func TestUpstreamCountsHealthChecksByProxy(t *testing.T) {
