@@ -16,8 +16,8 @@ import (
 // patience bounds every wait for an event that takes milliseconds on an idle machine.
 const patience = 30 * time.Second
 
-// buildTime bounds a build with cold caches on two cores.
-const buildTime = 8 * time.Minute
+// buildTime bounds a build with cold caches, on two cores that other tests share.
+const buildTime = 15 * time.Minute
 
 func TestMain(m *testing.M) {
 	if name := os.Getenv(nodeEnv); name != "" {

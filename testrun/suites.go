@@ -15,8 +15,12 @@ import (
 	"syscall"
 )
 
-// hangLimit is the timeout for a test binary.
-const hangLimit = "20m"
+// Timeouts for a test binary. With an empty build cache, the end-to-end test of a release compiles
+// for four platforms, which takes 20 minutes on two busy cores.
+const (
+	hangLimit         = "20m"
+	endToEndHangLimit = "45m"
+)
 
 // raceExclusion disables race instrumentation for SQLite, which is translated from C. .ci/compile
 // has the same flag.
@@ -137,7 +141,7 @@ func (r *runner) shards(ctx context.Context, choose func(all []string) []string)
 	}
 	shard := func(mode, label string, tests ...string) error {
 		cmd := command(ctx, test2json, "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
-			"-test.timeout", hangLimit, "-test.run", matching(tests), "-programs", r.dir)
+			"-test.timeout", endToEndHangLimit, "-test.run", matching(tests), "-programs", r.dir)
 		cmd.Dir = "e2e"
 		return r.report.follow(cmd)
 	}
