@@ -73,7 +73,7 @@ func (l *load) pace(ctx context.Context, rate int, do func(context.Context, *cal
 	var wg sync.WaitGroup
 	defer close(l.done)
 	defer wg.Wait()
-	tick := time.NewTicker(time.Millisecond)
+	tick := time.NewTicker(max(time.Millisecond, time.Second/time.Duration(rate)))
 	defer tick.Stop()
 	start := time.Now()
 	for n := 0; ; {
