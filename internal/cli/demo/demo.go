@@ -226,11 +226,6 @@ func serveHTTP(ln net.Listener, h http.Handler) (stop func() error) {
 // play generates load, updates the display and kills a node. When the time is over, it waits for
 // the last calls.
 func (s *demoRun) play(ctx context.Context, broke <-chan struct{}) error {
-	if s.opts.For > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, s.opts.For)
-		defer cancel()
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.start = time.Now()
@@ -238,7 +233,10 @@ func (s *demoRun) play(ctx context.Context, broke <-chan struct{}) error {
 		s.sides[i].stats.begin(s.start)
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { s.load(ctx) })
+	wg.Go(func() {
+		defer cancel()
+		s.load(ctx)
+	})
 	kill := time.After(s.killTime())
 	hot := time.After(s.hotTime())
 	v := newView(s.opts)

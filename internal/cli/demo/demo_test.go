@@ -30,7 +30,10 @@ func balanceWith(ctx context.Context, nodes []demo.Node, listening func(string),
 		diags.Text(&b)
 		return errors.New(b.String())
 	}
-	cfg.Pools[0].Settings.NoSpread = !spread
+	if !spread {
+		cfg.Pools[0].Settings.NoSpread = true
+		cfg.Pools[0].Intent.Policy.WalkFloor = 1000 // more than the demo has clients
+	}
 	return serve.Run(ctx, cfg, serve.Options{Listening: func(ls []roost.ListenerStatus) { listening(ls[0].Address) }})
 }
 
@@ -50,13 +53,14 @@ func TestHotFunctionIsSpread(t *testing.T) {
 	}
 }
 
-// Spread is off here: any pause of this process makes a popular function hot, and the counts could not be exact.
+// Keys stay at home here, whatever the load. Otherwise a pause of this process would send popular functions to further nodes.
+// The rate is low, so that the calls that the kill interrupts fit in the retry budget even on a busy machine.
 func TestOnlyFunctionsOfKilledNodeColdStartAgain(t *testing.T) {
 	var out bytes.Buffer
 	fixed := func(ctx context.Context, nodes []demo.Node, listening func(string)) error {
 		return balanceWith(ctx, nodes, listening, false)
 	}
-	r, err := demo.Run(t.Context(), demo.Options{Balance: fixed, Out: &out, For: 2 * time.Second, Rate: 300, Seed: 1, Functions: 40,
+	r, err := demo.Run(t.Context(), demo.Options{Balance: fixed, Out: &out, For: 6 * time.Second, Rate: 60, Seed: 1, Functions: 40,
 		Cold: 40 * time.Millisecond})
 	t.Log("\n" + out.String())
 	if err != nil {
@@ -66,14 +70,13 @@ func TestOnlyFunctionsOfKilledNodeColdStartAgain(t *testing.T) {
 	if k == nil || r.RoundRobin.Kill == nil {
 		t.Fatal("no node was killed")
 	}
-	if x := k.PerFunction(); x < 1 || x > 1.1 {
+	if x := k.PerFunction(); x != 1 {
 		t.Errorf("Roost: %.2f cold starts per function until the kill", x)
 	}
 	if r.RoundRobin.PerFunction() < 2*r.Roost.PerFunction() {
 		t.Errorf("round robin: %.2f cold starts per function, Roost %.2f", r.RoundRobin.PerFunction(), r.Roost.PerFunction())
 	}
-	// More often than once only when so many calls wait for a start that some spill to the next home.
-	if k.Homes == 0 || k.Back == 0 || k.Restarts < k.Back || k.Restarts > 2*k.Back {
+	if k.Homes == 0 || k.Back == 0 || k.Restarts != k.Back {
 		t.Errorf("of %d functions at home on the dead node %d were called again, and started %d times", k.Homes, k.Back, k.Restarts)
 	}
 	if k.Again != 0 || k.Moved != 0 {

@@ -54,8 +54,9 @@ func choose(shares []float64, rnd *rand.Rand) int {
 	return min(i, len(shares)-1)
 }
 
-// load sends the same calls to both sides at the same times until ctx is done, and then waits for
-// the last responses. Arrivals are a Poisson process, like those of many independent clients.
+// load sends the same calls to both sides at the same times, until the schedule ends or ctx is
+// done, and then waits for the last responses. A machine that falls behind still sends every call.
+// Arrivals are a Poisson process, like those of many independent clients.
 func (s *demoRun) load(ctx context.Context) {
 	rnd, shares := s.rand(), popularity(s.opts.Functions)
 	tr := keepAlive(s.clients())
@@ -83,6 +84,9 @@ func (s *demoRun) load(ctx context.Context) {
 			usual += gap(s.opts.Rate)
 		} else {
 			hot += gap(hotRate)
+		}
+		if s.opts.For > 0 && next.due > s.opts.For {
+			return
 		}
 		wait.Reset(next.due - time.Since(s.start))
 		select {

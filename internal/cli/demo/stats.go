@@ -145,7 +145,7 @@ func (l *stats) countCall(fn, node int, cold bool) {
 	switch {
 	case l.side.Hot != nil && cold:
 		l.side.Hot.Others++
-	case l.side.Hot == nil && l.dead >= 0:
+	case l.side.Hot == nil && l.dead >= 0 && node != l.dead: // a dying node may still receive a call
 		l.side.Kill.count(f, l.dead, cold)
 	}
 }

@@ -15,6 +15,7 @@ func TestStatsClassifyRepeatedColdStarts(t *testing.T) {
 	l.countCall(3, 2, true)
 	l.countCall(3, 2, false)
 	l.kill(1, 5*time.Second)
+	l.countCall(2, 1, false) // reached the node before its connections were closed
 	l.countCall(1, 0, true)  // lost its home
 	l.countCall(1, 0, false) // and is there now
 	l.countCall(4, 2, true)  // never called before
