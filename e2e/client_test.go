@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"time"
 )
 
 // newClient returns a client with connections of its own. h2c: it speaks HTTP/2 with prior knowledge.
@@ -14,6 +15,11 @@ func newClient(t testing.TB, h2c bool) *http.Client {
 		WriteBufferSize: 64 << 10, ReadBufferSize: 64 << 10}
 	tr.Protocols.SetUnencryptedHTTP2(h2c)
 	tr.Protocols.SetHTTP1(!h2c)
+	if !h2c {
+		// Under load the transport opens connections that it does not use at once. A listener closes those after its
+		// head_timeout of 10 s, and a request must not cross that close.
+		tr.IdleConnTimeout = 5 * time.Second
+	}
 	t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }

@@ -49,6 +49,7 @@ func splitAndHeal(t testing.TB, run func(name string, split func(testing.TB))) {
 			client := newClient(t, false)
 			client.Transport.(*http.Transport).DialContext = s.hosts["client"].dial
 			if shape.lost > 0 {
+				client.Transport.(*http.Transport).IdleConnTimeout = 0 // keep the connections until the split needs them
 				connect(t, client, "http://"+ms[0].web, rate*2/3)
 			}
 			l := startLoad(t, rate, func(ctx context.Context, c *call) {
