@@ -169,6 +169,9 @@ func (i *instance) see() (seen lifecycle.Seen, err error) {
 	if !c.LastByte.IsZero() {
 		seen.LastByte = now() - int64(time.Since(c.LastByte))
 	}
+	if i.shares() && seen.Open == 0 { // every new connection wakes it, even if it may not accept any, so CPU time is no sign of work
+		seen.CPU = 0
+	}
 	if i == s.first {
 		// Keep the first instance awake, because the others need its sockets.
 		if !drains && (s.scale.Want > 1 || slices.ContainsFunc(s.others, (*instance).shares)) {

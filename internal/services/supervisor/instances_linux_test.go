@@ -1,10 +1,12 @@
 package supervisor
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -175,6 +177,24 @@ func TestEveryClientIsServedWhileInstancesChange(t *testing.T) {
 	}
 	h.untilReplaced(3, pids)
 	t.Log("requests:", stop())
+}
+
+// An instance that shares the first one's queue is woken by every new connection, even when it may not accept any.
+func TestSurplusInstanceOnASharedQueueStopsUnderLoad(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	service := roost.Service{Command: goServer(), Environment: h.marked("shop"), Min: 2, Max: 2,
+		Ready: roost.Readiness{Delay: time.Millisecond}} // with a readiness check, instances always share the queue
+	h.apply(service)
+	h.untilAllListen(2)
+	stop := knock(t, 4, h.address())
+	defer stop()
+	service.Min, service.Max = 1, 1
+	h.apply(service)
+	h.untilReplaced(1, nil)
+	if log, err := os.ReadFile(filepath.Join(h.o.State, "supervisor.err")); err != nil || bytes.Contains(log, []byte("of a CPU")) {
+		t.Errorf("its CPU use kept the surplus instance running (%v)", err)
+	}
 }
 
 // An instance dies. Clients that it has not accepted are answered by others, and it is replaced.
