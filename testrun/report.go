@@ -21,7 +21,8 @@ type event struct {
 	Elapsed                                   float64
 }
 
-// report collects the results of all suites. It prints a line for each package as it ends.
+// report collects the results of all suites. It prints a line for each package as it ends, and the
+// output of each failure as it happens.
 type report struct {
 	mu       sync.Mutex // guards the fields below
 	out      io.Writer
@@ -119,6 +120,7 @@ func (r *report) record(e event, output string) {
 	switch {
 	case strings.HasSuffix(e.Action, "fail"):
 		r.failures = append(r.failures, output)
+		fmt.Fprint(r.out, output)
 		if e.Test == "" {
 			fmt.Fprintf(r.out, "FAIL %6.1fs %s\n", e.Elapsed, cmp.Or(e.Package, e.ImportPath))
 		}
@@ -136,8 +138,8 @@ func (r *report) record(e event, output string) {
 	}
 }
 
-// summarize prints the skipped tests by reason, and then the failures. It reports whether there
-// were no failures.
+// summarize prints the skipped tests by reason, and then repeats the failures. It reports whether
+// there were no failures.
 func (r *report) summarize() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

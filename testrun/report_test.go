@@ -37,8 +37,11 @@ func TestEveryKindOfFailureIsReportedWithItsOutput(t *testing.T) {
 	} {
 		var out strings.Builder
 		r := newReport(&out)
-		if failed, err := r.read(strings.NewReader(events + "\n")); !failed || err != nil || r.summarize() || !strings.HasSuffix(out.String(), "cause") {
+		if failed, err := r.read(strings.NewReader(events + "\n")); !failed || err != nil || !strings.HasPrefix(out.String(), "cause") {
 			t.Errorf("%s: failed %v, %v\n%s", name, failed, err, &out)
+		}
+		if r.summarize() || !strings.HasSuffix(out.String(), "Failures:\ncause") {
+			t.Errorf("%s: the summary does not repeat the failure:\n%s", name, &out)
 		}
 	}
 }
