@@ -46,6 +46,9 @@ func TestGuardReturnsTheExitCode(t *testing.T) {
 }
 
 func TestGuardKillsAndNamesSurvivors(t *testing.T) {
+	if _, err := exec.LookPath("setsid"); err != nil {
+		t.Skip(err)
+	}
 	// The shell that survives has a child of its own, in another session than the test's.
 	out, code := guarded(t, guardFlag, "1ms", `{ setsid sh -c 'sleep 601 >&- & echo; wait' & } | read line`)
 	survivors := regexp.MustCompile(`(?m)^\t(\d+) `).FindAllStringSubmatch(out, -1)

@@ -22,6 +22,9 @@ const processes = 4
 
 // each runs a test with every kind of group that this process may make.
 func each(t *testing.T, f func(t *testing.T, kind Kind)) {
+	if _, err := exec.LookPath("setsid"); err != nil {
+		t.Skip(err)
+	}
 	for _, kind := range []Kind{Unified, Freezer, Signals} {
 		t.Run(kind.String(), func(t *testing.T) {
 			g, err := open("roost-test-probe", kind)
