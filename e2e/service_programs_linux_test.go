@@ -27,6 +27,7 @@ type realProgram struct {
 	prepare func(t *testing.T, dir string, user int) (command string)
 	request string // "": HTTP
 	notRoot bool   // it refuses to run as root
+	workers int    // the number of workers that print "booted" once they handle signals
 }
 
 const nodeEcho = `require("http").createServer((q, a) => a.end(q.socket.remoteAddress)).listen(3000)`
@@ -50,9 +51,9 @@ func realPrograms() map[string]realProgram {
 		"Redis": {needs: "redis-server", command: "redis-server --port 3000 --protected-mode no", request: "CLIENT INFO\r\nQUIT\r\n"},
 		"PostgreSQL": {needs: "psql", notRoot: true, prepare: preparePostgres,
 			request: startup + "Q\x00\x00\x00\x1eselect inet_client_addr()\x00" + "X\x00\x00\x00\x04"},
-		"gunicorn": {needs: "gunicorn", command: "gunicorn -w 2 -b :3000 shop:app", files: map[string]string{
-			"shop.py": "def app(request, start):\n    start('200 OK', [])\n    return [request['REMOTE_ADDR'].encode()]\n"}},
-		"puma": {needs: "puma", command: "puma -w 2 -b tcp://0.0.0.0:3000 -e production", files: map[string]string{
+		"gunicorn": {needs: "gunicorn", command: "gunicorn -w 2 -b :3000 shop:app", workers: 2, files: map[string]string{
+			"shop.py": "print('booted', flush=True)\ndef app(request, start):\n    start('200 OK', [])\n    return [request['REMOTE_ADDR'].encode()]\n"}},
+		"puma": {needs: "puma", command: "puma -w 2 -b tcp://0.0.0.0:3000 -e production", workers: 2, files: map[string]string{
 			"config.ru": `run ->(request) { [200, {}, [request["REMOTE_ADDR"]]] }`}},
 		"PHP": {needs: "php", command: "php -S 0.0.0.0:3000 index.php", files: map[string]string{"index.php": `<?php echo $_SERVER["REMOTE_ADDR"];`}},
 		"Java": {needs: "javac", command: "java -XX:TieredStopAtLevel=1 Shop.java", files: map[string]string{"Shop.java": `class Shop {
@@ -151,10 +152,13 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 	cmd.Dir, cmd.Env = dir, programEnvironment(dir)
 	b := &running{bin: bin, socket: dir + "/s"}
 	s.hosts["server"].on(func() { b.child = startAs(t, cmd, user) })
+	output := func() string {
+		log, _ := os.ReadFile(dir + "/state/services/app.log")
+		return string(log)
+	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			log, _ := os.ReadFile(dir + "/state/services/app.log")
-			t.Logf("the program wrote:\n%s", log)
+			t.Logf("the program wrote:\n%s", output())
 		}
 		b.cmd.Process.Signal(syscall.SIGTERM)
 		b.wait(t, patience)
@@ -192,7 +196,16 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 	killSupervisor(t, dir+"/state/services.sock")
 	logged(1, "starting a new one")
 	eventually(t, patience, stopped)
+	earlier := output()
 	ask("after the supervisor was killed")
+	// The first worker can reply while another is being forked. A gunicorn worker loses a SIGTERM
+	// that arrives before it has installed its signal handlers.
+	eventually(t, patience, func() string {
+		if n := strings.Count(strings.TrimPrefix(output(), earlier), "booted"); n < p.workers {
+			return fmt.Sprintf("%d of %d workers have booted", n, p.workers)
+		}
+		return ""
+	})
 	if out, errs, code := b.roost(t, "services", "stop", "app"); code != 0 {
 		t.Errorf("stop: exit %d: %s%s", code, out, errs)
 	}
