@@ -159,6 +159,23 @@ type CertFile struct {
 	OCSP      string // "" for no stapling
 }
 
+// ACME configures certificates that are obtained automatically (RFC 8555). All listeners of a
+// balancer that have it differ only in Names.
+type ACME struct {
+	Email     string   // contact address of the account; may be empty
+	Names     []string // in addition to the hosts of the listener's routes
+	Directory string   // URL of the authority
+	CA        string   // PEM certificates that sign the authority's own; "" for the system's
+	Challenge string   // http-01 or tls-alpn-01; "" to use those that the listeners allow
+	MaxOrders int      // per hour
+
+	AccountID  string // external account binding; "" for none
+	AccountKey Secret
+	// BalancerKey encrypts the certificates that balancers exchange. Unlike the gossip key, agents
+	// do not have it. If it is empty, the secret of the shared store is used.
+	BalancerKey Secret
+}
+
 // ClientAuth selects whether a listener requests client certificates. There is no mode that
 // requests a certificate without verifying it, because such a certificate proves nothing and would
 // be useless.

@@ -28,6 +28,22 @@ type Route struct {
 	NamesListener bool // the route takes precedence over its listeners' redirect to HTTPS
 }
 
+// MaxRates is the maximum number of rate limits on one route.
+const MaxRates = 8
+
+// Rate limits the requests of each client or key on a route, across all balancers of a cluster.
+type Rate struct {
+	Count int // requests allowed in each period of length Per
+	Per   time.Duration
+	Burst int  // requests that may arrive at once
+	ByKey bool // count by key; requests without a key count by client
+
+	Cost time.Duration // Per divided by Count
+	// ID identifies the limit's buckets across reloads and balancers. It is derived from the other
+	// fields and from the route's match.
+	ID uint64
+}
+
 // Reply is a response that a route gives in place of a pool.
 type Reply struct {
 	Status   uint16

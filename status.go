@@ -205,6 +205,44 @@ type CertStatus struct {
 	NotAfter time.Time `json:"not_after"`
 }
 
+// ACMEStatus describes the automatic certificates of a balancer.
+type ACMEStatus struct {
+	Directory    string           `json:"directory"`
+	Certificates []AutoCertStatus `json:"certificates"` // sorted by name
+	// Thumbprint identifies the account's key (RFC 7638). It is "" until there is an account.
+	Thumbprint string `json:"thumbprint,omitempty"`
+	// NotShared lists the reachable balancers with which certificates cannot be exchanged.
+	NotShared []MemberID `json:"not_shared,omitempty"`
+	SaveError string     `json:"save_error,omitempty"` // why the last write to the state directory failed
+}
+
+// AutoCertStatus is one name of an ACMEStatus.
+type AutoCertStatus struct {
+	Name     string     `json:"name"`
+	Service  ServiceID  `json:"service,omitempty"` // set for an announced name
+	Issuer   string     `json:"issuer,omitempty"`
+	Obtained *time.Time `json:"obtained,omitempty"`
+	NotAfter *time.Time `json:"not_after,omitempty"` // nil until there is a certificate
+	// NextOrder is the time of the next renewal or retry. It is nil if the first order is due.
+	NextOrder *time.Time `json:"next_order,omitempty"`
+	Throttled bool       `json:"throttled,omitempty"` // the order is due, but the hourly limit is reached
+
+	Error        string     `json:"error,omitempty"` // why the last order failed, in the authority's words
+	FailingSince *time.Time `json:"failing_since,omitempty"`
+}
+
+// IsValid reports whether the name has a certificate that has not expired.
+func (c *AutoCertStatus) IsValid(now time.Time) bool {
+	return c.NotAfter != nil && !now.After(*c.NotAfter)
+}
+
+// RateStatus describes the table in which a balancer counts requests for its rate limits.
+type RateStatus struct {
+	Uncounted uint64     `json:"uncounted"`           // checks that passed because the table had no room
+	LastFull  *time.Time `json:"last_full,omitempty"` // when the last of those happened
+	Unshared  uint64     `json:"unshared"`            // updates not exchanged with peers because too many buckets were busy
+}
+
 // PoolStatus is one pool of a Status.
 type PoolStatus struct {
 	ID       PoolID       `json:"id"`
