@@ -215,7 +215,6 @@ func (engine subject) TestKeysOfRawConnectionsAreLookedUpOnce(t *testing.T) {
 func (engine subject) TestKeysOfRequestsAreLookedUp(t *testing.T) {
 	d := newDirectory(t)
 	p := engine.startForAcme(t, "json:id", d.use, mirrorsBodies(t))
-	p.SetOwner(0, "acme")
 	leaves, _ := p.Send(postOf(`{"id":"m1"}`))
 	<-d.asked
 	_, br := p.Send(postOf(`{"id":"m1"}`) + postOf(`{"id":"acme"}`) + postOf(`{"id":"broken"}`) + postOf(`{"id":"m1"}`))
@@ -223,7 +222,6 @@ func (engine subject) TestKeysOfRequestsAreLookedUp(t *testing.T) {
 	if leaves.Close(); p.Wait(1).Reason != "client_gone" {
 		t.Errorf("record %+v", p.Wait(1))
 	}
-	p.SetOwner(1, "acme") // the table counts that is in force after the wait
 	close(d.open)
 	for i, want := range []string{"m1", "acme", "lookup_failed", "m1"} {
 		if res, got := ReadAnswer(t, br, "POST"); !strings.Contains(got, want) {
@@ -232,6 +230,17 @@ func (engine subject) TestKeysOfRequestsAreLookedUp(t *testing.T) {
 			p.wantAcme(i + 2)
 		}
 	}
+}
+
+func (engine subject) TestKeysUseTheLatestTableAfterALookup(t *testing.T) {
+	d := newDirectory(t)
+	p := engine.startForAcme(t, "json:id", d.use, mirrorsBodies(t))
+	p.SetOwner(0, "acme")
+	p.Send(postOf(`{"id":"m1"}`))
+	<-d.asked // with a single client, this proves that its request is waiting
+	p.SetOwner(1, "acme")
+	close(d.open)
+	p.wantAcme(1)
 }
 
 func (engine subject) TestKeysStillPendingDoNotDelayShutdown(t *testing.T) {
