@@ -18,7 +18,7 @@ import (
 // five agents, and of every seventh service one disagrees.
 func TestAHundredAgentsWithTenServicesAgreeWithinTenSeconds(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds some thousand tables")
+		t.Skip("slow; run make long")
 	}
 	const agents, each, services = 100, 10, 200
 	sim := newSimulation(1)

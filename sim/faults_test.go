@@ -14,7 +14,7 @@ import (
 // that seed is played first, and the others only if it passes. The faults in the folder "groups" must be caught by TestGroups.
 func TestPlantedFaultsAreCaught(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds the package again, with the faults")
+		t.Skip("slow; run make long")
 	}
 	faults := readFaults(t)
 	binary := buildWithFaults(t, faults)

@@ -14,7 +14,7 @@ import (
 func TestNewTableReachesAllBalancersQuickly(t *testing.T) {
 	const balancers, changes = 50, 40
 	if testing.Short() {
-		t.Skip("50 balancers take seconds")
+		t.Skip("slow; run make long")
 	}
 	sim := newSimulation(1)
 	sim.setUp(balancers, 10, false, false)

@@ -49,7 +49,7 @@ func TestGeneratedFunctionsBeatHAProxy(t *testing.T) {
 
 func TestSharedLoadsDoNoHarm(t *testing.T) {
 	if testing.Short() {
-		t.Skip("plays a million requests")
+		t.Skip("slow; run make long")
 	}
 	const spec = generatedAPI + ":rate=1000:duration=0.3:join=100"
 	r := playScene(t, "", spec, 8, 1, "roost:loss=1", "roost", "roost:late=1", "roost:loss=0.5", "roost:old=2:loss=1", "roost:old=2")

@@ -9,7 +9,7 @@ import (
 
 func TestThreeBalancersAreOneAndOneMayDie(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it builds the program, and takes some seconds")
+		t.Skip("slow; run make long")
 	}
 	var out strings.Builder
 	if err := run(t.Context(), &out, time.Millisecond); err != nil {

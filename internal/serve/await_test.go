@@ -14,7 +14,7 @@ import (
 
 func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it starts a server")
+		t.Skip("slow; run make long")
 	}
 	server := dbtest.Start(t, dbtest.PostgreSQL)
 	url := server.Database()

@@ -66,7 +66,7 @@ func TestACrashIsNoticedSoonAndAGoodbyeAtOnce(t *testing.T) {
 	for _, count := range []int{2, 3, 5, 10, 50} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
 			if count > 10 && testing.Short() {
-				t.Skip("takes seconds")
+				t.Skip("slow; run make long")
 			}
 			bubble(t, func(t *testing.T) {
 				n := gossiptest.New(3, lan)
@@ -103,7 +103,7 @@ func TestACrashIsNoticedSoonAndAGoodbyeAtOnce(t *testing.T) {
 // The second figure needs more than 1,000 deliveries of each size.
 func TestUpdatesReachFiftyMembersQuickly(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes ten seconds")
+		t.Skip("slow; run make long")
 	}
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(4, lan)

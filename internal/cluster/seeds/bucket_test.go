@@ -20,7 +20,7 @@ var contend = flag.Duration("contend", 3*time.Second, "how long two balancers wr
 
 func newBucket(t *testing.T) (*buckettest.Server, roost.SeedSource) {
 	if testing.Short() {
-		t.Skip("it takes seconds")
+		t.Skip("slow; run make long")
 	}
 	s := buckettest.New(t)
 	return s, roost.SeedSource{Bucket: new(s.At("roost"))}

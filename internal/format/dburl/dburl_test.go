@@ -89,8 +89,8 @@ func FuzzWhatIsWrittenOutMeansTheSame(f *testing.F) {
 	f.Add("etcds", "u@server", ":")
 	f.Add("mysql", "", "tcp(a)/x")
 	f.Fuzz(func(t *testing.T, scheme, user, password string) {
-		if scheme != "postgres" && scheme != "mysql" && scheme != "etcd" || password == "" {
-			t.Skip()
+		if scheme != "postgres" && scheme != "mysql" && scheme != "etcd" && scheme != "etcds" || password == "" {
+			t.Skip("not a database URL with a password")
 		}
 		u := URL{Scheme: scheme, User: user, Password: password, Hosts: "a:1,b", Path: "/db", Query: "x=y"}
 		text := u.String()

@@ -159,7 +159,7 @@ func TestThousandNodesTakeHalfAMegabyte(t *testing.T) {
 
 func TestRoundTripWithTooManyNodesToRank(t *testing.T) {
 	if testing.Short() {
-		t.Skip("a first table of 1,100 nodes takes half a second")
+		t.Skip("slow; run make long")
 	}
 	tb := follow(t, nil, names(0, 1100))
 	if newGuesser(tb).ranking != nil {

@@ -50,7 +50,7 @@ func TestDeltaRoundTripBetweenAnyTwoTables(t *testing.T) {
 // Every change that operators make among 1,000 nodes must be on 50 balancers within 200 ms.
 func TestAChangeAmongThousandNodesTakesFewBytes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("a first table of 1,000 nodes takes half a second")
+		t.Skip("slow; run make long")
 	}
 	all := follow(t, nil, names(0, 1024))
 	drained := names(0, 1024)

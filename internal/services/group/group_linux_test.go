@@ -319,7 +319,7 @@ func TestGroupNameMustNotBeAPath(t *testing.T) {
 // Signals must do where nobody may make a control group.
 func TestWithoutPrivileges(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("this is how the others run")
+		t.Skip("needs root to drop privileges")
 	}
 	c := exec.Command("/proc/self/exe", "-test.run=Frozen|Kill|Rest", "-test.v")
 	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}

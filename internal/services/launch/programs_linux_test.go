@@ -267,7 +267,7 @@ func need(t *testing.T, program string) {
 // All tests once more, where Roost itself has no rights.
 func TestWithoutRights(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("nor has it now")
+		t.Skip("needs root to drop privileges")
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.v", "-test.skip", "^TestWithoutRights$")
 	cmd.Dir, cmd.Env = "/", append(environment("/"), "CI="+os.Getenv("CI"))

@@ -419,7 +419,7 @@ func TestThousandsOfConnections(t *testing.T) {
 
 func TestWithoutPrivileges(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("this is how the others run")
+		t.Skip("needs root to drop privileges")
 	}
 	c := exec.Command("/proc/self/exe", "-test.run=Look|Frozen|Before|Trace", "-test.v")
 	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}

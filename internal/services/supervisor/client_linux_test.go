@@ -299,7 +299,7 @@ func TestApplyFromDisconnectedClientIsIgnored(t *testing.T) {
 
 func TestSupervisorExitsWithoutBalancer(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	t.Setenv(aloneFor, "4s") // enough for a busy machine to begin to watch
 	h := newHost(t)

@@ -230,7 +230,7 @@ func TestContainersServeQueuedConnections(t *testing.T) {
 func TestContainersFreezeAndWake(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	for name, run := range containers {
 		t.Run(name, func(t *testing.T) {
@@ -312,7 +312,7 @@ func killNamed(t *testing.T, name, word string) {
 func TestANewVersionTakesOverContainers(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	command := containers["docker"](t)
 	h := newHost(t)
@@ -398,7 +398,7 @@ func TestContainersThatCannotStart(t *testing.T) {
 func TestContainerReportedAfterItsCommandExitsIsFound(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	command := podman(t)
 	h := newHost(t)
@@ -584,7 +584,7 @@ func TestContainersOfOtherUsers(t *testing.T) {
 func TestContainersAreRestartedWhileTheyStart(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	command := containers["podman"](t)
 	command = slices.Insert(command, slices.Index(command, "run")+1, "--name", "shop")

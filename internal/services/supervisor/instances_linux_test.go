@@ -333,7 +333,7 @@ func (h *host) untilFrozen(n int) {
 func TestSeveralContainers(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	for name, run := range containers {
 		t.Run(name, func(t *testing.T) {

@@ -267,7 +267,7 @@ func TestQueuedClientsOfRemovedServiceAreNotLeftWaiting(t *testing.T) {
 func TestTwoServices(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	h := newHost(t)
 	h.apply(roost.Service{ID: "a", Command: goServer()}, roost.Service{ID: "b", Command: node(t)})

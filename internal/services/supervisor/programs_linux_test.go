@@ -24,7 +24,7 @@ func TestWaitingConnectionsAreAnswered(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if testing.Short() && name != "Go" && name != "python, IPv4" {
-				t.Skip("slow")
+				t.Skip("slow; run make long")
 			}
 			h := newHost(t)
 			dir := t.TempDir()
@@ -75,7 +75,7 @@ http {
 func TestWildcardAddressServesIPv4AndIPv6(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	for name, command := range map[string]func(*testing.T, string) []string{
 		"Go":           func(*testing.T, string) []string { return goServer() },

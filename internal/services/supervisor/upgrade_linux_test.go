@@ -123,7 +123,7 @@ func TestForwardedConnectionsSurviveUpgrade(t *testing.T) {
 func TestUnusedAddressFamilyIsClosedAfterUpgradeOrStop(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("takes seconds")
+		t.Skip("slow; run make long")
 	}
 	both := command(t, "python3", "-c", `import signal, socket
 four, six = socket.socket(), socket.socket(socket.AF_INET6)

@@ -55,7 +55,7 @@ func FuzzAddress(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if strings.Contains(text, "?") {
-			t.Skip("it may name files")
+			t.Skip("a fuzzed URL with parameters could read local files")
 		}
 		a, err := parse(text)
 		if err != nil {

@@ -34,7 +34,7 @@ func inTime(t *testing.T, call func(context.Context) error) error {
 func TestThePrimaryIsFollowedAfterAFailOver(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("it starts two servers")
+		t.Skip("slow; run make long")
 	}
 	first := dbtest.Start(t, dbtest.PostgreSQL)
 	url := first.Database()
@@ -72,7 +72,7 @@ func TestThePrimaryIsFollowedAfterAFailOver(t *testing.T) {
 func TestAClusterOfGaleraKeepsTheContract(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("it starts two servers")
+		t.Skip("slow; run make long")
 	}
 	both := dbtest.Galera(t)
 	database := func() string {

@@ -48,7 +48,7 @@ func says(t testing.TB, err error, kind store.Kind, words ...string) {
 func TestServers(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("databases take a minute: make long")
+		t.Skip("slow; run make long")
 	}
 	for _, kind := range dbtest.Kinds() {
 		t.Run(kind, func(t *testing.T) {

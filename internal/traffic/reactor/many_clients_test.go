@@ -27,7 +27,7 @@ import (
 // Many clients come and go, in order and not, some in the middle of what they say; nothing of them is left.
 func TestTenThousandClientsLeakNothing(t *testing.T) {
 	if testing.Short() {
-		t.Skip("10,000 handshakes take seconds")
+		t.Skip("slow; run make long")
 	}
 	for name, secure := range map[string]bool{"clear text": false, "TLS": true} {
 		echoes(t, "") // the runtime has its own descriptors now

@@ -129,7 +129,7 @@ func TestUnreachableNodeIsServedThroughRelay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && c.backlog > 200 {
-				t.Skip("slow")
+				t.Skip("slow; run make long")
 			}
 			m := newRelaySite(t, c.room, c.takes)
 			m.response = c.response

@@ -17,7 +17,7 @@ import (
 // crypto/tls keeps the buffer that the largest record needed; the rest is its state, two ciphers and our own.
 func TestAnIdleTLSConnectionIsSmall(t *testing.T) {
 	if testing.Short() {
-		t.Skip("opens many connections")
+		t.Skip("slow; run make long")
 	}
 	for _, x := range []struct{ body, most int }{{100, 8 << 10}, {32 << 10, 26 << 10}} {
 		d := openTLS(t, func(w http.ResponseWriter, r *http.Request) {

@@ -104,7 +104,7 @@ func collectOften(t testing.TB) {
 func skipLoadIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("takes two seconds of two processors")
+		t.Skip("slow; run make long")
 	}
 }
 

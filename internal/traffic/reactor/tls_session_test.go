@@ -265,7 +265,7 @@ func TestTLSTunnelPropagatesHalfClose(t *testing.T) {
 func TestOpenSSLClientGetsKeyUpdateButNoRenegotiation(t *testing.T) {
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {
-		t.Skip("no openssl here")
+		t.Skip("openssl is not installed")
 	}
 	d := openTLS(t, echo, nil)
 	for _, x := range []struct{ version, command, done, want string }{

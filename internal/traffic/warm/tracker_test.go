@@ -308,7 +308,7 @@ func TestObserveNeitherAllocatesNorBlocks(t *testing.T) {
 
 func TestTrackerMemoryIsBounded(t *testing.T) {
 	if testing.Short() {
-		t.Skip("millions of requests")
+		t.Skip("slow; run make long")
 	}
 	heap := func() int64 {
 		var m runtime.MemStats
