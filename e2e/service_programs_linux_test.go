@@ -51,7 +51,9 @@ func realPrograms() map[string]realProgram {
 		"Redis": {needs: "redis-server", command: "redis-server --port 3000 --protected-mode no", request: "CLIENT INFO\r\nQUIT\r\n"},
 		"PostgreSQL": {needs: "psql", notRoot: true, prepare: preparePostgres,
 			request: startup + "Q\x00\x00\x00\x1eselect inet_client_addr()\x00" + "X\x00\x00\x00\x04"},
-		"gunicorn": {needs: "gunicorn", command: "gunicorn -w 2 -b :3000 shop:app", workers: 2, files: map[string]string{
+		// gunicorn 20.1 logs a warning in its SIGCHLD handler. If a second SIGCHLD interrupts the
+		// write, the handler fails, and gunicorn waits 30 s for a worker that it has already reaped.
+		"gunicorn": {needs: "gunicorn", command: "gunicorn -w 2 -b :3000 --log-level error shop:app", workers: 2, files: map[string]string{
 			"shop.py": "print('booted', flush=True)\ndef app(request, start):\n    start('200 OK', [])\n    return [request['REMOTE_ADDR'].encode()]\n"}},
 		"puma": {needs: "puma", command: "puma -w 2 -b tcp://0.0.0.0:3000 -e production", workers: 2, files: map[string]string{
 			"config.ru": `run ->(request) { [200, {}, [request["REMOTE_ADDR"]]] }`}},
