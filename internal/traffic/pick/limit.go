@@ -83,11 +83,40 @@ func (s *search) belowLimit(ref roost.NodeRef) bool {
 	return in < s.limits.of(n, s.key.Concurrent(), s.now)*1000
 }
 
-// atHardLimit reports whether a node is at its hard limit, given its in-flight count in and its
-// weight in thousandths.
+// full reports whether n is at the hard limit for the given weight, in thousandths.
+func (s *search) full(n *roost.NodeView, weight uint32) bool {
+	if s.pool.Settings.MaxInFlight == 0 {
+		return false
+	}
+	in := n.Live.InFlight.Load()
+	if n.Live == s.ending {
+		in--
+	}
+	return atHardLimit(s.pool, in, weight)
+}
+
 func atHardLimit(p *roost.PoolView, in int64, weight uint32) bool {
-	hard := int64(p.Settings.MaxInFlight)
-	return hard > 0 && in*roost.WeightOne >= hard*int64(weight)
+	return in*roost.WeightOne >= int64(p.Settings.MaxInFlight)*int64(weight)
+}
+
+// claim increments a node's in-flight count, unless the node is at the hard limit for its full
+// weight. A search never chooses such a node, so claim fails only if another thread came first.
+func claim(p *roost.PoolView, ref roost.NodeRef) bool {
+	n := &p.Nodes[ref]
+	if p.Settings.MaxInFlight == 0 {
+		n.Live.InFlight.Add(1)
+		return true
+	}
+	weight := max(n.Weight, p.Table.Roster[ref].Share)
+	for {
+		in := n.Live.InFlight.Load()
+		if atHardLimit(p, in, weight) {
+			return false
+		}
+		if n.Live.InFlight.CompareAndSwap(in, in+1) {
+			return true
+		}
+	}
 }
 
 // load returns a node's in-flight requests divided by its weight, for comparing nodes. Anything

@@ -104,6 +104,9 @@ func model(p *roost.PoolView, k *roost.Key, t *roost.Tried) (roost.NodeRef, roos
 	case len(room) == 0 && len(fresh) > 0:
 		return roost.NoNode, 0, roost.RefusedFull
 	case len(room) == 0 && len(held) > 0:
+		if held = keep(held, func(r roost.NodeRef) bool { return !hard(r, p.Nodes[r].Weight) }); len(held) == 0 {
+			return roost.NoNode, 0, roost.RefusedFull
+		}
 		return held[0], roost.WhyPanic, roost.NotRefused
 	case len(room) == 0 && len(taking) > 0:
 		return roost.NoNode, 0, roost.RefusedTried

@@ -179,10 +179,7 @@ func HasAlternative(p *roost.PoolView, a *roost.Attempt, k *roost.Key, sent bool
 	if replay.EarlyData || most <= 1 || !replay.Replayable || sent && !replay.Idempotent {
 		return false
 	}
-	// A retry would free this attempt's own slot on the node.
-	a.Live.InFlight.Add(-1)
-	defer a.Live.InFlight.Add(1)
-	s := search{pool: p, tried: t, now: now, onHold: roost.NoNode, total: nextLoad(p)}
+	s := search{pool: p, tried: t, now: now, total: nextLoad(p), ending: a.Live}
 	c := s.choose(k, rnd)
 	return c.refusal == roost.NotRefused && c.why != roost.WhyPanic
 }

@@ -317,6 +317,7 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 		{"one try", get, shared, 2, func(p *roost.PoolView, _, _ roost.NodeRef) { p.Settings.MaxTries = 1 }, false},
 		{"one node", get, shared, 1, nil, false},
 		{"one node, and another way to it", get, shared, 1, func(p *roost.PoolView, at, _ roost.NodeRef) { p.Nodes[at].Via = way }, true},
+		{"another way to a node that it fills", get, shared, 1, func(p *roost.PoolView, at, _ roost.NodeRef) { p.Settings.MaxInFlight, p.Nodes[at].Via = 1, way }, true},
 		{"the other is out", get, shared, 2, func(p *roost.PoolView, _, other roost.NodeRef) { out(p, other) }, false},
 		{"the other is on hold", get, shared, 2, func(p *roost.PoolView, _, other roost.NodeRef) { p.Nodes[other].Live.HoldUntil.Store(now + 1) }, false},
 		{"the other is full", get, shared, 2, func(p *roost.PoolView, _, other roost.NodeRef) { p.Settings.MaxInFlight = 1; load(p, other, 1) }, false},

@@ -17,12 +17,10 @@ import (
 // the nodes that the exchange has already tried, which are avoided. rnd is any random number, and
 // now is in Unix nanoseconds. A refusal leaves the counts unchanged, and the caller may try again.
 //
-// The counters are read and incremented in separate steps, so concurrent calls do not see each
-// other. With n concurrent calls, at most one per running thread, a limit may be exceeded by n-1.
-// The limits bound queues, not correctness, and exactness would cost a compare-and-swap loop on the
-// hottest cache lines.
+// The hard limit is exact. The other limits only balance the load, so concurrent calls may exceed
+// them by one request each. Exactness would cost a compare-and-swap loop on the hottest cache lines.
 func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int64) (a roost.Attempt, _ roost.Refusal) {
-	s := search{pool: p, tried: t, now: now, onHold: roost.NoNode}
+	s := search{pool: p, tried: t, now: now}
 	if k != nil {
 		a.Key = hashOf(p, k)
 		s.bySlot = p.Table.Exception(a.Key) == nil
@@ -37,6 +35,9 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 		a.KeyCounter, s.key = keyload.Add(p.Live, a.Key)
 	}
 	c := s.choose(k, rnd)
+	for c.refusal == roost.NotRefused && !claim(p, c.node) {
+		c = s.choose(k, rnd) // another thread took the node's last slot
+	}
 	if c.refusal != roost.NotRefused {
 		decrementInFlight(p.Live, &a)
 		return roost.Attempt{}, c.refusal
@@ -48,11 +49,10 @@ func Begin(p *roost.PoolView, k *roost.Key, t *roost.Tried, rnd uint64, now int6
 	return a, roost.NotRefused
 }
 
-// startAttempt increments the chosen node's in-flight count and fills in a. Returning an Attempt
-// instead would require a copy that stalls the CPU.
+// startAttempt fills in a for the chosen node. Returning an Attempt instead would require a copy
+// that stalls the CPU.
 func (s *search) startAttempt(a *roost.Attempt, c choice) {
 	p, n := s.pool, &s.pool.Nodes[c.node]
-	n.Live.InFlight.Add(1)
 	fresh := s.tried.Forgave()
 	switch {
 	case c.why == roost.WhyPanic:

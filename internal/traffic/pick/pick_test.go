@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"roost"
@@ -411,6 +412,51 @@ func TestHardLimitHoldsInPanicToo(t *testing.T) {
 	refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
 }
 
+func TestHardLimitHoldsForNodesOnHold(t *testing.T) {
+	p, k := pool(t, shared, equal(2)...), key("k")
+	p.Settings.MaxInFlight = 1
+	o := order(p, k)
+	for _, ref := range o {
+		p.Nodes[ref].Live.HoldUntil.Store(now + 1)
+	}
+	begin(t, p, k, &roost.Tried{}, o[0], roost.WhyPanic)
+	begin(t, p, k, &roost.Tried{}, o[1], roost.WhyPanic)
+	refused(t, p, k, &roost.Tried{}, roost.RefusedFull)
+}
+
+// All threads compete for the only slot of a node, as the loops do when a request ends while others
+// are queued. The thread that holds the slot also looks for an alternative, which must not free it.
+func TestHardLimitHoldsAcrossThreads(t *testing.T) {
+	for name, policy := range map[string]roost.Policy{"shared": shared, "owned": owned} {
+		p := pool(t, policy, 1)
+		p.Settings.MaxInFlight = 1
+		var running, excess atomic.Int64
+		var wg sync.WaitGroup
+		for range 4 {
+			wg.Go(func() {
+				k := key("k")
+				for range 50_000 {
+					var tried roost.Tried
+					a, refusal := pick.Begin(p, k, &tried, 1, now)
+					if refusal != roost.NotRefused {
+						continue
+					}
+					if running.Add(1) > 1 {
+						excess.Add(1)
+					}
+					pick.HasAlternative(p, &a, k, false, roost.Replay{Replayable: true}, &tried, 1, now)
+					running.Add(-1)
+					pick.Release(&a)
+				}
+			})
+		}
+		wg.Wait()
+		if n := excess.Load(); n > 0 {
+			t.Errorf("%s: %d attempts began while the node was at its limit", name, n)
+		}
+	}
+}
+
 // owned is a pool whose keys have an owner.
 var owned = roost.Policy{Homes: 1, Owner: roost.Available, WalkFloor: roost.DefaultWalkFloor}
 
@@ -531,7 +577,6 @@ func TestSecondEndIsCountedAsABug(t *testing.T) {
 	}
 }
 
-// Many at once: what is counted in is counted out, and limits are passed by no more than choose at once.
 func TestInFlightCountersReturnToZero(t *testing.T) {
 	const workers, calls, hard = 8, 3000, 3
 	p := pool(t, shared, 1, 1, 2)
@@ -559,7 +604,7 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 					if refusal != roost.NotRefused {
 						break
 					}
-					if got := a.Live.InFlight.Load(); got > 2*hard+workers-1 {
+					if got := a.Live.InFlight.Load(); got > hard*int64(p.Nodes[a.Node].Weight)/roost.WeightOne {
 						t.Errorf("%d in flight on a node", got)
 					}
 					step = pick.Finish(p, &a, &outcomes[rnd.IntN(len(outcomes))], roost.Replay{Idempotent: true, Replayable: true}, &tried, at)

@@ -19,9 +19,12 @@ type search struct {
 	key    keyload.Load // zero if the key is not counted
 	limits limits       // computed on first use
 
+	ending *roost.Live // the node of an attempt that would end first and free its slot, or nil
+
 	sawAvailable bool          // some candidate accepts new requests
-	sawFull      bool          // some such candidate is at its hard limit
-	onHold       roost.NodeRef // first such candidate that is on hold
+	sawFull      bool          // some such candidate is at its hard limit, and not on hold
+	sawFullHeld  bool          // some such candidate is at its hard limit, and on hold
+	onHold       roost.NodeRef // first such candidate that is on hold and below its hard limit
 }
 
 // choice is either a node and the reason for choosing it, or a refusal.
@@ -33,6 +36,7 @@ type choice struct {
 }
 
 func (s *search) choose(k *roost.Key, rnd uint64) choice {
+	s.sawAvailable, s.sawFull, s.sawFullHeld, s.onHold = false, false, false, roost.NoNode
 	if k == nil {
 		return s.chooseWithoutKey(rnd)
 	}
@@ -66,17 +70,19 @@ func (s *search) available(ref roost.NodeRef) bool {
 	if s.wasTried(ref) {
 		return false
 	}
-	if n.Via == nil && n.Live.HoldUntil.Load() > s.now { // a hold does not apply to a relayed path
-		if s.onHold == roost.NoNode {
-			s.onHold = ref
-		}
-		return false
-	}
-	if atHardLimit(s.pool, n.Live.InFlight.Load(), n.Weight) {
+	held := n.Via == nil && n.Live.HoldUntil.Load() > s.now // a hold does not apply to a relayed path
+	full := s.full(n, n.Weight)
+	switch {
+	case !held && !full:
+		return true
+	case !held:
 		s.sawFull = true
-		return false
+	case full:
+		s.sawFullHeld = true
+	case s.onHold == roost.NoNode:
+		s.onHold = ref
 	}
-	return true
+	return false
 }
 
 // chooseHome chooses one of a hot key's homes, or else a node by the pool's memory, or else the key's
@@ -206,7 +212,7 @@ func (s *search) chooseOwner(k roost.KeyHash) choice {
 		return choice{refusal: roost.RefusedForNow}
 	case tried:
 		return choice{refusal: roost.RefusedOwner}
-	case atHardLimit(p, n.Live.InFlight.Load(), p.Table.Roster[last].Share):
+	case s.full(n, p.Table.Roster[last].Share):
 		return choice{refusal: roost.RefusedFull}
 	}
 	return choice{node: last, why: lastWhy}
@@ -222,7 +228,7 @@ func (s *search) firstRelayed(k roost.KeyHash) roost.NodeRef {
 			return ref
 		}
 		n, r := &p.Nodes[ref], &p.Table.Roster[ref]
-		if n.Via != nil && n.Weight == 0 && !n.Barred && r.Share > 0 && !r.Closed && !p.Liveness.IsDead(ref) && !s.wasTried(ref) && !atHardLimit(p, n.Live.InFlight.Load(), r.Share) {
+		if n.Via != nil && n.Weight == 0 && !n.Barred && r.Share > 0 && !r.Closed && !p.Liveness.IsDead(ref) && !s.wasTried(ref) && !s.full(n, r.Share) {
 			return ref
 		}
 	}
@@ -242,6 +248,8 @@ func (s *search) lastResort(k roost.KeyHash) choice {
 		return choice{node: ref, why: roost.WhySuccessor}
 	case s.onHold != roost.NoNode:
 		return choice{node: s.onHold, why: roost.WhyPanic}
+	case s.sawFullHeld:
+		return choice{refusal: roost.RefusedFull}
 	case s.sawAvailable:
 		return choice{refusal: roost.RefusedTried}
 	case s.pool.Settings.NoTry:
@@ -261,7 +269,7 @@ func (s *search) lastResort(k roost.KeyHash) choice {
 			if end.refusal == roost.RefusedEmpty {
 				end.refusal = roost.RefusedTried
 			}
-		case atHardLimit(p, p.Nodes[ref].Live.InFlight.Load(), n.Share):
+		case s.full(&p.Nodes[ref], n.Share):
 			end.refusal = roost.RefusedFull
 		default:
 			return choice{node: ref, why: roost.WhyPanic}
