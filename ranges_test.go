@@ -1,26 +1,29 @@
-package roost
+package roost_test
 
 import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"roost"
 )
 
-func randomRanges(rnd *rand.Rand, n int) KeyRanges {
-	var set KeyRangeSet
+func randomRanges(rnd *rand.Rand, n int) roost.KeyRanges {
+	var set roost.KeyRangeSet
 	for range n {
-		set.Add(KeyHash(rnd.Uint64()).Range())
+		set.Add(roost.KeyHash(rnd.Uint64()).Range())
 	}
 	return set.Take()
 }
 
 func TestKeyRangesSurviveEncodingWithinTheSizeOfABitmap(t *testing.T) {
+	const bitmapLen = 65536 / 8
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, n := range []int{0, 1, 100, 8000, 8740, 9000, 1_000_000} {
 		want := randomRanges(rnd, n)
 		text, _ := want.MarshalText()
-		var got KeyRanges
-		if err := got.UnmarshalText(text); err != nil || !slices.Equal(got, want) || len(text) > rangeBitmapLen*4/3+1 {
+		var got roost.KeyRanges
+		if err := got.UnmarshalText(text); err != nil || !slices.Equal(got, want) || len(text) > bitmapLen*4/3+1 {
 			t.Errorf("%d keys: %d bytes, %d of %d ranges, error %v", n, len(text), len(got), len(want), err)
 		}
 	}
@@ -35,9 +38,9 @@ func TestUnionOfKeyRanges(t *testing.T) {
 }
 
 func TestCensusOfAnEarlierReleaseCoversWholeSlots(t *testing.T) {
-	old := Census{Pool: "p", Slots: make([]uint32, 16384)}
+	old := roost.Census{Pool: "p", Slots: make([]uint32, 16384)}
 	old.Slots[2] = 1
-	if got := SumCensuses([]Census{{Pool: "p", Ranges: KeyRanges{1}}, old})[0].Ranges; !slices.Equal(got, KeyRanges{1, 8, 9, 10, 11}) {
+	if got := roost.SumCensuses([]roost.Census{{Pool: "p", Ranges: roost.KeyRanges{1}}, old})[0].Ranges; !slices.Equal(got, roost.KeyRanges{1, 8, 9, 10, 11}) {
 		t.Errorf("ranges %v", got)
 	}
 }
@@ -46,7 +49,7 @@ func FuzzKeyRanges(f *testing.F) {
 	f.Add([]byte("AAEC"))
 	f.Add([]byte("//8D"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		var ranges, again KeyRanges
+		var ranges, again roost.KeyRanges
 		if ranges.UnmarshalText(text) != nil {
 			return
 		}
