@@ -1,5 +1,5 @@
 // Package e2e tests the built program end to end, between real clients (curl, a browser, npm's ws,
-// gRPC's interoperability client, h2spec, MQTT clients) and real servers (nginx, gRPC's server,
+// gRPC's interoperability tests, h2spec, MQTT clients) and real servers (nginx, gRPC's server,
 // MQTT brokers, and this test binary run as a node).
 //
 // Everything runs on loopback. Every program is stopped by the test that started it and dies with

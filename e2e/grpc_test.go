@@ -23,7 +23,7 @@ func startGRPCServer(t testing.TB, name string, args ...string) *process {
 	return p
 }
 
-// TestGRPCInteroperability runs gRPC's own client against gRPC's own server, through Roost.
+// TestGRPCInteroperability runs gRPC's own test cases against gRPC's own server, through Roost.
 func TestGRPCInteroperability(t *testing.T) {
 	t.Parallel()
 	t.Run("clear text", func(t *testing.T) {
@@ -38,19 +38,18 @@ listeners: { web: { address: "127.0.0.1:0", tls: { certificates: [ { cert: %q, k
 pools: { app: { nodes: [ %q ], tls: { server_name: app.internal, ca: %q } } }
 admin: { listen: "ADMIN" }
 `, front.cert, front.key, node.addr, issuer.file))
-		interoperate(t, b, "-use_tls", "-use_test_ca", "-ca_file", issuer.file)
+		interoperate(t, b, issuer.file)
 	})
 }
 
-func interoperate(t *testing.T, b *balancer, args ...string) {
-	client := tool(t, "client")
-	host, port, _ := net.SplitHostPort(b.addr)
+func interoperate(t *testing.T, b *balancer, caFile ...string) {
+	client := tool(t, "grpc-interop")
 	cases := []string{"large_unary", "empty_unary", "client_streaming", "server_streaming", "ping_pong", "empty_stream",
 		"timeout_on_sleeping_server", "cancel_after_begin", "cancel_after_first_response", "status_code_and_message",
 		"special_status_message", "custom_metadata", "unimplemented_method", "unimplemented_service"}
 	for _, name := range cases {
 		t.Run(name, func(t *testing.T) {
-			out, errs, code := command(t, time.Minute, "", client, append(args, "-server_host", host, "-server_port", port, "-test_case", name)...)
+			out, errs, code := command(t, time.Minute, "", client, append([]string{b.addr, name}, caFile...)...)
 			if code != 0 {
 				t.Errorf("exit code %d\n%s%s", code, out, errs)
 			}

@@ -102,10 +102,10 @@ func roostBinary(t testing.TB) string {
 func tool(t testing.TB, name string) string {
 	t.Helper()
 	return built(t, name, "..", "-modfile=tools/go.mod", map[string]string{
-		"client":  "google.golang.org/grpc/interop/client",
-		"server":  "google.golang.org/grpc/interop/server",
-		"h2spec":  "github.com/summerwind/h2spec/cmd/h2spec",
-		"grpc-go": "./e2e/testdata/grpc-go",
+		"grpc-interop": "./e2e/testdata/grpc-interop",
+		"server":       "google.golang.org/grpc/interop/server",
+		"h2spec":       "github.com/summerwind/h2spec/cmd/h2spec",
+		"grpc-go":      "./e2e/testdata/grpc-go",
 	}[name])
 }
 

@@ -178,9 +178,8 @@ func TestRateLimitsOfOneBalancer(t *testing.T) {
 	})
 	t.Run("gRPC", func(t *testing.T) {
 		statusOf(t, client, web+"/grpc.testing.TestService/x")
-		host, port, _ := net.SplitHostPort(m.addrs["web"])
 		for _, name := range []string{"large_unary", "server_streaming"} {
-			_, errs, _ := command(t, time.Minute, "", tool(t, "client"), "-server_host", host, "-server_port", port, "-test_case", name)
+			_, errs, _ := command(t, time.Minute, "", tool(t, "grpc-interop"), m.addrs["web"], name)
 			if !strings.Contains(errs, "code = ResourceExhausted desc = too_many_requests") {
 				t.Errorf("%s: %s", name, errs)
 			}
