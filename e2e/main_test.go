@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"syscall"
 	"testing"
 	"time"
@@ -29,6 +30,7 @@ func TestMain(m *testing.M) {
 		fmt.Println("SKIP: end-to-end tests run without -short")
 		os.Exit(0)
 	}
+	debug.SetGCPercent(300) // load generators allocate much and keep little; the programs under test keep their default
 	os.Exit(run(m))
 }
 

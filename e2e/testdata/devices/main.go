@@ -9,10 +9,12 @@ package main
 
 import (
 	"os"
+	"runtime/debug"
 	"slices"
 )
 
 func main() {
+	debug.SetGCPercent(300) // thousands of clients make each collection expensive
 	if slices.Contains(os.Args, "server") {
 		serve(slices.Contains(os.Args, "mochi"))
 	} else {
