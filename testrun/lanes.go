@@ -41,11 +41,16 @@ var (
 	}
 	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim"}
 
-	// sequentialPackages share no memory between goroutines, and are slow under the race detector,
-	// so the race suite leaves them out. Tests of the packages that call them concurrently, such as
-	// serve and control, still run their code with it.
-	sequentialPackages = []string{"./bench/replay", "./sim", "./internal/config", "./internal/render", "./internal/plan/intent",
-		"./internal/plan/moves", "./internal/plan/place", "./internal/services/lifecycle", "./internal/traffic/h1"}
+	// sequentialPackages share no memory between goroutines, so the race detector can find nothing
+	// in their tests, and the race suite leaves them out. Tests of the packages that call them
+	// concurrently, such as serve and control, still run their code with it.
+	sequentialPackages = []string{"./bench/replay", "./sim", "./packaging/image", "./internal/admin/problems",
+		"./internal/cluster/certs/renewal", "./internal/cluster/seeds/seedlist", "./internal/config", "./internal/config/changes",
+		"./internal/discover/nodelist", "./internal/format/dburl", "./internal/format/human", "./internal/format/proxyproto",
+		"./internal/format/textfile", "./internal/plan/health", "./internal/plan/intent", "./internal/plan/loads",
+		"./internal/plan/moves", "./internal/plan/place", "./internal/plan/preview", "./internal/render",
+		"./internal/services/lifecycle", "./internal/traffic/census", "./internal/traffic/h1", "./internal/traffic/h2",
+		"./internal/traffic/mqtt", "./internal/traffic/redirect", "./internal/traffic/route"}
 
 	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
 	sequentialTests = map[string][]string{
@@ -58,6 +63,8 @@ var (
 		"./internal/traffic/pick": {"TestBeginAgreesWithModel"},
 		"./internal/traffic/rate": {"TestMillionClientsDoNotGrowAClusterMember", "TestMillionClientsPassWithoutAllocating",
 			"TestClientBelowTheLimitIsNeverRefused", "TestOverloadGetsTheLimitOfOneBalancer"},
+		"./internal/traffic/reactor": {"TestLoopOnRandomizedFakeKernel", "TestSmallResponseDoesNotWaitForLargeOnes",
+			"TestStormIsAdmittedAtMoveRate", "TestStormOfThousandsWaitsForTheSuccessor"},
 		"./internal/traffic/warm": {"TestCameHomeShareIsAccurateAfterNodeFailure"},
 	}
 )
