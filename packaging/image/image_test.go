@@ -243,7 +243,7 @@ func unzip(t *testing.T, b []byte) []byte {
 
 func TestImageHasOnlyTheProgramAndWritableDirectories(t *testing.T) {
 	at := time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
-	packed, _, err := layer([]byte("program"), at)
+	packed, _, err := layer([]byte("program"), at, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -289,7 +289,7 @@ func TestReleasesAreReadFromTheBinaries(t *testing.T) {
 		return &buildinfo.BuildInfo{Main: debug.Module{Version: version}, Settings: settings}
 	}
 	full := info("v1.2.3", debug.BuildSetting{Key: "vcs.revision", Value: "abc"}, debug.BuildSetting{Key: "vcs.time", Value: "2026-11-20T14:00:00+02:00"})
-	want := release{"v1.2.3", "abc", time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)}
+	want := release{version: "v1.2.3", revision: "abc", time: time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)}
 	if r, err := releaseOf([]program{{info: full}, {info: full}}); r != want || err != nil {
 		t.Errorf("%+v, %v", r, err)
 	}

@@ -43,7 +43,7 @@ func files(program []byte) []file {
 const stateDir = "/var/lib/roost"
 
 // layer packs a program's root file system. diffID is the digest of the uncompressed layer.
-func layer(program []byte, at time.Time) (packed []byte, diffID string, err error) {
+func layer(program []byte, at time.Time, fast bool) (packed []byte, diffID string, err error) {
 	var text bytes.Buffer
 	w := tar.NewWriter(&text)
 	for _, f := range files(program) {
@@ -65,7 +65,11 @@ func layer(program []byte, at time.Time) (packed []byte, diffID string, err erro
 		return nil, "", fmt.Errorf("pack the layer: %w", err)
 	}
 	var small bytes.Buffer
-	z := gzip.NewWriter(&small)
+	level := gzip.DefaultCompression
+	if fast {
+		level = gzip.BestSpeed
+	}
+	z, _ := gzip.NewWriterLevel(&small, level) // fails only for an invalid level
 	if _, err := z.Write(text.Bytes()); err != nil {
 		return nil, "", fmt.Errorf("compress the layer: %w", err)
 	}

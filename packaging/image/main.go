@@ -35,6 +35,7 @@ func run(args []string) error {
 	archs := fs.String("arch", "amd64,arm64", "`architectures`; who cannot choose gets the first")
 	binary := fs.String("binary", "bin/roost-linux-ARCH", "`file` of each; ARCH stands for the architecture")
 	version := fs.String("version", "", "the `version` of binaries that don't say it in their build information")
+	trial := fs.Bool("trial", false, "save time: compress less")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -54,6 +55,7 @@ func run(args []string) error {
 		return err
 	}
 	r.version = cmp.Or(*version, r.version)
+	r.trial = *trial
 	if epoch := os.Getenv("SOURCE_DATE_EPOCH"); epoch != "" {
 		seconds, err := strconv.ParseInt(epoch, 10, 64)
 		if err != nil {
@@ -116,6 +118,7 @@ type release struct {
 	version  string
 	revision string    // VCS revision; empty if unknown
 	time     time.Time // commit time; used for all timestamps, for reproducibility
+	trial    bool      // see the flag
 }
 
 // releaseOf returns the release of the programs, which must all be the same.

@@ -125,7 +125,7 @@ func pack(programs []program, r release) ([]byte, error) {
 	}
 	layers, diffIDs := make([]descriptor, len(programs)), make([]string, len(programs))
 	for i, p := range programs {
-		packed, diffID, err := layer(p.text, r.time)
+		packed, diffID, err := layer(p.text, r.time, r.trial)
 		if err != nil {
 			return nil, err
 		}
