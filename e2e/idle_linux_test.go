@@ -62,7 +62,10 @@ admin: { listen: ADMIN }
 	}
 
 	get(t, client, b.url("/"))
-	if n := b.status(t).Pools[0].Nodes[0].Requests; n != 2 {
-		t.Errorf("the node has served %d requests, want 2", n)
-	}
+	eventually(t, patience, func() string { // a request is counted after its response is sent
+		if n := b.status(t).Pools[0].Nodes[0].Requests; n != 2 {
+			return fmt.Sprintf("the node has served %d requests, want 2", n)
+		}
+		return ""
+	})
 }

@@ -41,9 +41,12 @@ func TestSocketsOfOneRoomMeetOnOneNode(t *testing.T) {
 	if len(used) != len(addrs) {
 		t.Errorf("%d rooms are all on %v", many, used)
 	}
-	if got := b.status(t).Pools[0].InFlight; got != 0 {
-		t.Errorf("%d idle WebSockets count as %d requests in flight", many*sockets, got)
-	}
+	eventually(t, patience, func() string { // the last client may see its upgrade before it is counted
+		if got := b.status(t).Pools[0].InFlight; got != 0 {
+			return fmt.Sprintf("%d idle WebSockets count as %d requests in flight", many*sockets, got)
+		}
+		return ""
+	})
 }
 
 // finding is what a WebSocket client says of one thing it tried.
