@@ -138,8 +138,12 @@ func (r *report) record(e event, output string) {
 	}
 }
 
-// summarize prints the skipped tests by reason, and then repeats the failures. It reports whether
-// there were no failures.
+// programOutput matches the message in which a failed end-to-end test logs the last output of a
+// program that it started.
+var programOutput = regexp.MustCompile(`(?m)^ +\S+\.go:\d+: last output of .*\n(?: {8}.*\n)*`)
+
+// summarize prints the skipped tests by reason, and then repeats the failures, without the output
+// of programs, which would bury the cause. It reports whether there were no failures.
 func (r *report) summarize() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,7 +162,7 @@ func (r *report) summarize() bool {
 		fmt.Fprintf(r.out, "  %s\n      %s\n", reason, strings.Join(names, "\n      "))
 	}
 	if len(r.failures) > 0 {
-		fmt.Fprintf(r.out, "\nFailures:\n%s", strings.Join(r.failures, ""))
+		fmt.Fprintf(r.out, "\nFailures:\n%s", programOutput.ReplaceAllString(strings.Join(r.failures, ""), ""))
 	}
 	return len(r.failures) == 0
 }

@@ -46,6 +46,25 @@ func TestEveryKindOfFailureIsReportedWithItsOutput(t *testing.T) {
 	}
 }
 
+const failureWithProgramOutput = `{"Action":"output","Package":"a","Test":"T","Output":"    a_test.go:3: lost:\n        request 7\n"}
+{"Action":"output","Package":"a","Test":"T","Output":"    child_test.go:51: last output of roost:\n        started\n        stopped\n"}
+{"Action":"output","Package":"a","Test":"T","Output":"--- FAIL: T (0.00s)\n"}
+{"Action":"fail","Package":"a","Test":"T"}
+`
+
+func TestSummaryLeavesOutTheOutputOfPrograms(t *testing.T) {
+	var out strings.Builder
+	r := newReport(&out)
+	if failed, err := r.read(strings.NewReader(failureWithProgramOutput)); !failed || err != nil || r.summarize() {
+		t.Fatal(failed, err)
+	}
+	first, summary, _ := strings.Cut(out.String(), "Failures:\n")
+	const want = "    a_test.go:3: lost:\n        request 7\n--- FAIL: T (0.00s)\n"
+	if !strings.Contains(first, "stopped") || summary != want {
+		t.Errorf("got:\n%s\nwant the program's output once, and the summary:\n%s", &out, want)
+	}
+}
+
 const timeoutAfterPass = `{"Action":"run","Package":"a","Test":"TestHangs"}
 {"Action":"output","Package":"a","Test":"TestHangs","Output":"waiting\n"}
 {"Action":"run","Package":"a","Test":"TestPaused"}
