@@ -30,14 +30,7 @@ func streamLimit(s *roost.ListenerSettings) int32 {
 // A session younger than minSessionAge is not sent a GOAWAY. A draining listener still accepts
 // connections, so a request could otherwise hit one useless connection after another. Some clients
 // back off before the third (Go's for 1, 2 and 4 s), and others give up.
-//
-// A request that the client has assigned to the connection but not yet sent is lost if the client
-// cannot reassign it. No such request exists while all of the client's requests are awaiting
-// responses, so the GOAWAY is delayed until such a moment, for at most maxGoAwayDelay.
-const (
-	minSessionAge  = 250 * time.Millisecond
-	maxGoAwayDelay = 250 * time.Millisecond
-)
+const minSessionAge = 250 * time.Millisecond
 
 // leaving tracks the graceful shutdown of a session.
 type leaving struct {
@@ -100,11 +93,9 @@ func (l *loop) onRequest(s *session, id uint32) error {
 			out.b, s.streamLimit = h2.AppendSettings(out.b, h2.Setting{ID: h2.MaxConcurrentStreams, Value: uint32(limit)}), limit
 		}
 	}
-	if len(s.streams) >= s.leave.peakStreams {
-		s.leave.peakStreams = len(s.streams)
-		if s.leave.from != 0 && l.mono >= s.leave.from {
-			l.sendFirstGoAway(s)
-		}
+	s.leave.peakStreams = max(s.leave.peakStreams, len(s.streams))
+	if s.leave.from != 0 && l.mono >= s.leave.from && s.clientIsWaiting() {
+		l.sendFirstGoAway(s)
 	}
 	return nil
 }
@@ -150,15 +141,28 @@ func (l *loop) headDeadline(s *session) int64 {
 	return never
 }
 
+// leaveDeadline returns the time of the next GOAWAY.
+//
+// Chromium fails a request that it has assigned to the session but not yet sent when a GOAWAY
+// arrives. The first GOAWAY therefore waits until the client is unlikely to have such a request, at
+// most for as long as an HTTP/1.1 connection waits for its next request.
 func (s *session) leaveDeadline() int64 {
-	switch {
-	case s.leave.from == 0 || s.lastTaken != h2.MaxStream:
+	if s.leave.from == 0 || s.lastTaken != h2.MaxStream {
 		return never
-	case s.leave.firstGoAwayAt == 0:
-		return s.leave.from + int64(maxGoAwayDelay)
 	}
-	return s.leave.firstGoAwayAt + max(int64(idleGrace), s.conn.listener.grace.Load())
+	grace := max(int64(idleGrace), s.conn.listener.grace.Load())
+	switch {
+	case s.leave.firstGoAwayAt != 0:
+		return s.leave.firstGoAwayAt + grace
+	case s.clientIsWaiting():
+		return s.leave.from
+	}
+	return s.leave.from + grace
 }
+
+// clientIsWaiting reports whether the client has as many requests in flight as it ever had. It then
+// probably sends no other request until it gets a response.
+func (s *session) clientIsWaiting() bool { return len(s.streams) >= max(1, s.leave.peakStreams) }
 
 func (l *loop) clientSessionTimeout(s *session) {
 	switch {

@@ -300,7 +300,7 @@ func TestClientIsServedUntilItReceivesGoAway(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	c := s.connect()
 	s.listener.drain(time.Second, false)
-	if s.pass(time.Second); len(c.goAways) != 1 || c.goAwayAfter != h2.MaxStream {
+	if s.pass(minSessionAge + time.Second + 2*slotTime); len(c.goAways) != 1 || c.goAwayAfter != h2.MaxStream {
 		t.Fatal(c.goAways, c.goAwayAfter)
 	}
 	crossed := c.request("GET", "/crossed")
@@ -309,6 +309,35 @@ func TestClientIsServedUntilItReceivesGoAway(t *testing.T) {
 	s.atNode("/crossed").respond(nil)
 	if s.expect(crossed, "200", nil); c.goAwayAfter != crossed.id || late.reset != "REFUSED_STREAM" || !c.fd.writeClosed {
 		t.Error(c.goAwayAfter, late, c.fd.writeClosed)
+	}
+}
+
+// Chromium fails a request that it is about to send when a GOAWAY arrives, and a busy one may take long to send it.
+func TestGoAwayWaitsUntilTheClientHasSentItsRequests(t *testing.T) {
+	for name, answered := range map[string]bool{"client is waiting": false, "client is between requests": true} {
+		t.Run(name, func(t *testing.T) {
+			s := newSessionLoop(t, h2Nodes)
+			c := s.connect()
+			c.request("GET", "/a")
+			c.request("GET", "/b")
+			s.pass(minSessionAge)
+			if answered {
+				s.atNode("/a").respond(nil)
+				s.settle()
+			}
+			s.listener.drain(handOverGrace, true)
+			s.pass(2 * slotTime)
+			if answered {
+				if s.pass(handOverGrace / 2); len(c.goAways) != 0 {
+					t.Fatal("got a GOAWAY before the next request")
+				}
+				c.request("GET", "/c")
+				s.settle()
+			}
+			if len(c.goAways) != 1 {
+				t.Errorf("got %d GOAWAYs with all requests in flight, want 1", len(c.goAways))
+			}
+		})
 	}
 }
 
@@ -369,8 +398,8 @@ func TestYoungSessionGetsNoGoAway(t *testing.T) {
 		}
 		s.pass(100 * time.Millisecond)
 	}
-	s.pass(maxGoAwayDelay + 2*slotTime)
+	s.pass(idleGrace + 2*slotTime)
 	if len(c.goAways) == 0 {
-		t.Error("no GOAWAY after minSessionAge and maxWarnDelay")
+		t.Error("no GOAWAY after minSessionAge and idleGrace")
 	}
 }
