@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,11 +17,11 @@ import (
 
 // lateKey returns a body in which n bytes precede the key acme. No two parts of it are equal.
 func lateKey(n int) string {
-	var b strings.Builder
-	for b.Len() < n {
-		fmt.Fprintf(&b, "%x ", b.Len())
+	b := make([]byte, 0, n+16)
+	for len(b) < n {
+		b = append(strconv.AppendInt(b, int64(len(b)), 16), ' ')
 	}
-	return `{"a":"` + b.String()[:n] + `","org":"acme"}`
+	return `{"a":"` + string(b[:n]) + `","org":"acme"}`
 }
 
 func wantBodyMirrored(t *testing.T, client *http.Client, url, body string) {
