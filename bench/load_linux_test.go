@@ -52,15 +52,17 @@ func TestLoadAndUpstreamAgreeOnEveryCase(t *testing.T) {
 		if s.Requests == 0 || s.Errors != 0 || s.Wrong != 0 || s.P50 <= 0 || s.P999 < s.P50 || s.Max < s.P999 || s.RSS == 0 {
 			t.Errorf("%s: %+v", c.Name, s)
 		}
-		if c.Rate > 0 && s.RPS > 2*c.Rate { // a closed loop makes a hundred times as many; a busy machine shifts some
-			t.Errorf("%s: %g req/s, asked for %g", c.Name, s.RPS, c.Rate)
+		// A stall can move all requests, also those of the warm-up, into a short window, so only their number is certain.
+		if due := int64(c.Rate*h.o.seconds*1.25) + 1; c.Rate > 0 && s.Requests > due {
+			t.Errorf("%s: %d requests, want at most the %d that were due", c.Name, s.Requests, due)
 		}
 	}
 }
 
 // steady loads a port until a request has both begun and ended in the measured time, which may take longer on a busy machine.
 func (h *harness) steady(t *testing.T, c Case, port int) (s Sample) {
-	for h.o.seconds = 0.1; (s.Requests == 0 || s.Max == 0) && h.o.seconds < 10; h.o.seconds *= 2 {
+	for length := 0.1; (s.Requests == 0 || s.Max == 0) && length < 10; length *= 2 {
+		h.o.seconds = length
 		var err error
 		if s, err = h.once(t, c, port); err != nil {
 			t.Fatalf("%s: %v", c.Name, err)
