@@ -269,6 +269,29 @@ func TestReloadReclaimsSocketNotYetHandedToService(t *testing.T) {
 }
 
 // ":80" overlaps "127.0.0.1:80", whoever had the one and gets the other.
+func TestWaitingClientFollowsAReloadFromAServiceToAnOverlappingAddress(t *testing.T) {
+	t.Parallel()
+	backend, _ := echo(t, "pool")
+	for name, hosts := range map[string][2]string{"narrower": {"", "127.0.0.1"}, "wider": {"127.0.0.1", ""}} {
+		t.Run(name, func(t *testing.T) {
+			address := porttest.Free(t)
+			_, port, _ := net.SplitHostPort(address)
+			neverListens := pages(t, "sleep", "600")
+			lb := start(t, fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%s", hosts[0]+":"+port, neverListens), testOptions{})
+			c := dial(t, address)
+			defer c.Close()
+			c.ask("/x")
+			lb.awaitService("a start", func(s supervisor.Status) bool { return s.State == "starting" })
+
+			lb.write(fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %q ] } }\n", hosts[1]+":"+port, backend))
+			lb.reloaded()
+			if body, _ := c.answer(); body != "pool /x" {
+				t.Errorf("got %q, want the pool's response", body)
+			}
+		})
+	}
+}
+
 func TestReloadsMoveOverlappingAddressesUnderClients(t *testing.T) {
 	backend, _ := echo(t, "pool")
 	service := python(t)

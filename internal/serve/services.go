@@ -83,6 +83,13 @@ func (b *Balancer) applyServices(next *pendingConfig) error {
 			l.socket = listen.Track(ln)
 		}
 	}
+	for _, conf := range next.cfg.Listeners {
+		if conf.Service == "" && conf.ServedBy == "" {
+			for _, ln := range listen.Displaced(conf.Address, open) {
+				b.services.ForwardQueued(ln)
+			}
+		}
+	}
 	for _, s := range slices.Concat(released, b.inUse.claimed) {
 		s.Listener.Close()
 	}

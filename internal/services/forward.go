@@ -6,8 +6,10 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 
+	"roost/internal/services/sockets"
 	"roost/internal/services/supervisor"
 )
 
@@ -25,9 +27,29 @@ type forwards struct {
 // dialTime is the timeout for connecting to a program, whose accept queue may be full.
 const dialTime = 30 * time.Second
 
-// giveBack handles a connection that was accepted after a program took over the listener, by
-// forwarding it to its original destination. A client from another host is reset instead, because
-// the program would mistake it for a local client.
+// ForwardQueued passes the clients that are queued on a released socket to the listener that has
+// replaced it. Closing the socket would reset them.
+func (s *Services) ForwardQueued(ln net.Listener) {
+	socket, ok := ln.(interface {
+		syscall.Conn
+		SetDeadline(time.Time) error
+	})
+	// The deadline ends the wait for a client that a draining program has accepted first.
+	if !ok || socket.SetDeadline(time.Now().Add(time.Second)) != nil {
+		return
+	}
+	queued, _ := sockets.Queued(socket)
+	for range queued {
+		client, err := ln.Accept()
+		if err != nil {
+			return
+		}
+		s.forwards.giveBack(client)
+	}
+}
+
+// giveBack forwards a connection to its original destination, where another listener has taken
+// over. A client from another host is reset instead, because it would be mistaken for a local one.
 func (f *forwards) giveBack(client net.Conn) {
 	to := client.LocalAddr().String()
 	if source, ok := supervisor.SourceFor(client, to); ok {

@@ -46,6 +46,16 @@ func OpenOverlapping(address string, n int, held, leaving []net.Listener) (net.L
 	return joinListeners(lns), nil
 }
 
+// Displaced returns the sockets in leaving that overlap address, but that [OpenOverlapping] does not
+// take over, because they also accept connections to other addresses.
+func Displaced(address string, leaving []net.Listener) []net.Listener {
+	if len(leaving) == 0 {
+		return nil // without resolving the address
+	}
+	bind := parseBind(address)
+	return slices.DeleteFunc(sockets(leaving), func(ln net.Listener) bool { return !bind.overlaps(ln.Addr()) || bind.covers(ln.Addr()) })
+}
+
 func openOverlapping(address string, n int, held []net.Listener) (net.Listener, error) {
 	ln, err := OpenReusePort(address, n)
 	if !errors.Is(err, syscall.EADDRINUSE) || strings.HasPrefix(address, "unix:") {
