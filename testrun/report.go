@@ -28,7 +28,7 @@ type report struct {
 	out      io.Writer
 	passed   map[string]bool   // by test, so a test that runs in two suites counts once
 	skipped  map[string]string // the reason, by test
-	failures []string          // the output of each failed test, package or build
+	failures []string          // the shortened output of each failed test, package or build
 }
 
 func newReport(out io.Writer) *report {
@@ -119,7 +119,7 @@ func (r *report) record(e event, output string) {
 	name := pkg[strings.LastIndexByte(pkg, '/')+1:] + "." + e.Test
 	switch {
 	case strings.HasSuffix(e.Action, "fail"):
-		r.failures = append(r.failures, output)
+		r.failures = append(r.failures, shorten(output))
 		fmt.Fprint(r.out, output)
 		if e.Test == "" {
 			fmt.Fprintf(r.out, "FAIL %6.1fs %s\n", e.Elapsed, cmp.Or(e.Package, e.ImportPath))
@@ -142,8 +142,25 @@ func (r *report) record(e event, output string) {
 // program that it started.
 var programOutput = regexp.MustCompile(`(?m)^ +\S+\.go:\d+: last output of .*\n(?: {8}.*\n)*`)
 
-// summarize prints the skipped tests by reason, and then repeats the failures, without the output
-// of programs, which would bury the cause. It reports whether there were no failures.
+// goroutineStack matches the stack of one goroutine in the output of a crash or a timeout.
+var goroutineStack = regexp.MustCompile(`(?m)^\ngoroutine \d+ .*\]:\n(?:.+\n\t.*\n|\.\.\..*\n)*`)
+
+// shorten removes the parts of a failure's output that would bury its cause: the output of
+// programs, and all but the first two stacks. After a crash in the runtime, the first is the
+// thread's system stack and the second is the goroutine that ran on that thread.
+func shorten(failure string) string {
+	stacks := 0
+	return goroutineStack.ReplaceAllStringFunc(programOutput.ReplaceAllString(failure, ""), func(stack string) string {
+		stacks++
+		if stacks > 2 {
+			return ""
+		}
+		return stack
+	})
+}
+
+// summarize prints the skipped tests by reason, and then repeats the failures in short form. It
+// reports whether there were no failures.
 func (r *report) summarize() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,7 +179,7 @@ func (r *report) summarize() bool {
 		fmt.Fprintf(r.out, "  %s\n      %s\n", reason, strings.Join(names, "\n      "))
 	}
 	if len(r.failures) > 0 {
-		fmt.Fprintf(r.out, "\nFailures:\n%s", programOutput.ReplaceAllString(strings.Join(r.failures, ""), ""))
+		fmt.Fprintf(r.out, "\nFailures:\n%s", strings.Join(r.failures, ""))
 	}
 	return len(r.failures) == 0
 }

@@ -65,6 +65,20 @@ func TestSummaryLeavesOutTheOutputOfPrograms(t *testing.T) {
 	}
 }
 
+func TestShortenKeepsTheCauseOfACrash(t *testing.T) {
+	const (
+		cause = "SIGSEGV: segmentation violation\n" +
+			"\ngoroutine 0 gp=0xc0 m=3 mp=0xc1 [idle]:\nruntime.systemstack()\n\truntime/asm_amd64.s:516 +0x4a\n" +
+			"\ngoroutine 7 [running]:\na.crash()\n\ta/a.go:3 +0x1\n"
+		other = "\ngoroutine 9 [select (durable), synctest bubble 1]:\na.wait(...)\n\ta/a.go:9\n...12 frames elided...\n" +
+			"created by a.start in goroutine 7\n\ta/a.go:5 +0x73\n"
+		end = "FAIL\ta\t1.0s\nstill running: TestA\n"
+	)
+	if got := shorten(cause + strings.Repeat(other, 3) + end); got != cause+end {
+		t.Errorf("got:\n%s\nwant:\n%s", got, cause+end)
+	}
+}
+
 const timeoutAfterPass = `{"Action":"run","Package":"a","Test":"TestHangs"}
 {"Action":"output","Package":"a","Test":"TestHangs","Output":"waiting\n"}
 {"Action":"run","Package":"a","Test":"TestPaused"}
