@@ -55,7 +55,7 @@ var (
 	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
 	sequentialTests = map[string][]string{
 		"./.": {"TestLinksInDocsResolve", "TestTheArchitecturePageHasEveryPackage", "TestTidy", "TestArchitecture",
-			"TestTheRootPackageImportsOnlyTheStandardLibrary"},
+			"TestTheRootPackageImportsOnlyTheStandardLibrary", "TestOnlyClocktestStartsAFakeClock"},
 		"./internal/cli/top": {"FuzzScreen"},
 		"./internal/plan/control": {"TestProbesAreNotLeftToPeersThatDoNotReport", "TestPreviewMatchesTheAppliedChange",
 			"TestFailureReportsOfFiftyBalancersAreMergedOnce", "TestThousandNodeFailuresAreReportedTogether",

@@ -8,16 +8,16 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/machine/clocktest"
 )
 
 func TestChangeRequestsMapToChanges(t *testing.T) {
 	const pool, node = "/api/v1/pools/fn", "/api/v1/pools/fn/nodes/n2"
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		hold := func(kind roost.HoldKind, deadline time.Duration) roost.Hold {
 			return roost.Hold{Kind: kind, Cause: "operator", Deadline: deadline} // who makes the change stamps it
 		}

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/machine/clocktest"
 )
 
 func TestBadRequestsGetProblemDetails(t *testing.T) {
@@ -229,7 +229,7 @@ func TestOnlyHealthIsServedWithoutToken(t *testing.T) {
 }
 
 func TestWrongTokenLoggingIsRateLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		f := new(fake)
 		s := New(f.options())
 		for range 1000 {

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/machine/clocktest"
 )
 
 // withLink gives s an unused link with that secret.
@@ -105,7 +105,7 @@ func TestALinkWorksOnce(t *testing.T) {
 }
 
 func TestLinksAreLimitedAndExpireAfterAMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		s := New(options())
 		var made []api.Link
 		for range maxLinks {
@@ -146,7 +146,7 @@ func TestALinkLeadsToTheListener(t *testing.T) {
 }
 
 func TestSessionIsValidAcrossProcessesUntilExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		login, next := logIn(t, New(options()), `{"lifetime":"1h","read_only":true}`), New(options())
 		time.Sleep(time.Hour - time.Second)
 		if got := wantAnswer[api.Session](t, withToken(next, login.Token, "GET", "/api/v1/session", "")); !got.ReadOnly || time.Until(*got.Expires) != time.Second {
@@ -227,7 +227,7 @@ func FuzzSessionToken(f *testing.F) {
 }
 
 func TestAStreamEndsWithItsSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		o := options()
 		o.FollowView = func(context.Context, api.Screen) (iter.Seq2[string, []byte], error) {
 			return func(yield func(string, []byte) bool) {

@@ -16,6 +16,7 @@ import (
 	"roost"
 	"roost/internal/discover/nodelist"
 	"roost/internal/format/sourcekind"
+	"roost/internal/machine/clocktest"
 )
 
 // told is a source that says what a test tells it, and answers when it is asked.
@@ -182,7 +183,7 @@ func (b *balancer) status(pool string) roost.SourceStatus {
 }
 
 func TestNodesFollowTheirSource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
 		api.say("a:1 b:1 c:1 d:1")
@@ -217,7 +218,7 @@ func TestNodesFollowTheirSource(t *testing.T) {
 }
 
 func TestEndedAddressIsRemovedWithoutConfirmation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
 		api.say("a:1 b:1 c:1")
@@ -229,7 +230,7 @@ func TestEndedAddressIsRemovedWithoutConfirmation(t *testing.T) {
 }
 
 func TestShrunkenListNeedsConfirmation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
 		api.say("a:1 b:1 c:1 d:1 e:1")
@@ -255,7 +256,7 @@ func TestShrunkenListNeedsConfirmation(t *testing.T) {
 }
 
 func TestStartDoesNotWaitForUnresponsiveSource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		state := t.TempDir()
 		b := newBalancer(t, state)
 		b.source("test:api").say("a:1 b:1 c:1")
@@ -281,7 +282,7 @@ func TestStartDoesNotWaitForUnresponsiveSource(t *testing.T) {
 }
 
 func TestPoolsChangeTheirSources(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, t.TempDir())
 		b.source("test:one").say("a:1")
 		b.source("test:two").say("b:1")
@@ -303,7 +304,7 @@ func TestPoolsChangeTheirSources(t *testing.T) {
 }
 
 func TestSourcesContinueWhenOtherPoolsAreRejected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, t.TempDir())
 		b.source("test:one").say("a:1")
 		b.source("test:two").say("b:1")
@@ -321,7 +322,7 @@ func TestSourcesContinueWhenOtherPoolsAreRejected(t *testing.T) {
 }
 
 func TestRejectedListingIsRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		b.source("test:api").say("a:1")
 		b.configure(map[string]string{"api": "api"})
@@ -355,7 +356,7 @@ func (s busy) Follow(ctx context.Context, heard func(nodelist.Answer)) error {
 
 // Tables of ten thousand nodes take a while, and a rollout changes all of them.
 func TestOnlyLatestAnswerIsQueuedForBusyBalancer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		b.sources.o.Open = func(roost.NodeSource) (Source, error) { return busy{100}, nil }
 		b.sources.o.List = func(ctx context.Context, l roost.Listing) error {

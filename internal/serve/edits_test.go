@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 	"roost/internal/plan/place"
 	"roost/internal/plan/tablecache"
 	"roost/internal/serve/persist"
@@ -527,8 +528,7 @@ func TestARestoredStoreIsGivenItsLastRevisionAgain(t *testing.T) {
 
 // TestPeerEditDuringChangeIsAppliedAfterwards is another balancer's change in a shared store.
 func TestPeerEditDuringChangeIsAppliedAfterwards(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		var looks atomic.Int64
 		b := &Balancer{changeLock: make(changeLock, 1), storage: persist.New(sharedStore{newFaultyStore()}, nil, persist.Options{Tables: &tablecache.Cache{}, Log: slog.New(slog.DiscardHandler),
 			Found: func(uint64) { looks.Add(1) }, MayLead: func() bool { return false }})}

@@ -8,11 +8,11 @@ import (
 	"maps"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/admin/api"
+	"roost/internal/machine/clocktest"
 	"roost/internal/traffic/warm"
 )
 
@@ -70,7 +70,7 @@ func (k *tracker) Keys(roost.PoolID) iter.Seq2[roost.KeyHash, float64] { return 
 
 // inWorld runs a test in virtual time, with pools p0, p1… of healthy nodes n0, n1… The homes of every key are the first two.
 func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		w := &world{t: t, outcomes: map[roost.PoolID]*roost.Outcomes{}, status: roost.Status{Ready: true, Reload: roost.ReloadStatus{OK: true}},
 			routes: map[[2]string][2]uint64{}, refusals: map[[2]string]uint64{}}
 		s, table := &roost.Snapshot{}, &roost.Table{SlotBits: 1, Pages: []*roost.Page{{}}, Policy: roost.Policy{Homes: 2}, Stride: []uint32{1}}

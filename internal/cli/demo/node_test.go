@@ -3,8 +3,9 @@ package demo
 import (
 	"container/list"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"roost/internal/machine/clocktest"
 )
 
 // testNode is a node without a listener.
@@ -15,7 +16,7 @@ func testNode(capacity int) *node {
 }
 
 func TestConcurrentCallsShareOneColdStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		n := testNode(3)
 		start := time.Now()
 		if got := n.call(1).Sub(start); got != time.Second {

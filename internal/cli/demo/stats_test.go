@@ -3,8 +3,9 @@ package demo
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"roost/internal/machine/clocktest"
 )
 
 func TestStatsClassifyRepeatedColdStarts(t *testing.T) {
@@ -50,7 +51,7 @@ func TestLatenciesAreThoseOfTheLastSeconds(t *testing.T) {
 }
 
 func TestPerSecondColdStartHistoryIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		l := newStats(1)
 		start := time.Now()
 		l.begin(start)

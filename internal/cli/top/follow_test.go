@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/machine/clocktest"
 )
 
 func TestFollow(t *testing.T) {
@@ -27,7 +27,7 @@ func TestFollow(t *testing.T) {
 		"v-":     {ErrGone, true, pool},
 		"vs":     {ErrGone, true, pool},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		clocktest.Run(t, func(t *testing.T) {
 			s, n, lost, began := showing(sample(3), 80, 24), 0, false, time.Now()
 			var asked api.Screen
 			err := follow(t.Context(), func(ctx context.Context, screen api.Screen, f func(*api.View)) error {

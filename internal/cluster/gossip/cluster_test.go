@@ -11,12 +11,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
+	"roost/internal/machine/clocktest"
 )
 
 var key = []byte("0123456789abcdef")
@@ -139,7 +139,7 @@ func agree(all []*member, names string) func() bool {
 
 // bubble runs f in virtual time, and ends all that f started before it returns.
 func bubble(t *testing.T, f func(t *testing.T)) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(30 * time.Second) }) // memberlist's own goroutines end by themselves
 		f(t)
 	})

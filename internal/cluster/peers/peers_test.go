@@ -17,6 +17,7 @@ import (
 
 	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/tablecache"
 	"roost/internal/plan/wire"
@@ -130,7 +131,7 @@ func TestStartingBalancerRefusesEditRequests(t *testing.T) {
 }
 
 func TestReplacedProcessDoesNotOverwriteSuccessorsFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		replaced := make(chan struct{})
 		p := New(Options{Replaced: replaced})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -162,7 +163,7 @@ func TestShutdownKeepsSavedPeerLists(t *testing.T) {
 }
 
 func TestGossipStartFailureIsLoggedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		log := &lines{}
 		p := New(Options{Log: slog.New(slog.NewTextHandler(log, nil))}) // without a name
 		ctx, cancel := context.WithTimeout(t.Context(), bindTimeout/2)

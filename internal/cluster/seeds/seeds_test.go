@@ -14,13 +14,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miekg/dns"
 
 	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/machine/clocktest"
 )
 
 // member gossips on loopback.
@@ -103,7 +103,7 @@ func TestHangingCommandDoesNotBlockLateFile(t *testing.T) {
 }
 
 func TestSourcesArePolledEveryMinuteAndSoonerOnFailure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		var log strings.Builder
 		var asked []time.Time
 		ctx, cancel := context.WithCancel(t.Context())

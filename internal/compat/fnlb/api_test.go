@@ -7,10 +7,10 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 )
 
 // ask sends one request and returns status, Content-Type and the exact body.
@@ -139,7 +139,7 @@ func TestAPILimitsTableSize(t *testing.T) {
 }
 
 func TestStatisticsAreOnePerNodePathAndSecondAndReadOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		lb := new(balancer).lb(t)
 		at := func(after time.Duration) int64 {
 			return time.Date(2026, 11, 20, 17, 10, 59, 647620552, time.UTC).Add(after).UnixNano()

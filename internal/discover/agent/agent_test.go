@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/cluster/gossip"
+	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/wire"
 )
@@ -85,7 +85,7 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 }
 
 func TestJoinWaitsForTheNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		var log strings.Builder
 		tries := 0
 		try := func() (*gossip.Cluster, error) {

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/config"
+	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 )
 
@@ -73,7 +73,7 @@ func servicesOf(lines ...string) (r reading) {
 }
 
 func TestAnnouncementContentAndTiming(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		ill, files, leave, next := startAnnouncer(t)
 		one, _ := config.ServiceFromFlags(config.ServiceFlags{Domains: []string{"a"}, Port: "1"})
 		two, _ := config.ServiceFromFlags(config.ServiceFlags{Domains: []string{"b"}, Port: "2"})
@@ -102,7 +102,7 @@ func TestAnnouncementContentAndTiming(t *testing.T) {
 func TestSlowServiceDoesNotBlockOthersAtStart(t *testing.T) {
 	for how, want := range map[string]string{"hangs": "a", "unprobed": "a b unprobed"} {
 		t.Run(how, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			clocktest.Run(t, func(t *testing.T) {
 				ill, files, _, next := startAnnouncer(t)
 				ill.Store("10.0.0.1:2", how)
 				r := servicesOf("a a 1", "b b 2")
@@ -115,7 +115,7 @@ func TestSlowServiceDoesNotBlockOthersAtStart(t *testing.T) {
 }
 
 func TestNewServicesAreAnnouncedTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		ill, files, _, next := startAnnouncer(t)
 		files <- servicesOf("a a 1")
 		next(time.Millisecond, "a")
@@ -128,7 +128,7 @@ func TestNewServicesAreAnnouncedTogether(t *testing.T) {
 }
 
 func TestRenamedServiceServesUntilReplacementIsUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		ill, files, _, next := startAnnouncer(t)
 		files <- servicesOf("old a 1")
 		next(time.Second, "old")

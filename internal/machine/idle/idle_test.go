@@ -4,14 +4,15 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"roost/internal/machine/clocktest"
 )
 
 // runs returns the times, in seconds, at which a task with an interval of 1 s runs during 41 s. The
 // process is noted as active at each of the given times.
 func runs(t *testing.T, newActivity func() *Activity, notes ...time.Duration) (at []float64) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		start, a := time.Now(), newActivity()
 		for _, d := range notes {
 			time.AfterFunc(d, a.Note)
@@ -43,7 +44,7 @@ func TestNilActivityIsNeverIdle(t *testing.T) {
 }
 
 func TestBusyOrWokenTimerKeepsItsInterval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		start, a := time.Now(), New()
 		timer := a.NewTimer(time.Second)
 		defer timer.Stop()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 )
 
 // twoNodes is a configuration told apart by digest.
@@ -78,7 +79,7 @@ func (r *rig) end(t *testing.T) {
 }
 
 func TestConfigureReturnsAfterTheSnapshotWasPublished(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		if st := r.Status(); st.Version != "1.2.3" || st.Pools == nil || len(st.Pools) != 0 {
 			t.Errorf("status before the first configuration: %+v", st)
@@ -106,7 +107,7 @@ func TestConfigureReturnsAfterTheSnapshotWasPublished(t *testing.T) {
 }
 
 func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		c := roost.Node{ID: "c", Addr: "10.0.0.3:80", Weight: roost.WeightOne}
@@ -143,7 +144,7 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 }
 
 func TestListenersUpdateBeforeSnapshotAndTablesSaveAfter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		cfg := twoNodes(1)
 		cfg.Listeners = []roost.Listener{{Name: "web", Address: ":8080"}}
 		edits := &roost.Edits{Rev: 1, Pools: map[roost.PoolID]roost.PoolEdits{"fn": {Weights: map[roost.NodeID]uint32{"a": 5}}}}
@@ -174,7 +175,7 @@ func TestListenersUpdateBeforeSnapshotAndTablesSaveAfter(t *testing.T) {
 }
 
 func TestStatusReturnsACopy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		cfg := twoNodes(1)
@@ -192,7 +193,7 @@ func TestStatusReturnsACopy(t *testing.T) {
 }
 
 func TestInvalidConfigurationIsRejectedAndOldOneKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
@@ -213,7 +214,7 @@ func TestInvalidConfigurationIsRejectedAndOldOneKept(t *testing.T) {
 }
 
 func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
@@ -239,7 +240,7 @@ func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
 }
 
 func TestNothingIsPublishedWhileNothingChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
@@ -260,7 +261,7 @@ func TestNothingIsPublishedWhileNothingChanges(t *testing.T) {
 }
 
 func TestProbedNeverBlocksAndCountsWhatItDrops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1)) // nobody reads the inbox yet
 		for range inboxLen + 5 {
 			r.Probed(roost.ProbeResult{Pool: "fn", Node: "a"})
@@ -276,7 +277,7 @@ func TestProbedNeverBlocksAndCountsWhatItDrops(t *testing.T) {
 }
 
 func TestConfigureEndsWithItsContextAndWithTheLoop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

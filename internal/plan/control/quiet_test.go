@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 	"roost/internal/machine/idle"
 )
 
@@ -41,7 +42,7 @@ func (r *rig) probeFirstNode(ok bool) {
 }
 
 func TestPassingHealthChecksDoNotKeepTheLoopTicking(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		r, _, ticks := idleRig(t)
 		for second := range 120 {
 			if second == 60 {
@@ -70,7 +71,7 @@ func TestIdleLoopReactsToFailuresWithinATick(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			clocktest.Run(t, func(t *testing.T) {
 				r, activity, _ := idleRig(t)
 				fail(r, activity)
 				pass(tickEvery)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 )
 
 // world is a network in virtual time: it answers probes over pipes and writes down what it saw.
@@ -101,7 +102,7 @@ func (w *world) probes(addr string, since time.Time) (at []time.Duration) {
 
 // in runs f beside a running Prober in virtual time, then ends it and waits for it.
 func in(t *testing.T, f func(t *testing.T, w *world, p *Prober)) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		w := newWorld()
 		p := New(Options{Report: w.report})
 		p.dial = w.dial
@@ -179,9 +180,6 @@ func TestSlowProbesOfANodeNeverOverlap(t *testing.T) {
 }
 
 func TestConcurrentProbesAreLimitedWithoutStarvation(t *testing.T) {
-	if raced {
-		t.Skip("SKIP: crowded bubbles crash the race detector, golang/go#78156; the test runs without it")
-	}
 	in(t, func(t *testing.T, w *world, p *Prober) {
 		var targets []roost.Target
 		for i := range 3 * maxProbes {
@@ -314,7 +312,7 @@ func TestATargetWithoutAnIntervalIsNotProbedInALoop(t *testing.T) {
 }
 
 func TestTargetsMayBeSetBeforeRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		w := newWorld()
 		p := New(Options{Report: w.report})
 		p.dial = w.dial

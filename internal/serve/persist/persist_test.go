@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
 	"roost/internal/plan/place"
 	"roost/internal/plan/tablecache"
@@ -178,7 +179,7 @@ func TestTablesAreStoredAsynchronouslyAndCoalesced(t *testing.T) {
 }
 
 func TestHungStoreIsAFaultAndRetriesAreRateLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		s := newSlow()
 		l := local(s)
 		end := run(t, l)
@@ -212,7 +213,7 @@ func TestHungStoreIsAFaultAndRetriesAreRateLimited(t *testing.T) {
 }
 
 func TestPendingTablesAreStoredOnceDiskHasSpace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		s := &faulty{Store: store.NewMemory()}
 		l := local(s)
 		end := run(t, l)
@@ -268,7 +269,7 @@ func TestLeaderDetectsStoreRollback(t *testing.T) {
 }
 
 func TestFailedProposalIsNotStoredLater(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		f := &faulty{Store: store.NewMemory(), shared: true}
 		s, events := leader(t, f)
 		end := run(t, s)
@@ -355,7 +356,7 @@ func TestProposalIsNotReplacedByOlderManifest(t *testing.T) {
 }
 
 func TestProposalOfLostLeaseDoesNotBlock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		s, _ := leader(t, &faulty{Store: store.NewMemory(), shared: true})
 		s.Propose(&roost.Manifest{}, nil)
 		settled := make(chan struct{})

@@ -4,8 +4,9 @@ import (
 	"context"
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"roost/internal/machine/clocktest"
 )
 
 func TestACallOutlastsAnElection(t *testing.T) {
@@ -21,7 +22,7 @@ func TestACallOutlastsAnElection(t *testing.T) {
 		{"no majority", false, time.Hour, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			clocktest.Run(t, func(t *testing.T) {
 				begin, member := time.Now(), -1
 				err := new(database).call(t.Context(), "save", func(ctx context.Context) error {
 					member = (member + 1) % 3

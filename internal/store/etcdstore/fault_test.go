@@ -10,11 +10,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/machine/clocktest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
 )
@@ -97,7 +97,7 @@ func TestEtcdHangs(t *testing.T) {
 }
 
 func TestCallReturnsAtTheCallersDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		const deadline = firstTimeout / 10
 		ctx, cancel := context.WithTimeout(t.Context(), deadline)
 		defer cancel()

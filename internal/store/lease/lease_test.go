@@ -8,10 +8,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 	"roost/internal/store"
 )
 
@@ -129,7 +129,7 @@ func (f *flaky) asked() (reads, writes int) {
 }
 
 func TestOneLeadsAndAnotherTakesOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)
 		time.Sleep(500 * time.Millisecond)
@@ -175,7 +175,7 @@ func TestOneLeadsAndAnotherTakesOver(t *testing.T) {
 }
 
 func TestUnreachableStoreIsNotPolledFaster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		a := watch(t, store.NewMemory(), 1)
 		time.Sleep(1500 * time.Millisecond)
 		a.set(true, false)
@@ -200,7 +200,7 @@ func TestUnreachableStoreIsNotPolledFaster(t *testing.T) {
 }
 
 func TestReadOnlyStoreIsReportedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		a := watch(t, store.NewMemory(), 1)
 		time.Sleep(1500 * time.Millisecond)
 		set := func(mute bool) {
@@ -223,7 +223,7 @@ func TestReadOnlyStoreIsReportedOnce(t *testing.T) {
 
 func TestOneRenewalMayFail(t *testing.T) {
 	for spoilt := 2; spoilt < 6; spoilt++ {
-		synctest.Test(t, func(t *testing.T) {
+		clocktest.Run(t, func(t *testing.T) {
 			a := watch(t, slow{store.NewMemory()}, 1)
 			a.flaky.mu.Lock()
 			a.spoilt = spoilt
@@ -246,7 +246,7 @@ func (s slow) Lead(ctx context.Context, b store.Bid) (store.Lease, error) {
 }
 
 func TestLeaderStepsDownInTimeWhenReadsFail(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)
 		time.Sleep(500 * time.Millisecond)
@@ -269,7 +269,7 @@ func TestLeaderStepsDownInTimeWhenReadsFail(t *testing.T) {
 }
 
 func TestIneligibleLeaderReleasesLeaseAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)
 		time.Sleep(500 * time.Millisecond)

@@ -16,8 +16,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"roost/internal/machine/clocktest"
 )
 
 // journal is the operators' log, whose lines a test waits for.
@@ -209,7 +210,7 @@ func (s stuck) Write(p []byte) (int, error) {
 
 func TestBlockedLogDoesNotPreventShutdown(t *testing.T) {
 	for _, busy := range []bool{false, true} { // whether it hangs already when it is told to end
-		synctest.Test(t, func(t *testing.T) {
+		clocktest.Run(t, func(t *testing.T) {
 			l := openLog(t, "stdout", make(journal, 1000))
 			out := make(stuck)
 			l.out = out

@@ -9,10 +9,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"roost"
+	"roost/internal/machine/clocktest"
 )
 
 type collector func(*http.Request) (*http.Response, error)
@@ -72,7 +72,7 @@ func TestEachSpanIsSentOrCounted(t *testing.T) {
 		{"a refusal", []int{400}, "", Counts{Failed: 10}},
 		{"no collector", []int{0, 0, 0}, "", Counts{Failed: 10}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		clocktest.Run(t, func(t *testing.T) {
 			var log bytes.Buffer
 			var posts []time.Time
 			e := exporter(func(*http.Request) (*http.Response, error) {
@@ -98,7 +98,7 @@ func TestEachSpanIsSentOrCounted(t *testing.T) {
 }
 
 func TestHungCollectorBlocksNeitherRequestsNorShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		var e *Exporter
 		e = exporter(func(r *http.Request) (*http.Response, error) {
 			if e.Counts() == (Counts{}) {
@@ -118,7 +118,7 @@ func TestHungCollectorBlocksNeitherRequestsNorShutdown(t *testing.T) {
 }
 
 func TestQueuedSpansAreFlushedOnShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
 		e := exporter(func(*http.Request) (*http.Response, error) { return respond(200, "") }, io.Discard)
 		add(e, 3)
 		if runFor(e, time.Millisecond); e.Counts().Sent != 6 {
