@@ -145,13 +145,17 @@ func TestRateLimitsAllocateNothing(t *testing.T) {
 	w.limit(perMinute(1000, false), perMinute(50, true))
 	text, out := lines("GET /?org=acme HTTP/1.1", "Host: h"), make([]byte, 0, 1024)
 	w.accept(text)
-	if n := testing.AllocsPerRun(1, func() {
-		for range 40 { // the second run is refused midway
+	const runs = 100
+	refused := 0
+	if n := testing.AllocsPerRun(runs, func() {
+		*w.x.Rates.Now += int64(time.Hour) // refills the buckets
+		for range 80 {
 			if reply, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
 				out = w.x.AppendReply(out[:0], reply, noon)
+				refused++
 			}
 		}
-	}); n > 0 || len(out) == 0 {
-		t.Errorf("%v allocations; last reply %q", n, out)
+	}); n > 0 || refused != 30*(runs+1) {
+		t.Errorf("%v allocations; %d requests refused, want 30 in each run", n, refused)
 	}
 }

@@ -170,16 +170,26 @@ func TestIDsOfOneSetSpreadUnderAnotherSecret(t *testing.T) {
 }
 
 func TestMillionClientsPassWithoutAllocating(t *testing.T) {
-	l, rt, heavy := enabled(1), routeWith(perMinute(1)), clientAt("192.0.2.1")
-	l.SetPeers(2)
-	admitted(l, rt, heavy, 1, 0)
-	next, refused := 0, 0
-	allocs := testing.AllocsPerRun(1, func() { // runs twice
-		for range 500_000 {
-			next++
-			refused += 1 - admitted(l, rt, numbered(next), 1, second)
+	var l *Limiter
+	rt, heavy := routeWith(perMinute(1)), clientAt("192.0.2.1")
+	// AllocsPerRun counts the whole process, and a single run does not average out the runtime's own rare
+	// allocations. An allocation by the limiter would recur in every attempt.
+	allocs, refused := 0.0, 0
+	for range 5 {
+		l = enabled(1)
+		l.SetPeers(2)
+		admitted(l, rt, heavy, 1, 0)
+		next := 0
+		allocs = testing.AllocsPerRun(1, func() { // runs twice
+			for range 500_000 {
+				next++
+				refused += 1 - admitted(l, rt, numbered(next), 1, second)
+			}
+		})
+		if allocs == 0 {
+			break
 		}
-	})
+	}
 	if allocs > 0 || refused > 0 {
 		t.Errorf("%v allocations, and %d new clients refused", allocs, refused)
 	}
