@@ -63,6 +63,7 @@ func (l *Local) check() {
 		return
 	}
 	var now store.Peek
+	began := time.Now()
 	err := l.call(func(ctx context.Context) (err error) {
 		now, err = l.store.Peek(ctx)
 		if err == nil && failing && !waits {
@@ -70,10 +71,9 @@ func (l *Local) check() {
 		}
 		return err
 	})
-	// Only a write proves that a fault has ended. A read alone would clear one that began after
-	// failing was read.
+	// Only a write proves that a fault has ended.
 	if err != nil || failing && !waits {
-		l.note(err)
+		l.note(began, err)
 	}
 	if err != nil {
 		return

@@ -102,6 +102,7 @@ type writer struct {
 	stored  map[roost.Digest]bool // tables that are in the store
 	paused  bool                  // another process has taken over writing
 	fault   string                // why the store is unusable; empty if it works
+	faultAt time.Time             // when a call last failed
 	tried   chan struct{}         // closed and replaced when waiting is attempted or dropped
 }
 
@@ -287,19 +288,26 @@ func declined(err error) bool {
 
 // do performs a write and records whether the store works.
 func (w *writer) do(f func(context.Context) error) error {
+	began := time.Now()
 	err := w.call(f)
-	w.note(err)
+	w.note(began, err)
 	return err
 }
 
-// note updates the store's fault state from the result of a call.
-func (w *writer) note(err error) {
+// note updates the store's fault state from the result of a call. Calls overlap and can return in
+// any order, so a success clears the fault only if its call began after the last failure.
+func (w *writer) note(began time.Time, err error) {
 	fault := ""
 	if err != nil && !declined(err) {
 		fault = err.Error()
 	}
 	w.mu.Lock()
 	before := w.fault
+	if fault != "" {
+		w.faultAt = time.Now()
+	} else if began.Before(w.faultAt) {
+		fault = before
+	}
 	w.fault = fault
 	w.mu.Unlock()
 	switch {

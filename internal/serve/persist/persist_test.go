@@ -281,7 +281,7 @@ func TestFailedProposalIsNotStoredLater(t *testing.T) {
 			t.Fatalf("control was told %v", *events)
 		}
 		look := func() roost.Epoch {
-			s.note(nil)
+			s.note(time.Now(), nil)
 			s.handleCheck(store.Peek{})
 			synctest.Wait()
 			e, _ := stored(t, f)
@@ -292,7 +292,7 @@ func TestFailedProposalIsNotStoredLater(t *testing.T) {
 			t.Errorf("published: %v", e)
 		}
 		f.fail(errors.New("away"))
-		s.note(errors.New("away"))
+		s.note(time.Now(), errors.New("away"))
 		s.Propose(m, nil)
 		synctest.Wait()
 		f.fail(nil)

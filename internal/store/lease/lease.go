@@ -46,8 +46,9 @@ type Options struct {
 	// LeaseChanged is called with the lease and the store's state when this balancer becomes
 	// leader, and with the zero lease when it stops leading.
 	LeaseChanged func(store.Lease, store.Peek)
-	// Failed is called with the result of each store call, which is nil on success.
-	Failed func(error)
+	// Failed is called with the start time and the result of each store call, which is nil on
+	// success.
+	Failed func(began time.Time, err error)
 	Log    *slog.Logger
 }
 
@@ -121,7 +122,8 @@ func (w *Watch) check(ctx context.Context) {
 
 // peek polls the store for changes.
 func (w *Watch) peek(ctx context.Context) (store.Peek, bool) {
-	until := time.Now().Add(trustFor)
+	asked := time.Now()
+	until := asked.Add(trustFor)
 	if w.lease != (store.Lease{}) {
 		until = w.trustUntil // a hung store must not delay noticing that the lease expired
 	}
@@ -130,14 +132,14 @@ func (w *Watch) peek(ctx context.Context) (store.Peek, bool) {
 	p, err := w.opts.Store.Peek(ctx)
 	if err != nil {
 		if ctx.Err() != context.Canceled { // cancellation means that Run is stopping
-			w.opts.Failed(err)
+			w.opts.Failed(asked, err)
 		}
 		return p, false
 	}
 	// If another balancer leads, writes must be working again.
 	w.writeFailed = w.writeFailed && (p.Led == (roost.Incarnation{}) || p.Led == w.opts.Self)
 	if !w.writeFailed {
-		w.opts.Failed(nil)
+		w.opts.Failed(asked, nil)
 	}
 	w.opts.Peeked(p)
 	return p, true
@@ -166,13 +168,13 @@ func (w *Watch) acquire(ctx context.Context, until time.Time) {
 	}
 	w.writeFailed = err != nil && store.KindOf(err) != store.Held
 	if err != nil && store.KindOf(err) == store.Held {
-		w.opts.Failed(nil)
+		w.opts.Failed(asked, nil)
 		if w.lease != (store.Lease{}) {
 			w.lost("another balancer leads")
 		}
 		return
 	}
-	if w.opts.Failed(err); err != nil {
+	if w.opts.Failed(asked, err); err != nil {
 		return // the next check retries a renewal if there is still time
 	}
 	w.trustUntil, w.renewAt = asked.Add(trustFor), asked.Add(renewEvery)
@@ -181,7 +183,7 @@ func (w *Watch) acquire(ctx context.Context, until time.Time) {
 	}
 	// No other balancer can publish from now on, so the manifest read here stays current.
 	p, err := w.opts.Store.Peek(ctx)
-	if w.opts.Failed(err); err != nil {
+	if w.opts.Failed(asked, err); err != nil {
 		return
 	}
 	w.lease = lease

@@ -85,7 +85,7 @@ func watch(t *testing.T, s store.Store, id byte) *balancer {
 	ctx, cancel := context.WithCancel(t.Context())
 	start := time.Now()
 	w := New(Options{Store: b.flaky, Self: roost.Incarnation{id}, Log: slog.New(slog.DiscardHandler), Peeked: func(store.Peek) {},
-		Failed: func(err error) {
+		Failed: func(_ time.Time, err error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			if n := len(b.works); n == 0 || b.works[n-1] != (err == nil) {
