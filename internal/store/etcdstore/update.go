@@ -62,17 +62,26 @@ func (d *database) commit(ctx context.Context, doing string, now *view, changes 
 		asked++
 		return d.client.request(ctx, "kv/txn", txn, &done)
 	})
-	if err != nil {
+	switch {
+	case hasMessage(err, noSpace):
+		// etcd may execute the write that exceeds its quota, and still return this error.
+		if rev, readErr := d.committed(ctx, doing, now, changes); readErr == nil && rev > 0 {
+			return rev, nil
+		}
 		return 0, err
-	}
-	if done.Succeeded {
+	case err != nil:
+		return 0, err
+	case done.Succeeded:
 		return done.Header.Revision, nil
+	case asked > 1: // an earlier attempt may have succeeded and lost its response
+		return d.committed(ctx, doing, now, changes)
 	}
-	if asked == 1 {
-		return 0, nil
-	}
-	// An earlier attempt may have succeeded and lost its response. Check whether its writes are
-	// there.
+	return 0, nil
+}
+
+// committed checks whether changes were written after before was read. It returns the revision of
+// the commit, or 0 if they were not.
+func (d *database) committed(ctx context.Context, doing string, before *view, changes []change) (int64, error) {
 	var keys []string
 	for _, c := range changes {
 		keys = append(keys, c.key)
@@ -86,5 +95,8 @@ func (d *database) commit(ctx context.Context, doing string, now *view, changes 
 			return 0, nil
 		}
 	}
-	return after.keys[changes[0].key].Revision, nil
+	if rev := after.keys[changes[0].key].Revision; rev > before.rev {
+		return rev, nil
+	}
+	return 0, nil
 }
